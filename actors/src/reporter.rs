@@ -76,6 +76,10 @@ pub enum SyncBlocker {
     },
     /// A statement that cannot be replicated, and waits for a decision.
     WaitingDdl {
+        /// The number of the statement in the schema history.
+        number: u64,
+        /// The code of the cause.
+        cause: String,
         /// The statement's position in the source's log.
         at: DdlPosition,
         /// The tables that it affects.

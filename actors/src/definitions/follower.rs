@@ -230,6 +230,16 @@ impl DdlReplicator {
         self.judge.facts.clone()
     }
 
+    /// The number of the last statement, and the code of the cause for which it waits.
+    pub(crate) fn last_stop(&self) -> (u64, String) {
+        self.state
+            .lock()
+            .last
+            .as_ref()
+            .map(|last| (last.number, last.error_code.clone()))
+            .unwrap_or_default()
+    }
+
     /// Works under a later claim from now on.
     pub(crate) fn renew(&self, claim: Arc<dyn Claim>) {
         *self.claim.lock() = claim;

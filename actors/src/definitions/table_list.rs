@@ -86,8 +86,14 @@ impl DdlHandler for TableList {
     async fn on_ddl(&self, ddl: &LoggedDdl, watermark: &Watermark) -> Result<AfterDdl, Failure> {
         self.in_ddl.store(true, Ordering::Relaxed);
         let after = match self.follower.on_ddl(ddl, watermark).await {
-            Err(failure) if failure.code() == codes::apply::DDL_UNDECIDED => {
+            Err(failure)
+                if [codes::apply::DDL_UNDECIDED, codes::apply::DDL_AT_OTHER_SITE]
+                    .contains(&failure.code()) =>
+            {
+                let (number, cause) = self.follower.last_stop();
                 let blocker = SyncBlocker::WaitingDdl {
+                    number,
+                    cause,
                     at: DdlPosition::from_ddl(ddl),
                     tables: affected_by(ddl),
                 };

@@ -5,6 +5,7 @@ use oms_actors::{ReportedFact, Reporter, RunState, SyncBlocker};
 use oms_core::{ComponentId, ComponentKind, Epoch, ErrorCode, Failure, TableName, TableNameMapping, codes};
 use oms_meta::MetaCommand;
 use oms_proto::{
+    Feature,
     meta::{
         self, ComponentFacts, QualifiedName, ReportBlocker, ReportComponent, SelectedObject,
         SetFollowedTables, SetVerifiedTables, SnapshotPosition,
@@ -130,18 +131,24 @@ impl MetaReporter {
                 dropped: names(&tables.dropped),
                 ..Default::default()
             },
-            SyncBlocker::WaitingDdl { at, tables } => {
+            SyncBlocker::WaitingDdl {
+                at,
+                tables,
+                number,
+                cause,
+            } => {
                 let record = state.project(self.id.project().as_str());
                 let known = record.and_then(|record| record.stops.as_ref()?.blocker.as_ref());
                 // A statement that stopped the project before DDL was replicated can still be confirmed as applied.
-                if known.is_some_and(|known| known.position == at.position.encode()) {
-                    return Ok(());
+                let mut blocker = known
+                    .filter(|known| known.position == at.position.encode())
+                    .cloned()
+                    .unwrap_or_default();
+                (blocker.changed, blocker.dropped) = (names(&tables.changed), names(&tables.dropped));
+                if state.supports(Feature::TablePipeline) {
+                    (blocker.statement, blocker.cause) = (number, cause);
                 }
-                meta::Blocker {
-                    changed: names(&tables.changed),
-                    dropped: names(&tables.dropped),
-                    ..Default::default()
-                }
+                blocker
             }
         };
         let report = ReportBlocker {

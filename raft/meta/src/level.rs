@@ -196,6 +196,9 @@ pub fn level_of(body: &MetaCommand) -> u32 {
         Body::StartRecopy(_) | Body::ReportRecopy(_) => Feature::Recopy.level(),
         Body::ReportStaleTopics(_) => Feature::TableStates.level(),
         Body::RequestShards(_) | Body::AssignShards(_) => Feature::Shards.level(),
+        Body::ReportBlocker(c) if c.blocker.as_ref().is_some_and(|b| b.statement != 0) => {
+            Feature::TablePipeline.level()
+        }
         Body::SetSiteRepair(_) => Feature::VersionVectors.level(),
         Body::ReportPrograms(_) => Feature::ReplicationGroups.level(),
         Body::RequestTableCopy(_) | Body::ReportTableStates(_) | Body::ReportNewTables(_) => {

@@ -929,6 +929,8 @@ fn commands() -> Vec<(&'static str, command::Body)> {
                 project: "p_1".into(),
                 epoch: 2,
                 blocker: Some(Blocker {
+                    statement: 0,
+                    cause: String::new(),
                     description: "d".into(),
                     transaction: 3,
                     table: Some(name("a", "b")),

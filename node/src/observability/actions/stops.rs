@@ -13,7 +13,7 @@ use super::{
     action::Action,
     named_tables::{differing, of_error, quoted_names, selected},
 };
-use crate::api::project::copy_check::copyable;
+use crate::api::copyable;
 
 /// After these, changes of any table may be missing.
 const CHANGES_LOST: [ErrorCode; 7] = [
@@ -84,7 +84,10 @@ fn remedies(record: &ProjectRecord, project: &Project) -> Vec<Action> {
     } else if is(&[codes::apply::DDL_UNDECIDED]) {
         waiting_ddl(record, error, blocker)
     } else if is(&[codes::apply::DDL_AT_OTHER_SITE]) {
-        statement_number(error).map(A::SkipLocalDdl).into_iter().collect()
+        statement_number(blocker)
+            .map(A::SkipLocalDdl)
+            .into_iter()
+            .collect()
     } else if is(&[codes::apply::TABLE_NOT_STREAMING]) {
         then(for_tables(tables(), &[A::Rebuild, A::Recopy, remove]), A::Resume)
     } else if is(&[
@@ -181,10 +184,9 @@ fn waiting_ddl(record: &ProjectRecord, error: &ErrorInfo, statement: Option<&Blo
     {
         tables = of_error(record, error);
     }
-    let lacks_privilege = error.message.contains(codes::dst::PRIVILEGE_MISSING.as_str());
-    let is_convertible = !error
-        .message
-        .contains(codes::schema::CONSTRUCT_NOT_SUPPORTED.as_str());
+    let has_cause = |code: ErrorCode| statement.is_some_and(|statement| statement.cause == code.as_str());
+    let lacks_privilege = has_cause(codes::dst::PRIVILEGE_MISSING);
+    let is_convertible = !has_cause(codes::schema::CONSTRUCT_NOT_SUPPORTED);
     let known = selected(record, &tables.iter().map(qualified_name).collect::<Vec<_>>());
     // A table that the statement creates would be refused in the same way, and only selected tables are copied.
     let mut actions = if lacks_privilege || known.is_empty() {
@@ -199,15 +201,12 @@ fn waiting_ddl(record: &ProjectRecord, error: &ErrorInfo, statement: Option<&Blo
         for_tables(tables, &[Action::Rebuild, Action::Recopy])
     };
     actions.extend(is_convertible.then_some(Action::Resume));
-    actions.extend(statement_number(error).map(Action::SkipDdl));
+    actions.extend(statement_number(statement).map(Action::SkipDdl));
     actions
 }
 
-fn statement_number(error: &ErrorInfo) -> Option<u64> {
-    error.message.split("statement ").find_map(|rest| {
-        let (number, _) = rest.split_once(" of the source")?;
-        number.parse().ok()
-    })
+fn statement_number(blocker: Option<&Blocker>) -> Option<u64> {
+    Some(blocker?.statement).filter(|number| *number != 0)
 }
 
 /// Skipping helps only if it leaves no failed item.

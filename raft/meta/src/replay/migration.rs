@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use oms_proto::{Feature, meta::ProjectRecord, v1::SwitchStepKind};
+use oms_types::ErrorCode;
 
 use crate::{
     MetaState,
@@ -17,6 +18,7 @@ impl MetaState {
         }
         for record in self.projects.values_mut().map(Arc::make_mut) {
             move_programs(record);
+            number_waiting_statement(record);
         }
     }
 }
@@ -26,5 +28,54 @@ fn move_programs(record: &mut ProjectRecord) {
     if let Some(switchover) = under_way_mut(record) {
         switchover.moves_programs |=
             current_step(switchover).is_some_and(|step| step.kind() == SwitchStepKind::Precheck);
+    }
+}
+
+/// Earlier releases named the statement that waits for a decision, and its cause, only in the error's text.
+fn number_waiting_statement(record: &mut ProjectRecord) -> Option<()> {
+    let error = record.public.as_ref()?.error.as_ref()?;
+    let number = error
+        .message
+        .split("statement ")
+        .find_map(|rest| rest.split_once(" of the source")?.0.parse().ok())?;
+    let cause = error.message.split(' ').find_map(ErrorCode::find);
+    let blocker = record
+        .stops
+        .get_or_insert_default()
+        .blocker
+        .get_or_insert_default();
+    (blocker.statement, blocker.cause) = (number, cause.map(|code| code.to_string()).unwrap_or_default());
+    Some(())
+}
+
+#[cfg(test)]
+mod tests {
+    use oms_proto::v1::{ErrorInfo, Project};
+
+    use super::*;
+
+    #[test]
+    fn a_waiting_statement_gets_its_number_and_cause() {
+        let blocker = |message: &str| {
+            let error = ErrorInfo {
+                message: message.to_owned(),
+                ..Default::default()
+            };
+            let mut record = ProjectRecord {
+                public: Some(Project {
+                    error: Some(error),
+                    ..Default::default()
+                }),
+                ..Default::default()
+            };
+            number_waiting_statement(&mut record);
+            record
+                .stops?
+                .blocker
+                .map(|blocker| (blocker.statement, blocker.cause))
+        };
+        let waits = "a statement waits: statement 12 of the source, ending at 0-1-9: DROP DATABASE d: OMS-SCHEMA-0003 it is dropped";
+        assert_eq!(blocker(waits), Some((12, "OMS-SCHEMA-0003".to_owned())));
+        assert_eq!(blocker("the statement failed"), None);
     }
 }

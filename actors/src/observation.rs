@@ -55,6 +55,8 @@ pub struct Progress {
     pub committed: Option<ApplyCheckpoint>,
     /// Incremental synchronization: the copy of a table needs the log from before `applied`.
     pub holds_log: bool,
+    /// A copy pauses under back pressure.
+    pub held_back: bool,
     /// Of anti-entropy.
     pub anti_entropy: Option<Box<AntiEntropyProgress>>,
     /// A description of the current work.

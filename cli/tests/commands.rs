@@ -88,6 +88,8 @@ fn full() -> DaemonScript {
             ..Default::default()
         }],
         items: vec![PrecheckItem {
+            unchecked: false,
+            read_only: false,
             key: "DB_TIME_SYNC".into(),
             side: Side::Both as i32,
             status: PrecheckStatus::Failed as i32,

@@ -21,7 +21,10 @@ use oms_proto::{
 
 use crate::{
     MetadataStore,
-    prechecks::{items::precheck_items, value_scan::ValueScan},
+    prechecks::{
+        items::{UNCHECKED_PREFIX, precheck_items},
+        value_scan::ValueScan,
+    },
 };
 
 const DEFAULT_BUDGET: Duration = Duration::from_secs(60);
@@ -209,11 +212,12 @@ impl Assessor<'_> {
         if item.key == "DB_SCHEMA_CONVERSION" || precedes_import && has_imported {
             return;
         }
-        let (severity, message) = match (item.status(), item.message.strip_prefix("not checked: ")) {
-            (PrecheckStatus::Passed, _) => return,
-            (PrecheckStatus::Failed, _) => (FindingSeverity::Blocker, item.message.as_str()),
-            (_, Some(reason)) => (FindingSeverity::NotChecked, reason),
-            (_, None) => (FindingSeverity::Warning, item.message.as_str()),
+        let message = item.message.trim_start_matches(UNCHECKED_PREFIX);
+        let severity = match item.status() {
+            PrecheckStatus::Passed => return,
+            PrecheckStatus::Failed => FindingSeverity::Blocker,
+            _ if item.unchecked => FindingSeverity::NotChecked,
+            _ => FindingSeverity::Warning,
         };
         let title = match item.side() {
             Side::Source | Side::Destination => format!("at the {}: {message}", item.side().name()),

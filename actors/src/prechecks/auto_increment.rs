@@ -95,8 +95,7 @@ pub async fn two_way_auto_increment(
         match site.auto_increment(&tables).await {
             Ok(settings) => sites.push((end.record.name.clone(), settings)),
             Err(failure) => {
-                let mut unknown = PrecheckItem::failed(KEY, PrecheckSide::Both, &failure, "");
-                unknown.status = PrecheckStatus::NotChecked;
+                let unknown = PrecheckItem::unchecked(KEY, PrecheckSide::Both, &failure, "");
                 return Some(api_item(&unknown, &[]));
             }
         }

@@ -66,6 +66,7 @@ pub(crate) async fn item(scope: &CascadeScope, source: &dyn Source, tables: &[Ta
         code: None,
         message: String::new(),
         action: String::new(),
+        read_only: false,
     };
     item.message = match judged.await {
         Ok(None) => "changes made by foreign keys are logged by this source".to_owned(),
@@ -90,7 +91,7 @@ pub(crate) async fn item(scope: &CascadeScope, source: &dyn Source, tables: &[Ta
         }
         // Other items say what is wrong with the tables; incremental synchronization judges the keys again.
         Err(failure) => {
-            item.status = PrecheckStatus::NotChecked;
+            (item.status, item.code) = (PrecheckStatus::NotChecked, Some(failure.code()));
             format!("the tables could not be read: {}", failure.detail())
         }
     };

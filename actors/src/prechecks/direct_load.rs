@@ -30,7 +30,7 @@ pub(crate) async fn item(
             (item.status, item.message) = (PrecheckStatus::Warning, message);
             item.action = "No action is needed: these tables are copied by chunks.".to_owned();
         }
-        Err(failure) => (item.status, item.message) = (PrecheckStatus::NotChecked, failure.text()),
+        Err(failure) => item = PrecheckItem::unchecked(item.key, item.side, &failure, ""),
     }
     Some(item)
 }

@@ -36,7 +36,9 @@ pub(crate) async fn item(
             format!("these tables hold rows: {}", listed(&names)),
             advice,
         ),
-        Err(failure) => (PrecheckStatus::NotChecked, failure.text(), ""),
+        Err(failure) => {
+            return PrecheckItem::unchecked("DB_TABLE_EMPTY", PrecheckSide::Destination, &failure, "");
+        }
     };
     PrecheckItem {
         key: "DB_TABLE_EMPTY",
@@ -46,6 +48,7 @@ pub(crate) async fn item(
         code: None,
         message,
         action: action.to_owned(),
+        read_only: false,
     }
 }
 

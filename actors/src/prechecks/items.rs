@@ -27,6 +27,9 @@ use super::{
     retry::PrecheckRetries, topic_rows,
 };
 
+/// Begins the message of an item that was not checked.
+pub(crate) const UNCHECKED_PREFIX: &str = "not checked: ";
+
 /// Runs all prechecks that change nothing of the user's, and gives their items as the API shows them.
 ///
 /// # Errors
@@ -43,7 +46,7 @@ pub async fn precheck_items(
         // The servers' clocks are compared with this time.
         let now_us = now_us.saturating_add(i64::try_from(began.elapsed().as_micros()).unwrap_or_default());
         let items = Box::pin(check_once(spec, source, destination, selection, now_us)).await?;
-        if !retries.should_repeat(&items).await {
+        if !retries.should_repeat(&items, began.elapsed()).await {
             break items;
         }
     };
@@ -241,6 +244,7 @@ async fn start(spec: &ProjectSpec, source: &dyn SourceDatabase, plan: &PrecheckP
         code,
         message,
         action: action.to_owned(),
+        read_only: false,
     }
 }
 
@@ -255,10 +259,13 @@ fn conversions(planned: Result<SchemaPlan, Failure>, spec: &ProjectSpec) -> Prec
         code: None,
         message,
         action: action.to_owned(),
+        read_only: false,
     };
     let plan = match planned {
         Ok(plan) => plan,
-        Err(f) => return item(PrecheckStatus::NotChecked, f.text(), ""),
+        Err(f) => {
+            return PrecheckItem::unchecked("DB_SCHEMA_CONVERSION", PrecheckSide::Both, &f, "").skippable();
+        }
     };
     let (mut refused, mut lossy) = (Vec::new(), Vec::new());
     for object in plan.objects {
@@ -300,7 +307,7 @@ pub(crate) fn api_item(item: &PrecheckItem, skipped: &[String]) -> v1::PrecheckI
         PrecheckStatus::Failed => v1::PrecheckStatus::Skipped,
     };
     let unchecked = if item.status == PrecheckStatus::NotChecked {
-        "not checked: "
+        UNCHECKED_PREFIX
     } else {
         ""
     };
@@ -316,5 +323,7 @@ pub(crate) fn api_item(item: &PrecheckItem, skipped: &[String]) -> v1::PrecheckI
         skippable: item.skippable,
         message: format!("{unchecked}{code}{}", item.message),
         action: item.action.clone(),
+        unchecked: item.status == PrecheckStatus::NotChecked,
+        read_only: item.read_only,
     }
 }

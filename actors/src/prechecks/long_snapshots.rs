@@ -42,6 +42,7 @@ pub(crate) async fn item(
             listed(&found)
         ),
         action: code.action().to_owned(),
+        read_only: false,
     })
 }
 

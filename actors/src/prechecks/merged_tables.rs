@@ -29,6 +29,7 @@ pub(crate) async fn items(
         code,
         message,
         action: action.to_owned(),
+        read_only: false,
     };
     let looked = async {
         let shaped = TransformedSource::new(source, table_transforms(spec, selection));
@@ -81,6 +82,7 @@ async fn common_keys(
         code,
         message,
         action: action.to_owned(),
+        read_only: false,
     };
     let mut common = Vec::new();
     for (first, all) in merged.iter() {
@@ -97,7 +99,14 @@ async fn common_keys(
                 let names: Vec<String> = all.iter().map(ToString::to_string).collect();
                 common.push(names.join(", "));
             }
-            Err(failure) => return item(PrecheckStatus::NotChecked, None, failure.text(), ""),
+            Err(failure) => {
+                return item(
+                    PrecheckStatus::NotChecked,
+                    Some(failure.code()),
+                    failure.text(),
+                    "",
+                );
+            }
         }
     }
     if common.is_empty() {

@@ -5,24 +5,11 @@ use std::time::Duration;
 use oms_core::{Backoff, PrecheckItem, PrecheckStatus, codes};
 
 const MAX_RETRIES: u32 = 3;
+/// A login that fails only after this long has timed out.
+const SLOW_LOGIN: Duration = Duration::from_secs(5);
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(1));
 
-/// Texts of the system, the drivers and the servers for a lost connection. Its error code is also that of a server that is down.
-const LOST_CONNECTION_PHRASES: [&str; 12] = [
-    "connection reset",
-    "connection closed",
-    "connection broke",
-    "connection was killed",
-    "lost connection",
-    "terminating connection",
-    "broken pipe",
-    "it broke",
-    "is closed",
-    "was closed",
-    "early eof",
-    "unexpected end of file",
-];
-/// Causes that are reported at once, whatever text surrounds them.
+/// The operating system's texts for a server that is down, which is reported at once. Its code is also that of a lost connection.
 const SERVER_DOWN_PHRASES: [&str; 2] = ["connection refused", "timed out"];
 
 /// Counts the retries of one check.
@@ -31,8 +18,11 @@ pub(crate) struct PrecheckRetries(u32);
 
 impl PrecheckRetries {
     /// Whether the check that gave these items is to run again. If so, returns after the back-off.
-    pub(crate) async fn should_repeat(&mut self, items: &[PrecheckItem]) -> bool {
-        let lost = items.iter().find(|item| lost_connection(item));
+    pub(crate) async fn should_repeat(&mut self, items: &[PrecheckItem], took: Duration) -> bool {
+        let has_timed_out = |item: &PrecheckItem| took > SLOW_LOGIN && item.key.ends_with("_CONNECT");
+        let lost = items
+            .iter()
+            .find(|item| lost_connection(item) && !has_timed_out(item));
         let Some(item) = lost.filter(|_| self.0 < MAX_RETRIES) else {
             return false;
         };
@@ -45,15 +35,12 @@ impl PrecheckRetries {
 
 fn lost_connection(item: &PrecheckItem) -> bool {
     let message = item.message.to_ascii_lowercase();
-    // An item that was not checked has the error's text without its code.
+
     let is_unreachable = [codes::src::UNREACHABLE, codes::dst::UNREACHABLE]
         .into_iter()
-        .any(|code| item.code == Some(code) || message.contains(code.title()));
+        .any(|code| item.code == Some(code));
     item.status != PrecheckStatus::Passed
         && is_unreachable
-        && LOST_CONNECTION_PHRASES
-            .into_iter()
-            .any(|text| message.contains(text))
         && !SERVER_DOWN_PHRASES.into_iter().any(|text| message.contains(text))
 }
 
@@ -83,7 +70,7 @@ mod tests {
                 "",
             )];
             let mut retries = PrecheckRetries::default();
-            while retries.should_repeat(&items).await {}
+            while retries.should_repeat(&items, Duration::ZERO).await {}
             assert_eq!(retries.0, expected, "{detail}");
         }
     }

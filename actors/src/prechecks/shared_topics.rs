@@ -120,6 +120,7 @@ pub fn shared_topics_item(
         code,
         message,
         action: action.to_owned(),
+        read_only: false,
     };
     let skipped = spec
         .precheck

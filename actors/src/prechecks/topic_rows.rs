@@ -90,11 +90,10 @@ pub(crate) async fn items(
         }
         Err(failure) => {
             let action = "Let the account describe the topics' settings.";
-            items.push(PrecheckItem {
-                status: PrecheckStatus::NotChecked,
-                ..PrecheckItem::failed(COMPACTION_KEY, PrecheckSide::Destination, &failure, action)
-                    .skippable()
-            });
+            items.push(
+                PrecheckItem::unchecked(COMPACTION_KEY, PrecheckSide::Destination, &failure, action)
+                    .skippable(),
+            );
         }
     }
     items

@@ -174,6 +174,7 @@ pub(crate) fn step_progress(o: &ComponentObservation) -> StepProgress {
         source_time_ms: p.source_time_ms,
         lag_crossed_at_ms: p.lag_crossed_at_ms,
         retried_at_ms: p.retried_at_ms,
+        held_back: p.held_back,
         reading_ms: p.reading_ms,
         writing_ms: p.writing_ms,
         commits: p.commits,

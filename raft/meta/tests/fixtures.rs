@@ -184,6 +184,8 @@ fn converted_object() -> v1::SchemaObject {
 
 fn item() -> v1::PrecheckItem {
     v1::PrecheckItem {
+        unchecked: false,
+        read_only: false,
         key: "DB_TIME_SYNC".into(),
         side: v1::Side::Both as i32,
         status: v1::PrecheckStatus::Failed as i32,

@@ -1,8 +1,6 @@
 //! Prechecks of a RocketMQ destination.
 
-use oms_core::{
-    Failure, MessageSink as _, PrecheckItem, PrecheckSide, PrecheckStatus, TableNameMapping, codes, listed,
-};
+use oms_core::{Failure, MessageSink as _, PrecheckItem, PrecheckSide, TableNameMapping, codes, listed};
 use oms_plan::{OversizePolicy, PublishedTable, as_kafka_options, oversized, published_to_rocketmq, topics};
 use oms_proto::v1::RocketmqOptions;
 
@@ -98,16 +96,13 @@ async fn message_size(sink: &RocketmqSink, options: &RocketmqOptions) -> Prechec
             );
         }
         Err(failure) => {
-            return PrecheckItem {
-                status: PrecheckStatus::NotChecked,
-                ..PrecheckItem::failed(
-                    key,
-                    PrecheckSide::Destination,
-                    &failure,
-                    "Let the account read the brokers' settings.",
-                )
-                .skippable()
-            };
+            return PrecheckItem::unchecked(
+                key,
+                PrecheckSide::Destination,
+                &failure,
+                "Let the account read the brokers' settings.",
+            )
+            .skippable();
         }
     };
     match oversized(&as_kafka_options(options)) {

@@ -275,6 +275,7 @@ fn publish(context: &Context, importer: &Importer, left_out: Option<&FilterCount
                 message,
                 fields: Box::new(fields),
             });
+        p.held_back = held_back.is_some() && !running.is_empty();
         p.detail = match held_back.filter(|_| !running.is_empty()) {
             Some(reason) => format!("held back: {reason}"),
             None => running.join(", ") + &left_out_summary(left_out),

@@ -2,6 +2,8 @@
 
 mod values;
 
+use std::time::Duration;
+
 use async_trait::async_trait;
 use oms_connector::DataSource;
 use oms_core::{ClaimToken, Failure, PrecheckSide, TableName, codes};
@@ -39,11 +41,7 @@ fn read_only_for_others(items: &mut [v1::PrecheckItem], loops: &[v1::PrecheckIte
     let writes = loops
         .iter()
         .any(|i| at_destination(i) && i.status() == v1::PrecheckStatus::Passed);
-    let refused = |i: &&mut v1::PrecheckItem| {
-        i.key == "DB_SERVICE_STATUS"
-            && at_destination(i)
-            && i.message.contains("the destination is read-only")
-    };
+    let refused = |i: &&mut v1::PrecheckItem| at_destination(i) && i.read_only;
     for item in items.iter_mut().filter(refused).filter(|_| writes) {
         item.set_status(v1::PrecheckStatus::Passed);
         item.action.clear();
@@ -128,7 +126,10 @@ impl Precheck {
                 epoch: context.epoch,
             };
             let item = end.as_source()?.loop_test(writer, side, &tables).await;
-            if !retries.should_repeat(std::slice::from_ref(&item)).await {
+            if !retries
+                .should_repeat(std::slice::from_ref(&item), Duration::ZERO)
+                .await
+            {
                 return Ok(api_item(&item, &[]));
             }
         }

@@ -25,8 +25,7 @@ use crate::{Context, Metadata, prechecks::items::precheck_items, switchover_ends
 
 /// The item about triggers on tables that are written. Those at the source are guarded at the end of `objects`, not before.
 pub(super) const TRIGGER_ITEM_KEY: &str = "DB_TRIGGER";
-/// Said of a server that is read-only and does not log what it replicates. One that a switchover has set read-only is no replica.
-const REPLICA_PHRASE: &str = "looks like a replica";
+
 /// Characters by which the id of a reverse project differs from those of its family.
 const OWN_ID_CHARS: usize = 7;
 /// Characters of a project's name that its reverse project takes over.
@@ -87,7 +86,7 @@ async fn failed_checks(
         .precheck_items
         .iter()
         .filter(|i| i.status() == PrecheckStatus::Failed && i.key != TRIGGER_ITEM_KEY)
-        .filter(|i| !(opened && i.side() == Side::Source && i.message.contains(REPLICA_PHRASE)));
+        .filter(|i| !(opened && i.side() == Side::Source && i.read_only));
     failed
         .map(|i| {
             let place = match i.side() {

@@ -132,7 +132,7 @@ fn is_far(r: &DiagnosisInput, link: Option<Link>, traffic: &ProgressInterval, co
 }
 
 fn import(r: &DiagnosisInput, reading: f64, writing: f64) -> BottleneckVerdict {
-    if r.worker.after.detail.starts_with("held back") {
+    if r.worker.after.held_back {
         (
             Bottleneck::Destination,
             "The destination or its replicas ask for a pause; `omsnode project show` says why.",

@@ -61,11 +61,7 @@ pub(super) async fn items(
 }
 
 fn warning(key: &'static str, message: String, action: &str) -> PrecheckItem {
-    PrecheckItem {
-        status: PrecheckStatus::Warning,
-        action: action.to_owned(),
-        ..PrecheckItem::passed(key, PrecheckSide::Destination, message)
-    }
+    PrecheckItem::warning(key, PrecheckSide::Destination, message, action)
 }
 
 /// Whether changes arrive exactly once, and what old brokers cannot carry.

@@ -13,7 +13,7 @@ pub(super) struct PrecheckCollector {
 
 impl PrecheckCollector {
     pub(super) fn passed(&mut self, key: &'static str, side: PrecheckSide, message: impl Into<String>) {
-        self.add(key, side, PrecheckStatus::Passed, false, None, message.into(), "");
+        self.push(PrecheckItem::passed(key, side, message));
     }
 
     pub(super) fn warning(
@@ -23,15 +23,7 @@ impl PrecheckCollector {
         message: impl Into<String>,
         action: &str,
     ) {
-        self.add(
-            key,
-            side,
-            PrecheckStatus::Warning,
-            false,
-            None,
-            message.into(),
-            action,
-        );
+        self.push(PrecheckItem::warning(key, side, message, action));
     }
 
     pub(super) fn failed(
@@ -42,15 +34,11 @@ impl PrecheckCollector {
         message: impl Into<String>,
         action: &str,
     ) {
-        self.add(
-            key,
-            side,
-            PrecheckStatus::Failed,
-            false,
-            Some(code),
-            message.into(),
-            action,
-        );
+        self.push(PrecheckItem {
+            status: PrecheckStatus::Failed,
+            code: Some(code),
+            ..PrecheckItem::warning(key, side, message, action)
+        });
     }
 
     pub(super) fn failed_skippable(
@@ -61,27 +49,18 @@ impl PrecheckCollector {
         message: impl Into<String>,
         action: &str,
     ) {
-        self.add(
-            key,
-            side,
-            PrecheckStatus::Failed,
-            true,
+        self.push(PrecheckItem {
+            status: PrecheckStatus::Failed,
             code,
-            message.into(),
-            action,
-        );
+            ..PrecheckItem::warning(key, side, message, action).skippable()
+        });
     }
 
     pub(super) fn not_checked(&mut self, key: &'static str, side: PrecheckSide, message: impl Into<String>) {
-        self.add(
-            key,
-            side,
-            PrecheckStatus::NotChecked,
-            false,
-            None,
-            message.into(),
-            "",
-        );
+        self.push(PrecheckItem {
+            status: PrecheckStatus::NotChecked,
+            ..PrecheckItem::passed(key, side, message)
+        });
     }
 
     /// The item fails as the failure says.
@@ -114,7 +93,19 @@ impl PrecheckCollector {
     }
 
     pub(super) fn push(&mut self, item: PrecheckItem) {
+        debug_assert!(
+            PRECHECK_KEYS.binary_search(&item.key).is_ok(),
+            "{} is not listed",
+            item.key
+        );
         self.items.push(item);
+    }
+
+    /// Notes whether the last item failed only because the server is read-only.
+    pub(super) fn set_read_only(&mut self, read_only: bool) {
+        if let Some(item) = self.items.last_mut() {
+            item.read_only = read_only;
+        }
     }
 
     pub(super) fn into_items(self) -> Vec<PrecheckItem> {
@@ -122,28 +113,6 @@ impl PrecheckCollector {
     }
 
     // The methods above all call this one.
-    #[allow(clippy::too_many_arguments)]
-    fn add(
-        &mut self,
-        key: &'static str,
-        side: PrecheckSide,
-        status: PrecheckStatus,
-        skippable: bool,
-        code: Option<ErrorCode>,
-        message: String,
-        action: &str,
-    ) {
-        debug_assert!(PRECHECK_KEYS.binary_search(&key).is_ok(), "{key} is not listed");
-        self.items.push(PrecheckItem {
-            key,
-            side,
-            status,
-            skippable,
-            code,
-            message,
-            action: action.to_owned(),
-        });
-    }
 }
 
 /// The first names, and how many more there are.

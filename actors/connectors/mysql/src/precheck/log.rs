@@ -207,6 +207,7 @@ fn evaluate_settings(
             let message =
                 format!("the server {role} and does not log what it replicates: log_slave_updates is OFF");
             ledger.failed_skippable(KEY, SOURCE, Some(codes::src::LOG_DISABLED), message, LOG_UPDATES);
+            ledger.set_read_only(!is_on("wsrep_on") && !matches!(found.replicates, ReplicaStatus::Yes));
         } else if found.replicates == ReplicaStatus::Perhaps {
             ledger.warning(
                 KEY,

@@ -234,6 +234,7 @@ async fn check_destination(
             "the destination is read-only",
             "Choose the primary, or set read_only=OFF.",
         );
+        ledger.set_read_only(true);
     } else {
         ledger.passed(
             "DB_SERVICE_STATUS",

@@ -62,10 +62,7 @@ pub(crate) async fn items(endpoint: &Endpoint, plan: &PrecheckPlan) -> Result<Ve
     let columns = match tables(&mut conn, plan).await {
         Ok(tables) => of_columns(&tables),
         // Other items say what to do.
-        Err(failure) => PrecheckItem {
-            status: PrecheckStatus::NotChecked,
-            ..PrecheckItem::passed(SERVICE, SOURCE, failure.text())
-        },
+        Err(failure) => PrecheckItem::unchecked(SERVICE, SOURCE, &failure, ""),
     };
     close(conn).await;
     Ok(vec![log, privilege, columns])

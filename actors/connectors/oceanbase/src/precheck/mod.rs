@@ -4,7 +4,7 @@ pub(crate) mod binlog;
 pub(crate) mod polling;
 
 use mysql_async::Conn;
-use oms_core::{Failure, PrecheckItem, PrecheckPlan, PrecheckSide, PrecheckStatus, TableName, TableSchema};
+use oms_core::{Failure, PrecheckItem, PrecheckPlan, PrecheckSide, TableName, TableSchema};
 use oms_mysql::{
     catalog::Catalog,
     connection::{Flavor, Side},
@@ -16,11 +16,7 @@ const SERVICE: &str = "DB_BINLOG_SERVICE";
 const SOURCE: PrecheckSide = PrecheckSide::Source;
 
 fn warning(key: &'static str, message: String, action: &str) -> PrecheckItem {
-    PrecheckItem {
-        status: PrecheckStatus::Warning,
-        action: action.to_owned(),
-        ..PrecheckItem::passed(key, SOURCE, message)
-    }
+    PrecheckItem::warning(key, SOURCE, message, action)
 }
 
 /// The items, or one that says why there are none.

@@ -123,11 +123,7 @@ fn failed(key: &'static str, failure: &Failure) -> PrecheckItem {
 }
 
 fn warning(key: &'static str, message: String, action: &str) -> PrecheckItem {
-    PrecheckItem {
-        status: PrecheckStatus::Warning,
-        action: action.to_owned(),
-        ..PrecheckItem::passed(key, SIDE, message)
-    }
+    PrecheckItem::warning(key, SIDE, message, action)
 }
 
 /// Passes when nothing is listed.

@@ -85,9 +85,5 @@ async fn setting(conn: &mut Conn, name: &'static str) -> Result<Option<String>, 
 }
 
 fn warning(key: &'static str, message: String, action: &str) -> PrecheckItem {
-    PrecheckItem {
-        status: PrecheckStatus::Warning,
-        action: action.to_owned(),
-        ..PrecheckItem::passed(key, SIDE, message)
-    }
+    PrecheckItem::warning(key, SIDE, message, action)
 }

@@ -56,6 +56,8 @@ pub struct PrecheckItem {
     pub message: String,
     /// The remedy; empty when passed.
     pub action: String,
+    /// The item failed only because the server is read-only, which a switchover may have caused.
+    pub read_only: bool,
 }
 
 impl PrecheckItem {
@@ -66,9 +68,27 @@ impl PrecheckItem {
             side,
             status: PrecheckStatus::Passed,
             skippable: false,
+            read_only: false,
             code: None,
             message: message.into(),
             action: String::new(),
+        }
+    }
+
+    /// An item that holds nothing up.
+    pub fn warning(key: &'static str, side: PrecheckSide, message: impl Into<String>, action: &str) -> Self {
+        Self {
+            status: PrecheckStatus::Warning,
+            action: action.to_owned(),
+            ..Self::passed(key, side, message)
+        }
+    }
+
+    /// An item that an error has kept from being checked.
+    pub fn unchecked(key: &'static str, side: PrecheckSide, failure: &Failure, action: &str) -> Self {
+        Self {
+            status: PrecheckStatus::NotChecked,
+            ..Self::failed(key, side, failure, action)
         }
     }
 
@@ -79,6 +99,7 @@ impl PrecheckItem {
             side,
             status: PrecheckStatus::Failed,
             skippable: false,
+            read_only: false,
             code: Some(failure.code()),
             message: failure.text(),
             action: action.to_owned(),
@@ -156,6 +177,7 @@ mod tests {
             code: None,
             message: String::new(),
             action: String::new(),
+            read_only: false,
         };
         let skip = ["db_x".to_owned()];
         assert!(item(PrecheckStatus::Failed, true).blocks(&[]));

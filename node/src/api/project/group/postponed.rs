@@ -30,7 +30,7 @@ pub(super) async fn item(
         false => PrecheckStatus::Failed,
     };
     let names: Vec<String> = objects.iter().map(label).collect();
-    Ok(Some(PrecheckItem {
+    Ok(Some(PrecheckItem { unchecked: false, read_only: false,
         key: KEY.to_owned(),
         side: Side::Both as i32,
         status: status as i32,

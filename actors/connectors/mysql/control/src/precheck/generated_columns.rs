@@ -27,10 +27,14 @@ pub(super) async fn item(destination: &Endpoint, plan: &PrecheckPlan, reverse: b
                 listed(&columns)
             ),
         ),
-        Err(failure) => (
-            PrecheckStatus::NotChecked,
-            format!("generated columns of the destination: {}", failure.text()),
-        ),
+        Err(failure) => {
+            return Some(PrecheckItem::unchecked(
+                "DB_TIMEZONE",
+                PrecheckSide::Destination,
+                &failure.context("generated columns of the destination"),
+                "",
+            ));
+        }
     };
     Some(PrecheckItem {
         key: "DB_TIMEZONE",
@@ -41,8 +45,7 @@ pub(super) async fn item(destination: &Endpoint, plan: &PrecheckPlan, reverse: b
         message,
         action: "Make them ordinary columns, which take the source's values. Nothing needs to be done if all sessions that \
                  write these tables at the source are in UTC: then skip this item."
-            .to_owned(),
-    })
+            .to_owned(), read_only: false })
 }
 
 async fn columns(destination: &Endpoint, plan: &PrecheckPlan) -> Result<Vec<String>, Failure> {

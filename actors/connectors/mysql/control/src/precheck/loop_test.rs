@@ -35,6 +35,7 @@ pub(crate) async fn item(
         code,
         message,
         action: action.to_owned(),
+        read_only: false,
     };
     if end.capabilities().loop_prevention == LoopPrevention::Journal {
         let detail =
@@ -87,8 +88,7 @@ fn unmarked_tables_item(side: PrecheckSide, tables: &[String]) -> PrecheckItem {
             listed(tables)
         ),
         action: "Convert them to InnoDB or remove them from the project. Reverse replication after a switchover needs neither."
-            .to_owned(),
-    }
+            .to_owned(), read_only: false }
 }
 
 /// The result of reading the marker back from the log.

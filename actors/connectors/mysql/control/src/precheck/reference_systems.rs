@@ -40,13 +40,17 @@ pub(super) async fn item(
         code: (status == PrecheckStatus::Failed).then_some(codes::dst::VALUE_NOT_REPRESENTABLE),
         message,
         action: action.to_owned(),
+        read_only: false,
     };
     match find_missing_srids(source, destination, plan).await {
-        Err(failure) => Some(item(
-            PrecheckStatus::NotChecked,
-            format!("SRIDs of geometry columns: {}", failure.text()),
-            "",
-        )),
+        Err(failure) => Some(PrecheckItem {
+            code: Some(failure.code()),
+            ..item(
+                PrecheckStatus::NotChecked,
+                format!("SRIDs of geometry columns: {}", failure.text()),
+                "",
+            )
+        }),
         Ok(found) if !found.refused.is_empty() => Some(item(
             PrecheckStatus::Failed,
             format!(

@@ -109,6 +109,7 @@ impl RehearsalFindings {
             code,
             message: message.join(". "),
             action: action.join(" "),
+            read_only: false,
         })
     }
 }

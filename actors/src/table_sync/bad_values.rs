@@ -13,7 +13,7 @@ use oms_core::{
 use oms_plan::{server_charsets, server_id};
 use serde::{Deserialize, Serialize};
 
-use super::{TableStates, failed_change::FailedChange, record::ParkCause};
+use super::{TableStates, failed_change::FailedChange, state::ParkCause};
 
 /// A change that was skipped. It is kept at the destination, because keys belong in no log and no metadata.
 #[derive(Clone, Debug, Serialize, Deserialize)]

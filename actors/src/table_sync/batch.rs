@@ -7,7 +7,8 @@ use oms_plan::CascadeTie;
 
 use super::{
     TableStates, edited_objects,
-    record::{CopyBatch, CopyMode, DetachedTable, ParkCause, TablePhase, rebuilt_table},
+    record::{CopyBatch, rebuilt_table},
+    state::{CopyMode, DetachedTable, ParkCause, TablePhase},
 };
 
 /// The present definitions of those of the tables that exist.

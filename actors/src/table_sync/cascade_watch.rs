@@ -13,11 +13,7 @@ use oms_core::{
 };
 use oms_plan::CascadeTie;
 
-use super::{
-    TableStates,
-    record::{TablePhase, TableStateRecord},
-    stale_topics::StaleTables,
-};
+use super::{TableStates, record::TableStateRecord, stale_topics::StaleTables, state::TablePhase};
 use crate::change_log::log_feed::LogEventSource;
 
 /// The foreign keys with unlogged actions, by their child tables.

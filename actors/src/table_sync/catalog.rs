@@ -9,8 +9,9 @@ use oms_plan::all_mappings;
 use super::{
     SchemaChangeRefusal, TableStates,
     policy::{edited_objects, not_rebuilt},
-    record::{CopyMode, DetachedTable, ParkCause, TablePhase, TableStateRecord},
+    record::TableStateRecord,
     selection::TableSelection,
+    state::{CopyMode, DetachedTable, ParkCause, TablePhase},
 };
 
 impl TableStates {

@@ -16,7 +16,8 @@ use super::{
     TableStates,
     catch_up::CatchUp,
     policy::StreamingTables,
-    record::{CopyMode, TablePhase, TableStateRecord, rebuilt_table},
+    record::{TableStateRecord, rebuilt_table},
+    state::{CopyMode, TablePhase},
     worker::{BatchMembers, TableWorker, WorkerProgress, is_outdated},
 };
 use crate::{Context, plural::counted};

@@ -7,7 +7,8 @@ use oms_core::{Claim, ClaimToken, DdlExecutor, Epoch, Failure, SinkOptions, Tabl
 
 use super::{
     TableStates, copy_component,
-    record::{CopyMode, TablePhase, rebuilt_table},
+    record::rebuilt_table,
+    state::{CopyMode, TablePhase},
 };
 use crate::{Context, ReportedFact, plural::counted};
 

@@ -4,7 +4,7 @@ use oms_core::Failure;
 
 use super::{
     TableStates,
-    record::{CopyMode, DetachedTable},
+    state::{CopyMode, DetachedTable},
 };
 
 impl TableStates {

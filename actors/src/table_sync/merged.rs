@@ -14,7 +14,7 @@ use super::{
     batch::present_tables,
     edited_objects,
     policy::not_rebuilt,
-    record::{CopyMode, DetachedTable, ParkCause, TablePhase},
+    state::{CopyMode, DetachedTable, ParkCause, TablePhase},
 };
 
 /// In the cause of shards that are parked until they are equal.

@@ -24,6 +24,7 @@ mod requests;
 mod selection;
 pub(crate) mod settings;
 mod stale_topics;
+mod state;
 mod states;
 pub(crate) mod stopped_sync;
 mod tied_repair;

@@ -13,7 +13,7 @@ use oms_proto::{
 use super::{
     TableStates,
     batch::present_tables,
-    record::{CopyMode, DetachedTable, ParkCause, TablePhase},
+    state::{CopyMode, DetachedTable, ParkCause, TablePhase},
 };
 use crate::definitions::ParsedDdl;
 

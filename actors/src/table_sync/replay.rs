@@ -5,7 +5,7 @@ use oms_plan::CascadeTie;
 
 use super::{
     TableStates,
-    record::{CopyMode, DetachedTable},
+    state::{CopyMode, DetachedTable},
 };
 
 impl TableStates {

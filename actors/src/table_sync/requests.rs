@@ -12,7 +12,8 @@ use oms_proto::{meta::TableRequest, v1::ComponentState};
 
 use super::{
     TableStates,
-    record::{CopyMode, DetachedTable, rebuilt_table},
+    record::rebuilt_table,
+    state::{CopyMode, DetachedTable},
 };
 
 /// Looks at whether the Store captures added tables, and the pause after each.

@@ -6,7 +6,7 @@ use oms_core::TableName;
 use oms_plan::{NewTables, all_mappings, table_name};
 use oms_proto::{meta::ProjectRecord, v1::ObjectState};
 
-use super::record::{DetachedTable, TableStateRecord};
+use super::{record::TableStateRecord, state::DetachedTable};
 
 pub(super) struct TableSelection<'a> {
     /// The tables whose rows move, with their destinations.

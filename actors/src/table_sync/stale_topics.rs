@@ -16,11 +16,7 @@ use oms_proto::{
     v1::{ObjectName, StaleTopic},
 };
 
-use super::{
-    TableStates,
-    record::{CopyMode, TableStateRecord},
-    worker::TableWorker,
-};
+use super::{TableStates, record::TableStateRecord, state::CopyMode, worker::TableWorker};
 use crate::definitions::{ParsedDdl, UnloggedRows};
 
 /// Tables, each with the reason why its topic is stale.

@@ -20,7 +20,8 @@ use parking_lot::Mutex;
 use super::{
     TableSyncSettings,
     policy::StreamingTables,
-    record::{CopyMode, DetachedTable, ParkCause, TablePhase, TableStateRecord},
+    record::TableStateRecord,
+    state::{CopyMode, DetachedTable, ParkCause, TablePhase},
 };
 use crate::{Context, ReportedFact};
 

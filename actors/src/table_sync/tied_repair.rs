@@ -12,9 +12,7 @@ use oms_core::{
 use oms_plan::{CascadeTie, tied_tables};
 
 use super::{
-    catch_up::CatchUp,
-    record::{CopyMode, TableStateRecord},
-    repair::move_checkpoint,
+    catch_up::CatchUp, record::TableStateRecord, repair::move_checkpoint, state::CopyMode,
     worker::TableWorker,
 };
 use crate::pairs::load_pairs;

@@ -2,7 +2,7 @@
 
 use oms_core::{Failure, Source, TablePair};
 
-use super::{record::CopyMode, worker::TableWorker};
+use super::{state::CopyMode, worker::TableWorker};
 use crate::plural::counted;
 
 impl TableWorker {

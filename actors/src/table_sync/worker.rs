@@ -22,8 +22,9 @@ use super::{
     copy_component,
     import_log::ImportLogSettings,
     import_summary::verdict,
-    record::{CopyBatch, CopyMode, DetachedTable, TablePhase, TableStateRecord, rebuilt_table},
+    record::{CopyBatch, TableStateRecord, rebuilt_table},
     repair::{TableRepair, move_checkpoint},
+    state::{CopyMode, DetachedTable, TablePhase},
     tied_repair::TiedTables,
 };
 use crate::{

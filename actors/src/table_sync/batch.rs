@@ -8,7 +8,7 @@ use oms_plan::CascadeTie;
 use super::{
     TableStates, edited_objects,
     record::{CopyBatch, rebuilt_table},
-    state::{CopyMode, DetachedTable, ParkCause, TablePhase},
+    state::{CopyMode, DetachedTable, ParkCause},
 };
 
 /// The present definitions of those of the tables that exist.
@@ -66,12 +66,11 @@ impl TableStates {
                             ..ParkCause::from(&Failure::new(codes::apply::TABLE_NOT_STREAMING, message))
                         };
                         let table = own.cloned().or_else(|| follower(child, (parent, leader)))?;
-                        let phase = TablePhase::Parked(cause);
-                        Some((child.clone(), DetachedTable { phase, ..table }))
+                        Some((child.clone(), table.parked(cause)))
                     }
                     // The main stream no longer sees the actions on it.
-                    (Some(own), Some(leader)) if own.is_streamed && !leader.is_streamed => {
-                        Some((child.clone(), own.clone()))
+                    (Some(own), Some(leader)) if own.is_streamed() && !leader.is_streamed() => {
+                        Some((child.clone(), own.clone().left_out()))
                     }
                     (None, Some(leader)) => Some((child.clone(), follower(child, (parent, leader))?)),
                     (Some(leader), None) if !leader.is_parked() => {
@@ -106,13 +105,13 @@ impl TableStates {
         for ((name, table), existing) in waiting.iter().zip(sink.load_tables(&destinations).await?) {
             let to = &table.destination;
             let is_twin =
-                table.is_new && !self.settings.merges && !taken.insert(to.to_string().to_lowercase());
-            if table.is_new && (existing.is_some() || is_twin) {
+                table.is_new() && !self.settings.merges && !taken.insert(to.to_string().to_lowercase());
+            if table.is_new() && (existing.is_some() || is_twin) {
                 let message = format!("{name} is new, and its name at the destination, {to}, is taken");
                 return Err(Failure::new(codes::apply::TABLE_NOT_STREAMING, message).of_table(name));
             } else if existing.is_none() {
                 missing.insert(TableName::clone(name));
-            } else if table.must_be_empty && sink.has_rows(to).await? {
+            } else if table.is_added() && sink.has_rows(to).await? {
                 if !self.accepts_rows()? {
                     let message = format!("{to} holds rows");
                     return Err(Failure::new(codes::import::DESTINATION_NOT_EMPTY, message).of_table(name));
@@ -129,11 +128,7 @@ impl TableStates {
     /// With [`Failure::table`] if one of them cannot be copied.
     pub(super) async fn begin_batch(&self, from: &Position) -> Result<(), Failure> {
         let (record, source) = (self.record(), (self.settings.source)(None)?);
-        let waiting = || {
-            record
-                .in_phase(TablePhase::Waiting)
-                .filter(|(_, table)| !table.is_view)
-        };
+        let waiting = || record.waiting().filter(|(_, table)| !table.is_view);
         let names: Vec<TableName> = waiting().map(|(name, _)| name.clone()).collect();
         if names.is_empty() {
             return self.replace_views().await;
@@ -174,18 +169,13 @@ impl TableStates {
             );
             return Err(Failure::new(codes::apply::TABLE_NOT_STREAMING, message).of_table(name));
         }
-        let needing_repair: BTreeSet<TableName> = present
-            .iter()
-            .filter(|(_, table)| record.needs_unrequested_repair(table))
-            .map(|(name, _)| TableName::clone(name))
-            .collect();
         let (created, kept) = self.missing_tables(&present).await?;
         let (mut dropped, mut unborn, mut given_back) = (BTreeSet::new(), Vec::new(), Vec::new());
         for (name, table) in &absent {
             let name = TableName::clone(name);
-            match (table.may_be_gone, table.is_new) {
+            match (table.may_be_gone, table.is_new()) {
                 // The main stream has yet to see what became of it.
-                (false, _) if table.is_streamed => given_back.push(name),
+                (false, _) if table.is_streamed() => given_back.push(name),
                 (false, _) => {
                     return Err(Failure::new(codes::src::TABLE_MISSING, name.to_string()).of_table(&name));
                 }
@@ -207,57 +197,47 @@ impl TableStates {
         self.report_gone(unborn.clone()).await?;
         let publishes = self.settings.publishes();
         let repairs_after_rebuild = !self.settings.removals.rebuilds && self.can_repair_topics()?;
+        let (mut modes, mut repaired_next) = (BTreeMap::new(), BTreeSet::new());
+        for (name, table) in
+            waiting().filter(|(name, _)| has_key.contains_key(name) || dropped.contains(name))
+        {
+            let has_key = has_key.get(name) == Some(&true);
+            // Consumers can match rows only by a key, and only if they have got all changes. Of an added table they have none.
+            let needs_truncate = publishes && !(table.is_added() || has_key && table.is_streamed());
+            let mode = match table.mode {
+                _ if dropped.contains(name) || created.contains(name) || needs_truncate => CopyMode::Rebuild,
+                CopyMode::Changes if !record.needs_unrequested_repair(table) => CopyMode::Changes,
+                mode if !has_key => mode.max(CopyMode::Recopy),
+                CopyMode::Changes => CopyMode::Repair,
+                CopyMode::Recopy if record.kept.contains(name) || kept.contains(name) => CopyMode::Repair,
+                mode => mode,
+            };
+            let has_all_changes = self
+                .settings
+                .cascades
+                .choices
+                .get(name)
+                .is_none_or(|c| c.changes.is_all());
+            if repairs_after_rebuild && has_key && has_all_changes && mode == CopyMode::Rebuild {
+                repaired_next.insert(name.clone());
+            }
+            modes.insert(name.clone(), mode);
+        }
+        let batch = CopyBatch {
+            number: record.last_batch + 1,
+            from: from.clone(),
+            ties,
+            dropped,
+            hidden,
+            swap: None,
+        };
         self.update(|record| {
             record
                 .tables
                 .retain(|name, _| !unborn.contains(name) && !given_back.contains(name));
             record.kept.extend(kept);
-            let new = record
-                .tables
-                .iter()
-                .filter(|(_, table)| publishes && table.is_new);
-            record.first_copies = new.map(|(name, _)| name.clone()).collect();
-            record.repaired_next.clear();
-            let is_member = |name: &TableName| has_key.contains_key(name) || dropped.contains(name);
-            for (name, table) in record.tables.iter_mut().filter(|(name, _)| is_member(name)) {
-                let has_key = has_key.get(name) == Some(&true);
-                // Consumers can match rows only by a key, and only if they have got all changes. Of an added table they
-                // have none.
-                let needs_truncate = publishes && !(table.must_be_empty || has_key && table.is_streamed);
-                if needing_repair.contains(name) {
-                    table.mode = CopyMode::Repair;
-                }
-                if dropped.contains(name) || created.contains(name) || needs_truncate {
-                    table.mode = CopyMode::Rebuild;
-                } else if !has_key && table.mode != CopyMode::Changes {
-                    table.mode = table.mode.max(CopyMode::Recopy);
-                } else if table.mode == CopyMode::Recopy && record.kept.contains(name) {
-                    table.mode = CopyMode::Repair;
-                }
-                let has_all_changes = self
-                    .settings
-                    .cascades
-                    .choices
-                    .get(name)
-                    .is_none_or(|c| c.changes.is_all());
-                if repairs_after_rebuild && has_key && has_all_changes && table.mode == CopyMode::Rebuild {
-                    record.repaired_next.insert(name.clone());
-                }
-                (table.phase, table.is_streamed, table.must_be_empty) = (TablePhase::Copying, false, false);
-                // Consumers get rows of it now, so they must be notified if it is dropped.
-                table.is_new &= !publishes;
-            }
-            if !has_key.is_empty() || !dropped.is_empty() {
-                record.last_batch += 1;
-                record.batch = Some(CopyBatch {
-                    number: record.last_batch,
-                    from: from.clone(),
-                    ties,
-                    dropped,
-                    hidden,
-                    swap: None,
-                });
-            }
+            record.repaired_next = repaired_next;
+            record.begin_batch(batch, &modes, publishes);
         })
         .await
         .map(drop)
@@ -267,7 +247,7 @@ impl TableStates {
     async fn replace_views(&self) -> Result<(), Failure> {
         let record = self.record();
         let rebuilt = record
-            .in_phase(TablePhase::Waiting)
+            .waiting()
             .filter(|(_, view)| view.mode == CopyMode::Rebuild);
         let views: Vec<_> = rebuilt
             .map(|(name, view)| rebuilt_table(name, view, view.may_be_gone))
@@ -285,7 +265,7 @@ impl TableStates {
                 .into_iter()
                 .for_each(|warning| context.log.warn(warning));
         }
-        self.update(|record| record.tables.retain(|_, view| view.phase != TablePhase::Waiting))
+        self.update(|record| record.tables.retain(|_, view| !view.awaits_batch()))
             .await
             .map(drop)
     }

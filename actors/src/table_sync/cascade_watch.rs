@@ -51,11 +51,11 @@ impl TableStates {
         let record = self.record();
         let was_skipped = |parent: &TableName| {
             let state = record.tables.get(parent);
-            state.is_some_and(|t| t.phase == TablePhase::Waiting && !t.is_streamed && !t.must_be_empty)
+            state.is_some_and(|t| t.phase == TablePhase::Waiting && !t.is_added())
         };
         let mut ties: Vec<CascadeTie> = Vec::new();
         for (child, keys) in &record.unlogged_keys {
-            if record.tables.get(child).is_none_or(|table| table.is_streamed) {
+            if record.tables.get(child).is_none_or(|table| table.is_streamed()) {
                 let keys = keys.iter().filter(|key| was_skipped(&key.parent));
                 ties.extend(keys.map(|key| (child.clone(), key.parent.clone())));
             }

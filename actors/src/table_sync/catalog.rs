@@ -11,7 +11,7 @@ use super::{
     policy::{edited_objects, not_rebuilt},
     record::TableStateRecord,
     selection::TableSelection,
-    state::{CopyMode, DetachedTable, ParkCause, TablePhase},
+    state::{CopyMode, DetachedTable, ParkCause},
 };
 
 impl TableStates {
@@ -141,7 +141,7 @@ impl TableStates {
         };
         let is_due =
             |change: &SchemaChange| change.is_after(seen) && (table.is_gone || !is_requested(change));
-        let is_new = detached.map_or(!is_listed, |t| t.is_new);
+        let is_new = detached.map_or(!is_listed, |t| t.is_new());
         let change = table.redefinition().cloned().unwrap_or_else(|| {
             let effect = match table.is_gone {
                 true => SchemaEffect::Removal,
@@ -224,9 +224,7 @@ impl TableStates {
     /// Without `incremental.ddl: follow`: refuses to copy a table whose changes can no longer be decoded.
     pub(crate) async fn refuse_redefined(&self, catalog: &dyn ColumnChanges) -> Result<(), Failure> {
         let record = self.record();
-        let copied = record
-            .in_phase(TablePhase::Waiting)
-            .chain(record.in_phase(TablePhase::Copying));
+        let copied = record.waiting().chain(record.members());
         let names: Vec<TableName> = copied.map(|(name, _)| name.clone()).collect();
         if names.is_empty() {
             return Ok(());

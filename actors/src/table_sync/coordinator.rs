@@ -1,10 +1,6 @@
 //! Runs the table worker concurrently with the main apply stream, and pauses that stream when the worker needs it.
 
-use std::{
-    collections::BTreeSet,
-    sync::{Arc, atomic::Ordering},
-    time::Duration,
-};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use oms_apply::ApplyProgress;
 use oms_core::{ApplyCheckpoint, Failure, Position, TableName, TablePair, codes};
@@ -17,7 +13,7 @@ use super::{
     catch_up::CatchUp,
     policy::StreamingTables,
     record::{TableStateRecord, rebuilt_table},
-    state::{CopyMode, TablePhase},
+    state::CopyMode,
     worker::{BatchMembers, TableWorker, WorkerProgress, is_outdated},
 };
 use crate::{Context, plural::counted};
@@ -97,12 +93,11 @@ impl TableCoordinator {
             self.clean_up(context, &record).await?;
         }
         let Some(batch) = record.batch.clone() else {
-            self.states.is_catching_up.store(false, Ordering::Relaxed);
             // The worker would apply the transactions above the watermark again, to tables that no copy corrects.
             let needs_exact_start = record
                 .tables
                 .values()
-                .any(|t| t.is_streamed && t.mode == CopyMode::Changes);
+                .any(|t| t.is_streamed() && t.mode == CopyMode::Changes);
             if needs_exact_start && !checkpoint.above.is_empty() {
                 return Ok(false);
             }
@@ -154,7 +149,7 @@ impl TableCoordinator {
     /// Whether the next batch may begin at this position. While the source is down it may not, and captured changes are applied.
     async fn may_begin(&self, at: &Position) -> bool {
         let record = self.states.record();
-        if record.batch.is_some() || record.in_phase(TablePhase::Waiting).next().is_none() {
+        if record.batch.is_some() || record.waiting().next().is_none() {
             return false;
         }
         let known = self.start_after.lock().clone();
@@ -312,7 +307,7 @@ impl TableCoordinator {
             worker.members.as_ref().map_or(0, |members| members.tables.len()),
             "table",
         );
-        match self.states.is_catching_up.load(Ordering::Relaxed) {
+        match self.states.is_catching_up() {
             true => format!(", {tables} catching up"),
             false => format!(
                 ", copying {tables}: {}",
@@ -327,7 +322,7 @@ impl TableCoordinator {
         progress: watch::Receiver<ApplyProgress>,
         drain: &CancellationToken,
     ) -> Result<(), Failure> {
-        let mut was_catching_up = self.states.is_catching_up.load(Ordering::Relaxed);
+        let mut was_catching_up = self.states.is_catching_up();
         loop {
             tokio::time::sleep(POLL_INTERVAL).await;
             let now = progress.borrow().clone();
@@ -345,7 +340,7 @@ impl TableCoordinator {
             if may_begin || has_ended || !self.states.pending_requests()?.is_empty() {
                 drain.cancel();
             }
-            let is_catching_up = self.states.is_catching_up.load(Ordering::Relaxed);
+            let is_catching_up = self.states.is_catching_up();
             if std::mem::replace(&mut was_catching_up, is_catching_up) != is_catching_up {
                 self.states.report().await?;
             }

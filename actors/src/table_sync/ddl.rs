@@ -32,7 +32,7 @@ impl DetachedTableDdl {
         let mut touched: Vec<_> = record
             .tables
             .iter()
-            .filter(|(name, table)| !table.is_streamed && parsed.may_change(name))
+            .filter(|(name, table)| !table.is_streamed() && parsed.may_change(name))
             .collect();
         // A dropped table must be known as such, whatever was requested.
         touched.retain(|(_, table)| parsed.may_remove() || !table.was_requested_after(&ddl.position));

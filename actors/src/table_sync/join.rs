@@ -5,11 +5,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use oms_connector::RebuiltTable;
 use oms_core::{Claim, ClaimToken, DdlExecutor, Epoch, Failure, SinkOptions, TableName, TablePair};
 
-use super::{
-    TableStates, copy_component,
-    record::rebuilt_table,
-    state::{CopyMode, TablePhase},
-};
+use super::{TableStates, copy_component, record::rebuilt_table, state::CopyMode};
 use crate::{Context, ReportedFact, plural::counted};
 
 impl TableStates {
@@ -72,7 +68,7 @@ impl TableStates {
             swapped?.into_iter().for_each(|warning| context.log.warn(warning));
         }
         let joined: Vec<TableName> = record
-            .in_phase(TablePhase::Copying)
+            .members()
             .filter(|(_, table)| table.next_copy.is_none())
             .map(|(name, _)| name.clone())
             .collect();

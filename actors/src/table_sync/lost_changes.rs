@@ -13,10 +13,10 @@ impl TableStates {
         let (listed, now_ms) = (self.settings.selection()?.listed, self.settings.metadata.now_ms());
         self.update(|record| {
             for (name, destination) in listed {
-                let repaired =
-                    || DetachedTable::waiting(destination, CopyMode::Repair, reason.to_owned(), now_ms);
-                record.restart(&name);
-                record.tables.entry(name).or_insert_with(repaired).is_streamed = false;
+                record.miss_changes(
+                    &name,
+                    DetachedTable::waiting(destination, CopyMode::Repair, reason.to_owned(), now_ms),
+                );
             }
         })
         .await?;

@@ -17,9 +17,6 @@ use super::{
     state::{CopyMode, DetachedTable, ParkCause, TablePhase},
 };
 
-/// In the cause of shards that are parked until they are equal.
-const AWAIT_EQUALITY: &str = "the merged tables are copied once all have the same definition";
-
 /// A column that only some shards have. The destination's rows of the others hold its backfill value.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Backfill {
@@ -30,7 +27,7 @@ pub(super) struct Backfill {
 }
 
 fn awaits_equality(table: &DetachedTable) -> bool {
-    matches!(&table.phase, TablePhase::Parked(cause) if cause.message.contains(AWAIT_EQUALITY))
+    matches!(&table.phase, TablePhase::Parked(cause) if cause.awaits_equality)
 }
 
 /// The columns that only some shards have once the shards' due `changes` are made in place, or why they cannot be. A shard that adds
@@ -147,13 +144,16 @@ impl TableStates {
         let mut parked = Vec::new();
         for (destination, (name, table, shards)) in groups {
             if let Some(problem) = Box::pin(self.member_problem((destination, &shards), table.mode)).await? {
-                let message = format!("{AWAIT_EQUALITY}: {problem}");
+                let message =
+                    format!("the merged tables are copied once all have the same definition: {problem}");
                 let cause = ParkCause::from(&Failure::new(codes::schema::DEFINITION_DIFFERS, message));
-                let table = DetachedTable {
-                    phase: TablePhase::Parked(cause),
-                    ..table.clone()
-                };
-                parked.push((name.clone(), table));
+                parked.push((
+                    name.clone(),
+                    table.clone().parked(ParkCause {
+                        awaits_equality: true,
+                        ..cause
+                    }),
+                ));
             }
         }
         self.detach_all(parked).await
@@ -190,7 +190,7 @@ impl TableStates {
         let Some(destination) = selection.destination(name) else {
             return Ok(false);
         };
-        if group.len() < 2 || states.iter().any(|table| table.is_new) {
+        if group.len() < 2 || states.iter().any(|table| table.is_new()) {
             return Ok(false);
         }
         let is_plain = |project: &ProjectRecord| {
@@ -279,15 +279,9 @@ impl TableStates {
         if stays_parked {
             return Ok(());
         }
-        self.update(|record| {
-            let shards = record
-                .tables
-                .values_mut()
-                .filter(|t| t.destination == *destination);
-            shards.for_each(|table| table.phase = TablePhase::Waiting);
-        })
-        .await
-        .map(drop)
+        self.update(|record| record.release_merged(destination))
+            .await
+            .map(drop)
     }
 }
 

@@ -27,6 +27,7 @@ mod stale_topics;
 mod state;
 mod states;
 pub(crate) mod stopped_sync;
+mod stored;
 mod tied_repair;
 mod topic_repair;
 mod worker;

@@ -13,7 +13,7 @@ use oms_proto::{
 use super::{
     TableStates,
     batch::present_tables,
-    state::{CopyMode, DetachedTable, ParkCause, TablePhase},
+    state::{CopyMode, DetachedTable, ParkCause, TableOrigin},
 };
 use crate::definitions::ParsedDdl;
 
@@ -225,13 +225,19 @@ impl TableStates {
             let destination = selection.destination(name)?;
             let table = DetachedTable {
                 is_view: change.are_views,
-                is_new: !change.are_views && !selection.listed.contains_key(name),
+                origin: match change.are_views || selection.listed.contains_key(name) {
+                    true => TableOrigin::Replicated,
+                    false => TableOrigin::New,
+                },
                 may_expose,
                 may_be_gone: change.may_remove() && self.settings.new_tables.is_some(),
-                phase: cause.clone().map_or(TablePhase::Waiting, TablePhase::Parked),
+
                 ..DetachedTable::waiting(destination, CopyMode::Rebuild, change.description.clone(), now_ms)
             };
-            Some((name.clone(), table))
+            Some((
+                name.clone(),
+                cause.iter().cloned().fold(table, DetachedTable::parked),
+            ))
         };
         self.detach_all(change.objects.iter().filter_map(table).collect())
             .await
@@ -255,12 +261,9 @@ impl TableStates {
             return Err(failure);
         };
         let now_ms = self.settings.metadata.now_ms();
-        let table = DetachedTable {
-            phase: TablePhase::Parked(ParkCause::from(&failure)),
-            ..known.unwrap_or_else(|| {
-                DetachedTable::waiting(destination, CopyMode::Recopy, String::new(), now_ms)
-            })
-        };
+        let table = known
+            .unwrap_or_else(|| DetachedTable::waiting(destination, CopyMode::Recopy, String::new(), now_ms));
+        let table = table.parked(ParkCause::from(&failure));
         self.detach_all(vec![(name.clone(), table)]).await.map(drop)
     }
 
@@ -271,7 +274,7 @@ impl TableStates {
             record
                 .tables
                 .get(*name)
-                .is_some_and(|t| t.mode == CopyMode::Rebuild && !t.is_streamed)
+                .is_some_and(|t| t.mode == CopyMode::Rebuild && !t.is_streamed())
         };
         let Some(name) = failure.table().filter(|name| !passes && !is_left_out(name)) else {
             return self.park(failure).await;

@@ -16,7 +16,10 @@ impl TableStates {
     /// The tables that the main stream leaves out, at the source and in messages.
     pub(crate) fn detached_tables(&self) -> Vec<(TableName, TableName)> {
         let record = self.record();
-        let left_out = record.tables.iter().filter(|(_, t)| !t.is_streamed && !t.is_view);
+        let left_out = record
+            .tables
+            .iter()
+            .filter(|(_, t)| !t.is_streamed() && !t.is_view);
         left_out
             .map(|(name, table)| (name.clone(), table.destination.clone()))
             .collect()

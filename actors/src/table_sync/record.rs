@@ -7,7 +7,7 @@ use oms_core::{Failure, Position, RecordReader, RecordWriter, TableName, TableNa
 use oms_plan::CascadeTie;
 use serde::{Deserialize, Serialize};
 
-use super::state::{CopyMode, DetachedTable, ParkCause, TablePhase};
+use super::state::{CopyMode, DetachedTable, ParkCause};
 use crate::definitions::{compressed_parts, joined, pairs};
 
 /// The list of incremental synchronization's records that holds it.
@@ -75,8 +75,14 @@ impl TableStateRecord {
         writer.put(&compressed_parts(RECORD_LIST, self)?).await
     }
 
-    pub(super) fn in_phase(&self, phase: TablePhase) -> impl Iterator<Item = (&TableName, &DetachedTable)> {
-        self.tables.iter().filter(move |(_, table)| table.phase == phase)
+    /// The tables and views that wait for a batch.
+    pub(super) fn waiting(&self) -> impl Iterator<Item = (&TableName, &DetachedTable)> {
+        self.tables.iter().filter(|(_, table)| table.awaits_batch())
+    }
+
+    /// The tables of the batch.
+    pub(super) fn members(&self) -> impl Iterator<Item = (&TableName, &DetachedTable)> {
+        self.tables.iter().filter(|(_, table)| table.is_in_batch())
     }
 
     /// The tables of the batch, with one for all that are merged.
@@ -86,8 +92,7 @@ impl TableStateRecord {
                 .as_ref()
                 .is_some_and(|batch| batch.hidden.contains(name))
         };
-        self.in_phase(TablePhase::Copying)
-            .filter(move |(name, _)| !is_hidden(name))
+        self.members().filter(move |(name, _)| !is_hidden(name))
     }
 
     /// Whether a waiting table that was to get only its changes has missed some.
@@ -97,7 +102,7 @@ impl TableStateRecord {
                 .get(name)
                 .is_some_and(|shard| shard.destination == table.destination)
         };
-        table.mode == CopyMode::Changes && (!table.is_streamed || self.incomplete.keys().any(is_incomplete))
+        table.mode == CopyMode::Changes && (!table.is_streamed() || self.incomplete.keys().any(is_incomplete))
     }
 
     /// The tables of the batch that are replaced or dropped.
@@ -134,16 +139,6 @@ pub(crate) async fn restart_table_copies(
     let Some(mut record) = TableStateRecord::load(reader).await? else {
         return Ok(());
     };
-    record.batch = None;
-    record.seen_changes.clear();
-    record.seen_views.clear();
-    record.kept.clear();
-    for table in record.tables.values_mut() {
-        if !table.may_expose {
-            table.phase = TablePhase::Waiting;
-        }
-        (table.requested_at, table.is_new) = (None, false);
-        (table.must_be_empty, table.next_copy) = (false, None);
-    }
+    record.restart_capture();
     record.save(writer).await
 }

@@ -13,7 +13,7 @@ use oms_proto::{meta::TableRequest, v1::ComponentState};
 use super::{
     TableStates,
     record::rebuilt_table,
-    state::{CopyMode, DetachedTable},
+    state::{CopyMode, DetachedTable, TableOrigin},
 };
 
 /// Looks at whether the Store captures added tables, and the pause after each.
@@ -109,16 +109,22 @@ impl TableStates {
                 CopyMode::Changes => TIED_TO_REPAIR,
                 _ => "requested",
             };
+            // The rows that a failed attempt has left are the project's own.
+            let is_first_copy = is_added
+                && !self.was_published(&name)
+                && record.tables.get(&name).is_none_or(DetachedTable::is_added);
             let table = DetachedTable {
                 is_view: record.tables.get(&name).is_some_and(|table| table.is_view),
                 requested_at: (mode != CopyMode::Changes).then(|| now.clone()),
-                // The rows that a failed attempt has left are the project's own.
-                must_be_empty: is_added
-                    && !self.was_published(&name)
-                    && record.tables.get(&name).is_none_or(|table| table.must_be_empty),
+                origin: if is_first_copy {
+                    TableOrigin::Added
+                } else {
+                    TableOrigin::Replicated
+                },
                 ..DetachedTable::waiting(selection.destination(&name)?, mode, reason.to_owned(), now_ms)
             };
-            Some((name, table))
+            let stays = mode <= CopyMode::Repair && streamed.contains(&name);
+            Some((name, if stays { table.queued() } else { table }))
         };
         let is_resent = |(name, table): &(TableName, DetachedTable)| {
             let keeps_changes = matches!(table.mode, CopyMode::Repair | CopyMode::Recopy);
@@ -135,14 +141,11 @@ impl TableStates {
         self.update(|record| {
             record.last_request = last;
             for (name, table) in &requested {
-                if table.must_be_empty || !added.contains(name) && table.mode != CopyMode::Changes {
+                if table.is_added() || !added.contains(name) && table.mode != CopyMode::Changes {
                     record.kept.remove(name);
                 }
             }
             selection.detach(record, requested);
-            for (name, table) in &mut record.tables {
-                table.is_streamed |= table.mode <= CopyMode::Repair && streamed.contains(name);
-            }
             for (name, table) in resent {
                 record.resend(&name, table);
             }

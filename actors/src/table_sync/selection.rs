@@ -6,7 +6,10 @@ use oms_core::TableName;
 use oms_plan::{NewTables, all_mappings, table_name};
 use oms_proto::{meta::ProjectRecord, v1::ObjectState};
 
-use super::{record::TableStateRecord, state::DetachedTable};
+use super::{
+    record::TableStateRecord,
+    state::{DetachedTable, TableOrigin},
+};
 
 pub(super) struct TableSelection<'a> {
     /// The tables whose rows move, with their destinations.
@@ -88,19 +91,25 @@ impl<'a> TableSelection<'a> {
         let others = shards.iter().filter(|(name, _)| !named.contains(*name));
         let others: Vec<_> = others
             .filter_map(|(name, to)| {
-                let table = DetachedTable {
-                    is_new: false,
+                let mut table = DetachedTable {
                     may_be_gone: false,
                     ..DetachedTable::clone(leaders.get(to)?)
                 };
+                if table.is_new() {
+                    table.origin = TableOrigin::Replicated;
+                }
                 Some((TableName::clone(name), table))
             })
             .collect();
         for (_, table) in &mut tables {
             // The destination's table is that of the others.
-            table.is_new &= others
-                .iter()
-                .all(|(_, other)| other.destination != table.destination);
+            if table.is_new()
+                && others
+                    .iter()
+                    .any(|(_, other)| other.destination == table.destination)
+            {
+                table.origin = TableOrigin::Replicated;
+            }
         }
         for (name, table) in tables.into_iter().chain(others) {
             record.detach(&name, table);

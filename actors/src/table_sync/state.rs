@@ -1,12 +1,24 @@
 //! The states of a table, and all transitions between them.
+//!
+//! ```text
+//! streaming ──▶ Queued ───┐
+//!     │           │       ├─▶ Preparing ──▶ Filling ──▶ CatchingUp ──▶ streaming
+//!     │           ▼       │       │            │            │
+//!     ├───────▶ Waiting ──┘       └────────────┴────────────┴─▶ Waiting, after DDL or a lost log
+//!     │           ▲
+//!     └───────▶ Parked ◀── any state, after an error
+//! ```
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use oms_core::{ErrorFields, Failure, Position, TableName};
 use oms_plan::tied_tables;
 use serde::{Deserialize, Serialize};
 
-use super::record::TableStateRecord;
+use super::{
+    record::{CopyBatch, TableStateRecord},
+    stored::StoredTable,
+};
 
 /// The method that brings a table's rows up to date. Later variants include the earlier.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -22,13 +34,32 @@ pub(super) enum CopyMode {
     Rebuild,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
+/// The state of a table that is not simply streaming.
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum TablePhase {
+    /// The table waits for a batch, and the main stream applies its changes until then.
+    Queued,
+    /// The table waits for a batch, and its changes are skipped.
     Waiting,
-    /// It is in the batch, which copies it or catches up.
-    Copying,
+    /// The batch keeps the table, empties it, or creates its shadow table. From here on the change log keeps its changes.
+    Preparing,
+    /// The batch copies or compares the rows.
+    Filling,
+    /// The batch applies the changes since its start.
+    CatchingUp,
+    /// Changes are skipped until a request or a schema change lets the table wait.
     Parked(ParkCause),
+}
+
+/// The history of a table's name at the destination.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum TableOrigin {
+    /// The project has written the table.
+    Replicated,
+    /// The source has created the table, so one of this name at the destination is somebody else's.
+    New,
+    /// The user has added the table, so its rows at the destination are somebody else's.
+    Added,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,6 +71,9 @@ pub(super) struct ParkCause {
     pub(super) fields: Box<ErrorFields>,
     /// Set if it is parked only because this parent is.
     pub(super) parent: Option<TableName>,
+    /// The table is merged with others, and is copied once all have the same definition.
+    #[serde(default)]
+    pub(super) awaits_equality: bool,
 }
 
 impl From<&Failure> for ParkCause {
@@ -49,12 +83,14 @@ impl From<&Failure> for ParkCause {
             message: failure.text(),
             fields: Box::new(failure.fields()),
             parent: None,
+            awaits_equality: false,
         }
     }
 }
 
 /// A table or view that is not streaming.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "StoredTable", into = "StoredTable")]
 pub(super) struct DetachedTable {
     pub(super) destination: TableName,
     pub(super) is_view: bool,
@@ -63,23 +99,14 @@ pub(super) struct DetachedTable {
     /// Why it left, for people.
     pub(super) reason: String,
     pub(super) since_ms: i64,
-    /// The project has no such table at the destination, so one of this name is somebody else's.
-    pub(super) is_new: bool,
+    pub(super) origin: TableOrigin,
     /// The source has reported that it was dropped or renamed. Only then is a table dropped that the source does not show.
     pub(super) may_be_gone: bool,
     /// The user has asked for the copy, knowing the schema changes up to here.
     pub(super) requested_at: Option<Position>,
-    /// It was added to the project, so rows at the destination are somebody else's.
-    #[serde(default)]
-    pub(super) must_be_empty: bool,
-    /// The main stream applies its changes while it waits, so that none is skipped.
-    #[serde(default)]
-    pub(super) is_streamed: bool,
     /// To a queue: it has changed in its batch. That only sends its changes, and it then waits for this copy.
-    #[serde(default)]
     pub(super) next_copy: Option<CopyMode>,
     /// It may hold what a filter hid under another name, so only a request copies it.
-    #[serde(default)]
     pub(super) may_expose: bool,
 }
 
@@ -92,23 +119,67 @@ impl DetachedTable {
             phase: TablePhase::Waiting,
             reason,
             since_ms: now_ms,
-            is_new: false,
+            origin: TableOrigin::Replicated,
             may_be_gone: false,
             requested_at: None,
-            must_be_empty: false,
-            is_streamed: false,
             next_copy: None,
             may_expose: false,
         }
+    }
+
+    /// The table with its changes applied by the main stream until its batch begins.
+    pub(super) fn queued(self) -> Self {
+        Self {
+            phase: TablePhase::Queued,
+            ..self
+        }
+    }
+
+    /// The table with its changes skipped until its batch begins.
+    pub(super) fn left_out(self) -> Self {
+        Self {
+            phase: TablePhase::Waiting,
+            ..self
+        }
+    }
+
+    pub(super) fn parked(self, cause: ParkCause) -> Self {
+        Self {
+            phase: TablePhase::Parked(cause),
+            ..self
+        }
+    }
+
+    pub(super) fn is_streamed(&self) -> bool {
+        self.phase == TablePhase::Queued
+    }
+
+    pub(super) fn awaits_batch(&self) -> bool {
+        matches!(self.phase, TablePhase::Queued | TablePhase::Waiting)
+    }
+
+    pub(super) fn is_in_batch(&self) -> bool {
+        matches!(
+            self.phase,
+            TablePhase::Preparing | TablePhase::Filling | TablePhase::CatchingUp
+        )
     }
 
     pub(super) fn is_parked(&self) -> bool {
         matches!(self.phase, TablePhase::Parked(_))
     }
 
+    pub(super) fn is_new(&self) -> bool {
+        self.origin == TableOrigin::New
+    }
+
+    pub(super) fn is_added(&self) -> bool {
+        self.origin == TableOrigin::Added
+    }
+
     /// Whether the user's request took a schema change at this position into account.
     pub(super) fn was_requested_after(&self, change: &Position) -> bool {
-        !self.is_parked() && !self.is_streamed && self.requested_at.as_ref().is_some_and(|at| change <= at)
+        !self.is_parked() && !self.is_streamed() && self.requested_at.as_ref().is_some_and(|at| change <= at)
     }
 }
 
@@ -118,22 +189,14 @@ impl TableStateRecord {
         let Some(batch) = &self.batch else { return };
         let mut group = BTreeSet::from([name.clone()]);
         group = tied_tables(group, &batch.ties);
-        if self
-            .tables
-            .get(name)
-            .is_some_and(|table| table.phase == TablePhase::Copying)
-        {
+        if self.tables.get(name).is_some_and(|table| table.is_in_batch()) {
             for name in &group {
-                if let Some(table) = self
-                    .tables
-                    .get_mut(name)
-                    .filter(|t| t.phase == TablePhase::Copying)
-                {
+                if let Some(table) = self.tables.get_mut(name).filter(|t| t.is_in_batch()) {
                     (table.phase, table.next_copy) = (TablePhase::Waiting, None);
                 }
             }
         }
-        if self.in_phase(TablePhase::Copying).next().is_none() {
+        if self.members().next().is_none() {
             self.batch = None;
         }
     }
@@ -141,35 +204,99 @@ impl TableStateRecord {
     /// Gives a table this state in place of the one that it has.
     pub(super) fn detach(&mut self, name: &TableName, mut table: DetachedTable) {
         self.restart(name);
-        (table.is_streamed, table.next_copy) = (false, None);
+        table.next_copy = None;
         if let Some(earlier) = self.tables.get(name) {
-            table.must_be_empty |= earlier.must_be_empty && table.requested_at.is_none();
+            // A request is the user's word that the destination's table may be overwritten.
+            if table.origin == TableOrigin::Replicated && table.requested_at.is_none() {
+                table.origin = earlier.origin;
+            }
             table.since_ms = earlier.since_ms;
             table.may_be_gone |= earlier.may_be_gone;
-            table.is_new |= earlier.is_new && table.requested_at.is_none();
         }
         self.tables.insert(name.clone(), table);
     }
 
+    /// Begins a batch of these tables, each in its mode.
+    pub(super) fn begin_batch(
+        &mut self,
+        batch: CopyBatch,
+        modes: &BTreeMap<TableName, CopyMode>,
+        publishes: bool,
+    ) {
+        self.first_copies.clear();
+        for (name, mode) in modes {
+            let Some(table) = self.tables.get_mut(name) else {
+                continue;
+            };
+            (table.phase, table.mode) = (TablePhase::Preparing, *mode);
+            self.first_copies
+                .extend((publishes && table.is_new()).then(|| name.clone()));
+            // A new table has only a shadow table until the swap, whereas consumers get its rows at once.
+            if publishes || table.is_added() {
+                table.origin = TableOrigin::Replicated;
+            }
+        }
+        self.last_batch = batch.number;
+        self.batch = Some(batch).filter(|_| !modes.is_empty());
+    }
+
+    /// Moves the tables of the batch to another of its phases.
+    pub(super) fn advance(&mut self, phase: &TablePhase) {
+        for table in self.tables.values_mut().filter(|table| table.is_in_batch()) {
+            table.phase = phase.clone();
+        }
+    }
+
+    /// Lets a table that has missed changes wait for `repair`, unless it is parked or has a copy of its own.
+    pub(super) fn miss_changes(&mut self, name: &TableName, repair: DetachedTable) {
+        self.restart(name);
+        let table = self.tables.entry(name.clone()).or_insert(repair);
+        if table.is_streamed() {
+            table.phase = TablePhase::Waiting;
+        }
+    }
+
+    /// Forgets all positions, for a capture that begins again. The tables are copied from the start.
+    pub(super) fn restart_capture(&mut self) {
+        self.batch = None;
+        self.seen_changes.clear();
+        self.seen_views.clear();
+        self.kept.clear();
+        for table in self.tables.values_mut() {
+            if !table.may_expose && !table.is_streamed() {
+                table.phase = TablePhase::Waiting;
+            }
+            (table.requested_at, table.next_copy, table.origin) = (None, None, TableOrigin::Replicated);
+        }
+    }
+
+    /// Lets the parked tables that are merged into this one wait again.
+    pub(super) fn release_merged(&mut self, destination: &TableName) {
+        for table in self
+            .tables
+            .values_mut()
+            .filter(|table| table.destination == *destination)
+        {
+            table.phase = TablePhase::Waiting;
+        }
+    }
+
     /// Lets a table wait for its rows to be sent to a queue again. If all its changes were sent so far, none will be skipped.
-    pub(super) fn resend(&mut self, name: &TableName, mut table: DetachedTable) {
+    pub(super) fn resend(&mut self, name: &TableName, table: DetachedTable) {
         let is_dropped = self
             .batch
             .as_ref()
             .is_some_and(|batch| batch.dropped.contains(name));
         match self.tables.get_mut(name) {
-            Some(earlier) if earlier.phase == TablePhase::Copying && !is_dropped => {
+            Some(earlier) if earlier.is_in_batch() && !is_dropped => {
                 earlier.next_copy = earlier.next_copy.max(Some(table.mode.max(earlier.mode)));
                 earlier.reason = table.reason;
             }
-            Some(earlier) if earlier.is_streamed => {
+            Some(earlier) if earlier.is_streamed() => {
                 (earlier.mode, earlier.reason) = (earlier.mode.max(table.mode), table.reason);
             }
             Some(_) => self.detach(name, table),
-            None => {
-                table.is_streamed = true;
-                self.tables.insert(name.clone(), table);
-            }
+            None => self.detach(name, table.queued()),
         }
     }
 
@@ -177,17 +304,16 @@ impl TableStateRecord {
     pub(super) fn end_batch(&mut self) {
         for name in std::mem::take(&mut self.repaired_next) {
             let table = self.tables.get_mut(&name);
-            if let Some(table) = table.filter(|t| t.phase == TablePhase::Copying && t.next_copy.is_none()) {
+            if let Some(table) = table.filter(|t| t.is_in_batch() && t.next_copy.is_none()) {
                 (table.next_copy, table.requested_at) = (Some(CopyMode::Repair), None);
                 "its topic may have rows from before its rebuild".clone_into(&mut table.reason);
             }
         }
         self.tables
-            .retain(|_, table| table.phase != TablePhase::Copying || table.next_copy.is_some());
+            .retain(|_, table| !table.is_in_batch() || table.next_copy.is_some());
         for table in self.tables.values_mut() {
             if let Some(mode) = table.next_copy.take() {
-                (table.phase, table.mode, table.is_streamed) = (TablePhase::Waiting, mode, true);
-                table.is_new = false;
+                (table.phase, table.mode) = (TablePhase::Queued, mode);
             }
         }
         self.batch = None;
@@ -209,7 +335,7 @@ impl TableStateRecord {
             let is_parked = |name: &TableName| self.tables.get(name).is_some_and(DetachedTable::is_parked);
             let is_free = |table: &DetachedTable| match &table.phase {
                 TablePhase::Parked(cause) => cause.parent.as_ref().is_some_and(|parent| !is_parked(parent)),
-                TablePhase::Waiting | TablePhase::Copying => false,
+                _ => false,
             };
             let free = self
                 .tables
@@ -228,7 +354,7 @@ impl TableStateRecord {
 mod tests {
     use oms_core::{ContinuityProof, LsnPosition};
 
-    use super::{super::record::CopyBatch, *};
+    use super::*;
 
     fn name(table: &str) -> TableName {
         TableName::new("d", table)
@@ -240,10 +366,7 @@ mod tests {
     }
 
     fn waiting(record: &TableStateRecord) -> Vec<&str> {
-        record
-            .in_phase(TablePhase::Waiting)
-            .map(|(name, _)| name.table.as_str())
-            .collect()
+        record.waiting().map(|(name, _)| name.table.as_str()).collect()
     }
 
     #[test]
@@ -256,7 +379,7 @@ mod tests {
         };
         let mut record = TableStateRecord {
             tables: ["a", "b", "c", "large"]
-                .map(|t| in_phase(t, TablePhase::Copying))
+                .map(|t| in_phase(t, TablePhase::Filling))
                 .into(),
             batch: Some(CopyBatch {
                 number: 1,
@@ -279,11 +402,11 @@ mod tests {
     fn a_table_of_a_queue_leaves_the_stream_only_for_its_batch() {
         let resent = |mode| DetachedTable::waiting(name("a"), mode, String::new(), 0);
         let state =
-            |record: &TableStateRecord| record.tables.values().map(|t| (t.is_streamed, t.mode)).next();
+            |record: &TableStateRecord| record.tables.values().map(|t| (t.is_streamed(), t.mode)).next();
         let mut record = TableStateRecord::default();
         record.resend(&name("a"), resent(CopyMode::Recopy));
         assert_eq!(state(&record), Some((true, CopyMode::Recopy)));
-        record.tables = [in_phase("a", TablePhase::Copying)].into();
+        record.tables = [in_phase("a", TablePhase::Filling)].into();
         record.resend(&name("a"), resent(CopyMode::Recopy));
         assert!(waiting(&record).is_empty() && record.rebuilt().is_empty());
         record.end_batch();
@@ -296,12 +419,16 @@ mod tests {
     #[test]
     fn a_repair_follows_a_rebuild_without_a_truncate_message() {
         let mut record = TableStateRecord {
-            tables: ["a", "b"].map(|t| in_phase(t, TablePhase::Copying)).into(),
+            tables: ["a", "b"].map(|t| in_phase(t, TablePhase::Filling)).into(),
             repaired_next: [name("a")].into(),
             ..Default::default()
         };
         record.end_batch();
-        let states: Vec<_> = record.tables.values().map(|t| (t.is_streamed, t.mode)).collect();
+        let states: Vec<_> = record
+            .tables
+            .values()
+            .map(|t| (t.is_streamed(), t.mode))
+            .collect();
         assert_eq!(states, [(true, CopyMode::Repair)]);
         assert!(waiting(&record) == ["a"] && record.repaired_next.is_empty());
     }
@@ -314,6 +441,7 @@ mod tests {
                 message: String::new(),
                 fields: Box::default(),
                 parent: parent.map(name),
+                awaits_equality: false,
             })
         };
         let tables = [("a", Some("b")), ("b", Some("c")), ("c", None), ("other", None)];

@@ -2,10 +2,7 @@
 
 use std::{
     collections::BTreeSet,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::{Arc, atomic::AtomicBool},
 };
 
 use oms_core::{Claim, Failure, TableName, TableNameMapping, codes};
@@ -28,13 +25,14 @@ use crate::{Context, ReportedFact};
 /// Characters of a reason or an error in the metadata.
 const REPORTED_CHARACTERS: usize = 600;
 
-/// The states of a project's tables. Only the main stream changes them: between two runs, at DDL, or when it skips a change.
+/// The states of a project's tables. A table enters or leaves the main stream only between two of its runs, or at DDL.
 pub(crate) struct TableStates {
     pub(super) settings: TableSyncSettings,
     record: Mutex<Arc<TableStateRecord>>,
     owner: Mutex<Option<(Context, Arc<dyn Claim>)>>,
     pub(super) streaming: Mutex<StreamingTables>,
-    pub(super) is_catching_up: AtomicBool,
+    /// Held while the record changes.
+    updating: tokio::sync::Mutex<()>,
     /// A value was refused, so that writes need savepoints.
     pub(super) expects_bad_values: AtomicBool,
     /// Held by the apply worker that records a skipped change.
@@ -50,7 +48,7 @@ impl TableStates {
             record: Mutex::default(),
             owner: Mutex::default(),
             streaming: Mutex::default(),
-            is_catching_up: AtomicBool::new(false),
+            updating: tokio::sync::Mutex::default(),
             expects_bad_values: AtomicBool::new(false),
             skipping: tokio::sync::Mutex::default(),
             reported: tokio::sync::Mutex::default(),
@@ -85,7 +83,7 @@ impl TableStates {
     /// The tables and views that the main stream leaves out.
     pub(crate) fn detached(&self) -> BTreeSet<TableName> {
         let record = self.record();
-        let left_out = record.tables.iter().filter(|(_, table)| !table.is_streamed);
+        let left_out = record.tables.iter().filter(|(_, table)| !table.is_streamed());
         left_out.map(|(name, _)| name.clone()).collect()
     }
 
@@ -95,7 +93,7 @@ impl TableStates {
         let tables = record.tables.iter();
         tables
             .filter(|(_, table)| {
-                table.is_streamed && table.mode == CopyMode::Repair && !self.settings.publishes()
+                table.is_streamed() && table.mode == CopyMode::Repair && !self.settings.publishes()
             })
             .map(|(name, _)| name.clone())
             .collect()
@@ -107,6 +105,7 @@ impl TableStates {
 
     /// Changes the states durably, and says whether they differ.
     pub(super) async fn update(&self, change: impl FnOnce(&mut TableStateRecord)) -> Result<bool, Failure> {
+        let _alone = self.updating.lock().await;
         let before = self.record();
         let mut after = TableStateRecord::clone(&before);
         change(&mut after);
@@ -119,7 +118,7 @@ impl TableStates {
         for (name, table) in &after.tables {
             match &table.phase {
                 phase if before.tables.get(name).is_some_and(|t| t.phase == *phase) => {}
-                TablePhase::Waiting => context
+                TablePhase::Queued | TablePhase::Waiting => context
                     .log
                     .info(format!("{name} waits to be copied: {}", table.reason)),
                 TablePhase::Parked(cause) => {
@@ -127,11 +126,23 @@ impl TableStates {
                         .log
                         .error(format!("{name} is parked: {} {}", cause.code, cause.message));
                 }
-                TablePhase::Copying => {}
+                _ => {}
             }
         }
         *self.record.lock() = Arc::new(after);
         Ok(true)
+    }
+
+    /// Moves the batch to a phase. The worker's own records say where a later owner continues, so this is not stored.
+    pub(super) async fn advance(&self, phase: TablePhase) {
+        let _alone = self.updating.lock().await;
+        Arc::make_mut(&mut self.record.lock()).advance(&phase);
+    }
+
+    pub(super) fn is_catching_up(&self) -> bool {
+        self.record()
+            .members()
+            .any(|(_, table)| table.phase == TablePhase::CatchingUp)
     }
 
     /// Gives these tables their states. Says whether any differs.
@@ -206,11 +217,9 @@ impl TableStates {
 
     fn detached_status(&self, name: &TableName, table: &DetachedTable) -> TableStatus {
         let (state, why) = match &table.phase {
-            TablePhase::Waiting => (TableState::Waiting, Ok(table.reason.as_str())),
-            TablePhase::Copying if self.is_catching_up.load(Ordering::Relaxed) => {
-                (TableState::CatchingUp, Ok(table.reason.as_str()))
-            }
-            TablePhase::Copying => (TableState::Copying, Ok(table.reason.as_str())),
+            TablePhase::Queued | TablePhase::Waiting => (TableState::Waiting, Ok(table.reason.as_str())),
+            TablePhase::CatchingUp => (TableState::CatchingUp, Ok(table.reason.as_str())),
+            TablePhase::Preparing | TablePhase::Filling => (TableState::Copying, Ok(table.reason.as_str())),
             TablePhase::Parked(cause) => (TableState::Parked, Err(cause)),
         };
         status(name, state, why, table.since_ms)

@@ -161,7 +161,7 @@ mod tests {
     fn children_share_a_snapshot_only_where_a_tied_table_keeps_its_rows() {
         let copying = |(table, mode): (&str, CopyMode)| {
             let mut state = DetachedTable::waiting(name(table), mode, String::new(), 0);
-            state.phase = TablePhase::Copying;
+            state.phase = TablePhase::Filling;
             (name(table), state)
         };
         let tables = [
@@ -209,7 +209,7 @@ mod tests {
     #[test]
     fn a_tied_table_is_compared_once_it_has_missed_a_change() {
         let mut table = DetachedTable::waiting(name("a"), CopyMode::Changes, String::new(), 0);
-        table.is_streamed = true;
+        table.is_streamed() = true;
         let mut record = TableStateRecord::default();
         assert!(!record.needs_unrequested_repair(&table));
         record.detach(&name("a"), table);

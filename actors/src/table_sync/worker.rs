@@ -1,10 +1,6 @@
 //! Copies the tables of a batch beside the main stream, under a claim of its own.
 
-use std::{
-    collections::BTreeSet,
-    sync::{Arc, atomic::Ordering},
-    time::Duration,
-};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use oms_connector::RebuiltTable;
 use oms_copy::{ImportConfig, ImportEnd, ImportReport, Importer};
@@ -81,7 +77,7 @@ pub(super) struct BatchMembers {
 
 impl BatchMembers {
     pub(super) fn from_record(record: &TableStateRecord) -> Option<Self> {
-        let members = || record.in_phase(TablePhase::Copying);
+        let members = || record.members();
         Some(Self {
             number: record.batch.as_ref()?.number,
             tables: members().map(|(name, _)| name.clone()).collect(),
@@ -170,7 +166,7 @@ impl TableWorker {
         if self.batch.hidden.is_empty() {
             return Ok(source);
         }
-        let members = self.record.in_phase(TablePhase::Copying);
+        let members = self.record.members();
         let present = members.filter(|(name, _)| !self.batch.dropped.contains(name));
         let merged = MergedTables::of(present.map(|(name, table)| (name, &table.destination)));
         let follows = self.states.settings.new_tables.is_some();
@@ -208,7 +204,7 @@ impl TableWorker {
     async fn attempt(&mut self, source: Arc<dyn Source>) -> Result<CatchUp, Failure> {
         let states = self.states.clone();
         let settings = &states.settings;
-        states.is_catching_up.store(false, Ordering::Relaxed);
+        states.advance(TablePhase::Preparing).await;
         let claim = self.claim(Arc::default()).await?;
         let passed = match settings.copy_sink.records(&self.token()?.component) {
             Some(records) => records.read(STEP_LIST, PREPARED, 2).await?,
@@ -220,6 +216,7 @@ impl TableWorker {
         }
         // A queue's producers must not outlive their claim.
         drop(claim);
+        states.advance(TablePhase::Filling).await;
         let pairs = load_pairs(&*source, &*settings.sink, &self.targets(|_| true)).await?;
         let pairs = with_reproduced_keys(pairs, &*source, Some(&settings.cascades)).await?;
         self.await_main_stream(&*source).await?;
@@ -255,7 +252,7 @@ impl TableWorker {
         self.context
             .log
             .info(format!("copied {summary}; catching up from {}", self.batch.from));
-        states.is_catching_up.store(true, Ordering::Relaxed);
+        states.advance(TablePhase::CatchingUp).await;
         catch_up.follow(&mut self.main, &self.progress).await?;
         Ok(catch_up)
     }

@@ -46,15 +46,14 @@ pub use components::{
     incr_sync::HISTORY_SPILL_DIR,
 };
 pub use components::{
-    full_import::{FullImport, FullImportSettings},
-    full_verification::{FullVerification, FullVerificationSettings},
-    incr_sync::{IncrSync, IncrSyncSettings, SettleTarget, UserInterventions},
-    store::{LogReaders, Store, StoreSettings, shared_store::SharedStore},
-};
-pub use components::{
     full_verification::tracked_logs::untracked_plan,
     store::primary_watch::PrimaryWatch,
     switchover::{DatabaseTimings, other_databases_item, reverse_missing, sub_step},
+};
+pub use components::{
+    full_verification::{FullVerification, FullVerificationSettings},
+    incr_sync::{IncrSync, IncrSyncSettings, SettleTarget, UserInterventions},
+    store::{LogReaders, Store, StoreSettings, shared_store::SharedStore},
 };
 pub use context::Context;
 pub use definitions::settings::DdlReplicationSettings;

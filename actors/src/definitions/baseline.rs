@@ -163,7 +163,7 @@ pub(super) async fn refreshed<T>(
 }
 
 /// Visits the statements of the log in `(from, to]`, in order. Waits until the log reaches `to`.
-pub(super) async fn for_each_ddl(
+pub(crate) async fn for_each_ddl(
     log: &dyn EventSource,
     (from, to): (&Position, &Position),
     mut visit: impl FnMut(LoggedDdl) -> Result<(), Failure>,

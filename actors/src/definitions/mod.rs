@@ -27,7 +27,7 @@ mod verdict;
 
 pub use archive::SchemaHistoryReader;
 pub(crate) use archive::{compressed_parts, forget_definitions, joined, pairs};
-pub(crate) use baseline::{Baseline, BaselineReader, CatalogTables};
+pub(crate) use baseline::{Baseline, BaselineReader, CatalogTables, for_each_ddl};
 pub use entry::{DdlDecision, DdlEntry, EntryState, EntryStep};
 pub(crate) use follower::{DdlReplicator, DdlReplicatorDeps};
 pub(crate) use group::{GroupLink, GroupSites, LinkHistory};

@@ -27,7 +27,7 @@ use crate::{
     definitions::{manual_ddl::DdlPosition, new_tables::NewTableWatch, settings::DdlReplicationSettings},
     destination::DestinationGuard,
     prechecks::cascades::cascade_scope,
-    table_sync::settings::SafeModeTables,
+    table_sync::{TableStates, TableSyncSettings},
 };
 
 impl AssignedComponent<'_> {
@@ -51,13 +51,16 @@ impl AssignedComponent<'_> {
             None => Some(self.destination.as_destination()?.dialect()),
             Some(_) => None,
         };
-        let columns = match spec.publishes() {
-            _ if !source.capabilities().column_changes => None,
-            true => source.as_source()?.column_changes(project),
-            false => source.route_to(&self.destination)?.column_changes(project),
-        };
-        let ([sink, copy_sink], settings) = (self.sync_sinks()?, self.sync_settings()?);
-        let table_states = self.table_states([sink.clone(), copy_sink], columns.clone(), &settings)?;
+        let tables = self.table_sync_settings()?;
+        let (sink, columns, settings) = (
+            tables.sink.clone(),
+            tables.catalog.clone(),
+            self.sync_settings(&tables)?,
+        );
+        // Any project of a polled source can be set to reconcile, which says that the destination has no rows of its own.
+        let copies_tables = self.plan.role != ProjectRole::Link
+            && (self.obstacle(Operation::CopyTable).is_none() || self.reconciles().is_some());
+        let table_states = copies_tables.then(|| Arc::new(TableStates::new(tables)));
         let follow = match self.plan.ddl {
             DdlPolicy::FollowLog => Some(DdlReplicationSettings {
                 merged: merged.clone(),
@@ -129,7 +132,7 @@ impl AssignedComponent<'_> {
         keeps.then(|| ObjectKeeper::new(self.metadata()))
     }
 
-    fn sync_settings(&self) -> Result<IncrSyncSettings, Failure> {
+    fn sync_settings(&self, tables: &TableSyncSettings) -> Result<IncrSyncSettings, Failure> {
         let (project, spec, source) = (self.project, &self.spec, self.source.capabilities());
         let positions = self.plan.positions.clone();
         let start = positions.start.ok_or_else(|| {
@@ -145,7 +148,6 @@ impl AssignedComponent<'_> {
             .is_ok_and(|queue| queue.may_forget_checkpoints());
         let accepted = project.destination.as_ref().is_some_and(|d| d.accepted);
         let start = positions.applied.filter(|_| forgets || accepted).unwrap_or(start);
-        let filters_new_tables = spec.replicates_ddl() && spec.incremental.is_some_and(|i| i.dml.is_some());
         let mut config = SyncConfig::from_spec(spec, source);
         // The captured changes must be applied without the source.
         if emergency_switchover(project).is_some() {
@@ -173,13 +175,7 @@ impl AssignedComponent<'_> {
                 }),
                 false => None,
             },
-            always_safe: if source.range_changes || source.upserts || filters_new_tables {
-                SafeModeTables::All
-            } else {
-                let filtered = transforms(spec, &project.selection).into_iter();
-                let filtered = filtered.filter(|(_, choice)| !choice.changes.is_all());
-                SafeModeTables::Listed(filtered.map(|(name, _)| name).collect())
-            },
+            always_safe: tables.always_safe.clone(),
         })
     }
 

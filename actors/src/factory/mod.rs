@@ -87,7 +87,7 @@ impl ComponentFactory {
             // It is only removed then. Capture must not depend on the destination.
             ComponentKind::Store if direction_ended(project) => assignment.guarded(|a, _| a.store()),
             ComponentKind::Store => assignment.store(),
-            ComponentKind::FullImport => assignment.guarded(|a, guard| a.full_import(guard)),
+            ComponentKind::FullImport => assignment.guarded(|a, guard| Ok(Arc::new(a.full_import(guard)?))),
             ComponentKind::IncrSync => {
                 assignment.guarded(|a, guard| Ok(a.with_trigger_watch(a.incr_sync(guard)?)))
             }
@@ -130,16 +130,20 @@ impl AssignedComponent<'_> {
         self,
         build: impl FnOnce(Self, Arc<DestinationGuard>) -> Result<Arc<dyn Behavior>, Failure>,
     ) -> Result<Arc<dyn Behavior>, Failure> {
-        let guard = Arc::new(DestinationGuard {
-            metadata: self.metadata(),
-            destination: ProjectDestination::new(&self.destination, self.project)?,
-        });
+        let guard = self.guard()?;
         let refused = self.refused_commands();
         let inner = Arc::new(advice::CheckedAdvice {
             inner: build(self, guard.clone())?,
             refused,
         });
         Ok(Arc::new(GuardedBehavior { guard, inner }))
+    }
+
+    fn guard(&self) -> Result<Arc<DestinationGuard>, Failure> {
+        Ok(Arc::new(DestinationGuard {
+            metadata: self.metadata(),
+            destination: ProjectDestination::new(&self.destination, self.project)?,
+        }))
     }
 
     fn metadata(&self) -> Metadata {

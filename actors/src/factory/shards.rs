@@ -8,7 +8,8 @@ use oms_proto::meta::{ComponentRecord, ProjectRecord};
 use super::{AssignedComponent, ComponentFactory};
 use crate::{
     Behavior,
-    shards::{ComponentShards, ShardBehavior},
+    shards::{ComponentShards, ShardBehavior, ShardService},
+    table_sync::shard::BatchShardService,
 };
 
 impl ComponentFactory {
@@ -24,7 +25,7 @@ impl ComponentFactory {
     ) -> Result<Arc<dyn Behavior>, Failure> {
         let assignment = self.assignment(id, project, component)?;
         let service = match id.kind() {
-            ComponentKind::FullImport => assignment.import_shard()?,
+            ComponentKind::FullImport | ComponentKind::IncrSync => assignment.batch_shard()?,
             ComponentKind::FullVerification => assignment.verification_shard()?,
             _ => return Err(Failure::new(codes::api::INTERNAL, format!("{id} has no shards"))),
         };
@@ -36,6 +37,22 @@ impl ComponentFactory {
 }
 
 impl AssignedComponent<'_> {
+    fn batch_shard(&self) -> Result<Arc<dyn ShardService>, Failure> {
+        let (import, settings) = match self.id.kind() {
+            ComponentKind::FullImport => {
+                let import = self.full_import(self.guard()?)?;
+                (Some(import.batch(self.project)), import.settings)
+            }
+            _ => (None, Arc::new(self.table_sync_settings()?)),
+        };
+        Ok(Arc::new(BatchShardService {
+            settings,
+            epoch: Epoch(self.component.epoch),
+            import,
+            loaded: tokio::sync::Mutex::default(),
+        }))
+    }
+
     /// The component's shards on other nodes.
     pub(super) fn node_shards(&self) -> Arc<dyn Shards> {
         Arc::new(ComponentShards {

@@ -14,7 +14,6 @@ use oms_publish::{CompactionProbe, TopicCopyReader, TopicSink};
 use oms_verify::DatabaseCopyReader;
 
 use super::{AssignedComponent, compaction::BrokerCompaction};
-use crate::table_sync::copy_component;
 
 impl AssignedComponent<'_> {
     /// The destination's tables or topics.
@@ -52,16 +51,6 @@ impl AssignedComponent<'_> {
             }),
         };
         Ok(SnapshotResume { reader, spill_dir })
-    }
-
-    /// The sinks of the main stream and of the copies of single tables beside it.
-    pub(super) fn sync_sinks(&self) -> Result<[Arc<dyn Sink>; 2], Failure> {
-        let Some(topics) = self.topic_sink()? else {
-            let sink = self.sink()?;
-            return Ok([sink.clone(), sink]);
-        };
-        let (main, copies) = topics.with_copies(self.id.clone(), copy_component(self.id.project())?);
-        Ok([Arc::new(main), Arc::new(copies)])
     }
 
     /// `None` unless the destination is a queue.

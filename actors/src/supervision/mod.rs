@@ -4,8 +4,10 @@ mod error_streak;
 mod host;
 mod policy;
 mod supervisor;
+mod task;
 mod watchdog;
 mod worker;
 
 pub use host::{ComponentHost, HostError};
 pub use policy::RestartPolicy;
+pub(crate) use task::TaskSupervisor;

@@ -37,7 +37,7 @@ impl Default for RestartPolicy {
 }
 
 impl RestartPolicy {
-    pub(crate) fn retry(&self) -> Retry {
+    fn retry(&self) -> Retry {
         Retry::new(RetryPolicy {
             backoff: self.backoff,
             window: self.window,

@@ -7,7 +7,6 @@ use oms_apply::{AfterDdl, DdlHandler, SyncConfig, SyncEnd, SyncPlan, Synchronize
 use oms_core::{
     Claim, Failure, LoggedDdl, Position, Source, TableMap, TableName, TablePair, Watermark, codes,
 };
-use parking_lot::Mutex;
 use tokio::{sync::watch, time::Instant};
 
 use super::{
@@ -15,9 +14,8 @@ use super::{
     ddl::announce_truncation,
     failed_change::{FailedChangeSearch, is_about_a_row},
     stale_topics::TRUNCATED,
-    worker::WorkerProgress,
 };
-use crate::{Context, change_log::log_feed::LogEventSource};
+use crate::Context;
 
 /// The main stream waits for the last round. After a round as short as this, or no shorter than the one before, that is the next.
 const SHORT_ROUND: Duration = Duration::from_secs(2);
@@ -78,11 +76,7 @@ impl DdlHandler for TruncateOnly {
 
 impl CatchUp {
     /// Follows the main stream until it is close to it, and past the end of safe mode.
-    pub(super) async fn follow(
-        &self,
-        main: &mut watch::Receiver<Position>,
-        progress: &Mutex<WorkerProgress>,
-    ) -> Result<(), Failure> {
+    pub(super) async fn follow(&self, main: &mut watch::Receiver<Position>) -> Result<(), Failure> {
         let mut before = Duration::MAX;
         loop {
             // A full change log stalls the main stream until this has released a part of it.
@@ -90,7 +84,7 @@ impl CatchUp {
             let (target, began) = (main.borrow().clone(), Instant::now());
             let reached = self.run_to(&target).await?;
             let is_ready = target >= self.safe_until && reached <= target;
-            progress.lock().applied = Some(reached);
+            self.context.progress.update(|p| p.applied = Some(reached));
             let took = began.elapsed();
             if is_ready && (took <= SHORT_ROUND || took >= before) {
                 return Ok(());
@@ -104,14 +98,15 @@ impl CatchUp {
         &self,
         end: &Position,
         main: &mut watch::Receiver<Position>,
-        progress: &Mutex<WorkerProgress>,
     ) -> Result<Position, Failure> {
         loop {
             drop(tokio::time::timeout(SHORT_ROUND, main.wait_for(|at| at >= end)).await);
             let passed = main.borrow().clone();
             let is_last = passed >= *end;
             let reached = Box::pin(self.run_to(if is_last { end } else { &passed })).await?;
-            progress.lock().applied = Some(reached.clone());
+            self.context
+                .progress
+                .update(|p| p.applied = Some(reached.clone()));
             if is_last {
                 return Ok(reached);
             }
@@ -130,7 +125,8 @@ impl CatchUp {
         let claim = || async {
             let claim = self
                 .states
-                .claim_copies(self.context.epoch, self.pairs.clone(), config.lanes)
+                .settings
+                .claim(self.context.epoch, self.pairs.clone(), config.lanes)
                 .await?;
             let lost = || {
                 Failure::new(
@@ -155,16 +151,7 @@ impl CatchUp {
             always_safe: settings.always_safe.among(&tables),
             stop_at: Some(target.clone()),
         };
-        let log = || LogEventSource {
-            log_registry: settings.log_registry.clone(),
-            project: settings.log_project.clone(),
-            reader: settings.project.clone(),
-            source: self.source.clone(),
-            tables: tables.clone(),
-            marks: Arc::default(),
-            link: Arc::default(),
-            log: self.context.log.clone(),
-        };
+        let log = || settings.change_log(&self.context, self.source.clone(), tables.clone());
         let (held, checkpoint) = claim().await?;
         let ddl = Arc::new(TruncateOnly {
             states: self.states.clone(),

@@ -14,9 +14,9 @@ use super::{
     policy::StreamingTables,
     record::{TableStateRecord, rebuilt_table},
     state::CopyMode,
-    worker::{BatchMembers, TableWorker, WorkerProgress, is_outdated},
+    worker::{BatchMembers, TableWorker, is_outdated},
 };
-use crate::{Context, plural::counted};
+use crate::{Context, Progress, plural::counted, supervision::TaskSupervisor};
 
 /// Between two looks at requests and at the worker.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -27,7 +27,7 @@ struct RunningWorker {
     members: Option<BatchMembers>,
     task: AbortOnDropHandle<Result<CatchUp, Failure>>,
     main: watch::Sender<Position>,
-    progress: Arc<Mutex<WorkerProgress>>,
+    supervisor: Arc<TaskSupervisor>,
 }
 
 /// Moves tables through their states, for one run of the component.
@@ -106,24 +106,24 @@ impl TableCoordinator {
         if let Some(worker) = &self.worker {
             worker.main.send_replace(at.clone());
         } else {
-            let (main, progress) = (
+            let (main, supervisor) = (
                 watch::Sender::new(at.clone()),
-                Arc::<Mutex<WorkerProgress>>::default(),
+                Arc::new(TaskSupervisor::new(context)),
             );
             let worker = TableWorker {
                 states: self.states.clone(),
-                context: context.clone(),
+                context: supervisor.context.clone(),
                 record,
                 batch,
                 main: main.subscribe(),
-                progress: progress.clone(),
+                supervisor: supervisor.clone(),
                 repaired: BTreeSet::new(),
             };
             self.worker = Some(RunningWorker {
                 members,
                 task: AbortOnDropHandle::new(tokio::spawn(worker.run())),
                 main,
-                progress,
+                supervisor,
             });
         }
         Ok(false)
@@ -288,12 +288,16 @@ impl TableCoordinator {
         }
     }
 
+    pub(crate) fn worker_progress(&self) -> Progress {
+        self.worker
+            .as_ref()
+            .map(|worker| worker.supervisor.progress())
+            .unwrap_or_default()
+    }
+
     /// The position after which a copy still needs the change log.
     pub(crate) fn needs_log_after(&self) -> Option<Position> {
-        let applied = self
-            .worker
-            .as_ref()
-            .and_then(|worker| worker.progress.lock().applied.clone());
+        let applied = self.worker_progress().applied;
         let from = self.states.record().batch.as_ref()?.from.clone();
         Some(applied.unwrap_or(from))
     }
@@ -311,7 +315,7 @@ impl TableCoordinator {
             true => format!(", {tables} catching up"),
             false => format!(
                 ", copying {tables}: {}",
-                counted(worker.progress.lock().rows, "row")
+                counted(self.worker_progress().rows, "row")
             ),
         }
     }

@@ -3,9 +3,9 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use oms_connector::RebuiltTable;
-use oms_core::{Claim, ClaimToken, DdlExecutor, Epoch, Failure, SinkOptions, TableName, TablePair};
+use oms_core::{Claim, DdlExecutor, Epoch, Failure, TableName};
 
-use super::{TableStates, copy_component, record::rebuilt_table, state::CopyMode};
+use super::{TableStates, record::rebuilt_table, state::CopyMode};
 use crate::{Context, ReportedFact, plural::counted};
 
 impl TableStates {
@@ -138,25 +138,11 @@ impl TableStates {
             .map(drop)
     }
 
-    /// Claims the destination for the copies.
-    pub(super) async fn claim_copies(
-        &self,
-        epoch: Epoch,
-        tables: Arc<Vec<TablePair>>,
-        lanes: u32,
-    ) -> Result<Arc<dyn Claim>, Failure> {
-        let token = ClaimToken {
-            component: copy_component(&self.settings.project)?,
-            epoch,
-        };
-        let options = SinkOptions { tables, lanes };
-        self.settings.copy_sink.claim(token, options).await
-    }
-
     /// Aborts the transactions that an ended worker has left open at a queue, where they would hold up consumers.
     pub(super) async fn end_open_messages(&self) -> Result<(), Failure> {
         if self.settings.publishes() {
-            self.claim_copies(self.owner()?.0.epoch, Arc::default(), 1)
+            self.settings
+                .claim(self.owner()?.0.epoch, Arc::default(), 1)
                 .await?;
         }
         Ok(())
@@ -175,7 +161,7 @@ impl TableStates {
         } else {
             Epoch::ENDED
         };
-        let claim = self.claim_copies(epoch, Arc::default(), 0).await?;
+        let claim = self.settings.claim(epoch, Arc::default(), 0).await?;
         // An interrupted swap has dropped foreign keys, and may have left old tables.
         if let Some(keys) = record.batch.as_ref().and_then(|batch| batch.swap.as_ref()) {
             let (rebuilt, project) = (record.rebuilt(), self.settings.with_project(Clone::clone)?);
@@ -196,9 +182,6 @@ impl TableStates {
             .map(|(name, table)| rebuilt_table(name, table, false))
             .collect();
         self.drop_shadows(context, &*claim, &shadowed).await?;
-        self.settings
-            .copy_sink
-            .forget(&copy_component(&self.settings.project)?)
-            .await
+        self.settings.copy_sink.forget(&self.settings.claimant).await
     }
 }

@@ -13,6 +13,7 @@ use oms_proto::{
 use super::{
     TableStates,
     batch::present_tables,
+    settings::TableSyncSettings,
     state::{CopyMode, DetachedTable, ParkCause, TableOrigin},
 };
 use crate::definitions::ParsedDdl;
@@ -95,26 +96,43 @@ pub(crate) fn edited_objects(project: &ProjectRecord) -> BTreeSet<TableName> {
         .collect()
 }
 
-impl TableStates {
+const OWN_ROWS: &str = "may have rows that only the destination has";
+
+impl TableSyncSettings {
     /// The customization that a rebuild of this table would lose or expose. `edited` are the project's [`edited_objects`].
+    pub(crate) fn customization(
+        &self,
+        project: &ProjectRecord,
+        edited: &BTreeSet<TableName>,
+        name: &TableName,
+    ) -> Option<&'static str> {
+        if self.filtered.contains(name) && !self.resendable.contains(name) {
+            Some("has a filter or a choice of columns")
+        } else if edited.contains(name) {
+            Some("was created or edited by hand at the destination")
+        } else {
+            project.existing_rows_accepted.then_some(OWN_ROWS)
+        }
+    }
+}
+
+impl TableStates {
+    /// [`TableSyncSettings::customization`], or one that the main stream has found.
     pub(super) fn customization(
         &self,
         project: &ProjectRecord,
         edited: &BTreeSet<TableName>,
         name: &TableName,
     ) -> Option<String> {
-        let what = if self.settings.filtered.contains(name) && !self.settings.resendable.contains(name) {
-            "has a filter or a choice of columns"
-        } else if edited.contains(name) {
-            "was created or edited by hand at the destination"
-        } else if self.streaming.lock().extended.contains(name) {
-            "has columns that only the destination has"
-        } else if project.existing_rows_accepted {
-            "may have rows that only the destination has"
+        let found = if self.streaming.lock().extended.contains(name) {
+            Some("has columns that only the destination has")
         } else {
-            return None;
+            self.record().kept.contains(name).then_some(OWN_ROWS)
         };
-        Some(format!("{name} {what}"))
+        Some(format!(
+            "{name} {}",
+            self.settings.customization(project, edited, name).or(found)?
+        ))
     }
 
     /// Why these tables are not rebuilt without asking.

@@ -15,78 +15,78 @@ const RECORD_LIST: &str = "tables";
 
 /// The tables that are copied together and join at one position.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct CopyBatch {
-    pub(super) number: u64,
+pub(crate) struct CopyBatch {
+    pub(crate) number: u64,
     /// The main stream's position before any definition or row was read.
-    pub(super) from: Position,
-    pub(super) ties: Vec<CascadeTie>,
+    pub(crate) from: Position,
+    pub(crate) ties: Vec<CascadeTie>,
     /// The tables that the source no longer has.
-    pub(super) dropped: BTreeSet<TableName>,
+    pub(crate) dropped: BTreeSet<TableName>,
     /// Merged tables that another one of the batch stands for.
     #[serde(default)]
-    pub(super) hidden: BTreeSet<TableName>,
+    pub(crate) hidden: BTreeSet<TableName>,
     /// Set once the copies are at the main stream's checkpoint, which stands still until they are swapped in.
-    pub(super) swap: Option<Vec<KeptForeignKey>>,
+    pub(crate) swap: Option<Vec<KeptForeignKey>>,
 }
 
 /// Persistent: add fields with defaults, and change none.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct TableStateRecord {
+pub(crate) struct TableStateRecord {
     #[serde(with = "pairs")]
-    pub(super) tables: BTreeMap<TableName, DetachedTable>,
-    pub(super) batch: Option<CopyBatch>,
-    pub(super) last_batch: u64,
-    pub(super) last_request: u64,
+    pub(crate) tables: BTreeMap<TableName, DetachedTable>,
+    pub(crate) batch: Option<CopyBatch>,
+    pub(crate) last_batch: u64,
+    pub(crate) last_request: u64,
     /// For a source that logs no DDL: each table's last schema change that was acted on.
     #[serde(with = "pairs")]
-    pub(super) seen_changes: BTreeMap<TableName, Position>,
+    pub(crate) seen_changes: BTreeMap<TableName, Position>,
     /// Likewise, each view's last change that was acted on.
     #[serde(default, with = "pairs")]
-    pub(super) seen_views: BTreeMap<TableName, Position>,
+    pub(crate) seen_views: BTreeMap<TableName, Position>,
     /// Tables of which changes were skipped, with the first cause and its time. They stay in the main stream.
     #[serde(default, with = "pairs")]
-    pub(super) incomplete: BTreeMap<TableName, (ParkCause, i64)>,
+    pub(crate) incomplete: BTreeMap<TableName, (ParkCause, i64)>,
     /// Under `incremental.start_at`: the end of the source's log at the first run. The backup holds no later change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) replay_end: Option<Position>,
+    pub(crate) replay_end: Option<Position>,
     /// Added tables that had rows at the destination, which the user accepted. Only a request deletes rows of these.
     #[serde(default)]
-    pub(super) kept: BTreeSet<TableName>,
+    pub(crate) kept: BTreeSet<TableName>,
     /// For a source that logs no DDL: the columns that only some of the merged tables have.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(super) backfills: Vec<super::merged::Backfill>,
+    pub(crate) backfills: Vec<super::merged::Backfill>,
     /// To a queue: the foreign keys whose actions the source does not log.
     #[serde(default, with = "pairs", skip_serializing_if = "BTreeMap::is_empty")]
-    pub(super) unlogged_keys: super::cascade_watch::UnloggedKeys,
+    pub(crate) unlogged_keys: super::cascade_watch::UnloggedKeys,
     /// To a queue: the tables of the batch of which no row was sent before.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    pub(super) first_copies: BTreeSet<TableName>,
+    pub(crate) first_copies: BTreeSet<TableName>,
     /// To a queue: the tables of the batch that are rebuilt without a TRUNCATE message, and whose topics are repaired after it.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    pub(super) repaired_next: BTreeSet<TableName>,
+    pub(crate) repaired_next: BTreeSet<TableName>,
 }
 
 impl TableStateRecord {
-    pub(super) async fn load(reader: &dyn RecordReader) -> Result<Option<Self>, Failure> {
+    pub(crate) async fn load(reader: &dyn RecordReader) -> Result<Option<Self>, Failure> {
         joined(reader, RECORD_LIST, 0).await
     }
 
-    pub(super) async fn save(&self, writer: &dyn RecordWriter) -> Result<(), Failure> {
+    pub(crate) async fn save(&self, writer: &dyn RecordWriter) -> Result<(), Failure> {
         writer.put(&compressed_parts(RECORD_LIST, self)?).await
     }
 
     /// The tables and views that wait for a batch.
-    pub(super) fn waiting(&self) -> impl Iterator<Item = (&TableName, &DetachedTable)> {
+    pub(crate) fn waiting(&self) -> impl Iterator<Item = (&TableName, &DetachedTable)> {
         self.tables.iter().filter(|(_, table)| table.awaits_batch())
     }
 
     /// The tables of the batch.
-    pub(super) fn members(&self) -> impl Iterator<Item = (&TableName, &DetachedTable)> {
+    pub(crate) fn members(&self) -> impl Iterator<Item = (&TableName, &DetachedTable)> {
         self.tables.iter().filter(|(_, table)| table.is_in_batch())
     }
 
     /// The tables of the batch, with one for all that are merged.
-    pub(super) fn copied(&self) -> impl Iterator<Item = (&TableName, &DetachedTable)> {
+    pub(crate) fn copied(&self) -> impl Iterator<Item = (&TableName, &DetachedTable)> {
         let is_hidden = |name: &TableName| {
             self.batch
                 .as_ref()
@@ -96,7 +96,7 @@ impl TableStateRecord {
     }
 
     /// Whether a waiting table that was to get only its changes has missed some.
-    pub(super) fn needs_unrequested_repair(&self, table: &DetachedTable) -> bool {
+    pub(crate) fn needs_unrequested_repair(&self, table: &DetachedTable) -> bool {
         let is_incomplete = |name: &TableName| {
             self.tables
                 .get(name)
@@ -106,7 +106,7 @@ impl TableStateRecord {
     }
 
     /// The tables of the batch that are replaced or dropped.
-    pub(super) fn rebuilt(&self) -> Vec<RebuiltTable> {
+    pub(crate) fn rebuilt(&self) -> Vec<RebuiltTable> {
         let rebuilt = self
             .copied()
             .filter(|(_, t)| t.mode == CopyMode::Rebuild && t.next_copy.is_none());
@@ -121,7 +121,7 @@ impl TableStateRecord {
     }
 }
 
-pub(super) fn rebuilt_table(name: &TableName, table: &DetachedTable, is_dropped: bool) -> RebuiltTable {
+pub(crate) fn rebuilt_table(name: &TableName, table: &DetachedTable, is_dropped: bool) -> RebuiltTable {
     RebuiltTable {
         names: TableNameMapping {
             source: name.clone(),

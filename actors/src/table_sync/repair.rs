@@ -3,15 +3,16 @@
 use std::sync::Arc;
 
 use oms_core::{
-    AppliedSet, ApplyMode, Claim, ClaimToken, ContinuityProof, Failure, LaneId, LaneState, Position, RowOp,
-    Sink, SinkOptions, SnapshotReader, Source, TableNameMapping, Watermark, codes,
+    AppliedSet, ApplyMode, Claim, ContinuityProof, Failure, LaneId, LaneState, Position, RowOp,
+    SnapshotReader, TableName, TableNameMapping, Watermark, codes,
 };
 use oms_plan::server_charsets;
 use oms_verify::{Reconciler, RowCorrection, SourceAndSink};
 use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::pairs::load_pairs;
+use super::{fill::BatchFill, pace::Pace};
+use crate::{pairs::load_pairs, plural::counted};
 
 /// Changes on their way from the comparison, and in one transaction of a repair.
 const REPAIR_ROWS: usize = 64;
@@ -42,46 +43,69 @@ pub(crate) async fn move_checkpoint(
     Ok(state)
 }
 
-/// Writes the rows of a table with a key that differ.
-///
-/// Outside a snapshot the source changes meanwhile, as it does during an import by chunks; the replay in safe mode makes up for both.
-pub(crate) struct TableRepair {
-    pub(crate) source: Arc<dyn Source>,
-    pub(crate) sink: Arc<dyn Sink>,
-    pub(crate) token: ClaimToken,
-    /// Nothing is deleted: the destination has rows of its own.
-    pub(crate) keeps_rows: bool,
-    /// The table stands for several that are merged.
-    pub(crate) is_merged: bool,
-}
-
-impl TableRepair {
-    /// Claims, commits with this state, and gives the number of changes. The source is read through `snapshot` if there is one,
-    /// which an error consumes.
-    pub(crate) async fn run(
-        self,
+impl BatchFill {
+    /// Writes the rows of a table that differ from the source's, and commits with this state. Outside a `snapshot` the source
+    /// changes meanwhile, as during an import; the replay in safe mode makes up for that. An error consumes the snapshot.
+    pub(crate) async fn repair(
+        &self,
         table: &TableNameMapping,
         state: &LaneState,
         snapshot: &mut Option<Box<dyn SnapshotReader>>,
+    ) -> Result<(), Failure> {
+        self.begin_long_step(format!("repairing {}", table.destination));
+        let pace = Pace::new();
+        let changes = pace
+            .run(
+                self,
+                Box::pin(self.write_differences(table, state, snapshot, &pace)),
+            )
+            .await;
+        let changes = counted(changes.map_err(|f| f.of_table(&table.source))?, "change");
+        self.context
+            .log
+            .info(format!("{} is repaired by {changes}", table.destination));
+        Ok(())
+    }
+
+    /// Whether a repair deletes nothing from the table, because the destination has rows of its own.
+    fn keeps_rows(&self, name: &TableName) -> Result<bool, Failure> {
+        Ok(self.batch.kept.contains(name)
+            || self
+                .settings
+                .with_project(oms_plan::tables_with_own_rows)?
+                .contains(name))
+    }
+
+    async fn write_differences(
+        &self,
+        table: &TableNameMapping,
+        state: &LaneState,
+        snapshot: &mut Option<Box<dyn SnapshotReader>>,
+        pace: &Pace,
     ) -> Result<u64, Failure> {
-        let pairs = load_pairs(&*self.source, &*self.sink, std::slice::from_ref(table)).await?;
+        let sides = SourceAndSink {
+            source: self.batch.source.clone(),
+            sink: self.settings.copy_sink.clone(),
+        };
+        let pairs = load_pairs(&*sides.source, &*sides.sink, std::slice::from_ref(table)).await?;
         let Some(pair) = pairs.first().filter(|pair| pair.key.is_some()).cloned() else {
             return Err(Failure::new(
                 codes::schema::DEFINITION_DIFFERS,
                 format!("{} has lost its key", table.source),
             ));
         };
-        let options = SinkOptions {
-            tables: pairs,
-            lanes: 1,
-        };
-        let claim = self.sink.claim(self.token, options).await?;
-        let sides = SourceAndSink {
-            source: self.source,
-            sink: self.sink,
-        };
+        let (claim, keeps_rows) = (self.claim(pairs).await?, self.keeps_rows(&table.source)?);
+        let is_ordered = self
+            .settings
+            .selection()?
+            .listed
+            .values()
+            .filter(|to| **to == table.destination)
+            .count()
+            < 2;
         let (sender, mut receiver) = mpsc::channel(REPAIR_ROWS);
-        let reconciler = Reconciler::new(pair, Arc::new(sides), server_charsets(), !self.is_merged);
+        let reconciler = Reconciler::new(pair, Arc::new(sides), server_charsets(), is_ordered)
+            .with_throttle(pace.reads.clone());
         let reader = snapshot.take();
         let comparing = AbortOnDropHandle::new(tokio::spawn(async move {
             match reader {
@@ -95,13 +119,22 @@ impl TableRepair {
         let (mut found, mut changes) = (Vec::new(), 0);
         while receiver.recv_many(&mut found, REPAIR_ROWS).await > 0 {
             let mut ops: Vec<RowOp> = found.drain(..).map(overwriting).collect();
-            ops.retain(|op| op.after.is_some() || !self.keeps_rows);
+            ops.retain(|op| op.after.is_some() || !keeps_rows);
             if ops.is_empty() {
                 continue;
             }
+            pace.write(
+                ops.len(),
+                ops.iter()
+                    .flat_map(|op| &op.after)
+                    .map(|row| row.size() as u64)
+                    .sum(),
+            )
+            .await;
             applier.begin_writing(&ops).await?;
             applier.commit(state).await?;
             changes += ops.len() as u64;
+            self.context.progress.update(|p| p.rows += ops.len() as u64);
         }
         *snapshot = comparing
             .await

@@ -6,14 +6,18 @@ use oms_apply::{CascadeScope, FailureMemory, SyncConfig};
 use oms_connector::{ColumnChanges, TableRebuilder};
 use oms_copy::{ImportConfig, ImportTuning, SnapshotResume};
 use oms_core::{
-    ComponentId, ComponentKind, Failure, Position, ProjectId, Sink, Source, SqlDialect, TableMap, TableName,
-    codes,
+    Claim, ClaimToken, ComponentId, ComponentKind, Epoch, Failure, Position, ProjectId, Shards, Sink,
+    SinkOptions, Source, SqlDialect, TableMap, TableName, TablePair, codes,
 };
-use oms_plan::{NewTables, RemovalMessages, RouteRefusal, server_id};
+use oms_plan::{NewTables, ProjectPlan, RemovalMessages, RouteRefusal, server_id};
 use oms_proto::meta::ProjectRecord;
+use oms_verify::ReadRateLimit;
 
 use super::selection::TableSelection;
-use crate::{LiveOption, Metadata, change_log::log_registry::LogRegistry};
+use crate::{
+    Context, LiveOption, Metadata,
+    change_log::{log_feed::LogEventSource, log_registry::LogRegistry},
+};
 
 /// Opens the source with its present definitions and the project's filters, merging nothing. Each copy needs its own: a standby is only as
 /// recent as the primary was when the first reader was opened. A source that can shows its rows as of the position.
@@ -24,6 +28,9 @@ pub(crate) type CopySourceFactory =
 pub(crate) struct TableSyncSettings {
     pub(crate) metadata: Metadata,
     pub(crate) project: ProjectId,
+    pub(crate) plan: ProjectPlan,
+    /// The name under which batches claim the destination.
+    pub(crate) claimant: ComponentId,
     pub(crate) log_registry: Arc<LogRegistry>,
     /// The project whose change log it reads.
     pub(crate) log_project: ProjectId,
@@ -32,15 +39,22 @@ pub(crate) struct TableSyncSettings {
     pub(crate) catalog: Option<Arc<dyn ColumnChanges>>,
     /// The main stream's.
     pub(crate) sink: Arc<dyn Sink>,
-    /// For claims of the [`copy_component`].
+    /// For claims of the `claimant`.
     pub(crate) copy_sink: Arc<dyn Sink>,
     /// The sink for repairs if the destination is a queue, with the directory of their temporary files.
-    pub(crate) topics: Option<(oms_publish::TopicSink, std::path::PathBuf)>,
+    pub(crate) topics: Option<(Arc<oms_publish::TopicSink>, std::path::PathBuf)>,
     /// `None` if the destination's tables cannot be replaced.
     pub(crate) rebuilder: Option<Arc<dyn TableRebuilder>>,
     pub(crate) import: ImportConfig,
     pub(crate) resume: SnapshotResume,
     pub(crate) tuning: LiveOption<ImportTuning>,
+    /// Limits the reads of a comparison.
+    pub(crate) read_limit: LiveOption<ReadRateLimit>,
+    pub(crate) shards: Option<Arc<dyn Shards>>,
+    /// Names both servers. A shard may be built before or after a failover, and works only if it has the same.
+    pub(crate) servers: String,
+    /// Rows may be read from a standby.
+    pub(crate) may_lag: bool,
     pub(crate) apply: SyncConfig,
     /// Of the workers that catch up, one after the other.
     pub(crate) failure_memory: FailureMemory,
@@ -62,8 +76,6 @@ pub(crate) struct TableSyncSettings {
     pub(crate) filtered: BTreeSet<TableName>,
     /// The tables that are sent to a queue again unasked, unless a statement may have renamed something.
     pub(crate) resendable: BTreeSet<TableName>,
-    /// The name of the queue's format, if it has no message that makes consumers forget a table's rows.
-    pub(crate) format_without_truncate: Option<&'static str>,
     /// To a queue: the messages that its format has for an emptied table.
     pub(crate) removals: RemovalMessages,
     /// `None` unless DDL is replicated.
@@ -72,7 +84,7 @@ pub(crate) struct TableSyncSettings {
 
 impl TableSyncSettings {
     /// Reads this node's copy of the project's record.
-    pub(super) fn with_project<T>(&self, read: impl FnOnce(&ProjectRecord) -> T) -> Result<T, Failure> {
+    pub(crate) fn with_project<T>(&self, read: impl FnOnce(&ProjectRecord) -> T) -> Result<T, Failure> {
         let state = self.metadata.state()?;
         let record = state.project(self.project.as_str());
         record
@@ -81,18 +93,56 @@ impl TableSyncSettings {
     }
 
     /// The selection as this node's copy of the project's record has it now.
-    pub(super) fn selection(&self) -> Result<TableSelection<'_>, Failure> {
+    pub(crate) fn selection(&self) -> Result<TableSelection<'_>, Failure> {
         self.with_project(|project| {
             TableSelection::from_project(project, self.new_tables.as_ref(), self.merges)
         })
     }
 
+    pub(crate) fn token(&self, epoch: Epoch) -> ClaimToken {
+        ClaimToken {
+            component: self.claimant.clone(),
+            epoch,
+        }
+    }
+
+    /// Claims the destination for a batch.
+    pub(crate) async fn claim(
+        &self,
+        epoch: Epoch,
+        tables: Arc<Vec<TablePair>>,
+        lanes: u32,
+    ) -> Result<Arc<dyn Claim>, Failure> {
+        self.copy_sink
+            .claim(self.token(epoch), SinkOptions { tables, lanes })
+            .await
+    }
+
+    /// The project's change log, decoded for these tables.
+    pub(crate) fn change_log(
+        &self,
+        context: &Context,
+        source: Arc<dyn Source>,
+        tables: Arc<TableMap>,
+    ) -> LogEventSource {
+        LogEventSource {
+            log_registry: self.log_registry.clone(),
+            project: self.log_project.clone(),
+            reader: self.project.clone(),
+            source,
+            tables,
+            marks: Arc::default(),
+            link: Arc::default(),
+            log: context.log.clone(),
+        }
+    }
+
     /// Whether the destination is a queue.
-    pub(super) fn publishes(&self) -> bool {
+    pub(crate) fn publishes(&self) -> bool {
         self.sink.announces()
     }
 
-    pub(super) fn rebuilder(&self) -> Result<&dyn TableRebuilder, Failure> {
+    pub(crate) fn rebuilder(&self) -> Result<&dyn TableRebuilder, Failure> {
         let message = "tables of this destination cannot be replaced; alter the table there and recopy it";
         self.rebuilder
             .as_deref()

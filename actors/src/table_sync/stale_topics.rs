@@ -128,7 +128,7 @@ impl TableStates {
                     .get(name)
                     .is_some_and(|since_ms| *since_ms <= table.since_ms);
             match table.mode {
-                CopyMode::Changes | CopyMode::Recopy => {}
+                CopyMode::Changes | CopyMode::Import | CopyMode::Recopy => {}
                 CopyMode::Rebuild if !settings.removals.rebuilds && !was_advised => {
                     let is_dropped = record
                         .batch

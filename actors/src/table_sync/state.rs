@@ -12,7 +12,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use oms_core::{ErrorFields, Failure, Position, TableName};
-use oms_plan::tied_tables;
+use oms_plan::{mappings, qualified_name, table_name, tied_tables};
+use oms_proto::meta::{ProjectRecord, Recopy};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -23,11 +24,13 @@ use super::{
 /// The method that brings a table's rows up to date. Later variants include the earlier.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum CopyMode {
+pub(crate) enum CopyMode {
     /// Only its changes are applied. It is in the batch because cascades tie it to a repaired table.
     Changes,
     /// Rows that differ are overwritten.
     Repair,
+    /// The rows are copied to a table that is not emptied. `full.on_existing_rows` says what becomes of its own.
+    Import,
     /// The table is emptied and copied. To a queue its rows are sent again.
     Recopy,
     /// A shadow table is copied and swapped in. To a queue a TRUNCATE message precedes its rows.
@@ -36,7 +39,7 @@ pub(super) enum CopyMode {
 
 /// The state of a table that is not simply streaming.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum TablePhase {
+pub(crate) enum TablePhase {
     /// The table waits for a batch, and the main stream applies its changes until then.
     Queued,
     /// The table waits for a batch, and its changes are skipped.
@@ -53,7 +56,7 @@ pub(super) enum TablePhase {
 
 /// The history of a table's name at the destination.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum TableOrigin {
+pub(crate) enum TableOrigin {
     /// The project has written the table.
     Replicated,
     /// The source has created the table, so one of this name at the destination is somebody else's.
@@ -63,17 +66,17 @@ pub(super) enum TableOrigin {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct ParkCause {
-    pub(super) code: String,
+pub(crate) struct ParkCause {
+    pub(crate) code: String,
     /// Without row values.
-    pub(super) message: String,
+    pub(crate) message: String,
     #[serde(default, skip_serializing_if = "ErrorFields::is_empty")]
-    pub(super) fields: Box<ErrorFields>,
+    pub(crate) fields: Box<ErrorFields>,
     /// Set if it is parked only because this parent is.
-    pub(super) parent: Option<TableName>,
+    pub(crate) parent: Option<TableName>,
     /// The table is merged with others, and is copied once all have the same definition.
     #[serde(default)]
-    pub(super) awaits_equality: bool,
+    pub(crate) awaits_equality: bool,
 }
 
 impl From<&Failure> for ParkCause {
@@ -91,27 +94,27 @@ impl From<&Failure> for ParkCause {
 /// A table or view that is not streaming.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "StoredTable", into = "StoredTable")]
-pub(super) struct DetachedTable {
-    pub(super) destination: TableName,
-    pub(super) is_view: bool,
-    pub(super) mode: CopyMode,
-    pub(super) phase: TablePhase,
+pub(crate) struct DetachedTable {
+    pub(crate) destination: TableName,
+    pub(crate) is_view: bool,
+    pub(crate) mode: CopyMode,
+    pub(crate) phase: TablePhase,
     /// Why it left, for people.
-    pub(super) reason: String,
-    pub(super) since_ms: i64,
-    pub(super) origin: TableOrigin,
+    pub(crate) reason: String,
+    pub(crate) since_ms: i64,
+    pub(crate) origin: TableOrigin,
     /// The source has reported that it was dropped or renamed. Only then is a table dropped that the source does not show.
-    pub(super) may_be_gone: bool,
+    pub(crate) may_be_gone: bool,
     /// The user has asked for the copy, knowing the schema changes up to here.
-    pub(super) requested_at: Option<Position>,
+    pub(crate) requested_at: Option<Position>,
     /// To a queue: it has changed in its batch. That only sends its changes, and it then waits for this copy.
-    pub(super) next_copy: Option<CopyMode>,
+    pub(crate) next_copy: Option<CopyMode>,
     /// It may hold what a filter hid under another name, so only a request copies it.
-    pub(super) may_expose: bool,
+    pub(crate) may_expose: bool,
 }
 
 impl DetachedTable {
-    pub(super) fn waiting(destination: TableName, mode: CopyMode, reason: String, now_ms: i64) -> Self {
+    pub(crate) fn waiting(destination: TableName, mode: CopyMode, reason: String, now_ms: i64) -> Self {
         Self {
             destination,
             is_view: false,
@@ -128,7 +131,7 @@ impl DetachedTable {
     }
 
     /// The table with its changes applied by the main stream until its batch begins.
-    pub(super) fn queued(self) -> Self {
+    pub(crate) fn queued(self) -> Self {
         Self {
             phase: TablePhase::Queued,
             ..self
@@ -136,56 +139,66 @@ impl DetachedTable {
     }
 
     /// The table with its changes skipped until its batch begins.
-    pub(super) fn left_out(self) -> Self {
+    pub(crate) fn left_out(self) -> Self {
         Self {
             phase: TablePhase::Waiting,
             ..self
         }
     }
 
-    pub(super) fn parked(self, cause: ParkCause) -> Self {
+    pub(crate) fn parked(self, cause: ParkCause) -> Self {
         Self {
             phase: TablePhase::Parked(cause),
             ..self
         }
     }
 
-    pub(super) fn is_streamed(&self) -> bool {
+    pub(crate) fn is_streamed(&self) -> bool {
         self.phase == TablePhase::Queued
     }
 
-    pub(super) fn awaits_batch(&self) -> bool {
+    pub(crate) fn awaits_batch(&self) -> bool {
         matches!(self.phase, TablePhase::Queued | TablePhase::Waiting)
     }
 
-    pub(super) fn is_in_batch(&self) -> bool {
+    pub(crate) fn is_in_batch(&self) -> bool {
         matches!(
             self.phase,
             TablePhase::Preparing | TablePhase::Filling | TablePhase::CatchingUp
         )
     }
 
-    pub(super) fn is_parked(&self) -> bool {
+    pub(crate) fn is_parked(&self) -> bool {
         matches!(self.phase, TablePhase::Parked(_))
     }
 
-    pub(super) fn is_new(&self) -> bool {
+    /// Whether the batch compares the rows, and writes those that differ.
+    pub(crate) fn is_compared(&self) -> bool {
+        self.mode == CopyMode::Repair && self.next_copy.is_none()
+    }
+
+    /// Whether the batch copies all rows.
+    pub(crate) fn is_imported(&self) -> bool {
+        self.mode > CopyMode::Repair && self.next_copy.is_none()
+    }
+
+    pub(crate) fn is_new(&self) -> bool {
         self.origin == TableOrigin::New
     }
 
-    pub(super) fn is_added(&self) -> bool {
+    pub(crate) fn is_added(&self) -> bool {
         self.origin == TableOrigin::Added
     }
 
     /// Whether the user's request took a schema change at this position into account.
-    pub(super) fn was_requested_after(&self, change: &Position) -> bool {
+    pub(crate) fn was_requested_after(&self, change: &Position) -> bool {
         !self.is_parked() && !self.is_streamed() && self.requested_at.as_ref().is_some_and(|at| change <= at)
     }
 }
 
 impl TableStateRecord {
     /// Takes a table out of the batch, with those tied to it. They are copied from the start.
-    pub(super) fn restart(&mut self, name: &TableName) {
+    pub(crate) fn restart(&mut self, name: &TableName) {
         let Some(batch) = &self.batch else { return };
         let mut group = BTreeSet::from([name.clone()]);
         group = tied_tables(group, &batch.ties);
@@ -202,7 +215,7 @@ impl TableStateRecord {
     }
 
     /// Gives a table this state in place of the one that it has.
-    pub(super) fn detach(&mut self, name: &TableName, mut table: DetachedTable) {
+    pub(crate) fn detach(&mut self, name: &TableName, mut table: DetachedTable) {
         self.restart(name);
         table.next_copy = None;
         if let Some(earlier) = self.tables.get(name) {
@@ -217,7 +230,7 @@ impl TableStateRecord {
     }
 
     /// Begins a batch of these tables, each in its mode.
-    pub(super) fn begin_batch(
+    pub(crate) fn begin_batch(
         &mut self,
         batch: CopyBatch,
         modes: &BTreeMap<TableName, CopyMode>,
@@ -240,15 +253,59 @@ impl TableStateRecord {
         self.batch = Some(batch).filter(|_| !modes.is_empty());
     }
 
+    /// The batch of full import, whose state is in the metadata: all tables, or those of a recopy. Tables that have a request wait
+    /// for incremental synchronization.
+    pub(crate) fn of_import(project: &ProjectRecord) -> Self {
+        let recopy = project.recopy.clone().unwrap_or(Recopy {
+            prepared: true,
+            ..Recopy::default()
+        });
+        let pending = project
+            .table_requests
+            .iter()
+            .filter(|request| request.number > project.taken_table_request);
+        let requested: BTreeSet<TableName> = pending
+            .flat_map(|r| [&r.rebuilt, &r.emptied, &r.added])
+            .flatten()
+            .map(table_name)
+            .collect();
+        let mut record = Self::default();
+        for table in mappings(project) {
+            let name = qualified_name(&table.source);
+            let mode = if recopy.all || recopy.emptied.contains(&name) {
+                CopyMode::Recopy
+            } else if recopy.repaired.contains(&name) && (recopy.partial || !recopy.prepared) {
+                CopyMode::Repair
+            } else if recopy.partial {
+                continue;
+            } else {
+                CopyMode::Import
+            };
+            let phase = match recopy.prepared {
+                _ if requested.contains(&table.source) => TablePhase::Waiting,
+                true => TablePhase::Filling,
+                false => TablePhase::Preparing,
+            };
+            record.tables.insert(
+                table.source,
+                DetachedTable {
+                    phase,
+                    ..DetachedTable::waiting(table.destination, mode, String::new(), 0)
+                },
+            );
+        }
+        record
+    }
+
     /// Moves the tables of the batch to another of its phases.
-    pub(super) fn advance(&mut self, phase: &TablePhase) {
+    pub(crate) fn advance(&mut self, phase: &TablePhase) {
         for table in self.tables.values_mut().filter(|table| table.is_in_batch()) {
             table.phase = phase.clone();
         }
     }
 
     /// Lets a table that has missed changes wait for `repair`, unless it is parked or has a copy of its own.
-    pub(super) fn miss_changes(&mut self, name: &TableName, repair: DetachedTable) {
+    pub(crate) fn miss_changes(&mut self, name: &TableName, repair: DetachedTable) {
         self.restart(name);
         let table = self.tables.entry(name.clone()).or_insert(repair);
         if table.is_streamed() {
@@ -257,7 +314,7 @@ impl TableStateRecord {
     }
 
     /// Forgets all positions, for a capture that begins again. The tables are copied from the start.
-    pub(super) fn restart_capture(&mut self) {
+    pub(crate) fn restart_capture(&mut self) {
         self.batch = None;
         self.seen_changes.clear();
         self.seen_views.clear();
@@ -271,7 +328,7 @@ impl TableStateRecord {
     }
 
     /// Lets the parked tables that are merged into this one wait again.
-    pub(super) fn release_merged(&mut self, destination: &TableName) {
+    pub(crate) fn release_merged(&mut self, destination: &TableName) {
         for table in self
             .tables
             .values_mut()
@@ -282,7 +339,7 @@ impl TableStateRecord {
     }
 
     /// Lets a table wait for its rows to be sent to a queue again. If all its changes were sent so far, none will be skipped.
-    pub(super) fn resend(&mut self, name: &TableName, table: DetachedTable) {
+    pub(crate) fn resend(&mut self, name: &TableName, table: DetachedTable) {
         let is_dropped = self
             .batch
             .as_ref()
@@ -301,7 +358,7 @@ impl TableStateRecord {
     }
 
     /// Ends the batch: its tables stream, or wait for their next copy.
-    pub(super) fn end_batch(&mut self) {
+    pub(crate) fn end_batch(&mut self) {
         for name in std::mem::take(&mut self.repaired_next) {
             let table = self.tables.get_mut(&name);
             if let Some(table) = table.filter(|t| t.is_in_batch() && t.next_copy.is_none()) {
@@ -320,7 +377,7 @@ impl TableStateRecord {
     }
 
     /// Forgets a table that is no longer selected.
-    pub(super) fn remove(&mut self, name: &TableName) {
+    pub(crate) fn remove(&mut self, name: &TableName) {
         // The others cannot go back once the swap may have begun.
         if self.batch.as_ref().is_none_or(|batch| batch.swap.is_none()) {
             self.restart(name);
@@ -330,7 +387,7 @@ impl TableStateRecord {
     }
 
     /// Lets the children that were parked with their parent wait again, once that is no longer parked.
-    pub(super) fn release_children(&mut self) {
+    pub(crate) fn release_children(&mut self) {
         loop {
             let is_parked = |name: &TableName| self.tables.get(name).is_some_and(DetachedTable::is_parked);
             let is_free = |table: &DetachedTable| match &table.phase {

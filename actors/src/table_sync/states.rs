@@ -27,7 +27,7 @@ const REPORTED_CHARACTERS: usize = 600;
 
 /// The states of a project's tables. A table enters or leaves the main stream only between two of its runs, or at DDL.
 pub(crate) struct TableStates {
-    pub(super) settings: TableSyncSettings,
+    pub(crate) settings: Arc<TableSyncSettings>,
     record: Mutex<Arc<TableStateRecord>>,
     owner: Mutex<Option<(Context, Arc<dyn Claim>)>>,
     pub(super) streaming: Mutex<StreamingTables>,
@@ -44,7 +44,7 @@ pub(crate) struct TableStates {
 impl TableStates {
     pub(crate) fn new(settings: TableSyncSettings) -> Self {
         Self {
-            settings,
+            settings: Arc::new(settings),
             record: Mutex::default(),
             owner: Mutex::default(),
             streaming: Mutex::default(),

@@ -12,10 +12,14 @@ use oms_core::{
 use oms_plan::{CascadeTie, tied_tables};
 
 use super::{
-    catch_up::CatchUp, record::TableStateRecord, repair::move_checkpoint, state::CopyMode,
+    catch_up::CatchUp,
+    fill::BatchFill,
+    pace::Pace,
+    record::TableStateRecord,
+    repair::move_checkpoint,
+    state::{CopyMode, DetachedTable},
     worker::TableWorker,
 };
-use crate::pairs::load_pairs;
 
 /// The tables of a batch that cascades tie together, where some of them keep their rows. Full import copies the others in snapshots
 /// of its own.
@@ -53,16 +57,19 @@ impl TableWorker {
     /// After an interruption it is repeated at a later position: the batch's other tables get each change once either way.
     pub(super) async fn repair_tied(
         &mut self,
+        fill: &BatchFill,
         mut catch_up: CatchUp,
         tied: &TiedTables,
     ) -> Result<Arc<dyn Claim>, Failure> {
-        let mut repaired = self.targets(|table| table.mode == CopyMode::Repair);
-        repaired.retain(|table| tied.children.contains(&table.source));
-        let mut copied = self.targets(|table| table.mode > CopyMode::Repair);
-        copied.retain(|table| tied.children.contains(&table.source));
-        let source = catch_up.source.clone();
-        let copied = load_pairs(&*source, &*self.states.settings.sink, &copied).await?;
-
+        let (fill, source) = (
+            fill.only(|name| tied.children.contains(name)),
+            catch_up.source.clone(),
+        );
+        let keeps_rows = |table: &DetachedTable| table.is_compared() || table.mode == CopyMode::Import;
+        let (repaired, copied) = (
+            fill.targets(keeps_rows),
+            fill.pairs_of(|table| !keeps_rows(table)).await?,
+        );
         // The snapshot must hold every transaction that was applied so far.
         let visible = source.start_position().await?;
         let mut reader = source.open_snapshot().await?;
@@ -78,7 +85,7 @@ impl TableWorker {
                     "tables that foreign keys change are repaired without a snapshot, so verify them afterwards: {failure}"
                 ));
                 // A new source, because the standby of the first may be older.
-                let recent = self.source(&visible)?;
+                let recent = self.fill(&visible)?.batch.source;
                 reader = recent.open_snapshot().await?;
                 visible
             }
@@ -87,22 +94,26 @@ impl TableWorker {
             catch_up.snapshots.push((pair.source.name.clone(), at.clone()));
         }
         catch_up.safe_until = at.clone();
-        let reached = catch_up.follow_to(&at, &mut self.main, &self.progress).await?;
+        let reached = catch_up.follow_to(&at, &mut self.main).await?;
 
-        let claim = self.claim(Arc::default()).await?;
+        let claim = fill.claim(Arc::default()).await?;
         let state = move_checkpoint(&*claim, &reached, 0).await?;
         drop(claim);
         let mut snapshot = Some(reader);
         for table in &repaired {
-            self.repair(&source, table, &state, &mut snapshot).await?;
+            fill.repair(table, &state, &mut snapshot).await?;
         }
-        let claim = self.claim(copied.clone()).await?;
+        let claim = fill.claim(copied.clone()).await?;
         if let Some(mut reader) = snapshot {
             reader.mark_json_types();
+            let pace = Pace::new();
             for (number, pair) in (0..).zip(copied.iter()) {
-                Box::pin(self.replace_rows(&*claim, (number, pair), reader.as_mut(), &at))
-                    .await
-                    .map_err(|failure| failure.of_table(&pair.source.name))?;
+                pace.run(
+                    &fill,
+                    Box::pin(self.replace_rows(&*claim, (number, pair), reader.as_mut(), &at, &pace)),
+                )
+                .await
+                .map_err(|failure| failure.of_table(&pair.source.name))?;
             }
             // All rows are written, and the connection is closed anyway.
             drop(reader.end_consistent().await);
@@ -117,6 +128,7 @@ impl TableWorker {
         (table, pair): (u32, &TablePair),
         reader: &mut dyn SnapshotReader,
         at: &Position,
+        pace: &Pace,
     ) -> Result<(), Failure> {
         claim.clear_table(table).await?;
         let mut writer = claim.chunk_writer().await?;
@@ -134,10 +146,11 @@ impl TableWorker {
                 bytes: batch.bytes,
                 snapshot: Some(at.clone()),
             };
+            pace.write(batch.rows.len(), batch.bytes).await;
             writer.begin(table, ExistingRows::Replace).await?;
             writer.write(&batch.rows).await?;
             writer.commit(&receipt).await?;
-            self.progress.lock().rows += receipt.rows;
+            self.context.progress.update(|p| p.rows += receipt.rows);
             number += 1;
         }
         Ok(())
@@ -149,7 +162,7 @@ mod tests {
     use oms_core::{ContinuityProof, LsnPosition};
 
     use super::{
-        super::record::{CopyBatch, DetachedTable, TablePhase},
+        super::{record::CopyBatch, state::TablePhase},
         *,
     };
 
@@ -209,7 +222,7 @@ mod tests {
     #[test]
     fn a_tied_table_is_compared_once_it_has_missed_a_change() {
         let mut table = DetachedTable::waiting(name("a"), CopyMode::Changes, String::new(), 0);
-        table.is_streamed() = true;
+        table.phase = TablePhase::Queued;
         let mut record = TableStateRecord::default();
         assert!(!record.needs_unrequested_repair(&table));
         record.detach(&name("a"), table);

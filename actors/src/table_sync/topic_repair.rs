@@ -1,8 +1,9 @@
 //! Repairs the topics of a batch's tables.
 
-use oms_core::{Failure, Source, TablePair};
+use oms_core::{Failure, TablePair};
+use oms_publish::TopicRepair;
 
-use super::{state::CopyMode, worker::TableWorker};
+use super::{fill::BatchFill, pace::Pace, state::CopyMode, worker::TableWorker};
 use crate::plural::counted;
 
 impl TableWorker {
@@ -10,7 +11,7 @@ impl TableWorker {
     /// others, and the later ones follow the repair, so the last message of each key is its latest.
     pub(super) async fn repair_topics(
         &mut self,
-        source: &dyn Source,
+        fill: &BatchFill,
         pairs: &[TablePair],
     ) -> Result<(), Failure> {
         let states = self.states.clone();
@@ -25,8 +26,16 @@ impl TableWorker {
             if !is_due || self.repaired.contains(name) {
                 continue;
             }
-            let token = self.token()?;
-            let sent = Box::pin(topics.repair(source, pair, &token, spill_dir)).await;
+            let (token, pace) = (&states.settings.token(self.context.epoch), Pace::new());
+            let repair = TopicRepair {
+                source: &*fill.batch.source,
+                pair,
+                token,
+                spill_dir,
+                reads: &pace.reads,
+                writes: &pace.writes,
+            };
+            let sent = pace.run(fill, Box::pin(topics.repair(&repair))).await;
             let sent = sent.map_err(|failure| failure.of_table(name))?;
             let message = format!("the topic of {name} is repaired by {}", counted(sent, "change"));
             self.context.log.info(message);

@@ -25,6 +25,7 @@ pub use config::{ExistingPolicy, ImportConfig};
 pub use direct_load::DirectLoadPolicy;
 pub use importer::{ImportEnd, Importer};
 
+pub use pacing::back_pressure::BackPressure;
 pub use pacing::tuning::{ImportTuning, ImportWorkers};
 pub use plan::ChunkPlan;
 pub use progress::{ImportProgress, InFlightCalls, TableProgress, TableState};

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use oms_core::{ChunkEnds, ChunkRange, Failure, Row, RowBuilder, SnapshotReader, TablePair, Value};
+use oms_core::{ChunkEnds, ChunkRange, Failure, Row, RowBuilder, SnapshotReader, TablePair, Throttle, Value};
 use tokio::sync::mpsc;
 
 use crate::{
@@ -36,6 +36,7 @@ pub struct Reconciler {
     charsets: Arc<dyn Charsets>,
     options: VerifyOptions,
     is_ordered: bool,
+    throttle: Arc<ReadThrottle>,
 }
 
 /// The outcome of a scan.
@@ -64,12 +65,14 @@ impl Reconciler {
                 ..VerifyOptions::default()
             },
             is_ordered,
+            throttle: Arc::new(Throttle::unlimited().into()),
         }
     }
 
     /// Sets the options that limit how much is read at once.
     #[must_use]
     pub fn with_options(mut self, options: VerifyOptions) -> Self {
+        self.throttle.set(options.pacing);
         self.options = VerifyOptions {
             workers: 1,
             recheck_rounds: 1,
@@ -77,6 +80,12 @@ impl Reconciler {
             ..options
         };
         self
+    }
+
+    /// Reads through this throttle.
+    #[must_use]
+    pub fn with_throttle(self, throttle: Arc<ReadThrottle>) -> Self {
+        Self { throttle, ..self }
     }
 
     /// Compares the table. Ends early, without an error, when nobody takes the changes any more.
@@ -119,7 +128,7 @@ impl Reconciler {
         let table = ReconciledTable {
             rule: &rule,
             options: &self.options,
-            pace: ReadThrottle::new(self.options.pacing, Arc::default()),
+            pace: &self.throttle,
             output,
         };
         if self.is_ordered && key.is_ordered() {
@@ -157,7 +166,7 @@ fn outcome(compared: Result<(), VerifyError>) -> Result<(), Failure> {
 struct ReconciledTable<'t> {
     rule: &'t TableRule,
     options: &'t VerifyOptions,
-    pace: ReadThrottle,
+    pace: &'t ReadThrottle,
     output: &'t mpsc::Sender<RowCorrection>,
 }
 
@@ -184,7 +193,7 @@ impl ReconciledTable<'_> {
             rule: self.rule,
             key,
             options: self.options,
-            pace: &self.pace,
+            pace: self.pace,
             digesting: &digesting,
         };
         let (mut after, mut number) = (None, 0);
@@ -272,7 +281,7 @@ impl ReconciledTable<'_> {
         RowFetcher {
             rule: self.rule,
             key,
-            pace: &self.pace,
+            pace: self.pace,
             batch_bytes: self.options.batch_bytes(),
             with_rows: true,
         }

@@ -1,428 +1,315 @@
-//! Full import: copies the existing rows.
+//! Full import: runs a batch while no change is applied. The main stream of incremental synchronization is its catch-up.
 
-pub(crate) mod handover;
-pub(crate) mod recopy;
-pub(crate) mod shard;
+mod redefined;
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, OnceLock},
+};
 
 use async_trait::async_trait;
-use oms_apply::CascadeScope;
-use oms_copy::{
-    ImportConfig, ImportEnd, ImportReport, ImportTuning, ImportWorkers, Importer, SnapshotResume, TableState,
-};
-use oms_core::{
-    Claim, ClaimToken, Failure, Position, Sink, SinkOptions, Source, TableName, TableNameMapping,
-};
-use oms_proto::v1::{StepState, TableCounts};
+use oms_connector::SchemaCheck;
+use oms_copy::ImportReport;
+use oms_core::{Claim, Failure, Source, TableName, codes};
+use oms_meta::MetaCommand;
+use oms_plan::{mappings, qualified_name};
+use oms_proto::meta::{ProjectRecord, ReportRecopy, RequestTableCopy, TableRequest};
 use oms_transform::FilterCounters;
 
-use self::{handover::ImportHandover, shard::ShardAccess};
 use crate::{
-    Behavior, Context, LiveOption, ReportedFact, RetriedError, RunCompletion,
+    Behavior, Context, ReportedFact, RunCompletion,
     change_log::continuity::find_reset,
-    definitions::{Baseline, BaselineReader},
+    definitions::{Baseline, BaselineReader, forget_definitions},
     destination::DestinationGuard,
-    pairs::{load_pairs, with_reproduced_keys},
     plural::counted,
     table_sync::{
-        import_log::ImportLogSettings,
-        import_summary::{left_out_summary, verdict},
+        TableSyncSettings,
+        fill::{BatchFill, BatchTables, ImportOutcome},
+        import_progress::{left_out_summary, verdict},
+        record::TableStateRecord,
+        repair::lane_state,
+        state::DetachedTable,
+        stopped_sync::StoppedSync,
     },
 };
 
-/// How often progress is published.
-const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
-
-/// The tables and options of a full import.
-#[derive(Clone, Debug)]
-pub struct FullImportSettings {
-    /// The tables.
-    pub tables: Vec<TableNameMapping>,
-    /// Sizes and policies.
-    pub config: ImportConfig,
-    /// Workers and limits, which may change at any time.
-    pub tuning: LiveOption<ImportTuning>,
-    /// Note the end of the source's log afterwards, for incremental synchronization.
-    pub log_position: bool,
-    /// The position from which incremental synchronization will replay the log over the copied rows, if it is known.
-    pub replay_from: Option<Position>,
-}
-
-/// Copies rows chunk by chunk without locks. Each chunk commits together with its chunk checkpoint, so that a later run
-/// resumes where this one ended. A table that fails does not stop the others.
-pub struct FullImport {
-    source: Arc<dyn Source>,
-    sink: Arc<dyn Sink>,
-    settings: FullImportSettings,
-    left_out: Option<Arc<FilterCounters>>,
-    cascades: Option<CascadeScope>,
-    change_log: Option<ImportLogSettings>,
-    guard: Option<Arc<DestinationGuard>>,
-    baseline: Option<(BaselineReader, Vec<TableName>)>,
-    handover: Option<ImportHandover>,
-    shards: Option<ShardAccess>,
-    resume: Option<SnapshotResume>,
+/// Copies all tables, or those of a recopy. A later run resumes at the chunk checkpoints, and a table that fails does not stop
+/// the others.
+pub(crate) struct FullImport {
+    pub(crate) settings: Arc<TableSyncSettings>,
+    /// The source, filtered and merged, as of the start of capture.
+    pub(crate) source: Arc<dyn Source>,
+    pub(crate) left_out: Option<Arc<FilterCounters>>,
+    pub(crate) guard: Arc<DestinationGuard>,
+    /// Reads the definitions of these tables before their first row, for the schema history.
+    pub(crate) baseline: Option<(BaselineReader, Vec<TableName>)>,
+    /// `None` for a queue.
+    pub(crate) schema_check: Option<Arc<dyn SchemaCheck>>,
+    /// `None` in a project without incremental synchronization.
+    pub(crate) sync: Option<StoppedSync>,
+    /// The source may cease to serve the import's snapshot, and incremental synchronization can copy the rest.
+    pub(crate) outlasts_snapshot: bool,
+    /// The preparation has ended, with this position to report.
+    pub(crate) prepared: OnceLock<String>,
 }
 
 impl FullImport {
-    /// Copies from the source to the sink.
-    pub fn new(source: Arc<dyn Source>, sink: Arc<dyn Sink>, settings: FullImportSettings) -> Self {
-        Self {
-            source,
-            sink,
-            settings,
-            left_out: None,
-            cascades: None,
-            change_log: None,
-            guard: None,
-            baseline: None,
-            handover: None,
-            shards: None,
-            resume: None,
+    /// The tables that the project's record puts into the batch.
+    pub(crate) fn batch(&self, project: &ProjectRecord) -> BatchTables {
+        let mut record = TableStateRecord::of_import(project);
+        let tables = mappings(project)
+            .into_iter()
+            .filter_map(|table| record.tables.remove_entry(&table.source));
+        BatchTables {
+            source: self.source.clone(),
+            as_of: self.settings.plan.positions.start.clone(),
+            left_out: self.left_out.clone(),
+            tables: tables.filter(|(_, table)| table.is_in_batch()).collect(),
+            kept: BTreeSet::new(),
         }
     }
 
-    /// Marks its end at the destination.
-    pub(crate) fn guarded(mut self, guard: Arc<DestinationGuard>) -> Self {
-        self.guard = Some(guard);
-        self
-    }
-
-    /// Reports the source's filter counts in its progress.
-    pub fn leaving_out(self, left_out: Option<Arc<FilterCounters>>) -> Self {
-        Self { left_out, ..self }
-    }
-
-    /// Reads tables that foreign keys change so that incremental synchronization can reproduce these changes.
-    #[must_use]
-    pub fn cascading(mut self, scope: CascadeScope) -> Self {
-        self.cascades = Some(scope);
-        self
-    }
-
-    /// Copies tables that foreign keys change by chunks, with the help of this log.
-    #[must_use]
-    pub(crate) fn with_change_log(self, change_log: Option<ImportLogSettings>) -> Self {
-        Self { change_log, ..self }
-    }
-
-    /// Stores the definitions of these tables before their first row, for the schema history.
-    #[must_use]
-    pub(crate) fn with_baseline(self, baseline: Option<(BaselineReader, Vec<TableName>)>) -> Self {
-        Self { baseline, ..self }
-    }
-
-    /// Leaves tables that it cannot finish to incremental synchronization. Without this they fail it.
-    #[must_use]
-    pub(crate) fn handing_over(self, handover: Option<ImportHandover>) -> Self {
-        Self { handover, ..self }
-    }
-
-    /// Lets other nodes copy chunks.
-    #[must_use]
-    pub(crate) fn with_shards(self, shards: Option<ShardAccess>) -> Self {
-        Self { shards, ..self }
-    }
-
-    /// Keeps the copied rows of a table whose snapshot was lost.
-    #[must_use]
-    pub(crate) fn with_resume(self, resume: SnapshotResume) -> Self {
-        Self {
-            resume: Some(resume),
-            ..self
+    /// Fences incremental synchronization, then empties or repairs the tables of a recopy. Gives the encoded position up to
+    /// which their copies will hold all changes.
+    async fn prepare(&self, fill: &BatchFill) -> Result<String, Failure> {
+        let (context, mut position) = (&fill.context, String::new());
+        // A former owner ends here, before it claims for another component. Its baseline may be of a log that the source has lost.
+        forget_definitions(&*fill.claim(Arc::default()).await?.record_writer()?).await?;
+        if let Some(sync) = &self.sync {
+            // Only a former owner of this component can be in the way: that fences nobody for good.
+            sync.stop(context, &*self.settings.sink)
+                .await
+                .map_err(|failure| match failure.is_fenced() {
+                    true => Failure::new(codes::dst::TRANSIENT, failure.to_string()),
+                    false => failure,
+                })?;
+            // Before definitions are read, so that no DDL after them is passed over.
+            position = self.source.current_position().await?.encode();
         }
+        // This marker is for metadata that is restored from before the recopy.
+        self.guard
+            .mark(context, &*fill.claim(Arc::default()).await?, None)
+            .await?;
+        for table in fill.targets(DetachedTable::is_compared) {
+            // Nobody reads this component's checkpoint, but a commit needs one.
+            fill.repair(
+                &table,
+                &lane_state(0, self.source.current_position().await?),
+                &mut None,
+            )
+            .await?;
+        }
+        // A destination that goes back to before this marker has the former chunk checkpoints again.
+        self.guard.mark(context, &*fill.empty().await?, None).await?;
+        Ok(position)
     }
 
-    async fn claim(&self, token: ClaimToken) -> Result<Arc<dyn Claim>, Failure> {
-        let options = SinkOptions {
-            tables: Arc::default(),
-            lanes: 1,
-        };
-        self.sink.claim(token, options).await
-    }
-
-    async fn store_baseline(&self, context: &Context, token: ClaimToken) -> Result<(), Failure> {
-        let (Some((reader, tables)), Some(records)) = (&self.baseline, self.sink.records(&context.id)) else {
+    async fn store_baseline(&self, fill: &BatchFill) -> Result<(), Failure> {
+        let (Some((reader, tables)), Some(records)) =
+            (&self.baseline, self.settings.sink.records(&fill.context.id))
+        else {
             return Ok(());
         };
         if Baseline::load(&*records).await?.is_some() {
             return Ok(());
         }
-        let baseline = reader.read(tables, &context.log).await?;
-        baseline.save(&*self.claim(token).await?.record_writer()?).await
+        let baseline = reader.read(tables, &fill.context.log).await?;
+        baseline
+            .save(&*fill.claim(Arc::default()).await?.record_writer()?)
+            .await
     }
 
-    fn config(&self) -> ImportConfig {
-        ImportConfig {
-            tuning: self.settings.tuning.now(),
-            optional_snapshots: self.cascades.as_ref().is_some_and(|scope| scope.accepted),
-            rebuildable: self
-                .handover
-                .as_ref()
-                .map(|h| h.rebuildable.clone())
-                .unwrap_or_default(),
-            ..self.settings.config.clone()
-        }
+    fn has_expired(&self, failure: &Failure) -> bool {
+        let is_followed =
+            failure.code() == codes::src::REDEFINED && !self.settings.import.rebuildable.is_empty();
+        self.outlasts_snapshot && (failure.code() == codes::src::LOG_PURGED || is_followed)
     }
-}
 
-/// Publishes progress, and passes on changes of the tuning, until dropped.
-async fn follow(
-    context: &Context,
-    importer: &Importer,
-    tuning: &LiveOption<ImportTuning>,
-    left_out: Option<&FilterCounters>,
-) {
-    let mut tick = tokio::time::interval(PROGRESS_INTERVAL);
-    let mut known = tuning.now();
-    let mut held = false;
-    loop {
-        tick.tick().await;
-        let now = tuning.now();
-        if now != known {
-            known = now;
-            importer.tune(now);
-            context.log.info(format!("goes on with {}", tuning_summary(&now)));
-        }
-        let reason = importer.held_back();
-        match (std::mem::replace(&mut held, reason.is_some()), reason) {
-            (false, Some(reason)) => context.log.warn(format!("held back: {reason}")),
-            (true, None) => context.log.info("no longer held back"),
-            _ => {}
-        }
-        let (waits, tick_ms) = (importer.progress(), PROGRESS_INTERVAL.as_millis() as u64);
-        context.progress.update(|p| {
-            p.reading_ms += waits.reading.now() * tick_ms;
-            p.writing_ms += waits.writing.now() * tick_ms;
-        });
-        publish(context, importer, left_out);
+    /// Lets tables wait for a batch of incremental synchronization.
+    async fn request(&self, context: &Context, request: TableRequest) -> Result<(), Failure> {
+        let tables = counted(
+            request.rebuilt.len() + request.emptied.len() + request.added.len(),
+            "table",
+        );
+        let command = RequestTableCopy {
+            project: context.id.project().to_string(),
+            request: Some(request),
+            import_epoch: context.epoch.0,
+        };
+        self.settings
+            .metadata
+            .propose(MetaCommand::RequestTableCopy(command))
+            .await?;
+        context.log.warn(format!("incremental synchronization copies {tables} whose definition has changed, or whose rows the source no longer shows as at the start"));
+        Ok(())
     }
-}
 
-/// Workers and limits for people.
-fn tuning_summary(tuning: &ImportTuning) -> String {
-    let mut summary = match tuning.workers {
-        ImportWorkers::Fixed(1) => "1 worker".to_owned(),
-        ImportWorkers::Fixed(n) => format!("{n} workers"),
-        ImportWorkers::Auto(most) => format!("up to {most} workers, as many as make it faster"),
-    };
-    for (limit, unit) in [
-        (tuning.rows_per_second, "rows/s"),
-        (tuning.bytes_per_second, "bytes/s"),
-    ] {
-        if let Some(limit) = limit {
-            summary.push_str(&format!(", at most {limit} {unit}"));
+    /// Takes the batch one phase further. `None`: its state has changed, and must be read again.
+    async fn advance(&self, context: &Context) -> Result<Option<String>, Failure> {
+        context.progress.advance();
+        // Not this node's copy: emptying again what is recorded as empty could, if interrupted, leave checkpoints without rows.
+        let (state, id) = (
+            self.settings.metadata.latest().await?,
+            context.id.project().to_string(),
+        );
+        let project = state
+            .project(&id)
+            .ok_or_else(|| Failure::new(codes::apply::FENCED, "the project was deleted"))?;
+        let mut fill = BatchFill {
+            settings: self.settings.clone(),
+            context: context.clone(),
+            batch: self.batch(project),
+        };
+        if project.recopy.as_ref().is_some_and(|recopy| !recopy.prepared) {
+            let position = match self.prepared.get() {
+                Some(position) => position.clone(),
+                None => Box::pin(self.prepare(&fill)).await?,
+            };
+            let report = ReportRecopy {
+                project: id,
+                epoch: context.epoch.0,
+                position: self.prepared.get_or_init(|| position).clone(),
+            };
+            return self
+                .settings
+                .metadata
+                .propose(MetaCommand::ReportRecopy(report))
+                .await
+                .map(|()| None);
         }
-    }
-    if let Some(lag) = tuning.replica_lag {
-        summary.push_str(&format!(", replica lag at most {} s", lag.as_secs()));
-    }
-    summary
-}
-
-fn publish(context: &Context, importer: &Importer, left_out: Option<&FilterCounters>) {
-    for line in importer.progress().take_log_lines() {
-        context.log.info(line);
-    }
-    let tables = importer.progress().read();
-    let running: Vec<_> = tables
-        .iter()
-        .filter(|t| t.state == TableState::Running)
-        .map(|t| t.table.to_string())
-        .collect();
-    let held_back = importer.held_back();
-    let counts = tables.iter().map(|t| TableCounts {
-        database: t.table.database.clone(),
-        table: t.table.table.clone(),
-        imported: t.rows,
-        estimated_rows: t.estimated_rows,
-        import_state: match t.state {
-            TableState::Waiting => StepState::Init,
-            TableState::Running => StepState::Running,
-            TableState::Finished => StepState::Finished,
-            TableState::Failed => StepState::Failed,
-        }
-        .into(),
-        ..TableCounts::default()
-    });
-    let counts = Arc::new(counts.collect());
-    context.progress.update(|p| {
-        (p.tables, p.commits) = (counts, importer.counters().read().transactions);
-        p.rows = tables.iter().map(|t| t.rows).sum();
-        p.bytes = tables.iter().map(|t| t.bytes).sum();
-        // An estimate may be too low: what is done counts at least.
-        let total = |t: &oms_copy::TableProgress| {
-            if t.state == TableState::Finished {
-                t.rows
-            } else {
-                t.estimated_rows.max(t.rows)
+        fill.batch.tables.retain(|(_, table)| table.is_imported());
+        let pairs = match fill.pairs().await {
+            Err(failure) if !failure.is_transient() && Box::pin(self.rebuild_unpaired(&fill)).await? => {
+                return Ok(None);
             }
+            pairs => pairs?,
         };
-        p.total_rows = tables.iter().map(total).sum();
-        p.objects = tables.iter().filter(|t| t.state == TableState::Finished).count() as u64;
-        p.total_objects = tables.len() as u64;
-        let was_retrying = p.retrying.is_some();
-        p.work = held_back
-            .is_none()
-            .then_some(p.rows.wrapping_add(p.objects).wrapping_add(p.commits));
-        p.work = p.work.filter(|_| !importer.is_in_long_call());
-        p.retrying = importer
-            .progress()
-            .retrying()
-            .map(|(code, message, fields)| RetriedError {
-                code,
-                message,
-                fields: Box::new(fields),
-            });
-        p.held_back = held_back.is_some() && !running.is_empty();
-        p.detail = match held_back.filter(|_| !running.is_empty()) {
-            Some(reason) => format!("held back: {reason}"),
-            None => running.join(", ") + &left_out_summary(left_out),
+        Box::pin(self.store_baseline(&fill)).await?;
+        // Single tables begin where they were emptied, because their earlier changes may have other columns.
+        let first = pairs
+            .first()
+            .filter(|_| project.recopy.as_ref().is_some_and(|recopy| recopy.partial))
+            .map(|pair| qualified_name(&pair.source.name));
+        let emptied = project
+            .joined
+            .iter()
+            .find(|joined| joined.table == first)
+            .map(|joined| joined.position.as_str());
+        let log_start = oms_plan::position(emptied)?.or(fill.batch.as_of.clone());
+        let ImportOutcome {
+            report,
+            unfinished,
+            mut claim,
+        } = fill.import(&pairs, log_start).await;
+        let mut report = match report {
+            Err(failure) if self.has_expired(&failure) => ImportReport { tables: Vec::new() },
+            report => report?,
         };
-        if p.retrying.is_some() != was_retrying {
-            p.retried_at_ms = context.clock.now_ms();
+        report.tables.retain(|table| {
+            !table
+                .failure
+                .as_ref()
+                .is_some_and(|failure| self.has_expired(failure))
+        });
+        let stopped = report
+            .tables
+            .iter()
+            .map(|table| table.table.clone())
+            .filter(|name| unfinished.contains(name))
+            .collect();
+        if Box::pin(self.rebuild_redefined(&fill, &pairs, stopped)).await? {
+            return Ok(None);
         }
-    });
+        let summary = verdict(&report)? + &left_out_summary(self.left_out.as_deref());
+        if !unfinished.is_empty() {
+            let (claim, mut request) = (
+                claim.insert(fill.claim(Arc::default()).await?),
+                TableRequest::default(),
+            );
+            for table in &unfinished {
+                // Without a chunk checkpoint, the table's rows are not the import's.
+                match claim.receipts(table, 0, 1).await?.is_empty() {
+                    true => request.added.push(qualified_name(table)),
+                    false => request.emptied.push(qualified_name(table)),
+                }
+            }
+            self.request(context, request).await?;
+        }
+        for (pair, table) in pairs.iter().zip(&report.tables).filter(|_| unfinished.is_empty()) {
+            if !pair.source.cascades.is_empty() && table.snapshot.is_none() {
+                context.log.warn(format!("{} was copied by chunks, not in one snapshot: if its foreign keys acted meanwhile, only verification \
+                     tells whether its rows are right", table.table));
+            }
+        }
+        Box::pin(self.finish(context, report, claim)).await?;
+        Ok(Some(summary))
+    }
+
+    /// Records the positions from which the main stream catches up.
+    async fn finish(
+        &self,
+        context: &Context,
+        report: ImportReport,
+        claim: Option<Arc<dyn Claim>>,
+    ) -> Result<(), Failure> {
+        let plan = &self.settings.plan;
+        // Nothing of the import can commit any more: what was read is older than this.
+        let safe_until = match plan.synchronizes {
+            true => Some(match self.source.current_position().await {
+                Err(failure) if self.has_expired(&failure) => {
+                    (self.settings.source)(None)?.current_position().await?
+                }
+                now => now?,
+            }),
+            false => None,
+        };
+        // In a log that was reset meanwhile, that position would end safe mode too early.
+        if let Some(from) = plan.positions.applied.as_ref().or(plan.positions.start.as_ref())
+            && let Some(reset) = find_reset(&*self.source, from).await
+        {
+            return Err(reset);
+        }
+        if let Some(claim) = claim {
+            self.guard.mark(context, &*claim, safe_until.as_ref()).await?;
+        }
+        let Some(safe_until) = safe_until else {
+            return Ok(());
+        };
+        let snapshots = report
+            .tables
+            .into_iter()
+            .filter_map(|t| Some((t.table, t.snapshot?)))
+            .collect();
+        context
+            .reporter
+            .facts(ReportedFact::Imported {
+                safe_until,
+                snapshots,
+            })
+            .await
+    }
 }
 
 #[async_trait]
 impl Behavior for FullImport {
     async fn run(&self, context: &Context) -> Result<RunCompletion, Failure> {
-        context.progress.advance();
-        let (handover, tables) = (self.handover.as_ref(), &self.settings.tables);
-        let mut changed = BTreeSet::new();
-        let pairs = match (load_pairs(&*self.source, &*self.sink, tables).await, handover) {
-            (Err(failure), Some(handover)) if !failure.is_transient() && !handover.rebuildable.is_empty() => {
-                Arc::new(
-                    handover
-                        .pairs((&*self.source, &*self.sink), tables, &mut changed)
-                        .await?,
-                )
-            }
-            (pairs, _) => pairs?,
-        };
-        let scope = self.cascades.as_ref().filter(|_| self.settings.log_position);
-        let pairs = with_reproduced_keys(pairs, &*self.source, scope).await?;
-        let token = ClaimToken {
-            component: context.id.clone(),
-            epoch: context.epoch,
-        };
-        let storing = Box::pin(self.store_baseline(context, token.clone()));
-        match context.cancel.run_until_cancelled(storing).await {
-            Some(stored) => stored?,
-            None => return Ok(RunCompletion::Stopped),
-        }
-        let shards = self.shards.as_ref();
-        let shards = shards.map(|shards| shards.logging_to(context.log.clone(), self.left_out.clone()));
-        let has_cascades = pairs.iter().any(|pair| !pair.source.cascades.is_empty());
-        let log = match self.change_log.as_ref().filter(|_| has_cascades) {
-            Some(log) => Some(Box::pin(log.for_full_import(context, self.source.clone(), tables)).await?),
-            None => None,
-        };
-        let importer = Importer::new(
-            self.source.clone(),
-            self.sink.clone(),
-            token.clone(),
-            pairs.clone(),
-            self.config(),
-        )
-        .with_shards(shards)
-        .with_resume(self.resume.clone())
-        .with_log(log);
-        let end = tokio::select! {
-            end = importer.run(&context.cancel) => end,
-            () = follow(context, &importer, &self.settings.tuning, self.left_out.as_deref()) => return Ok(RunCompletion::Stopped),
-        };
-        publish(context, &importer, self.left_out.as_deref());
-        let has_expired = |failure: &Failure| handover.is_some_and(|h| h.has_expired(failure));
-        let mut report = match end {
-            Ok(ImportEnd::Cancelled) => return Ok(RunCompletion::Stopped),
-            Ok(ImportEnd::Finished(report)) => report,
-            Err(failure) if has_expired(&failure) => ImportReport { tables: Vec::new() },
-            Err(failure) => return Err(failure),
-        };
-        if let Some(handover) = handover {
-            handover
-                .drop_recoverable_failures(&*self.source, (&pairs, &mut report), &mut changed)
-                .await?;
-        }
-        for table in report.tables.iter().filter(|t| t.conflicts > 0) {
-            context.log.warn(format!(
-                "{}: {} kept as they were at the destination",
-                table.table,
-                counted(table.conflicts, "row")
-            ));
-        }
-        let summary = verdict(&report)? + &left_out_summary(self.left_out.as_deref());
-        let mut claim = importer.take_claim();
-        let unfinished = importer
-            .progress()
-            .read()
-            .into_iter()
-            .filter(|t| t.state != TableState::Finished);
-        let unfinished: BTreeSet<TableName> = unfinished.map(|table| table.table).collect();
-        if let Some(handover) = handover.filter(|_| !unfinished.is_empty() || !changed.is_empty()) {
-            let latest = claim.insert(self.claim(token).await?);
-            handover
-                .request((context, &**latest), &unfinished, &changed)
-                .await?;
-        }
-        for (pair, table) in pairs.iter().zip(&report.tables).filter(|_| unfinished.is_empty()) {
-            if !pair.source.cascades.is_empty() && table.snapshot.is_none() {
-                context.log.warn(format!(
-                    "{} was copied by chunks, not in one snapshot: if its foreign keys acted meanwhile, only verification \
-                     tells whether its rows are right",
-                    table.table
-                ));
-            }
-        }
-        // Nothing of the import can commit any more: what was read is older than this.
-        let safe_until = match self.settings.log_position {
-            true => Some(
-                match (
-                    self.source.current_position().await,
-                    handover.and_then(|h| h.present.as_ref()),
-                ) {
-                    (Err(failure), Some(present)) if has_expired(&failure) => {
-                        present.current_position().await?
-                    }
-                    (now, _) => now?,
-                },
-            ),
-            false => None,
-        };
-        // In a log that was reset meanwhile, that position would end safe mode too early.
-        if let Some(from) = &self.settings.replay_from
-            && let Some(reset) = find_reset(&*self.source, from).await
+        while let Some(advanced) = context
+            .cancel
+            .run_until_cancelled(Box::pin(self.advance(context)))
+            .await
         {
-            return Err(reset);
+            if let Some(summary) = advanced? {
+                return Ok(RunCompletion::Done(summary));
+            }
         }
-        if let Some((guard, claim)) = self.guard.as_ref().zip(claim) {
-            guard.mark(context, &*claim, safe_until.as_ref()).await?;
-        }
-        if let Some(safe_until) = safe_until {
-            let snapshots = report
-                .tables
-                .iter()
-                .filter_map(|t| Some((t.table.clone(), t.snapshot.clone()?)))
-                .collect();
-            context
-                .reporter
-                .facts(ReportedFact::Imported {
-                    safe_until,
-                    snapshots,
-                })
-                .await?;
-        }
-        Ok(RunCompletion::Done(summary))
+        Ok(RunCompletion::Stopped)
     }
 
     async fn remove(&self, context: &Context) -> Result<(), Failure> {
-        self.sink.forget(&context.id).await
+        self.settings.sink.forget(&context.id).await
     }
 
     fn keeps(&self, context: &Context) -> String {
-        self.sink.keeps(&context.id)
+        self.settings.sink.keeps(&context.id)
     }
 }

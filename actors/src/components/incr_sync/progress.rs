@@ -13,7 +13,7 @@ use crate::{
     change_log::{followed_log::CurrentLogHandle, log_feed::PositionIndex},
     definitions::TableList,
     plural::counted,
-    table_sync::{TableCoordinator, import_summary::left_out_summary},
+    table_sync::{TableCoordinator, import_progress::left_out_summary},
 };
 
 /// How often progress is published and the change log's retention point is advanced.
@@ -95,7 +95,10 @@ impl IncrSync {
                 (now.transactions_in_flight > 0 || now.streaming) && !list.is_some_and(TableList::in_ddl);
             // A transaction that is larger than memory advances while it is read.
             let streamed = if now.streaming { marks.batches() } else { 0 };
+            let copy = tables.map(TableCoordinator::worker_progress).unwrap_or_default();
             context.progress.update(|p| {
+                (p.retrying, p.retried_at_ms, p.held_back) =
+                    (copy.retrying, copy.retried_at_ms, copy.held_back);
                 p.work = has_work.then_some(watermark.applied.wrapping_add(streamed));
                 p.rows = done.rows;
                 p.bytes = done.bytes;

@@ -30,13 +30,13 @@ enum PressureState {
 
 /// Controls whether new chunks may start. None starts before [`BackPressure::operate`] has first checked the signals.
 #[derive(Debug, Default)]
-pub(crate) struct BackPressure {
+pub struct BackPressure {
     state: watch::Sender<PressureState>,
 }
 
 impl BackPressure {
     /// Waits until a chunk may begin. The caller must have no transaction at the destination.
-    pub(crate) async fn released(&self) {
+    pub async fn released(&self) {
         // Never an error: this holds the sender.
         let _ = self
             .state
@@ -46,7 +46,7 @@ impl BackPressure {
     }
 
     /// The reason why the import is paused, if it is.
-    pub(crate) fn reason(&self) -> Option<String> {
+    pub fn reason(&self) -> Option<String> {
         match &*self.state.borrow() {
             PressureState::Applied(reason) => Some(reason.clone()),
             PressureState::Unread | PressureState::Released => None,
@@ -54,7 +54,7 @@ impl BackPressure {
     }
 
     /// Follows the gauge until dropped.
-    pub(crate) async fn operate(
+    pub async fn operate(
         &self,
         gauge: Option<Box<dyn PressureGauge>>,
         tuning: watch::Receiver<ImportTuning>,

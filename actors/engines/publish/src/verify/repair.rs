@@ -5,9 +5,9 @@ use std::{collections::HashSet, hash::RandomState, path::Path, sync::Arc};
 use oms_codec::DeleteMode;
 use oms_core::{
     ChunkRange, ChunkReceipt, ClaimToken, ExistingRows, Failure, LaneId, Sink as _, SinkOptions, Source,
-    TablePair,
+    TablePair, Throttle,
 };
-use oms_verify::{ReadRateLimit, ReadThrottle, VerifyOptions};
+use oms_verify::{ReadThrottle, VerifyOptions};
 
 use super::{
     comparison::{ComparisonInput, TableScan, TopicComparison},
@@ -21,6 +21,22 @@ use crate::TopicSink;
 /// Differences that are held in memory. Each such portion costs a scan of the table.
 const MAX_HELD_DIFFERENCES: usize = 1_000_000;
 
+/// One table of a repair, and the limits of that.
+pub struct TopicRepair<'a> {
+    /// The source, with the project's filters.
+    pub source: &'a dyn Source,
+    /// The table, which has a key.
+    pub pair: &'a TablePair,
+    /// The token of the claims under which messages are sent.
+    pub token: &'a ClaimToken,
+    /// The directory of temporary files.
+    pub spill_dir: &'a Path,
+    /// Limits the reads of both sides.
+    pub reads: &'a ReadThrottle,
+    /// Limits the rows that are sent.
+    pub writes: &'a Throttle,
+}
+
 impl TopicSink {
     /// Compares a table that has a key with its topic, sends what differs under claims of `token`, and returns the number of
     /// rows. It may be repeated.
@@ -29,21 +45,22 @@ impl TopicSink {
     ///
     /// # Errors
     /// Those of the source and the queue; `OMS-VERIFY-0013` if the topic cannot be compared.
-    pub async fn repair(
-        &self,
-        source: &dyn Source,
-        pair: &TablePair,
-        token: &ClaimToken,
-        spill_dir: &Path,
-    ) -> Result<u64, Failure> {
-        let throttle = ReadThrottle::new(ReadRateLimit::default(), Arc::default());
+    pub async fn repair(&self, repair: &TopicRepair<'_>) -> Result<u64, Failure> {
+        let TopicRepair {
+            source,
+            pair,
+            token,
+            spill_dir,
+            reads,
+            ..
+        } = *repair;
         let hasher = RandomState::new();
         let input = ComparisonInput {
             sink: self,
             source: Some(source),
             tables: std::slice::from_ref(pair),
             barrier: None,
-            throttle: &throttle,
+            throttle: reads,
             hasher: &hasher,
             spill_dir,
             memory_bytes: VerifyOptions::default().memory_bytes,
@@ -84,8 +101,7 @@ impl TopicSink {
                 sent += Box::pin(self.send_deletes(pair, token, &stale)).await?;
             }
             if let Some(table) = comparison.tables.first().filter(|_| !missing.is_empty()) {
-                sent +=
-                    Box::pin(self.send_rows(source, pair, token, (&table.fingerprints, &missing))).await?;
+                sent += Box::pin(self.send_rows(repair, &table.fingerprints, &missing)).await?;
             }
         }
         Ok(sent)
@@ -94,11 +110,18 @@ impl TopicSink {
     /// Sends the source's rows of these identities as snapshot rows.
     async fn send_rows(
         &self,
-        source: &dyn Source,
-        pair: &TablePair,
-        token: &ClaimToken,
-        (fingerprints, missing): (&TableFingerprints, &HashSet<u128>),
+        repair: &TopicRepair<'_>,
+        fingerprints: &TableFingerprints,
+        missing: &HashSet<u128>,
     ) -> Result<u64, Failure> {
+        let TopicRepair {
+            source,
+            pair,
+            token,
+            reads,
+            writes,
+            ..
+        } = *repair;
         let options = SinkOptions {
             tables: Arc::new(vec![pair.clone()]),
             lanes: 1,
@@ -116,6 +139,7 @@ impl TopicSink {
         let (mut schemas, mut sent) = (SchemaCache::new(&self.publication), 0);
         let mut scan = TableScan::open(source, pair.source.clone()).await?;
         while let Some(batch) = scan.next_batch().await? {
+            reads.took(batch.rows.len() as u64, batch.bytes).await;
             let mut rows = Vec::new();
             for row in batch.rows {
                 if missing.contains(&fingerprints.of_row(&row, &mut schemas)?.identity) {
@@ -123,6 +147,9 @@ impl TopicSink {
                 }
             }
             if !rows.is_empty() {
+                writes
+                    .pass(rows.len() as u64, rows.iter().map(|row| row.size() as u64).sum())
+                    .await;
                 writer.begin(0, ExistingRows::Replace).await?;
                 writer.write(&rows).await?;
                 writer.commit(&receipt).await?;

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use oms_core::{
-    AppliedSet, ApplyMode, Claim, ContinuityProof, Failure, LaneId, LaneState, Position, RowOp,
-    SnapshotReader, TableName, TableNameMapping, Watermark, codes,
+    AppliedSet, ApplyMode, Claim, ColumnPair, ContinuityProof, Failure, LaneId, LaneState, Position, RowOp,
+    SnapshotReader, TableName, TableNameMapping, TablePair, TableSchema, Watermark, codes,
 };
 use oms_plan::server_charsets;
 use oms_verify::{Reconciler, RowCorrection, SourceAndSink};
@@ -94,7 +94,11 @@ impl BatchFill {
                 format!("{} has lost its key", table.source),
             ));
         };
-        let (claim, keeps_rows) = (self.claim(pairs).await?, self.keeps_rows(&table.source)?);
+        let (claim, keeps_rows) = (
+            self.claim(Arc::new(vec![pair.clone(), destination_pair(&pair)]))
+                .await?,
+            self.keeps_rows(&table.source)?,
+        );
         let is_ordered = self
             .settings
             .selection()?
@@ -145,16 +149,36 @@ impl BatchFill {
 
 /// The change as one that is right whatever the destination holds.
 fn overwriting(found: RowCorrection) -> RowOp {
-    let (before, after) = match found {
-        RowCorrection::Replace(row) => (None, Some(row)),
-        RowCorrection::Delete(row) => (Some(row), None),
+    let (table, before, after) = match found {
+        RowCorrection::Replace(row) => (0, None, Some(row)),
+        RowCorrection::Delete(row) => (0, Some(row), None),
+        RowCorrection::DeleteUnconverted(row) => (1, Some(row), None),
     };
     RowOp {
-        table: 0,
+        table,
         mode: ApplyMode::Safe,
         before,
         after,
         origin: None,
         cascades: false,
+    }
+}
+
+/// Pairs the destination's table with itself, by the same key.
+fn destination_pair(pair: &TablePair) -> TablePair {
+    TablePair {
+        source: Arc::new(TableSchema {
+            cascades: Vec::new(),
+            ..TableSchema::clone(&pair.destination)
+        }),
+        columns: pair
+            .columns
+            .iter()
+            .map(|column| ColumnPair {
+                source: column.destination,
+                ..*column
+            })
+            .collect(),
+        ..pair.clone()
     }
 }

@@ -27,6 +27,8 @@ pub enum RowCorrection {
     Replace(Row),
     /// Delete the row with this one's key.
     Delete(Row),
+    /// Delete this row, which is in the destination's columns, because the source's cannot hold its key.
+    DeleteUnconverted(Row),
 }
 
 /// Compares all rows of a table with a key, and gives the changes that correct the destination.
@@ -267,8 +269,7 @@ impl ReconciledTable<'_> {
                         None => false,
                     };
                     if !is_pair {
-                        let row = self.as_at_source(row_of(&d)?)?;
-                        self.send_correction(RowCorrection::Delete(row)).await?;
+                        self.send_correction(self.deletion(row_of(&d)?)?).await?;
                     }
                 }
                 _ => {}
@@ -307,8 +308,8 @@ impl ReconciledTable<'_> {
             .any(|f| f.identity == destination.identity))
     }
 
-    /// The destination's row in the columns of the source. What the source cannot hold is absent.
-    fn as_at_source(&self, row: &Row) -> Result<Row, VerifyError> {
+    /// The deletion of the destination's row. What the source cannot hold is absent.
+    fn deletion(&self, row: &Row) -> Result<RowCorrection, VerifyError> {
         let rule = self.rule;
         let columns = rule.pair.source.columns.len();
         let key = rule.pair.source_key().unwrap_or_default();
@@ -327,18 +328,11 @@ impl ReconciledTable<'_> {
                 continue;
             }
             if key.contains(&index) {
-                let name = column.map_or("", |c| c.name.as_str());
-                return Err(VerifyError::NotComparable {
-                    table: rule.pair.source.name.clone(),
-                    detail: format!(
-                        "rows that only the destination has cannot be removed, because the source's type of column \
-                         `{name}` cannot tell them; remove them by hand"
-                    ),
-                });
+                return Ok(RowCorrection::DeleteUnconverted(row.clone()));
             }
             builder.push(Value::Absent);
         }
-        Ok(builder.finish()?)
+        Ok(RowCorrection::Delete(builder.finish()?))
     }
 }
 

@@ -88,12 +88,12 @@ impl Sites {
         let publishing = async {
             let (mut batch, mut has_differed) = (Vec::new(), false);
             while found.recv_many(&mut batch, BATCH_ROWS).await > 0 {
-                let rows =
-                    batch
-                        .drain(..)
-                        .map(|(RowCorrection::Replace(row) | RowCorrection::Delete(row))| {
-                            session.convert(&pair.source, &row)
-                        });
+                let rows = batch.drain(..).map(|correction| match correction {
+                    RowCorrection::Replace(row) | RowCorrection::Delete(row) => {
+                        session.convert(&pair.source, &row)
+                    }
+                    RowCorrection::DeleteUnconverted(row) => session.convert(&pair.destination, &row),
+                });
                 let rows = rows.collect::<Result<_, _>>()?;
                 session.publish_rows(from.id, &*from.source, rows).await?;
                 has_differed = true;

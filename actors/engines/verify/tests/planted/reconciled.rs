@@ -58,6 +58,7 @@ fn apply(
                 assert!(table.remove(&there(image)), "{:?}: no such row", planted.kind)
             }
             RowCorrection::Replace(image) => table.put(there(image)),
+            RowCorrection::DeleteUnconverted(row) => assert!(table.remove(row)),
         },
     );
 }
@@ -93,14 +94,23 @@ proptest! {
     }
 }
 
-/// A key that the source writes in a character set of its own can be found by a row of the source, but not without one.
+/// A key that the source writes in a character set of its own cannot be made from the destination's.
 #[test]
-fn rows_that_cannot_be_named_are_not_passed_over() {
+fn rows_that_the_source_cannot_name_are_deleted_as_they_are() {
     for kind in [TableKind::Latin1Text, TableKind::Keyless] {
         let planted = plant(kind, 0, &mut rng(7), 100, 0.5);
         assert!(!planted.destination_only.is_empty());
         let world = MemoryDatabases::new(vec![(planted.source.clone(), planted.destination.clone())]);
-        let refused = runtime().block_on(changes(&world, &planted.pair)).unwrap_err();
-        assert_eq!(refused.code(), codes::verify::TABLE_NOT_COMPARABLE, "{refused}");
+        let found = runtime().block_on(changes(&world, &planted.pair));
+        if kind == TableKind::Keyless {
+            assert_eq!(found.unwrap_err().code(), codes::verify::TABLE_NOT_COMPARABLE);
+            continue;
+        }
+        let mut deleted = found.unwrap();
+        deleted.retain(|change| !matches!(change, RowCorrection::Replace(_)));
+        assert_eq!(deleted.len(), planted.destination_only.len());
+        deleted
+            .iter()
+            .for_each(|change| apply(&world, &planted, &numbers(kind, 1), change));
     }
 }

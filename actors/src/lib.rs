@@ -80,5 +80,5 @@ pub use reporter::{DdlTables, ReportedFact, Reporter, SyncBlocker};
 pub use shards::{ShardRegistry, ShardTransport};
 pub use supervision::{ComponentHost, HostError, RestartPolicy};
 pub use switchover_ends::SwitchoverDatabases;
-pub use table_sync::settings::SafeModeTables;
+pub use table_sync::settings::{SafeModeTables, copy_component};
 pub use table_sync::{SkippedChange, failed_change::FailedChange};

@@ -9,7 +9,7 @@ use oms_core::{ComponentKind, Failure, LoopFilter, LoopPrevention, Sink, TableNa
 use oms_meta::copied_addition;
 use oms_plan::{
     NewTables, ProjectRole, RemovalMessages, RouteRefusal, captured_tables, filtered, message_options,
-    options::{full, incremental},
+    options::{conflicts::conflict_rules, full, incremental},
     transforms,
 };
 use oms_proto::v1::ProjectSpec;
@@ -119,6 +119,7 @@ impl AssignedComponent<'_> {
                 true => apply.for_messages(None),
                 false => apply,
             },
+            conflicts: spec.conflicts.as_ref().map(conflict_rules),
             merges: spec.merge_tables,
             cascades: cascade_scope(spec, &project.selection),
             is_same_product: source.capabilities().product == self.destination.capabilities().product,

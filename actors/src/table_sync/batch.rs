@@ -223,6 +223,8 @@ impl TableStates {
             }
             modes.insert(name.clone(), mode);
         }
+        self.forget_skipped(&Vec::from_iter(modes.keys().cloned()))
+            .await?;
         let batch = CopyBatch {
             number: record.last_batch + 1,
             from: from.clone(),

@@ -4,8 +4,10 @@ use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use oms_apply::{AfterDdl, DdlHandler, SyncConfig, SyncEnd, SyncPlan, Synchronizer};
+use oms_bidirectional::{Link, SiteTables};
 use oms_core::{
-    Claim, Failure, LoggedDdl, Position, Source, TableMap, TableName, TablePair, Watermark, codes,
+    Claim, ConflictRules, Failure, LoggedDdl, Position, Source, TableMap, TableName, TablePair, Watermark,
+    codes,
 };
 use tokio::{sync::watch, time::Instant};
 
@@ -13,6 +15,7 @@ use super::{
     TableStates,
     ddl::announce_truncation,
     failed_change::{FailedChangeSearch, is_about_a_row},
+    run_input::ApplyRunInput,
     stale_topics::TRUNCATED,
 };
 use crate::Context;
@@ -115,6 +118,23 @@ impl CatchUp {
 
     /// Applies every change up to a position that the main stream has passed, and gives its own position.
     pub(super) async fn run_to(&self, target: &Position) -> Result<Position, Failure> {
+        let rules = self
+            .states
+            .settings
+            .conflicts
+            .as_ref()
+            .filter(|_| self.safe_until < *target);
+        if rules.is_some() {
+            // Changes that the copied rows may hold already are no conflicts.
+            Box::pin(self.apply(&self.safe_until, None)).await?;
+        }
+        match Box::pin(self.apply(target, rules)).await {
+            Err(failure) if self.states.begins_to_skip(&failure) => Box::pin(self.apply(target, rules)).await,
+            reached => reached,
+        }
+    }
+
+    async fn apply(&self, target: &Position, rules: Option<&ConflictRules>) -> Result<Position, Failure> {
         let settings = &self.states.settings;
         let config = SyncConfig {
             lanes: settings.apply.lanes.min(APPLY_WORKERS),
@@ -135,7 +155,20 @@ impl CatchUp {
                 )
             };
             let checkpoint = claim.checkpoint().await?.ok_or_else(lost)?;
-            Ok::<_, Failure>((claim, checkpoint))
+            let link = match rules {
+                Some(_) => Some(Link::new(
+                    SiteTables::of_link(self.pairs.to_vec(), rules)?,
+                    self.source.logs_cascades().await?,
+                    None,
+                )),
+                None => None,
+            };
+            Ok::<_, Failure>(ApplyRunInput {
+                pairs: self.pairs.clone(),
+                claim,
+                checkpoint,
+                link,
+            })
         };
         let tables = Arc::new(TableMap::new(
             self.pairs.iter().map(|p| p.source.clone()).collect(),
@@ -152,31 +185,40 @@ impl CatchUp {
             stop_at: Some(target.clone()),
         };
         let log = || settings.change_log(&self.context, self.source.clone(), tables.clone());
-        let (held, checkpoint) = claim().await?;
+        let run = claim().await?;
+        let config = run.engine_config(config.clone());
         let ddl = Arc::new(TruncateOnly {
             states: self.states.clone(),
-            queue: settings.publishes().then(|| held.clone()),
+            queue: settings.publishes().then(|| run.claim.clone()),
             pairs: self.pairs.clone(),
             snapshots: self.snapshots.clone(),
         });
         let engine = Synchronizer::new(plan.clone(), config.clone()).following(ddl.clone());
         let engine = engine.remembering(settings.failure_memory.clone());
-        let watched = self.states.watching_cascades(log());
-        let failure = match Box::pin(engine.run(&*held, &*watched, checkpoint, &self.context.cancel)).await {
+
+        let failure = match run
+            .run(&engine, log(), Some(&self.states), &self.context.cancel)
+            .await
+        {
             Ok(SyncEnd::Reached(reached)) => return Ok(reached.position),
             Ok(_) => return Err(Failure::new(codes::dst::TRANSIENT, "catching up was interrupted")),
             Err(failure) if is_about_a_row(&failure) && !settings.publishes() => failure,
             Err(failure) => return Err(failure),
         };
-        let (claim, checkpoint) = claim().await?;
+        let run = claim().await?;
+        let log = run.engine_feed(Box::new(log()));
         let search = FailedChangeSearch {
             plan,
             config: &config,
             ddl,
-            claim,
-            last_number: checkpoint.watermark.applied.saturating_add(config.window as u64),
-            checkpoint,
-            log: &log(),
+            claim: run.engine_claim(),
+            last_number: run
+                .checkpoint
+                .watermark
+                .applied
+                .saturating_add(config.window as u64),
+            checkpoint: run.checkpoint,
+            log: &*log,
             key_format: None,
         };
         Err(Box::pin(search.run(&self.context)).await?.unwrap_or(failure))

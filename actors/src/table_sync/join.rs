@@ -5,7 +5,11 @@ use std::{collections::BTreeSet, sync::Arc};
 use oms_connector::RebuiltTable;
 use oms_core::{Claim, DdlExecutor, Epoch, Failure, TableName};
 
-use super::{TableStates, record::rebuilt_table, state::CopyMode};
+use super::{
+    TableStates,
+    record::{TableStateRecord, rebuilt_table},
+    state::CopyMode,
+};
 use crate::{Context, ReportedFact, plural::counted};
 
 impl TableStates {
@@ -74,12 +78,7 @@ impl TableStates {
             .collect();
         let gone = joined.iter().filter(|name| batch.dropped.contains(name));
         self.report_gone(gone.cloned().collect()).await?;
-        self.forget_skipped(&joined).await?;
-        self.update(|record| {
-            record.incomplete.retain(|name, _| !joined.contains(name));
-            record.end_batch();
-        })
-        .await?;
+        self.update(TableStateRecord::end_batch).await?;
         if joined.is_empty() {
             return Ok(());
         }

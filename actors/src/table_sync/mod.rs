@@ -23,6 +23,7 @@ pub(crate) mod record;
 pub(crate) mod repair;
 mod replay;
 mod requests;
+pub(crate) mod run_input;
 mod selection;
 pub(crate) mod settings;
 pub(crate) mod shard;

@@ -6,8 +6,8 @@ use oms_apply::{CascadeScope, FailureMemory, SyncConfig};
 use oms_connector::{ColumnChanges, TableRebuilder};
 use oms_copy::{ImportConfig, ImportTuning, SnapshotResume};
 use oms_core::{
-    Claim, ClaimToken, ComponentId, ComponentKind, Epoch, Failure, Position, ProjectId, Shards, Sink,
-    SinkOptions, Source, SqlDialect, TableMap, TableName, TablePair, codes,
+    Claim, ClaimToken, ComponentId, ComponentKind, ConflictRules, Epoch, Failure, Position, ProjectId,
+    Shards, Sink, SinkOptions, Source, SqlDialect, TableMap, TableName, TablePair, codes,
 };
 use oms_plan::{NewTables, ProjectPlan, RemovalMessages, RouteRefusal, server_id};
 use oms_proto::meta::ProjectRecord;
@@ -62,6 +62,7 @@ pub(crate) struct TableSyncSettings {
     /// The source and the destination are the same database product.
     pub(crate) is_same_product: bool,
     pub(crate) always_safe: SafeModeTables,
+    pub(crate) conflicts: Option<ConflictRules>,
     /// The first changes may be in the destination's tables already (`incremental.start_at`).
     pub(crate) replays_onto_backup: bool,
     /// Several tables may have one destination.
@@ -152,7 +153,7 @@ impl TableSyncSettings {
 
 /// The name under which copies claim the destination, for a checkpoint and chunk receipts of their own. It is of the
 /// project's family, so that loop prevention and a switchover know these writes.
-pub(crate) fn copy_component(project: &ProjectId) -> Result<ComponentId, Failure> {
+pub fn copy_component(project: &ProjectId) -> Result<ComponentId, Failure> {
     let own = format!("t{:06x}", server_id(project.as_str()) & 0xff_ffff);
     let project = project.reverse(&own).or_else(|_| ProjectId::from_suffix(&own));
     let project = project.map_err(|e| Failure::new(codes::apply::INTERNAL, e.to_string()))?;

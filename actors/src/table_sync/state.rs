@@ -242,6 +242,7 @@ impl TableStateRecord {
                 continue;
             };
             (table.phase, table.mode) = (TablePhase::Preparing, *mode);
+            self.incomplete.remove(name);
             self.first_copies
                 .extend((publishes && table.is_new()).then(|| name.clone()));
             // A new table has only a shadow table until the swap, whereas consumers get its rows at once.

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use oms_apply::{SyncEnd, SyncPlan, Synchronizer, resume_or_initialize};
 use oms_core::{
-    AppliedSet, ApplyCheckpoint, Claim, ClaimToken, Failure, Position, SinkOptions, TableMap, TablePair,
+    AppliedSet, ApplyCheckpoint, ClaimToken, Failure, Position, SinkOptions, TableMap, TablePair,
 };
 use tokio_util::sync::CancellationToken;
 
@@ -15,22 +15,13 @@ use crate::{
         followed_log::CurrentLogHandle,
         log_feed::{LogEventSource, PositionIndex},
     },
-    table_sync::TableCoordinator,
+    table_sync::{TableCoordinator, run_input::ApplyRunInput},
 };
 
 /// How often the applied position is recorded in the metadata, for a Store that must recreate its log.
 const APPLIED_REPORT_INTERVAL: Duration = Duration::from_secs(5);
 /// The interval of that report where the source waits for it.
 const AWAITED_REPORT_INTERVAL: Duration = Duration::from_millis(100);
-
-/// The input of one run of the apply engine.
-pub(super) struct ApplyRunInput {
-    pub(super) pairs: Arc<Vec<TablePair>>,
-    pub(super) claim: Arc<dyn Claim>,
-    pub(super) checkpoint: ApplyCheckpoint,
-    /// `None`: the run resolves no conflicts.
-    pub(super) link: Option<Arc<oms_bidirectional::Link>>,
-}
 
 impl IncrSync {
     fn token(context: &Context) -> ClaimToken {
@@ -181,11 +172,6 @@ impl IncrSync {
             None => return Ok(None),
         }
         let feed = self.feed(context, tables, marks.clone(), link.clone());
-        let feed: Box<dyn oms_apply::EventSource> = match &self.table_states {
-            Some(states) => states.watching_cascades(feed),
-            None => Box::new(feed),
-        };
-        let feed = round.engine_feed(feed);
         let progress = synchronizer.progress();
         let first = round.checkpoint.watermark.position.clone();
         let pause = match self.settings.source_awaits_apply {
@@ -211,12 +197,8 @@ impl IncrSync {
             (list, coordinator),
             caught_up,
         );
-        let claim = match &self.table_states {
-            Some(states) if round.link.is_none() => states.skipping_bad_values(round.claim, round.pairs),
-            _ => round.engine_claim(),
-        };
         tokio::select! {
-            end = synchronizer.run(&*claim, &*feed, round.checkpoint, &context.cancel) => end.map(Some),
+            end = round.run(synchronizer, feed, self.table_states.as_ref(), &context.cancel) => end.map(Some),
             failed = publish => failed.map(|()| None),
             failed = note => failed.map(|()| None),
             failed = attend => failed.map(|()| None),

@@ -2,21 +2,17 @@
 
 use std::sync::Arc;
 
-use oms_apply::{EventSource, SyncConfig};
-use oms_bidirectional::{
-    CaptureStart, Link, LinkClaim, LinkFeed, LinkTopology as _, SiteTables, Versioning, site_id,
-};
+use oms_bidirectional::{CaptureStart, Link, LinkTopology as _, SiteTables, Versioning, site_id};
 use oms_core::{Claim, Failure, Position, TablePair, TableSchema, codes};
 use tokio_util::sync::CancellationToken;
 
 use super::{
     IncrSync,
-    apply_run::ApplyRunInput,
     destination_log::DestinationLog,
     progress::PROGRESS_INTERVAL,
     topology::{HISTORY_SPILL_DIR, ProjectTopology},
 };
-use crate::Context;
+use crate::{Context, table_sync::run_input::ApplyRunInput};
 
 /// How the present run resolves conflicts.
 #[derive(Default)]
@@ -25,33 +21,6 @@ pub(super) struct ConflictResolution {
     pub(super) is_replay: bool,
     /// Kept between runs, because reading it again may take long.
     log: Option<DestinationLog>,
-}
-
-impl ApplyRunInput {
-    pub(super) fn engine_config(&self, config: SyncConfig) -> SyncConfig {
-        if self.link.is_some() {
-            config.resolving_conflicts()
-        } else {
-            config
-        }
-    }
-
-    pub(super) fn engine_claim(&self) -> Arc<dyn Claim> {
-        match self.link.clone() {
-            Some(link) => Arc::new(LinkClaim {
-                link,
-                claim: self.claim.clone(),
-            }),
-            None => self.claim.clone(),
-        }
-    }
-
-    pub(super) fn engine_feed(&self, log: Box<dyn EventSource>) -> Box<dyn EventSource> {
-        match self.link.clone() {
-            Some(link) => Box::new(LinkFeed { link, log }),
-            None => log,
-        }
-    }
 }
 
 impl IncrSync {

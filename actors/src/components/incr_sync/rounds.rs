@@ -10,7 +10,6 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     IncrSync,
-    apply_run::ApplyRunInput,
     conflicts::ConflictResolution,
     table_map,
     tables::{RunStart, RunTables, SchemaOrigin},
@@ -22,6 +21,7 @@ use crate::{
     table_sync::{
         DetachedTableDdl, TableCoordinator,
         failed_change::{FailedChangeSearch, is_about_a_row},
+        run_input::ApplyRunInput,
     },
 };
 

@@ -57,9 +57,7 @@ impl AssignedComponent<'_> {
             tables.catalog.clone(),
             self.sync_settings(&tables)?,
         );
-        // Any project of a polled source can be set to reconcile, which says that the destination has no rows of its own.
-        let copies_tables = self.plan.role != ProjectRole::Link
-            && (self.obstacle(Operation::CopyTable).is_none() || self.reconciles().is_some());
+        let copies_tables = self.plan.role != ProjectRole::Link && !source.capabilities().awaits_apply;
         let table_states = copies_tables.then(|| Arc::new(TableStates::new(tables)));
         let follow = match self.plan.ddl {
             DdlPolicy::FollowLog => Some(DdlReplicationSettings {

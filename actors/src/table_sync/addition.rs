@@ -1,12 +1,14 @@
 //! Identifies the tables that are being added to the project. Their errors fail their addition, and leave the other
 //! tables alone.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, sync::Arc};
 
-use oms_core::{Failure, TableName};
+use oms_copy::ExistingPolicy;
+use oms_core::{Failure, TableName, codes};
 use oms_meta::copied_addition;
+use oms_proto::meta::ProjectRecord;
 
-use super::TableStates;
+use super::{TableStates, state::CopyMode};
 
 impl TableStates {
     /// The tables and views of the addition that is under way.
@@ -17,12 +19,42 @@ impl TableStates {
         })
     }
 
-    /// Whether the user has retried the addition after `OMS-IMPORT-0001`, and so accepted the rows that its tables hold.
-    pub(super) fn accepts_rows(&self) -> Result<bool, Failure> {
+    /// Whether there is an addition under way, and this holds for its sub-project.
+    pub(super) fn addition_is(&self, holds: fn(&ProjectRecord) -> bool) -> Result<bool, Failure> {
         let state = self.settings.metadata.state()?;
-        let project = state.project(self.settings.project.as_str());
-        let addition = project.and_then(copied_addition);
-        let sub = addition.and_then(|change| state.project(&change.sub_project));
-        Ok(sub.is_some_and(|sub| sub.existing_rows_accepted))
+        let addition = state
+            .project(self.settings.project.as_str())
+            .and_then(copied_addition);
+        Ok(addition
+            .and_then(|change| state.project(&change.sub_project))
+            .is_some_and(holds))
+    }
+
+    /// The mode for an added table that has rows at the destination.
+    ///
+    /// # Errors
+    /// `OMS-IMPORT-0001` unless the spec or a retry has accepted them.
+    pub(super) async fn mode_beside_rows(
+        &self,
+        name: &TableName,
+        to: &TableName,
+        has_key: bool,
+    ) -> Result<CopyMode, Failure> {
+        let settings = &self.settings;
+        if has_key && settings.import.existing == ExistingPolicy::Ignore && settings.has_level_9()? {
+            // An import would skip the chunks of an earlier copy.
+            let claim = settings.claim(self.owner()?.0.epoch, Arc::default(), 1).await?;
+            return Ok(if claim.receipts(name, 0, 1).await?.is_empty() {
+                CopyMode::Import
+            } else {
+                CopyMode::Repair
+            });
+        }
+        match self.addition_is(|sub| sub.existing_rows_accepted)? {
+            true => Ok(CopyMode::Repair),
+            false => Err(
+                Failure::new(codes::import::DESTINATION_NOT_EMPTY, format!("{to} holds rows")).of_table(name),
+            ),
+        }
     }
 }

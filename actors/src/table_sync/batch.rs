@@ -85,15 +85,16 @@ impl TableStates {
         self.detach_all(tied).await
     }
 
-    /// The waiting tables that the destination lacks, and the added ones whose rows there are accepted.
+    /// The waiting tables that the destination lacks, and the modes of the added ones that keep their rows there.
     ///
     /// # Errors
     /// With [`Failure::table`] for a new one whose name is taken, or an added one that has rows there.
     async fn missing_tables(
         &self,
         waiting: &[(&TableName, &DetachedTable)],
-    ) -> Result<(BTreeSet<TableName>, Vec<TableName>), Failure> {
-        let mut kept = Vec::new();
+        has_key: &BTreeMap<TableName, bool>,
+    ) -> Result<(BTreeSet<TableName>, BTreeMap<TableName, CopyMode>), Failure> {
+        let mut kept = BTreeMap::new();
         let (sink, mut missing, mut taken) = (&self.settings.sink, BTreeSet::new(), BTreeSet::new());
         if self.settings.publishes() {
             return Ok((missing, kept));
@@ -111,12 +112,16 @@ impl TableStates {
                 return Err(Failure::new(codes::apply::TABLE_NOT_STREAMING, message).of_table(name));
             } else if existing.is_none() {
                 missing.insert(TableName::clone(name));
-            } else if table.is_added() && sink.has_rows(to).await? {
-                if !self.accepts_rows()? {
-                    let message = format!("{to} holds rows");
-                    return Err(Failure::new(codes::import::DESTINATION_NOT_EMPTY, message).of_table(name));
-                }
-                kept.push(TableName::clone(name));
+            } else if table.is_added() && table.mode != CopyMode::Changes && sink.has_rows(to).await? {
+                kept.insert(
+                    TableName::clone(name),
+                    self.mode_beside_rows(name, to, has_key.get(name) == Some(&true))
+                        .await?,
+                );
+            } else if table.is_added()
+                && (table.mode == CopyMode::Changes || self.settings.conflicts.is_some())
+            {
+                kept.insert(TableName::clone(name), table.mode);
             }
         }
         Ok((missing, kept))
@@ -169,7 +174,7 @@ impl TableStates {
             );
             return Err(Failure::new(codes::apply::TABLE_NOT_STREAMING, message).of_table(name));
         }
-        let (created, kept) = self.missing_tables(&present).await?;
+        let (created, kept) = self.missing_tables(&present, &has_key).await?;
         let (mut dropped, mut unborn, mut given_back) = (BTreeSet::new(), Vec::new(), Vec::new());
         for (name, table) in &absent {
             let name = TableName::clone(name);
@@ -204,12 +209,12 @@ impl TableStates {
             let has_key = has_key.get(name) == Some(&true);
             // Consumers can match rows only by a key, and only if they have got all changes. Of an added table they have none.
             let needs_truncate = publishes && !(table.is_added() || has_key && table.is_streamed());
-            let mode = match table.mode {
+            let mode = match *kept.get(name).unwrap_or(&table.mode) {
                 _ if dropped.contains(name) || created.contains(name) || needs_truncate => CopyMode::Rebuild,
                 CopyMode::Changes if !record.needs_unrequested_repair(table) => CopyMode::Changes,
                 mode if !has_key => mode.max(CopyMode::Recopy),
                 CopyMode::Changes => CopyMode::Repair,
-                CopyMode::Recopy if record.kept.contains(name) || kept.contains(name) => CopyMode::Repair,
+                CopyMode::Import | CopyMode::Recopy if record.kept.contains(name) => CopyMode::Repair,
                 mode => mode,
             };
             let has_all_changes = self
@@ -237,7 +242,7 @@ impl TableStates {
             record
                 .tables
                 .retain(|name, _| !unborn.contains(name) && !given_back.contains(name));
-            record.kept.extend(kept);
+            record.kept.extend(kept.into_keys());
             record.repaired_next = repaired_next;
             record.begin_batch(batch, &modes, publishes);
         })

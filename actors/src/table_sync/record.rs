@@ -102,7 +102,9 @@ impl TableStateRecord {
                 .get(name)
                 .is_some_and(|shard| shard.destination == table.destination)
         };
-        table.mode == CopyMode::Changes && (!table.is_streamed() || self.incomplete.keys().any(is_incomplete))
+        table.mode == CopyMode::Changes
+            && !table.is_added()
+            && (!table.is_streamed() || self.incomplete.keys().any(is_incomplete))
     }
 
     /// The tables of the batch that are replaced or dropped.

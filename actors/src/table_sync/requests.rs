@@ -60,11 +60,16 @@ impl TableStates {
             return Ok(());
         };
         let selection = self.settings.selection()?;
+        let of_added = if self.addition_is(|sub| sub.changes_only)? {
+            CopyMode::Changes
+        } else {
+            CopyMode::Recopy
+        };
         // Each table's mode, and whether it is added.
         let (mut wanted, mut streamed) = (BTreeMap::new(), BTreeSet::<TableName>::new());
         for request in &requests {
             let lists = [
-                (&request.added, (CopyMode::Recopy, true)),
+                (&request.added, (of_added, true)),
                 (&request.repaired, (CopyMode::Repair, false)),
                 (&request.emptied, (CopyMode::Recopy, false)),
                 (&request.rebuilt, (CopyMode::Rebuild, false)),
@@ -111,11 +116,11 @@ impl TableStates {
             };
             // The rows that a failed attempt has left are the project's own.
             let is_first_copy = is_added
-                && !self.was_published(&name)
+                && (mode == CopyMode::Changes || !self.was_published(&name))
                 && record.tables.get(&name).is_none_or(DetachedTable::is_added);
             let table = DetachedTable {
                 is_view: record.tables.get(&name).is_some_and(|table| table.is_view),
-                requested_at: (mode != CopyMode::Changes).then(|| now.clone()),
+                requested_at: (is_added || mode != CopyMode::Changes).then(|| now.clone()),
                 origin: if is_first_copy {
                     TableOrigin::Added
                 } else {

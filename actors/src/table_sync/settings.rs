@@ -10,7 +10,7 @@ use oms_core::{
     Shards, Sink, SinkOptions, Source, SqlDialect, TableMap, TableName, TablePair, codes,
 };
 use oms_plan::{NewTables, ProjectPlan, RemovalMessages, RouteRefusal, server_id};
-use oms_proto::meta::ProjectRecord;
+use oms_proto::{Feature, meta::ProjectRecord};
 use oms_verify::ReadRateLimit;
 
 use super::selection::TableSelection;
@@ -136,6 +136,11 @@ impl TableSyncSettings {
             link: Arc::default(),
             log: context.log.clone(),
         }
+    }
+
+    /// Whether no node of level 8 can take a batch over.
+    pub(super) fn has_level_9(&self) -> Result<bool, Failure> {
+        Ok(self.metadata.state()?.supports(Feature::TablePipeline))
     }
 
     /// Whether the destination is a queue.

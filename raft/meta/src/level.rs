@@ -58,6 +58,7 @@ fn of_project(record: Option<&ProjectRecord>) -> u32 {
     let project = record.public.as_ref();
     let needs = [
         (Feature::TableStates, record.copied_by_parent),
+        (Feature::TablePipeline, record.changes_only),
         // An older node would read a log of its own.
         (Feature::SharedLog, !record.log_project.is_empty()),
         // An older node would not know where the log of a reverse project begins, nor which writes are those of the other project.

@@ -250,6 +250,7 @@ fn project() -> ProjectRecord {
         taken_table_request: 0,
         source_has_all_rows: false,
         began_with_anti_entropy: false,
+        changes_only: false,
         copied_by_parent: false,
         programs: None,
         parent_databases: Vec::new(),

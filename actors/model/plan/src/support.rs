@@ -82,19 +82,6 @@ pub fn route_obstacle(
     }
 }
 
-/// Whether the project's own incremental synchronization must copy added tables, because no second capture can run beside it.
-pub fn must_copy_added_tables(spec: &ProjectSpec, source: &Capabilities) -> bool {
-    !source.shared_log && has_step(spec, StepKind::IncrTransfer)
-}
-
-/// Whether table states do what the spec asks of added tables. They always copy the rows, and keep none of the destination's
-/// in place of the source's.
-pub fn can_copy_added_tables(spec: &ProjectSpec, source: &Capabilities) -> bool {
-    copy_obstacle(spec, source).is_none()
-        && has_step(spec, StepKind::FullTransfer)
-        && !ignores_existing_rows(spec)
-}
-
 pub(crate) fn ignores_existing_rows(spec: &ProjectSpec) -> bool {
     spec.full
         .is_some_and(|full| full.on_existing_rows() == OnExistingRows::Ignore)
@@ -104,7 +91,8 @@ fn add_obstacle(spec: &ProjectSpec, source: &Capabilities) -> Option<RouteRefusa
     if spec.rules.is_some() {
         return Some(RouteRefusal::SelectsByRules);
     }
-    let obstacle = copy_obstacle(spec, source).filter(|_| must_copy_added_tables(spec, source))?;
+    let obstacle = copy_obstacle(spec, source)
+        .filter(|_| !source.shared_log && has_step(spec, StepKind::IncrTransfer))?;
     Some(RouteRefusal::NoAddition(Box::new(obstacle)))
 }
 
@@ -131,7 +119,7 @@ fn skip_obstacle(spec: &ProjectSpec, source: &Capabilities) -> Option<RouteRefus
         return Some(RouteRefusal::QueueHidesTransaction);
     }
     // Such a change stands for many transactions, and its number for another one after the next capture.
-    (source.net_changes || source.awaits_apply).then(|| RouteRefusal::NoTransactions(source.product))
+    (source.net_changes || source.awaits_apply).then_some(RouteRefusal::NoTransactions(source.product))
 }
 
 fn switchover_obstacle(source: &Capabilities, destination: &Capabilities) -> Option<RouteRefusal> {
@@ -140,7 +128,7 @@ fn switchover_obstacle(source: &Capabilities, destination: &Capabilities) -> Opt
     }
     source
         .awaits_apply
-        .then(|| RouteRefusal::NoSwitchover(source.product))
+        .then_some(RouteRefusal::NoSwitchover(source.product))
 }
 
 fn automatic_obstacle(spec: &ProjectSpec, source: &Capabilities) -> Option<RouteRefusal> {
@@ -174,27 +162,6 @@ mod tests {
         use Operation as O;
         [O::CopyTable, O::AutomaticRebuild]
             .map(|o| route_obstacle(o, spec, (source, &Capabilities::NONE)).is_none())
-    }
-
-    #[test]
-    fn table_states_copy_added_tables_unless_the_spec_asks_for_something_else() {
-        let can = |change: fn(&mut ProjectSpec)| {
-            let mut spec = ProjectSpec::default();
-            change(&mut spec);
-            can_copy_added_tables(&spec, &Capabilities::NONE)
-        };
-        assert!(can(|_| ()));
-        assert!(can(|spec| spec.kafka = Some(KafkaOptions::default())));
-        assert!(!can(|spec| {
-            spec.kafka = Some(KafkaOptions::default());
-            spec.steps.get_or_insert_default().incremental = true;
-        }));
-        assert!(!can(|spec| spec.steps.get_or_insert_default().full = true));
-        assert!(!can(|spec| {
-            spec.full
-                .get_or_insert_default()
-                .set_on_existing_rows(OnExistingRows::Ignore);
-        }));
     }
 
     #[test]

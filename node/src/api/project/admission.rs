@@ -2,14 +2,15 @@
 
 use oms_core::TableName;
 use oms_meta::{MetaCommand, MetaState};
-use oms_plan::{Operation, check_ends, check_spec, qualified_name, spec_of};
+use oms_plan::{Operation, check_ends, check_spec, qualified_name, spec_of, steps_include};
 use oms_proto::{
     meta::{
         AddObjects, ChangeProject, DecideDdl, DecideObject, DecideObjectChange, DecideSwitchover,
         ProjectChange, ProjectRecord, RemoveObjects, SelectedObject, SetProject,
     },
     v1::{
-        DdlSynchronization, DecideObjectRequest, DecideSwitchoverRequest, Project, ProjectSpec, VerifyScope,
+        DdlSynchronization, DecideObjectRequest, DecideSwitchoverRequest, Project, ProjectSpec, StepKind,
+        VerifyScope,
     },
 };
 
@@ -159,6 +160,7 @@ fn sub_project(record: &ProjectRecord, parent: &str, tables: &[TableName]) -> Pr
             ..Default::default()
         }),
         selection,
+        copied_by_parent: steps_include(record, StepKind::IncrTransfer),
         ..Default::default()
     }
 }

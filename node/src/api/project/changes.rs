@@ -3,13 +3,14 @@
 use std::collections::BTreeSet;
 
 use oms_core::{Failure, codes};
-use oms_meta::MetaCommand;
-use oms_plan::{Operation, can_copy_added_tables, check_spec, must_copy_added_tables};
+use oms_meta::{MetaCommand, has_step};
+use oms_plan::{Operation, check_spec};
 use oms_proto::{
+    Feature,
     meta::{AddObjects, DecideObjectChange, ProjectRecord, QualifiedName, RemoveObjects},
     v1::{
-        AddObjectsRequest, DatabaseSelection, DecideObjectChangeRequest, Project, ProjectSpec,
-        RemoveObjectsRequest,
+        AddObjectsRequest, DatabaseSelection, DecideObjectChangeRequest, OnExistingRows, Project,
+        ProjectSpec, RemoveObjectsRequest, StepKind,
     },
 };
 use oms_types::ProjectId;
@@ -19,6 +20,7 @@ use super::{
     create::{ResolvedSelection, capabilities, check_transforms, name_large_objects},
     find, obstacle, public, refuse_unsupported,
 };
+use crate::metadata::require_level;
 
 /// Characters of a project's name.
 const MAX_NAME_CHARACTERS: usize = 128;
@@ -69,8 +71,18 @@ impl ProjectApi {
         let extends_history = spec.replicates_ddl()
             && added.any(|(database, _)| !known.contains(database))
             && obstacle(&state, record, Operation::CopyTable).is_none();
-        let is_wanted = extends_history || can_copy_added_tables(&spec, source.capabilities());
-        let copied_by_parent = must_copy_added_tables(&spec, source.capabilities()) || is_wanted;
+        let copied_by_parent = has_step(&spec, StepKind::IncrTransfer);
+        // Rows are copied even without the step `full` if only selected tables are captured, or the history lacks their database.
+        let changes_only = source.capabilities().shared_log
+            && !has_step(&spec, StepKind::FullTransfer)
+            && !extends_history
+            && copied_by_parent;
+        let keeps_rows = spec
+            .full
+            .is_some_and(|full| full.on_existing_rows() == OnExistingRows::Ignore);
+        if copied_by_parent && (keeps_rows || obstacle(&state, record, Operation::CopyTable).is_some()) {
+            require_level(&state, Feature::TablePipeline.level())?;
+        }
         // The tables stream as soon as they are copied, and replicated DDL must find their indexes.
         if let Some(schema) = names.schema.as_mut().filter(|_| copied_by_parent) {
             schema.postpone_indexes = false;
@@ -89,6 +101,7 @@ impl ProjectApi {
             selection,
             verify_run: 1,
             copied_by_parent,
+            changes_only,
             ..Default::default()
         };
         self.refuse_cycle(&sub_project).await?;

@@ -2,5 +2,6 @@
 
 mod migration;
 mod rules;
+pub(crate) mod sub_projects;
 
 pub(crate) use rules::OldRule;

@@ -151,7 +151,7 @@ fn begin(record: &mut ProjectRecord, sub: &ProjectRecord, now: i64) {
     }
 }
 
-fn succeed(record: &mut ProjectRecord, now: i64) {
+pub(super) fn succeed(record: &mut ProjectRecord, now: i64) {
     let position = close(record);
     if let Some(project) = record.public.as_mut() {
         if let Some(change) = project.changes.last_mut() {

@@ -1,29 +1,18 @@
-//! Merges a sub-project's objects into its parent project in three phases: hold, drain, join.
+//! Merges a sub-project's objects into its project.
 
 use oms_proto::{
     meta::{ComponentRecord, JoinObjects, ProjectRecord, SnapshotPosition, command::Body},
-    v1::{JoinPhase, ObjectChangeState, Project, ProjectState, StepKind},
+    v1::{Project, ProjectState, StepKind},
 };
 use oms_types::{ComponentKind, codes};
 
-use super::{copy, end, is_under_way, public, restart_component, spec};
+use super::{copy, is_under_way, public, restart_component, spec};
 use crate::{
     MetaCommand,
-    project::{bump, release, running_state, steps::is_passed},
-    replay::OldRule,
-    state::{CommandResult, MetaState, refuse},
+    project::{release, steps::is_passed},
+    replay::{OldRule, sub_projects::due_transition},
+    state::{CommandResult, MetaState, project_id, refuse},
 };
-
-/// The next phase of merging a sub-project.
-#[derive(Clone, Debug, PartialEq, Eq)]
-enum JoinTransition {
-    /// The project's incremental synchronization settles.
-    Hold,
-    /// The sub-project's incremental synchronization settles, not before this position.
-    Drain(String),
-    /// The project takes over the objects after this position.
-    Join(String),
-}
 
 fn incr_sync(record: &ProjectRecord) -> Option<&ComponentRecord> {
     record
@@ -39,49 +28,12 @@ pub(crate) fn settled(record: &ProjectRecord) -> Option<&String> {
 }
 
 /// Whether the project has finished all work on its rows that precedes pure replication.
-pub(super) fn follows(project: &Project) -> bool {
+pub(crate) fn follows(project: &Project) -> bool {
     project
         .steps
         .iter()
         .filter(|s| s.kind() != StepKind::FullVerifier)
         .all(|s| is_passed(s.state()))
-}
-
-/// The phase that is due, if any. A function of both records: proposed by the controller, checked again when applied.
-fn due_transition(parent: &ProjectRecord, sub: &ProjectRecord) -> Option<JoinTransition> {
-    let (project, sub_project) = (parent.public.as_ref()?, sub.public.as_ref()?);
-    let runs = matches!(
-        project.state(),
-        ProjectState::RunningModifying | ProjectState::RunningMerging
-    );
-    let sub_runs = matches!(
-        sub_project.state(),
-        ProjectState::Running | ProjectState::Finished
-    );
-    if !runs || !sub_runs {
-        return None;
-    }
-    let change = project.changes.last().filter(|c| is_under_way(c))?;
-    match change.phase() {
-        JoinPhase::Unspecified => {
-            let ready = sub_project.steps.iter().all(|s| is_passed(s.state())) && follows(project);
-            let continues = sub_project
-                .steps
-                .iter()
-                .any(|s| s.kind() == StepKind::IncrTransfer);
-            match (ready, continues) {
-                (false, _) => None,
-                (true, true) => Some(JoinTransition::Hold),
-                // Nothing follows the rows: there is no position to agree on.
-                (true, false) if sub_project.state() == ProjectState::Finished => {
-                    Some(JoinTransition::Join(String::new()))
-                }
-                (true, false) => None,
-            }
-        }
-        JoinPhase::Hold => settled(parent).map(|p| JoinTransition::Drain(p.clone())),
-        JoinPhase::Drain => settled(sub).map(|p| JoinTransition::Join(p.clone())),
-    }
 }
 
 /// The command that brings objects closer to their project, if that is its turn.
@@ -90,7 +42,7 @@ pub(crate) fn next_join(state: &MetaState, record: &ProjectRecord, project: &Pro
     let sub = state.projects.get(&change.sub_project)?;
     let is_due = match sub.copied_by_parent {
         true => copy::is_due(record, sub),
-        false => due_transition(record, sub).is_some(),
+        false => has_copied(project, sub) || due_transition(record, sub).is_some(),
     };
     is_due.then(|| {
         Body::JoinObjects(JoinObjects {
@@ -116,7 +68,7 @@ pub(crate) fn restart(record: &mut ProjectRecord, now: i64, settle: bool, behind
 }
 
 /// Moves the sub-project's objects into the project, which applies their changes after the position.
-pub(super) fn merge_sub_project(
+pub(crate) fn merge_sub_project(
     record: &mut ProjectRecord,
     sub: &ProjectRecord,
     position: &str,
@@ -174,53 +126,37 @@ impl MetaState {
         let project = public(&parent)?;
         let change = project.changes.last().filter(|k| k.number == c.number);
         let sub = change.and_then(|k| self.projects.get(&k.sub_project)).cloned();
-        let next = match sub.as_ref().filter(|_| project.version == c.expected_version) {
-            Some(sub) if !sub.copied_by_parent => due_transition(&parent, sub),
-            Some(sub) if copy::is_due(&parent, sub) => return self.advance_copy(now, &c.project, sub),
-            _ => None,
-        };
-        let (Some(next), Some(sub), Some(change)) = (next, sub, change) else {
-            return refuse(codes::api::CONFLICT, "the project has changed");
-        };
-        let sub_id = change.sub_project.clone();
-        let keeps_whole = !self.replays(OldRule::SelectionByName);
-        if let Some(record) = self.project_mut(&sub_id) {
-            match &next {
-                JoinTransition::Hold => {}
-                JoinTransition::Drain(behind) => restart(record, now, true, behind),
-                JoinTransition::Join(_) => release(record, false),
+        let changed = || refuse(codes::api::CONFLICT, "the project has changed");
+        match sub.as_ref().filter(|_| project.version == c.expected_version) {
+            Some(sub) if sub.copied_by_parent && copy::is_due(&parent, sub) => {
+                self.advance_copy(now, &c.project, sub)
             }
-            bump(record, now)?;
-        }
-        let Some(record) = self.project_mut(&c.project) else {
-            return refuse(codes::api::INTERNAL, "the project is gone");
-        };
-        match &next {
-            JoinTransition::Hold => restart(record, now, true, ""),
-            JoinTransition::Drain(_) => {}
-            JoinTransition::Join(position) => {
-                merge_sub_project(record, &sub, position, keeps_whole);
-                if !position.is_empty() {
-                    restart(record, now, false, "");
+            Some(sub) if !sub.copied_by_parent && has_copied(project, sub) => {
+                let keeps_whole = !self.replays(OldRule::SelectionByName);
+                self.with_sub(now, project_id(sub), |sub| release(sub, false));
+                if let Some(record) = self.project_mut(&c.project) {
+                    merge_sub_project(record, sub, "", keeps_whole);
+                    copy::succeed(record, now);
                 }
+                self.touched(now, &c.project)
             }
+            Some(sub) if !sub.copied_by_parent => due_transition(&parent, sub)
+                .map_or_else(changed, |next| self.join_sub_project(now, c, sub, next)),
+            _ => changed(),
         }
-        if let Some(project) = record.public.as_mut() {
-            if let Some(change) = project.changes.last_mut() {
-                match next {
-                    JoinTransition::Hold => {
-                        change.set_state(ObjectChangeState::Integrating);
-                        change.set_phase(JoinPhase::Hold);
-                    }
-                    JoinTransition::Drain(_) => change.set_phase(JoinPhase::Drain),
-                    JoinTransition::Join(position) => {
-                        end(change, ObjectChangeState::Succeeded, now);
-                        change.position = position;
-                    }
-                }
-            }
-            project.set_state(running_state(project));
-        }
-        bump(record, now)
     }
+}
+
+/// Whether the sub-project of a project without incremental synchronization has finished.
+fn has_copied(project: &Project, sub: &ProjectRecord) -> bool {
+    let is_done = |sub: &Project| {
+        sub.state() == ProjectState::Finished
+            && sub
+                .steps
+                .iter()
+                .all(|s| is_passed(s.state()) && s.kind() != StepKind::IncrTransfer)
+    };
+    project.state() == ProjectState::RunningModifying
+        && follows(project)
+        && sub.public.as_ref().is_some_and(is_done)
 }

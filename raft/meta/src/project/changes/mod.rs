@@ -27,7 +27,7 @@ use crate::{
 
 pub use copy::copied_addition;
 pub(crate) use copy::{CopyState, copy_state};
-pub(crate) use join::{next_join, restart, settled};
+pub(crate) use join::{follows, merge_sub_project, next_join, restart, settled};
 
 /// Changes that a project remembers.
 const MAX_KEPT_CHANGES: usize = 100;
@@ -167,7 +167,7 @@ fn remember(project: &mut Project, change: ObjectChange) {
     project.changes.drain(..excess);
 }
 
-fn end(change: &mut ObjectChange, state: ObjectChangeState, now: i64) {
+pub(crate) fn end(change: &mut ObjectChange, state: ObjectChangeState, now: i64) {
     change.set_state(state);
     change.set_phase(JoinPhase::Unspecified);
     change.finished_at_ms = now;

@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use oms_core::{Failure, Position, Source, TableName, TableSchema, codes};
-use oms_plan::CascadeTie;
+use oms_plan::{CascadeTie, cascade_ties, tied_tables};
 
 use super::{
-    TableStates, edited_objects,
+    TableStates,
     record::{CopyBatch, rebuilt_table},
-    state::{CopyMode, DetachedTable, ParkCause},
+    state::{CopyMode, DetachedTable},
 };
 
 /// The present definitions of those of the tables that exist.
@@ -31,60 +31,6 @@ pub(crate) async fn present_tables(
 }
 
 impl TableStates {
-    /// Detaches both ends of each tie together: actions are reproduced from the parent's changes. A parent needs no parked child.
-    /// Says whether a state has changed.
-    pub(super) async fn detach_tied(&self, ties: &[CascadeTie]) -> Result<bool, Failure> {
-        let (record, now_ms) = (self.record(), self.settings.metadata.now_ms());
-        let (listed, added) = (self.settings.selection()?.listed, self.being_added()?);
-        let tied = self.settings.with_project(|project| {
-            let edited = edited_objects(project);
-            let follower = |name: &TableName, (other, leader): (&TableName, &DetachedTable)| {
-                let rebuilds = leader.mode == CopyMode::Rebuild
-                    && (leader.requested_at.is_some()
-                        || self.customization(project, &edited, name).is_none());
-                let mode = if rebuilds {
-                    CopyMode::Rebuild
-                } else if leader.mode <= CopyMode::Repair {
-                    CopyMode::Changes
-                } else {
-                    CopyMode::Recopy
-                };
-                let reason = format!("a cascading foreign key ties it to {other}");
-                Some(DetachedTable {
-                    requested_at: leader.requested_at.clone(),
-                    ..DetachedTable::waiting(listed.get(name)?.clone(), mode, reason, now_ms)
-                })
-            };
-            let tied =
-                |(child, parent): &CascadeTie| match (record.tables.get(child), record.tables.get(parent)) {
-                    (own, Some(leader))
-                        if leader.is_parked() && !own.is_some_and(DetachedTable::is_parked) =>
-                    {
-                        let message = format!("its parent {parent} is parked");
-                        let cause = ParkCause {
-                            parent: Some(parent.clone()),
-                            ..ParkCause::from(&Failure::new(codes::apply::TABLE_NOT_STREAMING, message))
-                        };
-                        let table = own.cloned().or_else(|| follower(child, (parent, leader)))?;
-                        Some((child.clone(), table.parked(cause)))
-                    }
-                    // The main stream no longer sees the actions on it.
-                    (Some(own), Some(leader)) if own.is_streamed() && !leader.is_streamed() => {
-                        Some((child.clone(), own.clone().left_out()))
-                    }
-                    (None, Some(leader)) => Some((child.clone(), follower(child, (parent, leader))?)),
-                    (Some(leader), None) if !leader.is_parked() => {
-                        Some((parent.clone(), follower(parent, (child, leader))?))
-                    }
-                    _ => None,
-                };
-            // The precheck of an addition has named the keys that tie it to older tables, which must not be emptied for it.
-            let is_within = |(child, parent): &&CascadeTie| added.contains(child) == added.contains(parent);
-            ties.iter().filter(is_within).filter_map(tied).collect::<Vec<_>>()
-        })?;
-        self.detach_all(tied).await
-    }
-
     /// The waiting tables that the destination lacks, and the modes of the added ones that keep their rows there.
     ///
     /// # Errors
@@ -141,16 +87,9 @@ impl TableStates {
         let present = present_tables(&*source, &names).await?;
         let mut ties: Vec<CascadeTie> = Vec::new();
         if !self.settings.publishes() && !source.logs_cascades().await? {
-            for table in &present {
-                ties.extend(
-                    table
-                        .cascades
-                        .iter()
-                        .map(|key| (table.name.clone(), key.parent.clone())),
-                );
-            }
+            ties = cascade_ties(&present);
         }
-        if self.detach_tied(&ties).await? || self.park_unequal_members(&present).await? {
+        if self.follow_parents(&ties).await? || self.park_unequal_members(&present).await? {
             return Ok(());
         }
         let has_keys = self.settings.publishes() && present.iter().any(|table| !table.cascades.is_empty());
@@ -199,7 +138,6 @@ impl TableStates {
                 ties.push((TableName::clone(name), leader.clone()));
             }
         }
-        self.report_gone(unborn.clone()).await?;
         let publishes = self.settings.publishes();
         let repairs_after_rebuild = !self.settings.removals.rebuilds && self.can_repair_topics()?;
         let (mut modes, mut repaired_next) = (BTreeMap::new(), BTreeSet::new());
@@ -228,6 +166,29 @@ impl TableStates {
             }
             modes.insert(name.clone(), mode);
         }
+        let parents = self.streaming_parents(&ties)?;
+        let prefills = !parents.is_empty();
+        if prefills {
+            // The long copy needs no parent, if a comparison by key can make up for the actions meanwhile.
+            let tied = tied_tables(parents.iter().map(|(name, _)| name.clone()).collect(), &ties);
+            let is_unfilled =
+                |name: &TableName| record.tables.get(name).is_some_and(|table| !table.is_prefilled);
+            modes.retain(|name, mode| {
+                *mode >= CopyMode::Recopy
+                    && tied.contains(name)
+                    && has_key.get(name) == Some(&true)
+                    && is_unfilled(name)
+            });
+            if modes.is_empty()
+                || !dropped.is_empty()
+                || !hidden.is_empty()
+                || !self.settings.has_level_9()?
+            {
+                return self.detach_all(parents).await.map(drop);
+            }
+            ties.clear();
+        }
+        self.report_gone(unborn.clone()).await?;
         self.forget_skipped(&Vec::from_iter(modes.keys().cloned()))
             .await?;
         let batch = CopyBatch {
@@ -237,12 +198,15 @@ impl TableStates {
             dropped,
             hidden,
             swap: None,
+            prefills,
         };
         self.update(|record| {
             record
                 .tables
                 .retain(|name, _| !unborn.contains(name) && !given_back.contains(name));
-            record.kept.extend(kept.into_keys());
+            record
+                .kept
+                .extend(kept.into_keys().filter(|name| modes.contains_key(name)));
             record.repaired_next = repaired_next;
             record.begin_batch(batch, &modes, publishes);
         })

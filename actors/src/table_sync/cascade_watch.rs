@@ -65,7 +65,7 @@ impl TableStates {
         }
         let children: BTreeSet<TableName> = ties.iter().map(|(child, _)| child.clone()).collect();
         if self.settings.removals.rebuilds && self.rebuild_obstacle(&children).await?.is_none() {
-            return self.detach_tied(&ties).await;
+            return self.follow_parents(&ties).await;
         }
         let stale = ties.into_iter().map(|(child, parent)| {
             let reason =

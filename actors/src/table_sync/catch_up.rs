@@ -16,6 +16,7 @@ use super::{
     ddl::announce_truncation,
     failed_change::{FailedChangeSearch, is_about_a_row},
     run_input::ApplyRunInput,
+    settings::SafeModeTables,
     stale_topics::TRUNCATED,
 };
 use crate::Context;
@@ -181,7 +182,10 @@ impl CatchUp {
                 .filter_map(|(name, at)| Some((tables.find(name)?, at.clone())))
                 .collect(),
             safe_until: Some(self.safe_until.clone()),
-            always_safe: settings.always_safe.among(&tables),
+            always_safe: match self.states.record().is_prefilling() {
+                true => SafeModeTables::All.among(&tables),
+                false => settings.always_safe.among(&tables),
+            },
             stop_at: Some(target.clone()),
         };
         let log = || settings.change_log(&self.context, self.source.clone(), tables.clone());

@@ -75,7 +75,7 @@ impl TableCoordinator {
             self.states.record_keys(pairs, has_ties).await?;
             return Box::pin(self.states.detach_children()).await;
         }
-        Ok(!self.states.record().tables.is_empty() && self.states.detach_tied(&ties).await?)
+        Ok(!self.states.record().tables.is_empty() && self.states.follow_parents(&ties).await?)
     }
 
     /// Begins a batch or its worker if that is due. Says whether the states have changed.
@@ -214,6 +214,9 @@ impl TableCoordinator {
             settings.new_tables.is_some() && failure.code() == codes::apply::DDL_NOT_FOLLOWED
         };
         match Box::pin(reached).await {
+            Ok(true) if self.states.record().is_prefilling() => {
+                self.states.update(TableStateRecord::end_batch).await.map(drop)?
+            }
             Ok(true) => return Ok(Some(tables)),
             Ok(false) => {}
             // The next worker continues with the new columns.

@@ -30,6 +30,8 @@ pub(crate) struct BatchTables {
     pub(crate) left_out: Option<Arc<FilterCounters>>,
     /// The order must stay the same for all owners of the batch.
     pub(crate) tables: Vec<(TableName, DetachedTable)>,
+    /// The actions of foreign keys are reproduced over the copied rows.
+    pub(crate) has_actions: bool,
     /// See [`TableStateRecord::kept`].
     pub(crate) kept: BTreeSet<TableName>,
 }
@@ -61,6 +63,7 @@ impl BatchTables {
             source,
             as_of: Some(as_of.clone()),
             left_out: None,
+            has_actions: !batch.prefills,
             tables: tables.collect(),
             kept: record.kept.clone(),
         })
@@ -146,7 +149,7 @@ impl BatchFill {
 
     /// All tables, with the foreign keys whose actions are reproduced.
     pub(crate) async fn pairs(&self) -> Result<Arc<Vec<TablePair>>, Failure> {
-        let scope = Some(&self.settings.cascades).filter(|_| self.settings.plan.synchronizes);
+        let scope = Some(&self.settings.cascades).filter(|_| self.batch.has_actions);
         with_reproduced_keys(self.pairs_of(|_| true).await?, &*self.batch.source, scope).await
     }
 

@@ -33,6 +33,7 @@ mod states;
 pub(crate) mod stopped_sync;
 mod stored;
 mod tied_repair;
+mod ties;
 mod topic_repair;
 mod worker;
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use oms_connector::{SchemaChange, SchemaEffect};
 use oms_core::{ErrorCode, Failure, TableName, TablePair, codes};
-use oms_plan::{CascadeTie, tied_tables};
+use oms_plan::{CascadeTie, with_descendants};
 use oms_proto::{
     meta::ProjectRecord,
     v1::{ObjectKind, ObjectState, SchemaObject},
@@ -148,7 +148,7 @@ impl TableStates {
             .settings
             .selection()?
             .with_merged_tables(&self.record(), tables);
-        group = tied_tables(group, &self.streaming.lock().ties);
+        group = with_descendants(group, &self.streaming.lock().ties);
         let customized = |project: &ProjectRecord| {
             let edited = edited_objects(project);
             group

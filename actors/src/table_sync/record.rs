@@ -27,6 +27,9 @@ pub(crate) struct CopyBatch {
     pub(crate) hidden: BTreeSet<TableName>,
     /// Set once the copies are at the main stream's checkpoint, which stands still until they are swapped in.
     pub(crate) swap: Option<Vec<KeptForeignKey>>,
+    /// The tables are copied without their parents, and wait for a comparison afterwards.
+    #[serde(default)]
+    pub(crate) prefills: bool,
 }
 
 /// Persistent: add fields with defaults, and change none.
@@ -73,6 +76,10 @@ impl TableStateRecord {
 
     pub(crate) async fn save(&self, writer: &dyn RecordWriter) -> Result<(), Failure> {
         writer.put(&compressed_parts(RECORD_LIST, self)?).await
+    }
+
+    pub(crate) fn is_prefilling(&self) -> bool {
+        self.batch.as_ref().is_some_and(|batch| batch.prefills)
     }
 
     /// The tables and views that wait for a batch.

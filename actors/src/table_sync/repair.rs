@@ -69,6 +69,14 @@ impl BatchFill {
 
     /// Whether a repair deletes nothing from the table, because the destination has rows of its own.
     fn keeps_rows(&self, name: &TableName) -> Result<bool, Failure> {
+        if self
+            .batch
+            .tables
+            .iter()
+            .any(|(other, table)| other == name && table.is_prefilled)
+        {
+            return Ok(false);
+        }
         Ok(self.batch.kept.contains(name)
             || self
                 .settings

@@ -4,7 +4,7 @@
 //! streaming ──▶ Queued ───┐
 //!     │           │       ├─▶ Preparing ──▶ Filling ──▶ CatchingUp ──▶ streaming
 //!     │           ▼       │       │            │            │
-//!     ├───────▶ Waiting ──┘       └────────────┴────────────┴─▶ Waiting, after DDL or a lost log
+//!     ├───────▶ Waiting ──┘       └────────────┴────────────┴─▶ Waiting, after DDL, a lost log or a prefill
 //!     │           ▲
 //!     └───────▶ Parked ◀── any state, after an error
 //! ```
@@ -111,6 +111,8 @@ pub(crate) struct DetachedTable {
     pub(crate) next_copy: Option<CopyMode>,
     /// It may hold what a filter hid under another name, so only a request copies it.
     pub(crate) may_expose: bool,
+    /// An earlier batch has copied the rows while the parents streamed, so the rows lack only the actions of foreign keys.
+    pub(crate) is_prefilled: bool,
 }
 
 impl DetachedTable {
@@ -127,6 +129,7 @@ impl DetachedTable {
             requested_at: None,
             next_copy: None,
             may_expose: false,
+            is_prefilled: false,
         }
     }
 
@@ -174,12 +177,12 @@ impl DetachedTable {
 
     /// Whether the batch compares the rows, and writes those that differ.
     pub(crate) fn is_compared(&self) -> bool {
-        self.mode == CopyMode::Repair && self.next_copy.is_none()
+        (self.mode == CopyMode::Repair || self.is_prefilled) && self.next_copy.is_none()
     }
 
     /// Whether the batch copies all rows.
     pub(crate) fn is_imported(&self) -> bool {
-        self.mode > CopyMode::Repair && self.next_copy.is_none()
+        self.mode > CopyMode::Repair && !self.is_prefilled && self.next_copy.is_none()
     }
 
     pub(crate) fn is_new(&self) -> bool {
@@ -205,7 +208,7 @@ impl TableStateRecord {
         if self.tables.get(name).is_some_and(|table| table.is_in_batch()) {
             for name in &group {
                 if let Some(table) = self.tables.get_mut(name).filter(|t| t.is_in_batch()) {
-                    (table.phase, table.next_copy) = (TablePhase::Waiting, None);
+                    (table.phase, table.next_copy, table.is_prefilled) = (TablePhase::Waiting, None, false);
                 }
             }
         }
@@ -217,7 +220,7 @@ impl TableStateRecord {
     /// Gives a table this state in place of the one that it has.
     pub(crate) fn detach(&mut self, name: &TableName, mut table: DetachedTable) {
         self.restart(name);
-        table.next_copy = None;
+        (table.next_copy, table.is_prefilled) = (None, false);
         if let Some(earlier) = self.tables.get(name) {
             // A request is the user's word that the destination's table may be overwritten.
             if table.origin == TableOrigin::Replicated && table.requested_at.is_none() {
@@ -324,6 +327,7 @@ impl TableStateRecord {
             if !table.may_expose && !table.is_streamed() {
                 table.phase = TablePhase::Waiting;
             }
+            table.is_prefilled = false;
             (table.requested_at, table.next_copy, table.origin) = (None, None, TableOrigin::Replicated);
         }
     }
@@ -360,6 +364,11 @@ impl TableStateRecord {
 
     /// Ends the batch: its tables stream, or wait for their next copy.
     pub(crate) fn end_batch(&mut self) {
+        if self.is_prefilling() {
+            for table in self.tables.values_mut().filter(|table| table.is_in_batch()) {
+                (table.phase, table.is_prefilled) = (TablePhase::Waiting, true);
+            }
+        }
         for name in std::mem::take(&mut self.repaired_next) {
             let table = self.tables.get_mut(&name);
             if let Some(table) = table.filter(|t| t.is_in_batch() && t.next_copy.is_none()) {
@@ -446,6 +455,7 @@ mod tests {
                 dropped: BTreeSet::new(),
                 hidden: BTreeSet::new(),
                 swap: None,
+                prefills: false,
             }),
             ..Default::default()
         };

@@ -31,6 +31,8 @@ pub(super) struct StoredTable {
     is_streamed: bool,
     next_copy: Option<CopyMode>,
     may_expose: bool,
+    #[serde(default)]
+    is_prefilled: bool,
 }
 
 impl From<DetachedTable> for StoredTable {
@@ -53,6 +55,7 @@ impl From<DetachedTable> for StoredTable {
             requested_at: table.requested_at,
             next_copy: table.next_copy,
             may_expose: table.may_expose,
+            is_prefilled: table.is_prefilled,
         }
     }
 }
@@ -83,6 +86,42 @@ impl From<StoredTable> for DetachedTable {
             requested_at: table.requested_at,
             next_copy: table.next_copy,
             may_expose: table.may_expose,
+            is_prefilled: table.is_prefilled,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn the_flags_of_level_8_become_states_and_are_written_back() {
+        for (phase, flag, wanted) in [
+            (
+                "waiting",
+                "is_streamed",
+                (TablePhase::Queued, TableOrigin::Replicated),
+            ),
+            (
+                "waiting",
+                "must_be_empty",
+                (TablePhase::Waiting, TableOrigin::Added),
+            ),
+            ("copying", "is_new", (TablePhase::Preparing, TableOrigin::New)),
+        ] {
+            let mut stored = json!({
+                "destination": TableName::new("d", "t"), "is_view": false, "mode": "recopy", "phase": phase, "reason": "",
+                "since_ms": 1, "is_new": false, "may_be_gone": false, "requested_at": null, "must_be_empty": false,
+                "is_streamed": false, "next_copy": null, "may_expose": false,
+            });
+            stored[flag] = json!(true);
+            let table: DetachedTable = serde_json::from_value(stored.clone()).unwrap();
+            assert_eq!((table.phase.clone(), table.origin), wanted);
+            stored["is_prefilled"] = json!(false);
+            assert_eq!(serde_json::to_value(table).unwrap(), stored);
         }
     }
 }

@@ -37,7 +37,16 @@ impl TiedTables {
         };
         let mut modes: BTreeMap<TableName, CopyMode> = record
             .copied()
-            .map(|(name, table)| (name.clone(), table.mode))
+            .map(|(name, table)| {
+                (
+                    name.clone(),
+                    if table.is_prefilled {
+                        CopyMode::Repair
+                    } else {
+                        table.mode
+                    },
+                )
+            })
             .collect();
         modes.retain(|name, _| !batch.dropped.contains(name));
         let mut ties: Vec<CascadeTie> = batch.ties.clone();
@@ -208,6 +217,7 @@ mod tests {
                 dropped: BTreeSet::new(),
                 hidden: BTreeSet::new(),
                 swap: None,
+                prefills: false,
             }),
             ..Default::default()
         };
@@ -225,7 +235,7 @@ mod tests {
         table.phase = TablePhase::Queued;
         let mut record = TableStateRecord::default();
         assert!(!record.needs_unrequested_repair(&table));
-        record.detach(&name("a"), table);
+        record.miss_changes(&name("a"), table);
         assert!(record.needs_unrequested_repair(&record.tables[&name("a")]));
     }
 }

@@ -218,7 +218,13 @@ impl TableWorker {
             .number
             .saturating_mul(u64::from(settings.publishes()) << NUMBER_BITS);
         let state = move_checkpoint(&*claim, &self.batch.from, floor).await?;
-        let rebuilt = self.record.rebuilt();
+        let mut rebuilt = self.record.rebuilt();
+        rebuilt.retain(|table| {
+            self.record
+                .tables
+                .get(&table.names.source)
+                .is_some_and(|t| !t.is_prefilled)
+        });
         if settings.publishes() {
             self.announce(&*claim, &rebuilt).await?;
             Box::pin(self.states.report_copied_topics(&self.record)).await?;

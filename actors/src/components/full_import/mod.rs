@@ -65,6 +65,7 @@ impl FullImport {
             as_of: self.settings.plan.positions.start.clone(),
             left_out: self.left_out.clone(),
             tables: tables.filter(|(_, table)| table.is_in_batch()).collect(),
+            has_actions: self.settings.plan.synchronizes,
             kept: BTreeSet::new(),
         }
     }

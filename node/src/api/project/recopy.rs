@@ -8,9 +8,10 @@ use oms_core::{Failure, TableName, TableSchema, codes};
 use oms_meta::{MetaCommand, MetaState, TIED_TO_REPAIR, combined_recopy};
 use oms_plan::{
     CascadeTie, all_mappings, cascade_ties, filtered, qualified_name, spec_of, steps_include, table_name,
-    tables_with_own_rows, tied_tables,
+    tables_with_own_rows, tied_tables, with_descendants,
 };
 use oms_proto::{
+    Feature,
     meta::{ProjectRecord, QualifiedName, Recopy, RequestTableCopy, StartRecopy, TableRequest},
     v1::{ObjectName, RecopyMode, RecopyTablesRequest, RecopyTablesResponse, StepKind},
 };
@@ -171,7 +172,10 @@ impl ProjectApi {
         let merges = merge_ties(record);
         let named = tied_tables(named.clone(), &merges);
         let all_ties = [ties.as_slice(), &merges].concat();
-        let tied = tied_tables(named.clone(), &all_ties);
+        let tied = match online && mode != RecopyMode::Repair && state.supports(Feature::TablePipeline) {
+            true => with_descendants(named.clone(), &all_ties),
+            false => tied_tables(named.clone(), &all_ties),
+        };
         match mode {
             RecopyMode::Repair if online => {
                 let followers = states

@@ -46,7 +46,7 @@ impl ParsedDdl {
     }
 
     /// The table that it creates, and whether it says IF NOT EXISTS.
-    pub(super) fn created(&self) -> Option<(&TableName, bool)> {
+    pub(crate) fn created(&self) -> Option<(&TableName, bool)> {
         match self.statement.as_ref()? {
             DdlStatement::CreateTable(c) if !c.temporary => Some((&c.table, c.if_not_exists)),
             DdlStatement::CreateTableLike(c) if !c.temporary => Some((&c.table, c.if_not_exists)),

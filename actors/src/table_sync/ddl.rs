@@ -34,6 +34,14 @@ impl DetachedTableDdl {
             .iter()
             .filter(|(name, table)| !table.is_streamed() && parsed.may_change(name))
             .collect();
+        // IF NOT EXISTS changes only a table that is absent, and LIKE does not change its model.
+        if let Some((created, if_absent)) = parsed.created() {
+            let is_absent = record
+                .batch
+                .as_ref()
+                .is_some_and(|batch| batch.dropped.contains(created));
+            touched.retain(|(name, _)| *name == created && (!if_absent || is_absent));
+        }
         // A dropped table must be known as such, whatever was requested.
         touched.retain(|(_, table)| parsed.may_remove() || !table.was_requested_after(&ddl.position));
         let objects: BTreeSet<TableName> = touched.iter().map(|(name, _)| (*name).clone()).collect();

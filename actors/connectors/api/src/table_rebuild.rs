@@ -83,6 +83,9 @@ pub trait TableRebuilder: Send + Sync {
     ) -> Result<(), Failure>;
 
     /// Reads the foreign keys that [`TableRebuilder::swap`] drops from other tables. The caller stores them before that.
+    ///
+    /// # Errors
+    /// With [`Failure::table`] if a table has got a trigger during its copy.
     async fn referring_keys(&self, tables: &[RebuiltTable]) -> Result<Vec<KeptForeignKey>, Failure>;
 
     /// Replaces each table with its shadow table, so that a reader always finds one of the two. Then creates the `kept` foreign

@@ -335,6 +335,7 @@ impl TableRebuilder for MysqlTableRebuilder {
 
     async fn referring_keys(&self, tables: &[RebuiltTable]) -> Result<Vec<KeptForeignKey>, Failure> {
         let mut server = self.server().await?;
+        Self::refuse_triggers(&mut server, tables).await?;
         let names = |keeps: fn(&&RebuiltTable) -> bool| -> BTreeSet<TableName> {
             let kept = tables.iter().filter(keeps);
             kept.map(|table| server.folded(&table.names.destination))

@@ -1,6 +1,7 @@
 //! Commands that recopy or repair tables within their project. The design is in `node/docs/design/recopy.md`.
 
 use oms_proto::{
+    Feature,
     meta::{
         ComponentRecord, Desired, ProjectRecord, QualifiedName, Recopy, ReportRecopy, SnapshotPosition,
         StartRecopy,
@@ -167,7 +168,12 @@ impl MetaState {
             is_queue || was_loaded(project) || self.reverses_full_copy(project),
             copied_addition(record).is_some(),
         )
-        .or_else(|| (!takes_table_requests(record)).then_some(CopyRefusal::NotSynchronizing))
+        .or_else(|| {
+            // Full import leaves such tables out.
+            let waits = self.supports(Feature::TablePipeline)
+                && state_of(project, StepKind::TransferIncrLogPull).is_some_and(is_passed);
+            (!takes_table_requests(record) && !waits).then_some(CopyRefusal::NotSynchronizing)
+        })
     }
 
     fn copy_obstacle(

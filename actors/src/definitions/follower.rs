@@ -31,6 +31,7 @@ use super::{
     followed::{HistoryPlacement, HistoryState, is_under_way, without_phase},
     group::GroupLink,
     selection::FollowedSelection,
+    settings::StartRows,
     verdict::{DdlAction, DdlPlanner, DdlVerdict, is_about, shortened, unusable_key},
 };
 use crate::{Clock, ComponentLog, pairs::as_published, plural::counted, table_sync::TableStates};
@@ -49,8 +50,7 @@ pub(crate) struct DdlReplicatorDeps {
     pub(crate) merged: Option<MergedSource>,
     pub(crate) selection: FollowedSelection,
     pub(crate) decisions: Vec<DdlDecision>,
-    /// The project sends changes to a queue, and no rows.
-    pub(crate) sends_only_changes: bool,
+    pub(crate) start_rows: StartRows,
     /// `None` if single tables cannot be copied.
     pub(crate) table_states: Option<Arc<TableStates>>,
     /// `None` unless the project is a link of a replication group.

@@ -148,7 +148,7 @@ impl FakeDatabases {
                 choices: TableTransforms::default(),
             },
             decisions: self.decisions.lock().clone(),
-            sends_only_changes: false,
+            start_rows: super::settings::StartRows::Unknown,
             table_states: None,
             group: self.group.lock().clone(),
             clock: Arc::new(SystemClock),
@@ -324,6 +324,10 @@ impl DdlPorts for FakePorts {
         let destination = self.0.destination.lock();
         let found = tables.iter().map(|t| (t.clone(), destination.table(t).cloned()));
         Ok(found.collect())
+    }
+
+    async fn definition(&self, _: &TableName) -> Result<Option<TableDefinition>, Failure> {
+        Ok(None)
     }
 
     async fn required_columns(&self, table: &TableName) -> Result<Vec<String>, Failure> {

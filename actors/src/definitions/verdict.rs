@@ -403,6 +403,7 @@ pub(super) fn unusable_key(table: &TableSchema) -> Option<String> {
 pub(super) fn is_about(statement: &DdlStatement, born: &BTreeSet<TableName>) -> bool {
     let objects = statement.objects();
     !objects.is_empty() && objects.iter().all(|name| born.contains(name))
+        || created_tables(statement).iter().any(|name| born.contains(name))
 }
 
 pub(super) fn refuse(code: &str, reason: String) -> DdlAction {

@@ -7,18 +7,24 @@ use std::{
 
 use oms_connector::DataSource;
 use oms_core::{Failure, Source, TableName, codes};
-use oms_plan::{NewTables, options::schema::convert_options, table_name, table_transforms};
+use oms_plan::{
+    NewTables, ProjectPlan, ProjectRole, options::schema::convert_options, table_name, table_transforms,
+};
 use oms_proto::{
     meta::{ProjectRecord, QualifiedName},
     v1::{ObjectKind, ObjectState, ProjectSpec},
 };
 
-use crate::definitions::{DdlDecision, FollowedSelection, NewDatabases, settings::DdlReplicationSettings};
+use crate::definitions::{
+    DdlDecision, FollowedSelection, NewDatabases,
+    settings::{DdlReplicationSettings, StartRows},
+};
 
 /// Builds a project's DDL replication settings.
 pub(super) fn follow_settings(
     project: &ProjectRecord,
     spec: &ProjectSpec,
+    plan: &ProjectPlan,
     source: &DataSource,
     destination: &DataSource,
     log: Arc<dyn Source>,
@@ -52,7 +58,7 @@ pub(super) fn follow_settings(
     let (new, is_system) = (Arc::new(new), source.capabilities().is_system_database);
     let patterns = new.clone();
     // What is created later is for the project that the objects are added to.
-    let is_sub_project = project.public.as_ref().is_some_and(|p| !p.parent.is_empty());
+    let is_sub_project = plan.role == ProjectRole::Addition;
     for (from, to) in &named {
         databases.insert(from.database.clone(), to.database.clone());
     }
@@ -98,8 +104,17 @@ pub(super) fn follow_settings(
             choices: table_transforms(spec, &project.selection),
         },
         decisions: decisions.collect(),
-        sends_only_changes: spec.publishes()
-            && spec.steps.is_some_and(|steps| steps.incremental && !steps.full),
+        start_rows: match plan.role {
+            ProjectRole::Link => StartRows::Unknown,
+            _ if plan.imports => StartRows::Imported(
+                plan.positions
+                    .snapshots
+                    .iter()
+                    .map(|(name, _)| name.clone())
+                    .collect(),
+            ),
+            _ => StartRows::AtStart,
+        },
         group: None,
     })
 }

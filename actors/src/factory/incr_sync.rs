@@ -63,7 +63,7 @@ impl AssignedComponent<'_> {
             DdlPolicy::FollowLog => Some(DdlReplicationSettings {
                 merged: merged.clone(),
                 group: self.group_link(),
-                ..ddl::follow_settings(project, spec, source, &self.destination, server)?
+                ..ddl::follow_settings(project, spec, &self.plan, source, &self.destination, server)?
             }),
             _ => None,
         };

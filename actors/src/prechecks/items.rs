@@ -147,6 +147,9 @@ async fn check_once(
         }
         if start_at_us(spec).is_some() || !spec.start_position.is_empty() {
             items.push(start(spec, database, &plan).await);
+            if spec.replicates_ddl() && !source.capabilities().column_changes {
+                items.iter_mut().for_each(allow_for_later_ddl);
+            }
         }
     }
     for item in items.iter_mut().filter(|_| applies_partial_rows(spec)) {
@@ -155,6 +158,16 @@ async fn check_once(
         }
     }
     Ok(items)
+}
+
+/// A backup lacks the DDL since its position, which is going to be replicated.
+fn allow_for_later_ddl(item: &mut PrecheckItem) {
+    let is_about_tables = ["RDB_TABLE_EXIST", "SYNC_SCHEMA_CONSISTENCY"].contains(&item.key);
+    if is_about_tables && item.side == PrecheckSide::Destination && item.status == PrecheckStatus::Failed {
+        item.status = PrecheckStatus::Warning;
+        "No action is needed if DDL since the backup explains this. Otherwise load the whole backup first."
+            .clone_into(&mut item.action);
+    }
 }
 
 pub(crate) fn plan(

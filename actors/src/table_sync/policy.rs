@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use oms_connector::{SchemaChange, SchemaEffect};
-use oms_core::{ErrorCode, Failure, TableName, TablePair, codes};
+use oms_core::{ErrorCode, Failure, Position, TableName, TablePair, codes};
 use oms_plan::{CascadeTie, with_descendants};
 use oms_proto::{
     meta::ProjectRecord,
@@ -179,6 +179,14 @@ impl TableStates {
             let table = record.tables.get(name).zip(change.position.as_ref());
             table.is_some_and(|(table, at)| table.was_requested_after(at))
         })
+    }
+
+    /// Whether a rebuild of the table was requested after a position.
+    pub(crate) fn is_rebuilt_after(&self, name: &TableName, at: &Position) -> bool {
+        self.record()
+            .tables
+            .get(name)
+            .is_some_and(|table| table.mode == CopyMode::Rebuild && table.was_requested_after(at))
     }
 
     /// Whether the table has a filter or a choice of columns.

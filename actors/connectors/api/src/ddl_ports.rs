@@ -153,6 +153,9 @@ pub trait DdlPorts: SchemaReader {
         tables: &[TableName],
     ) -> Result<BTreeMap<TableName, Option<TableDefinition>>, Failure>;
 
+    /// Reads the whole definition of a destination table. `None` if it does not exist or cannot be parsed.
+    async fn definition(&self, table: &TableName) -> Result<Option<TableDefinition>, Failure>;
+
     /// Returns the columns of a destination table to which an insert must give a value.
     async fn required_columns(&self, table: &TableName) -> Result<Vec<String>, Failure>;
 

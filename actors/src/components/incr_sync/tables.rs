@@ -165,7 +165,7 @@ impl IncrSync {
             merged: follow.merged.clone(),
             selection: follow.selection.clone(),
             decisions: follow.decisions.clone(),
-            sends_only_changes: follow.sends_only_changes,
+            start_rows: follow.start_rows.clone(),
             table_states: self.table_states.clone(),
             group: follow.group.clone(),
             clock: context.clock.clone(),

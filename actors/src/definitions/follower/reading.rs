@@ -1,6 +1,6 @@
 //! Loads the table schemas that DDL replication lacks from the source's catalog.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use oms_apply::EventSource;
 use oms_connector::{SchemaChange, SchemaEffect};
@@ -24,12 +24,13 @@ use crate::{
     table_sync::SchemaChangeRefusal,
 };
 
-/// The statements about selected objects before the first definitions were read. It is not known under which definition
-/// full import read each chunk, so their tables must be rebuilt.
+/// The statements since the start position that cannot be replayed, so that their tables must be rebuilt.
 #[derive(Default)]
 struct EarlyDdl {
     /// The stop at the first of them.
     stop: Option<Failure>,
+    /// The position of the last of them.
+    last: Option<Position>,
     /// The tables and views that they name, and those of them that may be gone, or renamed in whole or in part.
     named: BTreeSet<TableName>,
     removed: BTreeSet<TableName>,
@@ -63,6 +64,7 @@ impl EarlyDdl {
             self.dropped.extend(ddl.drops_database().then(|| name.clone()));
         }
         self.stop.get_or_insert(stop);
+        self.last = Some(ddl.logged.position);
         Ok(())
     }
 
@@ -94,7 +96,7 @@ impl EarlyDdl {
             (tables, false, None),
             (views, true, None),
         ] {
-            let change = SchemaChange {
+            let mut change = SchemaChange {
                 effect: match objects.is_disjoint(&self.removed) {
                     true => SchemaEffect::Definition,
                     false => SchemaEffect::Removal,
@@ -110,11 +112,21 @@ impl EarlyDdl {
                 code: stop.code(),
                 obstacle,
             };
+            if obstacle.is_none() && !change.may_rename {
+                change.objects.retain(|name| {
+                    !self
+                        .last
+                        .as_ref()
+                        .is_some_and(|last| states.is_rebuilt_after(name, last))
+                });
+            }
             if change.objects.is_empty() {
                 continue;
             }
             if let Some(obstacle) = states.take_over(&change, refusal).await? {
-                let message = format!("{}; it is not rebuilt: {obstacle}", stop.detail());
+                let tables =
+                    oms_core::listed(&change.objects.iter().map(ToString::to_string).collect::<Vec<_>>());
+                let message = format!("{tables}: {}; it is not rebuilt: {obstacle}", stop.detail());
                 return Err(Failure::new(stop.code(), message).with_fields_of(&stop));
             }
         }
@@ -131,11 +143,15 @@ pub(super) async fn first(
 ) -> Result<SchemaSnapshot, Failure> {
     let databases = parts.selection.source_databases(&*parts.ports).await?;
     let mut read = parts.ports.read_source(&databases, None).await?;
-    // Without an import no row was read under a later definition, so these tables' statements are replayed like a new table's.
-    let rewound = match parts.sends_only_changes {
-        true => Box::pin(earlier_tables(judge, &read.tracker, log, (from, &read.read_at))).await?,
-        false => BTreeMap::new(),
-    };
+    // The statements of these tables are replayed like a new table's.
+    let rewound = Box::pin(earlier_tables(
+        parts,
+        judge,
+        &read.tracker,
+        log,
+        (from, &read.read_at),
+    ))
+    .await?;
     let mut born: BTreeSet<TableName> = rewound.keys().cloned().collect();
     let mut early = EarlyDdl::default();
     for_each_ddl(log, (from, &read.read_at), |ddl| {
@@ -150,7 +166,9 @@ pub(super) async fn first(
         }
     })
     .await?;
+    born.retain(|name| !rewound.contains_key(name));
     let rebuilt = early.hand_over(parts, &read.tracker, &mut born).await?;
+    born.extend(rewound.keys().filter(|name| !rebuilt.contains(name)).cloned());
     for name in &born {
         match rewound.get(name) {
             Some(EarlierTable::Defined(table)) => read
@@ -176,7 +194,10 @@ pub(super) async fn first(
         None => BTreeSet::new(),
     };
     let unselected = |name: &TableName| {
-        !parts.selection.named.contains_key(name) && !rebuilt.contains(name) && !gained.contains(name)
+        !parts.selection.named.contains_key(name)
+            && !rebuilt.contains(name)
+            && !born.contains(name)
+            && !gained.contains(name)
     };
     let excluded = read
         .tracker

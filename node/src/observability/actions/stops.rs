@@ -100,7 +100,7 @@ fn remedies(record: &ProjectRecord, project: &Project) -> Vec<Action> {
     } else if is(&[codes::src::LOG_FORMAT]) {
         then(or_all(for_tables(tables(), &[A::Recopy])), A::Resume)
     } else if is(&[codes::apply::DDL_TOO_EARLY]) {
-        vec![A::RecopyAll, A::Resend]
+        [for_tables(tables(), &[A::Rebuild]), vec![A::RecopyAll, A::Resend]].concat()
     } else if is(&CHANGES_LOST) && !oms_plan::tables_with_own_rows(record).is_empty() {
         vec![A::RestartCapture, A::RecopyAll]
     } else if is(&CHANGES_LOST) {

@@ -227,6 +227,18 @@ impl DdlPorts for DdlSchemaReader {
         Ok(found)
     }
 
+    async fn definition(&self, table: &TableName) -> Result<Option<TableDefinition>, Failure> {
+        let mut conn = self.at_destination().await?;
+        let info = ServerInfo::probe(&mut conn, Side::Destination).await?;
+        match Catalog::new(&mut conn, info.flavor, Side::Destination)
+            .create_table(table)
+            .await
+        {
+            Err(failure) if failure.is_transient() => Err(failure),
+            shown => Ok(shown.ok().and_then(|shown| TableDefinition::parse(&shown).ok())),
+        }
+    }
+
     async fn required_columns(&self, table: &TableName) -> Result<Vec<String>, Failure> {
         let query = "SELECT column_name FROM information_schema.columns WHERE table_schema = ? AND table_name = ? \
                      AND is_nullable = 'NO' AND column_default IS NULL AND extra NOT LIKE '%auto_increment%'";

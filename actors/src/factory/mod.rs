@@ -35,7 +35,7 @@ use crate::{
         anti_entropy::AntiEntropyComponent,
         incr_sync::kept_objects::ObjectKeeper,
         precheck::Precheck,
-        schema_migration::{MissedTables, SchemaMigration, SchemaPhase, topic_creation::TopicCreation},
+        schema_migration::{SchemaMigration, SchemaPhase, topic_creation::TopicCreation},
         switchover::Switchover,
     },
     destination::{DestinationGuard, GuardedBehavior, ProjectDestination},
@@ -231,18 +231,8 @@ impl AssignedComponent<'_> {
         let switches = self.component.step() == StepKind::TransferAppSwitch;
         let recopy = self.project.recopy.as_ref().filter(|_| !switches);
         let route = self.source.route_to(&self.destination)?;
-        let skips_ddl = self.spec.replicates_ddl() && recopy.is_some_and(|r| r.all && !r.prepared);
-        let sync = self
-            .project
-            .components
-            .iter()
-            .find(|c| c.kind == ComponentKind::IncrSync.as_str());
         Ok(Arc::new(SchemaMigration {
             metadata: self.metadata(),
-            missed_tables: skips_ddl.then(|| MissedTables {
-                check: route.schema_check(self.project),
-                sync_epoch: sync.map_or(0, |c| c.epoch),
-            }),
             route,
             destination: self.destination,
             spec: self.spec,

@@ -1,11 +1,12 @@
-//! Identifies the tables that are being added to the project. Their errors fail their addition, and leave the other
-//! tables alone.
+//! Adds tables to the project. The errors of an addition fail it, and leave the other tables alone.
 
 use std::{collections::BTreeSet, sync::Arc};
 
+use oms_connector::{SchemaChange, SchemaEffect};
 use oms_copy::ExistingPolicy;
 use oms_core::{Failure, TableName, codes};
 use oms_meta::copied_addition;
+use oms_plan::ProjectRole;
 use oms_proto::meta::ProjectRecord;
 
 use super::{TableStates, state::CopyMode};
@@ -28,6 +29,44 @@ impl TableStates {
         Ok(addition
             .and_then(|change| state.project(&change.sub_project))
             .is_some_and(holds))
+    }
+
+    /// Lets those of the source's tables wait for a copy that are selected, but whose CREATE is in no captured log.
+    pub(crate) async fn copy_missed(&self, present: Vec<TableName>) -> Result<(), Failure> {
+        let (settings, record) = (&self.settings, self.record());
+        let (plan, selection) = (&settings.plan, settings.selection()?);
+        if !(plan.imports && plan.creates_tables && plan.role == ProjectRole::Standalone) {
+            return Ok(());
+        }
+        for name in present
+            .iter()
+            .filter(|name| !selection.listed.contains_key(name) && !record.tables.contains_key(name))
+        {
+            let Some(to) = selection.destination(name) else {
+                continue;
+            };
+            if !plan.publishes()
+                && settings
+                    .sink
+                    .load_tables(std::slice::from_ref(&to))
+                    .await?
+                    .iter()
+                    .any(Option::is_some)
+            {
+                self.owner()?.0.log.warn(format!("{name} is not copied, because the destination has {to}; add it with `omsnode project objects add`"));
+            } else {
+                self.detach(
+                    &SchemaChange::of_table(
+                        name,
+                        SchemaEffect::Definition,
+                        "it was created before capture began".to_owned(),
+                    ),
+                    None,
+                )
+                .await?;
+            }
+        }
+        Ok(())
     }
 
     /// The mode for an added table that has rows at the destination.

@@ -1,7 +1,6 @@
 //! Schema migration: databases, tables, foreign keys, views, and indexes after the rows.
 
 mod decisions;
-mod missed_tables;
 pub(crate) mod topic_creation;
 
 use std::{
@@ -16,7 +15,7 @@ use decisions::{
     overlay, stop_at_losses, unplanned_indexes,
 };
 use futures::{StreamExt as _, stream};
-pub(crate) use missed_tables::MissedTables;
+
 use oms_connector::{CreateError, DataSource, DdlWait, Route, SchemaPlan};
 use oms_core::{Failure, TableName, codes};
 use oms_meta::MetaCommand;
@@ -50,8 +49,6 @@ pub(crate) struct SchemaMigration {
     pub(crate) selection: Vec<SelectedObject>,
     /// The source tables whose objects are looked at, where not all are: those that are copied again.
     pub(crate) only: Option<BTreeSet<TableName>>,
-    /// Set when a project that replicates DDL copies all tables again.
-    pub(crate) missed_tables: Option<MissedTables>,
     /// The objects as recorded when the component was assigned.
     pub(crate) recorded: Vec<SchemaObject>,
     /// The phase whose objects it creates.
@@ -278,14 +275,7 @@ impl SchemaMigration {
 #[async_trait]
 impl Behavior for SchemaMigration {
     async fn run(&self, context: &Context) -> Result<RunCompletion, Failure> {
-        let Some(missed) = &self.missed_tables else {
-            return self.migrate(context).await;
-        };
-        let mut widened = self.clone();
-        widened
-            .selection
-            .extend(missed.add(context, &self.metadata, &self.selection).await?);
-        widened.migrate(context).await
+        self.migrate(context).await
     }
 
     async fn remove(&self, _: &Context) -> Result<(), Failure> {

@@ -199,13 +199,22 @@ pub(super) async fn first(
             && !born.contains(name)
             && !gained.contains(name)
     };
-    let excluded = read
+    let mut excluded: BTreeSet<TableName> = read
         .tracker
         .tables()
         .map(|(name, _)| name)
         .chain(read.unreadable.iter().map(|(name, _)| name.clone()))
         .filter(unselected)
         .collect();
+    if let Some(states) = &parts.table_states {
+        let tables = read
+            .tracker
+            .tables()
+            .map(|(name, _)| name)
+            .filter(|name| !born.contains(name) && read.tracker.online_base(name).is_none());
+        states.copy_missed(tables.collect()).await?;
+        excluded = &excluded - &states.detached();
+    }
     Ok(SchemaSnapshot {
         born,
         excluded,

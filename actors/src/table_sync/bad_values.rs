@@ -8,7 +8,7 @@ use std::{
 use async_trait::async_trait;
 use oms_core::{
     Applier, ApplyCheckpoint, ApplyMode, ChunkReceipt, ChunkWriter, Claim, ClaimNumber, ErrorCode, Failure,
-    LaneId, LaneState, Record, RecordReader, RowOp, SqlDialect, TableName, TablePair, codes,
+    LaneId, LaneState, Record, RecordReader, RecordWriter, RowOp, SqlDialect, TableName, TablePair, codes,
 };
 use oms_plan::{server_charsets, server_id};
 use serde::{Deserialize, Serialize};
@@ -230,6 +230,10 @@ impl Claim for SkippingClaim {
             applier: self.claim.applier(lane).await?,
             policy: self.policy.clone(),
         }))
+    }
+
+    fn record_writer(&self) -> Result<Arc<dyn RecordWriter>, Failure> {
+        self.claim.record_writer()
     }
 
     async fn chunk_writer(&self) -> Result<Box<dyn ChunkWriter>, Failure> {

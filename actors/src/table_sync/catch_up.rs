@@ -171,6 +171,8 @@ impl CatchUp {
                 link,
             })
         };
+        let run = claim().await?;
+        let config = run.engine_config(config.clone());
         let tables = Arc::new(TableMap::new(
             self.pairs.iter().map(|p| p.source.clone()).collect(),
         ));
@@ -181,7 +183,7 @@ impl CatchUp {
             skip_until: snapshots
                 .filter_map(|(name, at)| Some((tables.find(name)?, at.clone())))
                 .collect(),
-            safe_until: Some(self.safe_until.clone()),
+            safe_until: settings.safe_until(Some(self.safe_until.clone())).await?,
             always_safe: match self.states.record().is_prefilling() {
                 true => SafeModeTables::All.among(&tables),
                 false => settings.always_safe.among(&tables),
@@ -189,8 +191,6 @@ impl CatchUp {
             stop_at: Some(target.clone()),
         };
         let log = || settings.change_log(&self.context, self.source.clone(), tables.clone());
-        let run = claim().await?;
-        let config = run.engine_config(config.clone());
         let ddl = Arc::new(TruncateOnly {
             states: self.states.clone(),
             queue: settings.publishes().then(|| run.claim.clone()),

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use oms_apply::{CascadeScope, FailureMemory, SyncConfig};
+use oms_apply::{CascadeScope, FailureMemory, ReselectScope, SyncConfig, extended_safe_mode};
 use oms_connector::{ColumnChanges, TableRebuilder};
 use oms_copy::{ImportConfig, ImportTuning, SnapshotResume};
 use oms_core::{
@@ -136,6 +136,27 @@ impl TableSyncSettings {
             link: Arc::default(),
             log: context.log.clone(),
         }
+    }
+
+    /// The end of safe mode, with the extensions of the main stream and of batches.
+    pub(crate) async fn safe_until(
+        &self,
+        mut planned: Option<Position>,
+    ) -> Result<Option<Position>, Failure> {
+        for writer in [
+            &ComponentId::new(self.project.clone(), ComponentKind::IncrSync),
+            &self.claimant,
+        ] {
+            if self.apply.reselect == ReselectScope::Tables
+                && let Some(records) = self.sink.records(writer)
+            {
+                let extended = extended_safe_mode(&*records).await?;
+                if extended > planned {
+                    planned = extended;
+                }
+            }
+        }
+        Ok(planned)
     }
 
     /// Whether no node of level 8 can take a batch over.

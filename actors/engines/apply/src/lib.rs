@@ -22,5 +22,5 @@ pub use error::ApplyError;
 pub use sync::{
     AfterDdl, ApplyProgress, ApplyStatistics, ChangeCounts, CommitOrder, DdlHandler, EventFeed, EventSource,
     FailureMemory, ReselectScope, RowByRowClaim, SyncConfig, SyncEnd, SyncPlan, Synchronizer,
-    WatermarkTracker, resume_or_initialize,
+    WatermarkTracker, extended_safe_mode, resume_or_initialize,
 };

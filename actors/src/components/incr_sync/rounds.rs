@@ -387,7 +387,10 @@ impl IncrSync {
                 Some(link) => round.link = link?,
                 None => return Ok(Some(RunCompletion::Stopped)),
             }
-            let plan = self.plan(pairs, until.clone().or(stop_at));
+            let mut plan = self.plan(pairs, until.clone().or(stop_at));
+            if let Some(states) = &self.table_states {
+                plan.safe_until = states.settings.safe_until(plan.safe_until).await?;
+            }
             let next = match synchronizer.take() {
                 Some(before) => before.succeeded_by(plan.clone()),
                 None => {

@@ -166,13 +166,13 @@ impl<'p> StatementBatch<'p> {
                 self.update(plan, (before, after), hint, Some(1))
             }
             (ApplyMode::Strict, Some(before), None) => self.delete(plan, before, hint, Some(1)),
-            (ApplyMode::Safe | ApplyMode::IfPresent, ..) if plan.key.is_none() => {
+            (ApplyMode::Safe, ..) if plan.key.is_none() => {
                 Err(impossible(format!("{}: safe mode without a key", plan.name)))
             }
-            (ApplyMode::Safe | ApplyMode::IfPresent, Some(before), Some(after)) if after.is_partial() => {
+            (ApplyMode::Safe, Some(before), Some(after)) if after.is_partial() => {
                 self.update(plan, (before, after), hint, None)
             }
-            (ApplyMode::Safe | ApplyMode::IfPresent, before, after) => {
+            (ApplyMode::Safe, before, after) => {
                 before
                     .iter()
                     .try_for_each(|row| self.delete(plan, row, hint, None))?;

@@ -181,7 +181,8 @@ impl Synchronizer {
             ReselectScope::Generated => generated.is_some(),
             ReselectScope::Tables | ReselectScope::Messages => true,
         });
-        let reselector = database.map(|database| Reselector::new(database, self.plan.tables.clone(), scope));
+        let reselector =
+            database.map(|database| Reselector::new(database, self.plan.tables.clone(), scope, claim));
         let environment = RunContext {
             plan: &self.plan,
             source,

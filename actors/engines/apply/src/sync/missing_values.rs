@@ -163,7 +163,6 @@ pub(super) fn incomplete_changes(
 impl IncompleteChange {
     /// The change with the values of earlier ones among `ops`, and else of the row that the source has now.
     ///
-    /// Without that row a later change deletes it or gives it another key, so it need not be created.
     pub(super) fn complete(&self, ops: &[RowOp], current: Option<&Row>) -> Result<RowOp, Failure> {
         let internal = || Failure::new(codes::apply::INTERNAL, "completing a row");
         let mut op = ops.get(self.at).ok_or_else(internal)?.clone();
@@ -177,9 +176,6 @@ impl IncompleteChange {
             logged.or(current).map_or(Value::Absent, |row| row.get(column))
         });
         op.after = Some(RowBuilder::build(values).map_err(|e| internal().with_source(e))?);
-        if self.needs_source && current.is_none() && op.mode == ApplyMode::Safe && op.before.is_some() {
-            op.mode = ApplyMode::IfPresent;
-        }
         Ok(op)
     }
 }
@@ -344,7 +340,7 @@ mod tests {
         );
         assert_eq!(
             completed(1, None),
-            (true, ApplyMode::IfPresent, row([1, 7, NOT_LOGGED]))
+            (true, ApplyMode::Safe, row([1, 7, NOT_LOGGED]))
         );
     }
 }

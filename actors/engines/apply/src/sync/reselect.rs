@@ -10,13 +10,19 @@ use std::{
 };
 
 use async_trait::async_trait;
-use oms_core::{Applier, Failure, LaneState, Position, Row, RowOp, SnapshotReader, Source, TablePair, codes};
+use oms_core::{
+    Applier, ApplyMode, Claim, Failure, LaneState, Position, Row, RowOp, SnapshotReader, Source, TablePair,
+    codes,
+};
 use tokio::{
     sync::Mutex,
     time::{Instant, timeout},
 };
 
-use super::missing_values::{IncompleteChange, ReselectScope, RowId, incomplete_changes, key_of};
+use super::{
+    missing_values::{IncompleteChange, ReselectScope, RowId, incomplete_changes, key_of},
+    safe_mode::SafeModeExtension,
+};
 
 /// Bytes of rows that a lane holds from the source, and again of completed rows. A single row may be larger.
 const MAX_BYTES: usize = 16 << 20;
@@ -43,16 +49,23 @@ pub(super) struct Reselector {
     state: Mutex<ReadState>,
     /// The destination may have values from a position that is not applied yet. An earlier run may have left some.
     is_ahead: AtomicBool,
+    extension: SafeModeExtension,
 }
 
 impl Reselector {
-    pub(super) fn new(source: Arc<dyn Source>, tables: Arc<Vec<TablePair>>, scope: ReselectScope) -> Self {
+    pub(super) fn new(
+        source: Arc<dyn Source>,
+        tables: Arc<Vec<TablePair>>,
+        scope: ReselectScope,
+        claim: &dyn Claim,
+    ) -> Self {
         Self {
             source,
             tables,
             scope,
             state: Mutex::default(),
             is_ahead: AtomicBool::new(true),
+            extension: SafeModeExtension::new(claim.record_writer().ok()),
         }
     }
 
@@ -63,6 +76,25 @@ impl Reselector {
             reselector: self,
             step: MAX_CHANGES,
         })
+    }
+
+    /// Whether the changes can be written as they are.
+    fn passes(&self, ops: &[RowOp]) -> bool {
+        !self.extension.is_active() && self.incomplete(ops).is_empty()
+    }
+
+    fn in_safe_mode(&self, ops: &[RowOp]) -> Vec<RowOp> {
+        let has_key = |op: &RowOp| {
+            self.tables
+                .get(op.table as usize)
+                .is_some_and(|pair| pair.key.is_some())
+        };
+        ops.iter()
+            .map(|op| RowOp {
+                mode: if has_key(op) { ApplyMode::Safe } else { op.mode },
+                ..op.clone()
+            })
+            .collect()
     }
 
     fn incomplete(&self, ops: &[RowOp]) -> Vec<IncompleteChange> {
@@ -77,6 +109,7 @@ impl Reselector {
     /// Notes that everything up to the position is committed. While the source does not answer, changes of keys are completed
     /// as before.
     async fn note_applied(&self, applied: &Position) {
+        self.extension.note_applied(applied);
         if self.scope != ReselectScope::Tables || !self.is_ahead.load(Ordering::SeqCst) {
             return;
         }
@@ -169,9 +202,14 @@ struct ReselectingApplier {
 }
 
 impl ReselectingApplier {
-    async fn write_completed(&mut self, ops: &[RowOp], changes: &[IncompleteChange]) -> Result<(), Failure> {
+    /// Writes the changes with the values that they lack. If the source has lost a row that must be replayed, a later change
+    /// deletes or moves it: the row is deleted now, and safe mode lasts until that change has passed.
+    async fn write_completed(&mut self, ops: &[RowOp], is_extended: bool) -> Result<(), Failure> {
+        let extended = is_extended.then(|| self.reselector.in_safe_mode(ops));
+        let ops = extended.as_deref().unwrap_or(ops);
+        let changes = self.reselector.incomplete(ops);
         let (mut part, mut bytes, mut next) = (Vec::<RowOp>::new(), 0, 0);
-        let mut rest = changes;
+        let mut rest = changes.as_slice();
         while !rest.is_empty() {
             let (now, later) = rest.split_at(self.step.min(rest.len()));
             let Some(rows) = self.reselector.read(now).await? else {
@@ -181,13 +219,28 @@ impl ReselectingApplier {
             if rows.values().map(Row::size).sum::<usize>() < MAX_BYTES / 4 {
                 self.step = (self.step * 2).min(MAX_CHANGES);
             }
+            let is_table = self.reselector.scope == ReselectScope::Tables;
+            let is_gone = |change: &IncompleteChange| {
+                let is_replayed = ops
+                    .get(change.at)
+                    .is_some_and(|op| op.mode == ApplyMode::Safe && op.before.is_some());
+                is_table && is_replayed && change.needs_source && !rows.contains_key(&change.row)
+            };
+            if now.iter().any(is_gone) {
+                if !is_extended {
+                    self.applier.write(&part).await?;
+                    return Box::pin(self.write_completed(ops.get(next..).unwrap_or_default(), true)).await;
+                }
+                self.reselector.extension.extend(&*self.reselector.source).await?;
+            }
             for change in now {
                 if bytes > MAX_BYTES {
                     self.applier.write(&part).await?;
                     part.clear();
                     bytes = 0;
                 }
-                let completed = change.complete(ops, rows.get(&change.row))?;
+                let mut completed = change.complete(ops, rows.get(&change.row))?;
+                completed.after.take_if(|_| is_gone(change));
                 bytes += completed.after.as_ref().map_or(0, Row::size);
                 part.extend_from_slice(ops.get(next..change.at).unwrap_or_default());
                 part.push(completed);
@@ -211,12 +264,12 @@ impl Applier for ReselectingApplier {
     }
 
     async fn begin_writing(&mut self, ops: &[RowOp]) -> Result<(), Failure> {
-        let changes = self.reselector.incomplete(ops);
-        if changes.is_empty() {
+        if self.reselector.passes(ops) {
             return self.applier.begin_writing(ops).await;
         }
         self.applier.begin().await?;
-        self.write_completed(ops, &changes).await
+        self.write_completed(ops, self.reselector.extension.is_active())
+            .await
     }
 
     fn network_delay(&self) -> Option<std::time::Duration> {
@@ -224,7 +277,7 @@ impl Applier for ReselectingApplier {
     }
 
     async fn try_at_once(&mut self, ops: &[RowOp], state: &LaneState) -> Result<bool, Failure> {
-        if !self.reselector.incomplete(ops).is_empty() {
+        if !self.reselector.passes(ops) {
             return Ok(false);
         }
         let is_committed = self.applier.try_at_once(ops, state).await?;
@@ -235,11 +288,11 @@ impl Applier for ReselectingApplier {
     }
 
     async fn write(&mut self, ops: &[RowOp]) -> Result<(), Failure> {
-        let changes = self.reselector.incomplete(ops);
-        if changes.is_empty() {
+        if self.reselector.passes(ops) {
             return self.applier.write(ops).await;
         }
-        self.write_completed(ops, &changes).await
+        self.write_completed(ops, self.reselector.extension.is_active())
+            .await
     }
 
     async fn tell_time(&mut self, source_time_us: i64) -> Result<(), Failure> {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use oms_core::{
     Applier, ApplyCheckpoint, ChunkReceipt, ChunkWriter, Claim, ClaimNumber, Failure, LaneId, LaneState,
-    RowOp, TableName,
+    RecordWriter, RowOp, TableName,
 };
 use parking_lot::Mutex;
 
@@ -70,6 +70,10 @@ impl Claim for RowByRowClaim {
             refused: self.refused.clone(),
             last: None,
         }))
+    }
+
+    fn record_writer(&self) -> Result<Arc<dyn RecordWriter>, Failure> {
+        self.claim.record_writer()
     }
 
     async fn chunk_writer(&self) -> Result<Box<dyn ChunkWriter>, Failure> {

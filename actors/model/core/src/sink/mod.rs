@@ -389,9 +389,6 @@ pub enum ApplyMode {
     /// the old and replace the new row, deletes of a missing row are nothing. Tables without a key
     /// are never written in this mode.
     Safe,
-    /// As `Safe`, for an update that lacks values of a row which a later change deletes or moves: it changes the row
-    /// if that is there.
-    IfPresent,
 }
 
 /// A change of a destination row, still in the source's columns.

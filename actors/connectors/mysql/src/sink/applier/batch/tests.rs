@@ -2,12 +2,18 @@
 
 use std::sync::Arc;
 
-use oms_core::{Column, ColumnType, Key, KeyPart, RowBuilder, TableName, TablePair, TableSchema, Value};
+use oms_core::{
+    ApplyMode, Column, ColumnType, Key, KeyPart, Row, RowBuilder, RowOp, TableName, TablePair, TableSchema,
+    Value, codes,
+};
 
-use super::*;
+use super::{BatchStep, RowUpdate, *};
 use crate::{
     connection::{Flavor, ServerInfo},
-    sink::{MysqlDialect, encoding::statement},
+    sink::{
+        MysqlDialect,
+        encoding::{plan::TablePlans, statement},
+    },
 };
 
 fn plans(unique: bool) -> TablePlans {
@@ -212,8 +218,6 @@ fn partial_images_need_their_key() {
     let safe = [op(ApplyMode::Safe, Some(no_u(1)), Some(no_u(1)))];
     assert_eq!(step_summary(&safe, &plans(false)).unwrap(), "u1");
     assert_eq!(step_summary(&safe, &plans(true)), Err(code));
-    let if_present = [op(ApplyMode::IfPresent, Some(no_u(1)), Some(no_u(1)))];
-    assert_eq!(step_summary(&if_present, &plans(true)).unwrap(), "u1");
     let wrong = RowBuilder::build([Value::Int(1)].into_iter()).unwrap();
     let shape = codes::schema::DEFINITION_DIFFERS.as_str();
     assert_eq!(

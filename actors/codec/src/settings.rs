@@ -238,6 +238,11 @@ impl MessageSettings {
         }
     }
 
+    /// Whether the messages are Debezium's own, which have their row's key and split a changed one.
+    pub fn follows_debezium(&self) -> bool {
+        self.tool() == Some(UpstreamTool::Debezium)
+    }
+
     /// Whether the dialect is `debezium_3`.
     pub fn is_debezium_3(&self) -> bool {
         self.dialect == Dialect::Debezium3

@@ -96,6 +96,8 @@ pub(super) struct ComparedTable {
     /// By partition: the first message since the last truncation that may be about a row of it, but cannot be folded.
     pub(super) unreadable: BTreeMap<u32, u64>,
     pub(super) former_columns: FormerColumns,
+    /// Each message has the key of its row, so that consumers and compaction tell rows apart by that.
+    is_keyed_by_row: bool,
     /// The statements by which messages are read.
     history: ColumnHistory,
     /// The statements that this read has met.
@@ -173,6 +175,11 @@ impl TopicComparison {
                 TableFingerprints::new(pair, settings, &published.key_columns, input.hasher.clone())?;
             fingerprints.replaces_invalid_values = publication.replaces_invalid_values;
             tables.push(ComparedTable {
+                is_keyed_by_row: fingerprints.has_key()
+                    && published.key_columns.is_empty()
+                    && (settings.follows_debezium()
+                        || publication.split_key_change
+                            && publication.rule != oms_codec::PartitionRule::Table),
                 fingerprints,
                 rows: 0,
                 hidden_nulls: None,
@@ -451,7 +458,7 @@ impl TopicComparison {
             true => (bucket, slice + 1),
             false => (bucket + 1, 0),
         };
-        let mut fold = RowFold::default();
+        let mut fold = RowFold::new(self.tables.iter().map(|table| table.is_keyed_by_row).collect());
         let add = |event: RowEvent| {
             if event.kind == EventKind::Truncate || (event.row.identity >> 64) as usize % slices == slice {
                 fold.add(&event);

@@ -77,6 +77,8 @@ pub(super) struct FoldedRow {
     topic_cells: Vec<u64>,
     /// The last message about it.
     pub(super) last: Option<(EventKind, MessagePlace)>,
+    /// The row's last messages under other keys or in other partitions, which compaction keeps too.
+    pub(super) superseded: Vec<MessagePlace>,
     /// The topic had the source's value at some time since the scan began.
     was_equal: bool,
 }
@@ -94,11 +96,24 @@ impl FoldedRow {
     }
 
     pub(super) fn difference(&self) -> DifferenceKind {
-        match self.source_count.cmp(&self.topic_count) {
+        match self
+            .source_count
+            .cmp(&self.topic_count.max(u64::from(!self.superseded.is_empty())))
+        {
             std::cmp::Ordering::Greater => DifferenceKind::SourceOnly,
             std::cmp::Ordering::Less => DifferenceKind::DestinationOnly,
             std::cmp::Ordering::Equal => DifferenceKind::Mismatched,
         }
+    }
+
+    /// Keeps the last upsert of each message key, as compaction does.
+    fn compact(&mut self, event: &RowEvent) {
+        self.superseded.retain(|place| match event.kind {
+            EventKind::Truncate => place.partition != event.place.partition,
+            _ => place.key_hash != event.place.key_hash || place.offset > event.place.offset,
+        });
+        self.superseded
+            .extend((event.kind == EventKind::Upsert).then_some(event.place));
     }
 
     fn apply(&mut self, event: &RowEvent) {
@@ -136,16 +151,26 @@ impl FoldedRow {
 #[derive(Debug, Default)]
 pub(super) struct RowFold {
     rows: HashMap<u128, FoldedRow>,
+    /// The tables whose messages each have the key of their row.
+    compacted: Vec<bool>,
     /// Rows by the key of their last message, from the first tombstone on.
     by_message_key: Option<HashMap<u64, Vec<u128>>>,
 }
 
 impl RowFold {
+    pub(super) fn new(compacted: Vec<bool>) -> Self {
+        Self {
+            compacted,
+            ..Self::default()
+        }
+    }
+
     /// Takes the next event. Tombstones come after all others.
     pub(super) fn add(&mut self, event: &RowEvent) {
         match event.kind {
             EventKind::Truncate => {
                 for row in self.rows.values_mut().filter(|row| row.table == event.table) {
+                    row.compact(event);
                     if row
                         .last
                         .is_some_and(|(_, last)| last.partition == event.place.partition)
@@ -166,6 +191,9 @@ impl RowFold {
                     row.source_count += 1;
                     row.source_cells.clone_from(&event.row.cells);
                 } else {
+                    if self.compacted.get(event.table as usize) == Some(&true) {
+                        row.compact(event);
+                    }
                     row.apply(event);
                 }
             }
@@ -173,22 +201,33 @@ impl RowFold {
     }
 
     fn forget(&mut self, tombstone: &RowEvent) {
-        let Self { rows, by_message_key } = self;
+        let Self {
+            rows, by_message_key, ..
+        } = self;
         let index = by_message_key.get_or_insert_with(|| {
             let mut index: HashMap<u64, Vec<u128>> = HashMap::new();
-            for row in rows.values().filter(|row| row.topic_count > 0) {
-                if let Some((_, last)) = row.last {
-                    index.entry(last.key_hash).or_default().push(row.identity);
+            for row in rows.values() {
+                let last = row.last.filter(|_| row.topic_count > 0).map(|(_, last)| last);
+                for place in row
+                    .superseded
+                    .iter()
+                    .copied()
+                    .filter(|place| Some(*place) != last)
+                    .chain(last)
+                {
+                    index.entry(place.key_hash).or_default().push(row.identity);
                 }
             }
             index
         });
         for identity in index.get(&tombstone.place.key_hash).into_iter().flatten() {
-            if let Some(row) = rows.get_mut(identity)
-                && row
-                    .last
-                    .is_some_and(|(_, last)| last.offset < tombstone.place.offset)
-            {
+            let Some(row) = rows.get_mut(identity) else {
+                continue;
+            };
+            row.compact(tombstone);
+            if row.last.is_some_and(|(_, last)| {
+                last.key_hash == tombstone.place.key_hash && last.offset < tombstone.place.offset
+            }) {
                 row.apply(tombstone);
             }
         }
@@ -196,7 +235,11 @@ impl RowFold {
 
     /// The rows that differ.
     pub(super) fn differences(self) -> Vec<FoldedRow> {
-        let rows = self.rows.into_values();
-        rows.filter(|row| !row.was_equal && !row.is_equal()).collect()
+        let differs = |mut row: FoldedRow| {
+            row.superseded
+                .retain(|place| row.last != Some((EventKind::Upsert, *place)));
+            (!row.was_equal && !row.is_equal() || !row.superseded.is_empty()).then_some(row)
+        };
+        self.rows.into_values().filter_map(differs).collect()
     }
 }

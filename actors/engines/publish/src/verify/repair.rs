@@ -84,10 +84,18 @@ impl TopicSink {
                 is_done = rows.is_none();
                 for row in rows.unwrap_or_default() {
                     count += 1;
+                    for place in &row.superseded {
+                        stale.entry(place.partition).or_default().insert(
+                            place.offset,
+                            StaleMessage {
+                                has_own_key: true,
+                                rows: 1,
+                            },
+                        );
+                    }
                     if row.source_count > 0 {
                         missing.insert(row.identity);
-                    } else if let Some((kind, place)) = row.last
-                        // Verification reports the others.
+                    } else if let Some((kind, place)) = row.last.filter(|_| row.topic_count > 0) // Verification reports the others.
                         && comparison.tables.iter().all(|table| table.undeletable(&row).is_none())
                     {
                         let offsets = stale.entry(place.partition).or_default();

@@ -110,7 +110,7 @@ impl AssignedComponent<'_> {
             catalog,
             sink,
             copy_sink,
-            topics: topics.map(|sink| (sink, self.factory.logs_dir.clone())),
+            topics,
             rebuilder,
             import: ImportConfig::from_spec(spec),
             resume: self.snapshot_resume()?,

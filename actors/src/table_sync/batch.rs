@@ -139,31 +139,21 @@ impl TableStates {
             }
         }
         let publishes = self.settings.publishes();
-        let repairs_after_rebuild = !self.settings.removals.rebuilds && self.can_repair_topics()?;
-        let (mut modes, mut repaired_next) = (BTreeMap::new(), BTreeSet::new());
+        let mut modes = BTreeMap::new();
         for (name, table) in
             waiting().filter(|(name, _)| has_key.contains_key(name) || dropped.contains(name))
         {
             let has_key = has_key.get(name) == Some(&true);
             // Consumers can match rows only by a key, and only if they have got all changes. Of an added table they have none.
-            let needs_truncate = publishes && !(table.is_added() || has_key && table.is_streamed());
+            let has_stale_rows = publishes && !(table.is_added() || has_key && table.is_streamed());
             let mode = match *kept.get(name).unwrap_or(&table.mode) {
-                _ if dropped.contains(name) || created.contains(name) || needs_truncate => CopyMode::Rebuild,
+                _ if dropped.contains(name) || created.contains(name) || has_stale_rows => CopyMode::Rebuild,
                 CopyMode::Changes if !record.needs_unrequested_repair(table) => CopyMode::Changes,
                 mode if !has_key => mode.max(CopyMode::Recopy),
                 CopyMode::Changes => CopyMode::Repair,
                 CopyMode::Import | CopyMode::Recopy if record.kept.contains(name) => CopyMode::Repair,
                 mode => mode,
             };
-            let has_all_changes = self
-                .settings
-                .cascades
-                .choices
-                .get(name)
-                .is_none_or(|c| c.changes.is_all());
-            if repairs_after_rebuild && has_key && has_all_changes && mode == CopyMode::Rebuild {
-                repaired_next.insert(name.clone());
-            }
             modes.insert(name.clone(), mode);
         }
         let parents = self.streaming_parents(&ties)?;
@@ -207,7 +197,7 @@ impl TableStates {
             record
                 .kept
                 .extend(kept.into_keys().filter(|name| modes.contains_key(name)));
-            record.repaired_next = repaired_next;
+
             record.begin_batch(batch, &modes, publishes);
         })
         .await

@@ -57,21 +57,27 @@ pub(crate) struct TableStateRecord {
     pub(crate) kept: BTreeSet<TableName>,
     /// For a source that logs no DDL: the columns that only some of the merged tables have.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(crate) backfills: Vec<super::merged::Backfill>,
+    pub(super) backfills: Vec<super::merged::Backfill>,
     /// To a queue: the foreign keys whose actions the source does not log.
     #[serde(default, with = "pairs", skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) unlogged_keys: super::cascade_watch::UnloggedKeys,
     /// To a queue: the tables of the batch of which no row was sent before.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) first_copies: BTreeSet<TableName>,
-    /// To a queue: the tables of the batch that are rebuilt without a TRUNCATE message, and whose topics are repaired after it.
+    /// Only level 8 stored these: the tables of its batch whose stale rows were to be deleted afterwards.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) repaired_next: BTreeSet<TableName>,
 }
 
 impl TableStateRecord {
     pub(crate) async fn load(reader: &dyn RecordReader) -> Result<Option<Self>, Failure> {
-        joined(reader, RECORD_LIST, 0).await
+        let mut stored: Option<Self> = joined(reader, RECORD_LIST, 0).await?;
+        if let Some(record) = &mut stored {
+            for name in std::mem::take(&mut record.repaired_next) {
+                record.restart(&name);
+            }
+        }
+        Ok(stored)
     }
 
     pub(crate) async fn save(&self, writer: &dyn RecordWriter) -> Result<(), Failure> {

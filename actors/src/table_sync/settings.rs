@@ -41,8 +41,8 @@ pub(crate) struct TableSyncSettings {
     pub(crate) sink: Arc<dyn Sink>,
     /// For claims of the `claimant`.
     pub(crate) copy_sink: Arc<dyn Sink>,
-    /// The sink for repairs if the destination is a queue, with the directory of their temporary files.
-    pub(crate) topics: Option<(Arc<oms_publish::TopicSink>, std::path::PathBuf)>,
+    /// The sink for repairs if the destination is a queue.
+    pub(crate) topics: Option<Arc<oms_publish::TopicSink>>,
     /// `None` if the destination's tables cannot be replaced.
     pub(crate) rebuilder: Option<Arc<dyn TableRebuilder>>,
     pub(crate) import: ImportConfig,
@@ -94,7 +94,7 @@ impl TableSyncSettings {
     }
 
     /// The selection as this node's copy of the project's record has it now.
-    pub(crate) fn selection(&self) -> Result<TableSelection<'_>, Failure> {
+    pub(super) fn selection(&self) -> Result<TableSelection<'_>, Failure> {
         self.with_project(|project| {
             TableSelection::from_project(project, self.new_tables.as_ref(), self.merges)
         })

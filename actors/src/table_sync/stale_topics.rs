@@ -10,13 +10,13 @@ use oms_apply::{AfterDdl, DdlHandler};
 use oms_connector::SourceFacts;
 use oms_core::{Failure, LoggedDdl, TableName, TableNameMapping, Watermark};
 use oms_meta::{MetaCommand, stale_topic_command};
-use oms_plan::{RemovalMessages, spec_of, table_name};
+use oms_plan::{DestinationKind, RemovalMessages, spec_of, table_name};
 use oms_proto::{
     meta::{ProjectRecord, ReportStaleTopics},
     v1::{ObjectName, StaleTopic},
 };
 
-use super::{TableStates, record::TableStateRecord, state::CopyMode, worker::TableWorker};
+use super::{TableStates, record::TableStateRecord, state::CopyMode};
 use crate::definitions::{ParsedDdl, UnloggedRows};
 
 /// Tables, each with the reason why its topic is stale.
@@ -108,17 +108,16 @@ impl TableStates {
         Ok(())
     }
 
-    /// Whether the topics can be read back, which a repair needs.
-    pub(super) fn can_repair_topics(&self) -> Result<bool, Failure> {
-        self.settings
-            .with_project(|project| spec_of(project).kafka.is_some())
-    }
-
-    /// Reports what a batch does to its topics. It runs before any row is read, so that a later cause lists a table again.
-    pub(super) async fn report_copied_topics(&self, record: &TableStateRecord) -> Result<(), Failure> {
+    /// Reports what a batch does to its topics. The `cleared` ones have no stale row.
+    /// It runs before the rows are sent, so that a later cause lists a table again.
+    pub(super) async fn report_copied_topics(
+        &self,
+        record: &TableStateRecord,
+        cleared: &BTreeSet<TableName>,
+    ) -> Result<(), Failure> {
         let settings = &self.settings;
         let known = settings.with_project(listed)?;
-        let can_repair = self.can_repair_topics()?;
+        let can_repair = settings.plan.destination == DestinationKind::Kafka;
         let (mut stale, mut corrected) = (StaleTables::new(), Vec::new());
         for (name, table) in record.copied().filter(|(_, table)| table.next_copy.is_none()) {
             // Where nothing else helps, the user empties the consumers' tables and then asks for the rebuild.
@@ -129,15 +128,14 @@ impl TableStates {
                     .is_some_and(|since_ms| *since_ms <= table.since_ms);
             match table.mode {
                 CopyMode::Changes | CopyMode::Import | CopyMode::Recopy => {}
-                CopyMode::Rebuild if !settings.removals.rebuilds && !was_advised => {
+                CopyMode::Rebuild
+                    if !settings.removals.rebuilds && !was_advised && !cleared.contains(name) =>
+                {
                     let is_dropped = record
                         .batch
                         .as_ref()
                         .is_some_and(|batch| batch.dropped.contains(name));
-                    if !is_dropped
-                        && !record.first_copies.contains(name)
-                        && !record.repaired_next.contains(name)
-                    {
+                    if !is_dropped && !record.first_copies.contains(name) {
                         let reason = "its rows were sent again, and the format has no TRUNCATE message";
                         stale.insert(name.clone(), reason.to_owned());
                     }
@@ -183,33 +181,6 @@ impl TableStates {
             facts,
             follows,
         })
-    }
-}
-
-impl TableWorker {
-    /// Gives up a repair that nobody has asked for if its topic cannot be compared, so that the table is not parked for it.
-    /// Says whether it has.
-    pub(super) async fn give_up_repair(&mut self, failure: &Failure) -> Result<bool, Failure> {
-        let is_unrequested = |name: &&TableName| {
-            let table = self.record.tables.get(*name);
-            table.is_some_and(|t| t.mode == CopyMode::Repair && t.requested_at.is_none())
-        };
-        let is_comparison =
-            self.states.settings.publishes() && failure.code().as_str().starts_with("OMS-VERIFY-");
-        let Some(name) = failure
-            .table()
-            .filter(|_| is_comparison)
-            .filter(is_unrequested)
-            .cloned()
-        else {
-            return Ok(false);
-        };
-        let reason = format!(
-            "its rows were sent again without a TRUNCATE message, and the repair failed with {}",
-            failure.code()
-        );
-        self.states.report_stale([(name.clone(), reason)].into()).await?;
-        Ok(self.repaired.insert(name))
     }
 }
 

@@ -33,7 +33,7 @@ pub(crate) enum CopyMode {
     Import,
     /// The table is emptied and copied. To a queue its rows are sent again.
     Recopy,
-    /// A shadow table is copied and swapped in. To a queue a TRUNCATE message precedes its rows.
+    /// A shadow table is copied and swapped in. To a queue, deletes or a TRUNCATE message precede its rows.
     Rebuild,
 }
 
@@ -369,13 +369,6 @@ impl TableStateRecord {
                 (table.phase, table.is_prefilled) = (TablePhase::Waiting, true);
             }
         }
-        for name in std::mem::take(&mut self.repaired_next) {
-            let table = self.tables.get_mut(&name);
-            if let Some(table) = table.filter(|t| t.is_in_batch() && t.next_copy.is_none()) {
-                (table.next_copy, table.requested_at) = (Some(CopyMode::Repair), None);
-                "its topic may have rows from before its rebuild".clone_into(&mut table.reason);
-            }
-        }
         self.tables
             .retain(|_, table| !table.is_in_batch() || table.next_copy.is_some());
         for table in self.tables.values_mut() {
@@ -482,23 +475,6 @@ mod tests {
         record.detach(&name("a"), resent(CopyMode::Recopy));
         record.resend(&name("a"), resent(CopyMode::Recopy));
         assert_eq!(state(&record), Some((false, CopyMode::Recopy)));
-    }
-
-    #[test]
-    fn a_repair_follows_a_rebuild_without_a_truncate_message() {
-        let mut record = TableStateRecord {
-            tables: ["a", "b"].map(|t| in_phase(t, TablePhase::Filling)).into(),
-            repaired_next: [name("a")].into(),
-            ..Default::default()
-        };
-        record.end_batch();
-        let states: Vec<_> = record
-            .tables
-            .values()
-            .map(|t| (t.is_streamed(), t.mode))
-            .collect();
-        assert_eq!(states, [(true, CopyMode::Repair)]);
-        assert!(waiting(&record) == ["a"] && record.repaired_next.is_empty());
     }
 
     #[test]

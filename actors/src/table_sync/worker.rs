@@ -2,8 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use oms_connector::RebuiltTable;
-use oms_core::{Claim, DdlAnnouncement, DdlStatementKind, Failure, Position, Record, TableName, codes};
+use oms_core::{Failure, Position, Record, TableName, codes};
 use tokio::sync::watch;
 
 use super::{
@@ -26,7 +25,7 @@ const NUMBER_BITS: u32 = 40;
 const STEP_LIST: &str = "prepared";
 /// Their numbers.
 const PREPARED: u64 = 0;
-const TIED_REPAIRED: u64 = 1;
+const COMPARED: u64 = 1;
 
 /// Copies one batch, and catches up with the main stream.
 pub(super) struct TableWorker {
@@ -102,9 +101,7 @@ impl TableWorker {
                     format!("its copy was given up: {failure}"),
                 ));
             }
-            if Box::pin(self.give_up_repair(&failure)).await? {
-                continue;
-            }
+
             // The cause may be DDL that the main stream has yet to see. It then ends this worker.
             if let Ok(now) = (self.states.settings.source)(None)?.current_position().await {
                 drop(self.main.wait_for(|main| *main >= now).await);
@@ -163,8 +160,12 @@ impl TableWorker {
         let pairs = fill.pairs().await?;
         self.await_main_stream(&*source).await?;
         Box::pin(self.repair_topics(&fill, &pairs)).await?;
+        let is_compared = passed.contains(&self.step_record(COMPARED));
+        // The comparison of a topic may have removed its chunk checkpoints.
+        let mut imported = pairs.to_vec();
+        imported.retain(|pair| !(settings.publishes() && is_compared && pair.key.is_some()));
         let report = untied
-            .import(&pairs, Some(self.batch.from.clone()))
+            .import(&imported, Some(self.batch.from.clone()))
             .await
             .report?;
         fill.begin_long_step(String::new());
@@ -181,12 +182,14 @@ impl TableWorker {
             snapshots: snapshots.collect(),
             safe_until: self.batch.from.clone(),
         };
-        if !tied.children.is_empty() && !passed.contains(&self.step_record(TIED_REPAIRED)) {
-            let claim = Box::pin(self.repair_tied(&fill, catch_up.clone(), &tied)).await?;
-            claim
-                .record_writer()?
-                .put(&[self.step_record(TIED_REPAIRED)])
-                .await?;
+        if !is_compared {
+            // Only the new messages show that the key of a rebuilt table has changed.
+            Box::pin(fill.delete_stale_rows(&catch_up.pairs)).await?;
+            let claim = match tied.children.is_empty() {
+                true => fill.claim(Arc::default()).await?,
+                false => Box::pin(self.repair_tied(&fill, catch_up.clone(), &tied)).await?,
+            };
+            claim.record_writer()?.put(&[self.step_record(COMPARED)]).await?;
         }
         // After the definitions, too: the main stream sees any DDL before them before the tables join.
         catch_up.safe_until = catch_up.source.current_position().await?;
@@ -225,10 +228,7 @@ impl TableWorker {
                 .get(&table.names.source)
                 .is_some_and(|t| !t.is_prefilled)
         });
-        if settings.publishes() {
-            self.announce(&*claim, &rebuilt).await?;
-            Box::pin(self.states.report_copied_topics(&self.record)).await?;
-        } else if !rebuilt.is_empty() {
+        if !settings.publishes() && !rebuilt.is_empty() {
             let project = settings.with_project(Clone::clone)?;
             let mut session = self.states.ddl_session(&*claim, &rebuilt, true).await?;
             let created = settings
@@ -239,6 +239,9 @@ impl TableWorker {
             created?.into_iter().for_each(|warning| log.warn(warning));
         }
         drop(claim);
+        if settings.publishes() {
+            Box::pin(self.clear_topics(fill)).await?;
+        }
         for table in fill.targets(|table| table.is_compared() && !settings.publishes()) {
             if !self.repaired.contains(&table.source) {
                 fill.repair(&table, &state, &mut None).await?;
@@ -247,32 +250,5 @@ impl TableWorker {
         }
         let claim = fill.empty().await?;
         claim.record_writer()?.put(&[self.step_record(PREPARED)]).await
-    }
-
-    /// Instructs a queue's consumers to forget the rows of these tables.
-    async fn announce(&self, claim: &dyn Claim, tables: &[RebuiltTable]) -> Result<(), Failure> {
-        claim.forget_announcements().await?;
-        for (part, RebuiltTable { names, is_dropped }) in (0..).zip(tables) {
-            let (kind, verb) = match is_dropped {
-                // The source's own statement may have been sent before.
-                true => (DdlStatementKind::DropTable, "DROP TABLE IF EXISTS"),
-                false => (DdlStatementKind::TruncateTable, "TRUNCATE TABLE"),
-            };
-            let announcement = DdlAnnouncement {
-                number: (self.batch.number, part),
-                kind,
-                statement: format!("{verb} {}", names.destination),
-                is_rebuild: true,
-                tables: vec![(names.source.clone(), names.destination.clone())],
-                position: self.batch.from.clone(),
-                source_time_us: self.states.settings.metadata.now_ms().saturating_mul(1_000),
-                coordinates: None,
-            };
-            claim
-                .announce(&announcement)
-                .await
-                .map_err(|f| f.of_table(&names.source))?;
-        }
-        Ok(())
     }
 }

@@ -30,4 +30,4 @@ pub use compaction::{CompactionLoss, CompactionProbe, lacks_message_key};
 pub use example::example;
 pub use note_records::NoteRecords;
 pub use topic_sink::{Clock, TopicSink};
-pub use verify::{TopicComparer, TopicCopyReader, TopicRepair, topic_key};
+pub use verify::{RepairOutcome, TopicComparer, TopicCopyReader, TopicRepair, topic_key};

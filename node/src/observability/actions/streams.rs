@@ -183,8 +183,8 @@ impl StreamOption {
             Self::Reconcile => (
                 ("Send all tables again", "重新发送所有表"),
                 (
-                    "The lost changes are skipped, now and after later gaps. Each table is sent again, after a TRUNCATE message if the format has one.",
-                    "跳过已丢失的变更（之后再次丢失时也一样），并重新发送每张表；若格式支持，会先发送 TRUNCATE 消息。",
+                    "The lost changes are skipped, now and after later gaps. Each table is sent again, as by a rebuild.",
+                    "跳过已丢失的变更（之后再次丢失时也一样），并以重建的方式重新发送每张表。",
                 ),
             ),
             Self::OwnTopic(_) => (

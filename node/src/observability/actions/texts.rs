@@ -194,8 +194,8 @@ fn templates(action: &Action, to_queue: bool) -> (Template, Template) {
         A::Recopy(_) | A::Rebuild(_) if to_queue => (
             ("Send the rows again", "重新发送数据"),
             (
-                "All rows of {0} are sent again, after a TRUNCATE message if the format has one. Changes of these rows that were not sent yet are skipped.",
-                "重新发送 {0} 的所有行；如果消息格式支持，会先发送 TRUNCATE 消息。这些行尚未发送的变更将被跳过。",
+                "All rows of {0} are sent again. Stale rows get deletes or, where that is impossible, a TRUNCATE message if the format has one. Changes of these rows that were not sent yet are skipped.",
+                "重新发送 {0} 的所有行。过期的行会收到删除消息；无法做到时，若消息格式支持则发送 TRUNCATE 消息。这些行尚未发送的变更将被跳过。",
             ),
         ),
         A::Repair(_) => (
@@ -208,15 +208,15 @@ fn templates(action: &Action, to_queue: bool) -> (Template, Template) {
         A::Recopy(_) => (
             ("Copy again", "重新复制"),
             (
-                "The destination's rows of {0} are deleted and copied again, with those of tables that are merged or tied by cascading foreign keys. A missing table is created. An existing one keeps its definition, so correct that first if it is the cause.",
-                "删除目标端 {0} 的数据并重新复制，合并的表和通过级联外键关联的表一并处理。缺失的表会被创建；已有的表保留其定义，如果原因在于表定义，请先修改。",
+                "The destination's rows of {0} are deleted and copied again, with those of merged tables and of cascading children. A missing table is created. An existing one keeps its definition, so correct that first if it is the cause.",
+                "删除目标端 {0} 的数据并重新复制，合并的表和级联外键的子表一并处理。缺失的表会被创建；已有的表保留其定义，如果原因在于表定义，请先修改。",
             ),
         ),
         A::Rebuild(_) => (
             ("Rebuild", "重建"),
             (
-                "A new copy of {0}, with the source's present definition, replaces the destination's. Rows, columns and indexes that only the destination has are lost. Tables that are merged or tied by cascading foreign keys are included.",
-                "按源端当前定义重新创建并复制 {0}，然后替换目标端的表。仅目标端存在的行、列和索引将丢失。合并的表和通过级联外键关联的表一并处理。",
+                "A new copy of {0}, with the source's present definition, replaces the destination's. Rows, columns and indexes that only the destination has are lost. Merged tables and cascading children are included.",
+                "按源端当前定义重新创建并复制 {0}，然后替换目标端的表。仅目标端存在的行、列和索引将丢失。合并的表和级联外键的子表一并处理。",
             ),
         ),
         A::RecopyAll => (

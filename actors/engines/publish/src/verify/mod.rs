@@ -22,4 +22,4 @@ mod whole_messages;
 pub use comparer::{TopicComparer, topic_key};
 pub use copied_rows::TopicCopyReader;
 pub(crate) use deletes::DeleteSender;
-pub use repair::TopicRepair;
+pub use repair::{RepairOutcome, TopicRepair};

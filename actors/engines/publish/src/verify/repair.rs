@@ -35,17 +35,27 @@ pub struct TopicRepair<'a> {
     pub reads: &'a ReadThrottle,
     /// Limits the rows that are sent.
     pub writes: &'a Throttle,
+    /// Rows that are missing or differ are left to a copy.
+    pub only_deletes: bool,
+}
+
+/// The result of a repair.
+#[derive(Clone, Copy, Debug)]
+pub struct RepairOutcome {
+    /// The rows and deletes that were sent.
+    pub sent: u64,
+    /// No stale row can be left: all messages were there and could be read, and their rows can be deleted.
+    pub is_complete: bool,
 }
 
 impl TopicSink {
-    /// Compares a table that has a key with its topic, sends what differs under claims of `token`, and returns the number of
-    /// rows. It may be repeated.
+    /// Compares a table that has a key with its topic, and sends what differs. It may be repeated.
     ///
     /// Nothing else may send messages about the table meanwhile, and its changes since before the call must be sent afterwards.
     ///
     /// # Errors
     /// Those of the source and the queue; `OMS-VERIFY-0013` if the topic cannot be compared.
-    pub async fn repair(&self, repair: &TopicRepair<'_>) -> Result<u64, Failure> {
+    pub async fn repair(&self, repair: &TopicRepair<'_>) -> Result<RepairOutcome, Failure> {
         let TopicRepair {
             source,
             pair,
@@ -76,6 +86,8 @@ impl TopicSink {
         }
         let flat = self.publication.settings.flat();
         let sends_deletes = flat.is_none_or(|flat| flat.deletes != DeleteMode::Drop);
+        let mut is_complete = !comparison.has_expired_messages
+            && comparison.tables.iter().all(|table| table.unreadable.is_empty());
         let (mut sent, mut is_done) = (0, false);
         while !is_done {
             let (mut missing, mut stale, mut count) = (HashSet::new(), StaleMessages::new(), 0);
@@ -83,6 +95,15 @@ impl TopicSink {
                 let rows = comparison.next_differences().await?;
                 is_done = rows.is_none();
                 for row in rows.unwrap_or_default() {
+                    if repair.only_deletes && row.source_count > 0 && row.superseded.is_empty() {
+                        continue;
+                    }
+                    // Verification reports the rows that cannot be deleted.
+                    let is_deletable = comparison
+                        .tables
+                        .iter()
+                        .all(|table| table.undeletable(&row).is_none());
+                    is_complete &= is_deletable;
                     count += 1;
                     for place in &row.superseded {
                         stale.entry(place.partition).or_default().insert(
@@ -95,8 +116,8 @@ impl TopicSink {
                     }
                     if row.source_count > 0 {
                         missing.insert(row.identity);
-                    } else if let Some((kind, place)) = row.last.filter(|_| row.topic_count > 0) // Verification reports the others.
-                        && comparison.tables.iter().all(|table| table.undeletable(&row).is_none())
+                    } else if let Some((kind, place)) =
+                        row.last.filter(|_| row.topic_count > 0 && is_deletable)
                     {
                         let offsets = stale.entry(place.partition).or_default();
                         let has_own_key = kind == EventKind::Upsert;
@@ -112,7 +133,7 @@ impl TopicSink {
                 sent += Box::pin(self.send_rows(repair, &table.fingerprints, &missing)).await?;
             }
         }
-        Ok(sent)
+        Ok(RepairOutcome { sent, is_complete })
     }
 
     /// Sends the source's rows of these identities as snapshot rows.

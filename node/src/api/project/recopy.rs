@@ -22,6 +22,7 @@ use super::{
     find, public,
     repair_scope::RepairScope,
 };
+use crate::observability::actions::named_tables::not_comparable;
 
 type Tables = BTreeSet<TableName>;
 
@@ -148,6 +149,7 @@ impl ProjectApi {
             // Only a table that the stream can continue with stays in it until its rows are sent.
             if mode == RecopyMode::Rebuild
                 || project.error.is_some()
+                || not_comparable(record).iter().any(|name| named.contains(name))
                 || states.clone().any(|(name, _)| named.contains(&name))
             {
                 request.rebuilt = recorded(named);
@@ -235,6 +237,7 @@ fn differing(record: &ProjectRecord) -> Result<Tables, Failure> {
         lacks_messages || t.source_only + t.destination_only + t.mismatched > 0
     });
     let mut tables: Tables = differs.map(|t| TableName::new(&t.database, &t.table)).collect();
+    tables.extend(not_comparable(record));
     let failed = record
         .stops
         .as_ref()

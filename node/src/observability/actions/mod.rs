@@ -2,7 +2,7 @@
 
 mod action;
 mod call;
-mod named_tables;
+pub(crate) mod named_tables;
 mod running;
 mod stops;
 mod streams;

@@ -107,3 +107,16 @@ fn identifier(mut text: &str) -> Option<(String, &str)> {
         name.push('`');
     }
 }
+
+/// The tables whose topics the last verification could not compare. Only a rebuild gets past their messages.
+pub(crate) fn not_comparable(record: &ProjectRecord) -> Vec<TableName> {
+    let code = oms_core::codes::verify::TOPIC_NOT_COMPARABLE.as_str();
+    let tables = record
+        .verified_tables
+        .iter()
+        .filter(|t| t.error.as_ref().is_some_and(|e| e.code == code));
+    tables
+        .take(MAX_TABLES)
+        .map(|t| TableName::new(&t.database, &t.table))
+        .collect()
+}

@@ -8,7 +8,7 @@ use oms_proto::{
 
 use super::{
     action::Action,
-    named_tables::{MAX_TABLES, differing},
+    named_tables::{MAX_TABLES, differing, not_comparable},
     stops::for_tables,
 };
 
@@ -29,6 +29,7 @@ pub(super) fn candidates(record: &ProjectRecord, project: &Project) -> Vec<Actio
         .as_ref()
         .is_some_and(|result| !result.consistent);
     if differs && project.table_states.is_empty() {
+        actions.extend(for_tables(not_comparable(record), &[Action::Rebuild]));
         actions.extend(for_tables(differing(record), &[Action::Repair]));
     }
     let stale = names(
@@ -77,8 +78,16 @@ fn interrupted_tables(record: &ProjectRecord, project: &Project) -> Vec<Action> 
         for_tables(tables(&parked), &[remove])
     } else if all_have(&[codes::apply::ROW_MISSING, codes::apply::ROW_EXISTS]) {
         for_tables(tables(&parked), &[Action::Repair, Action::Recopy, remove])
+    } else if project.spec.as_ref().is_some_and(|spec| spec.publishes()) {
+        // An option changes what consumers get, and alone leaves the tables parked.
+        [
+            for_tables(tables(&parked), &[Action::Rebuild]),
+            super::streams::for_parked(project, &parked),
+            for_tables(tables(&parked), &[remove]),
+        ]
+        .concat()
     } else {
-        let mut actions = super::streams::for_parked(project, &parked);
+        let mut actions = Vec::new();
         let with_own_rows = oms_plan::tables_with_own_rows(record);
         // A rebuild or a recopy would delete them.
         if tables(&parked).iter().any(|name| with_own_rows.contains(name)) {

@@ -7,6 +7,7 @@ mod guard;
 mod hidden_tables;
 mod marker;
 mod pending_ends;
+pub(crate) mod topic_creation;
 
 use std::sync::Arc;
 

@@ -35,10 +35,10 @@ use crate::{
         anti_entropy::AntiEntropyComponent,
         incr_sync::kept_objects::ObjectKeeper,
         precheck::Precheck,
-        schema_migration::{SchemaMigration, SchemaPhase, topic_creation::TopicCreation},
+        schema_migration::{SchemaMigration, SchemaPhase},
         switchover::Switchover,
     },
-    destination::{DestinationGuard, GuardedBehavior, ProjectDestination},
+    destination::{DestinationGuard, GuardedBehavior, ProjectDestination, topic_creation::TopicCreation},
     project_ends::selection_changes,
 };
 

@@ -1,7 +1,6 @@
 //! Schema migration: databases, tables, foreign keys, views, and indexes after the rows.
 
 mod decisions;
-pub(crate) mod topic_creation;
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -80,7 +80,7 @@ impl ProjectDestination {
             return Ok(false);
         }
         match self.check_evidence(record).await {
-            Err(failure) if is_lost(&failure) => Ok(false),
+            Err(failure) if is_lost(&failure) || failure.code() == codes::message::TOPIC_MISSING => Ok(false),
             checked => checked.map(|()| true),
         }
     }
@@ -205,13 +205,23 @@ impl ProjectDestination {
         }
     }
 
-    /// Reads and checks the ends of the project's topics. Those that cannot be seen stay as they were noted.
+    /// [`Self::read_topics`], if no topic has lost messages.
     pub(super) async fn topic_ends(&self, record: &ProjectRecord) -> Result<Vec<TopicEnd>, Failure> {
+        let (ends, losses) = self.read_topics(record).await?;
+        losses.into_values().next().map_or(Ok(ends), Err)
+    }
+
+    /// Reads the ends of the project's topics. Those that cannot be seen stay as they were noted.
+    /// Also returns the topics that have lost messages.
+    pub(crate) async fn read_topics(
+        &self,
+        record: &ProjectRecord,
+    ) -> Result<(Vec<TopicEnd>, BTreeMap<String, Failure>), Failure> {
         let DestinationSink::Queue(queue) = &self.target else {
-            return Ok(Vec::new());
+            return Ok(Default::default());
         };
         let topics = topics_of(record)?;
-        let mut ends = BTreeMap::new();
+        let (mut ends, mut losses) = (BTreeMap::new(), BTreeMap::new());
         for end in record.destination.iter().flat_map(|d| &d.topic_ends) {
             if topics.binary_search(&end.topic).is_ok() {
                 ends.insert((end.topic.clone(), end.broker.clone()), end.offset);
@@ -225,34 +235,34 @@ impl ProjectDestination {
             .await?;
         for (topic, by_broker) in found {
             // Where partitions belong to brokers, the topic's may just be away.
-            if by_broker.is_empty()
-                && ends
-                    .get(&(topic.clone(), String::new()))
-                    .is_some_and(|offset| *offset > 0)
-            {
-                return Err(Failure::new(
-                    codes::message::TOPIC_MISSING,
-                    format!("topic `{topic}` was deleted"),
-                ));
+            if by_broker.is_empty() && ends.remove(&(topic.clone(), String::new())).is_some() {
+                losses.insert(
+                    topic.clone(),
+                    Failure::new(
+                        codes::message::TOPIC_MISSING,
+                        format!("topic `{topic}` was deleted"),
+                    ),
+                );
             }
             for (broker, offset) in by_broker {
                 if let Some(before) = ends
                     .insert((topic.clone(), broker), offset)
                     .filter(|before| *before > offset)
                 {
-                    return Err(lost(format!(
-                        "topic `{topic}` was created again or truncated: its end offsets add up to {offset}, and did to {before}"
+                    losses.insert(topic.clone(), lost(format!("topic `{topic}` was created again or truncated: its end offsets add up to {offset}, and did to {before}"
                     )));
                 }
             }
         }
-        Ok(ends
-            .into_iter()
-            .map(|((topic, broker), offset)| TopicEnd {
-                topic,
-                broker,
-                offset,
-            })
-            .collect())
+        Ok((
+            ends.into_iter()
+                .map(|((topic, broker), offset)| TopicEnd {
+                    topic,
+                    broker,
+                    offset,
+                })
+                .collect(),
+            losses,
+        ))
     }
 }

@@ -33,6 +33,8 @@ const FINAL_NOTE_TIMEOUT: Duration = Duration::from_millis(500);
 pub(crate) struct DestinationGuard {
     pub(crate) metadata: Metadata,
     pub(crate) destination: ProjectDestination,
+    /// The component treats a topic that has lost messages as the fault of its tables.
+    pub(crate) restores_topics: bool,
 }
 
 fn record_of<'s>(state: &'s MetaState, context: &Context) -> Result<&'s ProjectRecord, Failure> {
@@ -68,7 +70,9 @@ impl DestinationGuard {
             .rewind(record, committed.as_ref(), found.as_ref())?
         {
             context.progress.update(|p| p.applied = None);
-            self.destination.check_evidence(record).await?;
+            if !self.restores_topics {
+                self.destination.check_evidence(record).await?;
+            }
             context
                 .log
                 .warn(format!("{rewind}; later changes are applied again"));
@@ -170,7 +174,11 @@ impl DestinationGuard {
         .await
     }
 
-    async fn report(&self, context: &Context, destination: DestinationState) -> Result<(), Failure> {
+    pub(crate) async fn report(
+        &self,
+        context: &Context,
+        destination: DestinationState,
+    ) -> Result<(), Failure> {
         let report = ReportComponent {
             project: context.id.project().to_string(),
             kind: context.id.kind().as_str().to_owned(),
@@ -187,7 +195,7 @@ impl DestinationGuard {
         let record = record_of(&state, context)?;
         destination.refuse_ended(record).await?;
         // A verification shows what a destination lacks.
-        if context.id.kind() != ComponentKind::FullVerification {
+        if context.id.kind() != ComponentKind::FullVerification && !self.restores_topics {
             destination.check_evidence(record).await?;
         }
         if context.id.kind() != ComponentKind::IncrSync || destination.is_queue() {
@@ -249,6 +257,13 @@ impl DestinationGuard {
     /// Returns when the run must end.
     async fn watch(&self, context: &Context) -> Failure {
         let mut before = None;
+        // The run restores its topics before it reports a position.
+        if self.restores_topics {
+            context.progress.update(|p| p.applied = None);
+            while context.progress.read().0.applied.is_none() {
+                sleep(FINAL_NOTE_TIMEOUT).await;
+            }
+        }
         loop {
             let (began, now) = (Instant::now(), committed(context));
             // While it commits, the fence finds a lost checkpoint.

@@ -51,6 +51,13 @@ impl ProjectDestination {
         })
     }
 
+    pub(crate) fn queue(&self) -> Option<Arc<dyn MessageSink>> {
+        match &self.target {
+            DestinationSink::Queue(queue) => Some(queue.clone()),
+            DestinationSink::Database(_) => None,
+        }
+    }
+
     fn is_queue(&self) -> bool {
         matches!(self.target, DestinationSink::Queue(_))
     }

@@ -20,7 +20,7 @@ use oms_connector::{DataSource, SourceOptions};
 use oms_core::{ComponentId, ComponentKind, Failure};
 use oms_meta::{direction_ended, emergency_switchover, prepares_constraints};
 use oms_plan::{
-    Operation, ProjectPlan, ProjectRole, RouteRefusal, mappings, message_options,
+    DestinationKind, Operation, ProjectPlan, ProjectRole, RouteRefusal, mappings, message_options,
     options::incremental::applies_partial_rows, route_obstacle, server_id, spec_of, table_name,
 };
 use oms_proto::{
@@ -141,6 +141,9 @@ impl AssignedComponent<'_> {
 
     fn guard(&self) -> Result<Arc<DestinationGuard>, Failure> {
         Ok(Arc::new(DestinationGuard {
+            restores_topics: self.id.kind() == ComponentKind::IncrSync
+                && self.plan.destination == DestinationKind::Kafka
+                && self.obstacle(Operation::CopyTable).is_none(),
             metadata: self.metadata(),
             destination: ProjectDestination::new(&self.destination, self.project)?,
         }))

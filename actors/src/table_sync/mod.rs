@@ -15,6 +15,7 @@ pub(crate) mod import_log;
 pub(crate) mod import_progress;
 mod join;
 mod lost_changes;
+mod lost_topics;
 mod merged;
 mod pace;
 pub(crate) mod policy;

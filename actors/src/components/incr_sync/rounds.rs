@@ -165,11 +165,21 @@ impl IncrSync {
         }
     }
 
+    pub(super) async fn restore_topics(&self) -> Result<bool, Failure> {
+        match (&self.table_states, &self.guard) {
+            (Some(states), Some(guard)) => Box::pin(states.restore_topics(guard)).await,
+            _ => Ok(false),
+        }
+    }
+
     /// Gets past a failure without stopping the project, where tables can be repaired, rebuilt or parked.
     async fn recover(&self, context: &Context, failure: Failure) -> Result<(), Failure> {
         let redefined = [codes::apply::DDL_NOT_FOLLOWED, codes::dst::COLUMN_MISSING];
         match &self.table_states {
             None => Err(failure),
+            Some(_) if failure.code() == codes::message::TOPIC_MISSING && self.restore_topics().await? => {
+                Ok(())
+            }
             Some(states) if failure.code() == codes::apply::POSITION_BEHIND_STORE && self.reconciles() => {
                 let passing = Box::pin(self.pass_gap(context, states));
                 context

@@ -1,5 +1,6 @@
 //! Full import, recopy and repair.
 
+mod batches;
 mod cascade_copy;
 mod direct_load;
 mod keyless;

@@ -177,15 +177,13 @@ phrases! {
     "actors/src/definitions/verdict.rs" {
         DIFFER_IN_CASE = "differ only in case",
     }
-    "actors/src/components/full_import/mod.rs" {
+    "actors/src/table_sync/fill.rs" {
+        SHARD_WORKS = "copies chunks too",
         ROWS_KEPT = "kept as they were at the destination",
     }
     "actors/src/components/full_verification/mod.rs" {
         NO_DIFFERENCES = "no differences",
         NEWLY_DIFFERENT = "equal in the run before, different now",
-    }
-    "actors/src/components/full_import/shard.rs" {
-        SHARD_WORKS = "copies chunks too",
     }
     "actors/src/components/incr_sync/progress.rs" {
         LOOPED_LEFT_OUT = " of the other direction left out",
@@ -213,9 +211,6 @@ phrases! {
     }
     "actors/src/table_sync/states.rs" {
         WAITS_FOR_COPY = "waits to be copied",
-    }
-    "actors/src/table_sync/worker.rs" {
-        WITHOUT_TRUNCATE = "is rebuilt without a TRUNCATE message",
     }
     "actors/src/supervision/supervisor.rs" {
         ENDED_AS_FENCED = "ended as fenced",

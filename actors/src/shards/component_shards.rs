@@ -84,14 +84,14 @@ impl Shards for ComponentShards {
     }
 }
 
-/// The shards with their events in a component's log. `verb` says what they do with chunks.
+/// The shards with their events in a component's log. `activity` says what a node does.
 pub(crate) fn logged_shards(
     shards: Arc<dyn Shards>,
     log: Arc<ComponentLog>,
-    verb: &'static str,
+    activity: &'static str,
 ) -> ShardAccess {
     let listener = Arc::new(move |event: ShardEvent<'_>| match event {
-        ShardEvent::Working(node) => log.info(format!("node {node} {verb} chunks too")),
+        ShardEvent::Working(node) => log.info(format!("node {node} {activity}")),
         ShardEvent::Failed(node, failure) => {
             log.warn(format!("a chunk is taken back from node {node}: {failure}"))
         }

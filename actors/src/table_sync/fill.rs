@@ -200,7 +200,7 @@ impl BatchFill {
             ..settings.import.clone()
         };
         let shards = settings.shards.clone().map(|shards| ImportShards {
-            access: logged_shards(shards, context.log.clone(), "copies"),
+            access: logged_shards(shards, context.log.clone(), "copies chunks too"),
             fingerprint: batch.fingerprint(settings),
             left_out: batch.left_out.clone(),
         });

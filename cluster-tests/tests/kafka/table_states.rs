@@ -10,7 +10,7 @@ use oms_testbed::{NamedRow, ProjectClient, Server, ServerKind, ServerOptions};
 use serde_json::Value;
 
 use super::bed::{KafkaFixture, committed};
-use crate::{ddl::table_states::until, usage::stop_advice::sql, wording::WITHOUT_TRUNCATE};
+use crate::{ddl::table_states::until, usage::stop_advice::sql};
 
 const FOLLOW: &str = "source: src, incremental: {ddl: follow, on_table_error: park}";
 /// Brokers show a commit to consumers shortly after they have acknowledged it.
@@ -250,16 +250,12 @@ async fn filtered_tables_are_rebuilt_unless_renamed_and_parked_ones_come_back_lo
         "SELECT id, n, name AS title, w FROM shop.people WHERE n > 0",
     );
     let sent = assert_folded(&bed, "filtered", &bed.source, &[chosen]).await;
-    assert_eq!(statements(&sent), [ADD, NARROW, "TRUNCATE TABLE `shop`.`people`"]);
-    until("all events", async || messages(&bed, "events").len() >= 5).await;
+    assert_eq!(statements(&sent), [ADD, NARROW]);
+    until("all events", async || messages(&bed, "events").len() >= 4).await;
     let sent = messages(&bed, "events");
     let operations: Vec<&str> = sent.iter().filter_map(|message| message["op"].as_str()).collect();
-    assert_eq!(operations, ["r", "c", "t", "r", "r"], "{sent:#?}");
-    let log = omsnode(&bed, "project logs flat");
-    assert!(
-        log.contains(&format!("`shop`.`people` {WITHOUT_TRUNCATE}")),
-        "{log}"
-    );
+    assert_eq!(operations, ["r", "c", "r", "r"], "{sent:#?}");
+    assert!(flat.get(&bed.node).await.unwrap().stale_topics.is_empty());
 
     // The filter would miss the column, also after a later statement that is harmless by itself.
     let renames = [
@@ -360,4 +356,48 @@ async fn lost_changes_and_ddl_of_a_polled_oceanbase_are_sent_long() {
             .any(|message| message["op"] == "t")
     })
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rebuild_and_a_repair_delete_stale_rows_and_former_keys() {
+    let bed = KafkaFixture::shared(&[
+        "CREATE DATABASE shop",
+        "CREATE TABLE shop.t (id INT PRIMARY KEY) SELECT seq id FROM shop.seq_1_to_3",
+    ])
+    .await;
+    let project = launch(
+        &bed,
+        "keyed",
+        &format!("{FOLLOW}, databases: [shop]"),
+        "format: debezium, dialect: debezium_3",
+    )
+    .await;
+    bed.following(&project).await;
+    sql(
+        &bed.source,
+        &["SET sql_log_bin = 0", "DELETE FROM shop.t WHERE id = 1"],
+    )
+    .await;
+    omsnode(&bed, "project rebuild keyed --table shop.t");
+    project.wait_caught_up(&bed.node).await.unwrap();
+    assert!(project.verify(&bed.node).await.unwrap().consistent);
+    let sent = messages(&bed, "keyed");
+    let operations: String = sent
+        .iter()
+        .filter_map(|message| message["payload"]["op"].as_str())
+        .collect();
+    assert_eq!(operations, "rrrdrr");
+
+    // The key's schema is a part of its bytes.
+    sql(
+        &bed.source,
+        &[
+            "ALTER TABLE shop.t MODIFY id BIGINT NOT NULL",
+            "DELETE FROM shop.t WHERE id = 2",
+        ],
+    )
+    .await;
+    project.wait_caught_up(&bed.node).await.unwrap();
+    assert_eq!(project.verify(&bed.node).await.unwrap().destination_only, 1);
+    omsnode(&bed, "project repair keyed --until verified --timeout 2m");
 }

@@ -1,9 +1,9 @@
 //! Tests replication from PostgreSQL of TOAST values, TRUNCATE, large transactions and altered tables.
 
-use oms_proto::v1::{ObjectName, RemoveObjectsRequest};
+use oms_proto::v1::{ObjectName, RemoveObjectsRequest, StepKind, StepState};
 use oms_testbed::{Postgres, ServerKind};
 
-use super::{PostgresFixture, reverse::omsnode};
+use super::{PostgresFixture, reverse::omsnode, spec};
 use crate::wording::{
     KEY_CHANGED, PARTITION_ATTACHED, PARTITION_DROPPED, PARTITION_TRUNCATED, RENAMED_TO, TABLE_DROPPED,
     TABLE_REWRITTEN, TYPE_CHANGED, VALUES_NOT_LOGGED,
@@ -327,4 +327,30 @@ async fn stored_definitions_serve_a_dropped_column_and_a_dead_source() {
         "SELECT COUNT(*) FROM shop.t WHERE v = 'the last row'",
     )
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rows_with_large_values_that_are_deleted_during_the_import_are_replayed() {
+    let bed = PostgresFixture::usual(&format!("CREATE TABLE page (id int PRIMARY KEY, slug int UNIQUE, body text); INSERT INTO page SELECT i, i, {LONG} FROM generate_series(1, 60) i")).await;
+    bed.node
+        .launch(spec("full: {max_rows_per_second: 10, chunk_rows: 5, workers: 1}"))
+        .await
+        .unwrap();
+    bed.project
+        .wait_step(&bed.node, StepKind::FullTransfer, &[StepState::Running])
+        .await
+        .unwrap();
+    crate::ddl::table_states::until("the first rows", async || {
+        !bed.at_destination("SELECT 1 FROM shop.page").await.is_empty()
+    })
+    .await;
+    for change in [
+        "UPDATE page SET slug = 0 WHERE id = 1",
+        "DELETE FROM page WHERE id = 1",
+        "INSERT INTO page VALUES (61, 0, '')",
+    ] {
+        bed.run(change).await;
+    }
+    bed.verified().await;
+    bed.assert_same("id, slug, md5(body)", "page").await;
 }

@@ -54,7 +54,7 @@ pub(crate) struct VerificationShardAccess {
 impl VerificationShardAccess {
     pub(crate) fn logging_to(&self, log: Arc<ComponentLog>) -> VerifyShards {
         VerifyShards {
-            access: logged_shards(self.shards.clone(), log, "compares"),
+            access: logged_shards(self.shards.clone(), log, "compares chunks too"),
             fingerprint: self.fingerprint.clone(),
         }
     }

@@ -85,15 +85,18 @@ async fn kafka_loses_positions_and_a_topic() {
     run(&bed.node, WAIT);
     assert_eq!(sent(), Vec::from_iter(1..=51));
 
-    // A running project could stop for the missing topic first.
+    // A running project could create the topic first.
     run(&bed.node, "project pause p");
     delete("rows").await;
     let topic = NewTopic::new("rows", 2, TopicReplication::Fixed(1));
     assert!(admin.create_topics([&topic], &options).await.unwrap()[0].is_ok());
     run(&bed.node, "project resume p");
-    assert_stays_stopped(&bed.node, REWOUND).await;
-    run(&bed.node, RESEND);
-    bed.following(&project()).await;
+    project()
+        .wait(&bed.node, "a stale topic", |p| !p.stale_topics.is_empty())
+        .await
+        .unwrap();
+    run(&bed.node, "project repair p --table shop.t");
+    run(&bed.node, WAIT);
     assert_eq!(sent(), Vec::from_iter(1..=51));
 
     assert_release_outlasts_a_backup(&mut bed.node).await;

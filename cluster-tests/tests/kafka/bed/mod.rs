@@ -239,7 +239,7 @@ pub(crate) fn spec(name: &str, steps: Steps, kafka: KafkaOptions) -> ProjectSpec
     }
 }
 
-/// Reads a topic's committed messages from its beginning, by partition.
+/// Reads a topic's committed messages from its beginning, by partition. A tombstone is null.
 pub(crate) fn committed(bootstrap: &str, topic: &str) -> BTreeMap<i32, Vec<Value>> {
     let reader: BaseConsumer = ClientConfig::new()
         .set("bootstrap.servers", bootstrap)
@@ -267,7 +267,7 @@ pub(crate) fn committed(bootstrap: &str, topic: &str) -> BTreeMap<i32, Vec<Value
             }
             Some(Err(error)) => panic!("{error}"),
             Some(Ok(m)) => {
-                let value = serde_json::from_slice(m.payload().unwrap()).unwrap();
+                let value = serde_json::from_slice(m.payload().unwrap_or(b"null")).unwrap();
                 found.entry(m.partition()).or_default().push(value);
             }
         }

@@ -102,7 +102,14 @@ fn a_project_that_admits_nothing_else_can_be_released() {
 #[test]
 fn a_link_is_offered_only_what_its_group_allows() {
     let of_link = |code: &str, message: &str| {
-        let mut record = failed(code, message, None);
+        let mut record = failed(
+            code,
+            message,
+            Some(Blocker {
+                statement: 4,
+                ..Default::default()
+            }),
+        );
         let project = record.public.as_mut().unwrap();
         project.group = "p_g".into();
         let options = project.spec.as_mut().unwrap().incremental.get_or_insert_default();

@@ -169,6 +169,8 @@ async fn parents_stream_while_their_child_is_rebuilt_smoke() {
             "DELETE FROM teams WHERE id = 3",
             "INSERT INTO users VALUES (3, 4)",
             "UPDATE users SET id = -id WHERE id = 2",
+            "CREATE TABLE _notes_ghc (id INT PRIMARY KEY)",
+            "CREATE TABLE _notes_gho LIKE notes",
         ],
     )
     .await;
@@ -180,6 +182,14 @@ async fn parents_stream_while_their_child_is_rebuilt_smoke() {
     s.node.kill().unwrap();
     s.node.restart().await.unwrap();
     ends_equal(&s, &["teams", "users", "notes"]).await;
+    assert_eq!(
+        value(
+            &s.destination,
+            "SELECT COUNT(*) FROM information_schema.tables WHERE table_name LIKE '%notes_gh_'"
+        )
+        .await,
+        "0"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -17,9 +17,8 @@ use crate::{
 /// Why statements about a table mean nothing for the destination, if so.
 pub(super) fn unselected(r: &DdlRequest<'_>, table: &TableName) -> Option<ConvertedDdl> {
     for tracker in [r.before, r.after] {
-        if let Some(base) = tracker.online_base(table)
-            && r.selection.destination(&base).is_some()
-        {
+        // Also while the base is not streaming: the rows of such a table are never replicated.
+        if let Some(base) = tracker.online_base(table) {
             return Some(ConvertedDdl::nothing(format!(
                 "a table that an online change of {base} made"
             )));

@@ -68,6 +68,7 @@ async fn ddl_during_the_import_copies_only_the_tables_that_it_has_affected_smoke
         &[
             "USE d",
             "CREATE INDEX by_state ON orders (state)",
+            "CREATE INDEX by_both ON notes (u, id)",
             "ALTER TABLE wide ADD c INT DEFAULT 4",
             "UPDATE wide SET c = id WHERE id % 3 = 0",
             "ALTER TABLE parts ADD PARTITION (PARTITION b VALUES LESS THAN (9000))",
@@ -90,6 +91,8 @@ async fn ddl_during_the_import_copies_only_the_tables_that_it_has_affected_smoke
         ["orders", "users", "strict"].map(|table| was_copied_again(&s, table)),
         [false, false, true]
     );
+    let indexes = "SELECT GROUP_CONCAT(DISTINCT index_name ORDER BY index_name) FROM information_schema.statistics WHERE table_name = 'notes'";
+    assert_eq!(value(&s.destination, indexes).await, "by_both,PRIMARY");
     assert_eq!(
         value(
             &s.destination,

@@ -174,6 +174,7 @@ pub(super) async fn first(
             Some(EarlierTable::Defined(table)) => read
                 .tracker
                 .load_table(&name.database, table)
+                .and_then(|()| read.tracker.restore_generated_indexes(name))
                 .map_err(|error| Failure::new(error.code(), error.to_string()))?,
             Some(EarlierTable::Absent) | None => read.tracker.forget(name),
         }

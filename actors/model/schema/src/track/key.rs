@@ -68,6 +68,33 @@ impl SchemaTracker {
         Ok(())
     }
 
+    /// Gives each foreign key of a table that no index serves the one that InnoDB had generated for it. A definition lacks that
+    /// after an added index, which had replaced it, was undone.
+    ///
+    /// # Errors
+    /// If the table has two primary keys.
+    pub fn restore_generated_indexes(&mut self, name: &TableName) -> Result<()> {
+        let is_innodb = matches!(self.rules.flavor, Flavor::MySql | Flavor::MariaDb);
+        let Some(mut table) = self.tracked(name).filter(|_| is_innodb).cloned() else {
+            return Ok(());
+        };
+        let keys = std::mem::take(&mut table.definition.foreign_keys);
+        let declared = keys.iter().cloned().map(|mut key| {
+            if key.name.starts_with(&format!("{}_ibfk_", name.table)) {
+                key.name.clear();
+            }
+            TableElement::ForeignKey(ForeignKeySpec {
+                key,
+                index: None,
+                if_not_exists: false,
+            })
+        });
+        self.add_keys(name, &mut table, declared.collect(), &[])?;
+        table.definition.foreign_keys = keys;
+        self.put(name, table);
+        Ok(())
+    }
+
     /// Columns of the primary key are NOT NULL.
     pub(super) fn primary(&self, index: &IndexDefinition, table: &mut TableDefinition) {
         for part in &index.parts {

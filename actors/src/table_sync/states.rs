@@ -156,9 +156,13 @@ impl TableStates {
     pub(crate) async fn report(&self) -> Result<(), Failure> {
         let mut reported = self.reported.lock().await;
         let (record, (context, _)) = (self.record(), self.owner()?);
-        let mut tables: Vec<TableStatus> = record
-            .tables
-            .iter()
+        // Messages name the first table, which should be a cause.
+        let mut detached = Vec::from_iter(&record.tables);
+        detached.sort_by_key(
+            |(_, table)| matches!(&table.phase, TablePhase::Parked(cause) if cause.parent.is_some()),
+        );
+        let mut tables: Vec<TableStatus> = detached
+            .into_iter()
             .map(|(name, t)| self.detached_status(name, t))
             .collect();
         let incomplete = record

@@ -5,9 +5,11 @@ mod shard;
 use std::sync::Arc;
 
 use oms_connector::{DataSource, SchemaCheck, SourceOptions};
-use oms_core::{Failure, Sink};
+use oms_core::{Failure, Sink, TableName};
 use oms_meta::{MetaState, verification_order, verifies_failed};
-use oms_plan::{SwitchoverScope, mappings, merged, server_charsets, spec_of, steps_include, transformed};
+use oms_plan::{
+    SwitchoverScope, mappings, merged, server_charsets, spec_of, steps_include, table_name, transformed,
+};
 use oms_proto::{
     meta::ProjectRecord,
     v1::{StepKind, TableStatus, VerifyScope},
@@ -32,6 +34,7 @@ struct VerificationInputs {
     /// `None` for a queue, which is not compared by chunks.
     node_shards: Option<Arc<dyn oms_core::Shards>>,
     table_states: LiveOption<Vec<TableStatus>>,
+    gone: LiveOption<Vec<TableName>>,
     source: DataSource,
     destination: DataSource,
     options: SourceOptions,
@@ -57,7 +60,21 @@ impl AssignedComponent<'_> {
                 .and_then(|state| state.project(&id)?.public.as_ref());
             project.map_or(&first, |project| &project.table_states).clone()
         });
+        let (metadata, id) = (self.metadata(), self.id.project().to_string());
+        let gone = LiveOption::new(move || {
+            let state = metadata.state().ok();
+            let selection = state
+                .iter()
+                .filter_map(|state| state.project(&id))
+                .flat_map(|project| &project.selection);
+            selection
+                .filter(|o| o.gone)
+                .filter_map(|o| o.source.as_ref())
+                .map(table_name)
+                .collect()
+        });
         let sides = VerificationInputs {
+            gone,
             node_shards: (!self.spec.publishes()).then(|| self.node_shards()),
             table_states,
             source: self.source.clone(),
@@ -138,6 +155,7 @@ impl VerificationInputs {
                 .as_ref()
                 .is_some_and(|p| p.verification_expiry.is_some()),
             table_states: self.table_states.clone(),
+            gone: self.gone.clone(),
             unordered: merged(project).iter().map(|(first, _)| first.clone()).collect(),
             schema,
         };

@@ -58,6 +58,8 @@ pub struct FullVerificationSettings {
     pub unordered: BTreeSet<TableName>,
     /// The tables that are not streaming. None of them is ever called equal.
     pub table_states: LiveOption<Vec<TableStatus>>,
+    /// The tables whose DROP or RENAME has been replicated, perhaps since `tables` was read.
+    pub gone: LiveOption<Vec<TableName>>,
     /// Compares the set of tables and their definitions.
     pub schema: Arc<dyn SchemaCheck>,
 }
@@ -218,6 +220,8 @@ impl FullVerification {
         let mut tables: Vec<TablePair> = Vec::new();
         let mut unpaired = Vec::new();
         let mut pairs = load_pairs_each(&*self.source, &*self.sink, &s.tables).await?;
+        let gone = s.gone.now();
+        pairs.retain(|(mapping, pair)| pair.is_ok() || !gone.contains(&mapping.source));
         for mapping in self.further_tables(&results, found).await? {
             if found.missing.contains(&mapping) {
                 let message = format!(

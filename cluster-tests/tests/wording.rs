@@ -204,6 +204,8 @@ phrases! {
     }
     "actors/src/components/full_verification/shard.rs" {
         SHARD_COMPARES = "compares chunks too",
+    }
+    "actors/src/shards/component_shards.rs" {
         TAKEN_BACK = "is taken back from node",
     }
     "actors/src/table_sync/policy.rs" {

@@ -57,11 +57,11 @@ async fn ddl_during_the_import_copies_only_the_tables_that_it_has_affected_smoke
     )
     .await;
     ends(0, &s, "project start p");
-    let has_chunks =
-        "SELECT COUNT(*) > 0 FROM information_schema.tables WHERE table_schema = 'd' AND table_rows > 0";
-    until("the first rows", async || {
-        value(&s.destination, has_chunks).await == "1"
-    })
+    crate::ddl::schema_history::until_found(
+        &s.destination,
+        &s.node,
+        "SELECT COUNT(*) FROM omsnode_meta.receipt_v1",
+    )
     .await;
     sql(
         &s.source,
@@ -223,7 +223,7 @@ async fn a_repair_keeps_to_the_rate_limit_and_deletes_converted_keys() {
         ],
     )
     .await;
-    sql(&s.destination, &["INSERT INTO d.t VALUES ('é'), ('中')"]).await;
+    sql(&s.destination, &["INSERT INTO d.t VALUES ('é'), ('ü')"]).await;
     ends(0, &s, "project repair p --table d.t --yes");
     let rows = async || {
         value(&s.destination, "SELECT COUNT(*) FROM d.t")

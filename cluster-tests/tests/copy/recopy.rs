@@ -65,7 +65,7 @@ async fn a_polled_source_is_copied_as_a_whole() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn tables_with_cascading_keys_go_together_and_others_stay() {
+async fn a_child_is_copied_without_its_parent_and_others_stay() {
     let scenario = scenario().await;
     let tables = [
         "CREATE TABLE d.items (id INT PRIMARY KEY, o INT, FOREIGN KEY (o) REFERENCES d.orders (id) ON DELETE CASCADE)",
@@ -94,7 +94,7 @@ async fn tables_with_cascading_keys_go_together_and_others_stay() {
     assert!(ends(1, &scenario, "project recopy p --table d.item --yes").contains("OMS-API-0002"));
     let asked = ends(2, &scenario, "project recopy p --table d.items");
     assert!(
-        asked.contains(&format!("2 tables (d.items, d.orders) {WILL_BE_EMPTIED}")),
+        asked.contains(&format!("1 table (d.items) {WILL_BE_EMPTIED}")),
         "{asked}"
     );
     ends(

@@ -458,7 +458,7 @@ async fn kills_around_statements_under_load_long() {
     println!("{} looks, {total} transfers", audit.looks);
 }
 
-/// A statement on a table that is being imported is not guessed about; a table that comes meanwhile is followed.
+/// A changed column of a table that is being imported is not guessed about; new tables and columns are followed.
 async fn during_import(change: bool) {
     let scenario = Scenario::start(ServerKind::MariaDb, ServerKind::MariaDb)
         .await
@@ -499,11 +499,19 @@ async fn during_import(change: bool) {
     )
     .await;
     if change {
-        run(&mut from, &["ALTER TABLE d.b ADD k INT FIRST"]).await;
+        run(&mut from, &["ALTER TABLE d.b MODIFY id BIGINT"]).await;
         let (code, message) = scenario.project.wait_failed(&scenario.node).await.unwrap();
         assert_eq!(code, "OMS-APPLY-0012", "{message}");
-        assert!(message.contains("ALTER TABLE d.b ADD k INT FIRST"), "{message}");
+        assert!(message.contains("ALTER TABLE d.b MODIFY id BIGINT"), "{message}");
     } else {
+        run(
+            &mut from,
+            &[
+                "ALTER TABLE d.b ADD k INT FIRST",
+                "UPDATE d.b SET k = id WHERE id % 7 = 0",
+            ],
+        )
+        .await;
         monitoring(&scenario).await;
         caught_up(&scenario).await;
         scenario

@@ -368,7 +368,7 @@ async fn a_rebuild_and_a_repair_delete_stale_rows_and_former_keys() {
     let project = launch(
         &bed,
         "keyed",
-        &format!("{FOLLOW}, databases: [shop]"),
+        &format!("{FOLLOW}, databases: [{{name: shop}}]"),
         "format: debezium, dialect: debezium_3",
     )
     .await;
@@ -380,7 +380,7 @@ async fn a_rebuild_and_a_repair_delete_stale_rows_and_former_keys() {
     .await;
     omsnode(&bed, "project rebuild keyed --table shop.t");
     project.wait_caught_up(&bed.node).await.unwrap();
-    assert!(project.verify(&bed.node).await.unwrap().consistent);
+    omsnode(&bed, "project verify keyed --wait");
     let sent = messages(&bed, "keyed");
     let operations: String = sent
         .iter()
@@ -398,6 +398,18 @@ async fn a_rebuild_and_a_repair_delete_stale_rows_and_former_keys() {
     )
     .await;
     project.wait_caught_up(&bed.node).await.unwrap();
-    assert_eq!(project.verify(&bed.node).await.unwrap().destination_only, 1);
+    bed.node
+        .client(&["project", "verify", "keyed", "--wait"])
+        .unwrap_err();
+    assert_eq!(
+        project
+            .get(&bed.node)
+            .await
+            .unwrap()
+            .verification
+            .unwrap()
+            .destination_only,
+        1
+    );
     omsnode(&bed, "project repair keyed --until verified --timeout 2m");
 }

@@ -199,3 +199,41 @@ async fn verification_survives_a_lost_shard(d: &mut Deployment) {
         0
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rebuild_uses_other_nodes_long() {
+    let d = Deployment::start(DeploymentOptions::default()).await.unwrap();
+    let setup = [
+        "CREATE DATABASE big".to_owned(),
+        format!(
+            "CREATE TABLE big.items (id INT PRIMARY KEY) SELECT seq id, REPEAT(MD5(seq), 32) body FROM big.seq_1_to_{ROWS}"
+        ),
+        "ANALYZE TABLE big.items".to_owned(),
+    ];
+    d.source.client().await.unwrap().run_all(&setup).await.unwrap();
+    let mut spec = d.spec(&["big"]);
+    spec.full = Some(FullOptions {
+        workers: 3,
+        ..Default::default()
+    });
+    d.launch(1, spec).await.unwrap();
+    let run = |words: &str| {
+        d.cluster
+            .node(1)
+            .client(&Vec::from_iter(words.split(' ')))
+            .unwrap()
+    };
+    run("project watch test --until verified");
+    run("project set test full.max_rows_per_second=500");
+    run("project rebuild test --table big.items --yes");
+    let shared = d.cluster.wait("a shard", async || {
+        let sync = d.cluster.component(1, "incr-sync").await?;
+        let log = d.cluster.component_log(1, &sync.id).await?;
+        ensure!(log.iter().any(|line| line.message.contains(SHARD_WORKS)));
+        Ok(())
+    });
+    shared.await.unwrap();
+    run("project set test full.max_rows_per_second=0");
+    run("project wait test");
+    assert_eq!(d.assert_equal("big", &["items"]).await.unwrap(), ROWS);
+}

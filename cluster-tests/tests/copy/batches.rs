@@ -286,3 +286,46 @@ async fn a_value_is_skipped_while_its_table_catches_up() {
     ends(0, &s, "project set p full.max_rows_per_second=0");
     shown(&s, "Incomplete", "d.orders").await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_added_table_follows_the_rules_of_its_project() {
+    let table = [
+        "CREATE DATABASE e",
+        "CREATE TABLE e.t (id INT PRIMARY KEY, v CHAR(3))",
+    ];
+    for (rules, own, rows) in [
+        (
+            "full: {on_existing_rows: ignore}",
+            "INSERT INTO e.t VALUES (1, 'own')",
+            "1own,2src,3new",
+        ),
+        ("conflicts: {winner: last_writer}", "DO 0", "1src,2src,3new"),
+        ("steps: {schema: true, incremental: true}", "DO 0", "3new"),
+    ] {
+        let s = scenario().await;
+        sql(
+            &s.source,
+            &[
+                table[0],
+                table[1],
+                "INSERT INTO e.t VALUES (1, 'src'), (2, 'src')",
+            ],
+        )
+        .await;
+        sql(&s.destination, &[table[0], table[1], own]).await;
+        let (code, said) = create(
+            &s,
+            &format!("databases: [d]\n{rules}"),
+            " --start --until monitoring",
+        );
+        assert_eq!(code, 0, "{said}");
+        ends(0, &s, "project objects add p --table e.t --watch --timeout 1m");
+        sql(&s.source, &["INSERT INTO e.t VALUES (3, 'new')"]).await;
+        ends(0, &s, "project wait p --timeout 1m");
+        assert_eq!(
+            value(&s.destination, "SELECT GROUP_CONCAT(id, v ORDER BY id) FROM e.t").await,
+            rows,
+            "{rules}"
+        );
+    }
+}

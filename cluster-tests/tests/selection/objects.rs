@@ -127,9 +127,8 @@ fn steps(project: &Project) -> String {
 }
 
 /// Tables with and without a key join under load on them and on what the project moves already; the node is killed while
-/// they are copied and at each step of the joining. With `ignore` the sub-project copies them, as it does below feature level 8.
+/// they are copied and at each step of the joining.
 async fn tables_join_under_load(destination: ServerKind, existing: OnExistingRows) {
-    let by_sub_project = existing == OnExistingRows::Ignore;
     let mut scenario = Scenario::start(ServerKind::MariaDb, destination).await.unwrap();
     let load_options = LoadOptions::default();
     Load::prepare(&scenario.source, &load_options, 2_000)
@@ -189,17 +188,15 @@ async fn tables_join_under_load(destination: ServerKind, existing: OnExistingRow
             .any(|s| s.kind() == StepKind::FullTransfer && s.state() != StepState::Init)
     };
     sub.wait(&scenario.node, "the copy", copying).await.unwrap();
-    if !by_sub_project {
-        project
-            .wait(&scenario.node, "the copy", is_copying)
-            .await
-            .unwrap();
-    }
+    project
+        .wait(&scenario.node, "the copy", is_copying)
+        .await
+        .unwrap();
     scenario.node.kill().unwrap();
     scenario.node.restart().await.unwrap();
     let mut now = project.get(&scenario.node).await.unwrap();
     assert_eq!(last(&now), ObjectChangeState::Running, "{:?}", now.changes);
-    assert_eq!(now.changes.last().unwrap().selected, !by_sub_project);
+    assert!(now.changes.last().unwrap().selected);
     hurry(&scenario.node, &sub.name).await;
     // At each step of the joining: what the project says is seen, and it dies.
     let mut seen = Vec::new();
@@ -207,8 +204,7 @@ async fn tables_join_under_load(destination: ServerKind, existing: OnExistingRow
         let change = now.changes.last().unwrap();
         assert!(change.error.is_none(), "{change:?}");
         let step = (change.phase(), now.table_states.first().map(|t| t.state()));
-        let joins = change.selected || change.state() == ObjectChangeState::Integrating;
-        if joins && !seen.contains(&step) {
+        if !seen.contains(&step) {
             seen.push(step);
             scenario.node.kill().unwrap();
             scenario.node.restart().await.unwrap();
@@ -263,7 +259,7 @@ async fn tables_join_mariadb_long() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn tables_join_by_hold_drain_and_join() {
+async fn tables_join_where_existing_rows_are_ignored() {
     Box::pin(tables_join_under_load(
         ServerKind::MariaDb,
         OnExistingRows::Ignore,

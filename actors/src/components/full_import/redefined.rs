@@ -9,7 +9,10 @@ use oms_proto::meta::TableRequest;
 
 use super::FullImport;
 use crate::{
-    definitions::{ddl_tables::affected_by, for_each_ddl},
+    definitions::{
+        ddl_tables::{added_columns, affected_by},
+        for_each_ddl,
+    },
     load_pairs_each,
     table_sync::fill::BatchFill,
 };
@@ -101,14 +104,22 @@ impl FullImport {
                 source,
                 Arc::new(TableMap::default().following_definitions()),
             );
+            let mut reindexed = BTreeSet::new();
             let scanning = for_each_ddl(&log, (start, &now), |ddl| {
                 let affected = affected_by(&ddl);
-                changed.extend(affected.changed.into_iter().chain(affected.dropped));
+                match added_columns(&ddl).is_some_and(|added| added.is_empty()) {
+                    true => reindexed.extend(affected.changed),
+                    false => changed.extend(affected.changed.into_iter().chain(affected.dropped)),
+                }
                 Ok(())
             });
             tokio::time::timeout(LOG_SCAN_TIMEOUT, scanning)
                 .await
                 .unwrap_or(Ok(()))?;
+            // A change of indexes or checks seldom stops a copy, so it counts only if no other explains the stop.
+            if tables.is_disjoint(&changed) {
+                changed = reindexed;
+            }
         }
         // Capture begins after schema migration, and has missed what changed in between.
         if let Some(check) = self

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use oms_testbed::Scenario;
+use oms_testbed::{Scenario, ServerKind};
 
 use crate::{
     ddl::table_states::{shown, until, value},
@@ -328,4 +328,23 @@ async fn an_added_table_follows_the_rules_of_its_project() {
             "{rules}"
         );
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_table_under_a_view_with_an_enum_is_rebuilt_at_oceanbase() {
+    let s = Scenario::start(ServerKind::MariaDb, ServerKind::SeekDb)
+        .await
+        .unwrap();
+    sql(
+        &s.source,
+        &[
+            "CREATE DATABASE d",
+            "CREATE TABLE d.t (id INT PRIMARY KEY, e ENUM('a', 'b')) SELECT 1 id, 'b' e",
+            "CREATE VIEW d.v AS SELECT id, e FROM d.t",
+        ],
+    )
+    .await;
+    launch(&s, FOLLOW);
+    ends(0, &s, "project rebuild p --table d.t --yes --until verified");
+    assert_eq!(value(&s.destination, "SELECT e FROM d.v").await, "b");
 }

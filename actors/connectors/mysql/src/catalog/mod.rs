@@ -21,7 +21,7 @@ pub use programs::{ProgramDefinition, StoredProgram, TRIGGER_GUARD};
 use mysql_async::{Conn, Params, Row, prelude::Queryable};
 use oms_core::{Failure, codes};
 
-use crate::connection::{Flavor, Side, failure};
+use crate::connection::{Flavor, Side, catalog_failure};
 
 /// Asks OceanBase for database and name of the tables that its tasks are about. Needs `SELECT ON oceanbase.*`.
 ///
@@ -54,7 +54,7 @@ impl<'c> Catalog<'c> {
         self.conn
             .exec::<Row, _, _>(query, params.into())
             .await
-            .map_err(|e| failure(e, side).context("reading definitions"))
+            .map_err(|e| catalog_failure(e, side).context("reading definitions"))
     }
 
     /// As [`Self::rows`], of the table of triggers or of events. A server without the table has none: OceanBase got both late.

@@ -14,7 +14,7 @@ use super::{
     column_type::{ColumnTypeInfo, parse},
     number, optional_text, quoted, text,
 };
-use crate::connection::{Flavor, Side, failure};
+use crate::connection::{Flavor, Side, catalog_failure, failure};
 
 /// Up to this many tables of a database are asked for one by one: MySQL 5.6 opens every table of a
 /// database for a query that does not name one by equality.
@@ -221,7 +221,7 @@ impl Catalog<'_> {
                 self.rows(&query.replace("datetime_precision", "0"), params.clone())
                     .await?
             }
-            rows => rows.map_err(|e| failure(e, self.side).context("reading definitions"))?,
+            rows => rows.map_err(|e| catalog_failure(e, self.side).context("reading definitions"))?,
         };
         for row in rows {
             let column = self.column(&row);

@@ -79,6 +79,18 @@ pub fn failure(error: Error, side: Side) -> Failure {
     }
 }
 
+/// [`failure`] for a query of the catalog. After DDL on its table, a view with an ENUM column fails seekdb's
+/// `information_schema.columns` with 1210, and that query has the view compiled in the background.
+pub fn catalog_failure(error: Error, side: Side) -> Failure {
+    let is_stale_view =
+        matches!(&error, Error::Server(e) if e.code == 1210 && e.message.starts_with("Invalid argument"));
+    let failed = failure(error, side);
+    match is_stale_view {
+        true => Failure::new(ErrorClass::Transient.code(side), failed.detail()).with_fields_of(&failed),
+        false => failed,
+    }
+}
+
 /// Messages that quote row values: only their number and a neutral text may be shown.
 fn quotes_values(code: u16) -> Option<&'static str> {
     Some(match code {

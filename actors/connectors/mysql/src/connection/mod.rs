@@ -15,8 +15,8 @@ mod start_time;
 
 pub use crate::wire::tls_configuration;
 pub use endpoint::{Endpoint, Side, TlsMode};
-pub use failure::failure;
 pub(crate) use failure::{ErrorClass, io_meaning};
+pub use failure::{catalog_failure, failure};
 pub use identity::identity;
 pub(crate) use identity::{PROCESS_IDENTITY, process_query, read_identity};
 pub(crate) use idle::{ConnectionLease, IdleSlot, ReusableConnection};

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use mysql_async::prelude::Queryable as _;
 use oms_core::{ColumnType, Failure, TableName, TableSchema};
-use oms_mysql::connection::failure;
+use oms_mysql::connection::catalog_failure;
 use oms_schema::{
     ColumnDefinition, DefaultValue, SchemaDifference, TableDefinition, compatible, differences,
 };
@@ -49,7 +49,7 @@ pub(super) async fn defaults(
             .conn
             .exec::<mysql_async::Row, _, _>(QUERY, (database,))
             .await;
-        let rows = rows.map_err(|e| failure(e, server.side).context("reading defaults"))?;
+        let rows = rows.map_err(|e| catalog_failure(e, server.side).context("reading defaults"))?;
         for row in rows {
             let Ok((table, column, value, extra)) = mysql_async::from_row_opt::<DefaultRow>(row) else {
                 continue;

@@ -6,7 +6,7 @@ use mysql_async::{Conn, prelude::Queryable as _};
 use oms_core::{CapturedTables, Failure, ScnPosition, TableName, codes};
 use oms_mysql::{
     catalog::SYSTEM_DATABASES,
-    connection::{Side, failure},
+    connection::{Side, catalog_failure},
 };
 
 use super::{scn, selection};
@@ -150,7 +150,7 @@ pub(super) async fn columns(
 }
 
 fn at_source(e: mysql_async::Error) -> Failure {
-    failure(e, Side::Source).context("what the tables are like")
+    catalog_failure(e, Side::Source).context("what the tables are like")
 }
 
 /// The predicate of SQL for the names of the databases; `None` if there is none.

@@ -207,8 +207,18 @@ impl LifeCycleRun<'_> {
         if !self.source_ddl.is_empty() {
             let present = tables(self.destination.database()?).await?;
             for table in present {
-                self.at_destination(&format!("DROP TABLE IF EXISTS {}", table.name))
-                    .await?;
+                // OceanBase refuses this while the task of a replicated ALTER still runs.
+                let (statement, began) = (
+                    format!("DROP TABLE IF EXISTS {}", table.name),
+                    std::time::Instant::now(),
+                );
+                while let Err(refused) = self.at_destination(&statement).await {
+                    ensure!(
+                        refused.to_string().contains("ERROR 1235") && began.elapsed().as_secs() < 90,
+                        refused
+                    );
+                    tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+                }
             }
         }
         self.causes.insert(StopCause::LogSkipped);

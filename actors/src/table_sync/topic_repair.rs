@@ -95,7 +95,8 @@ impl TableWorker {
         // A claim creates the topics of new tables.
         drop(fill.claim(pairs.clone()).await?);
         let (cleared, mut truncated) = (fill.delete_stale_rows(&pairs).await?, self.record.rebuilt());
-        truncated.retain(|table| !cleared.contains(&table.names.source));
+        // A consumer that applies RENAME has rows whose messages name another table, and those get no deletes.
+        truncated.retain(|table| fill.settings.removals.statements || !cleared.contains(&table.names.source));
         self.announce(&*fill.claim(Arc::default()).await?, &truncated)
             .await?;
         Box::pin(self.states.report_copied_topics(&self.record, &cleared)).await

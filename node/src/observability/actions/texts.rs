@@ -194,8 +194,8 @@ fn templates(action: &Action, to_queue: bool) -> (Template, Template) {
         A::Recopy(_) | A::Rebuild(_) if to_queue => (
             ("Send the rows again", "重新发送数据"),
             (
-                "All rows of {0} are sent again. Stale rows get deletes or, where that is impossible, a TRUNCATE message if the format has one. Changes of these rows that were not sent yet are skipped.",
-                "重新发送 {0} 的所有行。过期的行会收到删除消息；无法做到时，若消息格式支持则发送 TRUNCATE 消息。这些行尚未发送的变更将被跳过。",
+                "All rows of {0} are sent again. Stale rows get deletes where that is possible, and a TRUNCATE message may precede the rows. Changes of these rows that were not sent yet are skipped.",
+                "重新发送 {0} 的所有行。过期的行会尽可能收到删除消息，发送各行之前可能先发送 TRUNCATE 消息。这些行尚未发送的变更将被跳过。",
             ),
         ),
         A::Repair(_) => (

@@ -19,7 +19,7 @@ use oms_core::{
     Claim, Column, Failure, LoggedDdl, Position, RecordReader, Sink, TableName, TablePair, TableSchema,
     Watermark, codes,
 };
-use oms_schema::{DdlStatement, OTHER_FILL_TIME, StatementContext, constant_default};
+use oms_schema::{DdlStatement, StatementContext, constant_default};
 use oms_transform::MergedSource;
 use parking_lot::Mutex;
 
@@ -467,19 +467,23 @@ impl DdlReplicator {
                 DdlAction::Refuse { code, reason } => {
                     return Box::pin(self.refuse(entry, &code, reason)).await;
                 }
-                DdlAction::Execute { steps, notes } => {
+                DdlAction::Execute {
+                    steps,
+                    notes,
+                    is_inexact,
+                } => {
                     if let Some(reason) = self.journal_obstacle(&entry, &verdict.concerned)? {
                         let code = codes::apply::DDL_WITHOUT_JOURNAL_KEY.as_str();
                         return Err(Box::pin(self.wait(entry, code, reason)).await);
                     }
-                    if let Some(note) = notes.iter().find(|note| note.contains(OTHER_FILL_TIME))
+                    if is_inexact
                         && let Some(states) = &self.parts.table_states
                         && Box::pin(states.rebuild_obstacle(&verdict.concerned))
                             .await?
                             .is_none()
                     {
                         let code = codes::schema::CONSTRUCT_NOT_SUPPORTED.as_str();
-                        return Box::pin(self.refuse(entry, code, note.clone())).await;
+                        return Box::pin(self.refuse(entry, code, notes.join("; "))).await;
                     }
                     entry.steps = steps;
                     entry.notes = notes;

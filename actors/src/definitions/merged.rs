@@ -33,6 +33,7 @@ fn pass_action(why: &str) -> DdlAction {
     DdlAction::Execute {
         steps: Vec::new(),
         notes: vec![why.to_owned()],
+        is_inexact: false,
     }
 }
 

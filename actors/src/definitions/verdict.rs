@@ -11,7 +11,7 @@ use oms_core::{
     table_rules::{KeyProblem, NamePair, key_problems, name_collisions},
 };
 use oms_schema::{
-    AlterClause, ConvertOptions, DdlOutcome, DdlRequest, DdlSelection, DdlStatement, DestinationTraits,
+    AlterClause, ConvertOptions, DdlOutcome, DdlRequest, DdlSelection, DdlStatement, DestinationTraits, Loss,
     OtherStatementKind, SchemaTracker, StatementContext, convert_ddl,
 };
 
@@ -52,6 +52,8 @@ pub(super) enum DdlAction {
     Execute {
         steps: Vec<EntryStep>,
         notes: Vec<String>,
+        /// The steps give existing rows other values than the source has.
+        is_inexact: bool,
     },
     /// It cannot be carried over.
     Refuse { code: String, reason: String },
@@ -223,12 +225,17 @@ impl DdlPlanner {
                     DdlAction::Execute {
                         steps: vec![EntryStep::verbatim(&ddl.statement)],
                         notes: Vec::new(),
+                        is_inexact: false,
                     }
                 }
             }
             DdlOutcome::Nothing(why) | DdlOutcome::Ignored(why) => DdlAction::Pass(why),
             DdlOutcome::Unsupported(refusal) => refuse(refusal.code.as_str(), refusal.reason),
             DdlOutcome::Converted => DdlAction::Execute {
+                is_inexact: converted
+                    .notes
+                    .iter()
+                    .any(|note| note.loss == Some(Loss::FillTime)),
                 steps: converted.steps.into_iter().map(EntryStep::from).collect(),
                 notes: converted
                     .notes

@@ -34,9 +34,6 @@ const BATCH_BYTES: usize = 1 << 20;
 const KEYLESS_ROWS: u64 = 100_000;
 /// The least share of the budget for one table.
 const MIN_TIME_SHARE: Duration = Duration::from_secs(1);
-/// The phrases by which conversion notes warn of values.
-const STOP_PHRASES: [&str; 2] = ["stop the project", "stops the project"];
-const COLLISION_PHRASE: &str = "may collide";
 
 /// The columns and keys of a table that are at risk, and what was found in them.
 struct TableScan {
@@ -179,12 +176,14 @@ impl ValueScan<'_> {
                 continue;
             };
             let renamed = shapes.get(&mapping.source).map(|shape| shape.renamed.as_slice());
-            let warns = |column: &str, phrase: &str| {
+            let warns = |column: &str| {
                 let origin = renamed.unwrap_or_default().iter().find(|(_, to)| to == column);
                 let origin = origin.map_or(column, |(from, _)| from.as_str());
                 let part = format!("column {}", oms_sql::quote_identifier(origin));
                 let mut notes = object.iter().flat_map(|object| &object.conversions);
-                notes.any(|note| note.part == part && note.what.contains(phrase))
+                notes.any(|note| {
+                    note.part == part && note.severity() == oms_proto::v1::ConversionSeverity::Lossy
+                })
             };
             let narrower: BTreeSet<String> = compatible(&table, &wanted)
                 .into_iter()
@@ -201,7 +200,7 @@ impl ValueScan<'_> {
                         let is_text = from.ty.charset().is_some() || from.ty == ColumnType::Json;
                         let is_at_risk = narrower.contains(&from.name)
                             || has_unchecked_text && is_text
-                            || STOP_PHRASES.iter().any(|phrase| warns(&from.name, phrase))
+                            || warns(&from.name)
                             || is_other_product && rule.has_hidden_limits();
                         columns.extend(is_at_risk.then_some((at, rule)));
                     }
@@ -216,7 +215,7 @@ impl ValueScan<'_> {
                     .parts
                     .iter()
                     .filter_map(|part| wanted.columns.get(part.column?));
-                if parts.any(|column| warns(&column.name, COLLISION_PHRASE)) {
+                if parts.any(|column| warns(&column.name)) {
                     match KeyCollisions::new(key, &table, &wanted) {
                         Some(collisions) => keys.push(collisions),
                         None => report_unread(

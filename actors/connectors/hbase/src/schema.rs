@@ -175,6 +175,7 @@ fn table(
         from,
         to: String::new(),
         lossy: true,
+        loss: None,
     };
     let mut notes = Vec::new();
     let sets_attributes = has_obkv && options.create_table.is_empty();

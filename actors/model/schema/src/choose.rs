@@ -96,6 +96,7 @@ fn note(object: String, why: &str, lossy: bool) -> ConversionNote {
         from: "is there".to_owned(),
         to: String::new(),
         lossy,
+        loss: None,
     }
 }
 

@@ -36,12 +36,12 @@ pub use constant_default::constant_default;
 pub use construct::Construct;
 pub use convert::{
     CharsetRules, CheckPolicy, ConversionNote, ConversionOutcome, ConversionRefusal, ConvertOptions,
-    ConvertedObject, DEFERRABLE_KEY, DestinationStatement, ForeignKeyPolicy, IndexPolicy, LIMITED_TEXT_NOTE,
+    ConvertedObject, DEFERRABLE_KEY, DestinationStatement, ForeignKeyPolicy, IndexPolicy, Loss,
     NOT_NULL_CHECK_PREFIX, NoteSeverity, convert_database, convert_table, convert_view,
 };
 pub use convert_ddl::{
     ConvertedDdl, DdlOutcome, DdlPart, DdlPostcondition, DdlRequest, DdlSelection, DdlSession, DdlStep,
-    OTHER_FILL_TIME, convert_ddl,
+    convert_ddl,
 };
 pub use definition::{
     CheckDefinition, ColumnDefinition, DataType, DatabaseDefinition, DefaultValue, ForeignKeyDefinition,

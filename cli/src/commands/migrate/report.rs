@@ -101,8 +101,9 @@ impl ClosingReport {
         let mut losses: BTreeMap<(bool, &str), Vec<String>> = BTreeMap::new();
         let mut lacks_definers = false;
         for object in objects.iter().filter(is_created) {
+            lacks_definers |=
+                object.kind() == ObjectKind::View && object.source_definition.contains("DEFINER=");
             for conversion in &object.conversions {
-                lacks_definers |= conversion.part == "view" && conversion.what == "definer";
                 let is_kept = match conversion.severity() {
                     ConversionSeverity::Lossy => true,
                     ConversionSeverity::NotMoved => false,

@@ -1,7 +1,7 @@
 //! Translates a column's type and default to MySQL.
 
 use oms_core::{RowBuilder, Value};
-use oms_schema::{ColumnDefinition, DataType, DefaultValue};
+use oms_schema::{ColumnDefinition, DataType, DefaultValue, Loss};
 
 use super::{SelectedTables, column_types::default_type, expression, notes::ConversionNotes, tokens};
 use crate::{
@@ -40,11 +40,12 @@ pub(super) fn translate(
     let collation = collation(selected, table, column);
     if collation == Some(IGNORES_ACCENTS) {
         let what = "collation; comparisons ignore accents too, and unique keys only case";
-        notes.weakened(&label, what, &column.declared, IGNORES_ACCENTS);
+        notes.loses(Loss::Accents, &label, what, &column.declared, IGNORES_ACCENTS);
     } else if let Some(collation) = collation {
         notes.changed(&label, "collation", &column.declared, collation);
     } else if column.folds {
-        notes.weakened(
+        notes.loses(
+            Loss::CaseInsensitive,
             &label,
             "collation; values are compared by their bytes",
             &column.declared,
@@ -60,7 +61,13 @@ pub(super) fn translate(
             .or_else(|| computed_default(&column.ty.kind, text).filter(|_| selected.options.keeps_behaviour))
     });
     match (given, &default) {
-        (Some(text), None) => notes.lost(&label, "default that cannot be translated", text),
+        (Some(text), None) => notes.loses(
+            Loss::Default,
+            &label,
+            "default that cannot be translated",
+            text,
+            "",
+        ),
         (Some(text), Some(DefaultValue::Expression(sql))) if sql == "uuid()" => notes.weakened(
             &label,
             "default; the UUIDs are of version 1, not random",

@@ -1,6 +1,6 @@
 //! Translates check constraints and foreign keys to MySQL.
 
-use oms_schema::{CheckDefinition, DataType, ForeignKeyDefinition, ReferenceAction};
+use oms_schema::{CheckDefinition, DataType, ForeignKeyDefinition, Loss, ReferenceAction};
 use oms_sql::quote_identifier;
 
 use super::{
@@ -44,10 +44,12 @@ pub(super) fn checks(
                 expression,
                 enforced: true,
             }),
-            None => notes.lost(
+            None => notes.loses(
+                Loss::Check,
                 &label,
                 "constraint that cannot be translated; nothing enforces it",
                 &constraint.definition,
+                "",
             ),
         }
     }
@@ -67,10 +69,11 @@ pub(super) fn foreign_keys(
     {
         let label = format!("foreign key {}", quote_identifier(&key.name));
         match foreign_key(selected, types, table, key) {
-            Err(why) => notes.lost(&label, why, &key.definition),
+            Err(why) => notes.loses(Loss::ForeignKey, &label, why, &key.definition, ""),
             Ok(translated) => {
                 if key.definition.contains(" DEFERRABLE") {
-                    notes.weakened(
+                    notes.loses(
+                        Loss::DeferredForeignKey,
                         &label,
                         "deferrable foreign key",
                         &key.definition,
@@ -79,7 +82,13 @@ pub(super) fn foreign_keys(
                 }
                 // With one column both kinds of match are the same.
                 if key.definition.contains(" MATCH FULL") && key.columns.len() > 1 {
-                    notes.weakened(&label, "MATCH FULL", &key.definition, "MATCH SIMPLE");
+                    notes.loses(
+                        Loss::MatchFull,
+                        &label,
+                        "MATCH FULL",
+                        &key.definition,
+                        "MATCH SIMPLE",
+                    );
                 }
                 keys.push(translated);
             }

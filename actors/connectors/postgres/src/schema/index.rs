@@ -1,6 +1,6 @@
 //! Translates an index to MySQL.
 
-use oms_schema::{DataType, IndexDefinition, IndexKind, IndexPart, IndexPartKey, TableDefinition};
+use oms_schema::{DataType, IndexDefinition, IndexKind, IndexPart, IndexPartKey, Loss, TableDefinition};
 
 use super::{
     expression::{self, ExpressionColumns},
@@ -34,11 +34,17 @@ pub(super) fn translate(
         } else {
             "index that cannot be translated"
         };
-        notes.lost(&label, what, &index.definition);
+        notes.loses(
+            index.is_unique.then_some(Loss::Unique),
+            &label,
+            what,
+            &index.definition,
+            "",
+        );
         return None;
     };
     if index.is_unique && !is_key {
-        notes.weakened(&label, "unique index that is partial, deferrable, or over an expression, a generated column or an inexact type; nothing enforces it", &index.definition, "an index that is not unique");
+        notes.loses(Loss::Unique, &label, "unique index that is partial, deferrable, or over an expression, a generated column or an inexact type; nothing enforces it", &index.definition, "an index that is not unique");
     } else if index.is_partial || index.method != "btree" {
         notes.changed(&label, "index", &index.definition, "a B-tree over all rows");
     }

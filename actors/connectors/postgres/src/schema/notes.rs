@@ -1,6 +1,6 @@
 //! Collects the conversion notes of a schema translation.
 
-use oms_schema::ConversionNote;
+use oms_schema::{ConversionNote, Loss};
 
 use crate::catalog::Behaviour;
 
@@ -15,6 +15,7 @@ impl ConversionNotes {
             from: from.to_owned(),
             to: to.to_owned(),
             lossy,
+            loss: None,
         });
     }
 
@@ -33,27 +34,59 @@ impl ConversionNotes {
         self.add(object, what, (from, ""), true);
     }
 
+    /// An application may notice the change. `to` is empty if the part is left out.
+    pub(super) fn loses(
+        &mut self,
+        loss: impl Into<Option<Loss>>,
+        object: &str,
+        what: &str,
+        from: &str,
+        to: &str,
+    ) {
+        self.weakened(object, what, from, to);
+        if let Some(note) = self.0.last_mut() {
+            note.loss = loss.into();
+        }
+    }
+
     /// The destination has nothing like it.
     pub(super) fn lost_behaviour(&mut self, behaviour: &Behaviour) {
         let (name, from) = (oms_sql::quote_identifier(&behaviour.name), &behaviour.definition);
         match behaviour.kind.as_str() {
-            "row-security" => self.lost("table", "row-level security; every account finds all rows", from),
-            "policy" => self.lost(
+            "row-security" => self.loses(
+                Loss::RowSecurity,
+                "table",
+                "row-level security; every account finds all rows",
+                from,
+                "",
+            ),
+            "policy" => self.loses(
+                Loss::Policy,
                 &format!("policy {name}"),
                 "row-level policy; nothing enforces it",
                 from,
+                "",
             ),
-            "nulls" => self.weakened(
+            "nulls" => self.loses(
+                Loss::EqualNulls,
                 &format!("key {name}"),
                 "unique index with NULLS NOT DISTINCT",
                 from,
                 "rows with NULL may repeat",
             ),
-            "view-security" => self.weakened("view", "whose rights it reads with", from, "DEFINER"),
-            _ => self.lost(
+            "view-security" => self.loses(
+                Loss::ViewSecurity,
+                "view",
+                "whose rights it reads with",
+                from,
+                "DEFINER",
+            ),
+            _ => self.loses(
+                Loss::Rule,
                 &format!("rule {name}"),
                 "rule; statements are not rewritten",
                 from,
+                "",
             ),
         }
     }

@@ -1,6 +1,8 @@
 //! Translates a table definition to MySQL.
 
-use oms_schema::{ConversionNote, GeneratedColumn, IndexKind, IndexPartKey, TableDefinition, TableOptions};
+use oms_schema::{
+    ConversionNote, GeneratedColumn, IndexKind, IndexPartKey, Loss, TableDefinition, TableOptions,
+};
 
 use super::{
     SelectedTables, column,
@@ -68,7 +70,7 @@ pub(super) fn translate(
                 if expression.is_none() {
                     let what = "generated column whose expression cannot be translated; it gets the source's values, and nothing \
                                 computes it after the switchover";
-                    notes.lost(&column::label(attribute), what, text);
+                    notes.loses(Loss::Generated, &column::label(attribute), what, text, "");
                 }
                 expression.map(|expression| GeneratedColumn {
                     expression: rounded(expression, &attribute.ty.kind),
@@ -78,10 +80,12 @@ pub(super) fn translate(
             (Some(kept), Some(text)) => {
                 let Some(expression) = expression::generated_before_level_8(text, attribute, &readable)
                 else {
-                    notes.lost(
+                    notes.loses(
+                        Loss::Generated,
                         &column::label(attribute),
                         "generated column whose expression cannot be translated",
                         text,
+                        "",
                     );
                     continue;
                 };
@@ -159,10 +163,12 @@ fn auto_increment(attribute: &Attribute, definition: &mut TableDefinition, notes
                 "AUTO_INCREMENT",
             );
         }
-        None => notes.lost(
+        None => notes.loses(
+            Loss::Default,
             &label,
             "default from a sequence; only one integer column that begins a key can be AUTO_INCREMENT",
             from,
+            "",
         ),
     }
 }

@@ -6,7 +6,7 @@
 use oms_core::GeneratedKind;
 use oms_schema::{
     ColumnDefinition, DEFERRABLE_KEY, DataType, Flavor, GeneratedColumn, IndexDefinition, IndexKind,
-    IndexPart, IndexPartKey, TableDefinition,
+    IndexPart, IndexPartKey, Loss, TableDefinition,
 };
 use oms_sql::quote_identifier;
 
@@ -73,7 +73,13 @@ pub(super) fn translate(
     let Some(parts) = parts(selected, table, index, definition, equates_nulls) else {
         if is_key && equates_nulls {
             let what = "unique index with NULLS NOT DISTINCT";
-            notes.weakened(&label, what, &index.definition, "rows with NULL may repeat");
+            notes.loses(
+                Loss::EqualNulls,
+                &label,
+                what,
+                &index.definition,
+                "rows with NULL may repeat",
+            );
         }
         return None;
     };
@@ -96,7 +102,7 @@ pub(super) fn translate(
     indexes.push(key);
     if index.is_deferrable {
         let to = "checked for each row, so that no statement can swap two values";
-        notes.weakened(&label, "deferrable key", &index.definition, to);
+        notes.loses(Loss::Deferrable, &label, "deferrable key", &index.definition, to);
     } else {
         notes.changed(
             &label,

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use oms_core::{Failure, TableName, codes};
-use oms_schema::{ConversionNote, ObjectError};
+use oms_schema::{ConversionNote, Loss, ObjectError};
 
 use super::{
     SelectedTables,
@@ -184,13 +184,13 @@ pub(super) async fn translate(
                 {
                     notes.changed("view", &what, from, to);
                 } else {
-                    notes.weakened("view", &what, from, to);
+                    notes.loses(Loss::ViewResult, "view", &what, from, to);
                 }
             }
             Ok(format!("CREATE VIEW {} AS {}", view.name, translated.query))
         }
         Err(what) => {
-            notes.lost("view", &what, &source.text);
+            notes.loses(Loss::View, "view", &what, &source.text, "");
             Err(ObjectError::new(codes::schema::CONSTRUCT_NOT_SUPPORTED, what))
         }
     };

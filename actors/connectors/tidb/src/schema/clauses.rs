@@ -1,6 +1,6 @@
 //! Translates the TiDB-specific clauses of `SHOW CREATE` output to MySQL's SQL.
 
-use oms_schema::ConversionNote;
+use oms_schema::{ConversionNote, Loss};
 use oms_sql::{EscapeMode, unquote};
 
 /// A DDL statement translated to MySQL's SQL.
@@ -29,6 +29,7 @@ impl TranslatedDdl {
             from: from.to_owned(),
             to: to.to_owned(),
             lossy,
+            loss: from.starts_with("TTL=").then_some(Loss::Expiry),
         });
     }
 

@@ -4,7 +4,9 @@ use oms_core::codes;
 
 use super::{
     charset::{MappedCharset, grows},
-    default_trigger, expression, native_default,
+    default_trigger, expression,
+    loss::Loss,
+    native_default,
     report::ConversionReport,
     table::ConversionContext,
 };
@@ -286,7 +288,13 @@ fn default(
                 report.changed(label, "default", &text, format!("({text})"));
                 Some(DefaultValue::Expression(text))
             } else {
-                report.lost(label, "default of a column that can have none", text);
+                report.loses(
+                    Loss::Default,
+                    label,
+                    "default of a column that can have none",
+                    text,
+                    "",
+                );
                 None
             }
         }
@@ -345,14 +353,20 @@ fn expression_default(
         return Some(DefaultValue::Now(fraction));
     }
     if new.ty.is_large() && !supports.expression_default_on_large {
-        report.lost(label, "default of a column that can have none", text);
+        report.loses(
+            Loss::Default,
+            label,
+            "default of a column that can have none",
+            text,
+            "",
+        );
         return None;
     }
     if !new.ty.is_large() && !supports.expression_defaults {
         let literal = syntax::as_literal(text);
         match literal {
             Some(_) => report.changed(label, "default", format!("({text})"), text),
-            None => report.lost(label, "default that is an expression", text),
+            None => report.loses(Loss::Default, label, "default that is an expression", text, ""),
         }
         return literal;
     }
@@ -361,20 +375,28 @@ fn expression_default(
         .iter()
         .find(|f| syntax::has_function(text, f))
     {
-        report.lost(label, &format!("default with {function}()"), text);
+        report.loses(
+            Loss::Default,
+            label,
+            &format!("default with {function}()"),
+            text,
+            "",
+        );
         return None;
     }
     if work.destination.flavor == Flavor::OceanBase
         && syntax::replace_columns(text, &|name| work.table.column(name).map(|_| String::new())) != text
     {
-        report.lost(label, "default that reads a column", text);
+        report.loses(Loss::Default, label, "default that reads a column", text, "");
         return None;
     }
     let Some(adapted) = expression::adapt(text, work.destination) else {
-        report.lost(
+        report.loses(
+            Loss::Default,
             label,
             "default with a text in a character set the destination lacks",
             text,
+            "",
         );
         return None;
     };

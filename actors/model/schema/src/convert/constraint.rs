@@ -1,6 +1,8 @@
 //! Converts CHECK constraints and foreign keys for the destination.
 
-use super::{NOT_NULL_CHECK_PREFIX, expression, report::ConversionReport, table::ConversionContext};
+use super::{
+    NOT_NULL_CHECK_PREFIX, expression, loss::Loss, report::ConversionReport, table::ConversionContext,
+};
 use crate::{CheckDefinition, Flavor, ForeignKeyDefinition, ReferenceAction, TableName, syntax};
 
 /// `None` if it is left out.
@@ -31,16 +33,24 @@ pub(super) fn check(
         return None;
     }
     if !supports.checks {
-        report.lost(&label, "check; the destination enforces none", &check.expression);
+        report.loses(
+            Loss::Check,
+            &label,
+            "check; the destination enforces none",
+            &check.expression,
+            "",
+        );
         return None;
     }
     match expression::adapt(&check.expression, work.destination) {
         Some(adapted) => new.expression = adapted,
         None => {
-            report.lost(
+            report.loses(
+                Loss::Check,
                 &label,
                 "a text in a character set the destination lacks",
                 &check.expression,
+                "",
             );
             return None;
         }
@@ -68,10 +78,12 @@ pub(super) fn foreign_key(
     let label = format!("foreign key {}", syntax::identifier(&key.name));
     let uses_default = [key.on_delete, key.on_update].contains(&Some(ReferenceAction::SetDefault));
     if uses_default && !work.destination.supports.foreign_key_set_default {
-        report.lost(
+        report.loses(
+            Loss::ForeignKey,
             &label,
             "foreign key with SET DEFAULT",
             crate::definition::foreign_key_clause(key),
+            "",
         );
         return None;
     }

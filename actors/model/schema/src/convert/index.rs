@@ -1,6 +1,6 @@
 //! Converts index definitions for the destination.
 
-use super::{expression, key_length, report::ConversionReport, table::ConversionContext};
+use super::{expression, key_length, loss::Loss, report::ConversionReport, table::ConversionContext};
 use crate::{
     DataType, IndexAlgorithm, IndexDefinition, IndexKind, IndexPart, IndexPartKey, TableDefinition, syntax,
 };
@@ -147,10 +147,12 @@ fn unique_over_large(
             "{label} over whole TEXT or BLOB columns is what identifies the rows"
         ));
     } else {
-        report.lost(
+        report.loses(
+            Loss::Unique,
             label,
             "unique key over whole TEXT or BLOB columns",
             clause(work, index),
+            "",
         );
     }
     None
@@ -177,7 +179,7 @@ fn expressions(
     report: &mut ConversionReport,
 ) -> bool {
     let supports = &work.destination.supports;
-    let original = clause(work, new);
+    let (original, loss) = (clause(work, new), new.is_unique().then_some(Loss::Unique));
     for part in &mut new.parts {
         let IndexPartKey::Expression(text) = &mut part.key else {
             continue;
@@ -189,16 +191,18 @@ fn expressions(
             supports.functional_indexes
         };
         if !known {
-            report.lost(label, "key over an expression", original);
+            report.loses(loss, label, "key over an expression", original, "");
             return false;
         }
         match expression::adapt(text, work.destination) {
             Some(adapted) => *text = adapted,
             None => {
-                report.lost(
+                report.loses(
+                    loss,
                     label,
                     "key over a text in a character set the destination lacks",
                     original,
+                    "",
                 );
                 return false;
             }

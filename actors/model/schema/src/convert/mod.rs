@@ -10,6 +10,7 @@ mod engine;
 mod expression;
 mod index;
 mod key_length;
+mod loss;
 mod native_default;
 mod partition;
 mod repeated_expression;
@@ -30,7 +31,7 @@ pub use database::convert_database;
 pub use default_trigger::NOT_NULL_CHECK_PREFIX;
 pub(crate) use divergence::{BYTE_FUNCTIONS, Divergence, DivergenceFinder};
 pub(crate) use index::is_multivalued;
-pub use native_default::LIMITED_TEXT_NOTE;
+pub use loss::Loss;
 pub use table::convert_table;
 pub(crate) use table::{convert_existing_table, write_statements};
 pub use time_zone::DEFERRABLE_KEY;
@@ -63,6 +64,9 @@ pub struct ConversionNote {
     /// Whether something that could matter is lost: a rule that is no longer enforced, a default
     /// that is no longer filled in, keys that may collide.
     pub lossy: bool,
+    /// The lost behaviour, if something acts on it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub loss: Option<Loss>,
 }
 
 /// How much a conversion affects a part of an object, ordered from harmless to worst.

@@ -2,11 +2,8 @@
 
 use oms_core::ColumnType;
 
-use super::{report::ConversionReport, table::ConversionContext};
+use super::{loss::Loss, report::ConversionReport, table::ConversionContext};
 use crate::{ColumnDefinition, DataType, DefaultValue, DestinationTraits, Flavor, TableName, syntax};
-
-/// The note of a column that holds less than at the source.
-pub const LIMITED_TEXT_NOTE: &str = "type, to keep its default; a longer value is refused";
 
 /// The characters that such columns of one table share. It is the longest VARCHAR.
 const SHARED_LENGTH: u32 = 262_144;
@@ -103,7 +100,13 @@ pub(super) fn convert(
     };
     let (from, to) = (column.ty.to_string(), ty.to_string());
     match Some(length) < capacity(column) {
-        true => report.weakened(label, LIMITED_TEXT_NOTE, from, to),
+        true => report.loses(
+            Loss::TextLength,
+            label,
+            "type, to keep its default; a longer value is refused",
+            from,
+            to,
+        ),
         false => report.changed(label, "type, to keep its default", from, to),
     }
     column.default = constant_default(column).or(column.default.take());

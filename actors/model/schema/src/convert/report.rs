@@ -2,7 +2,7 @@
 
 use oms_core::{ErrorCode, codes};
 
-use super::{ConversionNote, ConversionOutcome, ConversionRefusal};
+use super::{ConversionNote, ConversionOutcome, ConversionRefusal, loss::Loss};
 
 /// Accumulates the notes and refusals of one conversion.
 #[derive(Default)]
@@ -27,6 +27,7 @@ impl ConversionReport {
             from: from.into(),
             to: to.into(),
             lossy,
+            loss: None,
         });
     }
 
@@ -60,6 +61,21 @@ impl ConversionReport {
     /// Something that could matter was left out.
     pub(super) fn lost(&mut self, object: &str, what: &str, from: impl Into<String>) {
         self.note(object, what, from, "", true);
+    }
+
+    /// An application may notice the change. `to` is empty if the part is left out.
+    pub(super) fn loses(
+        &mut self,
+        loss: impl Into<Option<Loss>>,
+        object: &str,
+        what: &str,
+        from: impl Into<String>,
+        to: impl Into<String>,
+    ) {
+        self.weakened(object, what, from, to);
+        if let Some(note) = self.notes.last_mut() {
+            note.loss = loss.into();
+        }
     }
 
     /// Something stays as it is and is worth knowing.

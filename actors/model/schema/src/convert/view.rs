@@ -2,7 +2,9 @@
 
 use oms_core::{ObjectKind, ObjectName};
 
-use super::{ConvertOptions, ConvertedObject, DestinationStatement, expression, report::ConversionReport};
+use super::{
+    ConvertOptions, ConvertedObject, DestinationStatement, expression, loss::Loss, report::ConversionReport,
+};
 use crate::{DestinationTraits, SchemaError, TableName, ViewCheck, ViewDefinition, syntax};
 
 /// Converts a view of a source database. All tables in it are named in full.
@@ -49,7 +51,13 @@ pub(crate) fn convert_view_as(
             // With a definer's rights, anyone who may read the view would read with the migrating account's.
             sql.push_str(" SQL SECURITY INVOKER");
         } else {
-            report.weakened("view", "whose rights it reads with", "INVOKER", "DEFINER");
+            report.loses(
+                Loss::ViewSecurity,
+                "view",
+                "whose rights it reads with",
+                "INVOKER",
+                "DEFINER",
+            );
         }
     }
     sql.push_str(&format!(" VIEW {name}"));

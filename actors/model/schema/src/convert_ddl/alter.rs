@@ -264,6 +264,7 @@ fn left_out(clause: &AlterClause, why: &str) -> ConversionNote {
         from: clause.to_string(),
         to: String::new(),
         lossy: false,
+        loss: None,
     }
 }
 

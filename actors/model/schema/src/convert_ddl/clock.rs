@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use super::{DdlPart, DdlRequest, DdlStep};
 use crate::{
-    ColumnDefinition, ConversionNote, DataType, DefaultValue, Flavor, definition::column_clause,
+    ColumnDefinition, ConversionNote, DataType, DefaultValue, Flavor, Loss, definition::column_clause,
     statement::time_text, syntax,
 };
 
@@ -22,9 +22,6 @@ const LOCAL_TIME_FUNCTIONS: &[&str] = &[
     "curtime",
     "current_time",
 ];
-
-/// The note on an added column whose existing rows cannot get the source's time.
-pub const OTHER_FILL_TIME: &str = "rows that are there get the time at which the destination adds it";
 
 /// Functions of the statement's start time that do not depend on the session's time zone.
 const UTC_TIME_FUNCTIONS: &[&str] = &["unix_timestamp", "utc_timestamp", "utc_date", "utc_time"];
@@ -75,10 +72,11 @@ pub(super) fn set<'a>(
         .filter(|(column, _)| !set.contains(&column.name))
         .map(|(column, text)| ConversionNote {
             object: format!("column {}", syntax::identifier(&column.name)),
-            what: OTHER_FILL_TIME.to_owned(),
+            what: "rows that are there get the time at which the destination adds it".to_owned(),
             from: text.clone(),
             to: text,
             lossy: true,
+            loss: Some(Loss::FillTime),
         })
         .collect()
 }

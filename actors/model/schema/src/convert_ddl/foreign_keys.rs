@@ -73,6 +73,7 @@ pub(super) fn recreate(a: &TableAlteration<'_>, list: &mut Vec<TableChange>) -> 
                     from: clause,
                     to: String::new(),
                     lossy: true,
+                    loss: None,
                 });
             }
         }

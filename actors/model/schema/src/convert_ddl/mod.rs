@@ -28,7 +28,6 @@ mod view;
 
 use oms_core::{TableName, codes};
 
-pub use clock::OTHER_FILL_TIME;
 pub use step::{DdlPart, DdlPostcondition, DdlSession, DdlStep};
 
 use crate::{

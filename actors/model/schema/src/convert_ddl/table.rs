@@ -260,6 +260,7 @@ fn rename_checks(
                 from: std::mem::replace(own, new.clone()),
                 to: new,
                 lossy: false,
+                loss: None,
             });
         }
     }

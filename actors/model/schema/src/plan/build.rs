@@ -276,6 +276,7 @@ impl PlanBuilder<'_> {
                 from: from.to_string(),
                 to: name.to_string(),
                 lossy: false,
+                loss: None,
             });
         }
         // As objects of their own, they are still created after a run that ended after CREATE TABLE.

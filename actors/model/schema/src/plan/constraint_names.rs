@@ -45,6 +45,7 @@ impl ConstraintNames {
                 from: old,
                 to: name.clone(),
                 lossy: false,
+                loss: None,
             }
         };
         shared.into_iter().map(rename).collect()

@@ -161,6 +161,7 @@ impl FunctionPlanner<'_, '_> {
                 from,
                 to: to.to_owned(),
                 lossy: false,
+                loss: None,
             };
             let definer = program.definer.clone();
             notes.push(note(

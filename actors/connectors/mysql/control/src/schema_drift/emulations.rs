@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use oms_core::{ObjectKind, TableName, listed};
 use oms_plan::items;
-use oms_schema::{LIMITED_TEXT_NOTE, MigrationPlan, NOT_NULL_CHECK_PREFIX, ObjectState};
+use oms_schema::{Loss, MigrationPlan, NOT_NULL_CHECK_PREFIX, ObjectState};
 use oms_sql::quote_identifier;
 
 use super::SchemaComparison;
@@ -79,7 +79,10 @@ impl SchemaComparison<'_> {
     pub(super) fn report_text_limits(&mut self, plan: &MigrationPlan) {
         let mut columns = Vec::new();
         for record in plan.objects.iter().map(|object| &object.record) {
-            let limited = record.notes.iter().filter(|note| note.what == LIMITED_TEXT_NOTE);
+            let limited = record
+                .notes
+                .iter()
+                .filter(|note| note.loss == Some(Loss::TextLength));
             columns.extend(
                 limited.map(|note| format!("{} of {} is {}", note.object, record.name.table, note.to)),
             );

@@ -1,12 +1,13 @@
 //! Selects the conversion notes that change the behaviour of an application's statements, as opposed to types, collations and storage.
 
-use oms_schema::{ConversionNote, TableDefinition};
+use oms_schema::{ConversionNote, Loss, TableDefinition};
 
 /// The one item for all deferrable foreign keys. Frameworks declare every key so.
 pub(super) const DEFERRED_FOREIGN_KEYS: &str = "deferred-foreign-keys";
 /// A behaviour of the source that a converted table or view lacks.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct LostBehaviour {
+    pub(super) loss: Loss,
     /// Its kind in the name of its item.
     pub(super) kind: &'static str,
     /// The column, key or other part; empty for the table or view.
@@ -15,58 +16,52 @@ pub(super) struct LostBehaviour {
 
 impl LostBehaviour {
     pub(super) fn from_note(note: &ConversionNote) -> Option<Self> {
-        let (subject, quoted) = note.object.split_once(" `").unwrap_or((note.object.as_str(), ""));
-        let (what, is_left_out) = (note.what.as_str(), note.to.is_empty());
-        let is_chosen = what.starts_with("left out");
-        let kind = match subject {
-            _ if !note.lossy || is_chosen => return None,
-            "column" if is_left_out && what.starts_with("default") => "default",
-
-            "column" if is_left_out && what.starts_with("generated column") => "generated",
-            "column" if what.starts_with("collation; values are compared") => "case-insensitive",
-            "column" if what.starts_with("collation; comparisons ignore accents") => "accents",
-            "key" if what.starts_with("deferrable key") => "deferrable",
-            "key" if what.starts_with("unique") || (is_left_out && note.from.starts_with("UNIQUE")) => {
-                "unique"
-            }
-            "check" | "constraint" if is_left_out => "check",
-            "foreign key" if is_left_out && what.starts_with("foreign key") => "foreign-key",
-            "foreign key" if what.starts_with("deferrable") => DEFERRED_FOREIGN_KEYS,
-            "foreign key" if what.starts_with("MATCH FULL") => "match-full",
-            "table" if what.starts_with("row-level security") => "row-security",
-            "table" if note.from.starts_with("TTL=") => "expiry",
-            "policy" => "policy",
-            "rule" => "rule",
-            "view" if is_left_out => "view",
-            "view" if what.starts_with("result") => "view-result",
-            "view" => "view-security",
-            _ => return None,
+        let (loss, (_, quoted)) = (note.loss?, note.object.split_once(" `").unwrap_or_default());
+        let kind = match loss {
+            Loss::Default => "default",
+            Loss::Generated => "generated",
+            Loss::CaseInsensitive => "case-insensitive",
+            Loss::Accents => "accents",
+            Loss::Deferrable => "deferrable",
+            Loss::Unique | Loss::EqualNulls => "unique",
+            Loss::Check => "check",
+            Loss::ForeignKey => "foreign-key",
+            Loss::DeferredForeignKey => DEFERRED_FOREIGN_KEYS,
+            Loss::MatchFull => "match-full",
+            Loss::RowSecurity => "row-security",
+            Loss::Expiry => "expiry",
+            Loss::Policy => "policy",
+            Loss::Rule => "rule",
+            Loss::View => "view",
+            Loss::ViewResult => "view-result",
+            Loss::ViewSecurity => "view-security",
+            Loss::TextLength | Loss::FillTime => return None,
         };
         let part = quoted.strip_suffix('`').unwrap_or(quoted).replace("``", "`");
-        Some(Self { kind, part })
+        Some(Self { loss, kind, part })
     }
 
     /// Whether the destination's table has such a part nevertheless, from the user or because it was the source once.
     pub(super) fn is_made_up_for(&self, table: &TableDefinition) -> bool {
         let is_named = |name: &str| name.eq_ignore_ascii_case(&self.part);
         let column = table.column(&self.part);
-        match self.kind {
-            "default" => column.is_some_and(|c| {
+        match self.loss {
+            Loss::Default => column.is_some_and(|c| {
                 c.auto_increment
                     || c.default
                         .as_ref()
                         .is_some_and(|d| *d != oms_schema::DefaultValue::Null)
             }),
-            "generated" => column.is_some_and(|c| c.generated.is_some()),
-            "case-insensitive" => {
+            Loss::Generated => column.is_some_and(|c| c.generated.is_some()),
+            Loss::CaseInsensitive => {
                 column.is_some_and(|c| c.collation.as_ref().is_some_and(|c| c.ends_with("_ci")))
             }
-            "check" => table
+            Loss::Check => table
                 .checks
                 .iter()
                 .any(|c| c.name.as_deref().is_some_and(is_named)),
-            "foreign-key" => table.foreign_keys.iter().any(|key| is_named(&key.name)),
-            "unique" => table.indexes.iter().any(|i| i.is_unique() && is_named(&i.name)),
+            Loss::ForeignKey => table.foreign_keys.iter().any(|key| is_named(&key.name)),
+            Loss::Unique => table.indexes.iter().any(|i| i.is_unique() && is_named(&i.name)),
             _ => false,
         }
     }
@@ -99,6 +94,7 @@ mod tests {
         let notes = convert_table(&table, "d", &source, &destination, &ConvertOptions::default()).notes;
         let losses: Vec<LostBehaviour> = notes.iter().filter_map(LostBehaviour::from_note).collect();
         let wanted = LostBehaviour {
+            loss: Loss::Default,
             kind: "default",
             part: "no`te".to_owned(),
         };

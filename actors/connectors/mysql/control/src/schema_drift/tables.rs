@@ -10,8 +10,8 @@ use oms_proto::{
     v1::{self, ConstraintMoment, ObjectState, SchemaBaseline},
 };
 use oms_schema::{
-    DriftOrigin, DriftPart, LIMITED_TEXT_NOTE, MigrationPlan, ObjectRecord, PlanRequest, SourceObject,
-    SourceTraits, TableDefinition, TableDrift, plan, table_drift,
+    DriftOrigin, DriftPart, Loss, MigrationPlan, ObjectRecord, PlanRequest, SourceObject, SourceTraits,
+    TableDefinition, TableDrift, plan, table_drift,
 };
 
 use super::{
@@ -72,9 +72,12 @@ impl SchemaComparison<'_> {
             .objects
             .iter()
             .filter(|o| o.record.source.kind == ObjectKind::Table);
-        let limited = tables
-            .clone()
-            .filter(|o| o.record.notes.iter().any(|note| note.what == LIMITED_TEXT_NOTE));
+        let limited = tables.clone().filter(|o| {
+            o.record
+                .notes
+                .iter()
+                .any(|note| note.loss == Some(Loss::TextLength))
+        });
         options.longest_values = limited.map(|o| (source_of(&o.record), 0)).collect();
         let objects = tables.filter_map(|o| {
             Some(SourceObject {
@@ -271,9 +274,7 @@ impl SchemaComparison<'_> {
                 if loss.kind == "default" && restores_default(&self.scope.earlier, &to, &loss.part, &why) {
                     continue;
                 }
-                // The key of that name is there, and differs in how it treats NULL.
-                let is_weakened = why.contains("NULLS NOT DISTINCT");
-                if is_weakened || !existing.as_ref().is_ok_and(|table| loss.is_made_up_for(table)) {
+                if !existing.as_ref().is_ok_and(|table| loss.is_made_up_for(table)) {
                     self.found
                         .open(item_name(loss.kind, &from, &loss.part), &why, &[]);
                 }

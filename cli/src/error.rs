@@ -184,11 +184,13 @@ impl CliError {
 
 /// The project's failure for which a wait was refused.
 fn project_failure_of(refusal: &ErrorInfo) -> Option<ErrorInfo> {
-    let (_, cause) = refusal.message.split_once("the project failed: ")?;
-    let (code, message) = cause.split_once(' ')?;
+    let mut words = refusal
+        .message
+        .split(' ')
+        .filter(|_| refusal.code == codes::api::WRONG_STATE.as_str());
     Some(ErrorInfo {
-        code: ErrorCode::find(code)?.as_str().to_owned(),
-        message: message.to_owned(),
+        code: words.find_map(ErrorCode::find)?.to_string(),
+        message: refusal.message.clone(),
         ..ErrorInfo::default()
     })
 }

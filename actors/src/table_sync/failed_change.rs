@@ -112,7 +112,8 @@ impl FailedChangeSearch<'_> {
         };
         let (failure, op) = match (ended, claim.refused()) {
             (Ok(_), _) => return Ok(None),
-            (Err(failure), Some(op)) if is_about_a_row(&failure) => (failure, op),
+            // The apply worker has named its transaction, with less detail.
+            (Err(failure), Some(op)) if is_about_a_row(&failure) => (failure.without_batch(), op),
             (Err(failure), _) => return Err(failure),
         };
         // A constraint that is checked at the commit names its table, and no row.
@@ -131,7 +132,7 @@ impl FailedChangeSearch<'_> {
             None => ("after", origin.behind.to_string()),
         };
         let description = format!("transaction {} ({place} {position})", origin.number);
-        let failure = without_transaction(failure, origin.number)
+        let failure = failure
             .context(&description)
             .at_position(position)
             .of_table(&pair.source.name);
@@ -155,17 +156,6 @@ impl FailedChangeSearch<'_> {
         };
         context.reporter.facts(ReportedFact::Blocked(blocker)).await?;
         Ok(Some(failure))
-    }
-}
-
-/// Removes the apply worker's own mention of the transaction, so that the message names it once.
-fn without_transaction(failure: Failure, number: u64) -> Failure {
-    let mention = format!("{}: transaction {number}, ending at ", failure.code().title());
-    let text = failure.text();
-    let rest = text.strip_prefix(&mention);
-    match rest.and_then(|rest| rest.split_once(": ")) {
-        Some((_, detail)) => Failure::new(failure.code(), detail).with_fields_of(&failure),
-        None => failure,
     }
 }
 

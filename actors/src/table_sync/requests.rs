@@ -6,7 +6,7 @@ use std::{
 };
 
 use oms_core::{ComponentKind, Failure, TableName, codes};
-use oms_meta::TIED_TO_REPAIR;
+
 use oms_plan::table_name;
 use oms_proto::{meta::TableRequest, v1::ComponentState};
 
@@ -14,6 +14,7 @@ use super::{
     TableStates,
     record::rebuilt_table,
     state::{CopyMode, DetachedTable, TableOrigin},
+    ties::TIED_TO_REPAIR,
 };
 
 /// Looks at whether the Store captures added tables, and the pause after each.

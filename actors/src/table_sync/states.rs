@@ -176,6 +176,9 @@ impl TableStates {
         tables.sort_by_key(|status| status.error.is_none());
         let unlisted = tables.len().saturating_sub(LISTED_TABLE_STATES);
         tables.truncate(LISTED_TABLE_STATES);
+        if !self.settings.has_level_9()? {
+            tables.iter_mut().for_each(|status| status.needs_no_copy = false);
+        }
         let report = ReportTableStates {
             project: self.settings.project.to_string(),
             epoch: context.epoch.0,
@@ -226,7 +229,10 @@ impl TableStates {
             TablePhase::Preparing | TablePhase::Filling => (TableState::Copying, Ok(table.reason.as_str())),
             TablePhase::Parked(cause) => (TableState::Parked, Err(cause)),
         };
-        status(name, state, why, table.since_ms)
+        TableStatus {
+            needs_no_copy: table.mode == CopyMode::Changes && !table.is_parked() && !table.is_added(),
+            ..status(name, state, why, table.since_ms)
+        }
     }
 }
 
@@ -251,5 +257,6 @@ fn status(name: &TableName, state: TableState, why: Result<&str, &ParkCause>, si
             .about_table(&name.database, &name.table)
         }),
         since_ms,
+        needs_no_copy: false,
     }
 }

@@ -2,7 +2,7 @@
 //! changes, so a child gets them only in its parent's stream.
 
 use oms_core::{Failure, TableName, codes};
-use oms_meta::TIED_TO_REPAIR;
+
 use oms_plan::CascadeTie;
 
 use super::{
@@ -10,6 +10,9 @@ use super::{
     policy::edited_objects,
     state::{CopyMode, DetachedTable, ParkCause},
 };
+
+/// The reason of a table that gets only its changes during the repair of another.
+pub(super) const TIED_TO_REPAIR: &str = "a cascading foreign key ties it to a table that is repaired";
 
 impl TableStates {
     /// The ties that count. The precheck of an addition has named those to older tables, which must not leave the stream for it.

@@ -40,7 +40,7 @@ pub use project::recopy::combined_recopy;
 pub use project::setting::{SETTINGS, SettingEffect};
 pub use project::stale_topics::stale_topic_command;
 pub use project::steps::{component_of, has_step, steps_of};
-pub use project::table_states::{LISTED_TABLE_STATES, TIED_TO_REPAIR, not_streaming, takes_table_requests};
+pub use project::table_states::{LISTED_TABLE_STATES, not_streaming, takes_table_requests};
 pub use project::tuning::{MAX_WORKERS, check_full, check_incremental};
 pub use project::verification::verifies_failed;
 pub use schedule::{SchedulePolicy, schedule};

@@ -787,6 +787,7 @@ fn commands() -> Vec<(&'static str, command::Body)> {
                     reason: "r".into(),
                     error: Some(error()),
                     since_ms: 3,
+                    needs_no_copy: false,
                 }],
                 unlisted: 4,
                 taken_request: 5,

@@ -88,7 +88,7 @@ pub(crate) fn explain_refusal(refused: Failure, scn: u64) -> Failure {
     if refused.code() != codes::src::STATEMENT_FAILED {
         return refused;
     }
-    let is = |number: u32| refused.detail().contains(&format!("error {number} ("));
+    let is = |number: u32| refused.is_server_error(number);
     let code = if is(4344) || is(4138) || is(1210) {
         codes::src::LOG_PURGED
     } else if is(1412) || is(1054) {
@@ -111,7 +111,8 @@ mod tests {
     #[test]
     fn refusals_to_show_a_moment_are_told_apart() {
         let code = |text: &str| {
-            let refused = Failure::new(codes::src::STATEMENT_FAILED, text.to_owned());
+            let refused =
+                Failure::new(codes::src::STATEMENT_FAILED, text).with_server_error(&text[6..10], "");
             explain_refusal(refused.context("`d`.`t`"), 7).code()
         };
         assert_eq!(

@@ -26,6 +26,8 @@ struct FailureSubject {
     /// The table that replication could continue without.
     table: Option<TableName>,
     fields: ErrorFields,
+    /// The context of [`Failure::in_batch`].
+    batch: String,
 }
 
 impl Failure {
@@ -126,6 +128,26 @@ impl Failure {
         let prefix = format!("{context}: ");
         if !self.detail.starts_with(&prefix) {
             self.detail.insert_str(0, &prefix);
+        }
+        self
+    }
+
+    /// Whether the database server has answered with this error number or SQLSTATE.
+    pub fn is_server_error(&self, code: impl fmt::Display) -> bool {
+        self.fields().server_code == code.to_string()
+    }
+
+    /// [`Failure::context`] for the transactions that were being written.
+    pub fn in_batch(mut self, batch: String) -> Self {
+        self = self.context(&batch);
+        self.subject.get_or_insert_default().batch = batch + ": ";
+        self
+    }
+
+    /// Undoes [`Failure::in_batch`].
+    pub fn without_batch(mut self) -> Self {
+        if let Some(subject) = &self.subject {
+            self.detail = self.detail.replacen(&subject.batch, "", 1);
         }
         self
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use oms_actors::ProjectEnds;
 use oms_connector::DataSource;
 use oms_core::{Failure, TableName, TableSchema, codes};
-use oms_meta::{MetaCommand, MetaState, TIED_TO_REPAIR, combined_recopy};
+use oms_meta::{MetaCommand, MetaState, combined_recopy};
 use oms_plan::{
     CascadeTie, all_mappings, cascade_ties, filtered, qualified_name, spec_of, steps_include, table_name,
     tables_with_own_rows, tied_tables, with_descendants,
@@ -180,9 +180,7 @@ impl ProjectApi {
         };
         match mode {
             RecopyMode::Repair if online => {
-                let followers = states
-                    .clone()
-                    .filter(|(_, status)| status.reason == TIED_TO_REPAIR);
+                let followers = states.clone().filter(|(_, status)| status.needs_no_copy);
                 let scope = RepairScope {
                     tied,
                     ties,

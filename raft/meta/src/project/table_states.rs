@@ -22,8 +22,7 @@ use crate::{
 
 /// Tables that a project lists.
 pub const LISTED_TABLE_STATES: usize = 1_000;
-/// The reason of a table that gets only its changes during the repair of another.
-pub const TIED_TO_REPAIR: &str = "a cascading foreign key ties it to a table that is repaired";
+
 /// Requests that are kept.
 const KEPT_REQUESTS: usize = 32;
 
@@ -174,8 +173,8 @@ fn list_requested(record: &mut ProjectRecord, now: i64) {
                 table,
                 state: TableState::Waiting as i32,
                 reason: "requested".to_owned(),
-                error: None,
                 since_ms: now,
+                ..TableStatus::default()
             });
         }
     }

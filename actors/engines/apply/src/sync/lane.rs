@@ -97,7 +97,7 @@ enum LaneExit {
 impl LaneExit {
     fn with_context(self, what: String) -> Self {
         match self {
-            Self::Failed(failure) => Self::Failed(failure.context(what)),
+            Self::Failed(failure) => Self::Failed(failure.in_batch(what)),
             Self::Halted => Self::Halted,
         }
     }

@@ -16,7 +16,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
 /// Says what ODP's refusal of a statement or a command for the service means.
 pub(super) fn explain_refusal(refused: Failure) -> Failure {
-    let is = |number: u16| refused.detail().contains(&format!("error {number} ("));
+    let is = |number: u16| refused.is_server_error(number);
     // A tenant without a service does not know the statements (1064, 1235) or the commands (1047).
     let code = if is(NOT_CONNECTED) || is(NOT_CONNECTED_421) && refused.detail().contains("binlog service") {
         codes::src::BINLOG_SERVICE_BEHIND
@@ -118,14 +118,22 @@ mod tests {
 
     #[test]
     fn every_release_of_odp_waits_for_an_unreachable_service() {
-        let code =
-            |text: &str| explain_refusal(Failure::new(codes::src::STATEMENT_FAILED, text.to_owned())).code();
+        let code = |code, text: &str| {
+            let error = mysql_async::ServerError {
+                code,
+                state: "HY000".into(),
+                message: text.into(),
+            };
+            explain_refusal(failure(Error::Server(error), Side::Source)).code()
+        };
         for number in [10025, 10102] {
-            let text = format!("error {number} (HY000): OBProxy connect binlog service failed");
-            assert_eq!(code(&text), codes::src::BINLOG_SERVICE_BEHIND);
+            assert_eq!(
+                code(number, "OBProxy connect binlog service failed"),
+                codes::src::BINLOG_SERVICE_BEHIND
+            );
         }
         assert_eq!(
-            code("error 10025 (HY000): proxy id is over its limit"),
+            code(10025, "proxy id is over its limit"),
             codes::src::STATEMENT_FAILED
         );
     }

@@ -1,9 +1,9 @@
 //! Detects lost writes by comparing a destination with the progress recorded in the metadata.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use oms_core::{ApplyCheckpoint, ComponentId, ComponentKind, Failure, Position, codes};
+use oms_core::{ApplyCheckpoint, ComponentId, ComponentKind, Failure, Position, TableName, codes};
 use oms_meta::direction_ended;
 use oms_plan::{facts, mappings, message_options, position, project_topics, spec_of, topics};
 use oms_proto::meta::{ProjectRecord, TopicEnd};
@@ -38,6 +38,21 @@ fn topics_of(record: &ProjectRecord) -> Result<Vec<String>, Failure> {
     };
     let tables = project_topics(&spec, &options, mappings(record))?;
     Ok(topics(&options, &tables).into_keys().map(str::to_owned).collect())
+}
+
+/// The tables whose messages go to a topic.
+pub(crate) fn tables_of_topic(record: &ProjectRecord, topic: &str) -> Result<BTreeSet<TableName>, Failure> {
+    let spec = spec_of(record);
+    let tables = project_topics(
+        &spec,
+        &message_options(&spec).unwrap_or_default(),
+        mappings(record),
+    )?;
+    Ok(tables
+        .into_iter()
+        .filter(|table| table.topic == topic)
+        .map(|table| table.source)
+        .collect())
 }
 
 /// Whether the last statement that was confirmed as applied by hand ends after `at`.

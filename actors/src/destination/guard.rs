@@ -5,6 +5,7 @@ use std::{sync::Arc, time::Duration};
 use async_trait::async_trait;
 use oms_core::{ApplyCheckpoint, Claim, ComponentKind, Failure, Position, codes};
 use oms_meta::{MetaCommand, MetaState, direction_ended, switched_over};
+use oms_plan::requested_tables;
 use oms_proto::{
     meta::{DestinationState, ProjectRecord, ReportComponent},
     v1::{ObjectChangeState, ProjectState},
@@ -13,7 +14,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::{
     ProjectDestination,
-    continuity::{is_lost, noted_position, precedes_manual_ddl},
+    continuity::{is_lost, noted_position, precedes_manual_ddl, tables_of_topic},
     end::{parent, writers},
     hidden_tables,
 };
@@ -155,7 +156,26 @@ impl DestinationGuard {
     }
 
     async fn note_topics(&self, context: &Context, record: &ProjectRecord) -> Result<(), Failure> {
-        let topic_ends = self.destination.topic_ends(record).await?;
+        let (mut topic_ends, losses) = self.destination.read_topics(record).await?;
+        for (topic, loss) in losses {
+            if context.id.kind() != ComponentKind::FullImport
+                || !self.restores_topics
+                || !tables_of_topic(record, &topic)?.is_subset(&requested_tables(record))
+            {
+                return Err(loss);
+            }
+            // The import has left the topic to incremental synchronization, which must find the loss.
+            topic_ends.retain(|end| end.topic != topic);
+            topic_ends.extend(
+                record
+                    .destination
+                    .iter()
+                    .flat_map(|d| &d.topic_ends)
+                    .filter(|end| end.topic == topic)
+                    .cloned(),
+            );
+        }
+
         if topic_ends.is_empty()
             || record
                 .destination
@@ -256,9 +276,12 @@ impl DestinationGuard {
 
     /// Returns when the run must end.
     async fn watch(&self, context: &Context) -> Failure {
-        let mut before = None;
+        let (mut before, mut is_handled) = (
+            None,
+            self.restores_topics && context.id.kind() == ComponentKind::FullImport,
+        );
         // The run restores its topics before it reports a position.
-        if self.restores_topics {
+        if self.restores_topics && context.id.kind() == ComponentKind::IncrSync {
             context.progress.update(|p| p.applied = None);
             while context.progress.read().0.applied.is_none() {
                 sleep(FINAL_NOTE_TIMEOUT).await;
@@ -268,7 +291,12 @@ impl DestinationGuard {
             let (began, now) = (Instant::now(), committed(context));
             // While it commits, the fence finds a lost checkpoint.
             let idle = now.as_ref().filter(|_| now == before);
-            if let Some(reason) = self.probe(context, idle).await {
+            // The import looks for lost topics when it begins.
+            if let Some(reason) = self
+                .probe(context, idle)
+                .await
+                .filter(|_| !std::mem::take(&mut is_handled))
+            {
                 return restart(reason);
             }
             // A check that timed out says nothing about the cost of the next.

@@ -1,7 +1,7 @@
 //! Checks that a destination still has what a project wrote, and that the project may still write to it.
 //! See `node/docs/design/restored-destinations.md`.
 
-mod continuity;
+pub(crate) mod continuity;
 mod end;
 mod guard;
 mod hidden_tables;

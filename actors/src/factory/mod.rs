@@ -141,7 +141,8 @@ impl AssignedComponent<'_> {
 
     fn guard(&self) -> Result<Arc<DestinationGuard>, Failure> {
         Ok(Arc::new(DestinationGuard {
-            restores_topics: self.id.kind() == ComponentKind::IncrSync
+            restores_topics: [ComponentKind::IncrSync, ComponentKind::FullImport].contains(&self.id.kind())
+                && self.plan.synchronizes
                 && self.plan.destination == DestinationKind::Kafka
                 && self.obstacle(Operation::CopyTable).is_none(),
             metadata: self.metadata(),

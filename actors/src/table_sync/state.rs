@@ -12,7 +12,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use oms_core::{ErrorFields, Failure, Position, TableName};
-use oms_plan::{mappings, qualified_name, table_name, tied_tables};
+use oms_plan::{mappings, qualified_name, requested_tables, tied_tables};
 use oms_proto::meta::{ProjectRecord, Recopy};
 use serde::{Deserialize, Serialize};
 
@@ -264,15 +264,7 @@ impl TableStateRecord {
             prepared: true,
             ..Recopy::default()
         });
-        let pending = project
-            .table_requests
-            .iter()
-            .filter(|request| request.number > project.taken_table_request);
-        let requested: BTreeSet<TableName> = pending
-            .flat_map(|r| [&r.rebuilt, &r.emptied, &r.added])
-            .flatten()
-            .map(table_name)
-            .collect();
+        let requested = requested_tables(project);
         let mut record = Self::default();
         for table in mappings(project) {
             let name = qualified_name(&table.source);

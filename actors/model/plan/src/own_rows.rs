@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use oms_core::TableName;
 use oms_proto::{meta::ProjectRecord, v1::LostChanges};
 
-use crate::{all_mappings, spec_of, support::ignores_existing_rows, transforms};
+use crate::{all_mappings, spec_of, support::ignores_existing_rows, table_name, transforms};
 
 /// Those tables, by their names at the source: archives, and tables whose earlier rows were kept.
 pub fn tables_with_own_rows(record: &ProjectRecord) -> BTreeSet<TableName> {
@@ -29,5 +29,18 @@ pub fn tables_with_own_rows(record: &ProjectRecord) -> BTreeSet<TableName> {
         .iter()
         .filter(|table| all_have || archives.contains(&table.destination))
         .map(|table| table.source.clone())
+        .collect()
+}
+
+/// The tables that wait for incremental synchronization to take the request for their copy.
+pub fn requested_tables(project: &ProjectRecord) -> BTreeSet<TableName> {
+    let pending = project
+        .table_requests
+        .iter()
+        .filter(|request| request.number > project.taken_table_request);
+    pending
+        .flat_map(|r| [&r.rebuilt, &r.emptied, &r.added])
+        .flatten()
+        .map(table_name)
         .collect()
 }

@@ -12,7 +12,7 @@ use oms_connector::SchemaCheck;
 use oms_copy::ImportReport;
 use oms_core::{Claim, Failure, Source, TableName, codes};
 use oms_meta::MetaCommand;
-use oms_plan::{mappings, qualified_name};
+use oms_plan::{mappings, qualified_name, requested_tables};
 use oms_proto::meta::{ProjectRecord, ReportRecopy, RequestTableCopy, TableRequest};
 use oms_transform::FilterCounters;
 
@@ -20,7 +20,7 @@ use crate::{
     Behavior, Context, ReportedFact, RunCompletion,
     change_log::continuity::find_reset,
     definitions::{Baseline, BaselineReader, forget_definitions},
-    destination::DestinationGuard,
+    destination::{DestinationGuard, continuity::tables_of_topic},
     plural::counted,
     table_sync::{
         TableSyncSettings,
@@ -141,8 +141,27 @@ impl FullImport {
             .metadata
             .propose(MetaCommand::RequestTableCopy(command))
             .await?;
-        context.log.warn(format!("incremental synchronization copies {tables} whose definition has changed, or whose rows the source no longer shows as at the start"));
+        context.log.warn(format!("incremental synchronization copies {tables} that the import cannot finish: the definition, the topic or the snapshot is gone"));
         Ok(())
+    }
+
+    /// Leaves the tables whose topics have lost messages to incremental synchronization. Says whether there are any.
+    async fn defer_lost_topics(&self, context: &Context) -> Result<bool, Failure> {
+        if !self.guard.restores_topics {
+            return Ok(false);
+        }
+        let (project, mut request) = (self.settings.with_project(Clone::clone)?, TableRequest::default());
+        for topic in self.guard.destination.read_topics(&project).await?.1.keys() {
+            request.rebuilt.extend(
+                tables_of_topic(&project, topic)?
+                    .difference(&requested_tables(&project))
+                    .map(qualified_name),
+            );
+        }
+        if request.rebuilt.is_empty() {
+            return Ok(false);
+        }
+        self.request(context, request).await.map(|()| true)
     }
 
     /// Takes the batch one phase further. `None`: its state has changed, and must be read again.
@@ -178,6 +197,9 @@ impl FullImport {
                 .await
                 .map(|()| None);
         }
+        if self.defer_lost_topics(context).await? {
+            return Ok(None);
+        }
         fill.batch.tables.retain(|(_, table)| table.is_imported());
         let pairs = match fill.pairs().await {
             Err(failure) if !failure.is_transient() && Box::pin(self.rebuild_unpaired(&fill)).await? => {
@@ -202,6 +224,9 @@ impl FullImport {
             unfinished,
             mut claim,
         } = fill.import(&pairs, log_start).await;
+        if self.defer_lost_topics(context).await? {
+            return Ok(None);
+        }
         let mut report = match report {
             Err(failure) if self.has_expired(&failure) => ImportReport { tables: Vec::new() },
             report => report?,

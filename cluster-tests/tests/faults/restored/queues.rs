@@ -148,3 +148,53 @@ async fn rocketmq_loses_its_journal_and_a_topic_long() {
 
     assert_release_outlasts_a_backup(&mut bed.node).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_topic_that_is_deleted_during_the_import_is_sent_again() {
+    let bed = bed::KafkaFixture::shared(&SCHEMA).await;
+    sql(
+        &bed.source,
+        &["INSERT INTO shop.t SELECT seq FROM shop.seq_51_to_2000"],
+    )
+    .await;
+    create(
+        &bed.node,
+        "databases: [shop]\nkafka: {topic: rows}\nfull: {chunk_rows: 10, max_rows_per_second: 10}",
+        "",
+    );
+    crate::ddl::table_states::until("the first rows", async || {
+        project()
+            .get(&bed.node)
+            .await
+            .unwrap()
+            .steps
+            .iter()
+            .any(|s| s.kind() == oms_proto::v1::StepKind::FullTransfer && s.started_at_ms > 0)
+            && bed::committed(&bed.bootstrap(), "rows")
+                .values()
+                .any(|rows| !rows.is_empty())
+    })
+    .await;
+    let admin: AdminClient<DefaultClientContext> = ClientConfig::new()
+        .set("bootstrap.servers", bed.bootstrap())
+        .create()
+        .unwrap();
+    assert!(
+        admin
+            .delete_topics(&["rows"], &AdminOptions::new())
+            .await
+            .unwrap()[0]
+            .is_ok()
+    );
+    project()
+        .wait(&bed.node, "a table state", |p| !p.table_states.is_empty())
+        .await
+        .unwrap();
+    run(&bed.node, "project set p full.max_rows_per_second=0");
+    run(&bed.node, WAIT);
+    let messages = bed::committed(&bed.bootstrap(), "rows").into_values().flatten();
+    assert_eq!(
+        ids(messages.filter(|message| message["postStruct"]["id"].is_i64())),
+        Vec::from_iter(1..=2000)
+    );
+}

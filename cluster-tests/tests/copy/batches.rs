@@ -348,3 +348,15 @@ async fn a_table_under_a_view_with_an_enum_is_rebuilt_at_oceanbase() {
     ends(0, &s, "project rebuild p --table d.t --yes --until verified");
     assert_eq!(value(&s.destination, "SELECT e FROM d.v").await, "b");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_wait_names_the_parked_parent_of_parked_children() {
+    let s = scenario().await;
+    sql(&s.source, &FAMILY).await;
+    launch(&s, "databases: [d]\nincremental: {on_table_error: park}");
+    sql(&s.destination, &["INSERT INTO d.users VALUES (0, 1)"]).await;
+    sql(&s.source, &["INSERT INTO d.users VALUES (0, 2)"]).await;
+    shown(&s, "Parked", "d.notes").await;
+    let said = ends(1, &s, "project wait p --timeout 1m");
+    assert!(said.contains("`d`.`users` is parked: OMS-APPLY-0002"), "{said}");
+}

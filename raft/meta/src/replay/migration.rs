@@ -78,4 +78,31 @@ mod tests {
         assert_eq!(blocker(waits), Some((12, "OMS-SCHEMA-0003".to_owned())));
         assert_eq!(blocker("the statement failed"), None);
     }
+
+    #[test]
+    fn a_switchover_moves_programs_unless_it_has_listed_them() {
+        use oms_proto::v1::{Project, SwitchStep, Switchover, SwitchoverState};
+        for (kind, moves) in [
+            (SwitchStepKind::Precheck, true),
+            (SwitchStepKind::WritesStopped, false),
+        ] {
+            let switchover = Switchover {
+                state: SwitchoverState::Running as i32,
+                steps: vec![SwitchStep {
+                    kind: kind as i32,
+                    ..Default::default()
+                }],
+                ..Default::default()
+            };
+            let mut record = ProjectRecord {
+                public: Some(Project {
+                    switchovers: vec![switchover],
+                    ..Default::default()
+                }),
+                ..Default::default()
+            };
+            move_programs(&mut record);
+            assert_eq!(record.public.unwrap().switchovers[0].moves_programs, moves);
+        }
+    }
 }

@@ -61,6 +61,7 @@ pub use statement::{
     DatabaseOptions, DdlStatement, ForeignKeySpec, MaintenanceVerb, OtherStatement, OtherStatementKind,
     PartitionNames, StatementContext, TableElement, TableOption, TriggerSummary,
 };
+pub use syntax::{Equivalence, comparable};
 pub use track::{OnlineChange, OnlineTable, SchemaTracker, TrackerRules, layout_differences};
 pub use traits::{DestinationTraits, Flavor, SourceTraits, SupportedFeatures};
 

@@ -2,7 +2,7 @@
 
 use super::token::{Token, TokenKind, tokenize};
 
-fn tokens(expression: &str) -> Vec<Token> {
+pub(super) fn tokens(expression: &str) -> Vec<Token> {
     // An expression that came out of a definition has been tokenized before; one that did not is
     // left as it is.
     tokenize(expression).unwrap_or_default()
@@ -182,34 +182,6 @@ pub(crate) fn words(expression: &str) -> Vec<String> {
         }
     }
     words
-}
-
-/// An expression without what servers write in different ways: blanks, parentheses, backticks,
-/// introducers, case. Good for comparing only.
-pub(crate) fn comparable(expression: &str) -> String {
-    let list = tokens(expression);
-    let mut parts = Vec::new();
-    for (i, token) in list.iter().enumerate() {
-        let before_text = matches!(
-            list.get(i + 1).map(|t| &t.kind),
-            Some(TokenKind::Text(_) | TokenKind::Bits(_))
-        );
-        match &token.kind {
-            TokenKind::Word(w) if w.starts_with('_') && before_text => {}
-            TokenKind::Word(w) => parts.push(match w.to_lowercase().as_str() {
-                // Names of one function.
-                "now" | "localtime" | "localtimestamp" => "current_timestamp".to_owned(),
-                other => other.to_owned(),
-            }),
-            TokenKind::Quoted(n) => parts.push(n.to_lowercase()),
-            TokenKind::Text(t) => parts.push(super::text(t)),
-            TokenKind::Number(n) | TokenKind::Bits(n) => parts.push(n.to_lowercase()),
-            TokenKind::Symbol("(" | ")") | TokenKind::End => {}
-            TokenKind::Symbol("!=") => parts.push("<>".to_owned()),
-            TokenKind::Symbol(s) => parts.push((*s).to_owned()),
-        }
-    }
-    parts.join(" ")
 }
 
 /// Whether the expression calls the function (name in lower case).

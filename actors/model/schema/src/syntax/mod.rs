@@ -3,6 +3,7 @@
 mod cursor;
 mod database;
 mod ddl;
+mod equivalence;
 mod expression;
 mod operations;
 mod options;
@@ -17,8 +18,10 @@ mod view_functions;
 mod view_tables;
 
 pub(crate) use ddl::{parse_ddl, tier_of, without_modes};
+pub(crate) use equivalence::compare_expressions;
+pub use equivalence::{Equivalence, comparable};
 pub(crate) use expression::{
-    as_literal, call_name, comparable, has_function, rename_columns, replace_columns, strip_introducers,
+    as_literal, call_name, has_function, rename_columns, replace_columns, strip_introducers,
     unwrap_parentheses, words,
 };
 pub(crate) use operations::{compares_strings, is_only_argument_of, json_decimals_as_text, operations};

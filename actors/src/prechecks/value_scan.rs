@@ -1,11 +1,7 @@
 //! Scans the source for values that the destination would refuse. Only tables in which the conversion leaves room for such
 //! values are read.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use oms_charset::Charsets;
 use oms_connector::{DataSource, SourceOptions};
@@ -17,11 +13,12 @@ use oms_plan::{Findings, filtered, server_charsets, transforms};
 use oms_proto::{
     meta::{ProjectRecord, SelectedObject},
     v1::{
+        Conversion, ConversionSeverity,
         FindingSeverity::{Blocker, NotChecked, Note},
         ObjectKind, ProjectSpec, SchemaObject,
     },
 };
-use oms_schema::{TableDefinition, compatible};
+use oms_schema::TableDefinition;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::collisions::KeyCollisions;
@@ -176,19 +173,13 @@ impl ValueScan<'_> {
                 continue;
             };
             let renamed = shapes.get(&mapping.source).map(|shape| shape.renamed.as_slice());
-            let warns = |column: &str| {
+            let has_note = |column: &str, fits: &dyn Fn(&Conversion) -> bool| {
                 let origin = renamed.unwrap_or_default().iter().find(|(_, to)| to == column);
                 let origin = origin.map_or(column, |(from, _)| from.as_str());
                 let part = format!("column {}", oms_sql::quote_identifier(origin));
                 let mut notes = object.iter().flat_map(|object| &object.conversions);
-                notes.any(|note| {
-                    note.part == part && note.severity() == oms_proto::v1::ConversionSeverity::Lossy
-                })
+                notes.any(|note| note.part == part && fits(note))
             };
-            let narrower: BTreeSet<String> = compatible(&table, &wanted)
-                .into_iter()
-                .map(|d| d.object)
-                .collect();
             let (mut columns, mut keys) = (Vec::new(), Vec::new());
             for to in wanted.columns.iter().filter(|column| column.generated.is_none()) {
                 let at = table.column_index(&to.name);
@@ -198,9 +189,10 @@ impl ValueScan<'_> {
                 match rules.column(&wanted.name, from, to) {
                     Ok(rule) => {
                         let is_text = from.ty.charset().is_some() || from.ty == ColumnType::Json;
-                        let is_at_risk = narrower.contains(&from.name)
+                        let is_at_risk = from.generated.is_none()
+                            && (!oms_schema::holds(&from.ty, &to.ty) || from.nullable && !to.nullable)
                             || has_unchecked_text && is_text
-                            || warns(&from.name)
+                            || may_exceed(&from.ty) && has_note(&from.name, &|_| true)
                             || is_other_product && rule.has_hidden_limits();
                         columns.extend(is_at_risk.then_some((at, rule)));
                     }
@@ -215,7 +207,12 @@ impl ValueScan<'_> {
                     .parts
                     .iter()
                     .filter_map(|part| wanted.columns.get(part.column?));
-                if parts.any(|column| warns(&column.name)) {
+                if parts.any(|column| {
+                    has_note(&column.name, &|note| {
+                        note.severity() == ConversionSeverity::Lossy
+                            && column.ty.collation() == Some(&note.to)
+                    })
+                }) {
                     match KeyCollisions::new(key, &table, &wanted) {
                         Some(collisions) => keys.push(collisions),
                         None => report_unread(
@@ -238,6 +235,21 @@ impl ValueScan<'_> {
         }
         scans
     }
+}
+
+/// Whether a type that was converted to this one may have more values, such as NaN and infinities.
+fn may_exceed(ty: &ColumnType) -> bool {
+    use ColumnType as T;
+    matches!(
+        ty,
+        T::Float
+            | T::Double
+            | T::Decimal { .. }
+            | T::Date
+            | T::DateTime { .. }
+            | T::Json
+            | T::Geometry { .. }
+    )
 }
 
 fn report_unread(table: &str, reason: &str, findings: &mut Findings) {

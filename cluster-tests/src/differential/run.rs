@@ -151,9 +151,7 @@ async fn follow(
         tables.retain(|t| t.error.is_some() || t.source_only + t.destination_only + t.mismatched > 0);
         let of_timestamps = |t: &VerifiedTable| {
             let message = t.error.as_ref().map(|e| e.message.as_str());
-            message.is_some_and(|m| {
-                m.ends_with("ON UPDATE CURRENT_TIMESTAMP at one side only") && !m.contains(';')
-            })
+            message.is_some_and(|m| m.matches("ON UPDATE CURRENT_TIMESTAMP").count() == 1 && !m.contains(';'))
         };
         ensure!(
             !tables.is_empty() && tables.iter().all(of_timestamps) && hides_timestamps(scenario, history),

@@ -25,6 +25,8 @@ pub struct SchemaFindings {
     pub missing: Vec<TableNameMapping>,
     /// The schema differences, by the table's name at the source.
     pub differing: BTreeMap<TableName, String>,
+    /// The tables of which the destination lacks a partition. They have a remark.
+    pub lacking_partitions: Vec<TableName>,
     /// Differences that are the user's decision or do no harm, and what could not be compared.
     pub remarks: Vec<String>,
 }

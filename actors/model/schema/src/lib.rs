@@ -10,18 +10,16 @@
 //!   views, retries, edits and skips.
 //! * [`DdlStatement::parse`] parses a logged statement, [`SchemaTracker`] applies statements to the source's schema,
 //!   and [`convert_ddl`] converts a statement for the destination.
-//! * [`table_drift`] compares the keys, checks and defaults of a destination table with the source's present ones.
-//! * [`compatible`] checks whether an existing destination table can hold every row of a source table.
+//! * [`differences`] compares two tables, and [`drift`] also says which end has changed.
 
 mod add_column;
 mod choose;
-mod compare;
 mod constant_default;
 mod construct;
 mod convert;
 mod convert_ddl;
 mod definition;
-mod drift;
+mod difference;
 mod error;
 mod plan;
 mod statement;
@@ -31,7 +29,6 @@ mod traits;
 
 pub use add_column::{UNFINISHED_COLUMN, add_column, modify_column};
 pub use choose::ColumnProjection;
-pub use compare::{OTHER_COLUMN_ORDER, SchemaDifference, compatible, differences};
 pub use constant_default::constant_default;
 pub use construct::Construct;
 pub use convert::{
@@ -50,7 +47,7 @@ pub use definition::{
     ReferenceAction, RowPeriod, SubPartitioning, SubpartitionDefinition, TableDefinition, TableOptions,
     ViewCheck, ViewDefinition,
 };
-pub use drift::{DriftOrigin, DriftPart, TableDrift, table_drift};
+pub use difference::{ChangeOrigin, Difference, Element, TablePart, differences, drift, holds};
 pub use error::SchemaError;
 pub use plan::{
     DeferredPart, DeferredParts, MigrationPlan, ObjectError, ObjectOperation, ObjectRecord, ObjectState,
@@ -62,7 +59,7 @@ pub use statement::{
     PartitionNames, StatementContext, TableElement, TableOption, TriggerSummary,
 };
 pub use syntax::{Equivalence, comparable};
-pub use track::{OnlineChange, OnlineTable, SchemaTracker, TrackerRules, layout_differences};
+pub use track::{OnlineChange, OnlineTable, SchemaTracker, TrackerRules};
 pub use traits::{DestinationTraits, Flavor, SourceTraits, SupportedFeatures};
 
 pub(crate) use oms_core::TableName;

@@ -2,7 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use oms_core::TableName;
 use serde::{Deserialize, Serialize};
+
+use crate::TableDefinition;
 
 /// A family of servers, by the dialect they speak.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -64,6 +67,14 @@ pub struct DestinationTraits {
 }
 
 impl DestinationTraits {
+    /// [`TableDefinition::explicit`] for a table of this server.
+    pub fn explicit(&self, table: &TableDefinition, name: &TableName) -> TableDefinition {
+        table.explicit(&name.database, &|charset| {
+            self.default_collation(charset)
+                .map_or_else(|| format!("{charset}_general_ci"), str::to_owned)
+        })
+    }
+
     /// The traits of a server family, with the character sets that were probed.
     pub fn new(
         flavor: Flavor,

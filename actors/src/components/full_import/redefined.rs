@@ -127,7 +127,8 @@ impl FullImport {
             .as_ref()
             .filter(|_| tables.is_disjoint(&changed))
         {
-            changed.extend(check.compare().await?.differing.into_keys());
+            let found = check.compare().await?;
+            changed.extend(found.differing.into_keys().chain(found.lacking_partitions));
         }
         Ok(&tables & &changed)
     }

@@ -1,6 +1,6 @@
 //! A server connection that distinguishes permanently refused statements from transient failures.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use async_trait::async_trait;
 use mysql_async::{Conn, Error, Row, Value, prelude::Queryable as _};
@@ -10,6 +10,7 @@ use oms_mysql::{
     catalog::Catalog,
     connection::{Endpoint, Flavor, ServerInfo, Side, connect, failure},
 };
+use oms_schema::TableDefinition;
 
 use crate::routines::RenderedRoutine;
 
@@ -40,6 +41,25 @@ pub(crate) struct ServerSession {
 }
 
 impl ServerSession {
+    /// The definitions of tables, or for each why it cannot be read.
+    pub(crate) async fn definitions(
+        &mut self,
+        names: &[TableName],
+    ) -> Result<BTreeMap<TableName, Result<TableDefinition, String>>, Failure> {
+        let mut found = BTreeMap::new();
+        for name in names {
+            found.insert(
+                name.clone(),
+                match self.catalog().create_table(name).await {
+                    Ok(text) => TableDefinition::parse(&text).map_err(|error| error.to_string()),
+                    Err(failure) if failure.is_transient() => return Err(failure),
+                    Err(failure) => Err(failure.text()),
+                },
+            );
+        }
+        Ok(found)
+    }
+
     pub(crate) async fn open(endpoint: &Endpoint, side: Side) -> Result<Self, Failure> {
         let mut conn = connect(endpoint, side).await?;
         let info = ServerInfo::probe(&mut conn, side).await?;

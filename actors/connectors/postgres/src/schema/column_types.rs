@@ -25,45 +25,19 @@ pub(super) struct ColumnTypes(BTreeMap<(u32, i16), DataType>);
 
 /// The type where no limit applies.
 pub(super) fn default_type(kind: &TypeKind) -> DataType {
-    let integer = |kind, width, unsigned| DataType::Integer {
-        kind,
-        width,
-        unsigned,
-        zerofill: false,
-    };
     // Members lose trailing spaces, and catalogues show no characters beyond U+FFFF.
     let is_member = |label: &String| !label.ends_with(' ') && label.chars().all(|c| c <= '\u{ffff}');
     match (kind, kind.column_type()) {
         (TypeKind::Enum(labels), _) if !labels.is_empty() && labels.iter().all(is_member) => {
             DataType::Enum(labels.clone())
         }
-        (_, ColumnType::Integer { bytes: 1, .. }) => integer(IntegerKind::TinyInt, Some(1), false),
-        (_, ColumnType::Integer { bytes: 2, .. }) => integer(IntegerKind::SmallInt, None, false),
-        (_, ColumnType::Integer { bytes: 4, unsigned }) => integer(IntegerKind::Int, None, unsigned),
-        (_, ColumnType::Integer { .. }) => integer(IntegerKind::BigInt, None, false),
-        (_, ColumnType::Decimal { precision, scale, .. }) => DataType::Decimal {
-            precision,
-            scale,
+        (_, ColumnType::Integer { bytes: 1, .. }) => DataType::Integer {
+            kind: IntegerKind::TinyInt,
+            width: Some(1),
             unsigned: false,
             zerofill: false,
         },
-        (_, ty @ (ColumnType::Float | ColumnType::Double)) => DataType::Real {
-            double: ty == ColumnType::Double,
-            digits: None,
-            unsigned: false,
-            zerofill: false,
-        },
-        (_, ColumnType::Bit { bits }) => DataType::Bit(bits),
-        (_, ColumnType::Date) => DataType::Date,
-        (_, ColumnType::Time { fraction }) => DataType::Time(fraction),
-        (_, ColumnType::DateTime { fraction }) => DataType::DateTime(fraction),
-        (_, ColumnType::Char { length, .. }) => DataType::Char(length),
-        (_, ColumnType::VarChar { length, .. }) => DataType::VarChar(length),
-        (_, ColumnType::Text { tier, .. }) => DataType::Text(tier),
-        (_, ColumnType::Blob { tier }) => DataType::Blob(tier),
-        (_, ColumnType::Json) => DataType::Json,
-        (_, ColumnType::Geometry { kind }) => DataType::Geometry(kind),
-        _ => DataType::Text(4),
+        (_, ty) => DataType::from(&ty),
     }
 }
 

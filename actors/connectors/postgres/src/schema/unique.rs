@@ -64,7 +64,11 @@ pub(super) fn translate(
             .parts
             .iter()
             .map(|(number, _)| Some(IndexPart::column(attribute(table, *number)?.name.clone())));
-        let mut indexes = vec![unique_key(index.name.clone(), parts.collect::<Option<_>>()?)];
+        let mut indexes = vec![IndexDefinition::new(
+            IndexKind::Unique,
+            index.name.clone(),
+            parts.collect::<Option<_>>()?,
+        )];
         indexes.extend(lookup(table, index, definition));
         let to = "a unique key by hash, and an index of prefixes";
         notes.changed(&label, "key that is too long for a B-tree", &index.definition, to);
@@ -95,7 +99,7 @@ pub(super) fn translate(
     }
     let flavor = selected.destination.flavor;
     let parts = parts.into_iter().map(|part| index_part(part, flavor, definition));
-    let mut key = unique_key(name, parts.collect());
+    let mut key = IndexDefinition::new(IndexKind::Unique, name, parts.collect());
     if waits {
         key.comment = DEFERRABLE_KEY.to_owned();
     }
@@ -273,19 +277,6 @@ fn suffixed(name: &str, suffix: &str) -> String {
     }
     let stem: String = name.chars().take(40).collect();
     format!("{stem}_{:016x}_{suffix}", checksum(name))
-}
-
-fn unique_key(name: String, parts: Vec<IndexPart>) -> IndexDefinition {
-    IndexDefinition {
-        kind: IndexKind::Unique,
-        name,
-        parts,
-        algorithm: None,
-        key_block_size: None,
-        parser: None,
-        comment: String::new(),
-        invisible: false,
-    }
 }
 
 /// The index by which queries find rows, where the unique key does not serve them.

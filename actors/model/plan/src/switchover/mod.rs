@@ -3,12 +3,15 @@
 pub mod items;
 pub mod kept;
 
+use std::collections::BTreeMap;
+
 use oms_core::TableName;
 use oms_meta::{MetaState, switched_over};
 use oms_proto::{
     meta::ProjectRecord,
     v1::{SwitchStep, SwitchStepKind, SwitchStepState, Switchover, SwitchoverAccount, SwitchoverItem},
 };
+use oms_schema::TableDefinition;
 
 use crate::{all_mappings, mappings};
 
@@ -21,6 +24,8 @@ pub struct SwitchoverScope {
     pub earlier: Vec<SwitchoverItem>,
     /// Whether a project reads the destination's log already.
     pub is_read_back: bool,
+    /// The definitions that replication has given the destination's tables. Only a comparison of schemas loads them.
+    pub applied: BTreeMap<TableName, TableDefinition>,
 }
 
 impl SwitchoverScope {
@@ -30,6 +35,7 @@ impl SwitchoverScope {
         let forward = public.and_then(|p| state.project(&p.reverse_of)?.public.as_ref());
         Self {
             record: record.clone(),
+            applied: BTreeMap::new(),
             earlier: forward
                 .and_then(switched_over)
                 .map(|s| s.items.clone())

@@ -3,7 +3,7 @@
 use super::{report::ConversionReport, table::ConversionContext};
 use crate::{
     DataType, Flavor, IndexDefinition, IndexKind, IndexPart, IndexPartKey, TableDefinition,
-    compare::character_bytes,
+    difference::capacity::character_bytes,
 };
 
 /// Most bytes of a key: InnoDB's with rows that are DYNAMIC, as they are unless something else is said.

@@ -94,8 +94,8 @@ fn changes(
     };
     // A column keeps its character set when the default of its table changes.
     let (before, after) = (
-        &with_explicit_charsets(r, before),
-        &with_explicit_charsets(r, after),
+        &r.destination.explicit(before, to),
+        &r.destination.explicit(after, to),
     );
     let flavor = r.destination.flavor;
     let (Some(at_source), Some(then)) = (r.before.table(&alter.table), r.after.table(last)) else {
@@ -228,20 +228,6 @@ fn keys(
         list.extend(dependents::recreate(a, &before));
     }
     Ok(list)
-}
-
-/// The definition with the character sets of all columns written out.
-pub(super) fn with_explicit_charsets(r: &DdlRequest<'_>, table: &TableDefinition) -> TableDefinition {
-    let default = |charset: &str| {
-        let known = r.destination.default_collation(charset);
-        known.map_or_else(|| format!("{charset}_general_ci"), str::to_owned)
-    };
-    let mut said = table.clone();
-    for column in said.columns.iter_mut().filter(|c| c.ty.is_character()) {
-        let (charset, collation) = table.column_charset(column, &default);
-        (column.charset, column.collation) = (Some(charset), Some(collation));
-    }
-    said
 }
 
 /// Why a clause has no effect at the destination.

@@ -8,8 +8,7 @@ use oms_core::TableName;
 
 use super::{
     DdlPart, DdlPostcondition, DdlRequest,
-    alter::with_explicit_charsets,
-    alteration::{TableAlteration, same, same_type},
+    alteration::{TableAlteration, same_type},
     diff::{ChangeOrder, TableChange},
     table,
 };
@@ -90,12 +89,13 @@ fn changes(a: &TableAlteration<'_>, names: &[String]) -> bool {
             .is_some_and(|old| old.auto_increment != column.new.auto_increment);
         column.changes_type() && !column.only_gets_longer() || counts && is_oceanbase
     });
-    let serves = |index: &&IndexDefinition| {
-        index.whole_columns().is_some_and(|columns| {
-            columns.len() >= names.len() && columns.iter().zip(names).all(|(a, b)| same(a, b))
-        })
+    let serving = || {
+        a.destination
+            .before
+            .indexes
+            .iter()
+            .filter(|index| index.serves(names))
     };
-    let serving = || a.destination.before.indexes.iter().filter(serves);
     let is_renamed = names
         .iter()
         .filter_map(|name| a.former(name))
@@ -118,7 +118,7 @@ fn link(
             .destination(table)
             .filter(|_| table::unselected(r, table).is_none())?;
         let definition = table::converted(r, tracker, table, &to).ok()?.definition?;
-        Some((to, with_explicit_charsets(r, &definition)))
+        Some((to.clone(), r.destination.explicit(&definition, &to)))
     };
     let ((child, here), (_, there)) = (converted(child)?, converted(parent)?);
     let key = here.foreign_keys.iter().find(|key| key.name == name)?.clone();

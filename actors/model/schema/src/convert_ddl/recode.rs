@@ -35,7 +35,7 @@ impl<'c> Recoding<'c> {
         }
         let encodes = from.starts_with("utf8");
         let (single, unicode) = if encodes { (to, from) } else { (from, to) };
-        if !unicode.starts_with("utf8") || crate::compare::character_bytes(single) > 1 {
+        if !unicode.starts_with("utf8") || crate::difference::capacity::character_bytes(single) > 1 {
             return None;
         }
         let decoder = Decoder::find(single).filter(Decoder::is_ascii_compatible)?;

@@ -71,3 +71,12 @@ pub struct PeriodDefinition {
     /// Column of the end.
     pub end: String,
 }
+
+impl ForeignKeyDefinition {
+    /// Its actions on delete and on update; `None` for one that only refuses.
+    pub fn actions(&self) -> [Option<ReferenceAction>; 2] {
+        [self.on_delete, self.on_update].map(|action| {
+            action.filter(|a| !matches!(a, ReferenceAction::Restrict | ReferenceAction::NoAction))
+        })
+    }
+}

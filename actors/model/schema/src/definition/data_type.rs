@@ -303,3 +303,58 @@ impl fmt::Display for DataType {
         }
     }
 }
+
+impl From<&ColumnType> for DataType {
+    fn from(ty: &ColumnType) -> Self {
+        use ColumnType as C;
+        match ty.clone() {
+            C::Integer { bytes, unsigned } => Self::Integer {
+                kind: match bytes {
+                    1 => IntegerKind::TinyInt,
+                    2 => IntegerKind::SmallInt,
+                    3 => IntegerKind::MediumInt,
+                    4 => IntegerKind::Int,
+                    _ => IntegerKind::BigInt,
+                },
+                width: None,
+                unsigned,
+                zerofill: false,
+            },
+            C::Decimal {
+                precision,
+                scale,
+                unsigned,
+            } => Self::Decimal {
+                precision,
+                scale,
+                unsigned,
+                zerofill: false,
+            },
+            C::Float | C::Double => Self::Real {
+                double: *ty == C::Double,
+                digits: None,
+                unsigned: false,
+                zerofill: false,
+            },
+            C::Bit { bits } => Self::Bit(bits),
+            C::Year => Self::Year,
+            C::Date => Self::Date,
+            C::Time { fraction } => Self::Time(fraction),
+            C::DateTime { fraction } => Self::DateTime(fraction),
+            C::Timestamp { fraction } => Self::Timestamp(fraction),
+            C::Char { length, .. } => Self::Char(length),
+            C::VarChar { length, .. } => Self::VarChar(length),
+            C::Text { tier, .. } => Self::Text(tier),
+            C::Binary { length } => Self::Binary(length),
+            C::VarBinary { length } => Self::VarBinary(length),
+            C::Blob { tier } => Self::Blob(tier),
+            C::Enum { members, .. } => Self::Enum(members),
+            C::Set { members, .. } => Self::Set(members),
+            C::Json => Self::Json,
+            C::Geometry { kind } => Self::Geometry(kind),
+            C::Uuid => Self::Uuid,
+            C::Inet4 => Self::Inet4,
+            C::Inet6 => Self::Inet6,
+        }
+    }
+}

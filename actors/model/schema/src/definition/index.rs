@@ -24,6 +24,30 @@ pub struct IndexDefinition {
 }
 
 impl IndexDefinition {
+    /// An index without options.
+    pub fn new(kind: IndexKind, name: String, parts: Vec<IndexPart>) -> Self {
+        Self {
+            kind,
+            name,
+            parts,
+            algorithm: None,
+            key_block_size: None,
+            parser: None,
+            comment: String::new(),
+            invisible: false,
+        }
+    }
+
+    /// Whether it begins with these columns, as a foreign key needs.
+    pub fn serves(&self, columns: &[String]) -> bool {
+        let parts = self.whole_columns().unwrap_or_default();
+        parts.len() >= columns.len()
+            && parts
+                .iter()
+                .zip(columns)
+                .all(|(a, b)| a.to_lowercase() == b.to_lowercase())
+    }
+
     /// Names of the columns it covers wholly; `None` if a part is a prefix or an expression.
     pub fn whole_columns(&self) -> Option<Vec<&str>> {
         self.parts

@@ -7,6 +7,8 @@ use oms_core::{
 
 use super::{
     ColumnDefinition, DataType, DefaultValue, IndexKind, IndexPartKey, ReferenceAction, TableDefinition,
+    column::GeneratedColumn,
+    index::{IndexDefinition, IndexPart},
 };
 
 impl TableDefinition {
@@ -158,5 +160,55 @@ fn pair(
             Some((charset.to_owned(), collation.to_owned()))
         }
         (None, None) => None,
+    }
+}
+
+impl TableDefinition {
+    /// The table with the character sets of its columns and the databases of its foreign keys written out.
+    pub fn explicit(&self, database: &str, default_collation: &dyn Fn(&str) -> String) -> Self {
+        let mut table = self.clone();
+        for column in table.columns.iter_mut().filter(|c| c.ty.is_character()) {
+            let (charset, collation) = self.column_charset(column, default_collation);
+            (column.charset, column.collation) = (Some(charset), Some(collation));
+        }
+        for key in &mut table.foreign_keys {
+            key.database.get_or_insert_with(|| database.to_owned());
+        }
+        table
+    }
+
+    /// The columns and unique keys that a catalog lists. Expressions are empty.
+    pub fn from_schema(schema: &TableSchema) -> Self {
+        let column = |column: &Column| ColumnDefinition {
+            charset: column.ty.charset().map(str::to_owned),
+            collation: column.ty.collation().map(str::to_owned),
+            nullable: column.nullable,
+            invisible: column.invisible,
+            generated: column.generated.map(|kept| GeneratedColumn {
+                expression: String::new(),
+                kept,
+            }),
+            ..ColumnDefinition::new(&column.name, DataType::from(&column.ty))
+        };
+        let part = |part: &KeyPart| IndexPart {
+            key: match part.column.and_then(|at| schema.columns.get(at)) {
+                Some(column) => IndexPartKey::Column(column.name.clone()),
+                None => IndexPartKey::Expression(String::new()),
+            },
+            prefix: part.prefix,
+            ..IndexPart::column("")
+        };
+        let key = |key: &Key| {
+            IndexDefinition::new(
+                IndexKind::Unique,
+                key.name.clone(),
+                key.parts.iter().map(part).collect(),
+            )
+        };
+        Self {
+            columns: schema.columns.iter().map(column).collect(),
+            indexes: schema.keys.iter().map(key).collect(),
+            ..Self::default()
+        }
     }
 }

@@ -67,3 +67,10 @@ impl NameMapping {
         }
     }
 }
+
+impl ViewDefinition {
+    /// Whether both have the same query, but for what servers print in different ways. False does not prove that they differ.
+    pub fn has_query_of(&self, other: &Self) -> bool {
+        self.check == other.check && crate::comparable(&self.body) == crate::comparable(&other.body)
+    }
+}

@@ -401,11 +401,17 @@ impl PlanBuilder<'_> {
         there
             .keys
             .retain(|key| later.iter().all(|s| s.object.part != key.name));
-        let found = differences(&wanted, &there);
-        if found.is_empty() {
+        let [wanted, there] = [&wanted, &there].map(TableDefinition::from_schema);
+        let mut text: Vec<_> = differences(&wanted, &there)
+            .iter()
+            .map(ToString::to_string)
+            .collect();
+        text.extend(
+            (!wanted.has_column_order_of(&there)).then(|| "the columns have another order".to_owned()),
+        );
+        if text.is_empty() {
             record.succeeded();
         } else {
-            let text: Vec<_> = found.iter().map(ToString::to_string).collect();
             let code = codes::schema::DESTINATION_DIFFERS;
             record.failed(ObjectError::new(code, format!("{name}: {}", text.join("; "))));
         }
@@ -457,17 +463,7 @@ impl PlanBuilder<'_> {
 
     /// The deferred index that a foreign key relies on, if no other covers the referenced columns.
     fn deferred_index_of(&self, parent: &TableName, key: &ForeignKeyDefinition) -> Option<ObjectName> {
-        let covers = |columns: Option<Vec<&str>>| {
-            columns.is_some_and(|columns| {
-                key.referenced.len() <= columns.len()
-                    && key
-                        .referenced
-                        .iter()
-                        .zip(columns)
-                        .all(|(a, b)| a.eq_ignore_ascii_case(b))
-            })
-        };
-        let covering = |index: &&IndexDefinition| covers(index.whole_columns());
+        let covering = |index: &&IndexDefinition| index.serves(&key.referenced);
         let mut names = self
             .tables
             .get(parent)?

@@ -2,7 +2,6 @@
 
 mod alter;
 mod column;
-mod compare;
 mod conditional;
 mod create;
 mod key;
@@ -18,7 +17,7 @@ use oms_core::TableName;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use column::{leave_keys, rename as rename_columns};
-pub use compare::layout_differences;
+
 pub(crate) use conditional::effective_clauses;
 pub use online::{OnlineChange, OnlineTable};
 pub(crate) use rename::generated_names;

@@ -7,7 +7,7 @@ use oms_core::TableName;
 use serde::{Deserialize, Serialize};
 
 use super::SchemaTracker;
-use crate::{AlterTable, CreateTable, TableDefinition, TriggerSummary};
+use crate::{AlterTable, CreateTable, TableDefinition, TablePart, TriggerSummary};
 
 /// A helper table of an online schema change tool, recognized by its name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -176,9 +176,15 @@ impl SchemaTracker {
         let copied = bases.into_iter().find(|base| {
             self.table(&TableName::new(&name.database, base))
                 .is_some_and(|original| {
-                    super::layout_differences(original, definition)
-                        .iter()
-                        .all(|d| d.object.starts_with("foreign key") || d.object.starts_with("check"))
+                    let explicit = |table: &TableDefinition| table.explicit(&name.database, &str::to_owned);
+                    let found = crate::differences(&explicit(original), &explicit(definition));
+                    found.iter().all(|d| {
+                        !d.is_certain
+                            || matches!(
+                                d.part,
+                                TablePart::ForeignKey | TablePart::Check | TablePart::Collation
+                            )
+                    })
                 })
         });
         if let Some(base) = copied {

@@ -1,5 +1,6 @@
 //! Runs every converted case of the DDL support matrix on a real destination, and checks the resulting schema.
 
+use super::layout::layout_differences;
 use crate::cells;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,7 +10,6 @@ use oms_schema::{
     CheckDefinition, ColumnDefinition, DataType, DdlOutcome, DdlRequest, DdlStatement, DestinationTraits,
     Flavor, ForeignKeyDefinition, IndexDefinition, IndexKind, IndexPart, PartitionDefinition,
     PartitionMethod, PartitionValues, Partitioning, SchemaTracker, TableDefinition, convert_ddl,
-    layout_differences,
 };
 use oms_testbed::{Client, Server, ServerKind, ServerOptions};
 

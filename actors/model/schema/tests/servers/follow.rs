@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 use oms_core::TableName;
 use oms_schema::{
     DatabaseDefinition, DdlStatement, Flavor, SchemaTracker, StatementContext, TableDefinition, TrackerRules,
-    layout_differences,
 };
 use oms_testbed::{Client, Server, ServerKind, ServerOptions};
+
+use super::layout::layout_differences;
 
 const COMMON: &str = include_str!("../statements/followed.sql");
 

@@ -3,5 +3,6 @@
 mod cells;
 mod cells_followed;
 mod follow;
+mod layout;
 mod pairs;
 mod type_changes;

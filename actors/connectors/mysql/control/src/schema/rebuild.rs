@@ -14,7 +14,7 @@ use oms_proto::{
     meta::{ProjectRecord, SelectedObject},
     v1::{ObjectKind, ObjectState, SchemaObject},
 };
-use oms_schema::{OTHER_COLUMN_ORDER, TableDefinition};
+use oms_schema::{TableDefinition, TablePart};
 use oms_sql::quote_identifier;
 
 use crate::{server::ServerSession, traits::destination_traits};
@@ -293,30 +293,21 @@ impl TableRebuilder for MysqlTableRebuilder {
         project: &ProjectRecord,
         tables: &[TableNameMapping],
     ) -> Result<Option<String>, Failure> {
-        // Under a name that the destination lacks, the plan compares each table with the first.
-        let selected = |names: &TableNameMapping| {
-            let table = RebuiltTable {
-                names: names.clone(),
-                is_dropped: false,
-            };
-            SelectedObject {
-                destination: Some(qualified_name(&table.retired())),
-                ..selected_table(names)
-            }
-        };
-        let selection: Vec<SelectedObject> = tables.iter().map(selected).collect();
+        let selection: Vec<SelectedObject> = tables.iter().map(selected_table).collect();
         let plan = self.plan(project, &selection).await?;
-        Ok(plan
+        let mut members = plan
             .iter()
             .filter(|o| o.kind() == ObjectKind::Table)
-            .find_map(|object| {
-                let error = object.error.as_ref()?;
-                let planned = TableName::new(&object.destination_database, &object.destination_table);
-                let how = error.message.replace(&format!("{planned}: "), "");
-                let differs =
-                    error.code == codes::schema::DESTINATION_DIFFERS.as_str() && how != OTHER_COLUMN_ORDER;
-                differs.then(|| format!("the first differs from {}: {how}", source_of(object)))
-            }))
+            .filter_map(|o| Some((source_of(o), TableDefinition::parse(o.statements.first()?).ok()?)));
+        let Some((_, first)) = members.next() else {
+            return Ok(None);
+        };
+        Ok(members.find_map(|(name, other)| {
+            let how = oms_schema::differences(&other, &first)
+                .into_iter()
+                .find(|d| d.part < TablePart::Default || d.part == TablePart::Unique)?;
+            Some(format!("the first differs from {name}: {how}"))
+        }))
     }
 
     async fn drop_shadows(

@@ -1,5 +1,6 @@
 //! Compares the set of tables and their definitions, for verification.
 
+pub(crate) mod baseline;
 mod definition;
 mod members;
 mod source;
@@ -139,7 +140,7 @@ impl ProjectSchemaCheck {
             .map(|m| destination.folded(&m.destination))
             .collect();
         let existing: Vec<TableSchema> = destination.catalog().load_tables(&names).await?;
-        let defaults = definition::defaults(destination, &names).await?;
+        let mut printed = destination.definitions(&names).await?;
         let planned = plan
             .objects
             .iter()
@@ -165,8 +166,21 @@ impl ProjectSchemaCheck {
                 ));
                 continue;
             };
-            let mut differences =
-                definition::compare((wanted, &schema), existing, defaults.get(&existing.name));
+            let printed = printed.remove(&existing.name).and_then(|read| {
+                read.map_err(|why| {
+                    found
+                        .remarks
+                        .push(format!("the defaults of {name} were not compared: {why}"))
+                })
+                .ok()
+            });
+            let printed = printed.map(|table| table.explicit(&existing.name.database, &collation));
+            let mut differences = definition::compare(
+                &wanted.explicit(&existing.name.database, &collation),
+                &schema,
+                existing,
+                printed.as_ref(),
+            );
             // DDL replication may have defined a merged table after another of its shards.
             let fits = |shard: &SelectedObject| {
                 let wanted = planned
@@ -174,7 +188,12 @@ impl ProjectSchemaCheck {
                     .definition
                     .as_ref()?;
                 let schema = wanted.to_schema(existing.name.clone(), &collation).ok()?;
-                let found = definition::compare((wanted, &schema), existing, defaults.get(&existing.name));
+                let found = definition::compare(
+                    &wanted.explicit(&existing.name.database, &collation),
+                    &schema,
+                    existing,
+                    printed.as_ref(),
+                );
                 found.harmful.is_empty().then_some(())
             };
             let is_merge_member = |o: &&SelectedObject| {
@@ -204,6 +223,9 @@ impl ProjectSchemaCheck {
                 let labels = members::compare((source, name, &schema), (destination, existing), renamed);
                 differences.harmful.extend(labels.await?);
             }
+            found
+                .lacking_partitions
+                .extend(differences.lacks_partition.then(|| name.clone()));
             if !differences.harmful.is_empty() {
                 found
                     .differing

@@ -71,13 +71,6 @@ impl SchemaComparison<'_> {
     }
 }
 
-/// The source's definition of a recorded object, without the comment that a translated one begins with.
-fn recorded_definition(object: &SchemaObject) -> Option<&str> {
-    let text = object.source_definition.as_str();
-    let uncommented = text.strip_prefix("-- ").and_then(|rest| rest.split_once('\n'));
-    Some(uncommented.map_or(text, |(_, rest)| rest)).filter(|text| !text.is_empty())
-}
-
 /// The latest baseline of each view and table, by its name at the source. That of the other direction is turned round.
 fn baselines(scope: &SwitchoverScope) -> BTreeMap<TableName, SchemaBaseline> {
     let earlier = scope.earlier.iter().filter_map(|item| item.baseline.clone());

@@ -10,101 +10,122 @@ use oms_proto::{
     v1::{self, ConstraintMoment, ObjectState, SchemaBaseline},
 };
 use oms_schema::{
-    DriftOrigin, DriftPart, Loss, MigrationPlan, ObjectRecord, PlanRequest, SourceObject, SourceTraits,
-    TableDefinition, TableDrift, plan, table_drift,
+    ChangeOrigin, DefaultValue, Difference, Element, ForeignKeyPolicy, MigrationPlan, ObjectRecord,
+    SourceTraits, TableDefinition, TablePart, differences,
 };
 
 use super::{
     SchemaComparison,
     findings::item_name,
     losses::{DEFERRED_FOREIGN_KEYS, LostBehaviour, describe_loss},
-    recorded_definition,
 };
-use crate::switchover::conversion_triggers::restores_default;
-
-fn source_of(record: &ObjectRecord) -> TableName {
-    TableName::new(&record.source.database, &record.source.table)
-}
+use crate::{
+    schema_check::baseline::{converted_baselines, recorded_definition, source_of},
+    switchover::conversion_triggers::restores_default,
+};
 
 /// A foreign key goes before the unique key that it refers to, and comes after it.
-fn apply_order(drift: &TableDrift) -> u8 {
+fn apply_order(drift: &Difference) -> u8 {
     match (drift.part, &drift.wanted) {
-        (DriftPart::ForeignKey, None) => 0,
-        (DriftPart::ForeignKey, Some(_)) => 2,
+        (TablePart::ForeignKey, None) => 0,
+        (TablePart::ForeignKey, Some(_)) => 2,
         _ => 1,
     }
 }
 
-fn describe_drift(drift: &TableDrift) -> String {
-    match &drift.wanted {
-        Some(clause) => format!("the source has {clause}"),
-        None => "the source has none".to_owned(),
+/// A difference that a switchover deals with.
+struct SwitchoverDrift {
+    difference: Difference,
+    item: String,
+    statements: Vec<String>,
+}
+
+impl SwitchoverDrift {
+    fn describe(&self) -> String {
+        let wanted = self
+            .difference
+            .wanted
+            .as_ref()
+            .map(|wanted| wanted.sql(self.difference.part));
+        format!("the source has {}", wanted.as_deref().unwrap_or("none"))
     }
 }
 
 impl SchemaComparison<'_> {
-    /// The source's definition of a table when the destination last agreed with it.
-    fn former_text(&self, table: &TableName) -> Option<&str> {
-        // Replicated DDL keeps the destination current, and the record is old.
-        if self.replays_ddl {
-            return None;
-        }
-        match self
-            .baselines
-            .get(table)
-            .filter(|b| !b.table_definition.is_empty())
-        {
-            Some(baseline) => Some(baseline.table_definition.as_str()),
-            None => recorded_definition(self.recorded.get(table)?),
-        }
+    /// The kind in the name of a difference's item; `None` if it is left to the verification, or to the user without a word.
+    fn item_kind(&self, difference: &Difference) -> Option<&'static str> {
+        let is_sources = !matches!(
+            difference.origin,
+            ChangeOrigin::Destination | ChangeOrigin::NoBaseline
+        );
+        let adds = match &difference.wanted {
+            Some(Element::Column(column)) => {
+                column.default.as_ref().is_some_and(|d| *d != DefaultValue::Null)
+                    || difference.origin == ChangeOrigin::Destination
+            }
+            wanted => wanted.is_some(),
+        };
+        Some(match difference.part {
+            TablePart::Nullability if difference.former.is_some() => "not-null",
+            _ if !(is_sources || adds || self.is_stray_cascade(difference))
+                || difference.is_primary_key() =>
+            {
+                return None;
+            }
+            TablePart::Default => "default",
+            TablePart::Check => "check",
+            TablePart::Unique => "unique",
+            TablePart::ForeignKey => "foreign-key",
+            TablePart::Index if difference.origin == ChangeOrigin::Source => "index",
+            _ => return None,
+        })
     }
 
-    /// The earlier definitions, converted as the present ones are.
-    fn former_tables(
+    /// Whether a foreign key that the source lacks would change rows at the destination.
+    fn is_stray_cascade(&self, difference: &Difference) -> bool {
+        let acts =
+            matches!(&difference.existing, Some(Element::ForeignKey(key)) if key.actions() != [None, None]);
+        acts && difference.wanted.is_none()
+            && self.scope.earlier.is_empty()
+            && convert_options(&self.spec, &[]).foreign_keys != ForeignKeyPolicy::Omit
+    }
+
+    /// The baseline of each table, by its name at the source.
+    fn table_baselines(
         &self,
         present: &MigrationPlan,
         source: &SourceTraits,
         selection: &[SelectedObject],
     ) -> BTreeMap<TableName, TableDefinition> {
-        let mut options = convert_options(&self.spec, selection);
-        options.renames.lower_case = self.traits.lower_case_names;
-        let tables = present
-            .objects
-            .iter()
-            .filter(|o| o.record.source.kind == ObjectKind::Table);
-        let limited = tables.clone().filter(|o| {
-            o.record
-                .notes
-                .iter()
-                .any(|note| note.loss == Some(Loss::TextLength))
-        });
-        options.longest_values = limited.map(|o| (source_of(&o.record), 0)).collect();
-        let objects = tables.filter_map(|o| {
-            Some(SourceObject {
-                name: o.record.source.clone(),
-                definition: Ok(self.former_text(&source_of(&o.record))?.to_owned()),
-            })
-        });
-        let former = plan(PlanRequest {
-            objects: objects.collect(),
+        let of_switchover = |table: &TableName| {
+            Some(self.baselines.get(table)?.table_definition.as_str()).filter(|text| !text.is_empty())
+        };
+        let mut baselines = converted_baselines(
+            present,
             source,
-            destination: &self.traits,
-            options: &options,
-            existing_tables: &BTreeMap::new(),
-            existing_objects: &BTreeSet::new(),
-        });
-        let objects = former.objects.into_iter();
-        objects
-            .filter_map(|o| Some((source_of(&o.record), o.definition?)))
-            .collect()
+            &self.traits,
+            convert_options(&self.spec, selection),
+            |table| of_switchover(table).or_else(|| recorded_definition(self.recorded.get(table)?)),
+        );
+        for (from, to) in self.scope.all_tables() {
+            if let Some(applied) = self
+                .scope
+                .applied
+                .get(&to)
+                .filter(|_| self.spec.replicates_ddl() || of_switchover(&from).is_none())
+            {
+                baselines.insert(from, applied.clone());
+            }
+        }
+        baselines
     }
 
-    /// The destination's table, or why it cannot be read.
-    async fn existing_table(&mut self, name: &TableName) -> Result<Result<TableDefinition, String>, Failure> {
-        match self.destination.catalog().create_table(name).await {
-            Ok(text) => Ok(TableDefinition::parse(&text).map_err(|error| error.to_string())),
-            Err(failure) if failure.is_transient() => Err(failure),
-            Err(failure) => Ok(Err(failure.text())),
+    /// Replicated DDL may have lost what the destination lacks, and an earlier release kept no baseline of it.
+    fn doubt_origin(&self, difference: &mut Difference) {
+        let is_doubted =
+            self.replays_ddl || self.spec.replicates_ddl() && difference.part == TablePart::ForeignKey;
+        if is_doubted && difference.wanted.is_some() && difference.origin != ChangeOrigin::Source {
+            difference.origin = ChangeOrigin::NoBaseline;
         }
     }
 
@@ -151,69 +172,93 @@ impl SchemaComparison<'_> {
     }
 
     /// Whether schema migration has yet to create it: constraints may wait for the switchover.
-    fn is_deferred(&self, drift: &TableDrift) -> bool {
+    fn is_deferred(&self, drift: &Difference) -> bool {
         let options = resolved(&self.spec);
         let moment = match drift.part {
-            DriftPart::ForeignKey => options.foreign_keys(),
-            DriftPart::Check => options.checks(),
-            DriftPart::Default | DriftPart::Unique => return false,
+            TablePart::ForeignKey => options.foreign_keys(),
+            TablePart::Check => options.checks(),
+            _ => return false,
         };
         moment == ConstraintMoment::Switchover
             && self.action != DriftAction::AfterWriteStop
-            && drift.wanted.is_some()
-            && drift.statements.len() == 1
+            && drift.existing.is_none()
     }
 
     /// Whether omsnode applies a difference. One that it does not apply becomes an item.
-    fn applies(&mut self, table: &TableName, drift: &TableDrift) -> bool {
-        let name = item_name(drift.part.name(), table, &drift.name);
+    fn applies(&mut self, table: &TableName, drift: &SwitchoverDrift) -> bool {
+        let (difference, name) = (&drift.difference, drift.item.clone());
         if self.found.is_accepted(&name) {
             return false;
         }
-        let obstacle = if drift.origin == DriftOrigin::Both {
+        let obstacle = if difference.origin == ChangeOrigin::Both
+            || difference.origin == ChangeOrigin::Unproven && difference.part != TablePart::Default
+            || drift.statements.is_empty()
+        {
             Some("it has changed at the source, and the destination's is not the one that omsnode created")
-        } else if self.is_decided(table, "") || self.is_decided(table, &drift.name) {
+        } else if self.is_decided(table, "") || self.is_decided(table, difference.name()) {
             Some("it has changed at the source, and the destination's definition is the user's")
         } else if self.scope.is_read_back {
             Some("it has changed at the source, and DDL at the destination would stop the reverse project")
         } else {
             None
         };
+        // The old database changes only by statements: other differences are those of the forward conversion.
+        let is_conversion = self.replays_ddl && !self.scope.earlier.is_empty();
         let is_intended = !self.owns_schema
             || !self.scope.record.ddl_decisions.is_empty()
-            || drift.origin == DriftOrigin::Destination
-            || (drift.origin == DriftOrigin::Unknown && obstacle.is_some());
-        if is_intended {
-            let what = format!(
-                "left as the user made it at the destination; {}",
-                describe_drift(drift)
+            || difference.origin == ChangeOrigin::Destination
+            || difference.origin == ChangeOrigin::NoBaseline
+                && (obstacle.is_some() || is_conversion || difference.wanted.is_none());
+        let is_late = self.replays_ddl
+            || matches!(
+                self.action,
+                DriftAction::BeforeVerification | DriftAction::AfterWriteStop
             );
-            self.found.record_resolved(name, &what, None);
+        if is_intended && self.is_stray_cascade(difference) {
+            self.found.open(
+                name,
+                "only the destination has this foreign key, whose action changes rows",
+                &drift.statements,
+            );
+        } else if is_intended {
+            self.found.record_resolved(
+                name,
+                &format!(
+                    "left as the user made it at the destination; {}",
+                    drift.describe()
+                ),
+                None,
+            );
+        } else if difference.part == TablePart::Index && (is_late || obstacle.is_some()) {
+            self.found.record_resolved(
+                name,
+                &format!("run this after the switchover: {}", drift.statements.join("; ")),
+                None,
+            );
         } else if let Some(obstacle) = obstacle {
             self.found.open(
                 name,
-                &format!("{obstacle}; {}", describe_drift(drift)),
+                &format!("{obstacle}; {}", drift.describe()),
                 &drift.statements,
             );
+        } else {
+            return true;
         }
-        !is_intended && obstacle.is_none()
+        false
     }
 
     /// Whether the destination took all statements.
-    async fn apply(&mut self, table: &TableName, drift: &TableDrift) -> Result<bool, Failure> {
-        let name = item_name(drift.part.name(), table, &drift.name);
+    async fn apply(&mut self, drift: &SwitchoverDrift) -> Result<bool, Failure> {
+        let name = drift.item.clone();
         for (at, statement) in drift.statements.iter().enumerate() {
             if let Err(refusal) = self.execute(statement).await? {
-                let why = format!(
-                    "the destination refuses it ({refusal}); {}",
-                    describe_drift(drift)
-                );
+                let why = format!("the destination refuses it ({refusal}); {}", drift.describe());
                 self.found
                     .open(name, &why, drift.statements.get(at..).unwrap_or_default());
                 return Ok(false);
             }
             self.found.keys_changed |= self.action == DriftAction::BeforeWriteStop
-                && matches!(drift.part, DriftPart::Unique | DriftPart::ForeignKey);
+                && matches!(drift.difference.part, TablePart::Unique | TablePart::ForeignKey);
         }
         let change = drift.statements.join("; ");
         if self.action != DriftAction::List {
@@ -230,10 +275,10 @@ impl SchemaComparison<'_> {
         source: &SourceTraits,
         selection: &[SelectedObject],
     ) -> Result<(), Failure> {
-        let formers = self.former_tables(present, source, selection);
+        let formers = self.table_baselines(present, source, selection);
         // Of merged tables, the first gives the definition.
         let compared: BTreeSet<TableName> = self.scope.tables().into_iter().collect();
-        let (mut due, mut unsettled) = (Vec::<(&ObjectRecord, TableDrift)>::new(), BTreeSet::new());
+        let (mut due, mut unsettled) = (Vec::<(&ObjectRecord, SwitchoverDrift)>::new(), BTreeSet::new());
         let mut deferrable = Vec::new();
         for object in &present.objects {
             let (record, from) = (&object.record, source_of(&object.record));
@@ -256,20 +301,30 @@ impl SchemaComparison<'_> {
                 continue;
             };
             let to = TableName::new(&record.name.database, &record.name.table);
-            let has_changed = former.is_some_and(|former| {
-                !table_drift(&to, (wanted, Some(former)), former, &self.traits).is_empty()
-            });
+            let (wanted, former) = (
+                self.traits.explicit(wanted, &to),
+                former.map(|former| self.traits.explicit(former, &to)),
+            );
+            let has_changed = former
+                .as_ref()
+                .is_some_and(|former| !differences(&wanted, former).is_empty());
             // While writes are stopped, only what can have news is read.
             if matches!(
                 self.action,
                 DriftAction::BeforeVerification | DriftAction::AfterWriteStop
-            ) && former.is_some()
+            ) && !self.replays_ddl
+                && former.is_some()
                 && !has_changed
                 && losses.is_empty()
             {
                 continue;
             }
-            let existing = self.existing_table(&to).await?;
+            let existing = self
+                .destination
+                .definitions(std::slice::from_ref(&to))
+                .await?
+                .remove(&to)
+                .unwrap_or(Err(String::new()));
             for (loss, why) in losses {
                 if loss.kind == "default" && restores_default(&self.scope.earlier, &to, &loss.part, &why) {
                     continue;
@@ -279,8 +334,8 @@ impl SchemaComparison<'_> {
                         .open(item_name(loss.kind, &from, &loss.part), &why, &[]);
                 }
             }
-            let existing = match existing {
-                Ok(existing) => existing,
+            let mut existing = match existing {
+                Ok(existing) => self.traits.explicit(&existing, &to),
                 Err(why) if has_changed => {
                     let why =
                         format!("it has changed at the source, and cannot be read at the destination: {why}");
@@ -296,13 +351,30 @@ impl SchemaComparison<'_> {
                     continue;
                 }
             };
-            for drift in table_drift(&to, (wanted, former), &existing, &self.traits) {
-                if self.is_deferred(&drift) {
+            for (at, mut difference) in oms_schema::drift(&wanted, former.as_ref(), &existing)
+                .into_iter()
+                .enumerate()
+            {
+                self.doubt_origin(&mut difference);
+                let counts = !self.is_deferred(&difference)
+                    && (difference.is_certain || difference.origin != ChangeOrigin::NoBaseline);
+                let Some(kind) = self.item_kind(&difference).filter(|_| counts) else {
                     continue;
-                }
+                };
+                let name = match difference.name() {
+                    "" => (at + 1).to_string(),
+                    name => name.to_owned(),
+                };
+                let mut altered = existing.clone();
+                let drift = SwitchoverDrift {
+                    item: item_name(kind, &from, &name),
+                    statements: difference.apply(&to, &mut altered, &self.traits),
+                    difference,
+                };
                 if self.applies(&from, &drift) {
+                    existing = altered;
                     due.push((record, drift));
-                } else if drift.origin != DriftOrigin::Destination {
+                } else if drift.difference.origin != ChangeOrigin::Destination {
                     unsettled.insert(from.clone());
                 }
             }
@@ -320,10 +392,10 @@ impl SchemaComparison<'_> {
         if self.replays_ddl && !matches!(self.action, DriftAction::List | DriftAction::AfterWriteStop) {
             return Ok(());
         }
-        due.sort_by_key(|(_, drift)| apply_order(drift));
+        due.sort_by_key(|(_, drift)| apply_order(&drift.difference));
         for (record, drift) in &due {
             let table = source_of(record);
-            if !self.apply(&table, drift).await? {
+            if !self.apply(drift).await? {
                 unsettled.insert(table);
             }
         }

@@ -15,10 +15,12 @@ use oms_schema::{ObjectRecord, ViewDefinition};
 use super::{
     SchemaComparison, baselines,
     findings::{DriftFindings, item_name},
-    recorded_definition,
     view_statement::{create_or_replace, with_definer},
 };
-use crate::{schema_check::OpenSource, server::ServerSession};
+use crate::{
+    schema_check::{OpenSource, baseline::recorded_definition},
+    server::ServerSession,
+};
 
 /// `ER_SP_ALREADY_EXISTS`.
 const ROUTINE_EXISTS: u16 = 1304;

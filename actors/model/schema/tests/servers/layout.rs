@@ -1,16 +1,16 @@
-//! Compares a tracked table definition with the one that a server reports.
+//! Compares a tracked table definition with the one that a server reports, more strictly than the product does.
 
-use crate::{
+use oms_schema::{
     CheckDefinition, ColumnDefinition, DataType, DefaultValue, ForeignKeyDefinition, IndexDefinition,
     IndexKind, IndexPartKey, PartitionMethod, PartitionValues, Partitioning, ReferenceAction,
-    SchemaDifference, TableDefinition, syntax,
+    TableDefinition, comparable,
 };
 
 /// Lists the differences between two definitions of a table that should be the same, of which one may be as a server
 /// shows it. Ways of writing the same thing are no difference: blanks and parentheses of expressions, numbers of
 /// defaults, aliases of character sets, orders of keys, display widths, options that say how the table is kept. Empty:
 /// they are the same.
-pub fn layout_differences(expected: &TableDefinition, shown: &TableDefinition) -> Vec<SchemaDifference> {
+pub(crate) fn layout_differences(expected: &TableDefinition, shown: &TableDefinition) -> Vec<String> {
     let mut list = Vec::new();
     let names = |t: &TableDefinition| t.columns.iter().map(|c| c.name.clone()).collect::<Vec<_>>();
     note(
@@ -21,7 +21,7 @@ pub fn layout_differences(expected: &TableDefinition, shown: &TableDefinition) -
     );
     for column in &expected.columns {
         if let Some(other) = shown.column(&column.name) {
-            let label = format!("column {}", syntax::identifier(&column.name));
+            let label = format!("column {}", column.name);
             let (a, b) = (self::column(expected, column), self::column(shown, other));
             note(&mut list, &label, a, b);
         }
@@ -59,12 +59,9 @@ pub fn layout_differences(expected: &TableDefinition, shown: &TableDefinition) -
     list
 }
 
-fn note(list: &mut Vec<SchemaDifference>, object: &str, expected: String, shown: String) {
+fn note(list: &mut Vec<String>, object: &str, expected: String, shown: String) {
     if expected != shown {
-        list.push(SchemaDifference {
-            object: object.to_owned(),
-            reason: format!("{shown} instead of {expected}"),
-        });
+        list.push(format!("{object}: {shown} instead of {expected}"));
     }
 }
 
@@ -74,25 +71,19 @@ fn sorted<T>(items: &[T], text: impl Fn(&T) -> String) -> Vec<String> {
     list
 }
 
-fn pairs(list: &mut Vec<SchemaDifference>, what: &str, texts: &mut (Vec<String>, Vec<String>)) {
+fn pairs(list: &mut Vec<String>, what: &str, texts: &mut (Vec<String>, Vec<String>)) {
     let (expected, shown) = (texts.0.clone(), texts.1.clone());
     for text in expected.iter().filter(|t| !shown.contains(t)) {
-        list.push(SchemaDifference {
-            object: format!("{what} {text}"),
-            reason: "is not shown".to_owned(),
-        });
+        list.push(format!("{what} {text}: is not shown"));
     }
     for text in shown.iter().filter(|t| !expected.contains(t)) {
-        list.push(SchemaDifference {
-            object: format!("{what} {text}"),
-            reason: "is not expected".to_owned(),
-        });
+        list.push(format!("{what} {text}: is not expected"));
     }
 }
 
 /// The checks that a server shows. One whose name the server made up, because it was created without, has no name here.
 fn named_as_expected(expected: &[CheckDefinition], shown: &[CheckDefinition]) -> Vec<CheckDefinition> {
-    let text = |c: &CheckDefinition| (syntax::comparable(&c.expression), c.enforced);
+    let text = |c: &CheckDefinition| (comparable(&c.expression), c.enforced);
     let mut unnamed: Vec<_> = expected.iter().filter(|c| c.name.is_none()).map(text).collect();
     let is_expected = |c: &CheckDefinition| expected.iter().any(|e| e.name.is_some() && check(e) == check(c));
     let mut list = Vec::with_capacity(shown.len());
@@ -145,7 +136,7 @@ fn column(table: &TableDefinition, column: &ColumnDefinition) -> String {
         text.push_str(&format!(" on update now({fraction})"));
     }
     if let Some(generated) = &column.generated {
-        let expression = syntax::comparable(&generated.expression);
+        let expression = comparable(&generated.expression);
         text.push_str(&format!(" generated {expression} {:?}", generated.kept));
     }
     if column.auto_increment {
@@ -155,7 +146,7 @@ fn column(table: &TableDefinition, column: &ColumnDefinition) -> String {
         text.push_str(" invisible");
     }
     if let Some(check) = &column.check {
-        text.push_str(&format!(" check {}", syntax::comparable(check)));
+        text.push_str(&format!(" check {}", comparable(check)));
     }
     if !column.comment.is_empty() {
         text.push_str(&format!(" comment {}", column.comment));
@@ -202,7 +193,7 @@ fn default(column: &ColumnDefinition) -> Option<String> {
         }
         DefaultValue::Bits(bits) => Some(bits.to_lowercase()),
         DefaultValue::Now(fraction) => Some(format!("now({fraction})")),
-        DefaultValue::Expression(text) => Some(syntax::comparable(text)),
+        DefaultValue::Expression(text) => Some(comparable(text)),
     }
 }
 
@@ -232,7 +223,7 @@ fn index(index: &IndexDefinition) -> String {
         .map(|part| {
             let key = match &part.key {
                 IndexPartKey::Column(name) => name.to_lowercase(),
-                IndexPartKey::Expression(text) => format!("({})", syntax::comparable(text)),
+                IndexPartKey::Expression(text) => format!("({})", comparable(text)),
             };
             // Servers shorten what a key that restricts nothing covers of a long column.
             let prefix = part.prefix.filter(|_| index.kind != IndexKind::Plain);
@@ -277,20 +268,20 @@ fn foreign_key(key: &ForeignKeyDefinition) -> String {
 fn check(check: &CheckDefinition) -> String {
     let enforced = if check.enforced { "" } else { " not enforced" };
     let name = check.name.as_deref().unwrap_or("");
-    format!("{name} {}{enforced}", syntax::comparable(&check.expression))
+    format!("{name} {}{enforced}", comparable(&check.expression))
 }
 
 fn partitions(p: &Partitioning) -> String {
     let method = |method: &PartitionMethod, linear: bool| {
         let linear = if linear { "linear " } else { "" };
         let text = match method {
-            PartitionMethod::Range(text) => format!("range {}", syntax::comparable(text)),
+            PartitionMethod::Range(text) => format!("range {}", comparable(text)),
             PartitionMethod::RangeColumns(names) => format!("range columns {}", names.join(",")),
-            PartitionMethod::List(text) => format!("list {}", syntax::comparable(text)),
+            PartitionMethod::List(text) => format!("list {}", comparable(text)),
             PartitionMethod::ListColumns(names) => format!("list columns {}", names.join(",")),
-            PartitionMethod::Hash(text) => format!("hash {}", syntax::comparable(text)),
+            PartitionMethod::Hash(text) => format!("hash {}", comparable(text)),
             PartitionMethod::Key(names) => format!("key {}", names.join(",")),
-            PartitionMethod::SystemTime(text) => format!("system_time {}", syntax::comparable(text)),
+            PartitionMethod::SystemTime(text) => format!("system_time {}", comparable(text)),
         };
         format!("{linear}{text}").to_lowercase()
     };
@@ -308,7 +299,7 @@ fn partitions(p: &Partitioning) -> String {
     }
     for partition in &p.definitions {
         let items = |items: &[String]| {
-            let items: Vec<_> = items.iter().map(|i| syntax::comparable(i)).collect();
+            let items: Vec<_> = items.iter().map(|i| comparable(i)).collect();
             items.join(",")
         };
         let values = match &partition.values {

@@ -9,20 +9,19 @@ use oms_connector::SourceFacts;
 use oms_core::{
     Failure, Position, Record, RecordReader, RecordWriter, TableName, TableSchema, Watermark, codes,
 };
-use oms_schema::{DestinationTraits, SchemaTracker};
+use oms_schema::{DestinationTraits, Flavor, SchemaTracker, TrackerRules};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::{
     baseline::{Baseline, CatalogTables},
     entry::DdlEntry,
-    followed::HistoryState,
     manual_ddl::DdlPosition,
 };
 
 /// The list of statements. Number: that of the statement times [`MAX_PARTS`], plus the part.
-const HISTORY_LIST: &str = "ddl";
+pub(super) const HISTORY_LIST: &str = "ddl";
 /// The list with the definitions.
-const DEFINITIONS_LIST: &str = "definitions";
+pub(super) const DEFINITIONS_LIST: &str = "definitions";
 /// The list with the definitions before a full import, among the records of that.
 const BASELINE_LIST: &str = "baseline";
 /// The list with the definitions of a source whose log has no DDL.
@@ -34,13 +33,13 @@ const ZSTD_MAGIC: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
 /// Bytes of a part.
 const PART_BYTES: usize = 40 << 10;
 /// Parts that one statement may have: some 10 MiB.
-const MAX_PARTS: u64 = 256;
+pub(super) const MAX_PARTS: u64 = 256;
 /// Records that are read at once.
 const PAGE_RECORDS: u32 = 64;
 /// Statements that are kept.
-const MAX_KEPT_STATEMENTS: u64 = 10_000;
+pub(super) const MAX_KEPT_STATEMENTS: u64 = 10_000;
 /// Version of the texts.
-const VERSION: u32 = 1;
+pub(super) const VERSION: u32 = 1;
 
 /// The table definitions after one statement of the schema history.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -108,6 +107,14 @@ pub(crate) mod pairs {
 }
 
 impl SchemaSnapshot {
+    /// A history without definitions. The first that are read bring the tracker's rules.
+    pub(super) fn empty(at: &Position) -> Self {
+        Self::new(
+            SchemaTracker::new(TrackerRules::new(Flavor::MySql, 0, BTreeMap::new())),
+            at.clone(),
+        )
+    }
+
     /// The beginning of a history.
     pub(super) fn new(tracker: SchemaTracker, read_at: Position) -> Self {
         Self {
@@ -131,11 +138,11 @@ impl SchemaSnapshot {
     }
 }
 
-fn damaged(what: impl std::fmt::Display) -> Failure {
+pub(super) fn damaged(what: impl std::fmt::Display) -> Failure {
     Failure::new(codes::apply::DDL_STATE_DAMAGED, what.to_string())
 }
 
-fn parts(list: &str, first: u64, value: &impl Serialize) -> Result<Vec<Record>, Failure> {
+pub(super) fn parts(list: &str, first: u64, value: &impl Serialize) -> Result<Vec<Record>, Failure> {
     let text = serde_json::to_vec(value).map_err(|e| damaged(format!("{list} {first}: {e}")))?;
     split(list, first, &text)
 }
@@ -166,43 +173,60 @@ fn split(list: &str, first: u64, text: &[u8]) -> Result<Vec<Record>, Failure> {
     Ok((first..).zip(text.chunks(PART_BYTES)).map(record).collect())
 }
 
-/// Reads a value that spans the given record and those after it.
+/// Reads the value of a list that has only one.
 pub(crate) async fn joined<T: DeserializeOwned>(
     reader: &dyn RecordReader,
     list: &str,
-    first: u64,
 ) -> Result<Option<T>, Failure> {
-    let mut text = Vec::new();
-    let mut next = first;
-    let mut end = None;
-    while end.is_none_or(|end| next < end) {
-        let before = next;
-        for record in reader.read(list, next, PAGE_RECORDS).await? {
-            if record.number != next || end.is_some_and(|end| next >= end) {
-                break;
+    Ok(values(reader, list, 0, 1).await?.pop())
+}
+
+/// Reads at most `limit` values from a record on. Each begins at a multiple of [`MAX_PARTS`], and may be followed by the remains of a longer one.
+pub(super) async fn values<T: DeserializeOwned>(
+    reader: &dyn RecordReader,
+    list: &str,
+    mut next: u64,
+    limit: usize,
+) -> Result<Vec<T>, Failure> {
+    let (mut all, mut text, mut end) = (Vec::new(), Vec::new(), None);
+    let missing = |number: u64| damaged(format!("{list}: {number} is missing"));
+    loop {
+        let page = reader.read(list, next, PAGE_RECORDS).await?;
+        if page.is_empty() {
+            return end.map_or(Ok(all), |_| Err(missing(next)));
+        }
+        for record in page {
+            if end.is_some() && record.number != next {
+                return Err(missing(next));
             }
-            let Some((count, part)) = record.content.split_first_chunk::<4>() else {
-                return Err(damaged(format!("{list} {next} is empty")));
-            };
-            end.get_or_insert(first + u64::from(u32::from_le_bytes(*count)));
+            next = record.number + 1;
+            if end.is_none() && !record.number.is_multiple_of(MAX_PARTS) {
+                continue;
+            }
+            let (count, part) = record
+                .content
+                .split_first_chunk::<4>()
+                .ok_or_else(|| missing(record.number))?;
             text.extend_from_slice(part);
-            next += 1;
-        }
-        if end.is_none() {
-            return Ok(None);
-        }
-        if next == before {
-            return Err(damaged(format!(
-                "{list}: {next} is missing, of a text that begins at {first}"
-            )));
+            if next >= *end.get_or_insert(record.number + u64::from(u32::from_le_bytes(*count))) {
+                all.push(
+                    decoded(std::mem::take(&mut text))
+                        .map_err(|e| damaged(format!("{list} {}: {e}", record.number)))?,
+                );
+                end = None;
+            }
+            if all.len() >= limit {
+                return Ok(all);
+            }
         }
     }
+}
+
+fn decoded<T: DeserializeOwned>(mut text: Vec<u8>) -> std::io::Result<T> {
     if text.starts_with(&ZSTD_MAGIC) {
-        text = zstd::decode_all(text.as_slice()).map_err(|e| damaged(format!("{list} {first}: {e}")))?;
+        text = zstd::decode_all(text.as_slice())?;
     }
-    serde_json::from_slice(&text)
-        .map(Some)
-        .map_err(|e| damaged(format!("{list} {first}: {e}")))
+    Ok(serde_json::from_slice(&text)?)
 }
 
 /// Reads a project's schema history, from any node.
@@ -219,24 +243,13 @@ impl SchemaHistoryReader {
 
     /// The statements with numbers from `from` on, at most `limit`, and not more than are kept.
     pub async fn entries(&self, from: u64, limit: usize) -> Result<Vec<DdlEntry>, Failure> {
-        let mut all = Vec::new();
-        let mut next = from.max(1);
-        while all.len() < limit {
-            // Old ones may be gone.
-            let found = self
-                .reader
-                .read(HISTORY_LIST, next.saturating_mul(MAX_PARTS), 1)
-                .await?;
-            let Some(number) = found.first().map(|record| record.number / MAX_PARTS) else {
-                break;
-            };
-            match joined(&*self.reader, HISTORY_LIST, number * MAX_PARTS).await? {
-                Some(entry) => all.push(entry),
-                None => return Err(damaged(format!("{HISTORY_LIST}: part 0 of {number} is missing"))),
-            }
-            next = number + 1;
-        }
-        Ok(all)
+        values(
+            &*self.reader,
+            HISTORY_LIST,
+            from.max(1).saturating_mul(MAX_PARTS),
+            limit,
+        )
+        .await
     }
 }
 
@@ -250,7 +263,7 @@ pub(crate) async fn forget_definitions(writer: &dyn RecordWriter) -> Result<(), 
 
 impl Baseline {
     pub(crate) async fn load(reader: &dyn RecordReader) -> Result<Option<Self>, Failure> {
-        joined(reader, BASELINE_LIST, 0).await
+        joined(reader, BASELINE_LIST).await
     }
 
     pub(crate) async fn save(&self, writer: &dyn RecordWriter) -> Result<(), Failure> {
@@ -260,81 +273,10 @@ impl Baseline {
 
 impl CatalogTables {
     pub(crate) async fn load(reader: &dyn RecordReader) -> Result<Option<Self>, Failure> {
-        joined(reader, CATALOG_LIST, 0).await
+        joined(reader, CATALOG_LIST).await
     }
 
     pub(crate) async fn save(&self, writer: &dyn RecordWriter) -> Result<(), Failure> {
         writer.put(&compressed_parts(CATALOG_LIST, self)?).await
-    }
-}
-
-/// Reads and writes the records of the schema history under a claim.
-pub(super) struct HistoryArchive {
-    reader: Arc<dyn RecordReader>,
-    writer: Arc<dyn RecordWriter>,
-}
-
-impl HistoryArchive {
-    /// Of the component's records.
-    pub(super) fn new(reader: Arc<dyn RecordReader>, writer: Arc<dyn RecordWriter>) -> Self {
-        Self { reader, writer }
-    }
-
-    /// The history after its last statement.
-    pub(super) async fn load(&self) -> Result<Option<HistoryState>, Failure> {
-        let Some(snapshot) = joined::<SchemaSnapshot>(&*self.reader, DEFINITIONS_LIST, 0).await? else {
-            return Ok(None);
-        };
-        if snapshot.version != VERSION {
-            return Err(damaged("the definitions were written by another version"));
-        }
-        // With the last statement that is in them: the log may begin before it, and it is known by its place.
-        let entries = SchemaHistoryReader::new(self.reader.clone())
-            .entries(snapshot.number, usize::MAX)
-            .await?;
-        let mut state = HistoryState::new(snapshot);
-        for entry in entries {
-            state.advance(entry)?;
-        }
-        Ok(Some(state))
-    }
-
-    /// Saves the definitions in one transaction.
-    pub(super) async fn save(&self, snapshot: &SchemaSnapshot) -> Result<(), Failure> {
-        // Older nodes read the definitions of DDL replication, and only its statements are listed.
-        let (records, kept) = match snapshot.manual {
-            true => (compressed_parts(DEFINITIONS_LIST, snapshot)?, SAVE_AFTER),
-            false => (parts(DEFINITIONS_LIST, 0, snapshot)?, MAX_KEPT_STATEMENTS),
-        };
-        self.writer.put(&records).await?;
-        match snapshot.number.saturating_sub(kept).saturating_mul(MAX_PARTS) {
-            0 => Ok(()),
-            below => self.writer.remove_below(HISTORY_LIST, below).await,
-        }
-    }
-
-    /// Removes an earlier history, or the statements that an interrupted removal has left of it.
-    pub(super) async fn clear(&self) -> Result<(), Failure> {
-        for list in [DEFINITIONS_LIST, HISTORY_LIST] {
-            if !self.reader.read(list, 0, 1).await?.is_empty() {
-                self.writer.remove_below(list, i64::MAX.unsigned_abs()).await?;
-            }
-        }
-        Ok(())
-    }
-
-    /// Writes a statement, in place of what was written of it before.
-    pub(super) async fn write(&self, entry: &DdlEntry) -> Result<(), Failure> {
-        let records = parts(HISTORY_LIST, entry.number.saturating_mul(MAX_PARTS), entry)?;
-        if records.len() as u64 > MAX_PARTS {
-            return Err(Failure::new(
-                codes::apply::DDL_UNDECIDED,
-                format!(
-                    "a statement of {} bytes is too long to be recorded",
-                    entry.statement.len()
-                ),
-            ));
-        }
-        self.writer.put(&records).await
     }
 }

@@ -3,8 +3,10 @@
 use std::cmp::Ordering;
 
 use oms_core::{EventCoordinates, LoggedDdl, Position, TableName, Watermark};
-use oms_schema::{DdlPostcondition, DdlSession, DdlStep, Flavor, StatementContext};
+use oms_schema::{DdlPostcondition, DdlSession, DdlStatement, DdlStep, Flavor, StatementContext};
 use serde::{Deserialize, Serialize};
+
+use super::followed::without_phase;
 
 /// The processing state of a [`DdlEntry`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -166,7 +168,7 @@ pub struct DdlEntry {
     /// Set where it was not replicated.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) manual: Option<ManualEntry>,
-    /// The definitions that were read first include it, so it was only sent to a queue.
+    /// The tracked definitions do not take it: they include it already, or it is no DDL of a table.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_early: bool,
     /// Its log event, where messages name it.
@@ -191,7 +193,7 @@ impl DdlEntry {
         number: u64,
         ddl: &LoggedDdl,
         context: StatementContext,
-        checkpoint: &Watermark,
+        checkpoint: Option<&Watermark>,
         now_ms: i64,
     ) -> Self {
         Self {
@@ -214,11 +216,21 @@ impl DdlEntry {
             decided_at_ms: 0,
             started_at_ms: now_ms,
             ended_at_ms: 0,
-            checkpoint: Some(checkpoint.clone()),
+            checkpoint: checkpoint.cloned(),
             manual: None,
             is_early: false,
             coordinates: ddl.context.coordinates.clone(),
         }
+    }
+
+    /// The parsed statement.
+    pub(super) fn parse(&self) -> Result<DdlStatement, oms_schema::SchemaError> {
+        DdlStatement::parse(without_phase(&self.statement), &self.context)
+    }
+
+    /// Whether it has stopped DDL replication, so that the user may skip or edit it.
+    pub fn awaits_decision(&self) -> bool {
+        self.state == EntryState::Waiting && !self.is_early
     }
 
     /// Orders another statement of the log relative to this one; `None` if the positions do not compare.

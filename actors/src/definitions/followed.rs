@@ -93,7 +93,7 @@ impl HistoryState {
                 self.take(&entry)?;
             }
             self.snapshot.number = entry.number;
-            if entry.state != EntryState::Passed {
+            if entry.state != EntryState::Passed && !entry.is_early {
                 self.snapshot.valid_from.clone_from(&entry.checkpoint);
             }
         }
@@ -109,7 +109,7 @@ impl HistoryState {
             .map_or(entry.forgotten.is_empty(), |manual| manual.tracked)
         {
             let follow = || {
-                let statement = DdlStatement::parse(without_phase(&entry.statement), &entry.context)?;
+                let statement = entry.parse()?;
                 let revived = created_tables(&statement);
                 tracker.apply(&statement, &entry.context)?;
                 Ok::<_, oms_schema::SchemaError>(revived)

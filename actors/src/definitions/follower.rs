@@ -12,29 +12,29 @@ use std::{
     sync::Arc,
 };
 
-use async_trait::async_trait;
-use oms_apply::{AfterDdl, DdlHandler, EventSource};
-use oms_connector::{DdlPorts, SourceFacts};
+use oms_apply::{AfterDdl, EventSource};
+use oms_connector::{DdlPorts, SchemaEffect};
 use oms_core::{
-    Claim, Column, Failure, LoggedDdl, Position, RecordReader, Sink, TableName, TablePair, TableSchema,
-    Watermark, codes,
+    Column, Failure, LoggedDdl, Position, Sink, TableName, TablePair, TableSchema, Watermark, codes,
 };
+use oms_plan::DdlPolicy;
 use oms_schema::{DdlStatement, StatementContext, constant_default};
 use oms_transform::MergedSource;
 use parking_lot::Mutex;
 
 use super::{
-    archive::{HistoryArchive, SAVE_AFTER},
     baseline::refreshed,
+    decision::{Decision, Permissions, decide},
     destination_tables::DestinationTables,
     entry::{DdlDecision, DdlEntry, EntryState, EntryStep},
     followed::{HistoryPlacement, HistoryState, is_under_way, without_phase},
     group::GroupLink,
+    history::SchemaHistory,
     selection::FollowedSelection,
     settings::StartRows,
     verdict::{DdlAction, DdlPlanner, DdlVerdict, is_about, shortened, unusable_key},
 };
-use crate::{Clock, ComponentLog, pairs::as_published, plural::counted, table_sync::TableStates};
+use crate::{ComponentLog, pairs::as_published, plural::counted, table_sync::TableStates};
 
 /// Converts a schema derived from DDL to the form in which the source reports that table.
 pub(crate) type SchemaNormalizer = Arc<dyn Fn(TableSchema) -> Result<TableSchema, Failure> + Send + Sync>;
@@ -45,7 +45,6 @@ pub(crate) struct DdlReplicatorDeps {
     /// Normalizes a schema derived from DDL to the form that the source reports.
     pub(crate) seen: SchemaNormalizer,
     pub(crate) sink: Arc<dyn Sink>,
-    pub(crate) records: Arc<dyn RecordReader>,
     /// `None` if the project merges no tables.
     pub(crate) merged: Option<MergedSource>,
     pub(crate) selection: FollowedSelection,
@@ -55,7 +54,6 @@ pub(crate) struct DdlReplicatorDeps {
     pub(crate) table_states: Option<Arc<TableStates>>,
     /// `None` unless the project is a link of a replication group.
     pub(crate) group: Option<Arc<GroupLink>>,
-    pub(crate) clock: Arc<dyn Clock>,
     pub(crate) log: Arc<ComponentLog>,
 }
 
@@ -66,9 +64,7 @@ type ReplicatedTable = (TableName, TableName, Arc<TableSchema>);
 pub(crate) struct DdlReplicator {
     parts: DdlReplicatorDeps,
     judge: DdlPlanner,
-    /// Under the present claim.
-    claim: Mutex<Arc<dyn Claim>>,
-    state: Mutex<HistoryState>,
+    pub(crate) history: Arc<SchemaHistory>,
     /// The tables of the present run.
     shapes: Mutex<Vec<ReplicatedTable>>,
     found: DestinationTables,
@@ -84,13 +80,12 @@ impl DdlReplicator {
     /// `OMS-APPLY-0011`, `-0012`, `-0013`, and those of both servers.
     pub(crate) async fn open(
         parts: DdlReplicatorDeps,
-        claim: Arc<dyn Claim>,
+        history: Arc<SchemaHistory>,
         log: &dyn EventSource,
         checkpoint: &Watermark,
     ) -> Result<Self, Failure> {
         let from = &checkpoint.position;
-        let archive = HistoryArchive::new(parts.records.clone(), claim.record_writer()?);
-        let stored = archive.load().await?;
+        let stored = history.stored();
         if stored.as_ref().is_some_and(|state| state.is_ahead_of(checkpoint)) {
             let message = format!("they hold DDL after the destination's checkpoint, {from}");
             return Err(Failure::new(codes::apply::DDL_STATE_DAMAGED, message));
@@ -114,7 +109,7 @@ impl DdlReplicator {
             Some(state) => state,
             None => {
                 let snapshot = reading::first(&parts, &judge, log, from).await?;
-                archive.clear().await?;
+                history.begin(snapshot.clone()).await?;
                 parts.log.info(format!(
                     "DDL of {} is replicated from {from}",
                     counted(snapshot.tracker.tables().count(), "table")
@@ -128,7 +123,7 @@ impl DdlReplicator {
         );
         if state.snapshot.facts != facts || state.snapshot.queue_traits != traits {
             (state.snapshot.facts, state.snapshot.queue_traits) = (facts, traits);
-            archive.save(&state.snapshot).await?;
+            history.save(state.clone()).await?;
         }
         // A statement that is under way was judged where it stands.
         let open = state.last.clone().filter(is_under_way);
@@ -136,11 +131,11 @@ impl DdlReplicator {
             open.as_ref().map_or(from, |entry| &entry.position),
             &parts.selection.joined,
         )?;
+        *history.state.lock() = state;
         let follower = Self {
             parts,
             judge,
-            claim: Mutex::new(claim),
-            state: Mutex::new(state),
+            history,
             shapes: Mutex::default(),
             found: DestinationTables::default(),
         };
@@ -165,7 +160,8 @@ impl DdlReplicator {
 
     /// Whether a statement is about tables only that are no longer selected.
     fn is_about_removed(&self, entry: &DdlEntry) -> bool {
-        DdlStatement::parse(without_phase(&entry.statement), &entry.context)
+        entry
+            .parse()
             .is_ok_and(|statement| !statement.objects().is_empty())
             && self.judge_entry(entry).concerned.is_empty()
     }
@@ -183,7 +179,7 @@ impl DdlReplicator {
     ) -> Result<Option<Position>, Failure> {
         self.note_detached();
         let (new, mut unknown) = {
-            let mut state = self.state.lock();
+            let mut state = self.history.state.lock();
             state.stand_at(at, &self.parts.selection.joined)?;
             (
                 state.pending_joins(&self.parts.selection.joined),
@@ -191,14 +187,13 @@ impl DdlReplicator {
             )
         };
         if !new.is_empty() || !unknown.is_empty() {
-            let mut state = self.state.lock().clone();
+            let mut state = self.history.state.lock().clone();
             unknown.extend(new.keys().cloned());
             state.admit_joined(new);
             reading::complete(&self.parts, &mut state, unknown, log, from).await?;
-            self.archive()?.save(&state.snapshot).await?;
-            *self.state.lock() = state;
+            self.history.save(state).await?;
         }
-        let state = self.state.lock();
+        let state = self.history.state.lock();
         let mut next: Option<&Position> = None;
         for joins in state.waiting.values() {
             if next.is_none_or(|known| joins < known) {
@@ -210,7 +205,7 @@ impl DdlReplicator {
 
     /// Selected tables that are not followed yet.
     pub(crate) fn waiting(&self) -> BTreeSet<TableName> {
-        let state = self.state.lock();
+        let state = self.history.state.lock();
         state
             .waiting
             .keys()
@@ -225,39 +220,14 @@ impl DdlReplicator {
         self.judge.facts.logs_cascades
     }
 
-    /// The source's settings, with which its statements are parsed.
-    pub(crate) fn facts(&self) -> SourceFacts {
-        self.judge.facts.clone()
-    }
-
-    /// The number of the last statement, and the code of the cause for which it waits.
-    pub(crate) fn last_stop(&self) -> (u64, String) {
-        self.state
-            .lock()
-            .last
-            .as_ref()
-            .map(|last| (last.number, last.error_code.clone()))
-            .unwrap_or_default()
-    }
-
-    /// Works under a later claim from now on.
-    pub(crate) fn renew(&self, claim: Arc<dyn Claim>) {
-        *self.claim.lock() = claim;
-    }
-
-    fn archive(&self) -> Result<HistoryArchive, Failure> {
-        let writer = self.claim.lock().record_writer()?;
-        Ok(HistoryArchive::new(self.parts.records.clone(), writer))
-    }
-
     /// The tables that are followed now, at the source and at the destination.
     pub(crate) fn tables(&self) -> BTreeMap<TableName, TableName> {
-        self.state.lock().tables(&self.parts.selection)
+        self.history.state.lock().tables(&self.parts.selection)
     }
 
     /// The destination's databases in which a statement may be executed.
     fn destinations(&self) -> BTreeSet<String> {
-        let (state, selection) = (self.state.lock(), &self.parts.selection);
+        let (state, selection) = (self.history.state.lock(), &self.parts.selection);
         let tracked = state
             .tracker()
             .database_names()
@@ -268,7 +238,7 @@ impl DdlReplicator {
     }
 
     fn shapes_now(&self) -> Result<Vec<ReplicatedTable>, Failure> {
-        let state = self.state.lock();
+        let state = self.history.state.lock();
         let collation = |charset: &str| self.judge.facts.traits.default_collation(charset);
         let mut all = Vec::new();
         for (from, to) in state.tables(&self.parts.selection) {
@@ -284,7 +254,7 @@ impl DdlReplicator {
     /// # Errors
     /// `OMS-DST-0009` names destination tables that are missing; those of [`TablePair::by_name`].
     pub(crate) async fn pairs(&self) -> Result<Arc<Vec<TablePair>>, Failure> {
-        let missing = self.state.lock().missing(&self.parts.selection);
+        let missing = self.history.state.lock().missing(&self.parts.selection);
         let shapes = self.shapes_now()?;
         let targets: Vec<TableName> = shapes.iter().map(|(_, to, _)| to.clone()).collect();
         let found = if self.judge.announces {
@@ -315,7 +285,12 @@ impl DdlReplicator {
         }
         let default = |table: &TableName, column: &Column| {
             constant_default(
-                self.state.lock().tracker().table(table)?.column(&column.name)?,
+                self.history
+                    .state
+                    .lock()
+                    .tracker()
+                    .table(table)?
+                    .column(&column.name)?,
                 &column.ty,
             )
         };
@@ -323,7 +298,7 @@ impl DdlReplicator {
         for (mut shards, destination) in groups {
             let left_out: Vec<String> = shards
                 .iter()
-                .flat_map(|t| self.state.lock().left_out(&t.name))
+                .flat_map(|t| self.history.state.lock().left_out(&t.name))
                 .collect();
             let table = match &self.parts.merged {
                 Some(merged) => merged.follow(shards, &default)?,
@@ -346,7 +321,7 @@ impl DdlReplicator {
 
     /// Forgets what the destination had of the tables that the last statement was about, before and after it.
     fn forget_changed(&self, before: &HistoryState, concerned: &BTreeSet<TableName>) {
-        let state = self.state.lock();
+        let state = self.history.state.lock();
         if state.last.as_ref().is_none_or(|last| last.decided_at_ms != 0) {
             // What the user wrote may be about any table.
             self.found.forget_all();
@@ -360,16 +335,7 @@ impl DdlReplicator {
         self.found.forget(&changed.map(|(_, to)| to).collect());
     }
 
-    /// Stores an entry and advances the history to it.
-    async fn keep(&self, entry: &DdlEntry) -> Result<(), Failure> {
-        self.archive()?.write(entry).await?;
-        let mut state = self.state.lock();
-        state.advance(entry.clone())
-    }
-
-    async fn close(&self, mut entry: DdlEntry, state: EntryState) -> Result<(), Failure> {
-        entry.state = state;
-        entry.ended_at_ms = self.parts.clock.now_ms();
+    async fn close(&self, entry: DdlEntry, state: EntryState) -> Result<(), Failure> {
         if state != EntryState::Passed {
             self.parts.log.info(format!(
                 "statement {} is {}: {}",
@@ -381,18 +347,7 @@ impl DdlReplicator {
                 shortened(&entry.statement)
             ));
         }
-        self.keep(&entry).await?;
-        let (due, snapshot) = {
-            let state = self.state.lock();
-            (
-                state.snapshot.number.is_multiple_of(SAVE_AFTER),
-                state.snapshot.clone(),
-            )
-        };
-        if due {
-            self.archive()?.save(&snapshot).await?;
-        }
-        Ok(())
+        self.history.close(entry, state).await
     }
 
     /// Stops the project before the statement.
@@ -410,7 +365,7 @@ impl DdlReplicator {
             ),
         )
         .at_position(&entry.position);
-        match self.keep(&entry).await {
+        match self.history.keep(&entry).await {
             Ok(()) => failure,
             Err(other) => other,
         }
@@ -436,7 +391,7 @@ impl DdlReplicator {
                 return Box::pin(self.skip_at_other_site(entry)).await;
             }
             // Their rows would go into another table.
-            let colliding = self.judge.colliding(&self.state.lock(), &entry);
+            let colliding = self.judge.colliding(&self.history.state.lock(), &entry);
             entry.left_out = colliding.into_iter().map(|name| (name, Vec::new())).collect();
             if decision.statements.is_empty() {
                 let lacking = self.missing_columns(&entry, &verdict.concerned).await?;
@@ -455,17 +410,19 @@ impl DdlReplicator {
             if let Some(origin) = Box::pin(self.origin(&entry, &verdict)).await? {
                 return Box::pin(self.track(entry, verdict, origin)).await;
             }
-            match verdict.verdict {
+            let mut permissions = Permissions::new(DdlPolicy::FollowLog, self.judge.announces);
+            let (mut code, mut effect) = (
+                codes::schema::CONSTRUCT_NOT_SUPPORTED.to_string(),
+                SchemaEffect::Alteration,
+            );
+            let (steps, notes) = match verdict.verdict {
                 DdlAction::Pass(why) => {
-                    entry.forgotten = verdict.forgotten;
-                    if !self.detached_concerned(&entry).is_empty() {
-                        return Box::pin(self.announce_as_logged(entry, None)).await;
-                    }
-                    entry.outcome = why;
-                    return self.close(entry, EntryState::Passed).await;
+                    effect = SchemaEffect::Nothing;
+                    (Vec::new(), vec![why])
                 }
-                DdlAction::Refuse { code, reason } => {
-                    return Box::pin(self.refuse(entry, &code, reason)).await;
+                DdlAction::Refuse { code: cause, reason } => {
+                    (code, effect) = (cause, SchemaEffect::Definition);
+                    (Vec::new(), vec![reason])
                 }
                 DdlAction::Execute {
                     steps,
@@ -473,22 +430,36 @@ impl DdlReplicator {
                     is_inexact,
                 } => {
                     if let Some(reason) = self.journal_obstacle(&entry, &verdict.concerned)? {
-                        let code = codes::apply::DDL_WITHOUT_JOURNAL_KEY.as_str();
-                        return Err(Box::pin(self.wait(entry, code, reason)).await);
+                        return Err(Box::pin(self.wait(
+                            entry,
+                            codes::apply::DDL_WITHOUT_JOURNAL_KEY.as_str(),
+                            reason,
+                        ))
+                        .await);
                     }
-                    if is_inexact
-                        && let Some(states) = &self.parts.table_states
+                    if let Some(states) = self.parts.table_states.as_ref().filter(|_| is_inexact)
                         && Box::pin(states.rebuild_obstacle(&verdict.concerned))
                             .await?
                             .is_none()
                     {
-                        let code = codes::schema::CONSTRUCT_NOT_SUPPORTED.as_str();
-                        return Box::pin(self.refuse(entry, code, notes.join("; "))).await;
+                        (effect, permissions.may_rebuild) = (SchemaEffect::Values, true);
                     }
-                    entry.steps = steps;
-                    entry.notes = notes;
-                    entry.outcome.clear();
+                    (steps, notes)
                 }
+            };
+            match decide(effect, permissions) {
+                Decision::Skip => {
+                    (entry.forgotten, entry.outcome) = (verdict.forgotten, notes.concat());
+                    if !self.detached_concerned(&entry).is_empty() {
+                        return Box::pin(self.announce_as_logged(entry, None)).await;
+                    }
+                    return self.close(entry, EntryState::Passed).await;
+                }
+                Decision::Execute | Decision::Announce => {
+                    (entry.steps, entry.notes, entry.outcome) = (steps, notes, String::new())
+                }
+                // The table states know what else is permitted.
+                _ => return Box::pin(self.refuse(entry, &code, notes.join("; "))).await,
             }
         }
         entry.state = EntryState::Running;
@@ -498,7 +469,7 @@ impl DdlReplicator {
 
     fn judge_entry(&self, entry: &DdlEntry) -> DdlVerdict {
         let ddl = logged(entry);
-        let state = self.state.lock().clone();
+        let state = self.history.state.lock().clone();
         self.judge.judge(&state, &ddl, &entry.context)
     }
 
@@ -511,7 +482,7 @@ impl DdlReplicator {
         if self.judge.announces {
             return Ok(Vec::new());
         }
-        let mut after = self.state.lock().clone();
+        let mut after = self.history.state.lock().clone();
         after.advance(DdlEntry {
             state: EntryState::Skipped,
             ..entry.clone()
@@ -609,10 +580,10 @@ fn left_out_summary(entry: &DdlEntry) -> String {
     clauses.join("; ")
 }
 
-#[async_trait]
-impl DdlHandler for DdlReplicator {
-    fn concerns(&self, ddl: &LoggedDdl) -> bool {
-        let state = self.state.lock();
+impl DdlReplicator {
+    /// As [`oms_apply::DdlHandler::concerns`].
+    pub(crate) fn concerns(&self, ddl: &LoggedDdl) -> bool {
+        let state = self.history.state.lock();
         // It may have stopped the project before DDL replication was turned on.
         matches!(
             state.place(&ddl.position, ddl.context.in_transaction),
@@ -620,9 +591,10 @@ impl DdlHandler for DdlReplicator {
         ) || self.judge.concerns(state.tracker(), ddl)
     }
 
-    async fn on_ddl(&self, ddl: &LoggedDdl, checkpoint: &Watermark) -> Result<AfterDdl, Failure> {
+    /// As [`oms_apply::DdlHandler::on_ddl`].
+    pub(crate) async fn on_ddl(&self, ddl: &LoggedDdl, checkpoint: &Watermark) -> Result<AfterDdl, Failure> {
         let (place, early, before) = {
-            let state = self.state.lock();
+            let state = self.history.state.lock();
             let place = state.place(&ddl.position, ddl.context.in_transaction)?;
             let early = place == HistoryPlacement::New && state.is_early(ddl)?;
             (place, early, state.clone())
@@ -634,7 +606,7 @@ impl DdlHandler for DdlReplicator {
         let entry = match (place, before.last.clone()) {
             (HistoryPlacement::Closed, _) => return Ok(AfterDdl::Continue),
             _ if skipped => {
-                Box::pin(self.announce_early(ddl, context, checkpoint)).await?;
+                Box::pin(self.announce_early(ddl)).await?;
                 return Ok(AfterDdl::Continue);
             }
             (HistoryPlacement::Open, Some(open)) => DdlEntry {
@@ -649,21 +621,19 @@ impl DdlHandler for DdlReplicator {
                     before.next_number(),
                     ddl,
                     context,
-                    checkpoint,
-                    self.parts.clock.now_ms(),
+                    Some(checkpoint),
+                    self.history.clock.now_ms(),
                 )
             }
         };
-        let truncates = matches!(
-            DdlStatement::parse(without_phase(&ddl.statement), &entry.context),
-            Ok(DdlStatement::TruncateTable { .. })
-        );
+        let truncates = matches!(entry.parse(), Ok(DdlStatement::TruncateTable { .. }));
         let judged = self.judge.judge(&before, ddl, &entry.context);
         let touches = !judged.concerned.is_empty();
         let concerned = judged.concerned.clone();
         self.resolve(entry, Some(judged)).await?;
         self.forget_changed(&before, &concerned);
         let passed = self
+            .history
             .state
             .lock()
             .last

@@ -2,9 +2,8 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
-use oms_apply::{AfterDdl, ApplyError, DdlHandler};
-use oms_core::{Failure, LoggedDdl, Position, Watermark};
+use oms_apply::ApplyError;
+use oms_core::{Failure, LoggedDdl, Position};
 use serde::{Deserialize, Serialize};
 
 use crate::{ReportedFact, Reporter, SyncBlocker};
@@ -42,22 +41,24 @@ impl ManualDdl {
     pub(crate) fn confirmations(&self, at: &DdlPosition) -> usize {
         self.applied.iter().filter(|ddl| *ddl == at).count()
     }
-}
 
-#[async_trait]
-impl DdlHandler for ManualDdl {
-    fn concerns(&self, ddl: &LoggedDdl) -> bool {
+    /// Whether the user has yet to confirm the statement.
+    pub(crate) fn concerns(&self, ddl: &LoggedDdl) -> bool {
         !self.applied.contains(&DdlPosition::from_ddl(ddl))
     }
 
-    async fn on_ddl(&self, ddl: &LoggedDdl, _: &Watermark) -> Result<AfterDdl, Failure> {
+    /// Reports the statement, and returns the error that stops the project at it.
+    pub(crate) async fn stop(&self, ddl: &LoggedDdl) -> Failure {
         let error = ApplyError::not_followed(ddl);
         let blocker = SyncBlocker::Ddl {
             at: DdlPosition::from_ddl(ddl),
             tables: super::ddl_tables::affected_by(ddl),
             description: error.to_string(),
         };
-        self.reporter.facts(ReportedFact::Blocked(blocker)).await?;
-        Err(error.into())
+        self.reporter
+            .facts(ReportedFact::Blocked(blocker))
+            .await
+            .err()
+            .unwrap_or_else(|| error.into())
     }
 }

@@ -1,4 +1,4 @@
-//! The schema history of a project whose DDL the user applies by hand.
+//! The policy `ddl: stop`, under which the user applies DDL by hand.
 
 mod statements;
 mod truncates;
@@ -9,19 +9,18 @@ use std::{
 };
 
 use oms_apply::EventSource;
-use oms_connector::SourceFacts;
 use oms_core::{
-    Claim, ComponentId, ComponentKind, Failure, Position, RecordReader, Sink, TableName, TableNameMapping,
-    TableSchema, Watermark, codes,
+    ComponentId, ComponentKind, Failure, Position, Sink, TableName, TableNameMapping, TableSchema, Watermark,
+    codes,
 };
-use oms_schema::{Flavor, SchemaTracker, TrackerRules};
 use parking_lot::Mutex;
 
 use super::{
-    archive::{HistoryArchive, SchemaSnapshot},
+    archive::SchemaSnapshot,
     backlog::DdlBacklog,
     baseline::{Baseline, BaselineReader, CatalogTables, refreshed},
     followed::HistoryState,
+    history::SchemaHistory,
     history_source::{DecodeRefusal, HistorySource, RunTable},
     manual_ddl::ManualDdl,
     settings::DdlReplicationSettings,
@@ -49,7 +48,6 @@ pub(crate) struct ManualHistoryDeps {
     pub(crate) settings: Arc<HistorySettings>,
     pub(crate) reader: BaselineReader,
     pub(crate) sink: Arc<dyn Sink>,
-    pub(crate) records: Arc<dyn RecordReader>,
     pub(crate) stops: Arc<ManualDdl>,
     pub(crate) context: Context,
 }
@@ -58,8 +56,7 @@ pub(crate) struct ManualHistoryDeps {
 /// executing them.
 pub(crate) struct ManualHistory {
     parts: ManualHistoryDeps,
-    claim: Mutex<Arc<dyn Claim>>,
-    state: Mutex<HistoryState>,
+    pub(crate) history: Arc<SchemaHistory>,
     /// The tables of the present run.
     tables: Mutex<BTreeMap<TableName, RunTable>>,
 }
@@ -70,61 +67,41 @@ impl ManualHistory {
     /// `None` if the history is DDL replication's, and that is still wanted (`follows`).
     pub(crate) async fn open(
         parts: ManualHistoryDeps,
-        claim: Arc<dyn Claim>,
+        history: Arc<SchemaHistory>,
         checkpoint: &Watermark,
         follows: bool,
     ) -> Result<Option<Self>, Failure> {
-        let archive = HistoryArchive::new(parts.records.clone(), claim.record_writer()?);
-        let stored = archive.load().await?;
-        let state = match stored {
+        match history.stored() {
             Some(state) if follows && !state.snapshot.manual => return Ok(None),
-            Some(state) if state.snapshot.manual && !state.is_ahead_of(checkpoint) => state,
+            Some(state) if state.snapshot.manual && !state.is_ahead_of(checkpoint) => {}
             unusable => {
-                archive.clear().await?;
-                // The first baseline brings the rules.
-                let tracker = SchemaTracker::new(TrackerRules::new(Flavor::MySql, 0, BTreeMap::new()));
-                let confirmed = parts.stops.applied.last();
-                HistoryState::new(SchemaSnapshot {
-                    manual: true,
-                    confirmed: confirmed
-                        .filter(|ddl| unusable.is_none() && ddl.is_after(&checkpoint.position))
-                        .cloned(),
-                    ..SchemaSnapshot::new(tracker, checkpoint.position.clone())
-                })
+                let confirmed = parts
+                    .stops
+                    .applied
+                    .last()
+                    .filter(|ddl| unusable.is_none() && ddl.is_after(&checkpoint.position));
+                history
+                    .begin(SchemaSnapshot {
+                        manual: true,
+                        confirmed: confirmed.cloned(),
+                        ..SchemaSnapshot::empty(&checkpoint.position)
+                    })
+                    .await?;
             }
-        };
-        let history = Self {
+        }
+        let policy = Self {
             parts,
-            claim: Mutex::new(claim),
-            state: Mutex::new(state),
+            history,
             tables: Mutex::default(),
         };
-        history.refresh_facts().await?;
-        history.pass_confirmed().await?;
-        Ok(Some(history))
-    }
-
-    /// Works under a later claim from now on.
-    pub(crate) fn renew(&self, claim: Arc<dyn Claim>) {
-        *self.claim.lock() = claim;
-    }
-
-    fn archive(&self) -> Result<HistoryArchive, Failure> {
-        Ok(HistoryArchive::new(
-            self.parts.records.clone(),
-            self.claim.lock().record_writer()?,
-        ))
-    }
-
-    async fn save(&self, state: HistoryState) -> Result<(), Failure> {
-        self.archive()?.save(&state.snapshot).await?;
-        *self.state.lock() = state;
-        Ok(())
+        policy.refresh_facts().await?;
+        policy.pass_confirmed().await?;
+        Ok(Some(policy))
     }
 
     /// The source may have been upgraded.
     async fn refresh_facts(&self) -> Result<(), Failure> {
-        let stored = self.state.lock().snapshot.facts.clone();
+        let stored = self.history.state.lock().snapshot.facts.clone();
         let (Some(stored), Some(schema)) = (stored, &self.parts.reader.schema) else {
             return Ok(());
         };
@@ -132,13 +109,13 @@ impl ManualHistory {
         if facts == stored {
             return Ok(());
         }
-        let mut state = self.state.lock().clone();
+        let mut state = self.history.state.lock().clone();
         if stored.logs_cascades && !facts.logs_cascades {
             // They were read without their foreign keys.
             state.snapshot.catalog.clear();
         }
         state.snapshot.facts = Some(facts);
-        self.save(state).await
+        self.history.save(state).await
     }
 
     /// Sets the definitions of the run from `at` on, and reads those that the history lacks. Gives the tables that join later.
@@ -152,7 +129,7 @@ impl ManualHistory {
         let settings = &self.parts.settings;
         let (joining, waiting, mut tables, mut lacking);
         {
-            let mut state = self.state.lock();
+            let mut state = self.history.state.lock();
             state.stand_at(at, &settings.joined)?;
             (joining, waiting) = (state.pending_joins(&settings.joined), state.waiting.clone());
             (tables, lacking) = (BTreeMap::new(), Vec::new());
@@ -171,14 +148,15 @@ impl ManualHistory {
             }
         }
         if !lacking.is_empty() {
-            let mut state = self.state.lock().clone();
+            let mut state = self.history.state.lock().clone();
             state.admit_joined(joining);
             tables.extend(self.read(&mut state, &lacking, log, &checkpoint.position).await?);
             state.snapshot.valid_from = Some(checkpoint.clone());
-            self.save(state).await?;
+            self.history.save(state).await?;
         }
         // Without the source's settings all tables are from its catalog, which omits foreign keys whose actions are logged.
         let logs_cascades = self
+            .history
             .state
             .lock()
             .snapshot
@@ -190,19 +168,14 @@ impl ManualHistory {
         Ok(waiting)
     }
 
-    /// The source's settings, with which its statements are parsed.
-    pub(crate) fn facts(&self) -> Option<SourceFacts> {
-        self.state.lock().snapshot.facts.clone()
-    }
-
     /// Forgets tables that were copied again, so that the next run reads them.
     pub(crate) async fn take_back(&self, tables: &[TableName]) -> Result<(), Failure> {
-        let mut state = self.state.lock().clone();
+        let mut state = self.history.state.lock().clone();
         for name in tables {
             state.snapshot.catalog.remove(name);
             state.snapshot.tracker.forget(name);
         }
-        self.save(state).await
+        self.history.save(state).await
     }
 
     fn set_tables(&self, tables: BTreeMap<TableName, RunTable>) {
@@ -329,10 +302,7 @@ impl ManualHistory {
         let (Some((name, RunTable { refusal: None, .. })), None) = (named.next(), named.next()) else {
             return Ok(());
         };
-        let mut state = self.state.lock().clone();
-        state.snapshot.catalog.remove(name);
-        state.snapshot.tracker.forget(name);
-        self.save(state).await
+        self.take_back(std::slice::from_ref(name)).await
     }
 
     /// Hands the history over to DDL replication, with the tables that are not selected. `false`: not before the next statement,
@@ -346,7 +316,7 @@ impl ManualHistory {
         log: &dyn EventSource,
         from: &Position,
     ) -> Result<bool, Failure> {
-        let (mut state, tables) = (self.state.lock().clone(), self.tables.lock().clone());
+        let (mut state, tables) = (self.history.state.lock().clone(), self.tables.lock().clone());
         let confirmed = state.snapshot.confirmed.take();
         if confirmed
             .is_some_and(|ddl| ddl.is_after(from) && !state.has_closed(&ddl.position, ddl.in_transaction))
@@ -384,11 +354,7 @@ impl ManualHistory {
             .collect();
         snapshot.catalog.clear();
         snapshot.manual = false;
-        let archive = self.archive()?;
-        if let Some(last) = &state.last {
-            archive.write(last).await?;
-        }
-        archive.save(&state.snapshot).await?;
+        self.history.save(state).await?;
         self.parts.settings.source.set_tables(BTreeMap::new());
         self.parts.context.log.info(format!(
             "DDL of {} is replicated from {from}",

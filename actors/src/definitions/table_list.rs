@@ -8,8 +8,7 @@ use std::{
     },
 };
 
-use async_trait::async_trait;
-use oms_apply::{AfterDdl, DdlHandler};
+use oms_apply::AfterDdl;
 use oms_core::{Failure, LoggedDdl, TableName, TableNameMapping, Watermark, codes};
 use tokio::sync::Mutex;
 
@@ -75,22 +74,21 @@ impl TableList {
         *known = now;
         Ok(())
     }
-}
 
-#[async_trait]
-impl DdlHandler for TableList {
-    fn concerns(&self, ddl: &LoggedDdl) -> bool {
-        self.follower.concerns(ddl)
-    }
-
-    async fn on_ddl(&self, ddl: &LoggedDdl, watermark: &Watermark) -> Result<AfterDdl, Failure> {
+    /// As [`oms_apply::DdlHandler::on_ddl`].
+    pub(crate) async fn on_ddl(&self, ddl: &LoggedDdl, watermark: &Watermark) -> Result<AfterDdl, Failure> {
         self.in_ddl.store(true, Ordering::Relaxed);
         let after = match self.follower.on_ddl(ddl, watermark).await {
             Err(failure)
                 if [codes::apply::DDL_UNDECIDED, codes::apply::DDL_AT_OTHER_SITE]
                     .contains(&failure.code()) =>
             {
-                let (number, cause) = self.follower.last_stop();
+                let (number, cause) = self
+                    .follower
+                    .history
+                    .open_entry()
+                    .map(|open| (open.number, open.error_code))
+                    .unwrap_or_default();
                 let blocker = SyncBlocker::WaitingDdl {
                     number,
                     cause,

@@ -9,7 +9,7 @@ use std::{
 };
 
 use async_trait::async_trait;
-use oms_apply::{AfterDdl, DdlHandler as _, EventFeed, EventSource};
+use oms_apply::{AfterDdl as _, EventFeed, EventSource};
 use oms_connector::{DdlPorts, SchemaReader, SourceDefinitions, SourceFacts, ZoneFacts};
 use oms_core::{
     Applier, ApplyCheckpoint, BinlogPosition, ChunkReceipt, ChunkWriter, Claim, ClaimNumber, ClaimToken,
@@ -136,7 +136,6 @@ impl FakeDatabases {
             ports: Arc::new(FakePorts(self.clone())),
             seen: Arc::new(Ok),
             sink: Arc::new(FakeSink(self.clone())),
-            records: self.records.reader(&component()),
             selection: FollowedSelection {
                 merges: false,
                 named: BTreeMap::from(named),
@@ -151,14 +150,26 @@ impl FakeDatabases {
             start_rows: super::settings::StartRows::Unknown,
             table_states: None,
             group: self.group.lock().clone(),
-            clock: Arc::new(SystemClock),
             log: Arc::new(ComponentLog::new(component(), Arc::new(SystemClock))),
         };
         let start = Watermark {
             applied: 0,
             position: at(0),
         };
-        let follower = Box::pin(DdlReplicator::open(parts, claim, &FakeLog(self.clone()), &start)).await?;
+        let history = super::SchemaHistory::open(
+            self.records.reader(&component()),
+            claim,
+            Arc::new(SystemClock),
+            &at(0),
+        )
+        .await?;
+        let follower = Box::pin(DdlReplicator::open(
+            parts,
+            Arc::new(history),
+            &FakeLog(self.clone()),
+            &start,
+        ))
+        .await?;
         follower.stand_at(&at(0), &FakeLog(self.clone()), &at(0)).await?;
         self.assert_pairs(&follower).await?;
         Ok(follower)

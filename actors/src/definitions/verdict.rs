@@ -302,7 +302,7 @@ impl DdlPlanner {
     /// The tables whose destination names collide after an entry. They cannot be replicated, whatever is decided.
     pub(super) fn colliding(&self, before: &HistoryState, entry: &DdlEntry) -> Vec<TableName> {
         let mut after = before.tracker().clone();
-        match DdlStatement::parse(without_phase(&entry.statement), &entry.context) {
+        match entry.parse() {
             Ok(statement) if after.apply(&statement, &entry.context).is_ok() => {
                 let found = self.collisions(before, &after, &statement).into_iter();
                 found.map(|(name, _)| name).collect()

@@ -59,7 +59,7 @@ impl TableStates {
             if is_listed || is_new || before.tables.get(&table.name).is_some_and(|t| !t.is_view) {
                 self.follow_table(catalog, table, &before, (is_listed, may_expose))
                     .await?;
-                let changes = [table.redefinition(), table.last(SchemaEffect::Constraints)];
+                let changes = [table.redefinition(), table.last(SchemaEffect::Alteration)];
                 let positions = changes.into_iter().filter_map(|change| change?.position.as_ref());
                 let last = positions.reduce(|a, b| if a < b { b } else { a });
                 seen.extend(last.map(|at| (table.name.clone(), at.clone())));
@@ -196,7 +196,7 @@ impl TableStates {
             };
         }
         if let Some(change) = table
-            .last(SchemaEffect::Constraints)
+            .last(SchemaEffect::Alteration)
             .filter(|change| is_due(change))
         {
             match self.rebuild_obstacle(&change.objects).await? {

@@ -1,34 +1,20 @@
 //! Detects DDL on tables that are detached from the main apply stream, whose copies must then restart.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::collections::BTreeSet;
 
-use async_trait::async_trait;
-use oms_apply::{AfterDdl, DdlHandler};
-use oms_connector::{SchemaChange, SourceFacts};
+use oms_connector::SchemaChange;
 use oms_core::{
-    Claim, DdlAnnouncement, DdlStatementKind, Failure, LoggedDdl, Position, TableName, TablePair, Watermark,
-    codes,
+    Claim, DdlAnnouncement, DdlStatementKind, Failure, LoggedDdl, Position, TableName, TablePair, codes,
 };
 
 use super::{SchemaChangeRefusal, TableStates, policy::not_rebuilt};
 use crate::definitions::{ParsedDdl, shortened};
 
-/// Wraps the handler of a schema history, which treats detached tables as not selected.
-pub(crate) struct DetachedTableDdl {
-    pub(crate) history: Arc<dyn DdlHandler>,
-    pub(crate) states: Arc<TableStates>,
-    /// `None`: statements are searched for the tables' names.
-    pub(crate) facts: Option<SourceFacts>,
-}
-
-impl DetachedTableDdl {
+impl TableStates {
     /// The change of detached tables that their copies do not allow for.
-    fn change(&self, ddl: &LoggedDdl) -> Option<SchemaChange> {
-        let record = self.states.record();
-        if record.tables.is_empty() {
-            return None;
-        }
-        let parsed = ParsedDdl::new(ddl.clone(), self.facts.as_ref());
+    pub(crate) fn change_of_detached(&self, parsed: &ParsedDdl) -> Option<SchemaChange> {
+        let record = self.record();
+        let ddl = &parsed.logged;
         let mut touched: Vec<_> = record
             .tables
             .iter()
@@ -51,8 +37,12 @@ impl DetachedTableDdl {
         (!objects.is_empty()).then(|| parsed.schema_change(objects, are_views, description))
     }
 
-    async fn restart_copies(&self, mut change: SchemaChange, ddl: &LoggedDdl) -> Result<(), Failure> {
-        let may_be_gone = change.may_remove() && self.states.settings.new_tables.is_some();
+    /// Acts on [`Self::change_of_detached`].
+    pub(crate) async fn restart_copies(&self, parsed: &ParsedDdl) -> Result<(), Failure> {
+        let (Some(mut change), ddl) = (self.change_of_detached(parsed), &parsed.logged) else {
+            return Ok(());
+        };
+        let may_be_gone = change.may_remove() && self.settings.new_tables.is_some();
         let noted = |record: &mut super::record::TableStateRecord| {
             for (_, table) in record
                 .tables
@@ -62,8 +52,8 @@ impl DetachedTableDdl {
                 table.may_be_gone |= may_be_gone;
             }
         };
-        self.states.update(noted).await?;
-        let record = self.states.record();
+        self.update(noted).await?;
+        let record = self.record();
         let is_known = |name: &TableName| {
             record
                 .tables
@@ -74,48 +64,24 @@ impl DetachedTableDdl {
         if change.objects.is_empty() {
             return Ok(());
         }
-        let refusal = SchemaChangeRefusal::from_ddl(&ParsedDdl::new(ddl.clone(), self.facts.as_ref()));
-        let Some(obstacle) = self.states.take_over(&change, refusal).await? else {
+        let refusal = SchemaChangeRefusal::from_ddl(parsed);
+        let Some(obstacle) = self.take_over(&change, refusal).await? else {
             return Ok(());
         };
         // Resuming is the user's consent to copy the tables as was requested before.
-        self.states
-            .update(|record| {
-                for name in &change.objects {
-                    record.restart(name);
-                    if let Some(table) = record.tables.get_mut(name) {
-                        table.requested_at = Some(ddl.position.clone());
-                    }
+        self.update(|record| {
+            for name in &change.objects {
+                record.restart(name);
+                if let Some(table) = record.tables.get_mut(name) {
+                    table.requested_at = Some(ddl.position.clone());
                 }
-            })
-            .await?;
+            }
+        })
+        .await?;
         Err(not_rebuilt(
             &change,
             &format!("{obstacle}; resuming begins its copy again"),
         ))
-    }
-}
-
-#[async_trait]
-impl DdlHandler for DetachedTableDdl {
-    fn concerns(&self, ddl: &LoggedDdl) -> bool {
-        self.history.concerns(ddl) || self.change(ddl).is_some()
-    }
-
-    async fn on_ddl(&self, ddl: &LoggedDdl, watermark: &Watermark) -> Result<AfterDdl, Failure> {
-        let before = self.states.record();
-        if let Some(change) = self.change(ddl) {
-            self.restart_copies(change, ddl).await?;
-        }
-        let after = match self.history.concerns(ddl) {
-            true => self.history.on_ddl(ddl, watermark).await?,
-            false => AfterDdl::Continue,
-        };
-        if before == self.states.record() {
-            return Ok(after);
-        }
-        self.states.report().await?;
-        Ok(AfterDdl::Redefined)
     }
 }
 

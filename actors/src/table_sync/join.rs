@@ -79,6 +79,9 @@ impl TableStates {
         let gone = joined.iter().filter(|name| batch.dropped.contains(name));
         self.report_gone(gone.cloned().collect()).await?;
         self.update(TableStateRecord::end_batch).await?;
+        if let Some(history) = self.catalog_history().await? {
+            history.end_stop().await?;
+        }
         if joined.is_empty() {
             return Ok(());
         }

@@ -1,6 +1,6 @@
-//! Has all tables repaired after the source has lost changes (`incremental.lost_changes: reconcile`).
+//! Has tables repaired whose changes the log lacks.
 
-use oms_core::Failure;
+use oms_core::{Failure, TableName};
 
 use super::{
     TableStates,
@@ -8,11 +8,15 @@ use super::{
 };
 
 impl TableStates {
-    /// Lets all tables wait for a repair, unless they are parked or need more. The checkpoint may pass the gap afterwards.
-    pub(crate) async fn repair_all(&self, reason: &str) -> Result<(), Failure> {
+    /// Lets tables wait for a repair, unless they are parked or need more. The checkpoint may pass the gap afterwards.
+    pub(crate) async fn repair(
+        &self,
+        is_affected: impl Fn(&TableName) -> bool,
+        reason: &str,
+    ) -> Result<(), Failure> {
         let (listed, now_ms) = (self.settings.selection()?.listed, self.settings.metadata.now_ms());
         self.update(|record| {
-            for (name, destination) in listed {
+            for (name, destination) in listed.into_iter().filter(|(name, _)| is_affected(name)) {
                 record.miss_changes(
                     &name,
                     DetachedTable::waiting(destination, CopyMode::Repair, reason.to_owned(), now_ms),

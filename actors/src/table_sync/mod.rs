@@ -41,7 +41,7 @@ mod worker;
 pub use bad_values::SkippedChange;
 pub(crate) use batch::present_tables;
 pub(crate) use coordinator::TableCoordinator;
-pub(crate) use ddl::DetachedTableDdl;
+
 pub(crate) use policy::{SchemaChangeRefusal, edited_objects};
 pub(crate) use record::restart_table_copies;
 pub(crate) use settings::{CopySourceFactory, TableSyncSettings, copy_component};

@@ -16,7 +16,7 @@ use super::{
     settings::TableSyncSettings,
     state::{CopyMode, DetachedTable, ParkCause, TableOrigin},
 };
-use crate::definitions::ParsedDdl;
+use crate::definitions::{Decision, ParsedDdl, Permissions, decide};
 
 /// Why a schema change is not executed at the destination.
 #[derive(Clone, Copy, Debug)]
@@ -202,7 +202,7 @@ impl TableStates {
             || change.objects.iter().any(is_marked)
     }
 
-    /// Rebuilds or parks the tables of a change. If neither is allowed, gives why they are not rebuilt: the project must stop.
+    /// Compares, rebuilds or parks the tables of a change. If none is allowed, gives why they are not rebuilt: the project must stop.
     pub(crate) async fn take_over(
         &self,
         change: &SchemaChange,
@@ -225,17 +225,44 @@ impl TableStates {
             self.rebuild_obstacle(&change.objects).await?
         };
         let is_parked = |name: &TableName| record.tables.get(name).is_some_and(DetachedTable::is_parked);
-        let parks = self.settings.parks || change.objects.is_subset(&self.being_added()?);
-        let cause = match obstacle {
-            None => None,
-            Some(obstacle) if parks || change.objects.iter().all(is_parked) => {
-                let message = format!("{}; it is not rebuilt: {obstacle}", change.description);
-                Some(ParkCause::from(&Failure::new(refusal.code, message)))
-            }
-            obstacle => return Ok(obstacle),
+        let permissions = Permissions {
+            may_compare: change.effect == SchemaEffect::Values && self.may_compare(change).await?,
+            may_rebuild: obstacle.is_none(),
+            may_park: self.settings.parks
+                || change.objects.is_subset(&self.being_added()?)
+                || change.objects.iter().all(is_parked),
+            ..Permissions::new(self.settings.plan.ddl, self.settings.publishes())
         };
-        self.detach(change, cause).await?;
+        match decide(change.effect, permissions) {
+            Decision::Compare => {
+                self.record_event(change, Decision::Compare).await?;
+                self.repair(|name| change.objects.contains(name), &change.description)
+                    .await?;
+            }
+            Decision::Rebuild => self.detach(change, None).await?,
+            Decision::Park => {
+                let failure = Failure::new(
+                    refusal.code,
+                    not_rebuilt(change, &obstacle.unwrap_or_default()).detail(),
+                );
+                self.detach(change, Some(ParkCause::from(&failure))).await?;
+            }
+            _ => return self.record_event(change, Decision::Stop).await.map(|()| obstacle),
+        }
         Ok(None)
+    }
+
+    /// Whether a comparison by key makes the tables right, and overwrites nothing of the user's.
+    async fn may_compare(&self, change: &SchemaChange) -> Result<bool, Failure> {
+        let (settings, names) = (&self.settings, &change.objects);
+        let has_own_rows = settings.conflicts.is_some()
+            || !settings
+                .with_project(oms_plan::tables_with_own_rows)?
+                .is_disjoint(names)
+            || !self.record().kept.is_disjoint(names);
+        let is_merged = settings.selection()?.with_merged_tables(&self.record(), names) != *names;
+        let present = present_tables(&*(settings.source)(None)?, &Vec::from_iter(names.clone())).await?;
+        Ok(!has_own_rows && !is_merged && present.iter().all(|table| table.row_key().is_some()))
     }
 
     /// Lets the tables of a change wait for their rebuild, or parks them.
@@ -265,9 +292,21 @@ impl TableStates {
                 cause.iter().cloned().fold(table, DetachedTable::parked),
             ))
         };
-        self.detach_all(change.objects.iter().filter_map(table).collect())
-            .await
-            .map(drop)
+        if self
+            .detach_all(change.objects.iter().filter_map(table).collect())
+            .await?
+        {
+            self.record_event(
+                change,
+                if cause.is_some() {
+                    Decision::Park
+                } else {
+                    Decision::Rebuild
+                },
+            )
+            .await?;
+        }
+        Ok(())
     }
 
     /// Parks the table of a failure if the project asks for that, or it is being added. Otherwise gives the failure back.
@@ -277,6 +316,23 @@ impl TableStates {
         let parks = |name: &TableName| {
             self.settings.parks || added.contains(name) && record.tables.contains_key(name)
         };
+        if let Some(name) = failure
+            .table()
+            .filter(|_| failure.code() == codes::apply::DDL_NOT_FOLLOWED)
+        {
+            let change = SchemaChange::of_table(name, SchemaEffect::Definition, failure.detail().to_owned());
+            self.record_event(
+                &change,
+                decide(
+                    change.effect,
+                    Permissions {
+                        may_park: parks(name),
+                        ..Permissions::default()
+                    },
+                ),
+            )
+            .await?;
+        }
         let Some(name) = failure.table().filter(|name| !passes && parks(name)) else {
             return Err(failure);
         };
@@ -320,5 +376,8 @@ impl TableStates {
 /// The stop for a change that needs the user's decision.
 pub(super) fn not_rebuilt(change: &SchemaChange, obstacle: &str) -> Failure {
     let message = format!("{}; it is not rebuilt: {obstacle}", change.description);
-    Failure::new(codes::apply::TABLE_NOT_STREAMING, message)
+    change.objects.first().into_iter().fold(
+        Failure::new(codes::apply::TABLE_NOT_STREAMING, message),
+        Failure::about_table,
+    )
 }

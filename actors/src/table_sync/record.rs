@@ -71,7 +71,7 @@ pub(crate) struct TableStateRecord {
 
 impl TableStateRecord {
     pub(crate) async fn load(reader: &dyn RecordReader) -> Result<Option<Self>, Failure> {
-        let mut stored: Option<Self> = joined(reader, RECORD_LIST, 0).await?;
+        let mut stored: Option<Self> = joined(reader, RECORD_LIST).await?;
         if let Some(record) = &mut stored {
             for name in std::mem::take(&mut record.repaired_next) {
                 record.restart(&name);

@@ -1,14 +1,8 @@
 //! Reports the tables whose topics may hold other rows than the source, and those that are corrected.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
-use async_trait::async_trait;
-use oms_apply::{AfterDdl, DdlHandler};
-use oms_connector::SourceFacts;
-use oms_core::{Failure, LoggedDdl, TableName, TableNameMapping, Watermark};
+use oms_core::{Failure, TableName, TableNameMapping};
 use oms_meta::{MetaCommand, stale_topic_command};
 use oms_plan::{DestinationKind, RemovalMessages, spec_of, table_name};
 use oms_proto::{
@@ -20,7 +14,7 @@ use super::{TableStates, record::TableStateRecord, state::CopyMode};
 use crate::definitions::{ParsedDdl, UnloggedRows};
 
 /// Tables, each with the reason why its topic is stale.
-pub(super) type StaleTables = BTreeMap<TableName, String>;
+pub(crate) type StaleTables = BTreeMap<TableName, String>;
 
 /// The reason for a TRUNCATE at the source.
 pub(super) const TRUNCATED: &str = "it was truncated, and no message says so";
@@ -52,7 +46,7 @@ fn object_name(name: &TableName) -> ObjectName {
 
 impl TableStates {
     /// Lists tables as stale. Callers do so before the checkpoint passes the cause, so that no restart loses the report.
-    pub(super) async fn report_stale(&self, stale: StaleTables) -> Result<(), Failure> {
+    pub(crate) async fn report_stale(&self, stale: StaleTables) -> Result<(), Failure> {
         self.report_topics(stale, Vec::new()).await
     }
 
@@ -167,21 +161,6 @@ impl TableStates {
         };
         self.settings.publishes() && self.settings.with_project(was_changed).unwrap_or(true)
     }
-
-    /// Wraps the handler of a run to a queue. `follows`: the handler sends the statements that it passes.
-    pub(crate) fn watching_statements(
-        self: &Arc<Self>,
-        handler: Arc<dyn DdlHandler>,
-        facts: Option<SourceFacts>,
-        follows: bool,
-    ) -> Arc<dyn DdlHandler> {
-        Arc::new(StatementWatch {
-            handler,
-            states: self.clone(),
-            facts,
-            follows,
-        })
-    }
 }
 
 /// Why a statement with this effect leaves a topic stale. `sent` is what consumers get of the statement.
@@ -196,22 +175,15 @@ fn reason(effect: UnloggedRows, sent: RemovalMessages, was_gone: bool) -> Option
     }
 }
 
-/// Reports the topics that a statement leaves stale.
-struct StatementWatch {
-    handler: Arc<dyn DdlHandler>,
-    states: Arc<TableStates>,
-    facts: Option<SourceFacts>,
-    follows: bool,
-}
-
-impl StatementWatch {
-    fn stale_tables(&self, ddl: &LoggedDdl) -> Result<StaleTables, Failure> {
-        let effects = ParsedDdl::new(ddl.clone(), self.facts.as_ref()).unlogged_rows();
-        if effects.is_empty() {
+impl TableStates {
+    /// To a queue: the topics that a statement leaves stale. `follows`: the project sends the statements that it passes.
+    pub(crate) fn stale_after(&self, parsed: &ParsedDdl, follows: bool) -> Result<StaleTables, Failure> {
+        let (ddl, effects) = (&parsed.logged, parsed.unlogged_rows());
+        if effects.is_empty() || !self.settings.publishes() {
             return Ok(StaleTables::new());
         }
-        let settings = &self.states.settings;
-        let mut sent = match self.follows || !ddl.context.truncated.is_empty() {
+        let settings = &self.settings;
+        let mut sent = match follows || !ddl.context.truncated.is_empty() {
             true => settings.removals,
             false => RemovalMessages::default(),
         };
@@ -227,26 +199,6 @@ impl StatementWatch {
             Some((name, why.to_owned()))
         });
         Ok(stale.collect())
-    }
-}
-
-#[async_trait]
-impl DdlHandler for StatementWatch {
-    fn concerns(&self, ddl: &LoggedDdl) -> bool {
-        self.handler.concerns(ddl) || !self.stale_tables(ddl).is_ok_and(|stale| stale.is_empty())
-    }
-
-    async fn on_ddl(&self, ddl: &LoggedDdl, watermark: &Watermark) -> Result<AfterDdl, Failure> {
-        let mut stale = self.stale_tables(ddl)?;
-        let after = match self.handler.concerns(ddl) {
-            true => self.handler.on_ddl(ddl, watermark).await?,
-            false => AfterDdl::Continue,
-        };
-        // Their copies decide.
-        let detached = self.states.detached();
-        stale.retain(|name, _| !detached.contains(name));
-        self.states.report_stale(stale).await?;
-        Ok(after)
     }
 }
 

@@ -5,6 +5,7 @@ use std::{
     sync::{Arc, atomic::AtomicBool},
 };
 
+use oms_connector::SchemaChange;
 use oms_core::{Claim, Failure, TableName, TableNameMapping, codes};
 use oms_meta::{LISTED_TABLE_STATES, MetaCommand};
 use oms_plan::all_mappings;
@@ -20,7 +21,10 @@ use super::{
     record::TableStateRecord,
     state::{CopyMode, DetachedTable, ParkCause, TablePhase},
 };
-use crate::{Context, ReportedFact};
+use crate::{
+    Context, ReportedFact,
+    definitions::{Decision, SchemaHistory},
+};
 
 /// Characters of a reason or an error in the metadata.
 const REPORTED_CHARACTERS: usize = 600;
@@ -31,6 +35,8 @@ pub(crate) struct TableStates {
     record: Mutex<Arc<TableStateRecord>>,
     owner: Mutex<Option<(Context, Arc<dyn Claim>)>>,
     pub(super) streaming: Mutex<StreamingTables>,
+    /// For a source that logs no DDL, once a change was recorded.
+    history: Mutex<Option<Arc<SchemaHistory>>>,
     /// Held while the record changes.
     updating: tokio::sync::Mutex<()>,
     /// A value was refused, so that writes need savepoints.
@@ -47,6 +53,7 @@ impl TableStates {
             settings: Arc::new(settings),
             record: Mutex::default(),
             owner: Mutex::default(),
+            history: Mutex::default(),
             streaming: Mutex::default(),
             updating: tokio::sync::Mutex::default(),
             expects_bad_values: AtomicBool::new(false),
@@ -72,12 +79,44 @@ impl TableStates {
             None => None,
         };
         *self.record.lock() = Arc::new(stored.unwrap_or_default());
+        *self.history.lock() = None;
         *self.reported.lock().await = None;
         Ok(())
     }
 
-    pub(super) fn record(&self) -> Arc<TableStateRecord> {
+    pub(crate) fn record(&self) -> Arc<TableStateRecord> {
         self.record.lock().clone()
+    }
+
+    /// The schema history of a source that logs no DDL. That of other sources has each statement already.
+    pub(super) async fn catalog_history(&self) -> Result<Option<Arc<SchemaHistory>>, Failure> {
+        let ((context, claim), settings) = (self.owner()?, &self.settings);
+        let (Some(_), Some(records), Some(start)) = (
+            &settings.catalog,
+            settings.sink.records(&context.id),
+            &settings.plan.positions.start,
+        ) else {
+            return Ok(None);
+        };
+        let known = self.history.lock().clone();
+        let history = match known {
+            Some(history) => history,
+            None => Arc::new(SchemaHistory::open(records, claim.clone(), context.clock, start).await?),
+        };
+        history.renew(claim);
+        Ok(Some(self.history.lock().insert(history).clone()))
+    }
+
+    /// Adds a change to [`Self::catalog_history`].
+    pub(crate) async fn record_event(
+        &self,
+        change: &SchemaChange,
+        decision: Decision,
+    ) -> Result<(), Failure> {
+        match Box::pin(self.catalog_history()).await? {
+            Some(history) => Box::pin(history.record(change, decision, &[], Vec::new())).await,
+            None => Ok(()),
+        }
     }
 
     /// The tables and views that the main stream leaves out.

@@ -7,10 +7,16 @@ use oms_core::{Position, TableName};
 /// The effect of a schema change on its objects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SchemaEffect {
+    /// None of them is selected, or nothing changes that the destination keeps.
+    Nothing,
+    /// They were emptied.
+    Truncation,
     /// Columns were added, dropped or widened. The rows still replicate.
     Columns,
-    /// Defaults, indexes or constraints differ. The rows still replicate.
-    Constraints,
+    /// Statements at the destination can make the same change. The rows still replicate.
+    Alteration,
+    /// Values or keys may have changed without being logged.
+    Values,
     /// They were created, or altered so that later changes may not fit the destination's table.
     Definition,
     /// Rows may be gone or have other keys, without a logged change.

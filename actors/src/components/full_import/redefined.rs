@@ -92,7 +92,7 @@ impl FullImport {
                 t.is_gone
                     || t.redefinition()
                         .or(t.last(SchemaEffect::Columns))
-                        .or(t.last(SchemaEffect::Constraints))
+                        .or(t.last(SchemaEffect::Alteration))
                         .is_some()
             };
             changed.extend(captured.filter(has_changed).map(|table| table.name));

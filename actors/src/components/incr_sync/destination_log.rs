@@ -88,10 +88,10 @@ impl DestinationSite {
     }
 
     async fn stored(&self, records: &dyn RecordReader) -> Result<Option<LogCursor>, Failure> {
-        let start = joined::<StoredStart>(records, START_LIST, 0)
+        let start = joined::<StoredStart>(records, START_LIST)
             .await?
             .filter(|start| start.scope == self.scope);
-        let both = start.zip(joined(records, DEFINITIONS_LIST, 0).await?);
+        let both = start.zip(joined(records, DEFINITIONS_LIST).await?);
         Ok(both.map(
             |(
                 StoredStart {

@@ -76,7 +76,7 @@ impl IncrSync {
             return Err(Failure::new(codes::apply::POSITION_BEHIND_STORE, message));
         }
         let reason = format!("the source has lost the changes after {from}");
-        states.repair_all(&reason).await?;
+        states.repair(|_| true, &reason).await?;
         context.log.warn(format!(
             "{reason}: all rows are compared with those it has after {at}"
         ));

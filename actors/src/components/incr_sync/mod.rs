@@ -3,6 +3,7 @@
 mod apply_run;
 mod columns;
 mod conflicts;
+mod ddl;
 mod destination_log;
 pub(crate) mod kept_objects;
 mod lost_changes;

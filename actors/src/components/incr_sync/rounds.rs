@@ -2,10 +2,9 @@
 
 use std::{sync::Arc, time::Duration};
 
-use oms_apply::{DdlHandler, SyncConfig, SyncEnd, SyncPlan, Synchronizer};
+use oms_apply::{SyncConfig, SyncEnd, SyncPlan, Synchronizer};
 use oms_core::{Failure, TableName, codes};
 use oms_plan::server_charsets;
-use oms_transform::MergedSource;
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -19,7 +18,7 @@ use crate::{
     definitions::manual_ddl::ManualDdl,
     pairs::with_reproduced_keys,
     table_sync::{
-        DetachedTableDdl, TableCoordinator,
+        TableCoordinator,
         failed_change::{FailedChangeSearch, is_about_a_row},
         run_input::ApplyRunInput,
     },
@@ -38,58 +37,6 @@ struct ApplySession {
 }
 
 impl IncrSync {
-    /// The handler of a run's statements, under its claim.
-    fn ddl_handler(
-        &self,
-        round: &ApplyRunInput,
-        definitions: &SchemaOrigin,
-        manual: &Arc<ManualDdl>,
-    ) -> Arc<dyn DdlHandler> {
-        let (history, facts): (Arc<dyn DdlHandler>, _) = match (definitions, &self.schema.truncation) {
-            (SchemaOrigin::Replicated(follower, list), _) => {
-                follower.renew(round.claim.clone());
-                (list.clone(), Some(follower.facts()))
-            }
-            (SchemaOrigin::Manual(history), _) => {
-                history.renew(round.claim.clone());
-                (history.clone(), history.facts())
-            }
-            (SchemaOrigin::Catalog, Some(truncation)) => {
-                let merged = self
-                    .schema
-                    .merged
-                    .as_ref()
-                    .map(MergedSource::tables)
-                    .unwrap_or_default();
-                let tables = (round.pairs.clone(), merged);
-                return Arc::new(truncation.under(round.claim.clone(), tables, manual.clone()));
-            }
-            (SchemaOrigin::Catalog, None) => return manual.clone(),
-        };
-        match self.table_states.clone() {
-            Some(states) => Arc::new(DetachedTableDdl {
-                history,
-                states,
-                facts,
-            }),
-            None => history,
-        }
-    }
-
-    /// To a queue: the same handler, which reports the topics that a statement leaves stale.
-    fn watching_topics(&self, ddl: Arc<dyn DdlHandler>, definitions: &SchemaOrigin) -> Arc<dyn DdlHandler> {
-        let Some(states) = self.table_states.as_ref().filter(|_| self.settings.publishes) else {
-            return ddl;
-        };
-        match definitions {
-            SchemaOrigin::Replicated(follower, _) => {
-                states.watching_statements(ddl, Some(follower.facts()), true)
-            }
-            SchemaOrigin::Manual(history) => states.watching_statements(ddl, history.facts(), false),
-            SchemaOrigin::Catalog => states.watching_statements(ddl, None, false),
-        }
-    }
-
     /// Begins or ends a batch of copies at the checkpoint of a new claim. Says whether the tables must be read again.
     async fn advance_copies(
         &self,
@@ -355,7 +302,7 @@ impl IncrSync {
             if let Some(tables) = unsaved {
                 tables.save(&*round.claim.record_writer()?).await?;
             }
-            let ddl = self.watching_topics(self.ddl_handler(&round, &definitions, manual), &definitions);
+            let ddl = self.ddl_handler(&round, &definitions, manual);
             if let SchemaOrigin::Replicated(_, list) = &definitions {
                 list.report().await?;
             }

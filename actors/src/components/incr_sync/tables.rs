@@ -4,8 +4,8 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use oms_apply::EventSource as _;
 use oms_core::{
-    Claim, Failure, LogEvent, Position, RecordReader, TableMap, TableName, TableNameMapping, TablePair,
-    Watermark, codes,
+    Failure, LogEvent, Position, RecordReader, TableMap, TableName, TableNameMapping, TablePair, Watermark,
+    codes,
 };
 use oms_transform::MergedTables;
 
@@ -15,7 +15,7 @@ use crate::{
     change_log::log_feed::LogEventSource,
     definitions::{
         CatalogTables, DdlReplicator, DdlReplicatorDeps, HistorySettings, ManualHistory, ManualHistoryDeps,
-        TableList, manual_ddl::ManualDdl, settings::DdlReplicationSettings,
+        SchemaHistory, TableList, manual_ddl::ManualDdl, settings::DdlReplicationSettings,
     },
     pairs::load_pairs,
     table_sync::TableCoordinator,
@@ -25,6 +25,7 @@ use crate::{
 const BATCH_BYTES: usize = 1 << 20;
 
 /// The origin of table definitions.
+#[derive(Clone)]
 pub(super) enum SchemaOrigin {
     /// The source's catalog: its log has no DDL, and describes its rows itself.
     Catalog,
@@ -35,6 +36,15 @@ pub(super) enum SchemaOrigin {
 }
 
 impl SchemaOrigin {
+    /// The history that tracks the definitions.
+    pub(super) fn history(&self) -> Option<&SchemaHistory> {
+        match self {
+            Self::Catalog => None,
+            Self::Manual(policy) => Some(&policy.history),
+            Self::Replicated(follower, _) => Some(&follower.history),
+        }
+    }
+
     /// Whether decoders must give the DDL of all tables.
     pub(super) fn tracks_ddl(&self) -> bool {
         !matches!(self, Self::Catalog)
@@ -129,22 +139,31 @@ impl IncrSync {
             None => self.claim(context, Arc::default()).await?,
         };
         let checkpoint = round.checkpoint.watermark;
+        let history = Arc::new(
+            SchemaHistory::open(
+                self.records(context)?,
+                round.claim,
+                context.clock.clone(),
+                &checkpoint.position,
+            )
+            .await?,
+        );
         let parts = ManualHistoryDeps {
             settings,
             reader,
             sink: self.sink.clone(),
-            records: self.records(context)?,
+
             stops: stops.clone(),
             context: context.clone(),
         };
         let follows = self.schema.follow.is_some();
         let manual = match follows && !self.recovery.interventions.follows_late {
             true => None,
-            false => ManualHistory::open(parts, round.claim.clone(), &checkpoint, follows).await?,
+            false => ManualHistory::open(parts, history.clone(), &checkpoint, follows).await?,
         };
         let definitions = match (manual, &self.schema.follow) {
             (Some(history), _) => SchemaOrigin::Manual(Arc::new(history)),
-            (None, Some(follow)) => self.replicate(context, follow, round.claim, &checkpoint).await?,
+            (None, Some(follow)) => self.replicate(context, follow, history, &checkpoint).await?,
             (None, None) => return Err(Failure::new(codes::apply::INTERNAL, "there is no schema history")),
         };
         Ok((definitions, start(checkpoint)))
@@ -154,7 +173,7 @@ impl IncrSync {
         &self,
         context: &Context,
         follow: &DdlReplicationSettings,
-        claim: Arc<dyn Claim>,
+        history: Arc<SchemaHistory>,
         checkpoint: &Watermark,
     ) -> Result<SchemaOrigin, Failure> {
         let source = self.source.clone();
@@ -162,20 +181,20 @@ impl IncrSync {
             ports: follow.ports.clone(),
             seen: Arc::new(move |table| source.seen(table)),
             sink: self.sink.clone(),
-            records: self.records(context)?,
+
             merged: follow.merged.clone(),
             selection: follow.selection.clone(),
             decisions: follow.decisions.clone(),
             start_rows: follow.start_rows.clone(),
             table_states: self.table_states.clone(),
             group: follow.group.clone(),
-            clock: context.clock.clone(),
+
             log: context.log.clone(),
         };
         let follower = Arc::new(
             Box::pin(DdlReplicator::open(
                 parts,
-                claim,
+                history,
                 &self.ddl_log(context),
                 checkpoint,
             ))
@@ -211,8 +230,9 @@ impl IncrSync {
             let pairs = self.pair_recorded(history, &tables).await?;
             match &self.schema.follow {
                 Some(follow) if history.hand_over(follow, &log, from).await? => {
-                    let claim = self.claim(context, Arc::default()).await?.claim;
-                    *definitions = self.replicate(context, follow, claim, &start.checkpoint).await?;
+                    *definitions = self
+                        .replicate(context, follow, history.history.clone(), &start.checkpoint)
+                        .await?;
                 }
                 _ => {
                     return Ok(RunTables {

@@ -1,15 +1,11 @@
 //! Applies TRUNCATE for a source that logs it as a row change.
 
-use std::sync::Arc;
+use oms_connector::{SchemaChange, SchemaEffect};
+use oms_core::{Failure, LoggedDdl, Position, TableName, codes};
 
-use async_trait::async_trait;
-use oms_apply::{AfterDdl, DdlHandler};
-use oms_core::{Claim, Failure, LoggedDdl, Position, TableName, TablePair, Watermark, codes};
-use oms_transform::MergedTables;
-
-use super::IncrSyncSettings;
+use super::{IncrSyncSettings, ddl::RunDdl};
 use crate::{
-    definitions::manual_ddl::ManualDdl,
+    definitions::{Decision, Permissions, decide},
     table_sync::{ddl::announce_truncation, settings::SafeModeTables},
 };
 
@@ -24,17 +20,6 @@ pub(crate) struct Truncation {
     publishes: bool,
 }
 
-/// A [`Truncation`] bound to the claim of one run.
-pub(crate) struct ClaimedTruncation {
-    rules: Arc<Truncation>,
-    claim: Arc<dyn Claim>,
-    pairs: Arc<Vec<TablePair>>,
-    /// Under `incremental.ddl: follow`: the run's merged tables, which are rebuilt after a TRUNCATE.
-    merged: Arc<MergedTables>,
-    /// Stops where the destination may hold other rows.
-    manual: Arc<ManualDdl>,
-}
-
 impl Truncation {
     pub(crate) fn new(shared: Vec<TableName>, settings: &IncrSyncSettings) -> Self {
         Self {
@@ -45,22 +30,6 @@ impl Truncation {
         }
     }
 
-    /// Under the claim of a run.
-    pub(crate) fn under(
-        self: &Arc<Self>,
-        claim: Arc<dyn Claim>,
-        (pairs, merged): (Arc<Vec<TablePair>>, Arc<MergedTables>),
-        manual: Arc<ManualDdl>,
-    ) -> ClaimedTruncation {
-        ClaimedTruncation {
-            rules: self.clone(),
-            claim,
-            pairs,
-            merged,
-            manual,
-        }
-    }
-
     fn is_in_snapshot(&self, table: &TableName, at: &Position) -> bool {
         self.snapshots
             .iter()
@@ -68,19 +37,15 @@ impl Truncation {
     }
 }
 
-#[async_trait]
-impl DdlHandler for ClaimedTruncation {
-    fn concerns(&self, _: &LoggedDdl) -> bool {
-        true
-    }
-
-    async fn on_ddl(&self, ddl: &LoggedDdl, watermark: &Watermark) -> Result<AfterDdl, Failure> {
+impl RunDdl {
+    /// Empties the tables or announces that, unless the destination may hold other rows in one.
+    pub(super) async fn truncate(&self, rules: &Truncation, ddl: &LoggedDdl) -> Result<(), Failure> {
         let Self {
-            rules,
             claim,
             pairs,
             merged,
             manual,
+            ..
         } = self;
         let is_merged = |table: &&TableName| merged.is_hidden(table) || merged.members(table).is_some();
         if let Some(table) = ddl.context.truncated.iter().find(is_merged) {
@@ -94,24 +59,34 @@ impl DdlHandler for ClaimedTruncation {
             .filter(|table| !rules.is_in_snapshot(table, &ddl.position));
         let (truncated, shared): (Vec<&TableName>, Vec<&TableName>) =
             due.partition(|table| !rules.are_all_shared && !rules.shared.contains(table));
-        if let Some(table) = shared.first().filter(|_| manual.concerns(ddl)) {
+        let permissions = Permissions {
+            may_empty: shared.is_empty() || !manual.concerns(ddl),
+            publishes: rules.publishes,
+            ..Permissions::default()
+        };
+        let decision = decide(SchemaEffect::Truncation, permissions);
+        if let Some((states, table)) = self.states.as_ref().zip(ddl.context.truncated.first()) {
+            let change = SchemaChange {
+                position: Some(ddl.position.clone()),
+                ..SchemaChange::of_table(table, SchemaEffect::Truncation, ddl.statement.clone())
+            };
+            states.record_event(&change, decision).await?;
+        }
+        if let Some(table) = shared.first().filter(|_| decision == Decision::Stop) {
             let why = format!(
                 "the destination of {table} may hold other rows, as it is merged or has a `dml` filter or a conflict rule"
             );
-            return manual
-                .on_ddl(ddl, watermark)
-                .await
-                .map_err(|failure| failure.context(why));
+            return Err(manual.stop(ddl).await.context(why));
         }
         let emptied = (0u32..)
             .zip(pairs.iter())
             .filter(|(_, pair)| truncated.contains(&&pair.source.name));
         for (number, pair) in emptied {
-            match rules.publishes {
+            match decision == Decision::Announce {
                 true => announce_truncation(&**claim, ddl, (number, pair)).await?,
                 false => claim.clear_table(number).await?,
             }
         }
-        Ok(AfterDdl::Continue)
+        Ok(())
     }
 }

@@ -2,8 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use oms_core::{Failure, LoggedDdl, TableName, Watermark};
-use oms_schema::StatementContext;
+use oms_core::{Failure, LoggedDdl, TableName};
 
 use super::{DdlReplicator, logged};
 use crate::definitions::{
@@ -45,17 +44,8 @@ impl DdlReplicator {
     }
 
     /// Announces a statement from before the definitions were first read. Its entry gives it the number by which it is sent once.
-    pub(super) async fn announce_early(
-        &self,
-        ddl: &LoggedDdl,
-        context: StatementContext,
-        checkpoint: &Watermark,
-    ) -> Result<(), Failure> {
-        let number = self.state.lock().next_number();
-        let entry = DdlEntry {
-            is_early: true,
-            ..DdlEntry::new(number, ddl, context, checkpoint, self.parts.clock.now_ms())
-        };
+    pub(super) async fn announce_early(&self, ddl: &LoggedDdl) -> Result<(), Failure> {
+        let entry = self.history.untracked_entry(&self.history.parse(ddl));
         if self.detached_concerned(&entry).is_empty() {
             return Ok(());
         }

@@ -23,7 +23,7 @@ impl DdlReplicator {
     /// Leaves out the tables that are not streaming now.
     pub(super) fn note_detached(&self) {
         if let Some(states) = &self.parts.table_states {
-            self.state.lock().detached = states.detached();
+            self.history.state.lock().detached = states.detached();
         }
     }
 
@@ -35,7 +35,7 @@ impl DdlReplicator {
         reason: &str,
     ) -> Option<(SchemaChange, SchemaChangeRefusal)> {
         let parsed = ParsedDdl::in_context(logged(entry), entry.context.clone());
-        let state = self.state.lock().clone();
+        let state = self.history.state.lock().clone();
         if entry.decided_at_ms != 0 || !self.judge.colliding(&state, entry).is_empty() {
             return None;
         }
@@ -134,7 +134,7 @@ impl DdlReplicator {
         log: &dyn EventSource,
         at: &Position,
     ) -> Result<Vec<TableName>, Failure> {
-        let mut state = self.state.lock().clone();
+        let mut state = self.history.state.lock().clone();
         let is_unknown = |name: &&TableName| state.tracker().table(name).is_none() || doubted.contains(name);
         let unknown = tables.iter().filter(is_unknown).cloned().collect();
         let read = self.parts.ports.existing(&unknown).await?;
@@ -163,9 +163,8 @@ impl DdlReplicator {
         snapshot
             .left_out_columns
             .retain(|(name, _)| !tables.contains(name));
-        if state.snapshot != self.state.lock().snapshot {
-            self.archive()?.save(&state.snapshot).await?;
-            *self.state.lock() = state;
+        if state.snapshot != self.history.state.lock().snapshot {
+            self.history.save(state).await?;
         }
         Ok(changed)
     }

@@ -47,7 +47,7 @@ impl DdlReplicator {
             return Ok(Some(StatementOrigin::Polling));
         }
         let has_notice = |name: &TableName| {
-            let state = self.state.lock();
+            let state = self.history.state.lock();
             let table = state.tracker().table(name);
             table.is_none_or(|table| table.options.comment == DROP_NOTICE)
         };
@@ -92,7 +92,7 @@ impl DdlReplicator {
         if self.parts.group.is_none() {
             return Ok(None);
         }
-        let mut after = self.state.lock().clone();
+        let mut after = self.history.state.lock().clone();
         after.advance(DdlEntry {
             state: EntryState::Done,
             ..entry.clone()
@@ -148,7 +148,7 @@ impl DdlReplicator {
             StatementOrigin::OtherSite(ddl_site) => {
                 // Servers rewrite a view's DDL in the log, so a link's looks like a user's. A view has no rows.
                 let is_view = matches!(
-                    DdlStatement::parse(without_phase(&entry.statement), &entry.context),
+                    entry.parse(),
                     Ok(DdlStatement::CreateView(_) | DdlStatement::DropView { .. })
                 );
                 let has_effect = match verdict.verdict {
@@ -188,7 +188,7 @@ impl DdlReplicator {
             entry.outcome
         );
         let failure = Failure::new(code, message).at_position(&entry.position);
-        match (self.keep(&entry).await, tables.first()) {
+        match (self.history.keep(&entry).await, tables.first()) {
             (Err(other), _) => other,
             (Ok(()), Some(table)) if tables.len() == 1 => failure.about_table(table),
             (Ok(()), _) => failure,
@@ -278,7 +278,7 @@ impl DdlReplicator {
             return self.pairs().await;
         };
         let shapes = self.shapes_now()?;
-        let state = self.state.lock().clone();
+        let state = self.history.state.lock().clone();
         let mut tables = Vec::with_capacity(shapes.len());
         for (name, _, shape) in &shapes {
             let seen = (self.parts.seen)(TableSchema::clone(shape))?;
@@ -317,7 +317,7 @@ impl DdlReplicator {
         pending: &[DdlStatement],
     ) -> Result<Result<Vec<TablePair>, Failure>, Failure> {
         let names: Vec<(TableName, TableName)> = {
-            let (state, nothing) = (self.state.lock(), TakenNames::default());
+            let (state, nothing) = (self.history.state.lock(), TakenNames::default());
             let selection = state.selection(&self.parts.selection, &nothing);
             let both = |from: TableName| {
                 let to = selection.destination(&from).unwrap_or_else(|| from.clone());

@@ -20,7 +20,7 @@ impl DdlReplicator {
     /// The tables that a statement is about, at the source and at the destination.
     fn concerned(&self, entry: &DdlEntry) -> Vec<(TableName, TableName)> {
         let concerned = self.judge_entry(entry).concerned;
-        let state = self.state.lock();
+        let state = self.history.state.lock();
         let nothing = TakenNames::default();
         let selection = state.selection(&self.parts.selection, &nothing);
         let named = concerned.into_iter();
@@ -31,7 +31,7 @@ impl DdlReplicator {
 
     /// An index that the source does not have could make the statement fail, or be adopted by a foreign key.
     async fn drop_lookup_indexes(&self, entry: &DdlEntry) -> Result<(), Failure> {
-        let statement = DdlStatement::parse(without_phase(&entry.statement), &entry.context);
+        let statement = entry.parse();
         let empties = |kind| {
             matches!(
                 kind,
@@ -47,10 +47,10 @@ impl DdlReplicator {
 
     /// Announces the remaining steps and closes the entry.
     pub(super) async fn announce(&self, mut entry: DdlEntry) -> Result<(), Failure> {
-        let claim = self.claim.lock().clone();
+        let claim = self.history.claim.lock().clone();
         let mut tables = self.concerned(&entry);
         tables.extend(self.detached_concerned(&entry));
-        let statement = DdlStatement::parse(without_phase(&entry.statement), &entry.context);
+        let statement = entry.parse();
         let mut announcement = DdlAnnouncement {
             number: (entry.number, 0),
             kind: statement.as_ref().map_or(DdlStatementKind::Other, kind),
@@ -83,7 +83,7 @@ impl DdlReplicator {
         }
         self.drop_lookup_indexes(&entry).await?;
         let settings = self.judge.destination.session_statements();
-        let claim = self.claim.lock().clone();
+        let claim = self.history.claim.lock().clone();
         // Under the component's lock from here on: whether a step ran is asked when no former owner's can run any more.
         let mut definer = claim.definer(&settings).await?;
         if entry.begun
@@ -136,7 +136,7 @@ impl DdlReplicator {
             let statements = step.statements(&mut session, self.judge.destination.flavor);
             let statements = Box::pin(self.marked(&entry, statements)).await?;
             entry.begun = true;
-            self.keep(&entry).await?;
+            self.history.keep(&entry).await?;
             for sql in statements {
                 if let Err(failure) = definer.execute(&sql).await {
                     // If the destination refused it, it did not run.

@@ -2,14 +2,15 @@
 
 use std::collections::BTreeSet;
 
-use async_trait::async_trait;
-use oms_apply::{AfterDdl, DdlHandler};
-use oms_core::{Failure, LoggedDdl, TableName, Watermark, codes};
+use oms_apply::AfterDdl;
+use oms_connector::SchemaEffect;
+use oms_core::{Failure, TableName, Watermark, codes};
+use oms_plan::DdlPolicy;
 use oms_schema::DdlStatement;
 
 use super::{ManualHistory, tracked_schema};
 use crate::definitions::{
-    archive::SAVE_AFTER,
+    decision::{Decision, Permissions, decide},
     entry::{DdlEntry, EntryState, ManualEntry},
     followed::HistoryState,
     manual_ddl::DdlPosition,
@@ -18,18 +19,10 @@ use crate::definitions::{
 };
 
 impl ManualHistory {
-    fn open_entry(&self) -> Option<DdlEntry> {
-        self.state
-            .lock()
-            .last
-            .clone()
-            .filter(|last| !last.state.is_closed())
-    }
-
     /// Closes the statement that stopped the project if it was confirmed since. All rows before it are applied, and the destination
     /// no longer fits their definition.
     pub(super) async fn pass_confirmed(&self) -> Result<(), Failure> {
-        let Some(entry) = self.open_entry() else {
+        let Some(entry) = self.history.open_entry() else {
             return Ok(());
         };
         let at = DdlPosition {
@@ -44,39 +37,20 @@ impl ManualHistory {
         }
     }
 
-    async fn keep(&self, entry: DdlEntry) -> Result<(), Failure> {
-        self.archive()?.write(&entry).await?;
-        self.state.lock().advance(entry)
-    }
-
     async fn close(&self, entry: DdlEntry, state: EntryState) -> Result<(), Failure> {
         let outcome = match state {
             EntryState::Done => "applied by hand",
             _ => "about nothing that is selected",
         };
-        self.close_as(entry, state, outcome).await
-    }
-
-    pub(super) async fn close_as(
-        &self,
-        entry: DdlEntry,
-        state: EntryState,
-        outcome: &str,
-    ) -> Result<(), Failure> {
-        let is_due = entry.number.is_multiple_of(SAVE_AFTER);
-        let ended_at_ms = self.parts.context.clock.now_ms();
-        self.keep(DdlEntry {
-            state,
-            outcome: outcome.to_owned(),
-            ended_at_ms,
-            ..entry
-        })
-        .await?;
-        if is_due {
-            let state = self.state.lock().clone();
-            self.save(state).await?;
-        }
-        Ok(())
+        self.history
+            .close(
+                DdlEntry {
+                    outcome: outcome.to_owned(),
+                    ..entry
+                },
+                state,
+            )
+            .await
     }
 
     /// The tables of the history that a statement may redefine.
@@ -97,7 +71,7 @@ impl ManualHistory {
 
     /// The entry of a statement, with its effect on the history. It replaces an open one.
     fn entry(&self, ddl: &ParsedDdl, checkpoint: &Watermark) -> DdlEntry {
-        let state = self.state.lock();
+        let state = self.history.state.lock();
         let affected = self.affected(&state, ddl);
         let named = ddl
             .statement
@@ -130,7 +104,7 @@ impl ManualHistory {
                 state.snapshot.number + 1,
                 &ddl.logged,
                 ddl.context.clone(),
-                checkpoint,
+                Some(checkpoint),
                 now_ms,
             )
         }
@@ -144,7 +118,7 @@ impl ManualHistory {
             .imported
             .as_ref()
             .filter(|(_, end)| entry.position <= *end)?;
-        let mut after = self.state.lock().clone();
+        let mut after = self.history.state.lock().clone();
         after
             .advance(DdlEntry {
                 state: EntryState::Done,
@@ -174,17 +148,14 @@ fn agrees_with_catalog(state: &HistoryState, name: &TableName) -> bool {
         .eq(parsed.columns.iter().map(|c| &c.name))
 }
 
-#[async_trait]
-impl DdlHandler for ManualHistory {
-    fn concerns(&self, ddl: &LoggedDdl) -> bool {
-        if !ddl.context.unrelated || self.open_entry().is_some() {
+impl ManualHistory {
+    /// As [`oms_apply::DdlHandler::concerns`].
+    pub(crate) fn concerns(&self, ddl: &ParsedDdl) -> bool {
+        if !ddl.logged.context.unrelated || self.history.open_entry().is_some() {
             return true;
         }
-        let state = self.state.lock();
-        let (ddl, tracker) = (
-            ParsedDdl::new(ddl.clone(), state.snapshot.facts.as_ref()),
-            state.tracker(),
-        );
+        let state = self.history.state.lock();
+        let tracker = state.tracker();
         match (&ddl.statement, ddl.created()) {
             (_, Some((table, _))) => tracker.follows_database(&table.database),
             (Some(DdlStatement::AlterDatabase { name, .. }), _) => tracker.follows_database(name),
@@ -196,24 +167,41 @@ impl DdlHandler for ManualHistory {
                 let mut selected = self.parts.settings.tables.iter();
                 selected.any(|table| ddl.may_name_database(&table.source.database))
             }
-            _ => !self.affected(&state, &ddl).is_empty(),
+            _ => !self.affected(&state, ddl).is_empty(),
         }
     }
 
-    async fn on_ddl(&self, logged: &LoggedDdl, checkpoint: &Watermark) -> Result<AfterDdl, Failure> {
-        let at = DdlPosition::from_ddl(logged);
-        let (ddl, is_confirmed) = {
-            let state = self.state.lock();
-            if state.has_closed(&at.position, at.in_transaction) {
-                return Ok(AfterDdl::Continue);
+    /// As [`oms_apply::DdlHandler::on_ddl`].
+    pub(crate) async fn on_ddl(&self, ddl: &ParsedDdl, checkpoint: &Watermark) -> Result<AfterDdl, Failure> {
+        let (logged, at) = (&ddl.logged, DdlPosition::from_ddl(&ddl.logged));
+        if self
+            .history
+            .state
+            .lock()
+            .has_closed(&at.position, at.in_transaction)
+        {
+            return Ok(AfterDdl::Continue);
+        }
+        let sent = match &ddl.statement {
+            Some(DdlStatement::TruncateTable { table }) => {
+                self.parts.settings.sent_truncates.get_key_value(table)
             }
-            (
-                ParsedDdl::new(logged.clone(), state.snapshot.facts.as_ref()),
-                state.snapshot.confirmed.as_ref() == Some(&at),
-            )
+            _ => None,
         };
-        let (entry, log) = (self.entry(&ddl, checkpoint), &self.parts.context.log);
-        if logged.context.unrelated {
+        let effect = match sent {
+            _ if logged.context.unrelated => SchemaEffect::Nothing,
+            Some(_) => SchemaEffect::Truncation,
+            None => SchemaEffect::Alteration,
+        };
+        let decision = decide(
+            effect,
+            Permissions {
+                may_empty: true,
+                ..Permissions::new(DdlPolicy::Stop, self.parts.sink.announces())
+            },
+        );
+        let (entry, log) = (self.entry(ddl, checkpoint), &self.parts.context.log);
+        if decision == Decision::Skip {
             let is_selected = |name: &TableName| {
                 self.parts
                     .settings
@@ -234,15 +222,16 @@ impl DdlHandler for ManualHistory {
             self.close(entry, EntryState::Passed).await?;
             return Ok(AfterDdl::Continue);
         }
-        if Box::pin(self.send_truncate(&ddl, &entry)).await? {
+        if let Some((table, snapshot)) = sent.filter(|_| decision == Decision::Announce) {
+            Box::pin(self.send_truncate(table, snapshot.as_ref(), entry)).await?;
             return Ok(AfterDdl::Continue);
         }
-        if is_confirmed {
+        if self.history.state.lock().snapshot.confirmed == Some(at) {
             self.close(entry, EntryState::Done).await?;
             return Ok(AfterDdl::Redefined);
         }
         let damage = self.import_damage(&entry);
-        let affected = self.affected(&self.state.lock(), &ddl);
+        let affected = self.affected(&self.history.state.lock(), ddl);
         let table = affected.first().filter(|_| affected.len() == 1);
         // Messages cannot be copied again, so there the user is notified and decides.
         if let Some(damage) = damage.as_ref().filter(|_| !self.parts.sink.announces()) {
@@ -254,9 +243,10 @@ impl DdlHandler for ManualHistory {
             let failure = Failure::new(codes::apply::DDL_TOO_EARLY, message).at_position(&logged.position);
             return Err(table.into_iter().fold(failure, Failure::about_table));
         }
-        self.keep(entry).await?;
-        let stop = self.parts.stops.on_ddl(logged, checkpoint).await;
-        stop.map_err(|failure| table.into_iter().fold(failure, Failure::about_table))
-            .map_err(|failure| damage.into_iter().fold(failure, Failure::context))
+        self.history.keep(&entry).await?;
+        let stop = table
+            .into_iter()
+            .fold(self.parts.stops.stop(logged).await, Failure::about_table);
+        Err(damage.into_iter().fold(stop, Failure::context))
     }
 }

@@ -1,29 +1,27 @@
 //! Sends a TRUNCATE to a queue where other DDL stops the project.
 
-use oms_core::{DdlAnnouncement, DdlStatementKind, Failure};
-use oms_schema::DdlStatement;
+use oms_core::{DdlAnnouncement, DdlStatementKind, Failure, Position, TableName};
 
 use super::ManualHistory;
-use crate::definitions::{
-    entry::{DdlEntry, EntryState, ManualEntry},
-    parsed_ddl::ParsedDdl,
-};
+use crate::definitions::entry::{DdlEntry, EntryState, ManualEntry};
 
 impl ManualHistory {
-    /// Sends the statement and closes its entry, if it is a TRUNCATE that the project sends. Returns whether it is one.
-    pub(super) async fn send_truncate(&self, ddl: &ParsedDdl, entry: &DdlEntry) -> Result<bool, Failure> {
-        let settings = &self.parts.settings;
-        let Some(DdlStatement::TruncateTable { table }) = &ddl.statement else {
-            return Ok(false);
-        };
-        let mapping = settings.tables.iter().find(|mapping| mapping.source == *table);
-        let (Some(mapping), Some(snapshot)) = (mapping, settings.sent_truncates.get(table)) else {
-            return Ok(false);
-        };
-        let claim = self.claim.lock().clone();
+    /// Sends the statement and closes its entry. `snapshot` is the position at which the table was copied.
+    pub(super) async fn send_truncate(
+        &self,
+        table: &TableName,
+        snapshot: Option<&Position>,
+        entry: DdlEntry,
+    ) -> Result<(), Failure> {
+        let mapping = self
+            .parts
+            .settings
+            .tables
+            .iter()
+            .find(|mapping| mapping.source == *table);
+        let claim = self.history.claim.lock().clone();
         // The rows of a later snapshot are sent already, and no change before it will be.
-        let is_in_snapshot = snapshot.as_ref().is_some_and(|at| entry.position <= *at);
-        if !is_in_snapshot {
+        if let Some(mapping) = mapping.filter(|_| !snapshot.is_some_and(|at| entry.position <= *at)) {
             let announcement = DdlAnnouncement {
                 number: (entry.number, 0),
                 kind: DdlStatementKind::TruncateTable,
@@ -43,12 +41,11 @@ impl ManualHistory {
                 redefined: Vec::new(),
                 ..manual
             }),
-            ..entry.clone()
+            outcome: "sent as a truncate event".to_owned(),
+            ..entry
         };
-        self.close_as(unchanged, EntryState::Done, "sent as a truncate event")
-            .await?;
+        self.history.close(unchanged, EntryState::Done).await?;
         // From here on the history prevents a repetition, and its numbers may begin again.
-        claim.forget_announcements().await?;
-        Ok(true)
+        claim.forget_announcements().await
     }
 }

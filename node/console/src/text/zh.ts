@@ -432,8 +432,6 @@ export const zh = {
     "令牌只显示这一次。请在新机器上将其保存为名为 token 的文件，然后运行：",
   "These tables are emptied at the destination and copied again: {0}": "以下表将在目标端被清空并重新复制：{0}",
   "This cannot be undone. Type “{0}” to confirm.": "此操作无法撤销。请输入“{0}”以确认。",
-  "This project does not replicate DDL statements. The setting is incremental.ddl.":
-    "此项目不同步 DDL 语句。对应的设置是 incremental.ddl。",
   "Throttle in rows/s": "限流（行/秒）",
   Tickets: "工单",
   Time: "时间",

@@ -7,10 +7,7 @@ use oms_core::{ComponentId, ComponentKind, Failure, codes};
 use oms_meta::MetaCommand;
 use oms_proto::{
     meta::{DecideDdl, ProjectRecord},
-    v1::{
-        DdlDecision, DdlState, DdlStatement, DdlSynchronization, DecideDdlRequest, ListDdlRequest,
-        ListDdlResponse,
-    },
+    v1::{DdlDecision, DdlState, DdlStatement, DecideDdlRequest, ListDdlRequest, ListDdlResponse},
 };
 use oms_publish::NoteRecords;
 use oms_types::ProjectId;
@@ -25,18 +22,11 @@ const MAX_LIMIT: u32 = 1_000;
 const ANSWER_BYTES: usize = 2 << 20;
 
 impl ProjectApi {
-    /// The history of a project that follows statements; the destination keeps it, so any node can be asked.
+    /// The history of a project; the destination keeps it, so any node can be asked.
     async fn history(&self, name: &str) -> Result<(ProjectRecord, SchemaHistoryReader), Failure> {
         let state = self.0.visible().await?;
         let record = find(&state, name)?;
         let project = public(record)?;
-        let incremental = project.spec.as_ref().and_then(|s| s.incremental);
-        if incremental.is_none_or(|i| i.ddl() != DdlSynchronization::Follow) {
-            return Err(Failure::new(
-                codes::api::WRONG_STATE,
-                format!("project {name:?} does not replicate DDL (incremental.ddl)"),
-            ));
-        }
         let id: ProjectId = project
             .id
             .parse()
@@ -105,11 +95,11 @@ impl ProjectApi {
                 format!("project {:?} has met no statement {}", r.project, r.number),
             ));
         };
-        if entry.state != EntryState::Waiting {
+        if !entry.awaits_decision() {
             return Err(Failure::new(
                 codes::api::WRONG_STATE,
                 format!(
-                    "statement {} is {}; only one that stopped the project is decided about",
+                    "statement {} is {}; only a logged one that stopped the project is decided about",
                     r.number,
                     state(entry.state).name()
                 ),

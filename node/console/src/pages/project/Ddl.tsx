@@ -1,6 +1,5 @@
 /** Lists the source's DDL statements and takes the user's decisions about them. */
 import { DdlDecision, DdlState, ProjectState, type DdlStatement, type Project } from "@api/project_pb";
-import { DdlSynchronization } from "@api/spec_pb";
 import type { ReactNode } from "react";
 import { projects } from "../../api/clients";
 import { usePolled } from "../../api/queries";
@@ -8,7 +7,7 @@ import { time } from "../../text/format";
 import { t } from "../../text/translate";
 import { Action } from "../../ui/Action";
 import { Code, script } from "../../ui/Code";
-import { Card, Empty } from "../../ui/Layout";
+import { Card } from "../../ui/Layout";
 import { Loaded } from "../../ui/Loaded";
 import { Status } from "../../ui/Status";
 import { Table } from "../../ui/Table";
@@ -98,14 +97,9 @@ function Statements({ project }: { project: Project }): ReactNode {
 }
 
 export function Ddl({ project }: { project: Project }): ReactNode {
-  const isFollowed = project.spec?.incremental?.ddl === DdlSynchronization.FOLLOW;
   return (
     <Card title={t("DDL of the source")}>
-      {isFollowed ? (
-        <Statements project={project} />
-      ) : (
-        <Empty>{t("This project does not replicate DDL statements. The setting is incremental.ddl.")}</Empty>
-      )}
+      <Statements project={project} />
     </Card>
   );
 }

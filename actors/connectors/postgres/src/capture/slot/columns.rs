@@ -91,7 +91,7 @@ impl Slot {
                     let changes = [
                         (table.redefined_at, redefinition(table.is_gone), how),
                         (table.replaced_at, SchemaEffect::Rows, how),
-                        (table.adjusted_at, SchemaEffect::Constraints, adjusted),
+                        (table.adjusted_at, SchemaEffect::Alteration, adjusted),
                         (
                             table.columns_changed_at,
                             SchemaEffect::Columns,

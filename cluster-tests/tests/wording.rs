@@ -168,10 +168,10 @@ phrases! {
     "actors/model/schema/src/convert_ddl/chosen.rs" {
         FILTER_COLUMN_CHANGED = "decide which rows",
     }
-    "actors/src/definitions/manual_history.rs" {
+    "actors/src/definitions/stop_policy.rs" {
         DDL_REPLICATED_FROM = "is replicated from",
     }
-    "actors/src/definitions/manual_history/statements.rs" {
+    "actors/src/definitions/stop_policy/statements.rs" {
         TABLE_CREATED = "was created at the source",
     }
     "actors/src/definitions/verdict.rs" {

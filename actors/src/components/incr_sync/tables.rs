@@ -14,8 +14,8 @@ use crate::{
     Context,
     change_log::log_feed::LogEventSource,
     definitions::{
-        CatalogTables, DdlReplicator, DdlReplicatorDeps, HistorySettings, ManualHistory, ManualHistoryDeps,
-        SchemaHistory, TableList, manual_ddl::ManualDdl, settings::DdlReplicationSettings,
+        CatalogTables, DdlReplicator, DdlReplicatorDeps, HistorySettings, SchemaHistory, StopPolicy,
+        StopPolicyDeps, TableList, manual_ddl::ManualDdl, settings::DdlReplicationSettings,
     },
     pairs::load_pairs,
     table_sync::TableCoordinator,
@@ -30,7 +30,7 @@ pub(super) enum SchemaOrigin {
     /// The source's catalog: its log has no DDL, and describes its rows itself.
     Catalog,
     /// The schema history under `incremental.ddl: stop`.
-    Manual(Arc<ManualHistory>),
+    Manual(Arc<StopPolicy>),
     /// The schema history under `incremental.ddl: follow`.
     Replicated(Arc<DdlReplicator>, Arc<TableList>),
 }
@@ -148,7 +148,7 @@ impl IncrSync {
             )
             .await?,
         );
-        let parts = ManualHistoryDeps {
+        let parts = StopPolicyDeps {
             settings,
             reader,
             sink: self.sink.clone(),
@@ -159,7 +159,7 @@ impl IncrSync {
         let follows = self.schema.follow.is_some();
         let manual = match follows && !self.recovery.interventions.follows_late {
             true => None,
-            false => ManualHistory::open(parts, history.clone(), &checkpoint, follows).await?,
+            false => StopPolicy::open(parts, history.clone(), &checkpoint, follows).await?,
         };
         let definitions = match (manual, &self.schema.follow) {
             (Some(history), _) => SchemaOrigin::Manual(Arc::new(history)),
@@ -270,7 +270,7 @@ impl IncrSync {
     /// their statement yet: that does no harm unless such a table has rows before it.
     async fn pair_recorded(
         &self,
-        history: &ManualHistory,
+        history: &StopPolicy,
         tables: &[TableNameMapping],
     ) -> Result<Arc<Vec<TablePair>>, Failure> {
         let failure = match self.pair(tables).await {

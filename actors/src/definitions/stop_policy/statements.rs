@@ -8,7 +8,7 @@ use oms_core::{Failure, TableName, Watermark, codes};
 use oms_plan::DdlPolicy;
 use oms_schema::DdlStatement;
 
-use super::{ManualHistory, tracked_schema};
+use super::{StopPolicy, tracked_schema};
 use crate::definitions::{
     decision::{Decision, Permissions, decide},
     entry::{DdlEntry, EntryState, ManualEntry},
@@ -18,7 +18,7 @@ use crate::definitions::{
     verdict::shortened,
 };
 
-impl ManualHistory {
+impl StopPolicy {
     /// Closes the statement that stopped the project if it was confirmed since. All rows before it are applied, and the destination
     /// no longer fits their definition.
     pub(super) async fn pass_confirmed(&self) -> Result<(), Failure> {
@@ -148,7 +148,7 @@ fn agrees_with_catalog(state: &HistoryState, name: &TableName) -> bool {
         .eq(parsed.columns.iter().map(|c| &c.name))
 }
 
-impl ManualHistory {
+impl StopPolicy {
     /// As [`oms_apply::DdlHandler::concerns`].
     pub(crate) fn concerns(&self, ddl: &ParsedDdl) -> bool {
         if !ddl.logged.context.unrelated || self.history.open_entry().is_some() {

@@ -2,10 +2,10 @@
 
 use oms_core::{DdlAnnouncement, DdlStatementKind, Failure, Position, TableName};
 
-use super::ManualHistory;
+use super::StopPolicy;
 use crate::definitions::entry::{DdlEntry, EntryState, ManualEntry};
 
-impl ManualHistory {
+impl StopPolicy {
     /// Sends the statement and closes its entry. `snapshot` is the position at which the table was copied.
     pub(super) async fn send_truncate(
         &self,

@@ -43,8 +43,8 @@ pub(crate) struct HistorySettings {
     pub(crate) sent_truncates: BTreeMap<TableName, Option<Position>>,
 }
 
-/// The dependencies of a [`ManualHistory`].
-pub(crate) struct ManualHistoryDeps {
+/// The dependencies of a [`StopPolicy`].
+pub(crate) struct StopPolicyDeps {
     pub(crate) settings: Arc<HistorySettings>,
     pub(crate) reader: BaselineReader,
     pub(crate) sink: Arc<dyn Sink>,
@@ -54,19 +54,19 @@ pub(crate) struct ManualHistoryDeps {
 
 /// Records the source's DDL as [`super::DdlReplicator`] does, and stops at statements about selected tables instead of
 /// executing them.
-pub(crate) struct ManualHistory {
-    parts: ManualHistoryDeps,
+pub(crate) struct StopPolicy {
+    parts: StopPolicyDeps,
     pub(crate) history: Arc<SchemaHistory>,
     /// The tables of the present run.
     tables: Mutex<BTreeMap<TableName, RunTable>>,
 }
 
-impl ManualHistory {
+impl StopPolicy {
     /// Loads the history or begins an empty one, and passes the statement that the user has confirmed.
     ///
     /// `None` if the history is DDL replication's, and that is still wanted (`follows`).
     pub(crate) async fn open(
-        parts: ManualHistoryDeps,
+        parts: StopPolicyDeps,
         history: Arc<SchemaHistory>,
         checkpoint: &Watermark,
         follows: bool,

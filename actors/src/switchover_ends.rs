@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use oms_connector::{DataSource, ServerObjects, SourceOptions};
+use oms_connector::{DataSource, DriftAction, DriftReport, ServerObjects, SourceOptions};
 use oms_core::{
     CapturedTables, ComponentId, ComponentKind, Failure, LoopFilter, LoopPrevention, Position, Source,
     TableName, codes,
@@ -13,12 +13,16 @@ use oms_plan::{
     spec_of, transformed,
 };
 use oms_proto::{meta::ProjectRecord, v1::ObjectName};
+use oms_types::ProjectId;
 
-use crate::{MetadataStore, ProjectEnds, definitions::new_tables::new_tables};
+use crate::{
+    MetadataStore, ProjectEnds,
+    definitions::{applied::load_applied, new_tables::new_tables},
+};
 
 /// The source and the destination of a project, with the scope of its switchover.
 pub struct SwitchoverDatabases {
-    id: ComponentId,
+    pub(crate) id: ComponentId,
     pub(super) source: DataSource,
     pub(super) destination: DataSource,
     pub(super) scope: SwitchoverScope,
@@ -107,4 +111,19 @@ impl SwitchoverDatabases {
     pub(super) fn incr_sync(&self) -> ComponentId {
         ComponentId::new(self.id.project().clone(), ComponentKind::IncrSync)
     }
+}
+
+/// [`oms_connector::Route::schema_drift`] with the definitions that replication has applied.
+pub(crate) async fn schema_drift(
+    source: &DataSource,
+    destination: &DataSource,
+    project: &ProjectId,
+    scope: &SwitchoverScope,
+    action: DriftAction,
+) -> Result<DriftReport, Failure> {
+    let scope = SwitchoverScope {
+        applied: load_applied(&*destination.sink()?, project).await?,
+        ..scope.clone()
+    };
+    source.route_to(destination)?.schema_drift(&scope, action).await
 }

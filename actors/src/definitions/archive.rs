@@ -272,6 +272,10 @@ impl Baseline {
 }
 
 impl CatalogTables {
+    pub(crate) async fn forget(writer: &dyn RecordWriter) -> Result<(), Failure> {
+        writer.remove_below(CATALOG_LIST, i64::MAX.unsigned_abs()).await
+    }
+
     pub(crate) async fn load(reader: &dyn RecordReader) -> Result<Option<Self>, Failure> {
         joined(reader, CATALOG_LIST).await
     }

@@ -6,7 +6,7 @@ use oms_core::{EventCoordinates, LoggedDdl, Position, TableName, Watermark};
 use oms_schema::{DdlPostcondition, DdlSession, DdlStatement, DdlStep, Flavor, StatementContext};
 use serde::{Deserialize, Serialize};
 
-use super::followed::without_phase;
+use super::{applied::AppliedDefinition, followed::without_phase};
 
 /// The processing state of a [`DdlEntry`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -171,6 +171,9 @@ pub struct DdlEntry {
     /// The tracked definitions do not take it: they include it already, or it is no DDL of a table.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_early: bool,
+    /// The destination's tables after its steps, until those have run.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) after: Vec<AppliedDefinition>,
     /// Its log event, where messages name it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) coordinates: Option<Box<EventCoordinates>>,
@@ -219,6 +222,7 @@ impl DdlEntry {
             checkpoint: checkpoint.cloned(),
             manual: None,
             is_early: false,
+            after: Vec::new(),
             coordinates: ddl.context.coordinates.clone(),
         }
     }

@@ -384,6 +384,7 @@ impl DdlReplicator {
                 Some(verdict) => verdict,
                 None => self.judge_entry(&entry),
             };
+            entry.after.clear();
             entry.decided_at_ms = decision.decided_at_ms;
             entry.forgotten = verdict.forgotten;
             if decision.statements.is_empty() && entry.error_code == codes::apply::DDL_AT_OTHER_SITE.as_str()
@@ -428,7 +429,9 @@ impl DdlReplicator {
                     steps,
                     notes,
                     is_inexact,
+                    after,
                 } => {
+                    entry.after = after;
                     if let Some(reason) = self.journal_obstacle(&entry, &verdict.concerned)? {
                         return Err(Box::pin(self.wait(
                             entry,
@@ -630,7 +633,11 @@ impl DdlReplicator {
         let judged = self.judge.judge(&before, ddl, &entry.context);
         let touches = !judged.concerned.is_empty();
         let concerned = judged.concerned.clone();
+        let statement = entry.parse();
         self.resolve(entry, Some(judged)).await?;
+        if let Ok(statement) = &statement {
+            Box::pin(self.keep_baselines(statement, &before)).await?;
+        }
         self.forget_changed(&before, &concerned);
         let passed = self
             .history

@@ -34,6 +34,7 @@ fn pass_action(why: &str) -> DdlAction {
         steps: Vec::new(),
         notes: vec![why.to_owned()],
         is_inexact: false,
+        after: Vec::new(),
     }
 }
 

@@ -1,5 +1,6 @@
 //! The schema history (`node/docs/design/schema-history.md`) and DDL replication (`ddl-synchronization.md`).
 
+pub(crate) mod applied;
 mod archive;
 mod backlog;
 mod baseline;

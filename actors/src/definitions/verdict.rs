@@ -16,6 +16,7 @@ use oms_schema::{
 };
 
 use super::{
+    applied::AppliedDefinition,
     entry::{DdlEntry, EntryStep},
     followed::{HistoryState, created_tables, only_announces, without_phase},
     kept_rows,
@@ -54,6 +55,8 @@ pub(super) enum DdlAction {
         notes: Vec<String>,
         /// The steps give existing rows other values than the source has.
         is_inexact: bool,
+        /// The destination's tables after the steps.
+        after: Vec<AppliedDefinition>,
     },
     /// It cannot be carried over.
     Refuse { code: String, reason: String },
@@ -226,12 +229,14 @@ impl DdlPlanner {
                         steps: vec![EntryStep::verbatim(&ddl.statement)],
                         notes: Vec::new(),
                         is_inexact: false,
+                        after: Vec::new(),
                     }
                 }
             }
             DdlOutcome::Nothing(why) | DdlOutcome::Ignored(why) => DdlAction::Pass(why),
             DdlOutcome::Unsupported(refusal) => refuse(refusal.code.as_str(), refusal.reason),
             DdlOutcome::Converted => DdlAction::Execute {
+                after: converted.expected,
                 is_inexact: converted
                     .notes
                     .iter()

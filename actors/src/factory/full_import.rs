@@ -54,11 +54,6 @@ impl AssignedComponent<'_> {
             left_out,
             guard,
             baseline: self.import_baseline(&server)?,
-            schema_check: self
-                .source
-                .route_to(&self.destination)
-                .ok()
-                .map(|route| route.schema_check(project)),
             sync: self.plan.synchronizes.then(|| StoppedSync {
                 epoch: sync_epoch(project),
                 restart: start

@@ -50,11 +50,10 @@ impl AssignedComponent<'_> {
 
     pub(super) fn table_sync_settings(&self) -> Result<TableSyncSettings, Failure> {
         let (project, spec, source) = (self.project, &self.spec, &self.source);
-        let catalog = match spec.publishes() {
-            _ if !source.capabilities().column_changes => None,
-            true => source.as_source()?.column_changes(project),
-            false => source.route_to(&self.destination)?.column_changes(project),
-        };
+        let catalog = source
+            .as_source()?
+            .column_changes(project)
+            .filter(|_| source.capabilities().column_changes);
         let (rebuilder, dialect) = match spec.publishes() {
             true => (None, None),
             false => {
@@ -112,6 +111,7 @@ impl AssignedComponent<'_> {
             copy_sink,
             topics,
             rebuilder,
+            route: source.route_to(&self.destination).ok(),
             import: ImportConfig::from_spec(spec),
             resume: self.snapshot_resume()?,
             tuning: self.live_option(ImportTuning::from_spec),

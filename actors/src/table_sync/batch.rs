@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use oms_core::{Failure, Position, Source, TableName, TableSchema, codes};
-use oms_plan::{CascadeTie, cascade_ties, tied_tables};
+use oms_plan::{CascadeTie, DdlPolicy, cascade_ties, tied_tables};
+use oms_schema::{AlterScope, ColumnHistory};
 
 use super::{
     TableStates,
@@ -181,7 +182,45 @@ impl TableStates {
         self.report_gone(unborn.clone()).await?;
         self.forget_skipped(&Vec::from_iter(modes.keys().cloned()))
             .await?;
+        let (rebuilt, others): (Vec<_>, Vec<_>) = modes
+            .keys()
+            .cloned()
+            .partition(|name| modes.get(name) == Some(&CopyMode::Rebuild));
+        if self.settings.plan.ddl == DdlPolicy::FollowLog {
+            let (context, claim) = self.owner()?;
+            let have_missed_ddl = others.into_iter().filter(|name| {
+                record
+                    .tables
+                    .get(name)
+                    .is_some_and(|table| !table.is_streamed() && !table.is_added())
+            });
+            Box::pin(self.settings.align(
+                &context,
+                &*claim,
+                have_missed_ddl.collect(),
+                AlterScope::Constraints,
+            ))
+            .await?;
+        }
+        let rebuilt = rebuilt
+            .into_iter()
+            .filter(|name| !dropped.contains(name))
+            .map(|name| (name, ColumnHistory::default()));
+        let (definitions, own_indexes) = self
+            .settings
+            .alterations(rebuilt.collect(), AlterScope::Constraints)
+            .await?
+            .into_iter()
+            .map(|t| {
+                (
+                    (t.names.destination, Some(t.wanted)),
+                    (t.names.source, t.own_indexes),
+                )
+            })
+            .unzip();
         let batch = CopyBatch {
+            definitions,
+            own_indexes,
             number: record.last_batch + 1,
             from: from.clone(),
             ties,

@@ -13,6 +13,7 @@ use super::{
     selection::TableSelection,
     state::{CopyMode, DetachedTable, ParkCause},
 };
+use crate::definitions::Decision;
 
 impl TableStates {
     /// The project's tables as the metadata lists them now.
@@ -38,10 +39,20 @@ impl TableStates {
                 .is_none_or(|table| !table.is_parked())
     }
 
-    /// Under `incremental.ddl: follow`: detaches the tables that are new or have changed. Says whether any state has changed.
-    pub(crate) async fn follow_catalog(&self, catalog: &dyn ColumnChanges) -> Result<bool, Failure> {
-        let before = self.record();
-        let mut captured = catalog.captured_tables().await?;
+    /// Judges the changes that capture has found in the catalog. Says whether there were any.
+    pub(crate) async fn follow_catalog(&self) -> Result<bool, Failure> {
+        let Some(catalog) = self.settings.catalog.as_deref() else {
+            return Ok(false);
+        };
+        let (before, follows) = (self.record(), self.settings.plan.follows_ddl());
+        if !follows {
+            self.refuse_redefined(catalog).await?;
+        }
+        let mut captured = match catalog.captured_tables().await {
+            // The Store stops the project, and knows whether the source has also lost commits.
+            Err(lost) if !follows && lost.code() == codes::src::LOG_PURGED => return Ok(false),
+            captured => captured?,
+        };
         // Of a name that was dropped and created again, the new table counts.
         captured.sort_by_key(|table| !table.is_gone);
         let (views, captured): (BTreeMap<_, _>, BTreeMap<_, _>) = captured
@@ -56,11 +67,10 @@ impl TableStates {
         for table in captured.values() {
             let is_listed = selection.listed.contains_key(&table.name);
             let is_new = !table.is_gone && selection.destination(&table.name).is_some();
-            if is_listed || is_new || before.tables.get(&table.name).is_some_and(|t| !t.is_view) {
+            if is_listed || follows && is_new || before.tables.get(&table.name).is_some_and(|t| !t.is_view) {
                 self.follow_table(catalog, table, &before, (is_listed, may_expose))
                     .await?;
-                let changes = [table.redefinition(), table.last(SchemaEffect::Alteration)];
-                let positions = changes.into_iter().filter_map(|change| change?.position.as_ref());
+                let positions = table.changes.iter().filter_map(|change| change.position.as_ref());
                 let last = positions.reduce(|a, b| if a < b { b } else { a });
                 seen.extend(last.map(|at| (table.name.clone(), at.clone())));
             }
@@ -70,10 +80,14 @@ impl TableStates {
             let seen = self.follow_view(&view, &selection).await?;
             seen_views.extend(seen.map(|at| (view.name, at)));
         }
-        self.update(|record| (record.seen_changes, record.seen_views) = (seen, seen_views))
-            .await?;
+        let has_news = seen != before.seen_changes;
+        self.update(|record| {
+            record.is_aligned &= !has_news;
+            (record.seen_changes, record.seen_views) = (seen, seen_views);
+        })
+        .await?;
         self.report().await?;
-        Ok(before.tables != self.record().tables)
+        Ok(has_news || before.tables != self.record().tables)
     }
 
     /// Has a changed view replaced. Gives the position of its last change that was acted on.
@@ -123,6 +137,7 @@ impl TableStates {
             self.settings.metadata.now_ms(),
         );
         self.update(|record| record.resend(name, table)).await?;
+        self.record_event(change, Decision::Rebuild).await?;
         Ok(true)
     }
 
@@ -195,28 +210,38 @@ impl TableStates {
                 None => Ok(()),
             };
         }
-        if let Some(change) = table
-            .last(SchemaEffect::Alteration)
-            .filter(|change| is_due(change))
-        {
-            match self.rebuild_obstacle(&change.objects).await? {
-                Some(obstacle) if !is_new => {
-                    let message = format!(
-                        "{}, which the destination lacks; it is not rebuilt: {obstacle}",
-                        change.description
-                    );
-                    self.owner()?.0.log.warn(message);
+        for change in table.changes.iter().filter(|change| change.is_after(seen)) {
+            // Filters name columns, and merged tables must agree on them.
+            let breaks_names = change.may_rename && (self.is_filtered(name) || self.settings.merges);
+            if change.effect == SchemaEffect::Values && self.settings.publishes() {
+                if !self.resend(change, name, CopyMode::Rebuild).await? {
+                    self.report_stale([(name.clone(), change.description.clone())].into())
+                        .await?;
                 }
-                _ => return self.detach(change, None).await,
+            } else if (change.effect == SchemaEffect::Values || breaks_names) && is_due(change) {
+                let change = SchemaChange {
+                    effect: if breaks_names {
+                        SchemaEffect::Definition
+                    } else {
+                        change.effect
+                    },
+                    ..change.clone()
+                };
+                if let Some(obstacle) = self.take_over(&change, SchemaChangeRefusal::default()).await? {
+                    return Err(not_rebuilt(&change, &obstacle));
+                }
+            } else {
+                self.record_event(change, Decision::Skip).await?;
+                // For a queue, the worker continues with the new columns.
+                if !self.settings.publishes()
+                    && record
+                        .batch
+                        .as_ref()
+                        .is_some_and(|batch| change.is_after(Some(&batch.from)))
+                {
+                    self.update(|record| record.restart(name)).await?;
+                }
             }
-        }
-        let from = record.batch.as_ref().map(|batch| &batch.from);
-        // For a queue, the worker continues with the new columns.
-        let columns = table
-            .last(SchemaEffect::Columns)
-            .filter(|_| !self.settings.publishes());
-        if from.is_some() && columns.is_some_and(|change| change.is_after(from)) {
-            self.update(|record| record.restart(name)).await?;
         }
         Ok(())
     }

@@ -287,7 +287,7 @@ impl TableCoordinator {
                 codes::apply::TABLE_NOT_STREAMING,
                 format!("{name} is {state}"),
             )),
-            None => Ok(record.tables.is_empty()),
+            None => Ok(record.tables.is_empty() && record.altering.is_empty()),
         }
     }
 

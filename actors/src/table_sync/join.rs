@@ -10,7 +10,7 @@ use super::{
     record::{TableStateRecord, rebuilt_table},
     state::CopyMode,
 };
-use crate::{Context, ReportedFact, plural::counted};
+use crate::{Context, ReportedFact, definitions::applied::save_applied, plural::counted};
 
 impl TableStates {
     /// A DDL session. With `settles` it waits until no interrupted statement on these tables is running.
@@ -70,6 +70,9 @@ impl TableStates {
             let swapped = rebuilder.swap(&project, &rebuilt, &keys, &mut *session).await;
             session.close().await;
             swapped?.into_iter().for_each(|warning| context.log.warn(warning));
+            let mut definitions = batch.definitions.clone();
+            definitions.retain(|(name, _)| rebuilt.iter().any(|table| table.names.destination == *name));
+            save_applied(&*claim.record_writer()?, &definitions).await?;
         }
         let joined: Vec<TableName> = record
             .members()

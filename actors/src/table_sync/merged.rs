@@ -3,9 +3,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use oms_connector::{ColumnChange, ColumnChangeKind, SchemaChange};
+use oms_connector::{SchemaChange, TableAlteration};
 use oms_core::{BackfillValues, Column, Failure, TableName, TableNameMapping, TableSchema, codes};
 use oms_proto::meta::ProjectRecord;
+use oms_schema::{ChangeStage, Difference, TablePart, differences};
 use oms_transform::{common_backfill, merge_problems, merged_schema};
 use serde::{Deserialize, Serialize};
 
@@ -35,26 +36,32 @@ fn awaits_equality(table: &DetachedTable) -> bool {
 fn backfills(
     (destination, shards): (&TableName, &[TableSchema]),
     values: &BackfillValues,
-    changes: &[ColumnChange],
+    changes: &[TableAlteration],
     recorded: &[Backfill],
 ) -> Result<Vec<Backfill>, String> {
     let merged = merged_schema(shards).map_err(|problems| problems.into_iter().next().unwrap_or_default())?;
     let names: BTreeSet<&TableName> = shards.iter().map(|shard| &shard.name).collect();
-    let changes: Vec<&ColumnChange> = changes.iter().filter(|c| names.contains(&c.source)).collect();
+    let changes = changes
+        .iter()
+        .filter(|table| names.contains(&table.names.source))
+        .flat_map(|table| &table.changes)
+        .map(|change| &change.difference);
     let value_of =
         |shard: &TableName, column: &Column| values.get(&(shard.clone(), column.name.clone())).cloned();
     let mut partial = Vec::new();
     for column in &merged.columns {
         let name = &column.name;
-        let is_due = |kind: ColumnChangeKind| changes.iter().any(|c| c.kind == kind && c.column == *name);
-        if is_due(ColumnChangeKind::Drop) {
+        let due = changes
+            .clone()
+            .find(|d| d.part == TablePart::Column && d.name() == name);
+        if due.is_some_and(|d| d.wanted.is_none()) {
             return Err(format!("only some have lost the column `{name}`"));
         }
         let is_partial = shards.iter().any(|shard| shard.column_index(name).is_none());
         let earlier = recorded
             .iter()
             .find(|b| b.destination == *destination && b.column == *name);
-        if !is_partial && earlier.is_none() && !is_due(ColumnChangeKind::Add) {
+        if !is_partial && earlier.is_none() && due.is_none() {
             continue;
         }
         let value = common_backfill(shards, column, &value_of)
@@ -74,16 +81,29 @@ fn backfills(
     Ok(partial)
 }
 
-/// Has a change that several shards have made executed once. Those with a number remain without statements, to be recorded.
-fn execute_once(changes: &mut Vec<ColumnChange>) {
-    let mut seen = BTreeSet::new();
-    changes.retain_mut(|change| {
-        if seen.insert((change.table.clone(), change.column.clone(), change.kind as u8)) {
-            return true;
+/// Has a change that several merged tables have made executed once, and restricts their destination only when all are equal.
+pub(super) fn alter_merged_once(plan: &mut Vec<TableAlteration>) {
+    let mut firsts: BTreeMap<TableName, TableAlteration> = BTreeMap::new();
+    for mut table in plan.drain(..) {
+        let Some(first) = firsts.get_mut(&table.names.destination) else {
+            firsts.insert(table.names.destination.clone(), table);
+            continue;
+        };
+        if !differences(&table.wanted, &first.wanted).is_empty() {
+            first.changes.retain(|change| change.stage <= ChangeStage::Relax);
         }
-        change.statements.clear();
-        change.number.is_some()
-    });
+        let is_known = |d: &Difference| {
+            first
+                .changes
+                .iter()
+                .any(|other| other.difference.part == d.part && other.difference.name() == d.name())
+        };
+        table
+            .changes
+            .retain(|change| change.stage <= ChangeStage::Relax && !is_known(&change.difference));
+        first.changes.append(&mut table.changes);
+    }
+    plan.extend(firsts.into_values());
 }
 
 impl TableStates {
@@ -223,10 +243,7 @@ impl TableStates {
 
     /// For a source that logs no DDL, between planning these changes and making them: has the shards rebuilt whose destination cannot
     /// follow in place, and lets parked ones wait that have become equal. Says whether a state has changed; the changes are void then.
-    pub(crate) async fn follow_merged_tables(
-        &self,
-        changes: &mut Vec<ColumnChange>,
-    ) -> Result<bool, Failure> {
+    pub(crate) async fn follow_merged_tables(&self, changes: &[TableAlteration]) -> Result<bool, Failure> {
         let (before, listed) = (self.record(), self.settings.selection()?.listed);
         let mut groups: BTreeMap<TableName, Vec<TableName>> = BTreeMap::new();
         for (name, destination) in listed {
@@ -261,7 +278,7 @@ impl TableStates {
             }
         }
         self.update(|record| record.backfills = partial).await?;
-        execute_once(changes);
+
         Ok(before.tables != self.record().tables)
     }
 
@@ -298,7 +315,7 @@ mod tests {
     /// The shards `0`, `1`, …, each with the column `n` and this backfill value, or without that column.
     fn judged(
         shards: &[Option<i64>],
-        due: &[ColumnChange],
+        due: &[TableAlteration],
         recorded: &[Backfill],
     ) -> Result<Vec<Backfill>, String> {
         let column = |name: &str| Column {
@@ -340,21 +357,36 @@ mod tests {
         backfills((&name("all"), &schemas), &values, due, recorded)
     }
 
-    fn change(shard: &str, kind: ColumnChangeKind) -> ColumnChange {
-        ColumnChange {
-            source: name(shard),
-            table: name("all"),
-            column: "n".to_owned(),
-            kind,
-            number: (kind != ColumnChangeKind::Add).then_some(1),
+    fn change(shard: &str, adds: bool) -> TableAlteration {
+        let of = |has: bool| {
+            oms_schema::TableDefinition::parse(&format!(
+                "CREATE TABLE `t` (`id` int{})",
+                if has { ", `n` int" } else { "" }
+            ))
+            .unwrap()
+        };
+        let change = oms_schema::PlannedChange {
+            difference: differences(&of(adds), &of(!adds)).remove(0),
+            stage: ChangeStage::Relax,
             statements: vec!["ALTER".to_owned()],
+        };
+        TableAlteration {
+            names: TableNameMapping {
+                source: name(shard),
+                destination: name("all"),
+            },
+            wanted: of(adds),
+            baseline: of(!adds),
+            changes: vec![change],
+            refusal: None,
+            own_indexes: Vec::new(),
             losses: Vec::new(),
         }
     }
 
     #[test]
     fn a_column_is_added_in_place_while_all_rows_get_one_value() {
-        let added = [change("0", ColumnChangeKind::Add)];
+        let added = [change("0", true)];
         let recorded = judged(&[Some(7), None], &added, &[]).unwrap();
         assert_eq!(recorded.len(), 1);
         assert_eq!(judged(&[Some(7), None], &[], &recorded), Ok(recorded.clone()));
@@ -368,16 +400,15 @@ mod tests {
 
     #[test]
     fn a_column_is_dropped_once_and_only_when_all_have_lost_it() {
-        let mut dropped = ["0", "1"]
-            .map(|shard| change(shard, ColumnChangeKind::Drop))
-            .to_vec();
+        let mut dropped = vec![change("0", false), change("1", false)];
         judged(&[None, Some(7)], &dropped[..1], &[]).unwrap_err();
         assert_eq!(judged(&[None, None], &dropped, &[]), Ok(Vec::new()));
-        dropped.extend(["0", "1"].map(|shard| change(shard, ColumnChangeKind::Add)));
-        execute_once(&mut dropped);
-        assert_eq!(
-            dropped.iter().map(|c| c.statements.len()).collect::<Vec<_>>(),
-            [1, 0, 1]
-        );
+        for mut plan in [
+            std::mem::take(&mut dropped),
+            vec![change("0", true), change("1", true)],
+        ] {
+            alter_merged_once(&mut plan);
+            assert_eq!(plan.iter().flat_map(|table| &table.changes).count(), 1);
+        }
     }
 }

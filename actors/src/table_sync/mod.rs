@@ -2,6 +2,7 @@
 //! (`node/docs/design/table-states.md`).
 
 mod addition;
+mod alter;
 mod bad_values;
 mod batch;
 mod cascade_watch;
@@ -13,6 +14,7 @@ pub(crate) mod failed_change;
 pub(crate) mod fill;
 pub(crate) mod import_log;
 pub(crate) mod import_progress;
+mod in_place;
 mod join;
 mod lost_changes;
 mod lost_topics;

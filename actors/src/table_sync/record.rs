@@ -8,7 +8,7 @@ use oms_plan::CascadeTie;
 use serde::{Deserialize, Serialize};
 
 use super::state::{CopyMode, DetachedTable, ParkCause};
-use crate::definitions::{compressed_parts, joined, pairs};
+use crate::definitions::{applied::AppliedDefinition, compressed_parts, joined, pairs};
 
 /// The list of incremental synchronization's records that holds it.
 const RECORD_LIST: &str = "tables";
@@ -30,6 +30,12 @@ pub(crate) struct CopyBatch {
     /// The tables are copied without their parents, and wait for a comparison afterwards.
     #[serde(default)]
     pub(crate) prefills: bool,
+    /// The baselines of the rebuilt tables.
+    #[serde(default)]
+    pub(super) definitions: Vec<AppliedDefinition>,
+    /// The clauses of the user's indexes on them.
+    #[serde(default, with = "pairs")]
+    pub(super) own_indexes: BTreeMap<TableName, Vec<String>>,
 }
 
 /// Persistent: add fields with defaults, and change none.
@@ -43,6 +49,12 @@ pub(crate) struct TableStateRecord {
     /// For a source that logs no DDL: each table's last schema change that was acted on.
     #[serde(with = "pairs")]
     pub(crate) seen_changes: BTreeMap<TableName, Position>,
+    /// The destination's tables were compared with the source's since those changes and since the last batch.
+    #[serde(default)]
+    pub(super) is_aligned: bool,
+    /// The streaming tables that are altered once the main stream is at a position.
+    #[serde(default, with = "pairs")]
+    pub(super) altering: BTreeMap<TableName, Position>,
     /// Likewise, each view's last change that was acted on.
     #[serde(default, with = "pairs")]
     pub(crate) seen_views: BTreeMap<TableName, Position>,

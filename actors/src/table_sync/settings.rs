@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use oms_apply::{CascadeScope, FailureMemory, ReselectScope, SyncConfig, extended_safe_mode};
-use oms_connector::{ColumnChanges, TableRebuilder};
+use oms_connector::{ColumnChanges, Route, TableRebuilder};
 use oms_copy::{ImportConfig, ImportTuning, SnapshotResume};
 use oms_core::{
     Claim, ClaimToken, ComponentId, ComponentKind, ConflictRules, Epoch, Failure, Position, ProjectId,
@@ -43,6 +43,8 @@ pub(crate) struct TableSyncSettings {
     pub(crate) copy_sink: Arc<dyn Sink>,
     /// The sink for repairs if the destination is a queue.
     pub(crate) topics: Option<Arc<oms_publish::TopicSink>>,
+    /// `None` for a queue.
+    pub(crate) route: Option<Arc<dyn Route>>,
     /// `None` if the destination's tables cannot be replaced.
     pub(crate) rebuilder: Option<Arc<dyn TableRebuilder>>,
     pub(crate) import: ImportConfig,

@@ -229,6 +229,7 @@ impl TableStateRecord {
             table.since_ms = earlier.since_ms;
             table.may_be_gone |= earlier.may_be_gone;
         }
+        self.is_aligned = false;
         self.tables.insert(name.clone(), table);
     }
 
@@ -312,6 +313,8 @@ impl TableStateRecord {
     /// Forgets all positions, for a capture that begins again. The tables are copied from the start.
     pub(crate) fn restart_capture(&mut self) {
         self.batch = None;
+        self.is_aligned = false;
+        self.altering.clear();
         self.seen_changes.clear();
         self.seen_views.clear();
         self.kept.clear();
@@ -356,6 +359,7 @@ impl TableStateRecord {
 
     /// Ends the batch: its tables stream, or wait for their next copy.
     pub(crate) fn end_batch(&mut self) {
+        self.is_aligned = false;
         if self.is_prefilling() {
             for table in self.tables.values_mut().filter(|table| table.is_in_batch()) {
                 (table.phase, table.is_prefilled) = (TablePhase::Waiting, true);
@@ -441,6 +445,8 @@ mod tests {
                 hidden: BTreeSet::new(),
                 swap: None,
                 prefills: false,
+                definitions: Vec::new(),
+                own_indexes: BTreeMap::new(),
             }),
             ..Default::default()
         };

@@ -212,6 +212,19 @@ impl TableStates {
             .extend(incomplete.map(|(name, (cause, since_ms))| {
                 status(name, TableState::Incomplete, Err(cause), *since_ms)
             }));
+        let altering = record
+            .altering
+            .keys()
+            .filter(|name| !record.tables.contains_key(name));
+        tables.extend(altering.map(|name| TableStatus {
+            needs_no_copy: true,
+            ..status(
+                name,
+                TableState::CatchingUp,
+                Ok("it is altered once its earlier changes are applied"),
+                0,
+            )
+        }));
         tables.sort_by_key(|status| status.error.is_none());
         let unlisted = tables.len().saturating_sub(LISTED_TABLE_STATES);
         tables.truncate(LISTED_TABLE_STATES);

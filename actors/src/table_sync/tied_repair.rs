@@ -218,6 +218,8 @@ mod tests {
                 hidden: BTreeSet::new(),
                 swap: None,
                 prefills: false,
+                definitions: Vec::new(),
+                own_indexes: BTreeMap::new(),
             }),
             ..Default::default()
         };

@@ -235,6 +235,27 @@ impl TableWorker {
                 .rebuilder()?
                 .create_shadows(&project, &rebuilt, &mut *session)
                 .await;
+            for table in rebuilt.iter().filter(|_| created.is_ok()) {
+                for index in self
+                    .batch
+                    .own_indexes
+                    .get(&table.names.source)
+                    .into_iter()
+                    .flatten()
+                {
+                    if let Some(refusal) = super::alter::execute(
+                        &mut *session,
+                        &[format!("ALTER TABLE {} ADD {index}", table.shadow())],
+                    )
+                    .await?
+                    {
+                        log.warn(format!(
+                            "{} loses an index that was made by hand: {refusal}",
+                            table.names.destination
+                        ));
+                    }
+                }
+            }
             session.close().await;
             created?.into_iter().for_each(|warning| log.warn(warning));
         }

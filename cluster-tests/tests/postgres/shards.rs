@@ -88,8 +88,15 @@ async fn tenants_are_altered_one_after_another_and_come_and_go_long() {
 
     // Other changes wait for all.
     deploy_with_rebuild(&bed, "ALTER TABLE $.orders DROP n", 1, &[0, 2]).await;
-    deploy_with_rebuild(&bed, "ALTER TYPE $.state ADD VALUE 'paid'", 2, &[0, 1]).await;
-    bed.run("UPDATE t2.orders SET state = 'paid'").await;
+
+    // An appended label arrives with the first tenant that has it.
+    for number in [2, 0, 1] {
+        bed.run(&format!("ALTER TYPE t{number}.state ADD VALUE 'paid'"))
+            .await;
+        bed.run(&format!("UPDATE t{number}.orders SET state = 'paid'"))
+            .await;
+        assert_merged(&bed, "id, CONCAT_WS('', state)", &[0, 1, 2]).await;
+    }
 
     // The last one gives its rows another value than they have got at the destination.
     bed.run("ALTER TABLE t0.orders ADD m int DEFAULT 1; ALTER TABLE t1.orders ADD m int DEFAULT 1")

@@ -1,23 +1,20 @@
 //! Detects schema changes of a source that logs no DDL.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use async_trait::async_trait;
-use oms_core::{Failure, TableName, TableNameMapping};
+use oms_core::{Failure, TableName};
+use oms_schema::ColumnHistory;
 
 use crate::{SchemaChange, SchemaEffect};
 
-/// Compares the columns of a project's tables at the source and the destination.
+/// The schema changes that capture has found by comparing the source's catalog.
 #[async_trait]
 pub trait ColumnChanges: Send + Sync {
-    /// Computes the outstanding changes of these tables from the current state of both catalogs: after an interrupted change, its
-    /// remaining statements. Tables that were altered in any other way are omitted. Read-only.
-    ///
-    /// # Errors
-    /// `OMS-DST-0010` for an added column that only the user can add.
-    async fn plan(&self, tables: &[TableNameMapping]) -> Result<ColumnPlan, Failure>;
+    /// Returns the changes of columns since capture began, of the tables that can follow them in place. Read-only.
+    async fn column_histories(&self) -> Result<BTreeMap<TableName, ColumnHistory>, Failure>;
 
-    /// Under `incremental.ddl: follow`, returns the selected tables and views with their last schema changes. Every change that was
+    /// Returns the selected tables and views with their last schema changes. Every change that was
     /// committed before the call is included. A name may appear as dropped, and after that as a new table.
     ///
     /// # Errors
@@ -66,43 +63,4 @@ impl CapturedTable {
         self.last(SchemaEffect::Removal)
             .or(self.last(SchemaEffect::Definition))
     }
-}
-
-/// The column changes to apply at the destination.
-#[derive(Clone, Debug, Default)]
-pub struct ColumnPlan {
-    /// The session settings that the statements expect.
-    pub settings: Vec<&'static str>,
-    /// In the order in which they are made.
-    pub changes: Vec<ColumnChange>,
-}
-
-/// The kind of change to a column.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ColumnChangeKind {
-    /// It is added.
-    Add,
-    /// It is dropped.
-    Drop,
-    /// Its type takes more values, and keeps those that it has.
-    Widen,
-}
-
-/// One change of a column at the destination.
-#[derive(Clone, Debug)]
-pub struct ColumnChange {
-    /// Its table at the source.
-    pub source: TableName,
-    /// Its table at the destination.
-    pub table: TableName,
-    /// Its name there.
-    pub column: String,
-    /// The kind of change.
-    pub kind: ColumnChangeKind,
-    /// Unless it is added, a number that no other change of the project has. Such a change stays listed after it was made.
-    pub number: Option<u64>,
-    /// No rows may be applied between them.
-    pub statements: Vec<String>,
-    /// The attributes of the source's column that the destination's column lacks.
-    pub losses: Vec<String>,
 }

@@ -27,7 +27,7 @@ mod table_rebuild;
 
 pub use address::Address;
 pub use application::{ApplicationCheck, RehearsedObjects, Workload};
-pub use column_changes::{CapturedTable, ColumnChange, ColumnChangeKind, ColumnChanges, ColumnPlan};
+pub use column_changes::{CapturedTable, ColumnChanges};
 pub use connector::{Connector, ConnectorDescriptor, Database, FreezePreview, WriteFreeze};
 pub use credentials::{Credentials, DataSourceLogin};
 pub use data_source::DataSource;
@@ -39,7 +39,7 @@ pub use queue::{Queue, server_list};
 pub use registry::ConnectorRegistry;
 pub use route::{ObjectsPreview, ObjectsReport, Route, SchemaPlan, ServerObjects};
 pub use schema_change::{SchemaChange, SchemaEffect};
-pub use schema_check::{SchemaCheck, SchemaFindings};
+pub use schema_check::{AlteredTables, SchemaCheck, SchemaFindings, TableAlteration};
 pub use schema_drift::{DriftAction, DriftReport};
 pub use site::{AutoIncrement, ProgramCopies, ProgramProblem, ProgramReport, Site};
 pub use source::{

@@ -10,7 +10,7 @@ use oms_proto::{
     v1::{ProjectSpec, SchemaObject, SwitchoverAccount, SwitchoverItem},
 };
 
-use crate::{ApplicationCheck, ColumnChanges, DriftAction, DriftReport, SchemaCheck};
+use crate::{ApplicationCheck, DriftAction, DriftReport, SchemaCheck};
 
 /// The operations that need both the source and the destination of a migration. Of its own methods, only
 /// [`Route::schema_drift`] modifies an object of the user.
@@ -49,11 +49,6 @@ pub trait Route: Send + Sync {
 
     /// Returns the checks of the application, or `None` if the two databases do not speak the same SQL.
     fn application(&self) -> Option<&dyn ApplicationCheck> {
-        None
-    }
-
-    /// Returns the comparison of a project's columns; `None` unless the source has the capability `column_changes`.
-    fn column_changes(&self, _project: &ProjectRecord) -> Option<Arc<dyn ColumnChanges>> {
         None
     }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use async_trait::async_trait;
 use oms_core::{Failure, TableName, TableNameMapping};
+use oms_schema::{AlterScope, ColumnHistory, PlannedChange, TableDefinition};
 
 /// Compares the set of tables and their definitions between the source and the destination.
 #[async_trait]
@@ -14,6 +15,42 @@ pub trait SchemaCheck: Send + Sync {
     /// # Errors
     /// Connection errors.
     async fn compare(&self) -> Result<SchemaFindings, Failure>;
+
+    /// Plans how the destination's tables get the source's changes, from the present state of both catalogs: after an
+    /// interruption, what is left. Tables that have not changed may be omitted. Read-only.
+    async fn alterations(&self, _tables: &AlteredTables) -> Result<Vec<TableAlteration>, Failure> {
+        Ok(Vec::new())
+    }
+}
+
+/// The tables of [`SchemaCheck::alterations`].
+#[derive(Debug)]
+pub struct AlteredTables {
+    /// By their names at the source.
+    pub histories: BTreeMap<TableName, ColumnHistory>,
+    /// The definitions that replication has given tables, by their names at the destination. Others have that of schema migration.
+    pub applied: BTreeMap<TableName, TableDefinition>,
+    /// The changes that may be made.
+    pub scope: AlterScope,
+}
+
+/// The outstanding changes of a destination table.
+#[derive(Debug)]
+pub struct TableAlteration {
+    /// Its names.
+    pub names: TableNameMapping,
+    /// The source's present definition, converted.
+    pub wanted: TableDefinition,
+    /// The baseline before the changes.
+    pub baseline: TableDefinition,
+    /// The changes.
+    pub changes: Vec<PlannedChange>,
+    /// Why it cannot follow in place.
+    pub refusal: Option<String>,
+    /// The clauses of the indexes that the user has made there.
+    pub own_indexes: Vec<String>,
+    /// What the conversion loses.
+    pub losses: Vec<oms_schema::ConversionNote>,
 }
 
 /// The schema differences between the source and the destination.

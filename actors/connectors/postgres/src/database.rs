@@ -160,7 +160,7 @@ impl SourceDatabase for PostgresDatabase {
     fn column_changes(&self, project: &ProjectRecord) -> Option<Arc<dyn ColumnChanges>> {
         Some(Arc::new(ProjectColumns {
             source: self.clone(),
-            destination: None,
+
             project: project.clone(),
         }))
     }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use oms_connector::{ColumnChanges, DriftAction, DriftReport, Route, SchemaCheck, SchemaPlan, ServerObjects};
+use oms_connector::{DriftAction, DriftReport, Route, SchemaCheck, SchemaPlan, ServerObjects};
 use oms_core::{Failure, PrecheckItem, PrecheckPlan};
 use oms_mysql_control::MysqlFamilyDestination;
 use oms_plan::SwitchoverScope;
@@ -15,7 +15,7 @@ use oms_proto::{
 use crate::{
     database::PostgresDatabase,
     precheck::{self, DestinationKind},
-    schema::{self, column_changes::ProjectColumns},
+    schema,
     switchover::FromPostgresObjects,
 };
 
@@ -68,14 +68,6 @@ impl Route for ToMysqlFamily {
     fn schema_check(&self, project: &ProjectRecord) -> Arc<dyn SchemaCheck> {
         self.destination
             .schema_check(Arc::new(self.source.clone()), project)
-    }
-
-    fn column_changes(&self, project: &ProjectRecord) -> Option<Arc<dyn ColumnChanges>> {
-        Some(Arc::new(ProjectColumns {
-            source: self.source.clone(),
-            destination: Some(self.destination.clone()),
-            project: project.clone(),
-        }))
     }
 
     async fn schema_drift(

@@ -80,11 +80,9 @@ impl Source for PostgresSource {
         let session = self.session().await?;
         let read_at = wal::inserted(&session).await?.position.lsn;
         let tables = session.values.convert(catalog::load(&session, names).await?)?;
-        // Messages about older rows are sent as well as they can be, since all rows follow them.
+
         let former = match self.slot() {
-            Ok(slot) if self.options.for_messages && self.options.replicates_ddl => {
-                slot.former_definitions(&session).await?
-            }
+            Ok(slot) if self.options.replicates_ddl => slot.former_definitions(&session).await?,
             _ => BTreeMap::new(),
         };
         let decoded = tables.iter().map(|table| {

@@ -5,10 +5,10 @@ use crate::{
 };
 
 /// The comment of a column until the last of its statements has run.
-pub const UNFINISHED_COLUMN: &str = "omsnode: being added";
+pub(crate) const UNFINISHED_COLUMN: &str = "omsnode: being added";
 
 /// The statements that add `column`, with the literal `existing` in the rows that are there. All but the first may be repeated.
-pub fn add_column(
+pub(crate) fn add_column(
     table: &TableName,
     column: &ColumnDefinition,
     existing: &DefaultValue,
@@ -47,7 +47,7 @@ pub fn add_column(
 }
 
 /// The statement that gives a column this definition.
-pub fn modify_column(
+pub(crate) fn modify_column(
     table: &TableName,
     column: &ColumnDefinition,
     destination: &DestinationTraits,

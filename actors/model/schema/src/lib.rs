@@ -27,7 +27,7 @@ mod syntax;
 mod track;
 mod traits;
 
-pub use add_column::{UNFINISHED_COLUMN, add_column, modify_column};
+pub(crate) use add_column::{UNFINISHED_COLUMN, add_column, modify_column};
 pub use choose::ColumnProjection;
 pub use constant_default::constant_default;
 pub use construct::Construct;
@@ -47,7 +47,10 @@ pub use definition::{
     ReferenceAction, RowPeriod, SubPartitioning, SubpartitionDefinition, TableDefinition, TableOptions,
     ViewCheck, ViewDefinition,
 };
-pub use difference::{ChangeOrigin, Difference, Element, TablePart, differences, drift, holds};
+pub use difference::{
+    AlterRequest, AlterScope, ChangeOrigin, ChangeStage, ColumnHistory, Difference, Element, PlannedChange,
+    TablePart, differences, drift, holds,
+};
 pub use error::SchemaError;
 pub use plan::{
     DeferredPart, DeferredParts, MigrationPlan, ObjectError, ObjectOperation, ObjectRecord, ObjectState,

@@ -8,7 +8,6 @@ use std::{
 };
 
 use async_trait::async_trait;
-use oms_connector::SchemaCheck;
 use oms_copy::ImportReport;
 use oms_core::{Claim, Failure, Source, TableName, codes};
 use oms_meta::MetaCommand;
@@ -43,8 +42,6 @@ pub(crate) struct FullImport {
     pub(crate) guard: Arc<DestinationGuard>,
     /// Reads the definitions of these tables before their first row, for the schema history.
     pub(crate) baseline: Option<(BaselineReader, Vec<TableName>)>,
-    /// `None` for a queue.
-    pub(crate) schema_check: Option<Arc<dyn SchemaCheck>>,
     /// `None` in a project without incremental synchronization.
     pub(crate) sync: Option<StoppedSync>,
     /// The source may cease to serve the import's snapshot, and incremental synchronization can copy the rest.

@@ -122,12 +122,11 @@ impl FullImport {
             }
         }
         // Capture begins after schema migration, and has missed what changed in between.
-        if let Some(check) = self
-            .schema_check
-            .as_ref()
-            .filter(|_| tables.is_disjoint(&changed))
-        {
-            let found = check.compare().await?;
+        if let Some(route) = settings.route.as_ref().filter(|_| tables.is_disjoint(&changed)) {
+            let found = settings
+                .with_project(|project| route.schema_check(project))?
+                .compare()
+                .await?;
             changed.extend(found.differing.into_keys().chain(found.lacking_partitions));
         }
         Ok(&tables & &changed)

@@ -31,10 +31,14 @@ impl LateSchemaChanges {
 
     /// Whether it has changed the destination. What it cannot apply is left to the verification.
     pub(crate) async fn apply(&self, context: &Context) -> Result<bool, Failure> {
-        let route = self.source.route_to(&self.destination)?;
-        let drift = route
-            .schema_drift(&self.scope, DriftAction::BeforeVerification)
-            .await?;
+        let drift = crate::switchover_ends::schema_drift(
+            &self.source,
+            &self.destination,
+            context.id.project(),
+            &self.scope,
+            DriftAction::BeforeVerification,
+        )
+        .await?;
         for change in &drift.changes {
             context.log.info(format!("applied at the destination: {change}"));
         }

@@ -1,7 +1,6 @@
 //! Incremental synchronization: applies the change log to the destination.
 
 mod apply_run;
-mod columns;
 mod conflicts;
 mod ddl;
 mod destination_log;

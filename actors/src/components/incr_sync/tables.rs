@@ -327,7 +327,7 @@ impl IncrSync {
             .filter(is_present)
             .map(|table| table.source.clone())
             .collect();
-        let until = earliest(waiting.into_values());
+        let mut until = earliest(waiting.into_values());
         if let Some(source) = &self.schema.merged {
             let merged = MergedTables::of(tables.iter().map(|table| (&table.source, &table.destination)));
             tables.retain(|table| !merged.is_hidden(&table.source));
@@ -373,8 +373,11 @@ impl IncrSync {
                 (Err(_), _) => {}
             }
         }
-        if Box::pin(self.follow_columns(context)).await? {
-            return Ok(None);
+        if let Some(states) = &self.table_states {
+            if Box::pin(states.alter_in_place(&start.at, self.safe_until())).await? {
+                return Ok(None);
+            }
+            until = earliest(until.into_iter().chain(states.alteration_position()));
         }
         let pairing = async {
             let present = present?;
@@ -392,6 +395,30 @@ impl IncrSync {
             Err(_) if self.follows_catalog() && Box::pin(self.follow_catalog()).await? => Ok(None),
             Err(failure) => Err(Box::pin(self.cause_of(failure, &tables)).await),
             Ok(paired) => Ok(Some(paired)),
+        }
+    }
+
+    /// The cause of definitions that do not fit. To the destination a renamed column looks like a missing one, and the log shows
+    /// the renaming only to a run that has begun.
+    pub(super) async fn cause_of(&self, failure: Failure, tables: &[TableNameMapping]) -> Failure {
+        let Some(columns) = self.schema.columns.as_deref().filter(|_| !failure.is_transient()) else {
+            return failure;
+        };
+        let names: Vec<_> = tables.iter().map(|table| table.source.clone()).collect();
+        match columns.redefined(&names).await {
+            Ok(Some((table, how))) => {
+                Failure::new(codes::apply::DDL_NOT_FOLLOWED, format!("{table} {how}")).of_table(&table)
+            }
+            Err(unasked) if unasked.is_transient() => unasked,
+            Ok(None) | Err(_) => failure,
+        }
+    }
+
+    /// [`crate::table_sync::TableStates::follow_catalog`], if there are table states.
+    pub(super) async fn follow_catalog(&self) -> Result<bool, Failure> {
+        match &self.table_states {
+            Some(states) => states.follow_catalog().await,
+            None => Ok(false),
         }
     }
 

@@ -13,8 +13,14 @@ use crate::{plural::counted, switchover_ends::SwitchoverDatabases};
 
 impl SwitchoverDatabases {
     async fn schema_drift(&self, action: DriftAction) -> Result<DriftReport, Failure> {
-        let route = self.source.route_to(&self.destination)?;
-        route.schema_drift(&self.scope, action).await
+        crate::switchover_ends::schema_drift(
+            &self.source,
+            &self.destination,
+            self.id.project(),
+            &self.scope,
+            action,
+        )
+        .await
     }
 
     /// For a dry run: what a switchover would change at the destination, and the items that would need the user or inform them.

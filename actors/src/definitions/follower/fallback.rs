@@ -10,9 +10,11 @@ use oms_schema::DdlStatement;
 use super::{DdlReplicator, logged};
 use crate::{
     definitions::{
+        applied::{has_applied, save_applied},
         backlog::DdlBacklog,
         baseline::databases_of,
         entry::{DdlEntry, EntryState},
+        followed::HistoryState,
         parsed_ddl::ParsedDdl,
         verdict::shortened,
     },
@@ -25,6 +27,32 @@ impl DdlReplicator {
         if let Some(states) = &self.parts.table_states {
             self.history.state.lock().detached = states.detached();
         }
+    }
+
+    /// Gives the tables on which a statement was not executed their definition before it as their baseline, unless they have one.
+    pub(super) async fn keep_baselines(
+        &self,
+        statement: &DdlStatement,
+        before: &HistoryState,
+    ) -> Result<(), Failure> {
+        let (judge, detached) = (&self.judge, self.history.state.lock().detached.clone());
+        for name in statement.objects().into_iter().filter(|name| {
+            !judge.announces && detached.contains(name) && judge.selection.choices.of(name).is_none()
+        }) {
+            if let Some((table, to)) = before.tracker().table(name).zip(judge.selection.named.get(name))
+                && !has_applied(&*self.history.records, to).await?
+            {
+                let converted = oms_schema::convert_table(
+                    table,
+                    &name.database,
+                    &judge.facts.traits,
+                    &judge.destination,
+                    &judge.options,
+                );
+                save_applied(&*self.history.writer()?, &[(to.clone(), converted.definition)]).await?;
+            }
+        }
+        Ok(())
     }
 
     /// The statement as a change of whole tables; `None` if only the user can decide about it.

@@ -15,6 +15,7 @@ use super::{
     },
     DdlReplicator,
 };
+use crate::definitions::applied::save_applied;
 
 impl DdlReplicator {
     /// The tables that a statement is about, at the source and at the destination.
@@ -148,6 +149,7 @@ impl DdlReplicator {
             entry.begun = false;
         }
         definer.close().await;
+        save_applied(&*self.history.writer()?, &std::mem::take(&mut entry.after)).await?;
         self.close(entry, EntryState::Done).await
     }
 

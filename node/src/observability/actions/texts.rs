@@ -215,8 +215,8 @@ fn templates(action: &Action, to_queue: bool) -> (Template, Template) {
         A::Rebuild(_) => (
             ("Rebuild", "重建"),
             (
-                "A new copy of {0}, with the source's present definition, replaces the destination's. Rows, columns and indexes that only the destination has are lost. Merged tables and cascading children are included.",
-                "按源端当前定义重新创建并复制 {0}，然后替换目标端的表。仅目标端存在的行、列和索引将丢失。合并的表和级联外键的子表一并处理。",
+                "A new copy of {0}, with the source's present definition, replaces the destination's. Rows, columns and unique keys that only the destination has are lost. Merged tables and cascading children are included.",
+                "按源端当前定义重新创建并复制 {0}，然后替换目标端的表。仅目标端存在的行、列和唯一键将丢失。合并的表和级联外键的子表一并处理。",
             ),
         ),
         A::RecopyAll => (

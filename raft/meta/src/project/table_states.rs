@@ -147,7 +147,7 @@ fn left_out(record: &ProjectRecord) -> BTreeSet<(String, String, bool)> {
         let name = status.table.clone().unwrap_or_default();
         (name.database, name.table, status.error.is_some())
     };
-    states.map(key).collect()
+    states.filter(|status| !status.needs_no_copy).map(key).collect()
 }
 
 /// Lists the tables of requests that are not taken yet as waiting, so that nothing counts them as streaming meanwhile.

@@ -6,7 +6,6 @@
 
 mod application;
 mod catalog;
-mod column_changes;
 mod database;
 mod ddl;
 mod family_destination;
@@ -26,7 +25,6 @@ mod site;
 mod switchover;
 mod traits;
 
-pub use column_changes::ColumnHistory;
 pub use database::open;
 pub use family_destination::{ForeignSource, MysqlFamilyDestination};
 pub use grants::grants;

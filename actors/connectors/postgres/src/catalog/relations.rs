@@ -49,6 +49,10 @@ pub(crate) struct Relation {
     pub(crate) hides_rows: bool,
     /// Changes with TRUNCATE and every rewrite.
     pub(crate) file: u32,
+    /// Changes with every ALTER of a column, also one that keeps its type.
+    pub(crate) column_version: i64,
+    /// Changes when it, or a partition above it, is attached again.
+    pub(crate) attachment: i64,
     /// Estimates.
     pub(crate) rows: u64,
     pub(crate) bytes: u64,
@@ -63,6 +67,10 @@ impl Relation {
 
 /// Greenplum 4 to 6 keeps partitions as inheriting tables, with `relkind` 'r' at every level.
 const GREENPLUM_PARTITION: &str = "EXISTS (SELECT 1 FROM pg_partition_rule r WHERE r.parchildrelid = c.oid)";
+
+/// [`Relation::column_version`] and [`Relation::attachment`].
+const VERSIONS: &str = "(SELECT coalesce(sum(a.xmin::text::int8), 0)::int8 FROM pg_attribute a WHERE a.attrelid = c.oid AND a.attnum > 0), \
+    (SELECT coalesce(sum(i.xmin::text::int8), 0)::int8 FROM pg_inherits i WHERE i.inhrelid = c.oid AND c.relispartition)";
 
 /// `relkind` as PostgreSQL 10 would give it, and 'x' for an external table.
 fn kind(session: &Session) -> String {
@@ -92,10 +100,11 @@ async fn query(
  EXISTS (SELECT 1 FROM pg_inherits i WHERE i.inhparent = c.oid), \
  EXISTS (SELECT 1 FROM pg_inherits i WHERE i.inhrelid = c.oid), \
  pg_has_role(c.relowner, 'USAGE'), has_schema_privilege(n.oid, 'USAGE') AND has_table_privilege(c.oid, 'SELECT'), \
- {hides}, c.relfilenode, c.reltuples::int8, c.relpages::int8 * 8192, obj_description(c.oid, 'pg_class') \
+ {hides}, c.relfilenode, c.reltuples::int8, c.relpages::int8 * 8192, obj_description(c.oid, 'pg_class'), {versions} \
  FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace \
  WHERE c.relkind IN ('r', 'p', 'v', 'm', 'f') AND {condition} ORDER BY 2, 3",
         kind = kind(session),
+        versions = session.since(100_000, VERSIONS, "0::int8, 0::int8"),
         identity = session.since(90_400, "c.relreplident", "'d'::\"char\""),
         logged = session.since(90_100, "c.relpersistence = 'p'", "true"),
         partition = match session.lists_partitions {
@@ -143,6 +152,8 @@ async fn query(
             is_readable: flag(11)?,
             hides_rows: flag(12)?,
             file: session.get(row, 13)?,
+            column_version: session.get(row, 17)?,
+            attachment: session.get(row, 18)?,
             rows: estimate(14)?,
             bytes: estimate(15)?,
             comment: session.get::<Option<String>>(row, 16)?.unwrap_or_default(),
@@ -179,14 +190,17 @@ pub(crate) async fn relations_by_name(
 
 /// The partitions of all levels that hold the rows of a partitioned table.
 pub(super) async fn partitions(session: &Session, table: u32) -> Result<Vec<Relation>, Failure> {
-    let condition = "c.oid IN (SELECT inhrelid FROM pg_inherits WHERE inhparent = ANY ($1::oid[]))";
-    let (mut leaves, mut parents) = (Vec::new(), vec![table]);
-    while !parents.is_empty() {
-        let children = query(session, condition, &parents).await?.into_iter();
-        let (inner, last): (Vec<_>, Vec<_>) =
-            children.partition(|child| child.kind == RelationKind::Partitioned);
-        leaves.extend(last);
-        parents = inner.iter().map(|child| child.oid).collect();
+    let condition = "c.oid IN (SELECT inhrelid FROM pg_inherits WHERE inhparent = $1)";
+    let (mut leaves, mut parents) = (Vec::new(), std::collections::VecDeque::from([(table, 0)]));
+    while let Some((parent, attachment)) = parents.pop_front() {
+        for mut child in query(session, condition, &parent).await? {
+            child.attachment += attachment;
+            if child.kind == RelationKind::Partitioned {
+                parents.push_back((child.oid, child.attachment));
+            } else {
+                leaves.push(child);
+            }
+        }
     }
     Ok(leaves)
 }

@@ -237,10 +237,10 @@ pub(crate) async fn load_relations(
 }
 
 /// The value of the column `a` in rows that are older than it. Of a partitioned table, only its partitions have it.
-const MISSING_VALUE: &str = "CASE WHEN a.atthasmissing THEN array_to_string(a.attmissingval, '') ELSE (\
-    SELECT array_to_string(m.attmissingval, '') FROM pg_inherits i JOIN pg_class p ON p.oid = i.inhparent AND p.relkind = 'p' \
-    JOIN pg_attribute m ON m.attrelid = i.inhrelid AND m.attname = a.attname AND m.atthasmissing \
-    WHERE i.inhparent = a.attrelid ORDER BY m.attrelid LIMIT 1) END";
+const MISSING_VALUE: &str = "CASE WHEN a.atthasmissing THEN array_to_string(a.attmissingval, '') WHEN EXISTS (SELECT 1 FROM pg_partitioned_table p WHERE p.partrelid = a.attrelid) THEN (\
+    WITH RECURSIVE below (oid) AS (SELECT a.attrelid UNION ALL SELECT i.inhrelid FROM pg_inherits i JOIN below b ON i.inhparent = b.oid) \
+    SELECT array_to_string(m.attmissingval, '') FROM below b JOIN pg_attribute m ON m.attrelid = b.oid AND m.attname = a.attname AND m.atthasmissing \
+    ORDER BY m.attrelid LIMIT 1) END";
 
 async fn attributes(session: &Session, tables: &[u32]) -> Result<BTreeMap<u32, Vec<Attribute>>, Failure> {
     let query = format!(

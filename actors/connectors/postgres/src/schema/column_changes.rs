@@ -3,26 +3,23 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use async_trait::async_trait;
-use oms_connector::{CapturedTable, ColumnChanges, ColumnPlan};
-use oms_core::{Failure, ProjectId, TableName, TableNameMapping, codes};
-use oms_mysql_control::{ColumnHistory, MysqlFamilyDestination};
+use oms_connector::{CapturedTable, ColumnChanges};
+use oms_core::{Failure, ProjectId, TableName, codes};
 use oms_plan::{
     options::values::{column_name, keeps_references},
-    selected_table, spec_of, transforms,
+    spec_of, transforms,
 };
 use oms_proto::meta::ProjectRecord;
+use oms_schema::ColumnHistory;
 
 use crate::{
     capture::slot::Slot,
     catalog::{self, OidContents},
     database::PostgresDatabase,
-    schema,
 };
 
 pub(crate) struct ProjectColumns {
     pub(crate) source: PostgresDatabase,
-    /// `None` for a queue.
-    pub(crate) destination: Option<MysqlFamilyDestination>,
     pub(crate) project: ProjectRecord,
 }
 
@@ -90,33 +87,7 @@ impl ColumnChanges for ProjectColumns {
         self.slot()?.captures(&self.source.session().await?, tables).await
     }
 
-    async fn plan(&self, moved: &[TableNameMapping]) -> Result<ColumnPlan, Failure> {
-        let Some(destination) = &self.destination else {
-            return Ok(ColumnPlan::default());
-        };
-        let mut tables = BTreeMap::new();
-        for altered in self.slot()?.altered_tables(&self.source.session().await?).await? {
-            if moved.iter().any(|mapping| mapping.source == altered.name) {
-                let added = altered
-                    .added
-                    .iter()
-                    .map(|column| (column.name.clone(), schema::in_older_rows(column)));
-                tables.insert(
-                    altered.name,
-                    ColumnHistory {
-                        added: added.collect(),
-                        dropped: altered.dropped,
-                        widened: altered.widened,
-                    },
-                );
-            }
-        }
-        if tables.is_empty() {
-            return Ok(ColumnPlan::default());
-        }
-        let selection: Vec<_> = moved.iter().map(selected_table).collect();
-        destination
-            .column_plan(&self.source, (&spec_of(&self.project), &selection), &tables)
-            .await
+    async fn column_histories(&self) -> Result<BTreeMap<TableName, ColumnHistory>, Failure> {
+        self.slot()?.column_histories(&self.source.session().await?).await
     }
 }

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 pub(crate) use parse::push;
 pub(crate) use print::to_text;
 pub(crate) use substitution::Substitution;
-pub(crate) use widening::{can_read_as, has_width, widens};
+pub(crate) use widening::{can_read_as, widens};
 
 pub(crate) const CHARSET: &str = "utf8mb4";
 /// Equality by bytes, trailing spaces included, as in every deterministic collation of PostgreSQL.

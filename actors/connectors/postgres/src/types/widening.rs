@@ -9,11 +9,6 @@ const NUMERIC_OID: u32 = 1700;
 /// `int2`, `int4` and `int8`.
 const INTEGER_OIDS: [u32; 3] = [21, 23, 20];
 
-/// Whether [`widens`] may hold for this type.
-pub(crate) fn has_width(oid: u32) -> bool {
-    [TEXT_OID, VARCHAR_OID, NUMERIC_OID].contains(&oid)
-}
-
 /// Whether the server changes the type without rewriting the table, and the values keep their text.
 pub(crate) fn widens(before: DeclaredType, after: DeclaredType) -> bool {
     // The modifier counts a header of four bytes, and has the precision above the scale.

@@ -4,6 +4,7 @@
 //! Users change the destination on purpose, so [`drift`] takes a third definition: the baseline, which omsnode last gave it.
 //! All definitions must be [explicit](TableDefinition::explicit).
 
+mod alteration;
 pub(crate) mod capacity;
 mod element;
 mod statements;
@@ -13,6 +14,7 @@ use std::fmt;
 use self::element::{elements, row_type, same_name};
 use crate::{ColumnDefinition, Equivalence, TableDefinition};
 
+pub use alteration::{AlterRequest, AlterScope, ChangeStage, ColumnHistory, PlannedChange};
 pub use capacity::holds;
 pub use element::Element;
 
@@ -108,6 +110,19 @@ impl Difference {
             .as_ref()
             .or(self.existing.as_ref())
             .map_or("", Element::name)
+    }
+
+    /// Describes the change that removes it.
+    pub fn change(&self) -> String {
+        match [&self.existing, &self.wanted].map(|element| {
+            element
+                .as_ref()
+                .map(|e| format!("`{}` ({})", e.name(), e.sql(self.part)))
+        }) {
+            [Some(before), Some(after)] => format!("{before} became {after}"),
+            [Some(before), None] => format!("{before} was dropped"),
+            [None, after] => format!("{} was added", after.unwrap_or_default()),
+        }
     }
 
     /// The wanted and the existing column, if a part of it differs.

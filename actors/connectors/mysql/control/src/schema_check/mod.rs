@@ -1,5 +1,6 @@
 //! Compares the set of tables and their definitions, for verification.
 
+mod alterations;
 pub(crate) mod baseline;
 mod definition;
 mod members;
@@ -8,7 +9,7 @@ mod source;
 use std::collections::{BTreeMap, BTreeSet};
 
 use async_trait::async_trait;
-use oms_connector::{SchemaCheck, SchemaFindings};
+use oms_connector::{AlteredTables, SchemaCheck, SchemaFindings, TableAlteration};
 use oms_core::{Failure, ObjectKind, TableName, TableNameMapping, TableSchema};
 use oms_mysql::{
     catalog::ObjectType,
@@ -21,6 +22,7 @@ use oms_proto::{
 };
 use oms_schema::TableDefinition;
 
+use self::baseline::recorded_definition;
 use crate::server::ServerSession;
 pub(crate) use source::{CheckedSource, OpenSource};
 
@@ -39,6 +41,8 @@ pub(crate) struct ProjectSchemaCheck {
     by_user: Option<BTreeSet<TableName>>,
     /// The user skipped or replaced DDL, after which the sides differ by the user's decision.
     ddl_decided: bool,
+    /// The source's definitions from which schema migration has created tables.
+    recorded: BTreeMap<TableName, String>,
 }
 
 impl ProjectSchemaCheck {
@@ -59,6 +63,17 @@ impl ProjectSchemaCheck {
                 .filter_map(|o| o.source.as_ref().map(table_name))
                 .collect(),
             by_user: steps_include(project, StepKind::StructTransfer).then(|| decided.collect()),
+            recorded: project
+                .objects
+                .iter()
+                .filter(|o| o.kind() == v1::ObjectKind::Table)
+                .filter_map(|o| {
+                    Some((
+                        TableName::new(&o.database, &o.table),
+                        recorded_definition(o)?.to_owned(),
+                    ))
+                })
+                .collect(),
             ddl_decided: !project.ddl_decisions.is_empty(),
         }
     }
@@ -243,6 +258,10 @@ impl ProjectSchemaCheck {
 
 #[async_trait]
 impl SchemaCheck for ProjectSchemaCheck {
+    async fn alterations(&self, tables: &AlteredTables) -> Result<Vec<TableAlteration>, Failure> {
+        Box::pin(self.plan_alterations(tables)).await
+    }
+
     async fn compare(&self) -> Result<SchemaFindings, Failure> {
         let mut source = self.source.open().await?;
         let mut destination = ServerSession::open(&self.destination, Side::Destination).await?;

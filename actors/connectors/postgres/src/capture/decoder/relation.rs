@@ -118,7 +118,10 @@ impl Relation {
                 .about_column(&column.name)
                 .of_table(&table.name)
             };
-            let mut former_names = column.former_names.iter().filter(|_| is_former);
+            let mut former_names = column
+                .former_names
+                .iter()
+                .filter(|_| is_former || place(&column.name).is_none());
             let at = former_names
                 .find_map(|name| place(name))
                 .or_else(|| place(&column.name));

@@ -66,7 +66,12 @@ impl DecodedTable {
                 .filter(|(number, _)| *number == column.number)
                 .map(|(_, name)| name.clone())
                 .collect(),
-            in_older_rows: column.in_older_rows().map(|text| text.map(str::to_owned)),
+            in_older_rows: column
+                .in_older_rows()
+                .or(former
+                    .filter(|former| former.added.contains(&column.number))
+                    .map(|_| None))
+                .map(|text| text.map(str::to_owned)),
         });
         Self {
             name: table.name().clone(),

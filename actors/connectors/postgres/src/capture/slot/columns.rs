@@ -7,6 +7,7 @@ use std::{
 
 use oms_connector::{CapturedTable, SchemaChange, SchemaEffect};
 use oms_core::{Failure, LsnPosition, TableName, codes};
+use oms_schema::{ColumnHistory, DefaultValue};
 
 use super::{
     Slot,
@@ -23,14 +24,14 @@ use crate::{
 /// Looks at whether the Store has seen the present catalogue, and the pause after each.
 const AWAIT_WATCH: (u32, Duration) = (150, Duration::from_millis(200));
 
-/// A table that has gained, lost or widened columns, and has not changed otherwise.
-pub(crate) struct AlteredTable {
-    pub(crate) name: TableName,
-    pub(crate) added: Vec<Attribute>,
-    /// Each with the table's OID and its `attnum` in one number.
-    pub(crate) dropped: Vec<(String, u64)>,
-    /// Each with a number above those, which changes with its type.
-    pub(crate) widened: Vec<(String, u64)>,
+/// The changes of columns that need no new copy. Each includes those before it.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Followed {
+    /// Added and dropped columns.
+    Columns,
+    Widening,
+    /// Other names, types and keys.
+    InPlace,
 }
 
 /// A table's definition before its last redefinition, as far as it is known.
@@ -39,6 +40,8 @@ pub(crate) struct FormerDefinition {
     pub(crate) until: u64,
     /// Names that columns had, by `attnum`.
     pub(crate) names: BTreeSet<(i16, String)>,
+    /// The columns that were added without a rewrite. Older rows have NULL unless the catalog has their value.
+    pub(crate) added: BTreeSet<i16>,
 }
 
 impl Slot {
@@ -78,9 +81,20 @@ impl Slot {
         for _ in 0..AWAIT_WATCH.0 {
             let record = PublicationRecord::read(session, self).await?;
             let record = record.ok_or_else(|| self.publication_lost())?;
-            if let Some(compared) = &record.compared
-                && (compared.lsn > asked.lsn || compared.fingerprint == fingerprint(session, &record).await?)
-            {
+            let is_current = match &record.compared {
+                Some(compared) => {
+                    compared.lsn > asked.lsn || compared.fingerprint == fingerprint(session, &record).await?
+                }
+                None => {
+                    let (_, present) = self.recorded_and_present(session).await?;
+                    present.iter().all(|table| {
+                        record.tables.iter().all(|known| {
+                            known.oid != table.relation.oid || known.storage_change(table).is_none()
+                        })
+                    })
+                }
+            };
+            if is_current {
                 let tables = record.tables.into_iter().map(|table| {
                     let how = if table.how.is_empty() {
                         "is new"
@@ -88,9 +102,21 @@ impl Slot {
                         &table.how
                     };
                     let adjusted = "has other defaults, indexes or constraints";
+                    let (unexplained_at, unexplained) = table.unexplained.unzip();
+                    let renamed = change(
+                        &table.name,
+                        table.renamed_at,
+                        SchemaEffect::Alteration,
+                        "has a renamed column",
+                    );
                     let changes = [
                         (table.redefined_at, redefinition(table.is_gone), how),
                         (table.replaced_at, SchemaEffect::Rows, how),
+                        (
+                            unexplained_at,
+                            SchemaEffect::Values,
+                            unexplained.as_deref().unwrap_or_default(),
+                        ),
                         (table.adjusted_at, SchemaEffect::Alteration, adjusted),
                         (
                             table.columns_changed_at,
@@ -102,7 +128,14 @@ impl Slot {
                         .into_iter()
                         .filter_map(|(lsn, effect, how)| change(&table.name, lsn, effect, how));
                     CapturedTable {
-                        changes: changes.collect(),
+                        changes: renamed
+                            .map(|change| SchemaChange {
+                                may_rename: true,
+                                ..change
+                            })
+                            .into_iter()
+                            .chain(changes)
+                            .collect(),
                         name: table.name,
                         is_view: false,
                         is_gone: table.is_gone,
@@ -146,11 +179,25 @@ impl Slot {
     ) -> Result<BTreeMap<u32, FormerDefinition>, Failure> {
         let record = PublicationRecord::read(session, self).await?.unwrap_or_default();
         let former = |table: PublishedTable| {
-            let until = table.redefined_at.filter(|_| !table.is_gone)?;
-            let names = table.former_names;
-            Some((table.oid, FormerDefinition { until, names }))
+            let (until, added) = match record.is_for_messages {
+                true => (table.redefined_at.unwrap_or_default(), BTreeSet::new()),
+                false => (0, table.added_columns),
+            };
+            (
+                table.oid,
+                FormerDefinition {
+                    until,
+                    names: table.former_names,
+                    added,
+                },
+            )
         };
-        Ok(record.tables.into_iter().filter_map(former).collect())
+        Ok(record
+            .tables
+            .into_iter()
+            .filter(|table| !table.is_gone)
+            .map(former)
+            .collect())
     }
 
     /// The published tables that were changed otherwise than by added and dropped columns, and how.
@@ -159,13 +206,13 @@ impl Slot {
         session: &Session,
     ) -> Result<Vec<(TableName, String)>, Failure> {
         let (published, present) = self.recorded_and_present(session).await?;
-        let widens = published.takes_widening();
+        let followed = published.followed();
         let redefined = published.tables.into_iter().filter_map(|mut record| {
             let how = match present.iter().find(|table| table.relation.oid == record.oid) {
                 Some(table) => record
                     .redefined
                     .take()
-                    .or_else(|| compare(&mut record, table, widens))?,
+                    .or_else(|| compare(&mut record, table, followed, 0))?,
                 None => "was dropped".to_owned(),
             };
             Some((record.name, how))
@@ -173,96 +220,162 @@ impl Slot {
         Ok(redefined.collect())
     }
 
-    /// The published tables whose columns are not those of the start, whether a watch has recorded that yet or not.
-    pub(crate) async fn altered_tables(&self, session: &Session) -> Result<Vec<AlteredTable>, Failure> {
+    /// As [`oms_connector::ColumnChanges::column_histories`], whether a watch has recorded the changes yet or not.
+    pub(crate) async fn column_histories(
+        &self,
+        session: &Session,
+    ) -> Result<BTreeMap<TableName, ColumnHistory>, Failure> {
         let (published, present) = self.recorded_and_present(session).await?;
-        let widens = published.takes_widening();
-        let altered = published.tables.into_iter().filter_map(|mut record| {
+        let followed = published.followed();
+        let histories = published.tables.into_iter().filter_map(|mut record| {
             let table = present.iter().find(|table| table.relation.oid == record.oid)?;
-            let is_followed = record.redefined.is_none() && compare(&mut record, table, widens).is_none();
-            let added = table
-                .columns
-                .iter()
-                .filter(|column| record.added_columns.contains(&column.number));
-            let dropped = record
-                .columns
-                .iter()
-                .filter(|(number, _)| record.dropped_columns.contains(number));
-            let id = |number: i16| u64::from(record.oid) << 16 | u64::from(number.unsigned_abs());
-            let widened = table
-                .columns
-                .iter()
-                .filter(|column| record.widened_columns.contains(&column.number));
-            let version = |column: &Attribute| {
-                let text = format!(
-                    "{} {:?} {:?}",
-                    id(column.number),
-                    published::column(column),
-                    record.redefined_at
-                );
-                1 << 60
-                    | u64::from(oms_plan::server_id(&text)) << 16
-                    | u64::from(column.number.unsigned_abs())
+            if record.redefined.is_some() || compare(&mut record, table, followed, 0).is_some() {
+                return None;
+            }
+            let name = |number: &i16| Some(record.columns.get(number)?.0.clone());
+            let value = |column: &Attribute| {
+                if column.missing.is_none() {
+                    Some(DefaultValue::Null)
+                } else {
+                    crate::schema::in_older_rows(column)
+                }
             };
-            let altered = AlteredTable {
-                widened: widened
-                    .map(|column| (column.name.clone(), version(column)))
+            let history = ColumnHistory {
+                added: table
+                    .columns
+                    .iter()
+                    .filter(|c| record.added_columns.contains(&c.number))
+                    .map(|c| (c.name.clone(), value(c)))
                     .collect(),
-                name: record.name.clone(),
-                added: added.cloned().collect(),
-                dropped: dropped
-                    .map(|(number, (name, ..))| (name.clone(), id(*number)))
+                dropped: record
+                    .dropped_columns
+                    .iter()
+                    .filter_map(|n| {
+                        Some((
+                            name(n)?,
+                            u64::from(record.oid) << 16 | u64::from(n.unsigned_abs()),
+                        ))
+                    })
                     .collect(),
+                renamed: record
+                    .former_names
+                    .iter()
+                    .filter(|_| record.renamed_at.is_some())
+                    .filter_map(|(n, former)| Some((former.clone(), name(n)?)))
+                    .collect(),
+                retyped: record.widened_columns.iter().filter_map(name).collect(),
             };
-            (is_followed && altered.added.len() + altered.dropped.len() + altered.widened.len() > 0)
-                .then_some(altered)
+            Some((record.name, history))
         });
-        Ok(altered.collect())
+        Ok(histories.collect())
     }
 }
 
-/// Records added and dropped columns, with `widens` also widened ones, and says what else has changed.
-pub(super) fn compare(record: &mut PublishedTable, table: &Table, widens: bool) -> Option<String> {
+/// Records the changes that are `followed`, as of an LSN, and describes any other.
+pub(super) fn compare(
+    record: &mut PublishedTable,
+    table: &Table,
+    followed: Followed,
+    at: u64,
+) -> Option<String> {
+    let (in_place, is_rewritten, known) = (
+        followed == Followed::InPlace,
+        record.was_rewritten(table),
+        (record.columns.clone(), record.dropped_columns.len()),
+    );
+    let mut unexplained = record.storage_change(table);
     if *table.name() != record.name {
         return Some(format!("was renamed to {}", table.name()));
     }
-    if published::key(table) != record.key && !record.key.is_empty() {
-        return Some("has another key".to_owned());
+    if published::key(table) != record.key && (in_place || !record.key.is_empty()) {
+        unexplained = Some("has another key".to_owned());
+        if !in_place {
+            return unexplained;
+        }
+        record.key = published::key(table);
     }
+    let labels = published::labels(table);
     for column in &table.columns {
-        let (now, name) = (published::column(column), &column.name);
-        match record.columns.get(&column.number) {
+        let (now, name, number) = (published::column(column), &column.name, column.number);
+        let namesake = known
+            .0
+            .iter()
+            .find(|(other, (former, ..))| **other != number && former == name)
+            .map(|(other, _)| *other);
+        // Changes in the log name their columns, so a name must mean one column.
+        let was_renamed = record
+            .former_names
+            .iter()
+            .any(|(other, former)| *other != number && former == name);
+        match known.0.get(&number) {
             Some(before) if *before == now => {}
-            Some((before, ..)) if before != name => {
-                return Some(format!("has its column `{before}` renamed to `{name}`"));
-            }
-            Some((_, oid, modifier))
-                if widens
-                    && types::widens((*oid, *modifier), (now.1, now.2))
-                    && !record.was_rewritten(table) =>
-            {
-                record.columns.insert(column.number, now);
-                record.widened_columns.insert(column.number);
-            }
-            Some(_) => return Some(format!("has its column `{name}` changed to {}", column.declared)),
-            None if record.columns.values().any(|(before, ..)| before == name) => {
-                return Some(format!("has its column `{name}` dropped and added again"));
-            }
-            None if column.generated.is_none() && column.in_older_rows().is_none() => {
-                return Some(format!(
-                    "has the new column `{name}` with a default whose values were not logged"
-                ));
+            Some((former, oid, modifier)) => {
+                if former != name {
+                    if !in_place || namesake.is_some() || was_renamed {
+                        return Some(format!("has its column `{former}` renamed to `{name}`"));
+                    }
+                    record.former_names.insert((number, former.clone()));
+                    record.former_names.remove(&(number, name.clone()));
+                    record.renamed_at = Some(at);
+                }
+                if (*oid, *modifier) != (now.1, now.2) {
+                    if followed == Followed::Columns
+                        || is_rewritten
+                        || !types::widens((*oid, *modifier), (now.1, now.2))
+                    {
+                        unexplained = Some(format!("has its column `{name}` changed to {}", column.declared));
+                        if !in_place {
+                            return unexplained;
+                        }
+                    }
+                    record.widened_columns.insert(number);
+                }
             }
             None => {
-                record.columns.insert(column.number, now);
-                record.added_columns.insert(column.number);
+                let is_unlogged = column.generated.is_none()
+                    && column.missing.is_none()
+                    && (is_rewritten || !in_place && column.in_older_rows().is_none());
+                if is_unlogged
+                    && (followed != Followed::Columns || column.not_null || column.in_older_rows().is_none())
+                {
+                    return Some(format!(
+                        "has the new column `{name}` with a default whose values were not logged"
+                    ));
+                }
+                if namesake.is_some() || in_place && was_renamed {
+                    unexplained = Some(format!("has its column `{name}` dropped and added again"));
+                    if !in_place || was_renamed {
+                        return unexplained;
+                    }
+                    record.columns.retain(|other, _| Some(*other) != namesake);
+                }
+                record.added_columns.insert(number);
             }
         }
+        record.columns.insert(number, now);
+        let mut present = labels.get(&number).into_iter().flatten();
+        if !record
+            .labels
+            .get(&number)
+            .into_iter()
+            .flatten()
+            .all(|label| present.any(|other| other == label))
+        {
+            return Some(format!("has other enum labels in its column `{name}`"));
+        }
     }
-    let dropped = record
+    record.dropped_columns = record
         .columns
         .keys()
-        .filter(|number| table.column_index(**number).is_none());
-    record.dropped_columns = dropped.copied().collect();
+        .filter(|number| table.column_index(**number).is_none())
+        .copied()
+        .collect();
+    if known.0 != record.columns || known.1 != record.dropped_columns.len() {
+        record.columns_changed_at = Some(at);
+    }
+    (record.labels, record.unexplained) = (
+        labels,
+        unexplained.map(|how| (at, how)).or(record.unexplained.take()),
+    );
     None
 }

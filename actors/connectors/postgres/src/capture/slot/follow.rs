@@ -6,9 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use oms_core::{CapturedTables, Failure};
 
 use super::{
-    Slot, columns, identity_statement,
+    Slot,
+    columns::{self, Followed},
+    identity_statement,
     published::{self, PublicationRecord, PublishedTable, members},
-    signature::{DefinitionSignature, SignatureChange},
     unpublishable, views,
     watch::partitions,
 };
@@ -75,17 +76,6 @@ pub(super) fn unpublishable_reason(table: &Table) -> Option<String> {
     })
 }
 
-/// Whether the table was rewritten and has a new column: that may have been filled by a default which is gone.
-pub(super) fn was_filled<'t>(record: &PublishedTable, table: &'t Table) -> Option<&'t catalog::Attribute> {
-    let mut added = table
-        .columns
-        .iter()
-        .filter(|c| !record.columns.contains_key(&c.number));
-    added
-        .find(|column| column.generated.is_none() && column.missing.is_none())
-        .filter(|_| record.was_rewritten(table))
-}
-
 /// A change of a table that its rows at the destination cannot follow.
 enum TableChange {
     /// Its rows keep their keys.
@@ -94,11 +84,11 @@ enum TableChange {
     Replaced(String),
 }
 
-/// Determines a table's schema change. Records all that its rows can follow. Messages need no `signature`.
+/// Determines a table's schema change. Records all that its rows can follow.
 async fn redefinition(
     session: &Session,
     (record, table): (&mut PublishedTable, &Table),
-    signature: Option<DefinitionSignature>,
+    followed: Followed,
     (published, at): (&BTreeSet<u32>, u64),
 ) -> Result<Option<TableChange>, Failure> {
     if let Some(how) = record.redefined.take() {
@@ -115,34 +105,47 @@ async fn redefinition(
         record.columns.get(number) == now.map(published::column).as_ref()
     };
     let keeps_keys = published::key(table) == record.key && record.key.iter().all(is_unchanged);
-    let (known, had_key) = (record.column_state(), !record.key.is_empty());
-    let filled = was_filled(record, table)
-        .map(|column| format!("was rewritten with the new column `{}`", column.name));
-    let how = filled.or_else(|| columns::compare(record, table, true));
-    if let Some(how) =
-        how.or_else(|| (!had_key && table.row_key().is_some()).then(|| "has a key now".to_owned()))
-    {
-        return Ok(Some(match keeps_keys {
-            true => TableChange::Altered(how),
-            false => TableChange::Replaced(how),
-        }));
-    }
-    if known != record.column_state() {
-        record.columns_changed_at = Some(at);
-    }
-    let before = std::mem::replace(&mut record.signature, signature);
-    match before
-        .zip(record.signature.as_ref())
-        .and_then(|(before, now)| before.change_to(now))
-    {
-        Some(SignatureChange::Relaxed) => {
-            let how = "has lost or changed a constraint, or has other enum labels";
-            return Ok(Some(TableChange::Altered(how.to_owned())));
-        }
-        Some(SignatureChange::Other) => record.adjusted_at = Some(at),
-        None => {}
-    }
-    Ok(None)
+    let how = columns::compare(record, table, followed, at)
+        .or_else(|| (record.key.is_empty() && table.row_key().is_some()).then(|| "has a key now".to_owned()));
+    Ok(how.map(if keeps_keys {
+        TableChange::Altered
+    } else {
+        TableChange::Replaced
+    }))
+}
+
+/// Changes with a table's defaults, indexes and constraints. It only tells the main stream to compare the definitions.
+fn checksum(table: &Table, constraints: &[catalog::Constraint]) -> u32 {
+    let columns = table.columns.iter().map(|c| {
+        format!(
+            "{:?}",
+            (
+                &c.ty.kind,
+                c.not_null,
+                &c.default,
+                c.is_identity,
+                c.generated,
+                c.folds
+            )
+        )
+    });
+    // Without the names: REINDEX CONCURRENTLY changes them for a while.
+    let indexes: BTreeSet<_> = table
+        .indexes
+        .iter()
+        .map(|i| {
+            (
+                i.is_primary,
+                i.is_unique,
+                i.definition.split_once(" USING ").map(|(_, rest)| rest),
+            )
+        })
+        .collect();
+    let own = constraints
+        .iter()
+        .filter(|c| c.owner == table.relation.oid)
+        .map(|c| c.definition.clone());
+    oms_plan::server_id(&format!("{indexes:?}{}", String::from_iter(columns.chain(own))))
 }
 
 /// Gives a table's new entry what changes of its former definitions need, as long as they may be `pending`.
@@ -184,10 +187,16 @@ pub(super) async fn update(
     // A table that was attached as a partition is part of another now.
     relations.retain(|r| !r.is_partition || record.tables.iter().any(|t| t.oid == r.oid && t.is_partition));
     let tables = Box::pin(slot.load_identified(session, relations)).await?;
-    let (mut signatures, views) = match record.is_for_messages {
+    let followed = record.followed();
+    let (constraints, views) = match record.is_for_messages {
         true => Default::default(),
         false => (
-            DefinitionSignature::load(session, &tables).await?,
+            catalog::constraints(
+                session,
+                &Vec::from_iter(tables.iter().map(|t| t.relation.oid)),
+                &[],
+            )
+            .await?,
             views::definitions(session, selected).await?,
         ),
     };
@@ -199,50 +208,52 @@ pub(super) async fn update(
     record.tables.retain(|t| !t.is_gone || applied <= t.redefined_at);
     let mut present: BTreeMap<u32, &Table> = tables.iter().map(|t| (t.relation.oid, t)).collect();
     let mut new = Vec::new();
-    let restart = |table: &Table, how: String, signature| PublishedTable {
+    let restart = |table: &Table, how: String| PublishedTable {
         redefined_at: Some(at),
         replaced_at: Some(at),
         how,
-        signature,
+        checksum: checksum(table, &constraints),
         obstacle: unpublishable_reason(table),
         ..PublishedTable::from_table(session, table)
     };
     for known in record.tables.iter_mut().filter(|t| !t.is_gone) {
         let table = present.remove(&known.oid);
-        let signature = signatures.remove(&known.oid);
         let Some(table) = table.filter(|table| *table.name() == known.name) else {
             // Its leaves stay, for the changes that the server has yet to send.
             (known.is_gone, known.redefined_at, known.redefined) = (true, Some(at), None);
             known.how = table.map_or("was dropped".to_owned(), |t| {
                 format!("was renamed to {}", t.name())
             });
-            new.extend(table.map(|t| restart(t, format!("was renamed from {}", known.name), signature)));
+            new.extend(table.map(|t| restart(t, format!("was renamed from {}", known.name))));
             continue;
         };
         let how = match unpublishable_reason(table) {
             obstacle @ Some(_) if obstacle == known.obstacle => None,
             Some(_) => Some(TableChange::Replaced("cannot be published".to_owned())),
-            None => redefinition(session, (known, table), signature.clone(), (published, at)).await?,
+            None => redefinition(session, (known, table), followed, (published, at)).await?,
         };
         if let Some(how) = how {
             let entry = match how {
-                TableChange::Replaced(how) => restart(table, how, signature),
+                TableChange::Replaced(how) => restart(table, how),
                 TableChange::Altered(how) => PublishedTable {
                     replaced_at: known.replaced_at,
-                    ..restart(table, how, signature)
+                    ..restart(table, how)
                 },
             };
             let old = std::mem::replace(known, entry);
             let pending = applied <= old.redefined_at;
             inherit(known, old, pending);
+            // Only a queue gets the earlier changes of a table that is copied again.
+            known.former_names.retain(|_| followed != Followed::InPlace);
         }
-        known
-            .leaves
-            .extend(table.leaves.iter().map(|leaf| (leaf.oid, leaf.file)));
+        known.note_storage(table);
+        let former = std::mem::replace(&mut known.checksum, checksum(table, &constraints));
+        if followed == Followed::InPlace && ![0, known.checksum].contains(&former) {
+            known.adjusted_at = Some(at);
+        }
     }
-    for (oid, table) in present {
-        let signature = signatures.remove(&oid);
-        new.push(restart(table, "is new".to_owned(), signature));
+    for table in present.into_values() {
+        new.push(restart(table, "is new".to_owned()));
     }
     record.tables.extend(new);
     membership(session, slot, &tables, published).await

@@ -8,7 +8,6 @@ mod locking;
 mod membership;
 mod published;
 mod requirements;
-mod signature;
 mod views;
 mod watch;
 
@@ -159,15 +158,7 @@ impl Slot {
                         tables
                     }
                 };
-                let mut record = PublicationRecord::create(session, self, &tables).await?;
-                // The watch may begin much later, such as after a pause.
-                if options.tables.has_ddl() && !options.for_messages {
-                    let mut signatures = signature::DefinitionSignature::load(session, &tables).await?;
-                    for table in &mut record.tables {
-                        table.signature = signatures.remove(&table.oid);
-                    }
-                }
-                record
+                PublicationRecord::create(session, self, &tables).await?
             }
         };
         // A former owner may still wait in its creation, which ends with its connection.

@@ -5,13 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use oms_core::{Failure, TableName, codes, listed};
 use serde::{Deserialize, Serialize};
 
-use super::{
-    Adoption, Slot, identity_statement, signature::DefinitionSignature, unpublishable, views::WatchedView,
-};
+use super::{Adoption, Slot, columns::Followed, identity_statement, unpublishable, views::WatchedView};
 use crate::{
     catalog::{Attribute, Relation, RelationKind, Table},
     connection::Session,
     sql,
+    types::TypeKind,
 };
 
 /// The contents of the publication's comment. The format is persistent: add fields with defaults, and change none.
@@ -80,6 +79,15 @@ pub(super) struct PublishedTable {
     /// It was selected by name although it is a partition.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) is_partition: bool,
+    /// Of each leaf: [`Relation::column_version`] and [`Relation::attachment`].
+    #[serde(default)]
+    pub(super) versions: BTreeMap<u32, (i64, i64)>,
+    /// The checksums of the enum labels of each column that has some.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) labels: BTreeMap<i16, Vec<u32>>,
+    /// The last change after which values may differ without having been logged, with its LSN.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) unexplained: Option<(u64, String)>,
     // The rest is used under `incremental.ddl: follow`, and gives the changes of [`oms_connector::CapturedTable`].
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) redefined_at: Option<u64>,
@@ -94,7 +102,10 @@ pub(super) struct PublishedTable {
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) obstacle: Option<String>,
     #[serde(default, skip_serializing_if = "is_default")]
-    pub(super) signature: Option<DefinitionSignature>,
+    pub(super) renamed_at: Option<u64>,
+    /// Of its defaults, indexes and constraints.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) checksum: u32,
     /// Partitions that it has lost, whose changes the server may still send.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) former_leaves: BTreeSet<u32>,
@@ -146,7 +157,15 @@ impl PublishedTable {
             adjusted_at: None,
             is_gone: false,
             obstacle: None,
-            signature: None,
+            renamed_at: None,
+            checksum: 0,
+            unexplained: None,
+            labels: labels(table),
+            versions: table
+                .leaves
+                .iter()
+                .map(|leaf| (leaf.oid, (leaf.column_version, leaf.attachment)))
+                .collect(),
             former_leaves: BTreeSet::new(),
             former_names: BTreeSet::new(),
         }
@@ -159,10 +178,40 @@ impl PublishedTable {
         table.leaves.iter().any(is_rewritten)
     }
 
-    /// Its columns, to tell afterwards whether a comparison has recorded a change of them.
-    pub(super) fn column_state(&self) -> (BTreeMap<i16, PublishedColumn>, usize) {
-        (self.columns.clone(), self.dropped_columns.len())
+    /// Describes a change of its storage that may have changed rows. TRUNCATE and VACUUM FULL leave the columns alone.
+    pub(super) fn storage_change(&self, table: &Table) -> Option<String> {
+        table.leaves.iter().find_map(|leaf| {
+            let (file, versions) = (self.leaves.get(&leaf.oid)?, self.versions.get(&leaf.oid));
+            if *file != leaf.file && versions.is_none_or(|(columns, _)| *columns != leaf.column_version) {
+                return Some("was rewritten".to_owned());
+            }
+            (versions?.1 != leaf.attachment)
+                .then(|| format!("had its partition {} detached and attached again", leaf.name))
+        })
     }
+
+    /// Records the present storage.
+    pub(super) fn note_storage(&mut self, table: &Table) {
+        for leaf in &table.leaves {
+            self.leaves.insert(leaf.oid, leaf.file);
+            self.versions
+                .insert(leaf.oid, (leaf.column_version, leaf.attachment));
+        }
+    }
+}
+
+pub(super) fn labels(table: &Table) -> BTreeMap<i16, Vec<u32>> {
+    table
+        .columns
+        .iter()
+        .filter_map(|column| match &column.ty.kind {
+            TypeKind::Enum(labels) => Some((
+                column.number,
+                labels.iter().map(|label| oms_plan::server_id(label)).collect(),
+            )),
+            _ => None,
+        })
+        .collect()
 }
 
 /// Name, type and modifier.
@@ -218,9 +267,13 @@ impl PublicationRecord {
         }
     }
 
-    /// Whether a widened column is replicated like an added one.
-    pub(super) fn takes_widening(&self) -> bool {
-        self.compared.is_some() || self.is_for_messages
+    /// The changes that the project follows without a new copy.
+    pub(super) fn followed(&self) -> Followed {
+        match (self.is_for_messages, &self.compared) {
+            (true, _) => Followed::Widening,
+            (false, Some(_)) => Followed::InPlace,
+            (false, None) => Followed::Columns,
+        }
     }
 
     /// Creates the publication with the record of these tables and no member, unless publishing them would make the application's writes fail.

@@ -48,7 +48,7 @@ pub(super) async fn fingerprint(session: &Session, record: &PublicationRecord) -
  UNION ALL SELECT r.xmin FROM pg_rewrite r JOIN pg_class c ON c.oid = r.ev_class JOIN pg_namespace n ON n.oid = c.relnamespace \
  WHERE $3 AND n.nspname::text = ANY ($2::text[]) \
  UNION ALL SELECT d.xmin FROM pg_description d JOIN pg_publication p ON p.oid = d.objoid WHERE NOT $3 \
- UNION ALL SELECT xmin FROM pg_enum WHERE $3 UNION ALL SELECT xmin FROM pg_auth_members WHERE $3 \
+ UNION ALL SELECT xmin FROM pg_enum UNION ALL SELECT xmin FROM pg_auth_members WHERE $3 \
  UNION ALL SELECT xmin FROM pg_attrdef WHERE $3 AND adrelid = ANY ($1::oid[]) \
  UNION ALL SELECT xmin FROM pg_constraint WHERE $3 AND conrelid = ANY ($1::oid[])) AS versions";
     let relations = |table: &PublishedTable| {
@@ -149,7 +149,10 @@ impl SchemaWatcher {
             self.fingerprint = fingerprint;
         }
         let tables = self.published.tables.iter().map(|table| {
-            let recorded = table.redefined_at.max(table.adjusted_at);
+            let recorded = table
+                .redefined_at
+                .max(table.adjusted_at)
+                .max(table.unexplained.as_ref().map(|(at, _)| *at));
             let latest = recorded.map(|at| table.columns_changed_at.unwrap_or(at).max(at));
             let how = table.redefined.clone().map(RedefinitionKind::Incompatibly);
             let how = how.or(latest.map(RedefinitionKind::Recorded));
@@ -242,31 +245,17 @@ impl SchemaWatcher {
         let present: BTreeMap<u32, &Table> =
             present.iter().map(|table| (table.relation.oid, table)).collect();
         let mut published = recorded.clone();
+        // Saving the record writes WAL, so every definition that is read afterwards is beyond this.
+        let at = wal::inserted(session).await?.position.lsn + 1;
         for record in &mut published.tables {
             let Some(table) = present.get(&record.oid) else {
                 record.redefined.get_or_insert_with(|| "was dropped".to_owned());
                 continue;
             };
-            let known = record.column_state();
-            let filled = follow::was_filled(record, table).filter(|column| column.not_null);
             let how = partitions(session, record, table, members)
                 .await?
-                .or_else(|| columns::compare(record, table, recorded.takes_widening()))
-                .or_else(|| {
-                    filled.map(|c| {
-                        format!(
-                            "has the new column `{}` with a default whose values were not logged",
-                            c.name
-                        )
-                    })
-                });
-            record
-                .leaves
-                .extend(table.leaves.iter().map(|leaf| (leaf.oid, leaf.file)));
-            if known != record.column_state() {
-                // Saving the record writes WAL, so every definition that is read afterwards is beyond this.
-                record.columns_changed_at = Some(wal::inserted(session).await?.position.lsn + 1);
-            }
+                .or_else(|| columns::compare(record, table, recorded.followed(), at));
+            record.note_storage(table);
             record.redefined = record.redefined.take().or(how);
             if table.leaves.iter().any(|leaf| !table.is_identified(leaf)) {
                 record

@@ -1,0 +1,56 @@
+//! Stores the definition that replication last gave each destination table. This baseline tells omsnode's keys, indexes and
+//! defaults from the user's, and outlasts a restart of capture.
+
+use std::collections::BTreeMap;
+
+use oms_core::{ComponentId, ComponentKind, Failure, RecordReader, RecordWriter, Sink, TableName};
+use oms_plan::server_id;
+use oms_schema::TableDefinition;
+use oms_types::ProjectId;
+
+use super::archive::{MAX_PARTS, parts, values};
+
+const APPLIED_LIST: &str = "applied-definitions";
+
+/// A table at the destination, with its definition unless it was dropped.
+pub(crate) type AppliedDefinition = (TableName, Option<TableDefinition>);
+
+fn first_record(name: &TableName) -> u64 {
+    (u64::from(server_id(&name.database) & 0x3f_ffff) << 32 | u64::from(server_id(&name.table))) * MAX_PARTS
+}
+
+/// Reads those of a project.
+pub(crate) async fn load_applied(
+    sink: &dyn Sink,
+    project: &ProjectId,
+) -> Result<BTreeMap<TableName, TableDefinition>, Failure> {
+    let Some(reader) = sink.records(&ComponentId::new(project.clone(), ComponentKind::IncrSync)) else {
+        return Ok(BTreeMap::new());
+    };
+    let all: Vec<AppliedDefinition> = values(&*reader, APPLIED_LIST, 0, usize::MAX).await?;
+    Ok(all
+        .into_iter()
+        .filter_map(|(name, table)| Some((name, table?)))
+        .collect())
+}
+
+pub(super) async fn has_applied(reader: &dyn RecordReader, name: &TableName) -> Result<bool, Failure> {
+    Ok(reader
+        .read(APPLIED_LIST, first_record(name), 1)
+        .await?
+        .iter()
+        .any(|record| record.number == first_record(name)))
+}
+
+/// Stores them under a claim of incremental synchronization.
+pub(crate) async fn save_applied(
+    writer: &dyn RecordWriter,
+    tables: &[AppliedDefinition],
+) -> Result<(), Failure> {
+    for table in tables {
+        writer
+            .put(&parts(APPLIED_LIST, first_record(&table.0), table)?)
+            .await?;
+    }
+    Ok(())
+}

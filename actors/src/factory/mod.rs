@@ -247,6 +247,7 @@ impl AssignedComponent<'_> {
                 .filter(|o| recopy.is_none() || !o.gone)
                 .cloned()
                 .collect(),
+            aligns_later: self.plan.follows_ddl() && recopy.is_some_and(|r| r.all),
             only: recopy
                 .filter(|r| r.partial)
                 .map(|r| r.emptied.iter().map(table_name).collect()),

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use oms_core::{
     Claim, ClaimToken, ComponentId, ComponentKind, Epoch, Failure, Position, Sink, SinkOptions, TablePair,
 };
+use oms_schema::AlterScope;
 
+use super::settings::TableSyncSettings;
 use crate::{
     Context,
     definitions::forget_definitions,
@@ -21,6 +23,40 @@ pub(crate) struct StoppedSync {
 }
 
 impl StoppedSync {
+    /// Under `ddl: follow`, after capture has begun again: gives the tables the schema changes of the log that was lost.
+    pub(crate) async fn align(&self, context: &Context, settings: &TableSyncSettings) -> Result<(), Failure> {
+        let Some(epoch) = self
+            .epoch
+            .filter(|_| self.restart.is_some() && settings.plan.follows_ddl() && !settings.publishes())
+        else {
+            return Ok(());
+        };
+        let claim = claim(
+            &*settings.sink,
+            ClaimToken {
+                component: ComponentId::new(settings.project.clone(), ComponentKind::IncrSync),
+                epoch,
+            },
+            Arc::default(),
+        )
+        .await?;
+        let is_emptied = settings
+            .with_project(|project| project.recopy.as_ref().is_some_and(|recopy| !recopy.capture_only))?;
+        settings
+            .align(
+                context,
+                &*claim,
+                settings
+                    .selection()?
+                    .listed
+                    .into_keys()
+                    .filter(|name| is_emptied && !settings.filtered.contains(name))
+                    .collect(),
+                AlterScope::Emptied,
+            )
+            .await
+    }
+
     /// Fences its owners, and moves its checkpoint to where capture has begun again.
     pub(crate) async fn stop(&self, context: &Context, sink: &dyn Sink) -> Result<(), Failure> {
         let Some(epoch) = self.epoch else { return Ok(()) };

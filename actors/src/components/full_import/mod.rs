@@ -83,6 +83,7 @@ impl FullImport {
                 })?;
             // Before definitions are read, so that no DDL after them is passed over.
             position = self.source.current_position().await?.encode();
+            Box::pin(sync.align(context, &self.settings)).await?;
         }
         // This marker is for metadata that is restored from before the recopy.
         self.guard
@@ -99,6 +100,10 @@ impl FullImport {
         }
         // A destination that goes back to before this marker has the former chunk checkpoints again.
         self.guard.mark(context, &*fill.empty().await?, None).await?;
+        // The former rows may have been in the way.
+        if let Some(sync) = &self.sync {
+            Box::pin(sync.align(context, &self.settings)).await?;
+        }
         Ok(position)
     }
 

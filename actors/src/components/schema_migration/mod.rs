@@ -48,6 +48,8 @@ pub(crate) struct SchemaMigration {
     pub(crate) selection: Vec<SelectedObject>,
     /// The source tables whose objects are looked at, where not all are: those that are copied again.
     pub(crate) only: Option<BTreeSet<TableName>>,
+    /// Tables that differ are altered before their rows are copied again.
+    pub(crate) aligns_later: bool,
     /// The objects as recorded when the component was assigned.
     pub(crate) recorded: Vec<SchemaObject>,
     /// The phase whose objects it creates.
@@ -350,6 +352,13 @@ impl SchemaMigration {
         }
         for object in &mut objects {
             overlay(object, &recorded, &tables);
+            let is_own = recorded
+                .get(&key_of(object))
+                .is_none_or(|old| old.state() != ObjectState::Failed);
+            if self.aligns_later && is_own && is(object, codes::schema::DESTINATION_DIFFERS.as_str()) {
+                object.set_state(ObjectState::Completed);
+                object.error = None;
+            }
             keep_definition(object, &recorded, self.phase);
         }
         if stops_at_losses(&self.spec) {

@@ -213,8 +213,18 @@ impl SchemaComparison<'_> {
             }
         }
         let (former, checksum) = (self.former_checksum(&from), server_id(&record.source_definition));
+        // A replicated change may have been undone in a log that was lost.
+        let mut interventions = self
+            .scope
+            .record
+            .public
+            .iter()
+            .flat_map(|project| &project.interventions);
+        let may_have_missed_ddl = self.spec.replicates_ddl()
+            && !self.baselines.contains_key(&from)
+            && interventions.any(|i| i.kind() == v1::InterventionKind::Recopy);
         let has_changed = match former {
-            Some(former) => former != checksum,
+            Some(former) => former != checksum || may_have_missed_ddl,
             None => self
                 .recorded
                 .get(&from)

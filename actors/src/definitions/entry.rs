@@ -6,7 +6,7 @@ use oms_core::{EventCoordinates, LoggedDdl, Position, TableName, Watermark};
 use oms_schema::{DdlPostcondition, DdlSession, DdlStatement, DdlStep, Flavor, StatementContext};
 use serde::{Deserialize, Serialize};
 
-use super::{applied::AppliedDefinition, followed::without_phase};
+use super::{applied::AppliedDefinition, followed::without_phase, parsed_ddl::ParsedDdl};
 
 /// The processing state of a [`DdlEntry`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -225,6 +225,23 @@ impl DdlEntry {
             after: Vec::new(),
             coordinates: ddl.context.coordinates.clone(),
         }
+    }
+
+    /// The statement as the log gave it.
+    pub(crate) fn logged(&self) -> ParsedDdl {
+        let logged = LoggedDdl {
+            database: self.database.clone(),
+            statement: self.statement.clone(),
+            position: self.position.clone(),
+            source_time_us: self.source_time_us,
+            // The session is in the entry's own context.
+            context: oms_core::DdlContext {
+                exact: true,
+                in_transaction: self.in_transaction,
+                ..oms_core::DdlContext::default()
+            },
+        };
+        ParsedDdl::in_context(logged, self.context.clone())
     }
 
     /// The parsed statement.

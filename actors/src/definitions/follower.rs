@@ -471,7 +471,7 @@ impl DdlReplicator {
     }
 
     fn judge_entry(&self, entry: &DdlEntry) -> DdlVerdict {
-        let ddl = logged(entry);
+        let ddl = entry.logged().logged;
         let state = self.history.state.lock().clone();
         self.judge.judge(&state, &ddl, &entry.context)
     }
@@ -542,22 +542,6 @@ impl DdlReplicator {
             facts.complete(&mut context);
         }
         Ok(context)
-    }
-}
-
-/// The statement of an entry as the log gave it.
-fn logged(entry: &DdlEntry) -> LoggedDdl {
-    LoggedDdl {
-        database: entry.database.clone(),
-        statement: entry.statement.clone(),
-        position: entry.position.clone(),
-        source_time_us: entry.source_time_us,
-        // The session is in the entry's own context.
-        context: oms_core::DdlContext {
-            exact: true,
-            in_transaction: entry.in_transaction,
-            ..oms_core::DdlContext::default()
-        },
     }
 }
 

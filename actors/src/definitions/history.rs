@@ -15,7 +15,7 @@ use super::{
     },
     decision::Decision,
     entry::{DdlEntry, EntryState, EntryStep},
-    followed::HistoryState,
+    followed::{HistoryPlacement, HistoryState},
     parsed_ddl::ParsedDdl,
 };
 use crate::Clock;
@@ -161,6 +161,32 @@ impl SchemaHistory {
                 self.clock.now_ms(),
             )
         }
+    }
+
+    /// Whether a statement is about a stored program of the project's databases, and is not recorded yet.
+    pub(crate) fn lacks_program(&self, ddl: &ParsedDdl) -> bool {
+        let state = self.state.lock();
+        ddl.drops_program().is_some()
+            && state
+                .tracker()
+                .database_names()
+                .any(|name| ddl.may_name_database(name))
+            && matches!(
+                state.place(&ddl.logged.position, false),
+                Ok(HistoryPlacement::New)
+            )
+    }
+
+    /// Records such a statement for an emergency cut-over.
+    pub(crate) async fn record_program(&self, ddl: &ParsedDdl) -> Result<(), Failure> {
+        self.close(
+            DdlEntry {
+                outcome: "stored programs move at the switchover".to_owned(),
+                ..self.untracked_entry(ddl)
+            },
+            EntryState::Passed,
+        )
+        .await
     }
 
     /// Records a change that a comparison of catalogs has found, with the statements that were executed for it. The same change

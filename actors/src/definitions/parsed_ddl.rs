@@ -11,7 +11,7 @@ use super::followed::{only_announces, without_phase};
 /// A statement of the log.
 #[derive(Clone, Debug)]
 pub(crate) struct ParsedDdl {
-    pub(super) logged: LoggedDdl,
+    pub(crate) logged: LoggedDdl,
     pub(super) context: StatementContext,
     /// `None`: it cannot be parsed exactly, or only announces another.
     pub(super) statement: Option<DdlStatement>,
@@ -72,7 +72,7 @@ impl ParsedDdl {
     }
 
     /// Whether an existing table may have another definition after it. Errs towards yes, and ignores case as some servers do.
-    pub(super) fn may_redefine(&self, table: &TableName) -> bool {
+    pub(crate) fn may_redefine(&self, table: &TableName) -> bool {
         let same = |a: &str, b: &str| a.to_lowercase() == b.to_lowercase();
         let text = &self.logged.statement;
         match &self.statement {
@@ -102,6 +102,23 @@ impl ParsedDdl {
     pub(crate) fn may_change(&self, table: &TableName) -> bool {
         let names_it = |statement: &DdlStatement| statement.objects().contains(&table);
         self.may_redefine(table) || self.statement.as_ref().is_some_and(names_it)
+    }
+
+    /// If it creates, alters or drops a stored program: whether it drops it.
+    pub(crate) fn drops_program(&self) -> Option<bool> {
+        use oms_schema::OtherStatementKind as K;
+        match self.statement.as_ref()? {
+            DdlStatement::Other(other) if matches!(other.kind, K::Trigger | K::Routine | K::Event) => {
+                Some(other.words.starts_with("DROP"))
+            }
+            _ => None,
+        }
+    }
+
+    /// Whether it may be about this stored program, whose name would precede any parameters or body.
+    pub(crate) fn may_name_program(&self, database: &str, name: &str) -> bool {
+        self.may_name_database(database)
+            && mentions(self.logged.statement.split('(').next().unwrap_or_default(), name)
     }
 
     /// Whether it drops a database.

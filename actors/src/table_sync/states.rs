@@ -37,6 +37,8 @@ pub(crate) struct TableStates {
     pub(super) streaming: Mutex<StreamingTables>,
     /// For a source that logs no DDL, once a change was recorded.
     history: Mutex<Option<Arc<SchemaHistory>>>,
+    /// Notified after each schema change.
+    pub(crate) schema_changed: tokio::sync::Notify,
     /// Held while the record changes.
     updating: tokio::sync::Mutex<()>,
     /// A value was refused, so that writes need savepoints.
@@ -54,6 +56,7 @@ impl TableStates {
             record: Mutex::default(),
             owner: Mutex::default(),
             history: Mutex::default(),
+            schema_changed: tokio::sync::Notify::new(),
             streaming: Mutex::default(),
             updating: tokio::sync::Mutex::default(),
             expects_bad_values: AtomicBool::new(false),
@@ -113,6 +116,7 @@ impl TableStates {
         change: &SchemaChange,
         decision: Decision,
     ) -> Result<(), Failure> {
+        self.schema_changed.notify_one();
         match Box::pin(self.catalog_history()).await? {
             Some(history) => Box::pin(history.record(change, decision, &[], Vec::new())).await,
             None => Ok(()),

@@ -5,17 +5,20 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use oms_apply::{AfterDdl, DdlHandler};
 use oms_core::{Claim, Failure, LoggedDdl, TablePair, Watermark};
+use oms_plan::ProjectRole;
 use oms_transform::{MergedSource, MergedTables};
 
 use super::{IncrSync, tables::SchemaOrigin, truncation::Truncation};
 use crate::{
-    definitions::{ParsedDdl, manual_ddl::ManualDdl},
+    definitions::{ParsedDdl, SchemaHistory, manual_ddl::ManualDdl},
     table_sync::{TableStates, run_input::ApplyRunInput},
 };
 
 /// Parses each statement of a run, and gives it to the table states and to the project's policy.
 pub(super) struct RunDdl {
     definitions: SchemaOrigin,
+    /// The project may come to an emergency cut-over.
+    records_programs: bool,
     truncation: Option<Arc<Truncation>>,
     pub(super) states: Option<Arc<TableStates>>,
     pub(super) manual: Arc<ManualDdl>,
@@ -38,6 +41,7 @@ impl IncrSync {
         }
         Arc::new(RunDdl {
             definitions: definitions.clone(),
+            records_programs: self.role == ProjectRole::Standalone && !self.settings.publishes,
             truncation: self.schema.truncation.clone(),
             states: self.table_states.clone(),
             manual: manual.clone(),
@@ -58,6 +62,12 @@ impl RunDdl {
         self.definitions
             .history()
             .map_or_else(|| ParsedDdl::new(ddl.clone(), None), |history| history.parse(ddl))
+    }
+
+    fn history_lacking(&self, program: &ParsedDdl) -> Option<&SchemaHistory> {
+        self.definitions
+            .history()
+            .filter(|history| self.records_programs && history.lacks_program(program))
     }
 
     fn follows(&self) -> bool {
@@ -90,6 +100,7 @@ impl DdlHandler for RunDdl {
     fn concerns(&self, ddl: &LoggedDdl) -> bool {
         let ddl = self.parse(ddl);
         self.concerns_policy(&ddl)
+            || self.history_lacking(&ddl).is_some()
             || self.states.as_ref().is_some_and(|states| {
                 states.change_of_detached(&ddl).is_some()
                     || !states
@@ -108,6 +119,10 @@ impl DdlHandler for RunDdl {
             Box::pin(states.restart_copies(&ddl)).await?;
         }
         let mut after = self.apply_policy(&ddl, watermark).await?;
+        if let Some(history) = self.history_lacking(&ddl) {
+            history.record_program(&ddl).await?;
+        }
+        states.schema_changed.notify_one();
         if before != states.record() {
             states.report().await?;
             after = AfterDdl::Redefined;

@@ -3,23 +3,23 @@
 use std::{convert::Infallible, time::Duration};
 
 use oms_connector::ObjectsReport;
-use oms_core::{ComponentKind, Failure};
+use oms_core::{ComponentKind, Failure, TableName};
 use oms_meta::MetaCommand;
 use oms_plan::{facts, items, position, spec_of, steps_include};
 use oms_proto::{
-    meta::{KeepObjects, ProjectRecord},
+    meta::{KeepObjects, KeptObjects, ProjectRecord},
     v1::{ObjectKind, ObjectName, SchemaObject, StepKind, SwitchoverItem},
 };
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::{Context, Metadata, switchover_ends::SwitchoverDatabases};
+use crate::{Context, Metadata, SchemaHistoryReader, switchover_ends::SwitchoverDatabases};
 
 /// The least pause between two readings, and how many times as long as a reading it is.
 const MIN_PAUSE: Duration = Duration::from_secs(300);
 const PAUSE_FACTOR: u32 = 100;
 const MAX_PAUSE: Duration = Duration::from_secs(3_600);
-/// The pause after a transient error.
+/// The pause after a transient error, and after a schema change, which seldom comes alone.
 const RETRY_PAUSE: Duration = Duration::from_secs(30);
 
 /// Reads the source's counters, routines and postponed constraints, beside incremental synchronization.
@@ -38,10 +38,17 @@ impl ObjectKeeper {
     }
 
     /// Runs until it is dropped. While the source cannot be read, what was kept stays.
-    pub(crate) async fn run(&self, context: &Context) -> Infallible {
+    pub(crate) async fn run(&self, context: &Context, schema_changed: &tokio::sync::Notify) -> Infallible {
         loop {
             let due = *self.due.lock();
-            tokio::time::sleep_until(due).await;
+            if tokio::time::timeout_at(due, schema_changed.notified())
+                .await
+                .is_ok()
+            {
+                let soon = due.min(Instant::now() + RETRY_PAUSE);
+                *self.due.lock() = soon;
+                tokio::time::sleep_until(soon).await;
+            }
             let began = Instant::now();
             let kept = Box::pin(self.keep(context)).await;
             let mut pause = began
@@ -117,6 +124,7 @@ pub(crate) async fn create(ends: &SwitchoverDatabases, now_ms: i64) -> Result<Ob
         kept.routines
             .retain(|routine| !before.iter().any(|i| i.name == routine.name && is_created(i)));
     }
+    withhold_changed(ends, &mut kept).await?;
     let mut report = ends.server_objects()?.create_kept(&kept).await?;
     report.items.extend(kept.items);
     report.items.extend(incomplete_rows(ends)?);
@@ -139,6 +147,56 @@ pub(crate) async fn create(ends: &SwitchoverDatabases, now_ms: i64) -> Result<Ob
     }
     report.items = items::bounded(report.items)?;
     Ok(report)
+}
+
+/// Takes the programs that the schema history has seen change out of what was kept, and lists their later statements.
+async fn withhold_changed(ends: &SwitchoverDatabases, kept: &mut KeptObjects) -> Result<(), Failure> {
+    let Some(records) = ends.destination.sink()?.records(&ends.incr_sync()) else {
+        return Ok(());
+    };
+    let (mut later, mut is_due) = (Vec::new(), false);
+    for entry in SchemaHistoryReader::new(records)
+        .entries(1, usize::MAX)
+        .await?
+        .iter()
+        .filter(|entry| entry.started_at_ms >= kept.read_at_ms)
+    {
+        let ddl = entry.logged();
+        match ddl.drops_program() {
+            Some(drops) => {
+                is_due |= !drops;
+                kept.routines.retain(|routine| {
+                    !routine
+                        .definition
+                        .as_ref()
+                        .is_some_and(|p| ddl.may_name_program(&p.database, &p.name))
+                });
+            }
+            None if kept
+                .constraints
+                .iter()
+                .any(|o| ddl.may_redefine(&TableName::new(&o.database, &o.table))) =>
+            {
+                is_due = true
+            }
+            None => continue,
+        }
+        later.push(entry.number.to_string());
+    }
+    if is_due {
+        let why = format!(
+            "statements {} have changed programs or constraints since these were last read from the source",
+            oms_core::listed(&later)
+        );
+        kept.items.push(items::left(
+            "later-ddl".to_owned(),
+            "see them with `omsnode project ddl list --all`, and make those changes at the destination"
+                .to_owned(),
+            &[],
+            why,
+        ));
+    }
+    Ok(())
 }
 
 fn is_created(item: &SwitchoverItem) -> bool {

@@ -136,7 +136,16 @@ impl Behavior for IncrSync {
         };
         let keeping = async {
             match &self.keeper {
-                Some(keeper) => keeper.run(context).await,
+                Some(keeper) => {
+                    keeper
+                        .run(
+                            context,
+                            self.table_states
+                                .as_ref()
+                                .map_or(&tokio::sync::Notify::new(), |states| &states.schema_changed),
+                        )
+                        .await
+                }
                 None => std::future::pending().await,
             }
         };

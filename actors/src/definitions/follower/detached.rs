@@ -4,11 +4,10 @@ use std::collections::BTreeSet;
 
 use oms_core::{Failure, LoggedDdl, TableName};
 
-use super::{DdlReplicator, logged};
+use super::DdlReplicator;
 use crate::definitions::{
     entry::{DdlEntry, EntryStep},
     kept_rows,
-    parsed_ddl::ParsedDdl,
 };
 
 impl DdlReplicator {
@@ -17,7 +16,7 @@ impl DdlReplicator {
         let Some(states) = self.parts.table_states.as_ref().filter(|_| self.judge.announces) else {
             return Vec::new();
         };
-        let parsed = ParsedDdl::in_context(logged(entry), entry.context.clone());
+        let parsed = entry.logged();
         let mut tables = states.detached_tables();
         tables.retain(|(name, _)| match &parsed.statement {
             Some(statement) if statement.objects().contains(&name) => {

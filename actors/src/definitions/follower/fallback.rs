@@ -7,7 +7,7 @@ use oms_connector::SchemaChange;
 use oms_core::{ErrorCode, Failure, Position, TableName, codes};
 use oms_schema::DdlStatement;
 
-use super::{DdlReplicator, logged};
+use super::DdlReplicator;
 use crate::{
     definitions::{
         applied::{has_applied, save_applied},
@@ -15,7 +15,6 @@ use crate::{
         baseline::databases_of,
         entry::{DdlEntry, EntryState},
         followed::HistoryState,
-        parsed_ddl::ParsedDdl,
         verdict::shortened,
     },
     table_sync::SchemaChangeRefusal,
@@ -62,7 +61,7 @@ impl DdlReplicator {
         code: ErrorCode,
         reason: &str,
     ) -> Option<(SchemaChange, SchemaChangeRefusal)> {
-        let parsed = ParsedDdl::in_context(logged(entry), entry.context.clone());
+        let parsed = entry.logged();
         let state = self.history.state.lock().clone();
         if entry.decided_at_ms != 0 || !self.judge.colliding(&state, entry).is_empty() {
             return None;
@@ -129,9 +128,7 @@ impl DdlReplicator {
                 Some(obstacle) => reason = format!("{reason}; it is not rebuilt: {obstacle}"),
                 None => {
                     self.note_detached();
-                    let is_parsed = ParsedDdl::in_context(logged(&entry), entry.context.clone())
-                        .statement
-                        .is_some();
+                    let is_parsed = entry.logged().statement.is_some();
                     entry.forgotten = match is_parsed {
                         true => forgotten,
                         false => change.objects.into_iter().collect(),

@@ -192,8 +192,8 @@ impl ProjectNames {
             .contains(&(name.database.to_lowercase(), name.table.to_lowercase()))
     }
 
-    /// Whether a statement may define, change or remove a table or a database of whatever name, or make a trigger,
-    /// by which tools fill tables. Temporary tables do not count.
+    /// Whether a statement may define, change or remove a table, a database or a stored program of whatever name.
+    /// Temporary tables do not count.
     pub(crate) fn may_define_tables(tokens: &[Token]) -> bool {
         let Some(first) = tokens.first().filter(|_| !is_lookup_index(tokens)) else {
             return false;
@@ -205,11 +205,20 @@ impl ProjectNames {
             return false;
         }
         let objects = [
-            "TABLE", "TABLES", "DATABASE", "SCHEMA", "INDEX", "VIEW", "SEQUENCE",
+            "TABLE",
+            "TABLES",
+            "DATABASE",
+            "SCHEMA",
+            "INDEX",
+            "VIEW",
+            "SEQUENCE",
+            "TRIGGER",
+            "PROCEDURE",
+            "FUNCTION",
+            "EVENT",
         ];
         let kind = from_object_kind(without_phase(tokens).get(1..).unwrap_or_default()).first();
-        let named = first.is("TRUNCATE")
-            || kind.is_some_and(|kind| kind.is_any(&objects) || first.is("CREATE") && kind.is("TRIGGER"));
+        let named = first.is("TRUNCATE") || kind.is_some_and(|kind| kind.is_any(&objects));
         named && !tokens.iter().take(4).any(|t| t.is("TEMPORARY"))
     }
 

@@ -55,7 +55,7 @@ fn what_may_define_tables() {
             "CREATE DEFINER=`a`@`%` TRIGGER `x` AFTER DELETE ON `d`.`t` FOR EACH ROW BEGIN END",
             true,
         ),
-        ("DROP TRIGGER `x`", false),
+        ("DROP TRIGGER `x`", true),
         ("CREATE USER a", false),
         ("INSERT INTO t VALUES (1)", false),
     ] {

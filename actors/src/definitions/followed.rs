@@ -8,7 +8,7 @@ use std::{
 };
 
 use oms_core::{Failure, LoggedDdl, Position, TableName, TableSchema, Watermark, codes};
-use oms_schema::{DdlSelection as _, DdlStatement, SchemaTracker};
+use oms_schema::{DdlSelection as _, DdlStatement, SchemaTracker, TableDefinition};
 
 use super::{
     archive::SchemaSnapshot,
@@ -26,6 +26,8 @@ pub(super) struct HistoryState {
     pub(super) waiting: BTreeMap<TableName, Position>,
     /// Tables that are not streaming. Their DDL is only tracked.
     pub(super) detached: BTreeSet<TableName>,
+    /// See [`DdlSelection::original`]. They are read for one statement.
+    pub(super) originals: BTreeMap<TableName, TableDefinition>,
 }
 
 /// The position of a logged statement relative to the entries of the schema history.
@@ -67,6 +69,7 @@ impl HistoryState {
             last: None,
             waiting: BTreeMap::new(),
             detached: BTreeSet::new(),
+            originals: BTreeMap::new(),
         }
     }
 
@@ -281,6 +284,7 @@ impl HistoryState {
             left_out: &self.snapshot.left_out_tables,
             waiting: &self.waiting,
             detached: &self.detached,
+            originals: &self.originals,
             taken,
         }
     }

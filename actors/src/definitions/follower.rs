@@ -580,7 +580,7 @@ impl DdlReplicator {
 
     /// As [`oms_apply::DdlHandler::on_ddl`].
     pub(crate) async fn on_ddl(&self, ddl: &LoggedDdl, checkpoint: &Watermark) -> Result<AfterDdl, Failure> {
-        let (place, early, before) = {
+        let (place, early, mut before) = {
             let state = self.history.state.lock();
             let place = state.place(&ddl.position, ddl.context.in_transaction)?;
             let early = place == HistoryPlacement::New && state.is_early(ddl)?;
@@ -613,11 +613,25 @@ impl DdlReplicator {
                 )
             }
         };
-        let truncates = matches!(entry.parse(), Ok(DdlStatement::TruncateTable { .. }));
+        let statement = entry.parse();
+        let truncates = matches!(statement, Ok(DdlStatement::TruncateTable { .. }));
+        if self.parts.selection.is_reverse && !truncates {
+            for (_, to) in self.concerned(&entry) {
+                for name in [TableName::new(&to.database, ""), to] {
+                    before.originals.extend(
+                        self.parts
+                            .ports
+                            .definition(&name)
+                            .await?
+                            .map(|table| (name, table)),
+                    );
+                }
+            }
+        }
         let judged = self.judge.judge(&before, ddl, &entry.context);
         let touches = !judged.concerned.is_empty();
         let concerned = judged.concerned.clone();
-        let statement = entry.parse();
+
         self.resolve(entry, Some(judged)).await?;
         if let Ok(statement) = &statement {
             Box::pin(self.keep_baselines(statement, &before)).await?;

@@ -7,7 +7,7 @@ use std::{
 
 use oms_connector::DdlPorts;
 use oms_core::{Failure, Position, TableName, table_rules::folded};
-use oms_schema::DdlSelection;
+use oms_schema::{DdlSelection, TableDefinition};
 use oms_transform::TableTransforms;
 
 /// Maps a table created after the project to its name at the destination, if it is selected.
@@ -34,6 +34,8 @@ pub struct FollowedSelection {
     pub new_databases: Option<NewDatabases>,
     /// Several tables may have one destination.
     pub merges: bool,
+    /// The tables came from the destination.
+    pub is_reverse: bool,
     /// Which rows and columns of them move.
     pub choices: TableTransforms,
 }
@@ -89,6 +91,7 @@ pub(super) struct CurrentSelection<'a> {
     /// Tables that are not streaming.
     pub(super) detached: &'a BTreeSet<TableName>,
     pub(super) taken: &'a TakenNames,
+    pub(super) originals: &'a BTreeMap<TableName, TableDefinition>,
 }
 
 /// The destination names that are already assigned to objects of the source.
@@ -143,6 +146,10 @@ impl DdlSelection for CurrentSelection<'_> {
         Some(format!(
             "at the destination it would be {to}, which is {other} already"
         ))
+    }
+
+    fn original(&self, destination: &TableName) -> Option<&TableDefinition> {
+        self.originals.get(destination)
     }
 
     fn is_chosen_alike(&self, one: &TableName, other: &TableName) -> bool {

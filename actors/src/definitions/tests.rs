@@ -9,7 +9,7 @@ use std::{
 };
 
 use async_trait::async_trait;
-use oms_apply::{AfterDdl as _, EventFeed, EventSource};
+use oms_apply::{AfterDdl, EventFeed, EventSource};
 use oms_connector::{DdlPorts, SchemaReader, SourceDefinitions, SourceFacts, ZoneFacts};
 use oms_core::{
     Applier, ApplyCheckpoint, BinlogPosition, ChunkReceipt, ChunkWriter, Claim, ClaimNumber, ClaimToken,
@@ -138,6 +138,7 @@ impl FakeDatabases {
             sink: Arc::new(FakeSink(self.clone())),
             selection: FollowedSelection {
                 merges: false,
+                is_reverse: false,
                 named: BTreeMap::from(named),
                 removed: BTreeSet::new(),
                 joined: self.joined.lock().clone(),

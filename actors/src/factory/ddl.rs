@@ -101,6 +101,7 @@ pub(super) fn follow_settings(
             }),
             databases,
             merges: spec.merge_tables,
+            is_reverse: project.public.as_ref().is_some_and(|p| !p.reverse_of.is_empty()),
             choices: table_transforms(spec, &project.selection),
         },
         decisions: decisions.collect(),

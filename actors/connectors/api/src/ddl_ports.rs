@@ -153,7 +153,8 @@ pub trait DdlPorts: SchemaReader {
         tables: &[TableName],
     ) -> Result<BTreeMap<TableName, Option<TableDefinition>>, Failure>;
 
-    /// Reads the whole definition of a destination table. `None` if it does not exist or cannot be parsed.
+    /// Reads the whole definition of a destination table. `None` if it does not exist or cannot be parsed. For an empty
+    /// table name it has only the character set and collation of the database.
     async fn definition(&self, table: &TableName) -> Result<Option<TableDefinition>, Failure>;
 
     /// Returns the columns of a destination table to which an insert must give a value.

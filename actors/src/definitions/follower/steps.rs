@@ -19,7 +19,7 @@ use crate::definitions::applied::save_applied;
 
 impl DdlReplicator {
     /// The tables that a statement is about, at the source and at the destination.
-    fn concerned(&self, entry: &DdlEntry) -> Vec<(TableName, TableName)> {
+    pub(super) fn concerned(&self, entry: &DdlEntry) -> Vec<(TableName, TableName)> {
         let concerned = self.judge_entry(entry).concerned;
         let state = self.history.state.lock();
         let nothing = TakenNames::default();

@@ -36,6 +36,17 @@ pub(super) fn check_copy(
     named: &BTreeSet<TableName>,
 ) -> Result<CopyHost, Failure> {
     let host = copy_host(state, record, mode)?;
+    if mode == RecopyMode::Rebuild
+        && let Some(forward) = record.public.as_ref().and_then(|p| state.project(&p.reverse_of))
+        && let Some(original) = all_mappings(forward)
+            .into_iter()
+            .find(|table| named.contains(&table.destination))
+    {
+        return Err(wrong_state(format!(
+            "a rebuild would give {} the losses of its conversion; alter it by hand, and use `omsnode project recopy`",
+            original.source
+        )));
+    }
     let invalid = |message: &str| Err(Failure::new(codes::api::INVALID_ARGUMENT, message));
     match (&host, named.is_empty()) {
         _ if mode == RecopyMode::Unspecified => {

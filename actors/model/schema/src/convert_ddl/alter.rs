@@ -106,6 +106,9 @@ fn changes(
     }
     let (origins, renamed) = origins(alter, at_source);
     let (mut origins, renamed) = chosen::seen(r, &alter.table, last, origins, renamed)?;
+    let (expected, mut restored) = (after.clone(), (before.clone(), after.clone()));
+    super::original::restore(r, to, &origins, &mut restored.0, &mut restored.1);
+    let (before, after) = &restored;
     let versions = (
         TableVersions {
             before: at_source,
@@ -135,7 +138,7 @@ fn changes(
             result.notes.push(left_out(clause, why));
         }
     }
-    result.expected.push((to.clone(), Some(after.clone())));
+    result.expected.push((to.clone(), Some(expected)));
     Ok(result)
 }
 

@@ -16,6 +16,7 @@ mod existing_rows;
 mod foreign_keys;
 mod json_text;
 mod non_strict;
+mod original;
 mod partition;
 mod recode;
 mod rename;
@@ -48,6 +49,12 @@ pub trait DdlSelection {
     /// another source table.
     fn obstacle(&self, table: &TableName) -> Option<String> {
         let _ = table;
+        None
+    }
+
+    /// In a reverse project, returns the destination's present definition of a table. For an empty table name, it has the
+    /// character set and collation of the database.
+    fn original(&self, _destination: &TableName) -> Option<&TableDefinition> {
         None
     }
 

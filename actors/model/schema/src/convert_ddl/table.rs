@@ -188,6 +188,7 @@ pub(super) fn create(
         return refuse(format!("the definition of {name} is not known"));
     };
     let mut definition = definition.clone();
+    super::original::inherit_collations(r, &to, &mut definition);
     let renamed = rename_checks(r, name, &mut definition);
     let converted = converted_as(r, definition, name, &to)?;
     let definition = converted.definition.clone();

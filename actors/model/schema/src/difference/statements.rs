@@ -10,50 +10,54 @@ use crate::{
     syntax::identifier,
 };
 
+impl ColumnDefinition {
+    /// Takes one part of another version of the column.
+    pub(crate) fn take_part(&mut self, part: TablePart, new: Self) {
+        match part {
+            TablePart::Type
+                if self.ty.is_character() == new.ty.is_character()
+                    && self.ty.is_large() == new.ty.is_large() =>
+            {
+                self.ty = new.ty
+            }
+            // The default and the collation may not suit the other kind of type.
+            TablePart::Type if self.ty.is_character() && new.ty.is_character() => {
+                (self.ty, self.default) = (new.ty, new.default)
+            }
+            TablePart::Type => {
+                *self = ColumnDefinition {
+                    name: self.name.clone(),
+                    nullable: self.nullable,
+                    ..new
+                }
+            }
+            TablePart::Collation => (self.charset, self.collation) = (new.charset, new.collation),
+            TablePart::Nullability => self.nullable = new.nullable,
+            TablePart::Generation => self.generated = new.generated,
+            TablePart::Default => (self.default, self.on_update_now) = (new.default, new.on_update_now),
+            TablePart::AutoIncrement => {
+                (self.auto_increment, self.default) = (new.auto_increment, new.default)
+            }
+            _ => *self = new,
+        }
+        self.default
+            .take_if(|default| *default == DefaultValue::Null && !self.nullable);
+        if let Some(fraction) = self.ty.instant_fraction() {
+            self.on_update_now = self.on_update_now.and(Some(fraction));
+            if let Some(DefaultValue::Now(digits)) = &mut self.default {
+                *digits = fraction;
+            }
+        }
+    }
+}
+
 impl TableDefinition {
     /// Puts `new` in the place of `old`. Of a column that stays, only `part` changes.
     pub fn replace(&mut self, part: TablePart, old: Option<&Element>, new: Option<&Element>) {
         if let Some(Element::Column(new)) = new
             && let Some(column) = self.columns.iter_mut().find(|c| same_name(&c.name, &new.name))
         {
-            let new = ColumnDefinition::clone(new);
-            match part {
-                TablePart::Type
-                    if column.ty.is_character() == new.ty.is_character()
-                        && column.ty.is_large() == new.ty.is_large() =>
-                {
-                    column.ty = new.ty
-                }
-                // The default and the collation may not suit the other kind of type.
-                TablePart::Type if column.ty.is_character() && new.ty.is_character() => {
-                    (column.ty, column.default) = (new.ty, new.default)
-                }
-                TablePart::Type => {
-                    *column = ColumnDefinition {
-                        nullable: column.nullable,
-                        ..new
-                    }
-                }
-                TablePart::Collation => (column.charset, column.collation) = (new.charset, new.collation),
-                TablePart::Nullability => column.nullable = new.nullable,
-                TablePart::Generation => column.generated = new.generated,
-                TablePart::Default => {
-                    (column.default, column.on_update_now) = (new.default, new.on_update_now)
-                }
-                TablePart::AutoIncrement => {
-                    (column.auto_increment, column.default) = (new.auto_increment, new.default)
-                }
-                _ => *column = new,
-            }
-            column
-                .default
-                .take_if(|default| *default == DefaultValue::Null && !column.nullable);
-            if let Some(fraction) = column.ty.instant_fraction() {
-                column.on_update_now = column.on_update_now.and(Some(fraction));
-                if let Some(DefaultValue::Now(digits)) = &mut column.default {
-                    *digits = fraction;
-                }
-            }
+            column.take_part(part, ColumnDefinition::clone(new));
             return;
         }
         match old {

@@ -230,10 +230,23 @@ impl DdlPorts for DdlSchemaReader {
     async fn definition(&self, table: &TableName) -> Result<Option<TableDefinition>, Failure> {
         let mut conn = self.at_destination().await?;
         let info = ServerInfo::probe(&mut conn, Side::Destination).await?;
-        match Catalog::new(&mut conn, info.flavor, Side::Destination)
-            .create_table(table)
-            .await
-        {
+        let mut catalog = Catalog::new(&mut conn, info.flavor, Side::Destination);
+        if table.table.is_empty() {
+            let database = catalog
+                .databases()
+                .await?
+                .into_iter()
+                .find(|database| database.name == table.database);
+            return Ok(database.map(|database| TableDefinition {
+                options: oms_schema::TableOptions {
+                    charset: Some(database.charset),
+                    collation: Some(database.collation),
+                    ..Default::default()
+                },
+                ..Default::default()
+            }));
+        }
+        match catalog.create_table(table).await {
             Err(failure) if failure.is_transient() => Err(failure),
             shown => Ok(shown.ok().and_then(|shown| TableDefinition::parse(&shown).ok())),
         }

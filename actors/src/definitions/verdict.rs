@@ -259,7 +259,9 @@ impl DdlPlanner {
             (_, Some(reason)) => refuse(codes::filter::NOT_USABLE.as_str(), reason),
         };
         let verdict = match (verdict, self.lost_key(tracker, &after, &concerned)) {
-            (DdlAction::Execute { .. }, Some(reason)) if !self.announces => {
+            (DdlAction::Execute { after, .. }, Some(reason))
+                if !self.announces && (after.is_empty() || after.iter().any(computes_key)) =>
+            {
                 refuse(codes::import::KEY_NOT_USABLE.as_str(), reason)
             }
             (verdict, _) => verdict,
@@ -409,6 +411,13 @@ pub(super) fn unusable_key(table: &TableSchema) -> Option<String> {
         "rows of {} are found by column {:?}, which is computed, and the destination computes its own",
         table.name, column.name
     ))
+}
+
+fn computes_key((name, table): &AppliedDefinition) -> bool {
+    table
+        .as_ref()
+        .and_then(|table| unusable_key(&table.to_schema(name.clone(), &str::to_owned).ok()?))
+        .is_some()
 }
 
 /// Whether everything that a statement is about came after the beginning of the log.

@@ -155,7 +155,7 @@ fn keys(tables: &[TableSchema], info: &ServerInfo, plan: &PrecheckPlan, ledger: 
             Some(codes::import::KEY_NOT_USABLE),
             format!("tables whose key holds a generated column: {}", listed(&generated)),
             "Rows are found by their keys, and what the destination generates is not written. Give them another key or leave \
-             them out. Skip this if the destination tables exist with ordinary columns in their place.",
+             them out. If you skip this, schema migration makes such a column of a primary key an ordinary one, and there can be no reverse replication.",
         );
     } else {
         ledger.passed("DB_GENERATED_KEY", side, "no key holds a generated column");

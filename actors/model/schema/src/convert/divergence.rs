@@ -6,8 +6,8 @@ use oms_core::GeneratedKind;
 
 use super::{CharsetRules, ConvertOptions, charset::same_bytes, report::ConversionReport, time_zone};
 use crate::{
-    ColumnDefinition, DataType, DestinationTraits, Flavor, ReferenceAction, SourceTraits, TableDefinition,
-    syntax,
+    ColumnDefinition, DataType, DestinationTraits, Flavor, IndexDefinition, ReferenceAction, SourceTraits,
+    TableDefinition, syntax,
 };
 
 /// Functions of a string's bytes, which give the same for a binary string.
@@ -73,6 +73,8 @@ pub(crate) enum Divergence<'t> {
     JsonDecimal,
     /// The servers implement a function or a conversion differently.
     Server,
+    /// The column identifies rows, so changes must write it.
+    Key,
 }
 
 impl Divergence<'_> {
@@ -86,6 +88,7 @@ impl Divergence<'_> {
             Self::Case(input) | Self::Comparison(input) => {
                 format!("depends on the collation of `{}`, which is converted", input.name)
             }
+            Self::Key => "identifies the rows".to_owned(),
             Self::JsonDecimal => "rounds a JSON number".to_owned(),
             Self::Server => "the destination may compute differently".to_owned(),
         }
@@ -201,7 +204,16 @@ impl<'t> DivergenceFinder<'t> {
                     .iter()
                     .any(|function| syntax::has_function(&generated.expression, function));
             let found = self.find(&generated.expression, &column.ty).first().copied();
-            let Some(divergence) = found.or(changes_case.then_some(Divergence::Server)) else {
+            let is_key = options.native_defaults
+                && self
+                    .table
+                    .primary_key()
+                    .and_then(IndexDefinition::whole_columns)
+                    .is_some_and(|key| key.contains(&column.name.as_str()));
+            let Some(divergence) = found
+                .or(is_key.then_some(Divergence::Key))
+                .or(changes_case.then_some(Divergence::Server))
+            else {
                 continue;
             };
             if !options.keep_generated

@@ -13,8 +13,8 @@ use super::{
     table::{ConversionContext, named_checks},
 };
 use crate::{
-    CheckDefinition, ColumnDefinition, DataType, DestinationTraits, Flavor, IndexDefinition, IndexKind,
-    IndexPartKey, TableDefinition, TableName,
+    CheckDefinition, ColumnDefinition, DataType, DefaultValue, DestinationTraits, Flavor, IndexDefinition,
+    IndexKind, IndexPartKey, TableDefinition, TableName,
     definition::{check_clause, column_clause, index_clause},
     syntax::{self, ZoneDependence},
 };
@@ -135,6 +135,8 @@ pub(super) fn split(
         if destination.flavor == Flavor::OceanBase && !new.nullable && !in_primary_key {
             new.nullable = true;
             report.lost(&label, "NOT NULL of a generated column", "NOT NULL");
+        } else if destination.flavor == Flavor::OceanBase && divergence(column) == Some(Divergence::Key) {
+            new.default = Some(DefaultValue::Text("0".to_owned()));
         }
         postponed.columns.push((column.name.clone(), value));
     }

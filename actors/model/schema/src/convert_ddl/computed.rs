@@ -47,7 +47,7 @@ pub(super) fn corrected(
                 continue;
             }
             // No condition identifies the rows; the conversion has a note.
-            Divergence::JsonDecimal | Divergence::Server => continue,
+            Divergence::JsonDecimal | Divergence::Server | Divergence::Key => continue,
         };
         let Some(input) = a.columns.iter().find(|c| c.source_new == Some(source)) else {
             continue;

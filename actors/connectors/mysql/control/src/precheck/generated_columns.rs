@@ -13,7 +13,7 @@ use oms_schema::TableDefinition;
 /// The item, if there is something to say. The tables of a reverse project's destination are the application's own and cannot
 /// be changed for it, so there it is a warning.
 pub(super) async fn item(destination: &Endpoint, plan: &PrecheckPlan, reverse: bool) -> Option<PrecheckItem> {
-    let (status, message) = match columns(destination, plan).await {
+    let (status, message) = match columns(destination, plan, reverse).await {
         Ok(columns) if columns.is_empty() => return None,
         Ok(columns) => (
             if reverse {
@@ -27,6 +27,14 @@ pub(super) async fn item(destination: &Endpoint, plan: &PrecheckPlan, reverse: b
                 listed(&columns)
             ),
         ),
+        Err(failure) if failure.code() == codes::import::KEY_NOT_USABLE => {
+            return Some(PrecheckItem::failed(
+                "DB_GENERATED_KEY",
+                PrecheckSide::Destination,
+                &failure,
+                "Give the table another key, or do without this direction.",
+            ));
+        }
         Err(failure) => {
             return Some(PrecheckItem::unchecked(
                 "DB_TIMEZONE",
@@ -48,7 +56,7 @@ pub(super) async fn item(destination: &Endpoint, plan: &PrecheckPlan, reverse: b
             .to_owned(), read_only: false })
 }
 
-async fn columns(destination: &Endpoint, plan: &PrecheckPlan) -> Result<Vec<String>, Failure> {
+async fn columns(destination: &Endpoint, plan: &PrecheckPlan, reverse: bool) -> Result<Vec<String>, Failure> {
     let mut conn = connect(destination, Side::Destination).await?;
     let info = ServerInfo::probe(&mut conn, Side::Destination).await?;
     let mut catalog = Catalog::new(&mut conn, info.flavor, Side::Destination);
@@ -67,6 +75,20 @@ async fn columns(destination: &Endpoint, plan: &PrecheckPlan) -> Result<Vec<Stri
             }
             let definition = TableDefinition::parse(&catalog.create_table(&table).await?);
             let definition = definition.map_err(|e| e.into_failure(&table))?;
+            let key = definition
+                .primary_key()
+                .and_then(|key| key.whole_columns())
+                .unwrap_or_default();
+            if reverse
+                && key
+                    .iter()
+                    .any(|name| definition.column(name).is_some_and(|c| c.generated.is_some()))
+            {
+                return Err(Failure::new(
+                    codes::import::KEY_NOT_USABLE,
+                    format!("{table} computes its primary key"),
+                ));
+            }
             let columns = definition.zone_dependent_columns().into_iter();
             found.extend(columns.map(|column| format!("{table}.`{}`", column.name)));
         }

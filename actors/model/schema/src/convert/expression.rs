@@ -6,7 +6,7 @@ use crate::{DestinationTraits, Flavor, syntax};
 /// that the destination does not have and cannot be said without it.
 pub(super) fn adapt(expression: &str, destination: &DestinationTraits) -> Option<String> {
     match destination.flavor {
-        Flavor::OceanBase => syntax::strip_introducers(expression),
+        Flavor::OceanBase => syntax::strip_introducers(&syntax::enclose_match_columns(expression)),
         // MariaDB stores `_utf8mb4'it\\'s'` in a form that it cannot read again.
         Flavor::MariaDb => {
             Some(syntax::strip_introducers(expression).unwrap_or_else(|| expression.to_owned()))

@@ -207,6 +207,25 @@ pub(crate) fn call_name(expression: &str) -> Option<(String, String)> {
     all.then(|| (name, if inner == "()" { String::new() } else { inner }))
 }
 
+/// With parentheses around the columns of MATCH, which MySQL prints without.
+pub(crate) fn enclose_match_columns(expression: &str) -> String {
+    let (mut out, mut against) = (expression.to_owned(), None);
+    for token in tokens(expression).iter().rev() {
+        match &token.kind {
+            TokenKind::Word(word) if word.eq_ignore_ascii_case("against") => against = Some(token.start),
+            TokenKind::Word(word) if word.eq_ignore_ascii_case("match") => {
+                if let Some(end) = against.take() {
+                    out.insert(end, ')');
+                    out.insert(token.end, '(');
+                }
+            }
+            TokenKind::Quoted(_) | TokenKind::Symbol("." | ",") => {}
+            _ => against = None,
+        }
+    }
+    out
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 
 use oms_core::{ObjectKind, TableName, listed};
 use oms_plan::items;
-use oms_schema::{Loss, MigrationPlan, NOT_NULL_CHECK_PREFIX, ObjectState};
+use oms_schema::{
+    Flavor, Loss, MigrationPlan, NOT_NULL_CHECK_PREFIX, ObjectState, ReferenceAction, SourceTraits,
+};
 use oms_sql::quote_identifier;
 
 use super::SchemaComparison;
@@ -73,6 +75,39 @@ impl SchemaComparison<'_> {
             &removals,
             why,
         ));
+    }
+
+    /// Lists the columns that OceanBase sets to the present time when a foreign key changes their row. MySQL leaves them alone.
+    pub(super) fn report_cascade_times(&mut self, plan: &MigrationPlan, source: &SourceTraits) {
+        let tables = plan
+            .objects
+            .iter()
+            .filter_map(|object| object.definition.as_ref());
+        let updated = tables.filter(|table| {
+            table
+                .foreign_keys
+                .iter()
+                .any(|key| matches!(key.actions(), [Some(ReferenceAction::SetNull), _] | [_, Some(_)]))
+        });
+        let columns: Vec<String> = updated
+            .flat_map(|table| {
+                table
+                    .columns
+                    .iter()
+                    .filter(|c| c.on_update_now.is_some())
+                    .map(|c| format!("{}.{}", table.name, c.name))
+            })
+            .collect();
+        if !columns.is_empty()
+            && self.traits.flavor == Flavor::OceanBase
+            && source.flavor != Flavor::OceanBase
+        {
+            let what = format!(
+                "unlike at the source, these also get the present time when a foreign key changes their row: {}",
+                listed(&columns)
+            );
+            self.found.add(items::done("cascade-times".to_owned(), what));
+        }
     }
 
     /// Lists the columns that got a length in order to keep their defaults.

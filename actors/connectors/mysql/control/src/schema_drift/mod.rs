@@ -160,6 +160,7 @@ async fn compare_into(
     Box::pin(comparison.default_triggers(&plan, endpoint)).await?;
     comparison.report_emulations(&plan);
     comparison.report_text_limits(&plan);
+    comparison.report_cascade_times(&plan, &of_source);
     for (from, to) in &views.dropped {
         comparison.dropped_view(from, to).await?;
     }

@@ -269,7 +269,7 @@ async fn a_value_that_does_not_fit_stops_with_table_key_and_column() {
     bed.run("INSERT INTO t VALUES (1, 1e-31, 'infinity', '-Infinity', NULL, repeat('k', 769))")
         .await;
     bed.node.launch(super::spec("")).await.unwrap();
-    let columns = ["OMS-PRECHECK-0003", "`t`", "`n`", "`d`", "`f`", "`k`"];
+    let columns = ["OMS-PRECHECK-0003", "`t`", "`n`", "`d`", "`f`"];
     bed.assert_stops("OMS-PRECHECK-0001", &columns).await;
     let items = bed.project.precheck_items(&bed.node).await.unwrap();
     assert!(
@@ -279,12 +279,15 @@ async fn a_value_that_does_not_fit_stops_with_table_key_and_column() {
         "{items:?}"
     );
 
-    bed.run("UPDATE t SET k = NULL").await;
     let rules = r#"{"type":"numeric","action":"clamp"},{"type":"date","convert_to":"text"},{"column":"public.t.f","action":"set_null"},{"type":"text","action":"latin1"},{"column":"public.legacy.share","convert_to":"numeric(20,4)"}"#;
     set(&format!("values.rules=[{rules}]"));
     bed.resume().await;
     bed.verified().await;
 
+    assert_eq!(
+        bed.at_destination("SELECT MAX(LENGTH(k)) FROM shop.t").await,
+        [["769"]]
+    );
     bed.run(r"INSERT INTO legacy VALUES (2, E'\200', 2 / 3.0)").await;
     bed.run("INSERT INTO t (id, at) VALUES (815, '0044-03-15 BC')")
         .await;

@@ -38,10 +38,10 @@ pub(super) fn translate(
     note_type(column, ty, notes);
     let label = label(column);
     let collation = collation(selected, table, column);
-    if collation == Some(IGNORES_ACCENTS) {
+    if collation == Some(IGNORES_ACCENTS) && column.folds {
         let what = "collation; comparisons ignore accents too, and unique keys only case";
         notes.loses(Loss::Accents, &label, what, &column.declared, IGNORES_ACCENTS);
-    } else if let Some(collation) = collation {
+    } else if let Some(collation) = collation.filter(|_| column.folds) {
         notes.changed(&label, "collation", &column.declared, collation);
     } else if column.folds {
         notes.loses(
@@ -88,6 +88,10 @@ pub(super) fn translate(
 
 /// The collation of a `citext` column. `None`: the table's, which compares bytes.
 fn collation(selected: &SelectedTables<'_>, table: &Table, column: &Attribute) -> Option<&'static str> {
+    // PostgreSQL reads a UUID in either case.
+    if column.ty.kind == TypeKind::Uuid && selected.options.native_defaults {
+        return Some("utf8mb4_general_ci");
+    }
     if column.ty.name != "citext" || !selected.options.keeps_behaviour {
         return None;
     }

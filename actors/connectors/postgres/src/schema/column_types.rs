@@ -70,6 +70,7 @@ pub(super) fn is_hashed(selected: &SelectedTables<'_>, table: &Table, index: &In
     let numbers = || index.parts.iter().map(|(number, _)| *number);
     let columns = || numbers().filter_map(|number| table.columns.get(table.column_index(number)?));
     let needed = columns().map(|column| match bytes(&default_type(&column.ty.kind)) {
+        u32::MAX if keeps_text(selected, table, index) => KEY_BYTES + 1,
         u32::MAX => 255 * 4,
         FIXED_BYTES => 8,
         declared => declared,
@@ -84,6 +85,11 @@ pub(super) fn is_hashed(selected: &SelectedTables<'_>, table: &Table, index: &In
         && needed.sum::<u32>() > KEY_BYTES
         && !is_referenced
         && !columns().any(super::column::is_serial)
+}
+
+/// Whether a key by hash leaves a `text` without a length. The row key is also read in its order, which needs one.
+fn keeps_text(selected: &SelectedTables<'_>, table: &Table, index: &Index) -> bool {
+    selected.options.native_defaults && table.row_key().is_some_and(|key| key.name != index.name)
 }
 
 fn is_narrower_integer(a: &DataType, b: &DataType) -> bool {
@@ -126,10 +132,12 @@ impl ColumnTypes {
                 .indexes
                 .iter()
                 .filter(|index| table.key_columns(index).is_some());
-            let unique = unique.map(|index| {
-                let key: Vec<i16> = index.parts.iter().map(|(number, _)| *number).collect();
-                (key, is_hashed(selected, table, index))
-            });
+            let unique = unique
+                .filter(|index| !(is_hashed(selected, table, index) && keeps_text(selected, table, index)))
+                .map(|index| {
+                    let key: Vec<i16> = index.parts.iter().map(|(number, _)| *number).collect();
+                    (key, is_hashed(selected, table, index))
+                });
             let foreign = selected
                 .constraints_of(*oid)
                 .filter(|c| c.kind == b'f')

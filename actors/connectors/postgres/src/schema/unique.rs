@@ -127,7 +127,7 @@ fn needs_lower(attribute: &Attribute, definition: &TableDefinition) -> bool {
     let collation = definition
         .column(&attribute.name)
         .and_then(|c| c.collation.as_deref());
-    collation == Some(column::IGNORES_ACCENTS)
+    attribute.folds && collation == Some(column::IGNORES_ACCENTS)
 }
 
 /// Whether a CREATE INDEX has NULLS NOT DISTINCT, and its predicate.

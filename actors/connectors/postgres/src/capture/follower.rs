@@ -54,6 +54,8 @@ pub(super) struct ReplicationWorker {
     confirmed: Arc<AtomicU64>,
     standby_guard: StandbyGuard,
     reported: u64,
+    /// The relation that the server has described last.
+    described: u32,
     /// The catalogue was last seen with all commits before this LSN.
     seen: u64,
     looked: Instant,
@@ -89,6 +91,7 @@ impl ReplicationWorker {
             confirmed,
             standby_guard: StandbyGuard::default(),
             reported: 0,
+            described: 0,
             seen: 0,
             looked: Instant::now(),
             awaited: None,
@@ -143,7 +146,16 @@ impl ReplicationWorker {
     /// The messages that have been received, with the values of generated columns.
     async fn buffered(&mut self) -> Result<Vec<WalMessage>, Failure> {
         let mut messages = Vec::new();
-        while let Some(message) = self.replication.buffered()? {
+        while let Some(message) = self
+            .replication
+            .buffered()
+            .map_err(|failure| self.explain_encoding(failure))?
+        {
+            if let WalMessage::Data(data, _) = &message
+                && let [b'R', a, b, c, d, ..] = **data
+            {
+                self.described = u32::from_be_bytes([a, b, c, d]);
+            }
             messages.push(message);
         }
         if !messages.is_empty() {
@@ -152,6 +164,13 @@ impl ReplicationWorker {
             timeout(POLL_TIMEOUT, completing).await.map_err(late)??;
         }
         Ok(messages)
+    }
+
+    /// The server names no table when it cannot convert a text. After a restart, the last one that it has described is the likely one.
+    fn explain_encoding(&self, failure: Failure) -> Failure {
+        match self.watch.table_of(self.described, 0).filter(|_| failure.is_server_error("22P05")) {
+Some((table, _)) => Failure::new(failure.code(), format!("a change, probably of {table}, has a text that cannot be read as UTF-8; correct it at the source, then `omsnode project restart-capture`, `verify` and `repair`")).with_fields_of(&failure),
+None => failure }
     }
 
     async fn take(&mut self, mut message: WalMessage) -> Result<(), Failure> {

@@ -33,6 +33,9 @@ impl Route for ToMysqlFamily {
         checked
             .items
             .extend(self.destination.precheck(plan, checked.tables).await);
+        checked
+            .items
+            .extend(self.destination.reference_systems(checked.srids).await);
         checked.items
     }
 

@@ -6,13 +6,16 @@ mod replication;
 mod side_effects;
 mod tables;
 
+use std::collections::BTreeSet;
+
 use oms_core::{
     ErrorCode, Failure, PrecheckItem, PrecheckPlan, PrecheckSide, PrecheckStatus, TableSchema, listed,
 };
 
 use crate::{
-    catalog::Table,
+    catalog::{Attribute, Table},
     connection::{Endpoint, Session, Side},
+    types::TypeKind,
 };
 
 pub(crate) use self::destination::{destination, loop_test};
@@ -33,6 +36,8 @@ pub(crate) enum DestinationKind {
 pub(crate) struct SourcePrecheck {
     pub(crate) items: Vec<PrecheckItem>,
     pub(crate) tables: Vec<TableSchema>,
+    /// The columns of PostGIS, with their declared SRIDs and those of their first rows.
+    pub(crate) srids: Vec<(String, BTreeSet<u32>)>,
 }
 
 pub(crate) async fn source(
@@ -101,6 +106,25 @@ async fn check(
     if plan.steps.incr {
         replication::check(session, endpoint, plan, (&tables, target), &mut checked.items).await?;
     }
+    for table in tables.iter().filter(|table| table.relation.is_readable) {
+        let is_moved = |name: &str| {
+            (plan.seen)(table.schema()).is_ok_and(|seen| {
+                seen.columns
+                    .iter()
+                    .any(|c| c.name == name && matches!(c.ty, oms_core::ColumnType::Geometry { .. }))
+            })
+        };
+        for column in table
+            .columns
+            .iter()
+            .filter(|c| c.ty.kind == TypeKind::PostGis && is_moved(&c.name))
+        {
+            checked.srids.push((
+                format!("{}.`{}`", table.name(), column.name),
+                srids(session, table, column).await?,
+            ));
+        }
+    }
     checked.tables = tables.iter().map(Table::schema).collect();
     Ok(())
 }
@@ -142,4 +166,18 @@ fn none_of(
             ..PrecheckItem::passed(key, SIDE, format!("{what}: {}", listed(found)))
         },
     }
+}
+
+/// PostGIS has the SRID in the type's modifier, and in the text of a value after its flags.
+async fn srids(session: &Session, table: &Table, column: &Attribute) -> Result<BTreeSet<u32>, Failure> {
+    let mut found = BTreeSet::from([column.modifier.max(0).unsigned_abs() >> 8 & 0xf_ffff]);
+    let query = format!(
+        "SELECT DISTINCT substr(v, 11, 8) FROM (SELECT {}::text AS v FROM {} LIMIT 1000) t WHERE v ~ '^01.{{6}}[26AE]'",
+        crate::sql::identifier(&column.name),
+        table.own_rows()
+    );
+    for row in session.rows(&query, &[]).await? {
+        found.extend(u32::from_str_radix(session.get(&row, 0)?, 16).map(u32::swap_bytes));
+    }
+    Ok(found)
 }

@@ -1,9 +1,6 @@
 //! Precheck for geometries in spatial reference systems that the destination lacks.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::{collections::BTreeSet, time::Duration};
 
 use oms_core::{
     ColumnType, Failure, PrecheckItem, PrecheckPlan, PrecheckSide, PrecheckStatus, TableName, codes, listed,
@@ -13,6 +10,8 @@ use oms_mysql::{
     connection::{Endpoint, Flavor, ServerInfo, Side, connect},
 };
 use tokio::time::Instant;
+
+use crate::server::ServerSession;
 
 /// How long the values of one column are read, and those of all.
 const PER_COLUMN: Duration = Duration::from_secs(15);
@@ -26,12 +25,56 @@ struct SridFindings {
     unread: Vec<String>,
 }
 
+impl SridFindings {
+    async fn add(
+        &mut self,
+        destination: &mut Catalog<'_>,
+        column: String,
+        srids: Option<BTreeSet<u32>>,
+    ) -> Result<(), Failure> {
+        let mut lacking = Vec::new();
+        for srid in srids.iter().flatten().filter(|srid| **srid != 0) {
+            if !destination.knows_srid(*srid).await? {
+                lacking.push(srid.to_string());
+            }
+        }
+        self.refused
+            .extend((!lacking.is_empty()).then(|| format!("{column} (SRID {})", lacking.join(", "))));
+        self.unread.extend(srids.is_none().then_some(column));
+        Ok(())
+    }
+}
+
+impl crate::MysqlFamilyDestination {
+    /// The item for a source's geometry columns and their SRIDs, if the destination lacks one.
+    pub async fn reference_systems(&self, columns: Vec<(String, BTreeSet<u32>)>) -> Option<PrecheckItem> {
+        columns.first()?;
+        let finding = async {
+            let (mut server, mut found) = (
+                ServerSession::open(self.endpoint(), Side::Destination).await?,
+                SridFindings::default(),
+            );
+            if server.info.flavor == Flavor::OceanBase {
+                for (column, srids) in columns {
+                    found.add(&mut server.catalog(), column, Some(srids)).await?;
+                }
+            }
+            Ok(found)
+        };
+        to_item(Box::pin(finding).await)
+    }
+}
+
 /// The item, if there is something to say.
 pub(super) async fn item(
     source: &Endpoint,
     destination: &Endpoint,
     plan: &PrecheckPlan,
 ) -> Option<PrecheckItem> {
+    to_item(find_missing_srids(source, destination, plan).await)
+}
+
+fn to_item(found: Result<SridFindings, Failure>) -> Option<PrecheckItem> {
     let item = |status, message, action: &str| PrecheckItem {
         key: "DB_DATA_TYPE",
         side: PrecheckSide::Both,
@@ -42,7 +85,7 @@ pub(super) async fn item(
         action: action.to_owned(),
         read_only: false,
     };
-    match find_missing_srids(source, destination, plan).await {
+    match found {
         Err(failure) => Some(PrecheckItem {
             code: Some(failure.code()),
             ..item(
@@ -89,7 +132,7 @@ async fn find_missing_srids(
     let mut here = Catalog::new(&mut here, info.flavor, Side::Source);
     let tables: BTreeSet<&TableName> = plan.tables.iter().map(|(name, _)| name).collect();
     let databases: BTreeSet<&str> = tables.iter().map(|t| t.database.as_str()).collect();
-    let mut known = BTreeMap::from([(0, true)]);
+
     let end = Instant::now() + IN_ALL;
     for database in databases {
         for column in here.geometry_columns(database).await? {
@@ -108,26 +151,7 @@ async fn find_missing_srids(
                     here.srids(&column, left.min(PER_COLUMN)).await?
                 }
             };
-            let Some(srids) = srids else {
-                found.unread.push(name);
-                continue;
-            };
-            let mut lacking = Vec::new();
-            for srid in srids {
-                let has = match known.get(&srid) {
-                    Some(has) => *has,
-                    None => there.knows_srid(srid).await?,
-                };
-                known.insert(srid, has);
-                if !has {
-                    lacking.push(srid.to_string());
-                }
-            }
-            if !lacking.is_empty() {
-                found
-                    .refused
-                    .push(format!("{name} (SRID {})", lacking.join(", ")));
-            }
+            found.add(&mut there, name, srids).await?;
         }
     }
     Ok(found)

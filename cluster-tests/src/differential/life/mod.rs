@@ -2,11 +2,12 @@
 //! (`node/docs/design/testing.md`). One such run is a "life".
 //!
 //! A [`LifeCyclePlan`] lists operations on the databases, the node and the project. The judge checks two rules throughout: the destination
-//! never gets a row that the source never had, and whenever omsnode says caught up, equal or done, it is so. [`production`] adds two rules.
+//! never gets a row that the source never had, and whenever omsnode says caught up, equal or done, it is so. [`production`] adds two rules, and [`catalogs`] one.
 
 mod addresses;
 mod application;
 mod backup;
+mod catalogs;
 mod destination;
 mod fold;
 mod judge;

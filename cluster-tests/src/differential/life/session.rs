@@ -76,11 +76,14 @@ impl Session {
         }
     }
 
+    /// The tables that get rows.
     pub(super) async fn tables(&mut self) -> anyhow::Result<Vec<Table>> {
-        match self {
-            Self::Mysql(client) => Ok(catalog::tables(client, NAME).await?),
-            Self::Postgres(client) => postgres_tables(client).await,
-        }
+        let mut tables = match self {
+            Self::Mysql(client) => catalog::tables(client, NAME).await?,
+            Self::Postgres(client) => postgres_tables(client).await?,
+        };
+        tables.retain(|table| !table.name.starts_with(super::catalogs::PREFIX));
+        Ok(tables)
     }
 
     /// The rows as the session sees them.

@@ -8,6 +8,7 @@ use rand::Rng;
 use super::{
     NAME,
     judge::{check_claim, check_destination, content},
+    operation::DdlMode,
     project::{Deadline, LifeCycleRun},
     stops::NoWayOut,
 };
@@ -22,6 +23,12 @@ pub(super) fn named(name: &str) -> ProjectClient {
 
 impl LifeCycleRun<'_> {
     pub(super) async fn switch_over(&mut self, with_reverse: bool) -> anyhow::Result<()> {
+        for _ in 0..2 {
+            if self.ddl == DdlMode::Follow {
+                self.catch_up().await?;
+                self.change_constraints().await?;
+            }
+        }
         Box::pin(self.verify_equal()).await?;
         let options = if with_reverse {
             ""
@@ -30,6 +37,7 @@ impl LifeCycleRun<'_> {
         };
         Box::pin(self.run_switchover(NAME, options)).await?;
         self.check_equal("done").await?;
+        self.check_catalogs().await?;
         self.is_switched_over = true;
         self.write().await?;
         if with_reverse {
@@ -47,10 +55,15 @@ impl LifeCycleRun<'_> {
     /// Ends with the application at the source again, whose writes reach the destination. Nothing may follow.
     pub(super) async fn switch_over_and_back(&mut self) -> anyhow::Result<()> {
         Box::pin(self.switch_over(true)).await?;
+        if self.ddl == DdlMode::Follow {
+            self.change_constraints().await?;
+            self.check_reverse().await?;
+        }
         let reverse = named(REVERSE).get(&self.node).await?.id;
         Box::pin(self.run_switchover(&reverse, "")).await?;
         let production = content(&mut self.destination.database()?.client().await?).await?;
         check_claim("switched back", &production, self.source.mysql()?).await?;
+        self.check_catalogs().await?;
         self.is_switched_over = false;
         self.write().await?;
         self.is_switched_over = true;

@@ -1,0 +1,123 @@
+//! Rule 5: after a switchover, and after switching back, both catalogs have the same keys, foreign keys, defaults and collations.
+
+use std::collections::BTreeSet;
+
+use anyhow::ensure;
+use rand::seq::IndexedRandom;
+
+use super::{
+    NAME,
+    project::LifeCycleRun,
+    session::{Dialect, Session},
+};
+
+/// Begins the names of the tables that only get DDL.
+pub(super) const PREFIX: &str = "k_";
+
+const TABLES: [&str; 2] = [
+    "CREATE TABLE IF NOT EXISTS k_parent (id INT PRIMARY KEY, v VARCHAR(9))",
+    "CREATE TABLE IF NOT EXISTS k_child (id INT PRIMARY KEY, p INT, n INT DEFAULT 1, v VARCHAR(9), CONSTRAINT f FOREIGN KEY (p) REFERENCES k_parent (id) ON DELETE CASCADE)",
+];
+
+/// Clauses for `k_child`. A server refuses those of other dialects, and those that do not fit the table.
+const CLAUSES: [&str; 12] = [
+    "DROP CONSTRAINT f",
+    "ADD CONSTRAINT f FOREIGN KEY (p) REFERENCES k_parent (id) ON DELETE SET NULL",
+    "ADD CONSTRAINT g FOREIGN KEY (n) REFERENCES k_parent (id) ON UPDATE CASCADE",
+    "ADD CONSTRAINT u UNIQUE (v, id)",
+    "DROP CONSTRAINT u",
+    "ALTER COLUMN n SET DEFAULT 7",
+    "ALTER COLUMN n DROP DEFAULT",
+    "ALTER COLUMN v SET NOT NULL",
+    "ALTER COLUMN v TYPE VARCHAR(30)",
+    "MODIFY v VARCHAR(30) NOT NULL DEFAULT 'x'",
+    "ADD COLUMN b VARCHAR(9) COLLATE utf8mb4_bin",
+    "ADD COLUMN w VARCHAR(9) DEFAULT 'w'",
+];
+
+/// One line for each column, each column of a key, and each foreign key.
+async fn catalog(session: &mut Session, has_collations: bool) -> anyhow::Result<BTreeSet<String>> {
+    let mut lines = BTreeSet::new();
+    let own = session
+        .rows(&format!(
+            "SELECT {} FROM information_schema.schemata WHERE schema_name = '{NAME}'",
+            if has_collations {
+                "default_collation_name"
+            } else {
+                "'-'"
+            }
+        ))
+        .await?
+        .concat();
+    let collation = if has_collations { "collation_name" } else { "''" };
+    let keys = "information_schema.key_column_usage k JOIN information_schema.table_constraints c USING (constraint_schema, constraint_name, table_name)";
+    let references = "information_schema.key_column_usage k JOIN information_schema.referential_constraints r USING (constraint_schema, constraint_name)";
+    for query in [
+        format!(
+            "SELECT table_name, column_name, is_nullable, COALESCE(column_default, 'NULL'), {collation} FROM information_schema.columns WHERE table_schema = '{NAME}'"
+        ),
+        format!(
+            "SELECT k.table_name, c.constraint_type, k.column_name FROM {keys} WHERE k.table_schema = '{NAME}'"
+        ),
+        format!(
+            "SELECT k.table_name, k.column_name, r.delete_rule, r.update_rule FROM {references} WHERE k.table_schema = '{NAME}'"
+        ),
+    ] {
+        for row in session.rows(&query).await? {
+            // The conversion may replace the database's collation.
+            let plain = |text: &String| {
+                if own.contains(text) {
+                    "default".to_owned()
+                } else {
+                    text.split("::")
+                        .next()
+                        .unwrap_or_default()
+                        .trim_matches('\'')
+                        .replace("NO ACTION", "RESTRICT")
+                }
+            };
+            lines.insert(Vec::from_iter(row.iter().map(plain)).join(" "));
+        }
+    }
+    Ok(lines)
+}
+
+impl LifeCycleRun<'_> {
+    /// Changes keys, defaults and collations at the database that the application uses.
+    pub(super) async fn change_constraints(&mut self) -> anyhow::Result<()> {
+        let mut session = match self.is_switched_over {
+            true => Session::mysql(self.destination.database()?).await?,
+            false => self.source.session().await?,
+        };
+        let clauses: Vec<_> = (0..6).filter_map(|_| CLAUSES.choose(&mut self.timing)).collect();
+        for statement in TABLES.map(str::to_owned).into_iter().chain(
+            clauses
+                .iter()
+                .map(|clause| format!("ALTER TABLE k_child {clause}")),
+        ) {
+            if session.execute(&statement).await.is_ok() {
+                self.trace.add(format!("application> {statement};"));
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) async fn check_catalogs(&mut self) -> anyhow::Result<()> {
+        let (mut source, mut destination) = (
+            self.source.session().await?,
+            Session::mysql(self.destination.database()?).await?,
+        );
+        let has_collations = source.dialect() == Dialect::Mysql;
+        let (ours, theirs) = (
+            catalog(&mut source, has_collations).await?,
+            catalog(&mut destination, has_collations).await?,
+        );
+        ensure!(
+            ours == theirs,
+            "rule 5: only the source has {:?}, only the destination {:?}",
+            &ours - &theirs,
+            &theirs - &ours
+        );
+        Ok(())
+    }
+}

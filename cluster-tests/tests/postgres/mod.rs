@@ -7,6 +7,7 @@ mod corpus;
 mod emergency;
 mod existing_slot;
 mod follow;
+mod in_place;
 mod messages;
 mod prechecks;
 mod reverse;

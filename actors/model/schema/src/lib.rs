@@ -53,8 +53,8 @@ pub use difference::{
 };
 pub use error::SchemaError;
 pub use plan::{
-    DeferredPart, DeferredParts, MigrationPlan, ObjectError, ObjectOperation, ObjectRecord, ObjectState,
-    OperationRefused, PlanRequest, PlannedObject, RehearsalPlan, SourceObject, ValueTrial, plan,
+    DeferredPart, DeferredParts, MigrationPlan, ObjectError, ObjectRecord, ObjectState, PlanRequest,
+    PlannedObject, RehearsalPlan, SourceObject, ValueTrial, plan,
 };
 pub use statement::{
     AlterClause, AlterTable, ColumnKey, ColumnPosition, ColumnSpec, CreateTable, CreateTableLike, CreateView,

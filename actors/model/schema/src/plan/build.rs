@@ -156,7 +156,7 @@ impl PlanBuilder<'_> {
             match &object.definition {
                 Err(error) => record.not_obtained(error.clone()),
                 Ok(text) => {
-                    record.obtained(text.clone());
+                    record.source_definition.clone_from(text);
                     match DatabaseDefinition::parse(text) {
                         Err(error) => record.not_obtained(not_understood(&error)),
                         Ok(definition) => {
@@ -218,7 +218,7 @@ impl PlanBuilder<'_> {
                 return planned(record, after);
             }
             Ok(text) => {
-                record.obtained(text.clone());
+                record.source_definition.clone_from(text);
                 match TableDefinition::parse(text) {
                     Ok(definition) => definition,
                     Err(error) => {
@@ -426,7 +426,7 @@ impl PlanBuilder<'_> {
         } = pending;
         let database = key.database.clone().unwrap_or_else(|| table.database.clone());
         let parent = TableName::new(database, &key.table);
-        record.obtained(sql.clone());
+        record.source_definition.clone_from(&sql);
         record.ready(vec![sql], Vec::new());
         let mut after = vec![object_of(&table, ObjectKind::Table)];
         let is_planned = self.tables.contains_key(&parent);
@@ -525,7 +525,7 @@ impl PlanBuilder<'_> {
             match &object.definition {
                 Err(error) => record.not_obtained(error.clone()),
                 Ok(text) => {
-                    record.obtained(text.clone());
+                    record.source_definition.clone_from(text);
                     match self.view(text, from, &mut record) {
                         Err(error) => record.not_obtained(not_understood(&error)),
                         Ok(references) => {

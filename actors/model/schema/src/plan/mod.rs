@@ -13,9 +13,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use oms_core::{ObjectName, TableName, TableSchema};
 
 pub use build::plan;
-pub use record::{ObjectError, ObjectRecord, OperationRefused};
+pub use record::{ObjectError, ObjectRecord};
 pub use rehearsal::{DeferredPart, DeferredParts, RehearsalPlan};
-pub use state::{ObjectOperation, ObjectState};
+pub use state::ObjectState;
 pub use value_trial::ValueTrial;
 
 use crate::{ConvertOptions, DestinationTraits, SourceTraits, TableDefinition};
@@ -69,14 +69,4 @@ pub struct PlannedObject {
 pub struct MigrationPlan {
     /// The objects.
     pub objects: Vec<PlannedObject>,
-}
-
-impl MigrationPlan {
-    /// Objects that go with a table when it is skipped or removed: its indexes, foreign keys and checks.
-    pub fn parts_of<'a>(&'a self, table: &'a ObjectName) -> impl Iterator<Item = &'a PlannedObject> {
-        self.objects.iter().filter(move |object| {
-            let name = &object.record.name;
-            !name.part.is_empty() && name.database == table.database && name.table == table.table
-        })
-    }
 }

@@ -104,8 +104,6 @@ fn a_foreign_key_needs_its_table_and_on_oceanbase_the_same_type() {
             codes::schema::CONSTRUCT_NOT_SUPPORTED.as_str()
         );
     }
-    let of_a = &get(&plan, ObjectKind::Table, "a").record.name;
-    assert_eq!(plan.parts_of(of_a).count(), 1);
 }
 
 #[test]
@@ -162,7 +160,7 @@ fn an_existing_table_is_completed_or_named_as_different() {
         assert_eq!(object.record.state, state);
         if state == ObjectState::Failed {
             assert_eq!(code(object), codes::schema::DESTINATION_DIFFERS.as_str());
-            assert!(object.record.error.as_ref().unwrap().text.contains("s: "));
+            assert!(object.record.error.as_ref().unwrap().text.contains("`s`: "));
         }
     }
 }

@@ -155,8 +155,8 @@ async fn execute(client: &mut Client, plan: &mut MigrationPlan, traits: &Destina
         for need in &object.after {
             assert!(settled.contains(need), "{:?} comes before {need:?}", record.name);
         }
-        if record.start() {
-            for sql in record.to_execute() {
+        if record.state == oms_schema::ObjectState::Ready {
+            for sql in &record.statements {
                 run(client, sql).await;
                 count += 1;
             }

@@ -18,13 +18,9 @@ fn kind_of(kind: ObjectKind) -> v1::ObjectKind {
 
 fn state_of(state: PlanState) -> ObjectState {
     match state {
-        PlanState::Initializing | PlanState::Obtained | PlanState::Ready | PlanState::Creating => {
-            ObjectState::Ready
-        }
+        PlanState::Ready => ObjectState::Ready,
         PlanState::Completed => ObjectState::Completed,
         PlanState::CompletedWithConversion => ObjectState::Converted,
-        PlanState::Skipped => ObjectState::Skipped,
-        PlanState::Removed => ObjectState::Removed,
         PlanState::Failed => ObjectState::Failed,
         PlanState::FailedToObtain => ObjectState::NotObtained,
         PlanState::NotSupported => ObjectState::NotSupported,
@@ -65,8 +61,8 @@ pub fn api_object(planned: &PlannedObject) -> SchemaObject {
         part: r.source.part.clone(),
         state: state_of(r.state) as i32,
         source_definition: r.source_definition.clone(),
-        statements: r.to_execute().into_iter().map(str::to_owned).collect(),
-        edited: r.edited.is_some(),
+        statements: r.statements.clone(),
+        edited: false,
         notes: notes.collect(),
         error: r.error.as_ref().map(|e| ErrorInfo {
             code: e.code.clone(),

@@ -2,7 +2,6 @@
 
 mod column_rule;
 mod digest_plan;
-mod json;
 mod key_order;
 mod key_rule;
 mod normal_form;
@@ -16,7 +15,7 @@ pub(crate) use table_rule::{RowDigest, TableRule};
 
 /// Whether two values of JSON columns have the same content.
 pub fn is_same_document(a: &str, b: &str) -> bool {
-    json::canonical(a, true).is_some_and(|a| json::canonical(b, true) == Some(a))
+    oms_core::json::canonical(a, true).is_some_and(|a| oms_core::json::canonical(b, true) == Some(a))
 }
 
 #[cfg(test)]

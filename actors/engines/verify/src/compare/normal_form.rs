@@ -5,10 +5,7 @@ use std::borrow::Cow;
 use oms_charset::{Charsets, is_utf8_family};
 use oms_core::{CivilDateTime, ColumnType, RowBuilder, Value, enum_label, set_labels};
 
-use super::{
-    column_rule::{ComparisonForm, same_charset_family, text_charset},
-    json,
-};
+use super::column_rule::{ComparisonForm, same_charset_family, text_charset};
 use crate::Side;
 
 /// First byte of a form. Values that have no form keep their encoding under a tag of their side, so
@@ -64,7 +61,7 @@ pub(super) fn push(
             None => false,
         },
         ComparisonForm::Json | ComparisonForm::JsonDigits => text(ty, value, charsets)
-            .and_then(|t| json::canonical(&t, form == ComparisonForm::JsonDigits))
+            .and_then(|t| oms_core::json::canonical(&t, form == ComparisonForm::JsonDigits))
             .map(|c| put(out, &c))
             .is_some(),
         ComparisonForm::Moment => date_time(value)

@@ -5,12 +5,14 @@
 //! strings. In a [`crate::Value::Json`], such a value is therefore prefixed with [`TYPE_MARK`], and its format
 //! identifies the type. The mark is white space, so the text remains valid JSON, and no server prints it.
 
+mod canonical;
 mod long_numbers;
 mod sql;
 mod syntax;
 
 use std::borrow::Cow;
 
+pub use canonical::canonical;
 pub use long_numbers::{has_long_number, replace_long_numbers};
 pub use sql::{JsonParseContext, expression};
 use syntax::{JsonNode, JsonNumber, JsonToken, JsonTokens, NodeContent, TypedString};

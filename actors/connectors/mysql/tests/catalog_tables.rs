@@ -2,7 +2,7 @@
 
 use oms_core::{ColumnType, GeneratedKind, TableName, codes};
 use oms_mysql::{
-    catalog::{Catalog, ForeignKeyRule, ObjectType},
+    catalog::{Catalog, ObjectType},
     connection::{Endpoint, Secret, ServerInfo, Side, TlsMode, connect},
 };
 use oms_testbed::{Server, ServerKind, ServerOptions};
@@ -72,25 +72,8 @@ async fn what_every_server_has() {
         // `z` may be NULL and `y` is a part of its column only.
         assert!(["m", "k"].contains(&t.row_key().unwrap().name.as_str()), "{kind}");
 
-        let partitions = catalog
-            .partitioning(&TableName::new("d", "p"))
-            .await
-            .unwrap()
-            .unwrap();
-        assert_eq!(partitions.partitions, ["p0", "p1"], "{kind}");
-        assert!(
-            catalog
-                .partitioning(&TableName::new("d", "t"))
-                .await
-                .unwrap()
-                .is_none()
-        );
         let keys = catalog.foreign_keys("d").await.unwrap();
         assert_eq!(keys.len(), 1, "{kind} {keys:?}");
-        assert_eq!(
-            (keys[0].on_delete, keys[0].on_update),
-            (ForeignKeyRule::Changes, ForeignKeyRule::Restrict)
-        );
         assert_eq!(keys[0].referenced, TableName::new("d", "p2"));
         let objects = catalog.objects("d").await.unwrap();
         let view = objects.iter().find(|o| o.name.table == "v").unwrap();

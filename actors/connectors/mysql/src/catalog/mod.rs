@@ -12,7 +12,7 @@ mod programs;
 mod tables;
 
 pub use definitions::ViewDefinition;
-pub use objects::{Database, ForeignKey, ForeignKeyRule, Partitioning, SYSTEM_DATABASES, Trigger};
+pub use objects::{Database, ForeignKey, SYSTEM_DATABASES, Trigger};
 pub use oms_core::{CatalogObject, ObjectType};
 pub(crate) use oms_sql::quote_identifier as quoted;
 pub use outline::{OutlineIndex, TableOutline, outline};

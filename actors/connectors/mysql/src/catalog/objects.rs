@@ -1,11 +1,11 @@
-//! Lists databases and their objects: tables, views, foreign keys, triggers and partitions.
+//! Lists databases and their objects: tables, views, foreign keys and triggers.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use futures::future::BoxFuture;
 use oms_core::{CatalogObject, Failure, ObjectType, TableName};
 
-use super::{Catalog, number, optional_text, text};
+use super::{Catalog, number, text};
 
 /// A database.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -20,15 +20,6 @@ pub struct Database {
     pub system: bool,
 }
 
-/// The effect of a foreign key's ON UPDATE or ON DELETE rule on the referencing rows.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ForeignKeyRule {
-    /// RESTRICT or NO ACTION.
-    Restrict,
-    /// CASCADE, SET NULL or SET DEFAULT: the server changes rows that no log event of its own names.
-    Changes,
-}
-
 /// A foreign key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ForeignKey {
@@ -36,16 +27,8 @@ pub struct ForeignKey {
     pub name: String,
     /// The referring table.
     pub table: TableName,
-    /// The referring columns in order.
-    pub columns: Vec<String>,
     /// The table referred to.
     pub referenced: TableName,
-    /// The columns referred to, in order.
-    pub referenced_columns: Vec<String>,
-    /// On update.
-    pub on_update: ForeignKeyRule,
-    /// On delete.
-    pub on_delete: ForeignKeyRule,
 }
 
 /// A trigger.
@@ -57,19 +40,6 @@ pub struct Trigger {
     pub table: TableName,
     /// `INSERT`, `UPDATE` or `DELETE`.
     pub event: String,
-}
-
-/// How a table is partitioned.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Partitioning {
-    /// `RANGE`, `LIST COLUMNS`, `HASH`, ... in the server's words.
-    pub method: String,
-    /// The expression.
-    pub expression: String,
-    /// The method of subpartitions, if there are any.
-    pub submethod: Option<String>,
-    /// Names of the partitions in order.
-    pub partitions: Vec<String>,
 }
 
 /// Databases that belong to a server of the family.
@@ -175,50 +145,15 @@ impl Catalog<'_> {
         database: &'f str,
     ) -> BoxFuture<'f, Result<Vec<ForeignKey>, Failure>> {
         Box::pin(async move {
-            let rules = "SELECT constraint_name AS a, table_name AS b, update_rule AS c, delete_rule AS d \
-                     FROM information_schema.referential_constraints WHERE constraint_schema = ?";
-            let rule = |text: String| match text.as_str() {
-                "RESTRICT" | "NO ACTION" => ForeignKeyRule::Restrict,
-                _ => ForeignKeyRule::Changes,
+            let query = "SELECT table_name AS a, constraint_name AS b, referenced_table_schema AS c, \
+                referenced_table_name AS d, table_schema AS e FROM information_schema.key_column_usage \
+                WHERE table_schema = ? AND referenced_table_name IS NOT NULL AND ordinal_position = 1 ORDER BY a, b";
+            let key = |row| ForeignKey {
+                name: text(row, 1),
+                table: TableName::new(text(row, 4), text(row, 0)),
+                referenced: TableName::new(text(row, 2), text(row, 3)),
             };
-            let mut by_name = BTreeMap::new();
-            for row in self.rows(rules, (database,)).await? {
-                by_name.insert(
-                    (text(&row, 1), text(&row, 0)),
-                    (rule(text(&row, 2)), rule(text(&row, 3))),
-                );
-            }
-            let usage = "SELECT table_name AS a, constraint_name AS b, column_name AS c, \
-                     referenced_table_schema AS d, referenced_table_name AS e, referenced_column_name AS f, \
-                     table_schema AS g \
-                     FROM information_schema.key_column_usage \
-                     WHERE table_schema = ? AND referenced_table_name IS NOT NULL \
-                     ORDER BY table_name, constraint_name, ordinal_position";
-            let mut keys: Vec<ForeignKey> = Vec::new();
-            for row in self.rows(usage, (database,)).await? {
-                let table = TableName::new(text(&row, 6), text(&row, 0));
-                let name = text(&row, 1);
-                let same = keys.last_mut().filter(|k| k.table == table && k.name == name);
-                if let Some(key) = same {
-                    key.columns.push(text(&row, 2));
-                    key.referenced_columns.push(text(&row, 5));
-                    continue;
-                }
-                let (on_update, on_delete) = by_name
-                    .get(&(table.table.clone(), name.clone()))
-                    .copied()
-                    .unwrap_or((ForeignKeyRule::Restrict, ForeignKeyRule::Restrict));
-                keys.push(ForeignKey {
-                    name,
-                    table,
-                    columns: vec![text(&row, 2)],
-                    referenced: TableName::new(text(&row, 3), text(&row, 4)),
-                    referenced_columns: vec![text(&row, 5)],
-                    on_update,
-                    on_delete,
-                });
-            }
-            Ok(keys)
+            Ok(self.rows(query, (database,)).await?.iter().map(key).collect())
         })
     }
 
@@ -256,26 +191,6 @@ impl Catalog<'_> {
         Ok(rows.iter().map(|row| (text(row, 0), text(row, 1))).collect())
     }
 
-    /// How the table is partitioned; `None`: it is not.
-    pub async fn partitioning(&mut self, name: &TableName) -> Result<Option<Partitioning>, Failure> {
-        let query = "SELECT partition_name AS a, partition_method AS b, partition_expression AS c, \
-                     subpartition_method AS d FROM information_schema.partitions \
-                     WHERE table_schema = ? AND table_name = ? AND partition_name IS NOT NULL \
-                     ORDER BY partition_ordinal_position, subpartition_ordinal_position";
-        let rows = self.rows(query, (&name.database, &name.table)).await?;
-        let Some(first) = rows.first() else {
-            return Ok(None);
-        };
-        let mut partitions: Vec<String> = rows.iter().map(|r| text(r, 0)).collect();
-        partitions.dedup();
-        Ok(Some(Partitioning {
-            method: text(first, 1),
-            expression: text(first, 2),
-            submethod: optional_text(first, 3),
-            partitions,
-        }))
-    }
-
     /// The tables and views that a view reads: every `` `a`.`b` `` of its definition that names an
     /// existing object of the given databases. Servers print definitions fully qualified. An alias
     /// that equals a database's name may add an object that is not read; none is ever left out.
@@ -294,47 +209,16 @@ impl Catalog<'_> {
 
 /// Every pair of adjacent quoted names joined by a dot, strings and comments left out.
 fn qualified_names(statement: &str) -> BTreeSet<TableName> {
-    let mut found = BTreeSet::new();
-    let mut chars = statement.chars().peekable();
-    let mut previous: Option<String> = None;
-    let mut dotted = false;
-    while let Some(c) = chars.next() {
-        match c {
-            '`' => {
-                let mut name = String::new();
-                while let Some(c) = chars.next() {
-                    if c == '`' {
-                        if chars.peek() != Some(&'`') {
-                            break;
-                        }
-                        chars.next();
-                    }
-                    name.push(c);
-                }
-                if let Some(database) = previous.take().filter(|_| dotted) {
-                    found.insert(TableName::new(database, name.clone()));
-                }
-                previous = Some(name);
-                dotted = false;
-            }
-            '\'' | '"' => {
-                while let Some(inner) = chars.next() {
-                    match inner {
-                        '\\' => drop(chars.next()),
-                        _ if inner == c => break,
-                        _ => {}
-                    }
-                }
-                previous = None;
-            }
-            '.' if previous.is_some() => dotted = true,
-            _ => {
-                previous = None;
-                dotted = false;
-            }
-        }
-    }
-    found
+    use oms_sql::TokenKind::{Identifier, Symbol};
+    let mut lexer = oms_sql::Lexer::new(statement, oms_sql::Dialect::CLIENT);
+    let tokens: Vec<_> = std::iter::from_fn(|| Some(lexer.next_token().ok()??.kind)).collect();
+    tokens
+        .windows(3)
+        .filter_map(|window| match window {
+            [Identifier(database), Symbol('.'), Identifier(table)] => Some(TableName::new(database, table)),
+            _ => None,
+        })
+        .collect()
 }
 
 #[cfg(test)]

@@ -10,6 +10,7 @@ use oms_mysql::{
 };
 use oms_plan::items;
 use oms_proto::v1::SwitchoverItem;
+use oms_sql::{Dialect, Lexer};
 
 use super::{SwitchoverServers, inventory};
 use crate::server::{ServerSession, StatementResult};
@@ -31,23 +32,17 @@ impl AutoIncrementCounter {
     fn from_ddl(definition: &str) -> Self {
         let mut counter = Self::default();
         for line in definition.lines() {
-            let bare = without_quoted(line);
-            if let Some(options) = bare.strip_prefix(')') {
-                let options = options.replace(" = ", "=");
-                let value = |name: &str| options.split(' ').find_map(|o| o.strip_prefix(name));
-                counter.next = value("AUTO_INCREMENT=").and_then(|n| n.parse().ok()).unwrap_or(1);
-                counter.transactional = value("ENGINE=").is_none_or(|engine| engine == "InnoDB");
-                counter.cached = line.contains("AUTO_INCREMENT_MODE = 'NOORDER'");
+            let mut lexer = Lexer::new(line, Dialect::CLIENT);
+            let tokens = Vec::from_iter(std::iter::from_fn(|| lexer.next_token().ok()?));
+            if line.starts_with(')') {
+                let value = |name| Some(tokens.iter().skip_while(|token| !token.is(name)).nth(2)?.text);
+                counter.next = value("AUTO_INCREMENT").and_then(|n| n.parse().ok()).unwrap_or(1);
+                counter.transactional = value("ENGINE").is_none_or(|engine| engine == "InnoDB");
+                counter.cached = value("AUTO_INCREMENT_MODE") == Some("'NOORDER'");
                 break;
             }
-            if bare.split([' ', ',']).any(|word| word == "AUTO_INCREMENT") {
-                let name = line.trim_start();
-                let mut quotes = 0;
-                let end = name.find(|c| {
-                    quotes += usize::from(c == '`');
-                    c == ' ' && quotes % 2 == 0
-                });
-                counter.column = end.and_then(|end| name.get(..end)).map(str::to_owned);
+            if tokens.iter().any(|token| token.is("AUTO_INCREMENT")) {
+                counter.column = tokens.first().map(|name| name.text.to_owned());
             }
         }
         counter
@@ -57,22 +52,6 @@ impl AutoIncrementCounter {
         let definition = server.value(&format!("SHOW CREATE TABLE {table}"), 1).await?;
         Ok(definition.map(|text| Self::from_ddl(&text)))
     }
-}
-
-/// A line of a definition without its names and strings.
-fn without_quoted(line: &str) -> String {
-    let (mut bare, mut quote) = (String::new(), None);
-    let mut characters = line.chars();
-    while let Some(c) = characters.next() {
-        match quote {
-            Some('\'') if c == '\\' => drop(characters.next()),
-            Some(q) if c == q => quote = None,
-            Some(_) => {}
-            None if c == '`' || c == '\'' => quote = Some(c),
-            None => bare.push(c),
-        }
-    }
-    bare
 }
 
 /// Raises the destination's counters to those of the source, never lowers one, and says how many were raised.

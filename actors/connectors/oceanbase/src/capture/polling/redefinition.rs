@@ -3,6 +3,7 @@
 use mysql_async::Conn;
 use oms_core::{Failure, ScnStatement, TableName};
 use oms_schema::{AlterClause, DdlStatement, IndexKind};
+use oms_sql::{CommentSyntax, Dialect, Lexer};
 use serde::{Deserialize, Serialize};
 
 use super::operations::{self, DdlOperation};
@@ -114,51 +115,24 @@ fn clause_affects_rows(clause: &AlterClause) -> bool {
 
 /// The table of a statement that cannot be parsed: the name after the keyword TABLE.
 fn table_in(text: &str, database: &str) -> Option<TableName> {
-    let tokens = tokens(text);
-    let is = |token: &str, words: &[&str]| words.iter().any(|word| token.eq_ignore_ascii_case(word));
+    let mut lexer = Lexer::new(
+        text,
+        Dialect {
+            ansi_quotes: true,
+            comments: CommentSyntax::Skipped,
+            ..Dialect::CLIENT
+        },
+    );
+    let mut tokens = std::iter::from_fn(|| lexer.next_token().ok()?);
     // After a verb and its modifiers, not in the body of a routine.
-    let keyword = tokens.iter().take(4).position(|token| is(token, &["TABLE"]))?;
-    let rest = tokens.into_iter().skip(keyword + 1);
-    let mut rest = rest.skip_while(|token| is(token, &["IF", "NOT", "EXISTS"]));
-    let name = |token: &str| token.strip_prefix('`').unwrap_or(token).to_owned();
-    let first = name(&rest.next()?);
-    Some(match rest.next().as_deref() {
-        Some(".") => TableName::new(first, name(&rest.next()?)),
+    tokens.by_ref().take(4).find(|token| token.is("TABLE"))?;
+    let first = tokens
+        .find(|token| !["IF", "NOT", "EXISTS"].iter().any(|word| token.is(word)))?
+        .name()?;
+    Some(match tokens.next() {
+        Some(dot) if dot.is(".") => TableName::new(first, tokens.next()?.name()?),
         _ => TableName::new(database, first),
     })
-}
-
-/// The first words, signs and quoted names of a statement, without comments. A quoted name keeps a leading backquote.
-fn tokens(text: &str) -> Vec<String> {
-    const MAX_TOKENS: usize = 12;
-    let is_word = |c: char| c.is_alphanumeric() || c == '_' || c == '$';
-    let (mut found, mut chars) = (Vec::new(), text.chars().peekable());
-    while found.len() < MAX_TOKENS
-        && let Some(first) = chars.next()
-    {
-        let mut token = String::from(first);
-        if first == '/' && chars.next_if_eq(&'*').is_some() {
-            while chars.any(|c| c == '*') && chars.next_if_eq(&'/').is_none() {}
-            continue;
-        } else if first == '#' || first == '-' && chars.next_if_eq(&'-').is_some() {
-            while chars.next().is_some_and(|c| c != '\n') {}
-            continue;
-        } else if first == '`' || first == '"' {
-            token = String::from('`');
-            while let Some(c) = chars.next() {
-                if c == first && chars.next_if_eq(&first).is_none() {
-                    break;
-                }
-                token.push(c);
-            }
-        } else if is_word(first) {
-            token.extend(std::iter::from_fn(|| chars.next_if(|c| is_word(*c))));
-        } else if first.is_whitespace() {
-            continue;
-        }
-        found.push(token);
-    }
-    found
 }
 
 #[cfg(test)]

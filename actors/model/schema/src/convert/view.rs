@@ -5,7 +5,7 @@ use oms_core::{ObjectKind, ObjectName};
 use super::{
     ConvertOptions, ConvertedObject, DestinationStatement, expression, loss::Loss, report::ConversionReport,
 };
-use crate::{DestinationTraits, SchemaError, TableName, ViewCheck, ViewDefinition, syntax};
+use crate::{DestinationTraits, SchemaError, TableName, ViewDefinition};
 
 /// Converts a view of a source database. All tables in it are named in full.
 ///
@@ -35,42 +35,30 @@ pub(crate) fn convert_view_as(
         Some(adapted) => body = adapted,
         None => report.refuse_construct("the query holds a text in a character set the destination lacks"),
     }
-    let mut sql = verb.to_owned();
-    if let Some(algorithm) = definition.algorithm.as_deref().filter(|a| *a != "UNDEFINED") {
-        if destination.supports.view_attributes {
-            sql.push_str(&format!(" ALGORITHM={algorithm}"));
-        } else {
-            report.dropped("view", "algorithm", algorithm);
-        }
+    let mut view = ViewDefinition {
+        body,
+        ..definition.clone()
+    };
+    let lacks_attributes = !destination.supports.view_attributes;
+    if let Some(algorithm) = view
+        .algorithm
+        .take_if(|algorithm| lacks_attributes && algorithm != "UNDEFINED")
+    {
+        report.dropped("view", "algorithm", &algorithm);
     }
     if let Some(definer) = &definition.definer {
         report.changed("view", "definer", definer, "the account that migrates");
     }
-    if definition.invoker {
-        if destination.supports.view_attributes {
-            // With a definer's rights, anyone who may read the view would read with the migrating account's.
-            sql.push_str(" SQL SECURITY INVOKER");
-        } else {
-            report.loses(
-                Loss::ViewSecurity,
-                "view",
-                "whose rights it reads with",
-                "INVOKER",
-                "DEFINER",
-            );
-        }
+    if lacks_attributes && std::mem::take(&mut view.invoker) {
+        report.loses(
+            Loss::ViewSecurity,
+            "view",
+            "whose rights it reads with",
+            "INVOKER",
+            "DEFINER",
+        );
     }
-    sql.push_str(&format!(" VIEW {name}"));
-    if !definition.columns.is_empty() {
-        let list: Vec<_> = definition.columns.iter().map(|c| syntax::identifier(c)).collect();
-        sql.push_str(&format!(" ({})", list.join(",")));
-    }
-    sql.push_str(&format!(" AS {body}"));
-    match definition.check {
-        Some(ViewCheck::Cascaded) => sql.push_str(" WITH CASCADED CHECK OPTION"),
-        Some(ViewCheck::Local) => sql.push_str(" WITH LOCAL CHECK OPTION"),
-        None => {}
-    }
+    let sql = view.to_sql(verb, &name, None);
     let object = ObjectName {
         kind: ObjectKind::View,
         database: name.database,

@@ -69,6 +69,36 @@ impl NameMapping {
 }
 
 impl ViewDefinition {
+    /// The statement that begins with `verb` and defines it under this name, for the quoted `definer`.
+    pub fn to_sql(&self, verb: &str, name: impl std::fmt::Display, definer: Option<String>) -> String {
+        let mut sql = verb.to_owned();
+        if let Some(algorithm) = self.algorithm.as_deref().filter(|a| *a != "UNDEFINED") {
+            sql.push_str(&format!(" ALGORITHM={algorithm}"));
+        }
+        if let Some(definer) = definer {
+            sql.push_str(&format!(" DEFINER={definer}"));
+        }
+        if self.invoker {
+            sql.push_str(" SQL SECURITY INVOKER");
+        }
+        sql.push_str(&format!(" VIEW {name}"));
+        if !self.columns.is_empty() {
+            let columns: Vec<String> = self
+                .columns
+                .iter()
+                .map(|c| crate::syntax::identifier(c))
+                .collect();
+            sql.push_str(&format!(" ({})", columns.join(",")));
+        }
+        sql.push_str(&format!(" AS {}", self.body));
+        sql.push_str(match self.check {
+            Some(ViewCheck::Cascaded) => " WITH CASCADED CHECK OPTION",
+            Some(ViewCheck::Local) => " WITH LOCAL CHECK OPTION",
+            None => "",
+        });
+        sql
+    }
+
     /// Whether both have the same query, but for what servers print in different ways. False does not prove that they differ.
     pub fn has_query_of(&self, other: &Self) -> bool {
         self.check == other.check && crate::comparable(&self.body) == crate::comparable(&other.body)

@@ -7,7 +7,7 @@ use super::{
     ForeignKeySpec, TableElement, TableOption,
 };
 use crate::{
-    Flavor, PeriodDefinition, ViewCheck,
+    Flavor, PeriodDefinition,
     definition::{check_clause, column_words, index_clause, partitioning_clause, references_clause},
     syntax::{identifier, text},
 };
@@ -265,34 +265,23 @@ impl fmt::Display for CreateView {
         let view = &self.definition;
         let verb = if self.alter { "ALTER" } else { "CREATE" };
         let replace = if self.or_replace { " OR REPLACE" } else { "" };
-        write!(f, "{verb}{replace}")?;
-        if let Some(algorithm) = &view.algorithm {
-            write!(f, " ALGORITHM={algorithm}")?;
-        }
-        if let Some(definer) = &view.definer {
-            match definer.rsplit_once('@') {
-                Some((user, host)) => write!(f, " DEFINER={}@{}", identifier(user), identifier(host))?,
-                None => write!(f, " DEFINER={}", identifier(definer))?,
-            }
-        }
-        if view.invoker {
-            f.write_str(" SQL SECURITY INVOKER")?;
-        }
-        write!(
-            f,
-            " VIEW {}{}",
-            if_not_exists_clause(self.if_not_exists),
-            self.name
-        )?;
-        if !view.columns.is_empty() {
-            let columns: Vec<_> = view.columns.iter().map(|c| identifier(c)).collect();
-            write!(f, " ({})", columns.join(","))?;
-        }
-        write!(f, " AS {}", view.body)?;
-        match view.check {
-            Some(ViewCheck::Cascaded) => f.write_str(" WITH CASCADED CHECK OPTION"),
-            Some(ViewCheck::Local) => f.write_str(" WITH LOCAL CHECK OPTION"),
-            None => Ok(()),
-        }
+        let definer = view
+            .definer
+            .as_ref()
+            .map(|definer| match definer.rsplit_once('@') {
+                Some((user, host)) => format!("{}@{}", identifier(user), identifier(host)),
+                None => identifier(definer),
+            });
+        // The definition omits the default, which a statement may name.
+        let algorithm = if view.algorithm.as_deref() == Some("UNDEFINED") {
+            " ALGORITHM=UNDEFINED"
+        } else {
+            ""
+        };
+        f.write_str(&view.to_sql(
+            &format!("{verb}{replace}{algorithm}"),
+            format!("{}{}", if_not_exists_clause(self.if_not_exists), self.name),
+            definer,
+        ))
     }
 }

@@ -2,35 +2,13 @@
 
 use oms_core::{Failure, TableName};
 use oms_mysql::precheck::account_name;
-use oms_schema::{ViewCheck, ViewDefinition};
-use oms_sql::quote_identifier;
+use oms_schema::ViewDefinition;
 
 use crate::server::{ServerSession, StatementResult};
 
 /// CREATE OR REPLACE VIEW. Without a definer, the view gets the account that executes it.
 pub(super) fn create_or_replace(name: &TableName, view: &ViewDefinition, definer: Option<&str>) -> String {
-    let mut sql = "CREATE OR REPLACE".to_owned();
-    if let Some(algorithm) = view.algorithm.as_deref().filter(|a| *a != "UNDEFINED") {
-        sql.push_str(&format!(" ALGORITHM={algorithm}"));
-    }
-    if let Some(definer) = definer {
-        sql.push_str(&format!(" DEFINER={}", account_name(definer)));
-    }
-    if view.invoker {
-        sql.push_str(" SQL SECURITY INVOKER");
-    }
-    sql.push_str(&format!(" VIEW {name}"));
-    if !view.columns.is_empty() {
-        let columns: Vec<String> = view.columns.iter().map(|c| quote_identifier(c)).collect();
-        sql.push_str(&format!(" ({})", columns.join(",")));
-    }
-    sql.push_str(&format!(" AS {}", view.body));
-    sql.push_str(match view.check {
-        Some(ViewCheck::Cascaded) => " WITH CASCADED CHECK OPTION",
-        Some(ViewCheck::Local) => " WITH LOCAL CHECK OPTION",
-        None => "",
-    });
-    sql
+    view.to_sql("CREATE OR REPLACE", name, definer.map(account_name))
 }
 
 /// Replaces a view with one of this definer. `Err`: why the view is as before, or has the session's account as its definer.

@@ -75,7 +75,8 @@ impl Route for HbaseRoute {
         Arc::new(FamilyCheck {
             tables: self
                 .destination
-                .schema_check(Arc::new(HbaseSchemaSource(cluster.clone())), &project),
+                .schema(HbaseSchemaSource(cluster.clone()))
+                .check(&project),
             families: mappings(&project)
                 .into_iter()
                 .map(|mapping| mapping.source)

@@ -129,7 +129,8 @@ pub(crate) async fn plan(
     selection: &[SelectedObject],
 ) -> Result<SchemaPlan, Failure> {
     let (mut plan, existing_tables) = destination
-        .plan(&HbaseSchemaSource(cluster.clone()), spec, selection)
+        .schema(HbaseSchemaSource(cluster.clone()))
+        .migration_plan(spec, selection)
         .await?;
     let (families, options) = (
         cluster.all_families().await?,

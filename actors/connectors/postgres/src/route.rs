@@ -5,7 +5,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use oms_connector::{DriftAction, DriftReport, Route, SchemaCheck, SchemaPlan, ServerObjects};
 use oms_core::{Failure, PrecheckItem, PrecheckPlan};
-use oms_mysql_control::MysqlFamilyDestination;
+use oms_mysql_control::{MysqlFamilyDestination, RouteSchema};
 use oms_plan::SwitchoverScope;
 use oms_proto::{
     meta::{ProjectRecord, SelectedObject},
@@ -26,6 +26,12 @@ pub(crate) struct ToMysqlFamily {
     pub(crate) destination: MysqlFamilyDestination,
 }
 
+impl ToMysqlFamily {
+    fn schema(&self) -> RouteSchema {
+        self.destination.schema(self.source.clone())
+    }
+}
+
 #[async_trait]
 impl Route for ToMysqlFamily {
     async fn precheck(&self, plan: &PrecheckPlan, _: bool) -> Vec<PrecheckItem> {
@@ -44,11 +50,7 @@ impl Route for ToMysqlFamily {
         spec: &ProjectSpec,
         selection: &[SelectedObject],
     ) -> Result<SchemaPlan, Failure> {
-        let (plan, existing_tables) = self.destination.plan(&self.source, spec, selection).await?;
-        Ok(SchemaPlan {
-            objects: plan.objects.iter().map(schema::api_object).collect(),
-            existing_tables,
-        })
+        self.schema().plan(spec, selection).await
     }
 
     async fn rehearse_schema(
@@ -56,12 +58,7 @@ impl Route for ToMysqlFamily {
         spec: &ProjectSpec,
         selection: &[SelectedObject],
     ) -> Result<(SchemaPlan, Option<PrecheckItem>), Failure> {
-        let (plan, existing_tables, item) = self.destination.rehearse(&self.source, spec, selection).await?;
-        let plan = SchemaPlan {
-            objects: plan.objects.iter().map(schema::api_object).collect(),
-            existing_tables,
-        };
-        Ok((plan, item))
+        self.schema().rehearse(spec, selection).await
     }
 
     async fn triggers(&self, selection: &[SelectedObject]) -> Result<Vec<SchemaObject>, Failure> {
@@ -69,8 +66,7 @@ impl Route for ToMysqlFamily {
     }
 
     fn schema_check(&self, project: &ProjectRecord) -> Arc<dyn SchemaCheck> {
-        self.destination
-            .schema_check(Arc::new(self.source.clone()), project)
+        self.schema().check(project)
     }
 
     async fn schema_drift(
@@ -78,11 +74,7 @@ impl Route for ToMysqlFamily {
         scope: &SwitchoverScope,
         action: DriftAction,
     ) -> Result<DriftReport, Failure> {
-        Box::pin(
-            self.destination
-                .schema_drift(Arc::new(self.source.clone()), scope, action),
-        )
-        .await
+        self.schema().drift(scope, action).await
     }
 
     fn server_objects(&self, scope: SwitchoverScope) -> Box<dyn ServerObjects> {

@@ -8,7 +8,7 @@ use oms_connector::{
 };
 use oms_core::{Failure, PrecheckItem, PrecheckPlan};
 use oms_mysql::connection::Endpoint;
-use oms_mysql_control::{MysqlFamilyDestination, api_object};
+use oms_mysql_control::{MysqlFamilyDestination, RouteSchema};
 use oms_plan::SwitchoverScope;
 use oms_proto::{
     meta::{ProjectRecord, SelectedObject},
@@ -25,6 +25,12 @@ pub(crate) struct TidbRoute {
     pub(crate) destination: MysqlFamilyDestination,
 }
 
+impl TidbRoute {
+    fn schema(&self) -> RouteSchema {
+        self.destination.schema(TidbSchemaSource(self.source.clone()))
+    }
+}
+
 #[async_trait]
 impl Route for TidbRoute {
     async fn precheck(&self, plan: &PrecheckPlan, reverse: bool) -> Vec<PrecheckItem> {
@@ -37,12 +43,7 @@ impl Route for TidbRoute {
         spec: &ProjectSpec,
         selection: &[SelectedObject],
     ) -> Result<SchemaPlan, Failure> {
-        let definitions = TidbSchemaSource(self.source.clone());
-        let (plan, existing_tables) = self.destination.plan(&definitions, spec, selection).await?;
-        Ok(SchemaPlan {
-            objects: plan.objects.iter().map(api_object).collect(),
-            existing_tables,
-        })
+        self.schema().plan(spec, selection).await
     }
 
     async fn rehearse_schema(
@@ -50,13 +51,7 @@ impl Route for TidbRoute {
         spec: &ProjectSpec,
         selection: &[SelectedObject],
     ) -> Result<(SchemaPlan, Option<PrecheckItem>), Failure> {
-        let definitions = TidbSchemaSource(self.source.clone());
-        let (plan, existing_tables, item) = self.destination.rehearse(&definitions, spec, selection).await?;
-        let plan = SchemaPlan {
-            objects: plan.objects.iter().map(api_object).collect(),
-            existing_tables,
-        };
-        Ok((plan, item))
+        self.schema().rehearse(spec, selection).await
     }
 
     async fn triggers(&self, _: &[SelectedObject]) -> Result<Vec<SchemaObject>, Failure> {
@@ -69,8 +64,7 @@ impl Route for TidbRoute {
     }
 
     fn schema_check(&self, project: &ProjectRecord) -> Arc<dyn SchemaCheck> {
-        self.destination
-            .schema_check(Arc::new(TidbSchemaSource(self.source.clone())), project)
+        self.schema().check(project)
     }
 
     async fn schema_drift(
@@ -78,8 +72,7 @@ impl Route for TidbRoute {
         scope: &SwitchoverScope,
         action: DriftAction,
     ) -> Result<DriftReport, Failure> {
-        let source = Arc::new(TidbSchemaSource(self.source.clone()));
-        self.destination.schema_drift(source, scope, action).await
+        self.schema().drift(scope, action).await
     }
 
     fn server_objects(&self, scope: SwitchoverScope) -> Box<dyn ServerObjects> {

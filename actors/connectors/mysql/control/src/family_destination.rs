@@ -7,35 +7,29 @@ use std::{
 
 use async_trait::async_trait;
 use futures::future::BoxFuture;
-use oms_connector::{DataSource, DriftAction, DriftReport, SchemaCheck};
-use oms_core::{Failure, ObjectName, PrecheckItem, PrecheckPlan, TableName, TableSchema};
+use oms_connector::{DataSource, DriftReport};
+use oms_core::{Failure, PrecheckItem, PrecheckPlan, TableName, TableSchema};
 use oms_mysql::{
     connection::{Endpoint, Side},
     precheck::run_destination,
 };
-use oms_plan::{SwitchoverScope, options::schema::convert_options};
+use oms_plan::SwitchoverScope;
 use oms_proto::{
-    meta::{ProjectRecord, SelectedObject},
-    v1::{ProjectSpec, SwitchoverItem},
+    meta::SelectedObject,
+    v1::{SchemaObject, SwitchoverItem},
 };
 use oms_schema::{
-    ConversionNote, ConvertOptions, DestinationTraits, Flavor, MigrationPlan, PlanRequest, SourceObject,
-    SourceTraits, plan,
+    ConversionNote, ConvertOptions, DestinationTraits, Flavor, PlannedObject, SourceObject, SourceTraits,
 };
 
 use crate::{
+    RouteSchema,
     database::MysqlFamilyDatabase,
-    rehearsal::rehearse,
     schema,
-    schema_check::{CheckedSource, ProjectSchemaCheck},
+    schema_check::SchemaSource,
     schema_drift,
-    server::ServerSession,
     switchover::{conversion_triggers, counters},
-    traits::{RefusalHandling, destination_traits_with},
 };
-
-/// The result of [`MysqlFamilyDestination::plan`], and the precheck item of the rehearsal.
-type RehearsedPlan = (MigrationPlan, BTreeSet<TableName>, Option<PrecheckItem>);
 
 /// A source outside the MySQL family that translates its schema to MySQL DDL.
 #[async_trait]
@@ -53,6 +47,11 @@ pub trait ForeignSource: Send + Sync {
     /// have a default and no declared length. The default is for sources whose types say how long their values are meant to be.
     async fn longest_values(&self, _tables: &[TableName]) -> Result<BTreeMap<TableName, u64>, Failure> {
         Ok(BTreeMap::new())
+    }
+
+    /// Returns a planned object as the API shows it.
+    fn api_object(&self, planned: &PlannedObject) -> SchemaObject {
+        schema::api_object(planned)
     }
 
     /// Returns the kinds of generated columns whose values the source's changes carry.
@@ -143,110 +142,6 @@ impl MysqlFamilyDestination {
         Box::pin(async move { counters::raise_to(&self.0, scope.is_read_back, wanted, left).await })
     }
 
-    /// Plans the schema migration, and lists the tables that exist already.
-    ///
-    /// # Errors
-    /// Those of both connections.
-    pub fn plan<'f>(
-        &'f self,
-        source: &'f dyn ForeignSource,
-        spec: &'f ProjectSpec,
-        selection: &'f [SelectedObject],
-    ) -> BoxFuture<'f, Result<(MigrationPlan, BTreeSet<TableName>), Failure>> {
-        Box::pin(
-            async move { Box::pin(self.plan_with(source, spec, selection, RefusalHandling::Applied)).await },
-        )
-    }
-
-    /// As [`oms_connector::Route::rehearse_schema`].
-    ///
-    /// # Errors
-    /// Those of [`Self::plan`].
-    pub fn rehearse<'f>(
-        &'f self,
-        source: &'f dyn ForeignSource,
-        spec: &'f ProjectSpec,
-        selection: &'f [SelectedObject],
-    ) -> BoxFuture<'f, Result<RehearsedPlan, Failure>> {
-        Box::pin(async move {
-            let (mut plan, mut existing) =
-                Box::pin(self.plan_with(source, spec, selection, RefusalHandling::Ignored)).await?;
-            let outcome = rehearse(&self.0, &spec.name, &plan).await;
-            if outcome.outdates_plan {
-                (plan, existing) = self.plan(source, spec, selection).await?;
-            }
-            Ok((plan, existing, outcome.item))
-        })
-    }
-
-    async fn plan_with(
-        &self,
-        source: &dyn ForeignSource,
-        spec: &ProjectSpec,
-        selection: &[SelectedObject],
-        refusals: RefusalHandling,
-    ) -> Result<(MigrationPlan, BTreeSet<TableName>), Failure> {
-        let mut server = ServerSession::open(&self.0, Side::Destination).await?;
-        let destination = destination_traits_with(&mut server.conn, &server.info, refusals).await?;
-        let mut options = convert_options(spec, selection);
-        options.renames.lower_case = destination.lower_case_names;
-        options.has_own_case_rules = options.keeps_behaviour && source.has_own_case_rules();
-        let omit_views = spec.schema.as_ref().is_some_and(|s| s.omit_views);
-        let wanted: Vec<SelectedObject> = selection
-            .iter()
-            .filter(|o| !(o.view && omit_views))
-            .cloned()
-            .collect();
-        let (mut objects, mut translated) = (Vec::new(), BTreeMap::<ObjectName, _>::new());
-        for (object, notes) in source.definitions(&wanted, &destination, &options).await? {
-            translated.insert(object.name.clone(), notes);
-            objects.push(object);
-        }
-        let (existing_tables, existing_objects) =
-            schema::existing(&mut server.catalog(), selection, &options.renames).await?;
-        // Merged tables must get one definition.
-        if options.native_defaults && destination.lacks_large_defaults() && !spec.merge_tables {
-            let tables = selection
-                .iter()
-                .filter(|o| !o.view)
-                .filter_map(|o| o.source.as_ref())
-                .map(oms_plan::table_name);
-            let new: Vec<TableName> = tables
-                .filter(|name| !existing_tables.contains_key(&options.renames.table(name)))
-                .collect();
-            options.longest_values = source.longest_values(&new).await?;
-        }
-        let mut plan = plan(PlanRequest {
-            objects,
-            source: &translated_traits(source),
-            destination: &destination,
-            options: &options,
-            existing_tables: &existing_tables,
-            existing_objects: &existing_objects,
-        });
-        for object in &mut plan.objects {
-            let notes = translated.remove(&object.record.source).unwrap_or_default();
-            object.record.notes.splice(0..0, notes);
-        }
-        Ok((plan, existing_tables.into_keys().collect()))
-    }
-
-    /// Implements [`oms_connector::Route::schema_drift`] for a route to this server.
-    ///
-    /// # Errors
-    /// Those of that method.
-    pub fn schema_drift<'f>(
-        &'f self,
-        source: Arc<dyn ForeignSource>,
-        scope: &'f SwitchoverScope,
-        action: DriftAction,
-    ) -> BoxFuture<'f, Result<DriftReport, Failure>> {
-        Box::pin(async move {
-            let source = CheckedSource::Foreign(source);
-            Box::pin(schema_drift::compare(&source, &self.0, scope, action)).await
-        })
-    }
-
     /// Implements [`oms_connector::Route::schema_drift`] for a route from this server on which no definition is translated: an
     /// item for each view that was created, changed or dropped here since the switchover.
     ///
@@ -281,16 +176,11 @@ impl MysqlFamilyDestination {
         Box::pin(async move { Box::pin(conversion_triggers::drop_all(&self.0, scope)).await })
     }
 
-    /// Compares the tables of a project with what the source's definitions convert to.
-    pub fn schema_check(
-        &self,
-        source: Arc<dyn ForeignSource>,
-        project: &ProjectRecord,
-    ) -> Arc<dyn SchemaCheck> {
-        Arc::new(ProjectSchemaCheck::new(
-            CheckedSource::Foreign(source),
-            &self.0,
-            project,
-        ))
+    /// The schema operations of a route from `source` to this server.
+    pub fn schema(&self, source: impl ForeignSource + 'static) -> RouteSchema {
+        RouteSchema {
+            source: SchemaSource::Foreign(Arc::new(source)),
+            destination: self.0.clone(),
+        }
     }
 }

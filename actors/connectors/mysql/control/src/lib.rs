@@ -30,4 +30,4 @@ pub use family_destination::{ForeignSource, MysqlFamilyDestination};
 pub use grants::grants;
 pub use member::{MysqlFamilyMember, is_system_database, user_databases};
 pub use mysql::{MARIADB, MYSQL, MysqlConnector};
-pub use schema::api_object;
+pub use schema::{RouteSchema, api_object};

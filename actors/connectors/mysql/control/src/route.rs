@@ -14,11 +14,7 @@ use oms_proto::{
 };
 
 use crate::{
-    database::MysqlFamilyDatabase,
-    precheck,
-    schema::{self, SchemaPlanning},
-    schema_check::{CheckedSource, ProjectSchemaCheck},
-    schema_drift,
+    RouteSchema, database::MysqlFamilyDatabase, precheck, schema, schema_check::SchemaSource,
     switchover::SwitchoverServers,
 };
 
@@ -29,12 +25,10 @@ pub(crate) struct MysqlFamilyRoute {
 }
 
 impl MysqlFamilyRoute {
-    fn planning(&self, spec: &ProjectSpec, selection: &[SelectedObject]) -> SchemaPlanning {
-        SchemaPlanning {
-            source: self.source.endpoint.clone(),
+    fn schema(&self) -> RouteSchema {
+        RouteSchema {
+            source: SchemaSource::Family(self.source.endpoint.clone()),
             destination: self.destination.endpoint.clone(),
-            spec: spec.clone(),
-            selection: selection.to_vec(),
         }
     }
 }
@@ -50,12 +44,7 @@ impl Route for MysqlFamilyRoute {
         spec: &ProjectSpec,
         selection: &[SelectedObject],
     ) -> Result<SchemaPlan, Failure> {
-        let planning = self.planning(spec, selection);
-        let (plan, existing_tables) = planning.plan().await?;
-        Ok(SchemaPlan {
-            objects: plan.objects.iter().map(schema::api_object).collect(),
-            existing_tables,
-        })
+        self.schema().plan(spec, selection).await
     }
 
     async fn rehearse_schema(
@@ -63,13 +52,7 @@ impl Route for MysqlFamilyRoute {
         spec: &ProjectSpec,
         selection: &[SelectedObject],
     ) -> Result<(SchemaPlan, Option<PrecheckItem>), Failure> {
-        let planning = self.planning(spec, selection);
-        let (plan, existing_tables, item) = planning.rehearse().await?;
-        let plan = SchemaPlan {
-            objects: plan.objects.iter().map(schema::api_object).collect(),
-            existing_tables,
-        };
-        Ok((plan, item))
+        self.schema().rehearse(spec, selection).await
     }
 
     async fn triggers(&self, selection: &[SelectedObject]) -> Result<Vec<SchemaObject>, Failure> {
@@ -81,11 +64,7 @@ impl Route for MysqlFamilyRoute {
     }
 
     fn schema_check(&self, project: &ProjectRecord) -> Arc<dyn SchemaCheck> {
-        Arc::new(ProjectSchemaCheck::new(
-            CheckedSource::Family(self.source.endpoint.clone()),
-            &self.destination.endpoint,
-            project,
-        ))
+        self.schema().check(project)
     }
 
     async fn schema_drift(
@@ -93,14 +72,7 @@ impl Route for MysqlFamilyRoute {
         scope: &SwitchoverScope,
         action: DriftAction,
     ) -> Result<DriftReport, Failure> {
-        let source = CheckedSource::Family(self.source.endpoint.clone());
-        Box::pin(schema_drift::compare(
-            &source,
-            &self.destination.endpoint,
-            scope,
-            action,
-        ))
-        .await
+        self.schema().drift(scope, action).await
     }
 
     fn server_objects(&self, scope: SwitchoverScope) -> Box<dyn ServerObjects> {

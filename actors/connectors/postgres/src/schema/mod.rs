@@ -21,14 +21,13 @@ use async_trait::async_trait;
 use oms_core::{Failure, ObjectKind, ObjectName, ObjectType, TableName, codes};
 use oms_mysql_control::ForeignSource;
 use oms_plan::table_name;
-use oms_proto::meta::SelectedObject;
-use oms_schema::{ConversionNote, ConvertOptions, DestinationTraits, Flavor, ObjectError, SourceObject};
+use oms_proto::{meta::SelectedObject, v1::SchemaObject};
+use oms_schema::{
+    ConversionNote, ConvertOptions, DestinationTraits, Flavor, ObjectError, PlannedObject, SourceObject,
+};
 
 use self::column_types::ColumnTypes;
-pub(crate) use self::{
-    column::in_older_rows,
-    listed::{api_object, triggers},
-};
+pub(crate) use self::{column::in_older_rows, listed::triggers};
 use crate::{
     catalog::{self, Constraint, Relation, Table},
     database::PostgresDatabase,
@@ -66,6 +65,10 @@ fn object(kind: ObjectKind, name: &TableName, definition: Result<String, ObjectE
 
 #[async_trait]
 impl ForeignSource for PostgresDatabase {
+    fn api_object(&self, planned: &PlannedObject) -> SchemaObject {
+        listed::api_object(planned)
+    }
+
     async fn definitions(
         &self,
         selection: &[SelectedObject],

@@ -2,13 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use oms_core::{Failure, ObjectKind, ObjectName, PrecheckItem, TableName, TableSchema};
+use oms_core::{Failure, ObjectKind, ObjectName, TableName, TableSchema};
 use oms_mysql::{
     catalog::Catalog,
-    connection::{Endpoint, ServerInfo, Side, connect, failure},
+    connection::{Endpoint, Side, failure},
     precheck::Grants,
 };
-use oms_plan::options::schema::convert_options;
+use oms_plan::{options::schema::convert_options, table_name};
 use oms_proto::{meta::SelectedObject, v1::ProjectSpec};
 use oms_schema::{MigrationPlan, NameMapping, ObjectError, PlanRequest, SourceObject, plan};
 
@@ -17,115 +17,136 @@ use super::{
     sequences,
 };
 use crate::{
-    rehearsal::rehearse,
     routines::RoutineTarget,
-    traits::{RefusalHandling, destination_traits_with, source_traits},
+    schema_check::{OpenSource, SchemaSource},
+    server::ServerSession,
+    traits::{RefusalHandling, destination_traits_with},
 };
 
-/// Plans the objects of a spec. Reads both sides, and changes no object of the user.
-pub(crate) struct SchemaPlanning {
-    pub(crate) source: Endpoint,
-    pub(crate) destination: Endpoint,
-    pub(crate) spec: ProjectSpec,
-    pub(crate) selection: Vec<SelectedObject>,
-}
-
-impl SchemaPlanning {
-    /// Reads both sides and plans. Also gives the tables that the destination has.
-    pub(crate) async fn plan(&self) -> Result<(MigrationPlan, BTreeSet<TableName>), Failure> {
-        Box::pin(self.plan_with(RefusalHandling::Applied)).await
-    }
-
-    /// As [`oms_connector::Route::rehearse_schema`].
-    pub(crate) async fn rehearse(
-        &self,
-    ) -> Result<(MigrationPlan, BTreeSet<TableName>, Option<PrecheckItem>), Failure> {
-        let (mut plan, mut existing) = Box::pin(self.plan_with(RefusalHandling::Ignored)).await?;
-        let outcome = rehearse(&self.destination, &self.spec.name, &plan).await;
-        if outcome.outdates_plan {
-            (plan, existing) = self.plan().await?;
+/// Plans the objects of a spec. Reads both sides, and changes no object of the user. Also gives the tables that the destination has.
+pub(crate) async fn plan_schema(
+    source: &SchemaSource,
+    destination: &Endpoint,
+    spec: &ProjectSpec,
+    selection: &[SelectedObject],
+    refusals: RefusalHandling,
+) -> Result<(MigrationPlan, BTreeSet<TableName>), Failure> {
+    let mut source = source.open().await?;
+    let mut destination = ServerSession::open(destination, Side::Destination).await?;
+    let traits = destination_traits_with(&mut destination.conn, &destination.info, refusals).await?;
+    let mut options = convert_options(spec, selection);
+    options.renames.lower_case = traits.lower_case_names;
+    let omit_views = spec.schema.as_ref().is_some_and(|s| s.omit_views);
+    let wanted: Vec<SelectedObject> = selection
+        .iter()
+        .filter(|o| !(o.view && omit_views))
+        .cloned()
+        .collect();
+    let (existing_tables, existing_objects) =
+        existing(&mut destination.catalog(), selection, &options.renames).await?;
+    let (mut objects, mut translated) = (Vec::new(), BTreeMap::new());
+    match &mut source {
+        OpenSource::Family(server) => {
+            objects = definitions(&mut server.catalog(), selection, omit_views).await?
         }
-        Ok((plan, existing, outcome.item))
-    }
-
-    async fn plan_with(
-        &self,
-        refusals: RefusalHandling,
-    ) -> Result<(MigrationPlan, BTreeSet<TableName>), Failure> {
-        let mut source = connect(&self.source, Side::Source).await?;
-        let mut destination = connect(&self.destination, Side::Destination).await?;
-        let info = ServerInfo::probe(&mut source, Side::Source).await?;
-        let to_info = ServerInfo::probe(&mut destination, Side::Destination).await?;
-        let from = source_traits(&mut source, &info).await?;
-        let to = destination_traits_with(&mut destination, &to_info, refusals).await?;
-        let mut options = convert_options(&self.spec, &self.selection);
-        options.renames.lower_case = to.lower_case_names;
-
-        let mut catalog = Catalog::new(&mut source, info.flavor, Side::Source);
-        let mut objects = Vec::new();
-        let mut databases = BTreeSet::new();
-        let omit_views = self.spec.schema.as_ref().is_some_and(|s| s.omit_views);
-        for selected in &self.selection {
-            let Some(name) = &selected.source else { continue };
-            let table = TableName::new(&name.database, &name.table);
-            if databases.insert(name.database.clone()) {
-                let definition = catalog.create_database(&name.database).await;
-                objects.push(source_object(
-                    ObjectKind::Database,
-                    &TableName::new(&name.database, ""),
-                    definition,
-                )?);
+        OpenSource::Foreign(source) => {
+            options.has_own_case_rules = options.keeps_behaviour && source.has_own_case_rules();
+            for (object, notes) in source.definitions(&wanted, &traits, &options).await? {
+                translated.insert(object.name.clone(), notes);
+                objects.push(object);
             }
-            if selected.view {
-                if !omit_views {
-                    let definition = catalog.create_view(&table).await.map(|v| v.statement);
-                    objects.push(source_object(ObjectKind::View, &table, definition)?);
-                }
-            } else {
-                let definition = catalog.create_table(&table).await;
-                objects.push(source_object(ObjectKind::Table, &table, definition)?);
+            // Merged tables must get one definition.
+            if options.native_defaults && traits.lacks_large_defaults() && !spec.merge_tables {
+                let tables = selection
+                    .iter()
+                    .filter(|o| !o.view)
+                    .filter_map(|o| o.source.as_ref())
+                    .map(table_name);
+                let new: Vec<TableName> = tables
+                    .filter(|name| !existing_tables.contains_key(&options.renames.table(name)))
+                    .collect();
+                options.longest_values = source.longest_values(&new).await?;
             }
         }
-        let mut catalog = Catalog::new(&mut destination, to_info.flavor, Side::Destination);
-        let (existing_tables, existing_objects) =
-            existing(&mut catalog, &self.selection, &options.renames).await?;
-        let request = PlanRequest {
-            objects,
-            source: &from,
-            destination: &to,
-            options: &options,
-            existing_tables: &existing_tables,
-            existing_objects: &existing_objects,
-        };
-        let mut plan = plan(request);
-        let mut catalog = Catalog::new(&mut source, info.flavor, Side::Source);
+    }
+    let databases: BTreeSet<String> = objects
+        .iter()
+        .map(|object| object.name.database.clone())
+        .collect();
+    let source_traits = source.traits().await?;
+    let mut plan = plan(PlanRequest {
+        objects,
+        source: &source_traits,
+        destination: &traits,
+        options: &options,
+        existing_tables: &existing_tables,
+        existing_objects: &existing_objects,
+    });
+    for object in &mut plan.objects {
+        let notes = translated.remove(&object.record.source).unwrap_or_default();
+        object.record.notes.splice(0..0, notes);
+    }
+    if let OpenSource::Family(source) = &mut source {
         Box::pin(sequences::add_to(
             &mut plan,
-            &mut catalog,
+            &mut source.catalog(),
             &databases,
             &options.renames,
         ))
         .await?;
         if functions::are_called(&plan) {
-            let grants = Grants::query(&mut destination).await;
-            let collations = ServerInfo::collations(&mut destination, Side::Destination).await?;
+            let grants = Grants::query(&mut destination.conn).await;
+            let collations = destination.collations().await?;
+            let (from, to) = (source.info.clone(), destination.info.clone());
             let routines = FunctionPlanner {
                 grants: grants
                     .map_err(|e| failure(e, Side::Destination))?
-                    .with_implicit(&to_info),
-                source: &mut Catalog::new(&mut source, info.flavor, Side::Source),
-                destination: &mut Catalog::new(&mut destination, to_info.flavor, Side::Destination),
-                target: RoutineTarget::new(&options.renames, &info, &to_info, collations),
+                    .with_implicit(&to),
+                source: &mut source.catalog(),
+                destination: &mut destination.catalog(),
+                target: RoutineTarget::new(&options.renames, &from, &to, collations),
                 databases,
-                restore: to.settings().map(str::to_owned).into(),
+                restore: traits.settings().map(str::to_owned).into(),
             };
             Box::pin(routines.add_to(&mut plan)).await?;
         }
-        for statement in to.session_statements() {
-            tracing::debug!(statement, "session of schema migration");
-        }
-        Ok((plan, existing_tables.into_keys().collect()))
     }
+    Ok((plan, existing_tables.into_keys().collect()))
+}
+
+/// What a MySQL-family source prints for the selected objects and their databases.
+async fn definitions(
+    catalog: &mut Catalog<'_>,
+    selection: &[SelectedObject],
+    omit_views: bool,
+) -> Result<Vec<SourceObject>, Failure> {
+    let (mut objects, mut databases) = (Vec::new(), BTreeSet::new());
+    for selected in selection {
+        let Some(name) = selected.source.as_ref().map(table_name) else {
+            continue;
+        };
+        if databases.insert(name.database.clone()) {
+            objects.push(source_object(
+                ObjectKind::Database,
+                &TableName::new(&name.database, ""),
+                catalog.create_database(&name.database).await,
+            )?);
+        }
+        if !selected.view {
+            objects.push(source_object(
+                ObjectKind::Table,
+                &name,
+                catalog.create_table(&name).await,
+            )?);
+        } else if !omit_views {
+            objects.push(source_object(
+                ObjectKind::View,
+                &name,
+                catalog.create_view(&name).await.map(|view| view.statement),
+            )?);
+        }
+    }
+    Ok(objects)
 }
 
 /// A definition that cannot be read belongs to its object; a connection that breaks ends the run.
@@ -149,7 +170,7 @@ fn source_object(
 }
 
 /// Reads which of the objects that the plan may need exist at the destination.
-pub(crate) async fn existing(
+async fn existing(
     catalog: &mut Catalog<'_>,
     selection: &[SelectedObject],
     renames: &NameMapping,

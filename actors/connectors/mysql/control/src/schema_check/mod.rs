@@ -24,11 +24,11 @@ use oms_schema::TableDefinition;
 
 use self::baseline::recorded_definition;
 use crate::server::ServerSession;
-pub(crate) use source::{CheckedSource, OpenSource};
+pub(crate) use source::{OpenSource, SchemaSource};
 
 /// The schema check of one project.
 pub(crate) struct ProjectSchemaCheck {
-    source: CheckedSource,
+    source: SchemaSource,
     destination: Endpoint,
     spec: v1::ProjectSpec,
     /// The tables whose definitions of now are converted, as schema migration would.
@@ -46,7 +46,7 @@ pub(crate) struct ProjectSchemaCheck {
 }
 
 impl ProjectSchemaCheck {
-    pub(crate) fn new(source: CheckedSource, destination: &Endpoint, project: &ProjectRecord) -> Self {
+    pub(crate) fn new(source: SchemaSource, destination: &Endpoint, project: &ProjectRecord) -> Self {
         let present = || project.selection.iter().filter(|o| !o.gone);
         let decided = project
             .objects

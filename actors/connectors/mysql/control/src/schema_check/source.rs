@@ -9,23 +9,26 @@ use oms_schema::{MigrationPlan, SourceTraits};
 
 use super::tables_of;
 use crate::{
-    ForeignSource, MysqlFamilyDestination, family_destination::translated_traits, schema::SchemaPlanning,
-    server::ServerSession, traits::source_traits,
+    ForeignSource,
+    family_destination::translated_traits,
+    schema::plan_schema,
+    server::ServerSession,
+    traits::{RefusalHandling, source_traits},
 };
 
 /// Where the source's definitions come from.
-pub(crate) enum CheckedSource {
+pub(crate) enum SchemaSource {
     Family(Endpoint),
     Foreign(Arc<dyn ForeignSource>),
 }
 
-/// A [`CheckedSource`] during one comparison.
+/// A [`SchemaSource`] during one comparison.
 pub(crate) enum OpenSource<'a> {
     Family(Box<ServerSession>),
     Foreign(&'a dyn ForeignSource),
 }
 
-impl CheckedSource {
+impl SchemaSource {
     /// Converts the present definitions. Also gives the tables that the destination has.
     pub(crate) async fn plan(
         &self,
@@ -33,21 +36,14 @@ impl CheckedSource {
         spec: &ProjectSpec,
         selection: &[SelectedObject],
     ) -> Result<(MigrationPlan, BTreeSet<TableName>), Failure> {
-        match self {
-            Self::Family(source) => {
-                let planning = SchemaPlanning {
-                    source: source.clone(),
-                    destination: destination.clone(),
-                    spec: spec.clone(),
-                    selection: selection.to_vec(),
-                };
-                Box::pin(planning.plan()).await
-            }
-            Self::Foreign(source) => {
-                let destination = MysqlFamilyDestination(destination.clone());
-                destination.plan(&**source, spec, selection).await
-            }
-        }
+        Box::pin(plan_schema(
+            self,
+            destination,
+            spec,
+            selection,
+            RefusalHandling::Applied,
+        ))
+        .await
     }
 
     pub(crate) async fn open(&self) -> Result<OpenSource<'_>, Failure> {

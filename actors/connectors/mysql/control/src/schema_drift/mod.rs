@@ -23,7 +23,7 @@ use oms_proto::{
 use oms_schema::DestinationTraits;
 
 use crate::{
-    schema_check::{CheckedSource, OpenSource},
+    schema_check::{OpenSource, SchemaSource},
     server::{ServerSession, StatementResult},
     switchover::definers::Definers,
     traits::destination_traits,
@@ -97,7 +97,7 @@ fn baselines(scope: &SwitchoverScope) -> BTreeMap<TableName, SchemaBaseline> {
 
 /// See [`oms_connector::Route::schema_drift`].
 pub(crate) async fn compare(
-    source: &CheckedSource,
+    source: &SchemaSource,
     destination: &Endpoint,
     scope: &SwitchoverScope,
     action: DriftAction,
@@ -109,7 +109,7 @@ pub(crate) async fn compare(
 
 async fn compare_into(
     found: &mut DriftFindings,
-    (source, endpoint): (&CheckedSource, &Endpoint),
+    (source, endpoint): (&SchemaSource, &Endpoint),
     scope: &SwitchoverScope,
     action: DriftAction,
 ) -> Result<(), Failure> {
@@ -135,8 +135,8 @@ async fn compare_into(
             || record.public.as_ref().is_some_and(|p| !p.reverse_of.is_empty()),
         replays_ddl: spec_of(record).replicates_ddl()
             && match source {
-                CheckedSource::Family(_) => true,
-                CheckedSource::Foreign(source) => source.logs_ddl(),
+                SchemaSource::Family(_) => true,
+                SchemaSource::Foreign(source) => source.logs_ddl(),
             },
         recorded,
         baselines: baselines(scope),

@@ -1,17 +1,9 @@
 //! Formats dates and times.
 
-use oms_core::{CivilDate, CivilDateTime, Duration};
+pub(crate) use oms_core::time_text::{FractionStyle, date, date_time, time};
+use oms_core::{CivilDate, CivilDateTime};
 
 use crate::number;
-
-/// How a fraction of a second is written.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum FractionStyle {
-    /// Without zeros at its end, and not at all if it is zero.
-    Trimmed,
-    /// With exactly so many digits, 0 to 6; no point for none.
-    Digits(u8),
-}
 
 /// Appends a number with at least so many digits.
 pub(crate) fn padded(value: u64, digits: u32, out: &mut Vec<u8>) {
@@ -26,64 +18,6 @@ pub(crate) fn padded(value: u64, digits: u32, out: &mut Vec<u8>) {
     number::unsigned(value, out);
 }
 
-fn fraction(micros: u32, form: FractionStyle, out: &mut Vec<u8>) {
-    let (mut value, mut digits) = (u64::from(micros), 6u8);
-    match form {
-        FractionStyle::Digits(wanted) => {
-            for _ in wanted.min(6)..6 {
-                value /= 10;
-                digits -= 1;
-            }
-        }
-        FractionStyle::Trimmed => {
-            while digits > 0 && value % 10 == 0 {
-                value /= 10;
-                digits -= 1;
-            }
-        }
-    }
-    if digits > 0 {
-        out.push(b'.');
-        padded(value, u32::from(digits), out);
-    }
-}
-
-/// `YYYY-MM-DD`: zero and partial dates as they are.
-pub(crate) fn date(date: CivilDate, out: &mut Vec<u8>) {
-    padded(u64::from(date.year), 4, out);
-    out.push(b'-');
-    padded(u64::from(date.month), 2, out);
-    out.push(b'-');
-    padded(u64::from(date.day), 2, out);
-}
-
-/// A date, something between, a time of day.
-pub(crate) fn date_time(at: CivilDateTime, between: u8, form: FractionStyle, out: &mut Vec<u8>) {
-    date(at.date, out);
-    out.push(between);
-    padded(u64::from(at.hour), 2, out);
-    out.push(b':');
-    padded(u64::from(at.minute), 2, out);
-    out.push(b':');
-    padded(u64::from(at.second), 2, out);
-    fraction(at.micros, form, out);
-}
-
-/// `HH:mm:ss` with as many digits of hours as there are, and a sign if it is negative.
-pub(crate) fn time(span: Duration, form: FractionStyle, out: &mut Vec<u8>) {
-    if span.0 < 0 {
-        out.push(b'-');
-    }
-    let micros = span.0.unsigned_abs();
-    let seconds = micros / 1_000_000;
-    padded(seconds / 3_600, 2, out);
-    out.push(b':');
-    padded(seconds / 60 % 60, 2, out);
-    out.push(b':');
-    padded(seconds % 60, 2, out);
-    fraction((micros % 1_000_000) as u32, form, out);
-}
-
 /// `<seconds>[.f]` since 1970 of an instant in microseconds.
 pub(crate) fn unix_seconds(micros: i64, out: &mut Vec<u8>) {
     if micros < 0 {
@@ -91,7 +25,7 @@ pub(crate) fn unix_seconds(micros: i64, out: &mut Vec<u8>) {
     }
     let micros = micros.unsigned_abs();
     number::unsigned(micros / 1_000_000, out);
-    fraction((micros % 1_000_000) as u32, FractionStyle::Trimmed, out);
+    oms_core::time_text::fraction((micros % 1_000_000) as u32, FractionStyle::Trimmed, out);
 }
 
 /// Days from 1970-01-01 to a date; `None` where the calendar does not have it.
@@ -130,7 +64,7 @@ mod tests {
 
     #[test]
     fn spans_and_instants() {
-        let t = |micros, form| text(|o| time(Duration(micros), form, o));
+        let t = |micros, form| text(|o| time(oms_core::Duration(micros), form, o));
         assert_eq!(t(37_230_250_000, FractionStyle::Trimmed), "10:20:30.25");
         assert_eq!(t(-3_020_399_000_001, FractionStyle::Trimmed), "-838:59:59.000001");
         assert_eq!(t(1_000_000, FractionStyle::Digits(3)), "00:00:01.000");

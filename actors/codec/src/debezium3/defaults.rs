@@ -1,6 +1,6 @@
 //! Converts the default of a MySQL column to a value of the column's type.
 
-use oms_core::{CivilDate, CivilDateTime, ColumnDefault, ColumnType, Duration, Value};
+use oms_core::{ColumnDefault, ColumnType, Value, time_text};
 
 use super::{mysql::MysqlForm, spelling::as_in_ddl, times::write_instant};
 use crate::{TablePlan, connect::ValueWriter, table_plan::ColumnPlan, temporal::FractionStyle};
@@ -56,14 +56,14 @@ pub(crate) fn write_default(
             year @ 70..=99 => year + 1_900,
             year => year,
         }),
-        ColumnType::Date => Value::Date(date_time(number)?.date),
-        ColumnType::DateTime { .. } => Value::DateTime(date_time(number)?),
-        ColumnType::Timestamp { .. } => match date_time(number)?.to_epoch_micros() {
+        ColumnType::Date => Value::Date(time_text::parse_date_time(number)?.date),
+        ColumnType::DateTime { .. } => Value::DateTime(time_text::parse_date_time(number)?),
+        ColumnType::Timestamp { .. } => match time_text::parse_date_time(number)?.to_epoch_micros() {
             None | Some(0) if column.column.nullable => return None,
             None | Some(0) => return write_instant(0, FractionStyle::Trimmed, writer),
             Some(micros) => Value::Timestamp(micros),
         },
-        ColumnType::Time { .. } => Value::Time(time(number)?),
+        ColumnType::Time { .. } => Value::Time(time_text::parse_time(number.rsplit(' ').next()?)?),
         ColumnType::Binary { .. } | ColumnType::VarBinary { .. } | ColumnType::Blob { .. } => {
             bytes = padded(text.as_bytes(), ty);
             Value::Bytes(&bytes)
@@ -116,47 +116,4 @@ fn rescaled(number: &str, scale: usize) -> Option<String> {
         "{sign}{:0>1}{point}{fraction}",
         whole.trim_start_matches('0')
     ))
-}
-
-/// Splits off the fraction of a second, in microseconds.
-fn split_micros(text: &str) -> Option<(&str, u32)> {
-    let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
-    Some((whole, format!("{fraction:0<6}").get(..6)?.parse().ok()?))
-}
-
-fn date_time(text: &str) -> Option<CivilDateTime> {
-    if text == "0" {
-        return Some(CivilDateTime::default());
-    }
-    let (whole, micros) = split_micros(text)?;
-    let mut parts = whole.split(|c: char| !c.is_ascii_digit());
-    let year = parts.next()?.parse().ok()?;
-    let mut next = || parts.next().map_or(Some(0), |part| part.parse::<u8>().ok());
-    Some(CivilDateTime {
-        date: CivilDate {
-            year,
-            month: next()?,
-            day: next()?,
-        },
-        hour: next()?,
-        minute: next()?,
-        second: next()?,
-        micros,
-    })
-}
-
-fn time(text: &str) -> Option<Duration> {
-    let clock = text.rsplit(' ').next()?;
-    let (whole, micros) = split_micros(clock.trim_start_matches('-'))?;
-    let parts = whole
-        .split(':')
-        .map(|part| part.parse::<u32>().ok().map(i64::from));
-    let seconds = match *parts.collect::<Option<Vec<_>>>()?.as_slice() {
-        [packed] => packed / 10_000 * 3_600 + packed / 100 % 100 * 60 + packed % 100,
-        [hours, minutes] => hours * 3_600 + minutes * 60,
-        [hours, minutes, seconds] => hours * 3_600 + minutes * 60 + seconds,
-        _ => return None,
-    };
-    let micros = seconds.checked_mul(1_000_000)?.checked_add(micros.into())?;
-    Some(Duration(if clock.starts_with('-') { -micros } else { micros }))
 }

@@ -131,18 +131,10 @@ pub(crate) fn row_condition(condition: &RowCondition) -> String {
                 RowOperator::Greater => ">",
                 RowOperator::GreaterOrEqual => ">=",
             };
-            let day = |d: oms_core::CivilDate| format!("{:04}-{:02}-{:02}", d.year, d.month, d.day);
             let value = match *value {
                 ConditionValue::Integer(number) => number.to_string(),
-                ConditionValue::Date(date) => format!("DATE '{}'", day(date)),
-                ConditionValue::DateTime(at) => format!(
-                    "TIMESTAMP '{} {:02}:{:02}:{:02}.{:06}'",
-                    day(at.date),
-                    at.hour,
-                    at.minute,
-                    at.second,
-                    at.micros
-                ),
+                ConditionValue::Date(date) => format!("DATE '{date}'"),
+                ConditionValue::DateTime(at) => format!("TIMESTAMP '{at:.6}'"),
             };
             format!("{} {operator} {value}", sql::identifier(column))
         }

@@ -1,7 +1,7 @@
 //! Values as SQL literals, exact for every type.
 
 use oms_charset::{Charsets, is_utf8_family};
-use oms_core::{CivilDate, CivilDateTime, ColumnType, Value, enum_label, json, set_labels};
+use oms_core::{CivilDateTime, ColumnType, Value, enum_label, json, set_labels};
 
 /// The literal of a value of a column of type `from`, for a column of type `to` (or for people,
 /// with both the same).
@@ -30,20 +30,14 @@ pub(super) fn literal(
         Value::Float(v) => real(f64::from(v))?,
         Value::Double(v) => real(v)?,
         Value::Decimal(v) => v.to_owned(),
-        Value::Date(v) => format!("'{}'", date(v)),
-        Value::DateTime(v) => date_time(v),
+        Value::Date(v) => format!("'{v}'"),
+        Value::DateTime(v) => format!("'{v}'"),
         Value::Timestamp(0) => "'0000-00-00 00:00:00'".into(),
-        Value::Timestamp(v) => date_time(CivilDateTime::from_epoch_micros(v).ok_or("a time out of range")?),
-        Value::Time(v) => {
-            let micros = v.0.unsigned_abs();
-            let seconds = micros / 1_000_000;
-            let sign = if v.0 < 0 { "-" } else { "" };
-            let (hours, minutes, seconds) = (seconds / 3_600, seconds / 60 % 60, seconds % 60);
-            format!(
-                "'{sign}{hours:02}:{minutes:02}:{seconds:02}{}'",
-                fraction(micros % 1_000_000)
-            )
-        }
+        Value::Timestamp(v) => format!(
+            "'{}'",
+            CivilDateTime::from_epoch_micros(v).ok_or("a time out of range")?
+        ),
+        Value::Time(v) => format!("'{v}'"),
         Value::Text(bytes) => match text(from, bytes, charsets) {
             Some(text) => quoted(&text),
             None => {
@@ -77,29 +71,6 @@ fn real(value: f64) -> Result<String, &'static str> {
         return Err("NaN and infinities have no literal");
     }
     Ok(format!("{value:e}"))
-}
-
-fn date(v: CivilDate) -> String {
-    format!("{:04}-{:02}-{:02}", v.year, v.month, v.day)
-}
-
-fn date_time(v: CivilDateTime) -> String {
-    let micros = fraction(u64::from(v.micros));
-    format!(
-        "'{} {:02}:{:02}:{:02}{micros}'",
-        date(v.date),
-        v.hour,
-        v.minute,
-        v.second
-    )
-}
-
-fn fraction(micros: u64) -> String {
-    if micros == 0 {
-        String::new()
-    } else {
-        format!(".{micros:06}")
-    }
 }
 
 /// `'…'`, or hexadecimal when a server's SQL mode or a terminal could change it.

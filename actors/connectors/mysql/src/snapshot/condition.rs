@@ -40,18 +40,8 @@ pub fn sql_condition(condition: &RowCondition) -> String {
 fn constant(value: &ConditionValue) -> String {
     match value {
         ConditionValue::Integer(n) => n.to_string(),
-        ConditionValue::Date(d) => format!("DATE'{:04}-{:02}-{:02}'", d.year, d.month, d.day),
-        ConditionValue::DateTime(t) => {
-            let fraction = if t.micros == 0 {
-                String::new()
-            } else {
-                format!(".{:06}", t.micros)
-            };
-            format!(
-                "TIMESTAMP'{:04}-{:02}-{:02} {:02}:{:02}:{:02}{fraction}'",
-                t.date.year, t.date.month, t.date.day, t.hour, t.minute, t.second
-            )
-        }
+        ConditionValue::Date(date) => format!("DATE'{date}'"),
+        ConditionValue::DateTime(at) => format!("TIMESTAMP'{at}'"),
     }
 }
 

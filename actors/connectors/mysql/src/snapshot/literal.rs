@@ -49,21 +49,16 @@ pub(super) fn push(sql: &mut String, column: &Column, value: Value<'_>) -> Resul
         (_, Value::Bit(n)) => write!(sql, "b'{n:b}'"),
         // As text: a number below 100 would be taken for a year of two digits.
         (_, Value::Year(n)) => write!(sql, "_utf8mb4'{n:04}'"),
-        (_, Value::Date(d)) => write!(sql, "_utf8mb4'{:04}-{:02}-{:02}'", d.year, d.month, d.day),
-        (_, Value::DateTime(t)) => date_time(sql, t),
+        (_, Value::Date(d)) => write!(sql, "_utf8mb4'{d}'"),
+        (_, Value::DateTime(t)) => write!(sql, "_utf8mb4'{t:.6}'"),
         (_, Value::Timestamp(0)) => write!(sql, "_utf8mb4'0000-00-00 00:00:00'"),
         // The session's zone is +00:00.
-        (_, Value::Timestamp(n)) => date_time(sql, CivilDateTime::from_epoch_micros(n).ok_or_else(unusable)?),
-        (_, Value::Time(d)) => {
-            let (sign, n) = (if d.0 < 0 { "-" } else { "" }, d.0.unsigned_abs());
-            let (seconds, micros) = (n / 1_000_000, n % 1_000_000);
-            let (hours, minutes) = (seconds / 3_600, seconds / 60 % 60);
-            write!(
-                sql,
-                "_utf8mb4'{sign}{hours:02}:{minutes:02}:{:02}.{micros:06}'",
-                seconds % 60
-            )
-        }
+        (_, Value::Timestamp(n)) => write!(
+            sql,
+            "_utf8mb4'{:.6}'",
+            CivilDateTime::from_epoch_micros(n).ok_or_else(unusable)?
+        ),
+        (_, Value::Time(d)) => write!(sql, "_utf8mb4'{d:.6}'"),
         (ColumnType::Uuid | ColumnType::Inet4 | ColumnType::Inet6, Value::Text(bytes)) => {
             let text = std::str::from_utf8(bytes).map_err(|_| unusable())?;
             let plain = text
@@ -85,13 +80,4 @@ pub(super) fn push(sql: &mut String, column: &Column, value: Value<'_>) -> Resul
         (_, Value::Null | Value::Absent) => return Err(unusable()),
     };
     Ok(())
-}
-
-fn date_time(sql: &mut String, t: CivilDateTime) -> std::fmt::Result {
-    let (date, fraction) = (t.date, t.micros);
-    write!(
-        sql,
-        "_utf8mb4'{:04}-{:02}-{:02} {:02}:{:02}:{:02}.{fraction:06}'",
-        date.year, date.month, date.day, t.hour, t.minute, t.second
-    )
 }

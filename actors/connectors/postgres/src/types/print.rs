@@ -36,17 +36,7 @@ pub(crate) fn to_text(kind: &TypeKind, value: Value<'_>) -> Result<Option<String
         (Value::Timestamp(micros), _) => {
             date_time(CivilDateTime::from_epoch_micros(micros).ok_or(NO_DATE)?)? + "+00"
         }
-        (Value::Time(span), _) => {
-            let (sign, micros) = (if span.0 < 0 { "-" } else { "" }, span.0.unsigned_abs());
-            let seconds = micros / 1_000_000;
-            format!(
-                "{sign}{:02}:{:02}:{:02}.{:06}",
-                seconds / 3_600,
-                seconds / 60 % 60,
-                seconds % 60,
-                micros % 1_000_000
-            )
-        }
+        (Value::Time(span), _) => format!("{span:.6}"),
         (Value::Json(document), TypeKind::Array(_)) => {
             array::from_json(document).ok_or("the document is no JSON array")?
         }
@@ -95,18 +85,11 @@ fn money(digits: &str) -> Option<String> {
 
 fn date(day: CivilDate) -> Result<String, &'static str> {
     match day.year > 0 && day.exists() {
-        true => Ok(format!("{:04}-{:02}-{:02}", day.year, day.month, day.day)),
+        true => Ok(day.to_string()),
         false => Err(NO_DATE),
     }
 }
 
 fn date_time(at: CivilDateTime) -> Result<String, &'static str> {
-    Ok(format!(
-        "{} {:02}:{:02}:{:02}.{:06}",
-        date(at.date)?,
-        at.hour,
-        at.minute,
-        at.second,
-        at.micros
-    ))
+    date(at.date).map(|_| format!("{at:.6}"))
 }

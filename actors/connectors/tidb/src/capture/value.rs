@@ -166,11 +166,7 @@ fn time(text: &str) -> Option<Duration> {
 
 /// The text from which [`push`] gives this value again.
 pub(crate) fn text(value: Value<'_>) -> Option<Vec<u8>> {
-    let date = |d: CivilDate| format!("{:04}-{:02}-{:02}", d.year, d.month, d.day);
-    let date_time = |t: CivilDateTime| {
-        let (day, micros) = (date(t.date), t.micros);
-        format!("{day} {:02}:{:02}:{:02}.{micros:06}", t.hour, t.minute, t.second)
-    };
+    let date_time = |at: CivilDateTime| format!("{at:.6}");
     let text = match value {
         Value::Null | Value::Absent => return None,
         Value::Text(bytes) | Value::Bytes(bytes) | Value::Geometry(bytes) => return Some(bytes.to_vec()),
@@ -180,16 +176,11 @@ pub(crate) fn text(value: Value<'_>) -> Option<Vec<u8>> {
         Value::Year(n) | Value::Enum(n) => n.to_string(),
         Value::Float(n) => format!("{n:e}"),
         Value::Double(n) => format!("{n:e}"),
-        Value::Date(day) => date(day),
+        Value::Date(day) => day.to_string(),
         Value::DateTime(at) => date_time(at),
         Value::Timestamp(0) => date_time(CivilDateTime::default()),
         Value::Timestamp(micros) => date_time(CivilDateTime::from_epoch_micros(micros).unwrap_or_default()),
-        Value::Time(Duration(span)) => {
-            let (sign, micros) = (if span < 0 { "-" } else { "" }, span.unsigned_abs());
-            let (seconds, micros) = (micros / 1_000_000, micros % 1_000_000);
-            let (hours, minutes) = (seconds / 3_600, seconds / 60 % 60);
-            format!("{sign}{hours:02}:{minutes:02}:{:02}.{micros:06}", seconds % 60)
-        }
+        Value::Time(span) => format!("{span:.6}"),
     };
     Some(text.into_bytes())
 }

@@ -7,4 +7,5 @@ pub(crate) mod members;
 pub(crate) mod row;
 pub(crate) mod row_writer;
 pub(crate) mod temporal;
+pub mod time_text;
 pub(crate) mod value;

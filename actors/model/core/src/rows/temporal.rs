@@ -77,16 +77,6 @@ impl CivilDateTime {
     }
 }
 
-/// Appends `.ffffff` with `digits` digits (0 to 6) of a fraction in microseconds.
-pub fn format_fraction(out: &mut String, micros: u32, digits: u8) {
-    if digits == 0 {
-        return;
-    }
-    let text = format!("{micros:06}");
-    out.push('.');
-    out.push_str(text.get(..usize::from(digits.min(6))).unwrap_or(&text));
-}
-
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;

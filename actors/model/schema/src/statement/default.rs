@@ -1,10 +1,10 @@
 //! Normalizes a literal default to the value that the source stores. Servers differ in this, so the destination is
 //! given the source's stored value.
 
+use oms_core::Duration;
+
 use super::{StatementContext, instant, time_text};
 use crate::{ColumnDefinition, DataType, DefaultValue, Flavor};
-
-const SECOND_MICROS: i64 = 1_000_000;
 
 impl StatementContext {
     /// Rewrites the default that the statement gives a column as the source stores it: in UTC, and with no more digits of a second
@@ -41,24 +41,8 @@ impl StatementContext {
 
     /// `-12:34:56.789` with so many digits.
     fn duration(&self, text: &str, digits: u8) -> Option<String> {
-        let (sign, text) = text.strip_prefix('-').map_or(("", text), |rest| ("-", rest));
-        let (whole, fraction) = text.split_once('.')?;
-        let parts: Vec<u16> = whole
-            .split(':')
-            .map(|part| part.parse().ok())
-            .collect::<Option<_>>()?;
-        let [hours, minutes, seconds] = <[u16; 3]>::try_from(parts).ok()?.map(i64::from);
-        let fraction: u32 = format!("{fraction:0<6}").get(..6)?.parse().ok()?;
-        let micros = ((hours * 60 + minutes) * 60 + seconds) * SECOND_MICROS + i64::from(fraction);
-        let micros = self.with_digits(micros, digits);
-        let seconds = micros / SECOND_MICROS;
-        let mut text = format!(
-            "{sign}{:02}:{:02}:{:02}",
-            seconds / 3600,
-            seconds / 60 % 60,
-            seconds % 60
-        );
-        oms_core::format_fraction(&mut text, u32::try_from(micros % SECOND_MICROS).ok()?, digits);
-        Some(text)
+        let Duration(span) = oms_core::time_text::parse_time(text)?;
+        let stored = Duration(span.signum() * self.with_digits(span.abs(), digits));
+        Some(format!("{stored:.0$}", usize::from(digits)))
     }
 }

@@ -1,6 +1,6 @@
 //! Time literals in a statement that are interpreted in its session's time zone.
 
-use oms_core::{CivilDate, CivilDateTime, format_fraction};
+use oms_core::CivilDateTime;
 
 use super::{AlterClause, ColumnSpec, DdlStatement, StatementContext, TableElement};
 use crate::{ColumnDefinition, DataType, DefaultValue, PartitionDefinition, PartitionValues, syntax};
@@ -84,35 +84,12 @@ pub(crate) fn written_time(default: &DefaultValue) -> Option<&str> {
 /// An instant in microseconds since the epoch as a time in UTC, with so many digits of a second's fraction.
 pub(crate) fn time_text(micros: i64, digits: u8) -> Option<String> {
     let time = CivilDateTime::from_epoch_micros(micros)?;
-    let mut text = format!(
-        "{:04}-{:02}-{:02} {:02}:{:02}:{:02}",
-        time.date.year, time.date.month, time.date.day, time.hour, time.minute, time.second
-    );
-    format_fraction(&mut text, time.micros, digits);
-    Some(text)
+    Some(format!("{time:.0$}", usize::from(digits)))
 }
 
 /// Microseconds since the epoch of `2001-02-03`, `2001-02-03 04:05:06.789` or `20010203040506` in UTC.
 pub(crate) fn instant(text: &str) -> Option<i64> {
-    let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
-    let mut parts: Vec<&str> = whole.split(|c: char| !c.is_ascii_digit()).collect();
-    if parts.len() == 1 {
-        let places = [0..4, 4..6, 6..8, 8..10, 10..12, 12..14];
-        parts = places.into_iter().filter_map(|at| whole.get(at)).collect();
-    }
-    let part = |at: usize| parts.get(at).map_or(Some(0), |part| part.parse::<u8>().ok());
-    CivilDateTime {
-        date: CivilDate {
-            year: parts.first()?.parse().ok()?,
-            month: part(1)?,
-            day: part(2)?,
-        },
-        hour: part(3)?,
-        minute: part(4)?,
-        second: part(5)?,
-        micros: format!("{fraction:0<6}").get(..6)?.parse().ok()?,
-    }
-    .to_epoch_micros()
+    oms_core::time_text::parse_date_time(text)?.to_epoch_micros()
 }
 
 impl StatementContext {

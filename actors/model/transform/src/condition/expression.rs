@@ -372,9 +372,9 @@ pub(super) fn convert(
                 ScalarValue::Text(text) => text,
                 ScalarValue::Integer(n) => Cow::Owned(n.to_string()),
                 ScalarValue::Decimal(n) => n,
-                ScalarValue::Date(date) => Cow::Owned(temporal::show_date(date)),
-                ScalarValue::DateTime(at) => Cow::Owned(temporal::show_date_time(at, digits)),
-                ScalarValue::Time(all) => Cow::Owned(temporal::show_time(Duration(all), digits)),
+                ScalarValue::Date(date) => Cow::Owned(date.to_string()),
+                ScalarValue::DateTime(at) => Cow::Owned(temporal::show(at, digits)),
+                ScalarValue::Time(all) => Cow::Owned(temporal::show(Duration(all), digits)),
                 other => return Ok(other),
             };
             ScalarValue::Text(match most {

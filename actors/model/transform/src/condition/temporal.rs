@@ -1,6 +1,6 @@
 //! Conversions between strings and date and time values.
 
-use oms_core::{CivilDate, CivilDateTime, Duration, format_fraction};
+use oms_core::{CivilDate, CivilDateTime};
 
 /// Minutes east of Greenwich of a TIMESTAMP literal without a zone: as in OMS.
 pub(super) const DEFAULT_ZONE_MINUTES: i64 = 8 * 60;
@@ -118,42 +118,12 @@ pub(super) fn instant(text: &str) -> Option<i64> {
     utc.checked_sub(minutes * 60_000_000)
 }
 
-/// The text of a date.
-pub(super) fn show_date(date: CivilDate) -> String {
-    format!("{:04}-{:02}-{:02}", date.year, date.month, date.day)
-}
-
-/// Digits of a fraction that is shown in full, or not at all if it is zero.
-fn digits_of(micros: u32, digits: Option<u8>) -> u8 {
-    digits.unwrap_or(if micros == 0 { 0 } else { 6 })
-}
-
-/// The text of a date and time. Without `digits` the fraction is shown if there is one.
-pub(super) fn show_date_time(value: CivilDateTime, digits: Option<u8>) -> String {
-    let mut text = format!(
-        "{} {:02}:{:02}:{:02}",
-        show_date(value.date),
-        value.hour,
-        value.minute,
-        value.second
-    );
-    format_fraction(&mut text, value.micros, digits_of(value.micros, digits));
-    text
-}
-
-/// The text of a TIME.
-pub(super) fn show_time(Duration(all): Duration, digits: Option<u8>) -> String {
-    let sign = if all < 0 { "-" } else { "" };
-    let all = all.unsigned_abs();
-    let (seconds, micros) = (all / 1_000_000, (all % 1_000_000) as u32);
-    let mut text = format!(
-        "{sign}{:02}:{:02}:{:02}",
-        seconds / 3_600,
-        seconds / 60 % 60,
-        seconds % 60
-    );
-    format_fraction(&mut text, micros, digits_of(micros, digits));
-    text
+/// The text of a time. Without `digits` the fraction is shown if there is one.
+pub(super) fn show(value: impl std::fmt::Display, digits: Option<u8>) -> String {
+    match digits.map(usize::from) {
+        Some(digits) => format!("{value:.digits$}"),
+        None => value.to_string(),
+    }
 }
 
 #[cfg(test)]
@@ -183,6 +153,6 @@ mod tests {
         assert_eq!(time("-838:59:59.5"), Some(-3_020_399_500_000));
         assert_eq!(time("839:00:00"), None);
         assert_eq!(date("2024-13-01"), None);
-        assert_eq!(show_time(Duration(-1_500_000), None), "-00:00:01.500000");
+        assert_eq!(show(oms_core::Duration(-1_500_000), None), "-00:00:01.500000");
     }
 }

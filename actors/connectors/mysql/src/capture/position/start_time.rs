@@ -120,9 +120,5 @@ fn text(time_us: i64) -> String {
     let Some(at) = CivilDateTime::from_epoch_micros(seconds.saturating_mul(1_000_000)) else {
         return format!("{seconds} s");
     };
-    let date = at.date;
-    format!(
-        "{:04}-{:02}-{:02}T{:02}:{:02}:{:02}Z",
-        date.year, date.month, date.day, at.hour, at.minute, at.second
-    )
+    format!("{at}Z").replace(' ', "T")
 }

@@ -1,6 +1,8 @@
 //! Lists the rows that a referential action changes, for the journal of a polled destination. Pure.
 
-use oms_core::{ApplyMode, CivilDate, CivilDateTime, ColumnType, Failure, Row, RowBuilder, RowOp, Value};
+use oms_core::{
+    ApplyMode, CivilDateTime, ColumnType, Failure, Row, RowBuilder, RowOp, Value, time_text::parse_date_time,
+};
 
 use super::action::{ReferentialAction, condition};
 use crate::sink::{
@@ -84,32 +86,13 @@ fn parsed<'t>(ty: &ColumnType, bytes: &'t [u8]) -> Option<Value<'t>> {
         T::Char { .. } | T::VarChar { .. } => Value::Text(bytes),
         T::Integer { unsigned: true, .. } => Value::UInt(text?.parse().ok()?),
         T::Integer { .. } => Value::Int(text?.parse().ok()?),
-        T::Date => Value::Date(date_time(text?)?.date),
-        T::DateTime { .. } => Value::DateTime(date_time(text?)?),
-        T::Timestamp { .. } => match date_time(text?)? {
+        T::Date => Value::Date(parse_date_time(text?)?.date),
+        T::DateTime { .. } => Value::DateTime(parse_date_time(text?)?),
+        T::Timestamp { .. } => match parse_date_time(text?)? {
             zero if zero == CivilDateTime::default() => Value::Timestamp(0),
             time => Value::Timestamp(time.to_epoch_micros()?),
         },
         _ => return None,
-    })
-}
-
-/// `YYYY-MM-DD`, with an optional time and fraction.
-fn date_time(text: &str) -> Option<CivilDateTime> {
-    let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
-    let mut parts = whole.split(['-', ' ', ':']);
-    let year = parts.next()?.parse().ok()?;
-    let mut next = || parts.next().unwrap_or("0").parse::<u8>().ok();
-    Some(CivilDateTime {
-        date: CivilDate {
-            year,
-            month: next()?,
-            day: next()?,
-        },
-        hour: next()?,
-        minute: next()?,
-        second: next()?,
-        micros: format!("{fraction:0<6}").parse().ok()?,
     })
 }
 

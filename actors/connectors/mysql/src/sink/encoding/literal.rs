@@ -2,8 +2,6 @@
 //!
 //! The sessions send utf8mb4, have no NO_BACKSLASH_ESCAPES and no ANSI_QUOTES.
 
-use oms_core::{CivilDate, CivilDateTime, Duration};
-
 /// Appends a quoted identifier.
 pub(crate) fn identifier(out: &mut Vec<u8>, name: &str) {
     out.extend_from_slice(oms_sql::quote_identifier(name).as_bytes());
@@ -104,71 +102,9 @@ pub(crate) fn single(out: &mut Vec<u8>, value: f32) {
     }
 }
 
-fn two(out: &mut Vec<u8>, value: u8) {
-    out.extend_from_slice(&[b'0' + value / 10 % 10, b'0' + value % 10]);
-}
-
-fn four(out: &mut Vec<u8>, value: u16) {
-    two(out, (value / 100 % 100) as u8);
-    two(out, (value % 100) as u8);
-}
-
-fn fraction(out: &mut Vec<u8>, micros: u32, digits: u8) {
-    if digits == 0 {
-        return;
-    }
-    let mut text = [b'0'; 6];
-    let mut rest = micros;
-    for digit in text.iter_mut().rev() {
-        *digit = b'0' + (rest % 10) as u8;
-        rest /= 10;
-    }
-    out.push(b'.');
-    out.extend_from_slice(text.get(..usize::from(digits.min(6))).unwrap_or(&text));
-}
-
-/// Appends a date, without quotes like all that follow.
-pub(crate) fn date(out: &mut Vec<u8>, value: CivilDate) {
-    four(out, value.year);
-    out.push(b'-');
-    two(out, value.month);
-    out.push(b'-');
-    two(out, value.day);
-}
-
-/// Appends a date and time with `digits` digits of the fraction.
-pub(crate) fn date_time(out: &mut Vec<u8>, value: CivilDateTime, digits: u8) {
-    date(out, value.date);
-    out.push(b' ');
-    two(out, value.hour);
-    out.push(b':');
-    two(out, value.minute);
-    out.push(b':');
-    two(out, value.second);
-    fraction(out, value.micros, digits);
-}
-
-/// Appends a span of time with `digits` digits of the fraction.
-pub(crate) fn time(out: &mut Vec<u8>, value: Duration, digits: u8) {
-    let micros = value.0.unsigned_abs();
-    let seconds = micros / 1_000_000;
-    if value.0 < 0 {
-        out.push(b'-');
-    }
-    if seconds / 3_600 < 10 {
-        out.push(b'0');
-    }
-    unsigned(out, seconds / 3_600);
-    out.push(b':');
-    two(out, (seconds / 60 % 60) as u8);
-    out.push(b':');
-    two(out, (seconds % 60) as u8);
-    fraction(out, (micros % 1_000_000) as u32, digits);
-}
-
 /// Appends a year. Always four digits: one or two mean years of this century to the server.
 pub(crate) fn year(out: &mut Vec<u8>, value: u16) {
-    four(out, value);
+    out.extend_from_slice(format!("{value:04}").as_bytes());
 }
 
 /// Whether `micros` has no more than `digits` digits after the point.
@@ -252,18 +188,6 @@ mod tests {
         assert_eq!(made(|o| single(o, f32::MAX)), "3.4028234663852886e38");
         assert_eq!(made(|o| introduced(o, "gbk", &[0x81, 0x5c])), "_gbk X'815C'");
         assert_eq!(made(|o| year(o, 0)), "0000");
-        let time_of = |micros| made(|o| time(o, Duration(micros), 6));
-        assert_eq!(time_of(-3_020_399_000_000), "-838:59:59.000000");
-        assert_eq!(time_of(-1), "-00:00:00.000001");
         assert!(fits_fraction(120_000, 2) && !fits_fraction(123_000, 2) && fits_fraction(0, 0));
-        let partial = CivilDateTime {
-            date: CivilDate {
-                year: 2024,
-                month: 5,
-                day: 0,
-            },
-            ..Default::default()
-        };
-        assert_eq!(made(|o| date_time(o, partial, 3)), "2024-05-00 00:00:00.000");
     }
 }

@@ -2,7 +2,10 @@
 
 use std::borrow::Cow;
 
-use oms_core::{CivilDate, CivilDateTime, ColumnType, Value, json};
+use oms_core::{
+    CivilDate, CivilDateTime, ColumnType, Value, json,
+    time_text::{self, FractionStyle},
+};
 
 use super::{
     form::{LiteralFormat, ValueFormat},
@@ -70,18 +73,22 @@ pub(crate) fn write_as<F: ValueFormat>(
         }
         (Value::Date(v), ColumnType::Date) => {
             let date = checked_date(v)?;
-            F::temporal(out, |out| literal::date(out, date));
+            F::temporal(out, |out| time_text::date(date, out));
         }
         (Value::Date(v), ColumnType::DateTime { fraction }) => {
             let midnight = CivilDateTime {
                 date: checked_date(v)?,
                 ..CivilDateTime::default()
             };
-            F::temporal(out, |out| literal::date_time(out, midnight, *fraction));
+            F::temporal(out, |out| {
+                time_text::date_time(midnight, b' ', FractionStyle::Digits(*fraction), out)
+            });
         }
         (Value::DateTime(v), ColumnType::DateTime { fraction }) => {
             let v = checked_date_time(v, *fraction)?;
-            F::temporal(out, |out| literal::date_time(out, v, *fraction));
+            F::temporal(out, |out| {
+                time_text::date_time(v, b' ', FractionStyle::Digits(*fraction), out)
+            });
         }
         (Value::Timestamp(v), ColumnType::Timestamp { fraction }) => {
             let civil = match v {
@@ -89,14 +96,18 @@ pub(crate) fn write_as<F: ValueFormat>(
                 other => CivilDateTime::from_epoch_micros(other).ok_or(OUT_OF_RANGE)?,
             };
             let civil = checked_date_time(civil, *fraction)?;
-            F::temporal(out, |out| literal::date_time(out, civil, *fraction));
+            F::temporal(out, |out| {
+                time_text::date_time(civil, b' ', FractionStyle::Digits(*fraction), out)
+            });
         }
         (Value::Time(v), ColumnType::Time { fraction }) => {
             let micros = (v.0.unsigned_abs() % 1_000_000) as u32;
             if !literal::fits_fraction(micros, *fraction) {
                 return Err(TOO_MANY_DIGITS);
             }
-            F::temporal(out, |out| literal::time(out, v, *fraction));
+            F::temporal(out, |out| {
+                time_text::time(v, FractionStyle::Digits(*fraction), out)
+            });
         }
         (Value::Text(v), ColumnType::Json) => document::<F>(out, column, &as_utf8(column, v)?, true),
         // How a source gives what the type of its column has no value for.

@@ -1,6 +1,6 @@
 //! Converts the default of a MySQL column to a value of the column's type.
 
-use oms_core::{ColumnDefault, ColumnType, Value, time_text};
+use oms_core::{ColumnDefault, ColumnType, Value, decimal_text, time_text};
 
 use super::{mysql::MysqlForm, spelling::as_in_ddl, times::write_instant};
 use crate::{TablePlan, connect::ValueWriter, table_plan::ColumnPlan, temporal::FractionStyle};
@@ -42,10 +42,12 @@ pub(crate) fn write_default(
     };
     let (digits, bytes);
     let value = match ty {
-        ColumnType::Integer { unsigned: true, .. } => Value::UInt(rescaled(number, 0)?.parse().ok()?),
-        ColumnType::Integer { .. } => Value::Int(rescaled(number, 0)?.parse().ok()?),
+        ColumnType::Integer { unsigned: true, .. } => {
+            Value::UInt(decimal_text::rounded(number, 0)?.parse().ok()?)
+        }
+        ColumnType::Integer { .. } => Value::Int(decimal_text::rounded(number, 0)?.parse().ok()?),
         ColumnType::Decimal { scale, .. } => {
-            digits = rescaled(number, usize::from(*scale))?;
+            digits = decimal_text::rounded(number, usize::from(*scale))?;
             Value::Decimal(&digits)
         }
         ColumnType::Float if !column.column.declared.scaled_float => Value::Float(number.parse().ok()?),
@@ -86,34 +88,4 @@ fn padded(bytes: &[u8], ty: &ColumnType) -> Vec<u8> {
         bytes.resize(*length as usize, 0);
     }
     bytes
-}
-
-/// A number with exactly so many fractional digits, rounded half away from zero.
-fn rescaled(number: &str, scale: usize) -> Option<String> {
-    if number.contains(['e', 'E']) {
-        return rescaled(&number.parse::<f64>().ok()?.to_string(), scale);
-    }
-    let unsigned = number.trim_start_matches(['-', '+']);
-    let (whole, fraction) = unsigned.split_once('.').unwrap_or((unsigned, ""));
-    let mut digits = format!("0{whole}{fraction:0<width$}", width = scale + 1).into_bytes();
-    if !digits.iter().all(u8::is_ascii_digit) {
-        return None;
-    }
-    digits.truncate(whole.len() + scale + 2);
-    if digits.pop()? >= b'5' {
-        for digit in digits.iter_mut().rev() {
-            *digit = if *digit == b'9' { b'0' } else { *digit + 1 };
-            if *digit != b'0' {
-                break;
-            }
-        }
-    }
-    let negative = number.starts_with('-') && digits.iter().any(|digit| *digit != b'0');
-    let digits = String::from_utf8(digits).ok()?;
-    let (whole, fraction) = digits.split_at_checked(whole.len() + 1)?;
-    let (sign, point) = (if negative { "-" } else { "" }, if scale > 0 { "." } else { "" });
-    Some(format!(
-        "{sign}{:0>1}{point}{fraction}",
-        whole.trim_start_matches('0')
-    ))
 }

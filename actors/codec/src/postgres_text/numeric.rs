@@ -29,36 +29,13 @@ pub(crate) fn rescaled(text: &str, wanted: usize) -> Cow<'_, str> {
     if scale(text) == wanted {
         return Cow::Borrowed(text);
     }
-    let unsigned = text.trim_start_matches('-');
-    let (whole, fraction) = unsigned.split_once('.').unwrap_or((unsigned, ""));
-    let kept = fraction.bytes().chain(std::iter::repeat(b'0')).take(wanted);
-    // The leading zero takes a carry.
-    let mut digits: Vec<u8> = std::iter::once(b'0').chain(whole.bytes()).chain(kept).collect();
-    let mut carries = fraction
-        .as_bytes()
-        .get(wanted)
-        .is_some_and(|digit| *digit >= b'5');
-    for digit in digits.iter_mut().rev() {
-        if !carries {
-            break;
-        }
-        carries = *digit == b'9';
-        *digit = if carries { b'0' } else { digit.saturating_add(1) };
-    }
-    Cow::Owned(with_point(
-        text.starts_with('-'),
-        &String::from_utf8_lossy(&digits),
-        wanted,
-    ))
+    oms_core::decimal_text::rounded(text, wanted).map_or(Cow::Borrowed(text), Cow::Owned)
 }
 
 /// The amount of `-$1,234.56`, whose digits are the stored integer wherever the application's locale has the point.
 pub(crate) fn money(text: &str, scale: usize) -> String {
     let digits: String = text.chars().filter(char::is_ascii_digit).collect();
-    with_point(text.starts_with(['-', '(']), &digits, scale)
-}
-
-fn with_point(is_negative: bool, digits: &str, scale: usize) -> String {
+    let is_negative = text.starts_with(['-', '(']);
     let digits = digits.trim_start_matches('0');
     let sign = if is_negative && !digits.is_empty() {
         "-"

@@ -20,7 +20,7 @@ pub fn constant_default(definition: &ColumnDefinition, ty: &ColumnType) -> Optio
             }
         }
         (Some(DefaultValue::Number(text) | DefaultValue::Text(text)), T::Decimal { scale, .. }) => {
-            decimal = with_scale(text, usize::from(*scale))?;
+            decimal = oms_core::decimal_text::exact(text, usize::from(*scale))?;
             Value::Decimal(&decimal)
         }
         (Some(DefaultValue::Text(text)), T::Char { charset, .. } | T::VarChar { charset, .. })
@@ -40,25 +40,13 @@ pub fn constant_default(definition: &ColumnDefinition, ty: &ColumnType) -> Optio
     row.finish().ok()
 }
 
-/// A plain number that is not negative, with exactly so many digits after its point.
-fn with_scale(text: &str, scale: usize) -> Option<String> {
-    let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
-    let whole: u128 = whole.parse().ok()?;
-    let fits = fraction.len() <= scale && fraction.bytes().all(|digit| digit.is_ascii_digit());
-    fits.then(|| match scale {
-        0 => whole.to_string(),
-        _ => format!("{whole}.{fraction:0<scale$}"),
-    })
-}
-
 #[cfg(test)]
 mod tests {
-    use super::*;
 
     #[test]
     fn a_decimal_default_gets_the_scale_of_its_column() {
         let scaled = [("0", 2), ("01.5", 2), ("7", 0), ("1.234", 2), ("1e3", 2)]
-            .map(|(text, scale)| with_scale(text, scale));
+            .map(|(text, scale)| oms_core::decimal_text::exact(text, scale));
         assert_eq!(
             scaled.each_ref().map(Option::as_deref),
             [Some("0.00"), Some("1.50"), Some("7"), None, None]

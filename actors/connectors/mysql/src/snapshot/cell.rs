@@ -20,7 +20,10 @@ pub(super) fn push(row: &mut RowBuilder, column: &Column, value: &Wire) -> Resul
         (ColumnType::Float, Wire::Float(v)) => Value::Float(*v),
         (ColumnType::Double, Wire::Double(v)) => Value::Double(*v),
         (ColumnType::Decimal { scale, .. }, Wire::Bytes(text)) => {
-            let text = decimal(text, usize::from(*scale)).ok_or("a decimal")?;
+            let text = std::str::from_utf8(text)
+                .ok()
+                .and_then(|text| oms_core::decimal_text::exact(text, usize::from(*scale)))
+                .ok_or("a decimal")?;
             row.push(Value::Decimal(&text));
             return Ok(());
         }
@@ -127,53 +130,9 @@ fn civil(value: &Wire) -> Option<CivilDateTime> {
     }
 }
 
-/// The canonical text: ZEROFILL's leading zeros go, a zero has no sign, the fraction has exactly the
-/// column's digits.
-fn decimal(text: &[u8], scale: usize) -> Option<String> {
-    let text = std::str::from_utf8(text).ok()?;
-    let (negative, digits) = match text.strip_prefix('-') {
-        Some(rest) => (true, rest),
-        None => (false, text.strip_prefix('+').unwrap_or(text)),
-    };
-    let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
-    let all_digits = |t: &str| t.bytes().all(|b| b.is_ascii_digit());
-    if !all_digits(whole) || !all_digits(fraction) || fraction.len() > scale || digits.is_empty() {
-        return None;
-    }
-    let whole = whole.trim_start_matches('0');
-    let is_zero = whole.is_empty() && fraction.bytes().all(|b| b == b'0');
-    let mut out = String::with_capacity(digits.len() + 2);
-    if negative && !is_zero {
-        out.push('-');
-    }
-    out.push_str(if whole.is_empty() { "0" } else { whole });
-    if scale > 0 {
-        out.push('.');
-        out.push_str(fraction);
-        out.extend(std::iter::repeat_n('0', scale - fraction.len()));
-    }
-    Some(out)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn decimals_are_canonical() {
-        let is = |text: &str, scale, want: Option<&str>| {
-            assert_eq!(decimal(text.as_bytes(), scale).as_deref(), want, "{text}");
-        };
-        is("000123.40", 2, Some("123.40"));
-        is("-0.50", 2, Some("-0.50"));
-        is("-0.00", 2, Some("0.00"));
-        is(".5", 1, Some("0.5"));
-        is("7", 3, Some("7.000"));
-        is("00", 0, Some("0"));
-        is("1.234", 2, None);
-        is("1e3", 0, None);
-        is("", 0, None);
-    }
 
     #[test]
     fn integers_follow_the_schema_not_the_flags() {

@@ -122,39 +122,24 @@ fn json_number(text: &str) -> String {
 
 /// Rounds half away from zero, as the server does, and saturates. The result has no trailing zeros after its point.
 fn rounded(text: &str, precision: usize, scale: usize) -> String {
-    let unsigned = text.trim_start_matches('-');
-    let (whole, fraction) = unsigned.split_once('.').unwrap_or((unsigned, ""));
-    let kept = fraction.bytes().chain(std::iter::repeat(b'0')).take(scale);
-    // The leading zero takes a carry.
-    let mut digits: Vec<u8> = std::iter::once(b'0').chain(whole.bytes()).chain(kept).collect();
-    if fraction.as_bytes().get(scale).is_some_and(|digit| *digit >= b'5') {
-        for digit in digits.iter_mut().rev() {
-            *digit = if *digit == b'9' {
-                b'0'
-            } else {
-                digit.saturating_add(1)
-            };
-            if *digit != b'0' {
-                break;
-            }
-        }
-    }
-    let mut units = String::from_utf8_lossy(&digits)
-        .trim_start_matches('0')
-        .to_owned();
-    if unsigned == "Infinity" || units.len() > precision {
-        units = "9".repeat(precision);
-    }
-    let sign = if text.starts_with('-') && !units.is_empty() {
-        "-"
-    } else {
-        ""
+    let whole_digits = precision.saturating_sub(scale);
+    let fits = |number: &String| {
+        number
+            .trim_start_matches(['-', '0'])
+            .bytes()
+            .take_while(u8::is_ascii_digit)
+            .count()
+            <= whole_digits
     };
-    let padded = format!("{units:0>width$}", width = scale + 1);
-    let (whole, fraction) = padded.split_at_checked(padded.len() - scale).unwrap_or_default();
-    match fraction.trim_end_matches('0') {
-        "" => format!("{sign}{whole}"),
-        fraction => format!("{sign}{whole}.{fraction}"),
+    let number = oms_core::decimal_text::rounded(text, scale)
+        .filter(fits)
+        .unwrap_or_else(|| {
+            let sign = if text.starts_with('-') { "-" } else { "" };
+            format!("{sign}{:0>1}.{}", "9".repeat(whole_digits), "9".repeat(scale))
+        });
+    match number.contains('.') {
+        true => number.trim_end_matches('0').trim_end_matches('.').to_owned(),
+        false => number,
     }
 }
 

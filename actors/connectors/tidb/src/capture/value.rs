@@ -29,7 +29,10 @@ fn push_bytes(row: &mut RowBuilder, ty: &ColumnType, bytes: &[u8]) -> Option<()>
     match ty {
         ColumnType::Integer { unsigned: true, .. } => row.push(Value::UInt(text()?.parse().ok()?)),
         ColumnType::Integer { .. } => row.push(Value::Int(text()?.parse().ok()?)),
-        ColumnType::Decimal { scale, .. } => row.push(Value::Decimal(&decimal(text()?, (*scale).into())?)),
+        ColumnType::Decimal { scale, .. } => row.push(Value::Decimal(&oms_core::decimal_text::exact(
+            text()?,
+            (*scale).into(),
+        )?)),
         ColumnType::Float => row.push(Value::Float(
             text()?.parse().ok().filter(|v: &f32| v.is_finite())?,
         )),
@@ -106,23 +109,6 @@ fn digits<T: FromStr>(text: &str) -> Option<T> {
     text.parse().ok().filter(|_| is_digits(text))
 }
 
-/// With exactly the column's scale. Only zeros are cut off.
-fn decimal(text: &str, scale: usize) -> Option<String> {
-    let number = text.strip_prefix('-').unwrap_or(text);
-    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
-    let fraction = fraction.trim_end_matches('0');
-    if whole.is_empty() || !is_digits(whole) || !is_digits(fraction) || fraction.len() > scale {
-        return None;
-    }
-    let whole = whole.trim_start_matches('0');
-    let is_negative = number.len() < text.len() && !(whole.is_empty() && fraction.is_empty());
-    let (sign, point) = (
-        if is_negative { "-" } else { "" },
-        if scale > 0 { "." } else { "" },
-    );
-    Some(format!("{sign}{whole:0>1}{point}{fraction:0<scale$}"))
-}
-
 fn date(text: &str) -> Option<CivilDate> {
     let (year, rest) = text.split_once('-')?;
     let (month, day) = rest.split_once('-')?;
@@ -188,21 +174,6 @@ pub(crate) fn text(value: Value<'_>) -> Option<Vec<u8>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn decimals_get_their_scale_and_lose_no_digit() {
-        for (text, scale, wanted) in [
-            ("129012.1230000", 3, Some("129012.123")),
-            ("-0.5", 2, Some("-0.50")),
-            ("-0.00", 2, Some("0.00")),
-            ("007", 0, Some("7")),
-            ("1.25", 1, None),
-            ("1e3", 0, None),
-            ("", 0, None),
-        ] {
-            assert_eq!(decimal(text, scale).as_deref(), wanted, "{text}");
-        }
-    }
 
     #[test]
     fn labels_are_told_from_numbers() {

@@ -2,6 +2,7 @@
 
 pub(crate) mod change;
 pub(crate) mod condition;
+pub mod decimal_text;
 pub(crate) mod digest;
 pub(crate) mod members;
 pub(crate) mod row;

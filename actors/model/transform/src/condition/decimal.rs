@@ -42,42 +42,8 @@ pub(super) fn read(text: &str) -> Option<&str> {
 /// The number with exactly `scale` digits after the point, rounded half away from zero. `None`: it needs more than
 /// `precision` digits.
 pub(super) fn fit(text: &str, precision: u8, scale: u8) -> Option<String> {
-    let (negative, whole, fraction) = parts(text);
-    let scale = usize::from(scale);
-    let mut digits: Vec<u8> = whole.bytes().collect();
-    let kept = fraction.get(..scale.min(fraction.len())).unwrap_or(fraction);
-    digits.extend(kept.bytes());
-    digits.resize(whole.len() + scale, b'0');
-    let up = fraction.as_bytes().get(scale).is_some_and(|d| *d >= b'5');
-    if up {
-        let mut carry = true;
-        for digit in digits.iter_mut().rev() {
-            if *digit == b'9' {
-                *digit = b'0';
-            } else {
-                *digit += 1;
-                carry = false;
-                break;
-            }
-        }
-        if carry {
-            digits.insert(0, b'1');
-        }
-    }
-    let all: String = digits.into_iter().map(char::from).collect();
-    let (whole, fraction) = all.split_at_checked(all.len() - scale)?;
-    let whole = whole.trim_start_matches('0');
-    if whole.len() + scale > usize::from(precision) {
-        return None;
-    }
-    let is_zero = whole.is_empty() && fraction.bytes().all(|b| b == b'0');
-    let sign = if negative && !is_zero { "-" } else { "" };
-    let whole = if whole.is_empty() { "0" } else { whole };
-    Some(if fraction.is_empty() {
-        format!("{sign}{whole}")
-    } else {
-        format!("{sign}{whole}.{fraction}")
-    })
+    oms_core::decimal_text::rounded(text, scale.into())
+        .filter(|number| parts(number).1.len() + usize::from(scale) <= precision.into())
 }
 
 /// The nearest whole number, half away from zero. `None` if it has too many digits.

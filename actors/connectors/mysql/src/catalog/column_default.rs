@@ -1,6 +1,7 @@
 //! Reads a column's default from `information_schema.columns`.
 
 use oms_core::{ColumnDefault, ColumnType};
+use oms_sql::{EscapeMode, unquote};
 
 use crate::connection::Flavor;
 
@@ -31,21 +32,8 @@ pub(super) fn parse_default(
     if !is_sql || text.parse::<f64>().is_ok() {
         return Some(ColumnDefault::Literal(text.to_owned()));
     }
-    let mut quoted = text.strip_prefix('\'')?.strip_suffix('\'')?.chars();
-    let mut literal = String::new();
-    while let Some(character) = quoted.next() {
-        literal.push(match character {
-            '\'' => quoted.next().filter(|next| *next == '\'')?,
-            '\\' => match quoted.next()? {
-                '0' => '\0',
-                'n' => '\n',
-                'r' => '\r',
-                other => other,
-            },
-            other => other,
-        });
-    }
-    Some(ColumnDefault::Literal(literal))
+    let (literal, length) = unquote(text, EscapeMode::Always)?;
+    (text.starts_with('\'') && length == text.len()).then_some(ColumnDefault::Literal(literal))
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! Reading a column's type from `information_schema.columns`.
 
 use oms_core::ColumnType;
+use oms_sql::{EscapeMode, unquote};
 
 use crate::connection::Flavor;
 
@@ -139,36 +140,16 @@ pub(super) fn members(column_type: &str, flavor: Flavor) -> Option<Vec<String>> 
         let inside = list.strip_prefix('\'')?.strip_suffix('\'')?;
         return Some(inside.split("','").map(str::to_owned).collect());
     }
-    let mut all = Vec::new();
-    let mut chars = list.chars().peekable();
-    loop {
-        if chars.next()? != '\'' {
-            return None;
-        }
-        let mut member = String::new();
-        loop {
-            match chars.next()? {
-                '\'' if chars.peek() == Some(&'\'') => {
-                    chars.next();
-                    member.push('\'');
-                }
-                '\'' => break,
-                '\\' => member.push(match chars.next()? {
-                    'n' => '\n',
-                    'r' => '\r',
-                    '0' => '\0',
-                    other => other,
-                }),
-                other => member.push(other),
-            }
-        }
+    let (mut all, mut rest) = (Vec::new(), list);
+    while rest.starts_with('\'') {
+        let (member, length) = unquote(rest, EscapeMode::Always)?;
         all.push(member);
-        match chars.next() {
-            None => return Some(all),
-            Some(',') => {}
-            Some(_) => return None,
-        }
+        rest = match rest.get(length..)? {
+            "" => return Some(all),
+            more => more.strip_prefix(',')?,
+        };
     }
+    None
 }
 
 #[cfg(test)]

@@ -14,7 +14,7 @@ use oms_mysql::{
     connection::{Endpoint, Flavor, Secret, ServerInfo, Side, TlsMode, connect},
     sink::MysqlSink,
 };
-use oms_oceanbase::OceanBaseSink;
+use oms_oceanbase::oceanbase_sink;
 
 const CHUNK_ROWS: u64 = 10_000;
 
@@ -47,7 +47,7 @@ async fn main() -> Result<(), Box<dyn Error + Send + Sync>> {
     let mut conn = connect(&endpoint, Side::Destination).await?;
     let server = ServerInfo::probe(&mut conn, Side::Destination).await?;
     let sink: Arc<dyn Sink> = match server.flavor {
-        Flavor::OceanBase => Arc::new(OceanBaseSink::new(endpoint)),
+        Flavor::OceanBase => Arc::new(oceanbase_sink(endpoint)),
         _ => Arc::new(MysqlSink::new(endpoint)),
     };
     let name = TableName::new("omsnode_rates", "t");

@@ -21,9 +21,9 @@ use oms_proto::{
 };
 
 use crate::{
-    OceanBaseSink, OceanBaseSource,
+    OceanBaseSource,
     capture::binlog::{BinlogSource, missing_privileges, service},
-    connection, precheck,
+    connection, oceanbase_sink, precheck,
     switchover::other_writers,
 };
 
@@ -170,7 +170,7 @@ impl MysqlFamilyMember for TenantMember {
     }
 
     fn sink(&self, endpoint: Endpoint, settings: SinkSettings) -> Arc<dyn Sink> {
-        let sink = OceanBaseSink::new(endpoint)
+        let sink = oceanbase_sink(endpoint)
             .with_lookup_indexes(settings.lookup_indexes)
             .protecting_other_rows(settings.protects_other_rows)
             .with_collator(settings.collator);

@@ -1,6 +1,6 @@
 //! OceanBase connector: what OceanBase needs beyond the MySQL family, as a destination and as a source.
 //!
-//! OceanBase speaks the MySQL protocol, so [`OceanBaseSink`] is `oms-mysql`'s sink with [`OceanBaseDialect`]: its
+//! OceanBase speaks the MySQL protocol, so [`oceanbase_sink`] is `oms-mysql`'s sink with [`OceanBaseDialect`]: its
 //! isolation level, limits and error numbers. Its changes are read from its Binlog Service where it has one; elsewhere
 //! [`OceanBaseSource`] polls by comparing the snapshots at two SCNs.
 
@@ -15,5 +15,5 @@ mod switchover;
 
 pub use capture::polling::OceanBaseSource;
 pub use connector::OceanBaseConnector;
-pub use sink::OceanBaseSink;
 pub use sink::dialect::OceanBaseDialect;
+pub use sink::oceanbase_sink;

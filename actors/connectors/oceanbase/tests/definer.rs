@@ -6,7 +6,7 @@ use oms_testbed::{Server, ServerKind, ServerOptions};
 
 use crate::sink_bed::oms_endpoint;
 use oms_core::{ClaimToken, DdlExecutor, Epoch, Sink, SinkOptions};
-use oms_oceanbase::OceanBaseSink;
+use oms_oceanbase::oceanbase_sink;
 
 async fn definer(sink: &dyn Sink, component: &str, epoch: u64) -> Box<dyn DdlExecutor> {
     let token = ClaimToken {
@@ -26,7 +26,7 @@ async fn a_rename_that_waits_is_waited_for() {
     let server = Server::start(ServerKind::SeekDb, ServerOptions::destination())
         .await
         .unwrap();
-    let sink = OceanBaseSink::new(oms_endpoint(&server));
+    let sink = oceanbase_sink(oms_endpoint(&server));
     let mut former = definer(&sink, "p_one.incr-sync", 1).await;
     let mut holder = server.client().await.unwrap();
     let hold = [

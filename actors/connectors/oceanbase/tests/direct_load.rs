@@ -6,14 +6,14 @@ use oms_core::{
     ChunkRange, ChunkReceipt, Claim, Failure, META_DATABASE, Row, RowBuilder, TableName, TablePair, Value,
     codes, testing::sink::SinkFixture,
 };
-use oms_oceanbase::OceanBaseSink;
+use oms_oceanbase::oceanbase_sink;
 use oms_testbed::ServerKind;
 
 use crate::{MysqlSinkFixture, values};
 
 async fn start() -> MysqlSinkFixture {
     MysqlSinkFixture::start(ServerKind::SeekDb12, |endpoint| {
-        Arc::new(OceanBaseSink::new(endpoint))
+        Arc::new(oceanbase_sink(endpoint))
     })
     .await
 }

@@ -4,15 +4,13 @@ use oms_testbed::{Server, ServerKind, ServerOptions};
 
 use crate::sink_bed::oms_endpoint;
 use oms_core::Sink;
-use oms_oceanbase::OceanBaseSink;
+use oms_oceanbase::oceanbase_sink;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn it_grows_by_what_is_written_long() {
     for kind in [ServerKind::SeekDb, ServerKind::SeekDb12] {
         let server = Server::start(kind, ServerOptions::destination()).await.unwrap();
-        let mut gauge = OceanBaseSink::new(oms_endpoint(&server))
-            .pressure_gauge()
-            .unwrap();
+        let mut gauge = oceanbase_sink(oms_endpoint(&server)).pressure_gauge().unwrap();
         assert_eq!(gauge.replicas().await.unwrap(), []);
         let mut client = server.client().await.unwrap();
         let prepare = [

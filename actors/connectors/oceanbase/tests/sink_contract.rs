@@ -6,12 +6,12 @@ use std::sync::Arc;
 
 use oms_core::{Sink, codes, testing::sink};
 use oms_mysql::{connection::Endpoint, sink::MysqlSink};
-use oms_oceanbase::OceanBaseSink;
+use oms_oceanbase::oceanbase_sink;
 use oms_testbed::ServerKind;
 use sink_bed::MysqlSinkFixture;
 
 fn oceanbase(endpoint: Endpoint) -> Arc<dyn Sink> {
-    Arc::new(OceanBaseSink::new(endpoint))
+    Arc::new(oceanbase_sink(endpoint))
 }
 
 #[tokio::test(flavor = "multi_thread")]

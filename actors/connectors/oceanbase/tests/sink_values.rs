@@ -7,7 +7,7 @@ use crate::values;
 use std::sync::Arc;
 
 use oms_core::{ColumnType, Row, RowBuilder, Value, codes};
-use oms_oceanbase::OceanBaseSink;
+use oms_oceanbase::oceanbase_sink;
 use oms_testbed::ServerKind;
 use sink_bed::MysqlSinkFixture;
 use values::{
@@ -17,10 +17,8 @@ use values::{
 
 #[tokio::test(flavor = "multi_thread")]
 async fn seekdb() {
-    let bed = MysqlSinkFixture::start(ServerKind::SeekDb, |endpoint| {
-        Arc::new(OceanBaseSink::new(endpoint))
-    })
-    .await;
+    let bed =
+        MysqlSinkFixture::start(ServerKind::SeekDb, |endpoint| Arc::new(oceanbase_sink(endpoint))).await;
     let mut samples = common();
     samples.extend(negative_zero());
     samples.push(json());
@@ -36,7 +34,7 @@ async fn seekdb() {
 #[tokio::test(flavor = "multi_thread")]
 async fn conflicts_are_decided_long() {
     for kind in [ServerKind::SeekDb, ServerKind::SeekDb12] {
-        let bed = MysqlSinkFixture::start(kind, |endpoint| Arc::new(OceanBaseSink::new(endpoint))).await;
+        let bed = MysqlSinkFixture::start(kind, |endpoint| Arc::new(oceanbase_sink(endpoint))).await;
         conflict_cases::all(&bed).await;
         // Shares these servers.
         Box::pin(crate::direct_load::is_used_where_it_exists(&bed, kind)).await;

@@ -98,7 +98,7 @@ impl OceanBaseSource {
     }
 
     /// Leaves out of the log what the projects of this replication topology write, as far as their sinks note it
-    /// ([`crate::OceanBaseSink::journaling`]). A row that both they and others have written since the last cycle is given as it is; so changes
+    /// ([`oms_mysql::sink::MysqlSink::journaling`]). A row that both they and others have written since the last cycle is given as it is; so changes
     /// are to be applied whatever the destination has of their rows ([`oms_core::ApplyMode::Safe`]).
     #[must_use]
     pub fn leaving_out(mut self, project: &ProjectId) -> Self {

@@ -7,8 +7,8 @@ use std::{
 
 use async_trait::async_trait;
 use oms_core::{
-    Applier, ApplyCheckpoint, ApplyMode, ChunkReceipt, ChunkWriter, Claim, ClaimNumber, ErrorCode, Failure,
-    LaneId, LaneState, Record, RecordReader, RecordWriter, RowOp, SqlDialect, TableName, TablePair, codes,
+    Applier, ApplierLayer, ApplyMode, Claim, ErrorCode, Failure, LaneId, LaneState, LayeredClaim, Record,
+    RecordReader, RowOp, SqlDialect, TableName, TablePair, codes,
 };
 use oms_plan::{server_charsets, server_id};
 use serde::{Deserialize, Serialize};
@@ -105,9 +105,9 @@ impl TableStates {
             self.expects_bad_values.load(Ordering::Relaxed) || !self.record().incomplete.is_empty();
         match self.settings.skips_bad_values.clone().filter(|_| is_needed) {
             None => claim,
-            Some(dialect) => Arc::new(SkippingClaim {
+            Some(dialect) => Arc::new(LayeredClaim {
                 claim,
-                policy: Arc::new(SkipPolicy {
+                layer: Arc::new(SkipPolicy {
                     states: self.clone(),
                     pairs,
                     dialect,
@@ -200,57 +200,13 @@ impl SkipPolicy {
     }
 }
 
-struct SkippingClaim {
-    claim: Arc<dyn Claim>,
-    policy: Arc<SkipPolicy>,
-}
-
-impl std::fmt::Debug for SkippingClaim {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        self.claim.fmt(f)
-    }
-}
-
 #[async_trait]
-impl Claim for SkippingClaim {
-    fn number(&self) -> ClaimNumber {
-        self.claim.number()
-    }
-
-    async fn checkpoint(&self) -> Result<Option<ApplyCheckpoint>, Failure> {
-        self.claim.checkpoint().await
-    }
-
-    async fn initialize(&self, state: &LaneState) -> Result<(), Failure> {
-        self.claim.initialize(state).await
-    }
-
-    async fn applier(&self, lane: LaneId) -> Result<Box<dyn Applier>, Failure> {
+impl ApplierLayer for SkipPolicy {
+    async fn applier(self: Arc<Self>, claim: &dyn Claim, lane: LaneId) -> Result<Box<dyn Applier>, Failure> {
         Ok(Box::new(SkippingApplier {
-            applier: self.claim.applier(lane).await?,
-            policy: self.policy.clone(),
+            applier: claim.applier(lane).await?,
+            policy: self,
         }))
-    }
-
-    fn record_writer(&self) -> Result<Arc<dyn RecordWriter>, Failure> {
-        self.claim.record_writer()
-    }
-
-    async fn chunk_writer(&self) -> Result<Box<dyn ChunkWriter>, Failure> {
-        self.claim.chunk_writer().await
-    }
-
-    async fn receipts(
-        &self,
-        table: &TableName,
-        first: u64,
-        limit: usize,
-    ) -> Result<Vec<ChunkReceipt>, Failure> {
-        self.claim.receipts(table, first, limit).await
-    }
-
-    async fn clear_table(&self, table: u32) -> Result<(), Failure> {
-        self.claim.clear_table(table).await
     }
 }
 

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use oms_apply::{DdlHandler, EventSource, RowByRowClaim, SyncConfig, SyncPlan, Synchronizer};
+use oms_apply::{DdlHandler, EventSource, RowByRow, SyncConfig, SyncPlan, Synchronizer};
 use oms_charset::Charsets;
 use oms_core::{
-    ApplyCheckpoint, ChangeKind, Claim, ColumnPair, Failure, Record, RecordReader, Row, RowOp, SqlDialect,
-    TablePair, codes,
+    ApplyCheckpoint, ChangeKind, Claim, ColumnPair, Failure, LayeredClaim, Record, RecordReader, Row, RowOp,
+    SqlDialect, TablePair, codes,
 };
 use serde::{Deserialize, Serialize};
 
@@ -95,8 +95,12 @@ impl FailedChangeSearch<'_> {
     /// Applies all transactions before the one that fails, and records that one. Gives its failure; `None` if none fails now.
     pub(crate) async fn run(self, context: &Context) -> Result<Option<Failure>, Failure> {
         let pairs = self.plan.tables.clone();
-        let serial = Synchronizer::new(self.plan, RowByRowClaim::config(self.config)).following(self.ddl);
-        let claim = RowByRowClaim::new(self.claim.clone());
+        let serial = Synchronizer::new(self.plan, RowByRow::config(self.config)).following(self.ddl);
+        let row_by_row = Arc::new(RowByRow::default());
+        let claim = LayeredClaim {
+            claim: self.claim.clone(),
+            layer: row_by_row.clone(),
+        };
         let mut progress = serial.progress();
         let passed = async {
             let beyond = |now: &oms_apply::ApplyProgress| {
@@ -110,7 +114,7 @@ impl FailedChangeSearch<'_> {
             ended = serial.run(&claim, self.log, self.checkpoint, &context.cancel) => ended,
             () = passed => return Ok(None),
         };
-        let (failure, op) = match (ended, claim.refused()) {
+        let (failure, op) = match (ended, row_by_row.refused()) {
             (Ok(_), _) => return Ok(None),
             // The apply worker has named its transaction, with less detail.
             (Err(failure), Some(op)) if is_about_a_row(&failure) => (failure.without_batch(), op),

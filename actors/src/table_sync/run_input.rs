@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use oms_apply::{EventSource, SyncConfig, SyncEnd, Synchronizer};
-use oms_bidirectional::{LinkClaim, LinkFeed};
-use oms_core::{ApplyCheckpoint, Claim, Failure, TablePair};
+use oms_bidirectional::LinkFeed;
+use oms_core::{ApplyCheckpoint, Claim, Failure, LayeredClaim, TablePair};
 use tokio_util::sync::CancellationToken;
 
 use super::states::TableStates;
@@ -30,8 +30,8 @@ impl ApplyRunInput {
 
     pub(crate) fn engine_claim(&self) -> Arc<dyn Claim> {
         match self.link.clone() {
-            Some(link) => Arc::new(LinkClaim {
-                link,
+            Some(link) => Arc::new(LayeredClaim {
+                layer: link,
                 claim: self.claim.clone(),
             }),
             None => self.claim.clone(),

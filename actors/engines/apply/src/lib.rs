@@ -21,6 +21,6 @@ pub use dependency::{
 pub use error::ApplyError;
 pub use sync::{
     AfterDdl, ApplyProgress, ApplyStatistics, ChangeCounts, CommitOrder, DdlHandler, EventFeed, EventSource,
-    FailureMemory, ReselectScope, RowByRowClaim, SyncConfig, SyncEnd, SyncPlan, Synchronizer,
-    WatermarkTracker, extended_safe_mode, resume_or_initialize,
+    FailureMemory, ReselectScope, RowByRow, SyncConfig, SyncEnd, SyncPlan, Synchronizer, WatermarkTracker,
+    extended_safe_mode, resume_or_initialize,
 };

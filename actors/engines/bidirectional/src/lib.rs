@@ -24,7 +24,6 @@ mod tables;
 mod transaction;
 mod vector;
 
-pub use claim::LinkClaim;
 pub use feed::LinkFeed;
 pub use history_reader::HistoryReader;
 pub use link::{CaptureStart, Link, LinkRole, LinkTopology, Membership, Versioning};

@@ -77,6 +77,7 @@ pub use sink::conflict_rule::{
 pub use sink::copied_rows::{CopiedRow, CopiedRows, CopyReader};
 pub use sink::delegation::{WriterDelegation, WriterSlot};
 pub use sink::direct_load::{DirectLoader, StagingTable, direct_load_obstacle};
+pub use sink::layered_claim::{ApplierLayer, LayeredClaim};
 pub use sink::pressure::{Memstore, PressureGauge, ReplicaLag};
 pub use sink::records::{Record, RecordReader, RecordWriter};
 pub use sink::site_writer::{LostRow, MERGED_CYCLES, SITE_STATE, SiteWriter, site_component};

@@ -4,11 +4,11 @@
 use std::sync::Arc;
 
 use super::{sink_bed::MysqlSinkFixture, values};
-use oms_bidirectional::{Link, LinkClaim, SiteTables};
+use oms_bidirectional::{Link, SiteTables};
 use oms_core::{
     ApplyMode, CONFLICTS, Cascade, CascadeAction, ChangeKind, Claim, ClaimToken, ComponentId, ConflictCause,
-    ConflictRule, ConflictRules, Epoch, Row, RowBuilder, RowConflict, RowOp, SinkOptions, TableName,
-    TablePair, TableResolution, Value, codes,
+    ConflictRule, ConflictRules, Epoch, LayeredClaim, Row, RowBuilder, RowConflict, RowOp, SinkOptions,
+    TableName, TablePair, TableResolution, Value, codes,
     testing::{TableShape, sink::SinkFixture as _},
 };
 use values::{apply, change, common};
@@ -55,8 +55,8 @@ async fn claim_all(
         tables: Arc::new(pairs),
         lanes: 1,
     };
-    Arc::new(LinkClaim {
-        link,
+    Arc::new(LayeredClaim {
+        layer: link,
         claim: bed.sink.claim(token, options).await.unwrap(),
     })
 }

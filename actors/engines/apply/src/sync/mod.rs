@@ -31,7 +31,8 @@ pub use missing_values::ReselectScope;
 pub use pacing::failure_memory::FailureMemory;
 use pacing::gauge::MemoryGauge;
 pub use progress::ApplyProgress;
-pub use row_by_row::RowByRowClaim;
+pub use row_by_row::RowByRow;
+
 pub use safe_mode::extended_safe_mode;
 pub use statistics::{ApplyStatistics, ChangeCounts};
 pub use tracker::WatermarkTracker;

@@ -4,33 +4,21 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use oms_core::{
-    Applier, ApplyCheckpoint, ChunkReceipt, ChunkWriter, Claim, ClaimNumber, Failure, LaneId, LaneState,
-    RecordWriter, RowOp, TableName,
-};
+use oms_core::{Applier, ApplierLayer, Claim, Failure, LaneId, LaneState, RowOp};
 use parking_lot::Mutex;
 
 use super::{CommitOrder, SyncConfig};
 
 type RejectedChange = Arc<Mutex<Option<RowOp>>>;
 
-/// A claim whose appliers write one change at a time and keep the one that fails. For a run with
-/// [`RowByRowClaim::config`].
-#[derive(Debug)]
-pub struct RowByRowClaim {
-    claim: Arc<dyn Claim>,
+/// A layer whose appliers write one change at a time and keep the one that fails. For a run with
+/// [`RowByRow::config`].
+#[derive(Debug, Default)]
+pub struct RowByRow {
     refused: RejectedChange,
 }
 
-impl RowByRowClaim {
-    /// Wraps a claim.
-    pub fn new(claim: Arc<dyn Claim>) -> Self {
-        Self {
-            claim,
-            refused: RejectedChange::default(),
-        }
-    }
-
+impl RowByRow {
     /// Settings under which each transaction commits alone and in order, and each change names its transaction.
     pub fn config(usual: &SyncConfig) -> SyncConfig {
         SyncConfig {
@@ -51,46 +39,13 @@ impl RowByRowClaim {
 }
 
 #[async_trait]
-impl Claim for RowByRowClaim {
-    fn number(&self) -> ClaimNumber {
-        self.claim.number()
-    }
-
-    async fn checkpoint(&self) -> Result<Option<ApplyCheckpoint>, Failure> {
-        self.claim.checkpoint().await
-    }
-
-    async fn initialize(&self, state: &LaneState) -> Result<(), Failure> {
-        self.claim.initialize(state).await
-    }
-
-    async fn applier(&self, lane: LaneId) -> Result<Box<dyn Applier>, Failure> {
+impl ApplierLayer for RowByRow {
+    async fn applier(self: Arc<Self>, claim: &dyn Claim, lane: LaneId) -> Result<Box<dyn Applier>, Failure> {
         Ok(Box::new(RowByRowApplier {
-            applier: self.claim.applier(lane).await?,
+            applier: claim.applier(lane).await?,
             refused: self.refused.clone(),
             last: None,
         }))
-    }
-
-    fn record_writer(&self) -> Result<Arc<dyn RecordWriter>, Failure> {
-        self.claim.record_writer()
-    }
-
-    async fn chunk_writer(&self) -> Result<Box<dyn ChunkWriter>, Failure> {
-        self.claim.chunk_writer().await
-    }
-
-    async fn receipts(
-        &self,
-        table: &TableName,
-        first: u64,
-        limit: usize,
-    ) -> Result<Vec<ChunkReceipt>, Failure> {
-        self.claim.receipts(table, first, limit).await
-    }
-
-    async fn clear_table(&self, table: u32) -> Result<(), Failure> {
-        self.claim.clear_table(table).await
     }
 }
 

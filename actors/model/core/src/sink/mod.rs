@@ -4,6 +4,7 @@ pub(crate) mod conflict_rule;
 pub(crate) mod copied_rows;
 pub(crate) mod delegation;
 pub(crate) mod direct_load;
+pub(crate) mod layered_claim;
 pub(crate) mod pressure;
 pub(crate) mod records;
 pub(crate) mod site_writer;

@@ -2,9 +2,9 @@
 
 use futures::future::BoxFuture;
 use mysql_async::Conn;
-use oms_core::{Column, Failure, Row, RowBuilder, codes};
+use oms_core::{Column, Failure, Row, RowBuilder};
 
-use super::{cell, reader::prepare, statement::select_list};
+use super::{reader::prepare, statement::select_list};
 use crate::connection::{Endpoint, Side, connect, failure};
 
 /// A connection whose results come as the bytes that are stored, as [`image`] takes them.
@@ -36,20 +36,5 @@ pub fn image(
     from: usize,
     side: Side,
 ) -> Result<Row, Failure> {
-    let differs = |detail: String| Failure::new(codes::schema::DEFINITION_DIFFERS, detail);
-    builder.begin(u16::try_from(columns.len()).map_err(|_| differs("too many columns".into()))?);
-    for (index, column) in columns.iter().enumerate() {
-        let value = wire
-            .as_ref(from + index)
-            .ok_or_else(|| differs(format!("no value for column `{}`", column.name)))?;
-        cell::push(builder, column, value)
-            .map_err(|expected| differs(format!("column `{}` is not {expected}", column.name)))?;
-    }
-    builder.finish().map_err(|e| {
-        let code = match side {
-            Side::Source => codes::src::STATEMENT_FAILED,
-            Side::Destination => codes::dst::STATEMENT_FAILED,
-        };
-        Failure::new(code, "a row cannot be held").with_source(e)
-    })
+    super::wire_row::select(builder, (from..from + columns.len()).zip(columns), wire, side)
 }

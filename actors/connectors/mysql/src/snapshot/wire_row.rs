@@ -13,15 +13,33 @@ pub(super) fn build<'c>(
     trailing: usize,
     side: Side,
 ) -> Result<Row, Failure> {
-    let changed = |detail: String| Failure::new(codes::schema::DEFINITION_DIFFERS, detail);
     if wire.len() != columns.len() + trailing {
-        let detail = format!("{} values for {} columns", wire.len(), columns.len());
-        return Err(changed(detail));
+        return Err(changed(format!(
+            "{} values for {} columns",
+            wire.len(),
+            columns.len()
+        )));
     }
+    select(builder, columns.enumerate(), wire, side)
+}
+
+fn changed(detail: String) -> Failure {
+    Failure::new(codes::schema::DEFINITION_DIFFERS, detail)
+}
+
+/// Builds a row of these columns, each given with the number of its value.
+pub(super) fn select<'c>(
+    builder: &mut RowBuilder,
+    columns: impl ExactSizeIterator<Item = (usize, &'c Column)>,
+    wire: &mysql_async::Row,
+    side: Side,
+) -> Result<Row, Failure> {
     let count = u16::try_from(columns.len()).map_err(|_| changed("too many columns".into()))?;
     builder.begin(count);
-    for (index, column) in columns.enumerate() {
-        let value = wire.as_ref(index).unwrap_or(&mysql_async::Value::NULL);
+    for (index, column) in columns {
+        let value = wire
+            .as_ref(index)
+            .ok_or_else(|| changed(format!("no value for column `{}`", column.name)))?;
         cell::push(builder, column, value).map_err(|expected| {
             let message = format!("column `{}` is not {expected}", column.name);
             changed(message)
@@ -44,20 +62,16 @@ pub(super) fn key_of(
     side: Side,
 ) -> Result<Row, Failure> {
     let columns = table.row_key_columns().unwrap_or_default();
-    let refused = |detail: String| Failure::new(codes::schema::DEFINITION_DIFFERS, detail);
-    builder.begin(u16::try_from(columns.len()).unwrap_or(u16::MAX));
-    for index in columns {
-        let (Some(column), Some(value)) = (table.columns.get(index), wire.as_ref(index)) else {
-            return Err(refused("a key column was not read".into()));
-        };
-        cell::push(builder, column, value)
-            .map_err(|expected| refused(format!("column `{}` is not {expected}", column.name)))?;
-    }
-    builder.finish().map_err(|e| {
-        let code = match side {
-            Side::Source => codes::src::STATEMENT_FAILED,
-            Side::Destination => codes::dst::STATEMENT_FAILED,
-        };
-        Failure::new(code, "a key cannot be held").with_source(e)
-    })
+    let columns: Option<Vec<_>> = columns
+        .into_iter()
+        .map(|at| Some((at, table.columns.get(at)?)))
+        .collect();
+    select(
+        builder,
+        columns
+            .ok_or_else(|| changed("a key column was not read".into()))?
+            .into_iter(),
+        wire,
+        side,
+    )
 }

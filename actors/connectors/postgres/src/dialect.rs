@@ -1,10 +1,7 @@
 //! The PostgreSQL dialect of the SQL that is shown to users.
 
 use oms_charset::Charsets;
-use oms_core::{
-    ColumnType, ConditionValue, RowCondition, RowOperator, SqlDialect, TableName, Value, enum_label,
-    set_labels,
-};
+use oms_core::{ColumnType, RowCondition, SqlDialect, TableName, Value, enum_label, set_labels};
 
 use crate::{
     sql,
@@ -111,36 +108,5 @@ impl SqlDialect for PostgresSql {
 
 /// A row filter in two-valued logic.
 pub(crate) fn row_condition(condition: &RowCondition) -> String {
-    let joined = |parts: &[RowCondition], word: &str| {
-        format!(
-            "({})",
-            parts.iter().map(row_condition).collect::<Vec<_>>().join(word)
-        )
-    };
-    match condition {
-        RowCondition::Compare {
-            column,
-            operator,
-            value,
-        } => {
-            let operator = match operator {
-                RowOperator::Equal => "=",
-                RowOperator::NotEqual => "<>",
-                RowOperator::Less => "<",
-                RowOperator::LessOrEqual => "<=",
-                RowOperator::Greater => ">",
-                RowOperator::GreaterOrEqual => ">=",
-            };
-            let value = match *value {
-                ConditionValue::Integer(number) => number.to_string(),
-                ConditionValue::Date(date) => format!("DATE '{date}'"),
-                ConditionValue::DateTime(at) => format!("TIMESTAMP '{at:.6}'"),
-            };
-            format!("{} {operator} {value}", sql::identifier(column))
-        }
-        RowCondition::IsNull(column) => format!("{} IS NULL", sql::identifier(column)),
-        RowCondition::And(parts) => joined(parts, " AND "),
-        RowCondition::Or(parts) => joined(parts, " OR "),
-        RowCondition::Not(inner) => format!("({}) IS NOT TRUE", row_condition(inner)),
-    }
+    condition.to_sql(sql::identifier, |inner| format!("({inner}) IS NOT TRUE"))
 }

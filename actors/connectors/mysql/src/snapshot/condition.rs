@@ -1,6 +1,6 @@
 //! Renders row filter conditions as SQL.
 
-use oms_core::{ConditionValue, RowCondition, RowOperator};
+use oms_core::RowCondition;
 
 use crate::catalog::quoted;
 
@@ -10,43 +10,13 @@ use crate::catalog::quoted;
 /// neither gives true where two-valued logic gives false. So only what is negated is made two-valued, by IFNULL, and
 /// the negation is two-valued then.
 pub fn sql_condition(condition: &RowCondition) -> String {
-    let joined = |parts: &[RowCondition], word: &str| {
-        let parts: Vec<_> = parts.iter().map(sql_condition).collect();
-        format!("({})", parts.join(word))
-    };
-    match condition {
-        RowCondition::Compare {
-            column,
-            operator,
-            value,
-        } => {
-            let operator = match operator {
-                RowOperator::Equal => "=",
-                RowOperator::NotEqual => "<>",
-                RowOperator::Less => "<",
-                RowOperator::LessOrEqual => "<=",
-                RowOperator::Greater => ">",
-                RowOperator::GreaterOrEqual => ">=",
-            };
-            format!("{} {operator} {}", quoted(column), constant(value))
-        }
-        RowCondition::IsNull(column) => format!("{} IS NULL", quoted(column)),
-        RowCondition::And(parts) => joined(parts, " AND "),
-        RowCondition::Or(parts) => joined(parts, " OR "),
-        RowCondition::Not(inner) => format!("NOT IFNULL({}, FALSE)", sql_condition(inner)),
-    }
-}
-
-fn constant(value: &ConditionValue) -> String {
-    match value {
-        ConditionValue::Integer(n) => n.to_string(),
-        ConditionValue::Date(date) => format!("DATE'{date}'"),
-        ConditionValue::DateTime(at) => format!("TIMESTAMP'{at}'"),
-    }
+    condition.to_sql(quoted, |inner| format!("NOT IFNULL({inner}, FALSE)"))
 }
 
 #[cfg(test)]
 mod tests {
+    use oms_core::{ConditionValue, RowOperator};
+
     use super::*;
 
     #[test]

@@ -52,3 +52,42 @@ pub enum ConditionValue {
     /// A date and time whose date's parts are not zero.
     DateTime(CivilDateTime),
 }
+
+impl RowCondition {
+    /// The condition as SQL. `negate` must give true for a condition that is false or unknown.
+    pub fn to_sql(&self, quote: fn(&str) -> String, negate: fn(String) -> String) -> String {
+        let joined = |parts: &[Self], word: &str| {
+            let parts: Vec<_> = parts.iter().map(|part| part.to_sql(quote, negate)).collect();
+            format!("({})", parts.join(word))
+        };
+        match self {
+            Self::Compare {
+                column,
+                operator,
+                value,
+            } => {
+                let operator = match operator {
+                    RowOperator::Equal => "=",
+                    RowOperator::NotEqual => "<>",
+                    RowOperator::Less => "<",
+                    RowOperator::LessOrEqual => "<=",
+                    RowOperator::Greater => ">",
+                    RowOperator::GreaterOrEqual => ">=",
+                };
+                format!("{} {operator} {}", quote(column), constant(value))
+            }
+            Self::IsNull(column) => format!("{} IS NULL", quote(column)),
+            Self::And(parts) => joined(parts, " AND "),
+            Self::Or(parts) => joined(parts, " OR "),
+            Self::Not(inner) => negate(inner.to_sql(quote, negate)),
+        }
+    }
+}
+
+fn constant(value: &ConditionValue) -> String {
+    match value {
+        ConditionValue::Integer(n) => n.to_string(),
+        ConditionValue::Date(date) => format!("DATE'{date}'"),
+        ConditionValue::DateTime(at) => format!("TIMESTAMP'{at}'"),
+    }
+}

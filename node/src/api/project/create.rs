@@ -42,10 +42,8 @@ impl ProjectApi {
                 ..Default::default()
             });
         }
-        let (selecting, mut spec) = (ResolvedSelection::resolve(spec, &source).await?, spec.clone());
-        selecting.choose_index_step(&mut spec);
-        let source = selecting.choose_large_objects(&mut spec, source).await?;
-        choose_conversions(&mut spec, state.feature_level());
+        let mut spec = spec.clone();
+        let (selecting, source) = ResolvedSelection::complete(&mut spec, source, &state).await?;
         let (spec, selection) = (&spec, selecting.resolved.selected);
         check_transforms(spec, &source, &selection).await?;
         oms_plan::options::conflicts::check_rule_tables(spec, &selection)?;
@@ -95,10 +93,7 @@ impl ProjectApi {
             ));
         }
         let (source, destination) = self.ends(&state, &spec)?;
-        let selecting = ResolvedSelection::resolve(&spec, &source).await?;
-        selecting.choose_index_step(&mut spec);
-        let source = selecting.choose_large_objects(&mut spec, source).await?;
-        choose_conversions(&mut spec, state.feature_level());
+        let (selecting, source) = ResolvedSelection::complete(&mut spec, source, &state).await?;
         let selection = selecting.resolved.selected;
         check_transforms(&spec, &source, &selection).await?;
         oms_plan::options::conflicts::check_rule_tables(&spec, &selection)?;
@@ -411,17 +406,21 @@ impl ResolvedSelection {
         }
     }
 
-    /// Names the columns that refer to large objects where the spec leaves that open, and gives the source as the project sees it then.
-    /// The choice is stored, because a column's type must not depend on its later values.
-    pub(super) async fn choose_large_objects(
-        &self,
+    /// Resolves the selection, makes the choices that the spec leaves open, and gives the source as the project sees it then.
+    pub(super) async fn complete(
         spec: &mut ProjectSpec,
         source: DataSource,
-    ) -> Result<DataSource, Failure> {
+        state: &MetaState,
+    ) -> Result<(Self, DataSource), Failure> {
+        let selection = Self::resolve(spec, &source).await?;
+        selection.choose_index_step(spec);
+        // The choice is stored, because a column's type must not depend on its later values.
         if spec.values.as_ref().is_none_or(|v| v.large_objects.is_empty()) {
-            Box::pin(name_large_objects(spec, &source, &self.resolved.selected)).await?;
+            Box::pin(name_large_objects(spec, &source, &selection.resolved.selected)).await?;
         }
-        Ok(source.for_project(spec))
+        let source = source.for_project(spec);
+        choose_conversions(spec, state.feature_level());
+        Ok((selection, source))
     }
 
     /// Postpones indexes where the spec leaves that open and tables are large. For small ones a statement more costs more than it saves.

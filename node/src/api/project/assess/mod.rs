@@ -59,10 +59,7 @@ impl ProjectApi {
         if let Some(record) = reverse {
             return Ok(record);
         }
-        let selecting = ResolvedSelection::resolve(&spec, &source).await?;
-        selecting.choose_index_step(&mut spec);
-        let source = selecting.choose_large_objects(&mut spec, source).await?;
-        oms_plan::options::schema::choose_conversions(&mut spec, state.feature_level());
+        let (selecting, source) = ResolvedSelection::complete(&mut spec, source, state).await?;
         let selection = selecting.resolved.selected;
         check_transforms(&spec, &source, &selection).await?;
         Ok(ProjectRecord {

@@ -28,10 +28,7 @@ impl ProjectApi {
             return Ok(stream::iter(items.into_iter().map(Ok)).boxed());
         }
         let (source, destination) = self.ends(&state, &spec)?;
-        let selecting = ResolvedSelection::resolve(&spec, &source).await?;
-        selecting.choose_index_step(&mut spec);
-        let source = selecting.choose_large_objects(&mut spec, source).await?;
-        oms_plan::options::schema::choose_conversions(&mut spec, state.feature_level());
+        let (selecting, source) = ResolvedSelection::complete(&mut spec, source, &state).await?;
         let ResolvedSelection { resolved, existing } = selecting;
         let shapes = check_transforms(&spec, &source, &resolved.selected).await?;
         let listed = transforms(&spec, &resolved.selected);

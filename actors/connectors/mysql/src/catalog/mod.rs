@@ -7,7 +7,6 @@ mod column_type;
 mod definitions;
 mod members;
 mod objects;
-mod outline;
 mod programs;
 mod tables;
 
@@ -15,7 +14,6 @@ pub use definitions::ViewDefinition;
 pub use objects::{Database, ForeignKey, SYSTEM_DATABASES, Trigger};
 pub use oms_core::{CatalogObject, ObjectType};
 pub(crate) use oms_sql::quote_identifier as quoted;
-pub use outline::{OutlineIndex, TableOutline, outline};
 pub use programs::{ProgramDefinition, StoredProgram, TRIGGER_GUARD};
 
 use mysql_async::{Conn, Params, Row, prelude::Queryable};

@@ -76,7 +76,10 @@ pub(super) fn fit_prefixes(table: &mut TableDefinition, flavor: Flavor) {
                 }
                 DataType::Text(tier) | DataType::Blob(tier) if gets_prefix && part.prefix.is_none() => {
                     let bytes = if tier == 1 { 255 } else { MAX_KEY_BYTES };
-                    let each = column.charset.as_deref().map_or(1, super::rules::character_bytes);
+                    let each = column
+                        .charset
+                        .as_deref()
+                        .map_or(1, crate::difference::capacity::character_bytes);
                     u32::try_from(bytes / each).ok()
                 }
                 DataType::Text(_) | DataType::Blob(_) | DataType::Geometry(_) => part.prefix,

@@ -4,7 +4,10 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{ColumnDefinition, ColumnSpec, DataType, DefaultValue, Flavor, IntegerKind, syntax::tier_of};
+use crate::{
+    ColumnDefinition, ColumnSpec, DataType, DefaultValue, Flavor, IntegerKind,
+    difference::capacity::character_bytes, syntax::tier_of,
+};
 
 /// The DDL defaults and behaviour of the server that wrote the log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -179,16 +182,6 @@ fn usual_width(kind: IntegerKind, unsigned: bool) -> u32 {
         IntegerKind::BigInt => return 20,
     };
     signed - u32::from(unsigned)
-}
-
-/// The most bytes that a character has.
-pub(super) fn character_bytes(charset: &str) -> u64 {
-    match charset {
-        "utf8mb4" | "utf16" | "utf16le" | "utf32" | "gb18030" | "filename" => 4,
-        "utf8" | "utf8mb3" | "ujis" | "eucjpms" => 3,
-        "big5" | "gbk" | "gb2312" | "euckr" | "sjis" | "cp932" | "ucs2" => 2,
-        _ => 1,
-    }
 }
 
 /// The TEXT that holds the characters of another character set's TEXT.

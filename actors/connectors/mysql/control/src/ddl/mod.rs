@@ -1,6 +1,6 @@
 //! Queries the source and destination schemas for DDL replication.
 
-mod outline;
+pub(crate) mod outline;
 mod time_zone;
 
 use std::{
@@ -13,7 +13,7 @@ use mysql_async::{Conn, prelude::Queryable as _};
 use oms_connector::{DdlPorts, SchemaReader, SourceDefinitions, SourceFacts, ZoneFacts};
 use oms_core::{Failure, Source, TableName, codes};
 use oms_mysql::{
-    catalog::{Catalog, ObjectType, outline},
+    catalog::{Catalog, ObjectType},
     connection::{Endpoint, Flavor, ServerInfo, Side, connect, failure},
 };
 use oms_schema::{
@@ -221,8 +221,7 @@ impl DdlPorts for DdlSchemaReader {
         let mut conn = self.at_destination().await?;
         let mut found = BTreeMap::new();
         for name in tables {
-            let outline = outline(&mut conn, Side::Destination, name).await?;
-            found.insert(name.clone(), outline.map(|o| outline::definition(name, o)));
+            found.insert(name.clone(), outline::outline(&mut conn, name).await?);
         }
         Ok(found)
     }

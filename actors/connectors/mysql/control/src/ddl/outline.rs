@@ -1,63 +1,121 @@
-//! Converts a destination table's outline to the partial definition that DDL replication needs.
+//! Reads the names of a destination table's parts, which all MySQL-family servers report alike, even if its definition cannot be parsed.
 
-use oms_core::TableName;
+use mysql_async::{Conn, prelude::Queryable as _};
+use oms_core::{Failure, TableName};
+use oms_mysql::connection::{Side, failure};
 use oms_schema::{
     CheckDefinition, ColumnDefinition, DataType, ForeignKeyDefinition, IndexDefinition, IndexKind, IndexPart,
     PartitionDefinition, PartitionMethod, PartitionValues, Partitioning, TableDefinition,
 };
 
-/// A definition with names only.
-pub(super) fn definition(name: &TableName, outline: oms_mysql::catalog::TableOutline) -> TableDefinition {
+/// A definition with names only; `None` if there is no such table.
+pub(crate) async fn outline(conn: &mut Conn, name: &TableName) -> Result<Option<TableDefinition>, Failure> {
+    let map = |e| failure(e, Side::Destination).context(name);
+    let names = (name.database.as_str(), name.table.as_str());
+    let of = |what: &str, from: &str, rest: &str| {
+        format!(
+            "SELECT {what} FROM information_schema.{from} WHERE table_schema = ? AND table_name = ?{rest}"
+        )
+    };
+    let there: Option<u8> = conn.exec_first(of("1", "tables", ""), names).await.map_err(map)?;
+    if there.is_none() {
+        return Ok(None);
+    }
+    let columns = conn.exec_map(
+        of("column_name", "columns", " ORDER BY ordinal_position"),
+        names,
+        |name: String| ColumnDefinition::new(&name, DataType::Date),
+    );
     let mut table = TableDefinition {
-        name: name.table.clone(),
+        columns: columns.await.map_err(map)?,
         ..TableDefinition::default()
     };
-    table.columns = outline
-        .columns
-        .iter()
-        .map(|column| ColumnDefinition::new(column, DataType::Date))
-        .collect();
-    for index in outline.indexes {
-        table.indexes.push(IndexDefinition {
-            kind: match (index.name.as_str(), index.unique) {
-                ("PRIMARY", _) => IndexKind::Primary,
-                (_, true) => IndexKind::Unique,
-                (_, false) => IndexKind::Plain,
-            },
-            parts: index
-                .columns
-                .iter()
-                .map(String::as_str)
-                .map(IndexPart::column)
-                .collect(),
-            name: index.name,
-            algorithm: None,
-            key_block_size: None,
-            parser: None,
-            comment: String::new(),
-            invisible: false,
-        });
+    let parts: Vec<(String, u64, Option<String>)> = conn
+        .exec(
+            of(
+                "index_name, non_unique, column_name",
+                "statistics",
+                " ORDER BY index_name, seq_in_index",
+            ),
+            names,
+        )
+        .await
+        .map_err(map)?;
+    for (index, non_unique, column) in parts {
+        let part = IndexPart::column(column.unwrap_or_default());
+        match table.indexes.last_mut() {
+            Some(last) if last.name == index => last.parts.push(part),
+            _ => table.indexes.push(IndexDefinition {
+                kind: match (index.as_str(), non_unique) {
+                    ("PRIMARY", _) => IndexKind::Primary,
+                    (_, 0) => IndexKind::Unique,
+                    _ => IndexKind::Plain,
+                },
+                name: index,
+                parts: vec![part],
+                algorithm: None,
+                key_block_size: None,
+                parser: None,
+                comment: String::new(),
+                invisible: false,
+            }),
+        }
     }
-    for name in outline.foreign_keys {
-        table.foreign_keys.push(ForeignKeyDefinition {
-            name,
-            columns: Vec::new(),
-            database: None,
-            table: String::new(),
-            referenced: Vec::new(),
-            on_delete: None,
-            on_update: None,
-        });
+    let constraints: Vec<(String, String)> = conn
+        .exec(
+            of("constraint_name, constraint_type", "table_constraints", ""),
+            names,
+        )
+        .await
+        .map_err(map)?;
+    for (constraint, kind) in constraints {
+        match kind.as_str() {
+            "FOREIGN KEY" => table.foreign_keys.push(ForeignKeyDefinition {
+                name: constraint,
+                columns: Vec::new(),
+                database: None,
+                table: String::new(),
+                referenced: Vec::new(),
+                on_delete: None,
+                on_update: None,
+            }),
+            "CHECK" => table.checks.push(CheckDefinition {
+                name: Some(constraint),
+                expression: String::new(),
+                enforced: true,
+            }),
+            _ => {}
+        }
     }
-    for (name, expression) in outline.checks {
-        table.checks.push(CheckDefinition {
-            name: Some(name),
-            expression,
-            enforced: true,
-        });
+    if !table.checks.is_empty() {
+        // Names are unique in the database, on MariaDB in the table only.
+        let conditions = "SELECT constraint_name, check_clause FROM information_schema.check_constraints \
+                          WHERE constraint_schema = ?";
+        let of_table = format!("{conditions} AND table_name = ?");
+        let found: Vec<(String, String)> = match conn.exec(of_table, names).await {
+            Ok(found) => found,
+            Err(mysql_async::Error::Server(_)) => conn.exec(conditions, (names.0,)).await.map_err(map)?,
+            Err(error) => return Err(map(error)),
+        };
+        for check in &mut table.checks {
+            if let Some((_, clause)) = found.iter().find(|(name, _)| Some(name) == check.name.as_ref()) {
+                check.expression.clone_from(clause);
+            }
+        }
     }
-    if !outline.partitions.is_empty() {
-        let definitions = outline.partitions.into_iter().map(|name| PartitionDefinition {
+    let partitions: Vec<String> = conn
+        .exec(
+            of(
+                "DISTINCT partition_name",
+                "partitions",
+                " AND partition_name IS NOT NULL",
+            ),
+            names,
+        )
+        .await
+        .map_err(map)?;
+    if !partitions.is_empty() {
+        let definitions = partitions.into_iter().map(|name| PartitionDefinition {
             name,
             values: PartitionValues::None,
             options: Vec::new(),
@@ -72,5 +130,5 @@ pub(super) fn definition(name: &TableName, outline: oms_mysql::catalog::TableOut
             definitions: definitions.collect(),
         });
     }
-    table
+    Ok(Some(table))
 }

@@ -5,10 +5,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use async_trait::async_trait;
 use oms_connector::{KeptForeignKey, RebuiltTable, Route, TableRebuilder};
 use oms_core::{DdlExecutor, ErrorCode, Failure, TableName, TableNameMapping, codes};
-use oms_mysql::{
-    catalog::{TableOutline, outline},
-    connection::{Endpoint, Side},
-};
+use oms_mysql::connection::{Endpoint, Side};
 use oms_plan::{label, losses, qualified_name, selected_table, spec_of, table_name};
 use oms_proto::{
     meta::{ProjectRecord, SelectedObject},
@@ -17,7 +14,7 @@ use oms_proto::{
 use oms_schema::{TableDefinition, TablePart};
 use oms_sql::quote_identifier;
 
-use crate::{server::ServerSession, traits::destination_traits};
+use crate::{ddl::outline::outline, server::ServerSession, traits::destination_traits};
 
 /// Rebuilds tables of a MySQL-family destination by the route's schema plan.
 pub(crate) struct MysqlTableRebuilder {
@@ -45,10 +42,6 @@ fn refusal(object: &SchemaObject) -> Option<Failure> {
         code,
         format!("{}: {}", label(object), error.message),
     ))
-}
-
-async fn outline_of(server: &mut ServerSession, name: &TableName) -> Result<Option<TableOutline>, Failure> {
-    outline(&mut server.conn, Side::Destination, name).await
 }
 
 async fn create(object: &SchemaObject, session: &mut dyn DdlExecutor) -> Result<(), Failure> {
@@ -151,8 +144,8 @@ impl MysqlTableRebuilder {
             return Ok(warnings);
         }
         for old in tables.iter().map(|table| &table.names.destination) {
-            for (name, _) in outline_of(server, old).await?.unwrap_or_default().checks {
-                let name = quote_identifier(&name);
+            for check in outline(&mut server.conn, old).await?.unwrap_or_default().checks {
+                let name = quote_identifier(&check.name.unwrap_or_default());
                 let clause = format!("CONSTRAINT {name} CHECK");
                 if planned
                     .iter()
@@ -317,7 +310,7 @@ impl TableRebuilder for MysqlTableRebuilder {
     ) -> Result<(), Failure> {
         let mut server = self.server().await?;
         for shadow in tables.iter().map(RebuiltTable::shadow) {
-            if outline_of(&mut server, &shadow).await?.is_some() {
+            if outline(&mut server.conn, &shadow).await?.is_some() {
                 session.execute(&format!("DROP TABLE {shadow}")).await?;
             }
         }
@@ -373,9 +366,9 @@ impl TableRebuilder for MysqlTableRebuilder {
             let leaves = match table.is_dropped {
                 // Where case is folded, a renamed table may have the name of a dropped one.
                 true => !staying.contains(&server.folded(name)),
-                false => outline_of(&mut server, &table.shadow()).await?.is_some(),
+                false => outline(&mut server.conn, &table.shadow()).await?.is_some(),
             };
-            if leaves && outline_of(&mut server, name).await?.is_some() {
+            if leaves && outline(&mut server.conn, name).await?.is_some() {
                 leaving.insert(server.folded(name));
                 renames.push(format!("{name} TO {}", table.retired()));
             }
@@ -395,14 +388,14 @@ impl TableRebuilder for MysqlTableRebuilder {
                 .await?;
         }
         for retired in tables.iter().map(RebuiltTable::retired) {
-            if outline_of(&mut server, &retired).await?.is_some() {
+            if outline(&mut server.conn, &retired).await?.is_some() {
                 Self::drop_retired(&retired, session).await?;
             }
         }
         let mut warnings = Vec::new();
         for key in kept {
-            let child = outline_of(&mut server, &key.table).await?;
-            if child.is_some_and(|child| !child.foreign_keys.contains(&key.name)) {
+            let child = outline(&mut server.conn, &key.table).await?;
+            if child.is_some_and(|child| child.foreign_keys.iter().all(|other| other.name != key.name)) {
                 warnings.extend(attempt(&key.statement, session).await?);
             }
         }

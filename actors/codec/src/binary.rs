@@ -4,6 +4,8 @@ use std::io::Write as _;
 
 use base64::{engine::general_purpose::STANDARD, write::EncoderWriter};
 
+use crate::connect::ValueWriter;
+
 const HEX: &[u8; 16] = b"0123456789ABCDEF";
 
 /// Appends base64 of RFC 4648, padded.
@@ -33,45 +35,34 @@ pub(crate) fn bit_bytes(value: &[u8; 8], bits: u8, whole: bool) -> &[u8] {
     value.get(8 - wanted..).unwrap_or(value)
 }
 
-/// Bytes that hold every exact number of 65 digits with its sign.
-const MAX_UNSCALED_BYTES: usize = 28;
+/// Writes the digits of a number as one integer in its shortest two's complement, the highest byte first. `None` if it is no number.
+pub(crate) fn write_unscaled(text: &str, writer: &mut ValueWriter<'_>) -> Option<()> {
+    with_unscaled(text, |bytes| writer.bytes(bytes))
+}
 
-/// The digits of an exact number as one integer, in two's complement and big-endian, and where its shortest form
-/// begins. `None`: it is no number, or has more digits than there can be.
-pub(crate) fn unscaled(text: &str) -> Option<([u8; MAX_UNSCALED_BYTES], usize)> {
-    let (negative, digits) = match text.strip_prefix('-') {
-        Some(rest) => (true, rest),
-        None => (false, text),
-    };
-    let mut limbs = [0u32; MAX_UNSCALED_BYTES / 4];
-    for digit in digits.bytes().filter(|b| *b != b'.') {
-        let mut carry = u64::from(char::from(digit).to_digit(10)?);
-        for limb in limbs.iter_mut().rev() {
-            let wide = u64::from(*limb) * 10 + carry;
-            *limb = wide as u32;
-            carry = wide >> 32;
+fn with_unscaled<T>(text: &str, take: impl FnOnce(&[u8]) -> T) -> Option<T> {
+    let mut digits = text
+        .strip_prefix('-')
+        .unwrap_or(text)
+        .chars()
+        .filter(|c| *c != '.');
+    // Most numbers need no allocation.
+    match digits.try_fold(0i64, |sum, digit| {
+        sum.checked_mul(10)?.checked_add(digit.to_digit(10)?.into())
+    }) {
+        Some(size) => {
+            let number = if text.starts_with('-') { -size } else { size };
+            let sign_bits = number.leading_zeros().max(number.leading_ones()) as usize;
+            number.to_be_bytes().get((sign_bits - 1) / 8..).map(take)
         }
-        if carry != 0 || limbs[0] >> 31 != 0 {
-            return None;
-        }
+        None => Some(take(
+            &text
+                .replace('.', "")
+                .parse::<num_bigint::BigInt>()
+                .ok()?
+                .to_signed_bytes_be(),
+        )),
     }
-    if negative {
-        let mut carry = true;
-        for limb in limbs.iter_mut().rev() {
-            (*limb, carry) = (!*limb).overflowing_add(u32::from(carry));
-        }
-    }
-    let mut bytes = [0u8; MAX_UNSCALED_BYTES];
-    for (four, limb) in bytes.as_chunks_mut::<4>().0.iter_mut().zip(limbs) {
-        *four = limb.to_be_bytes();
-    }
-    // A leading byte is redundant if it only repeats the sign of the next.
-    let idle = bytes
-        .iter()
-        .zip(bytes.iter().skip(1))
-        .take_while(|(first, next)| matches!((first, *next >> 7), (0, 0) | (0xff, 1)))
-        .count();
-    Some((bytes, idle))
 }
 
 #[cfg(test)]
@@ -92,7 +83,7 @@ mod tests {
     #[test]
     fn unscaled_numbers_are_those_of_java() {
         // BigDecimal(x).unscaledValue().toByteArray()
-        let whole = |text: &str| super::unscaled(text).map(|(bytes, start)| bytes[start..].to_vec());
+        let whole = |text: &str| super::with_unscaled(text, <[u8]>::to_vec);
         for (text, bytes) in [
             ("0.0000", &[0][..]),
             ("-0.5000", &[0xec, 0x78]),
@@ -104,15 +95,15 @@ mod tests {
             assert_eq!(whole(text).as_deref(), Some(bytes), "{text}");
         }
         assert_eq!(whole(&"9".repeat(65)).map(|b| b.len()), Some(28));
-        assert_eq!(whole(&"9".repeat(68)), None);
+        assert_eq!(whole(&"9".repeat(68)).map(|b| b.len()), Some(29));
         assert_eq!(whole("1e5"), None);
     }
 
     proptest! {
         #[test]
-        fn unscaled_numbers_come_back(value in any::<i128>()) {
-            let (bytes, start) = super::unscaled(&value.to_string()).unwrap();
-            let short = &bytes[start..];
+        fn unscaled_numbers_come_back(value in any::<i128>(), shift in 0..128u32) {
+            let value = value >> shift;
+            let short = &super::with_unscaled(&value.to_string(), <[u8]>::to_vec).unwrap();
             let sign = if value < 0 { 0xff } else { 0 };
             let mut wide = [sign; 16];
             wide[16 - short.len()..].copy_from_slice(short);

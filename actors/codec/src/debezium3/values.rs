@@ -23,10 +23,7 @@ pub(crate) fn decimal_schema(mode: DecimalMode, precision: u32, scale: i32) -> S
 pub(crate) fn write_decimal(mode: DecimalMode, digits: &str, writer: &mut ValueWriter<'_>) -> Option<()> {
     match mode {
         DecimalMode::Precise if writer.in_header => writer.out.extend_from_slice(digits.as_bytes()),
-        DecimalMode::Precise => {
-            let (bytes, start) = binary::unscaled(digits)?;
-            writer.bytes(bytes.get(start..)?);
-        }
+        DecimalMode::Precise => binary::write_unscaled(digits, writer)?,
         DecimalMode::Double => writer
             .float(FloatValue::Double(digits.parse().ok()?))
             .then_some(())?,

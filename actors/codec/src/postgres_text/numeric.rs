@@ -2,8 +2,6 @@
 
 use std::borrow::Cow;
 
-use crate::{binary, connect::ValueWriter};
-
 /// Whether the text is a number in plain notation, unlike NaN and the infinities.
 pub(crate) fn is_finite(text: &str) -> bool {
     let unsigned = text.strip_prefix('-').unwrap_or(text);
@@ -50,39 +48,4 @@ pub(crate) fn money(text: &str, scale: usize) -> String {
         number.insert(number.len() - scale, '.');
     }
     number
-}
-
-/// Writes the digits of a finite number as one integer in its shortest two's complement, the highest byte first.
-pub(crate) fn write_unscaled(text: &str, writer: &mut ValueWriter<'_>) -> Option<()> {
-    if let Some((bytes, start)) = binary::unscaled(text) {
-        writer.bytes(bytes.get(start..)?);
-        return Some(());
-    }
-    is_finite(text).then_some(())?;
-    let digits: Vec<u8> = text.bytes().filter(u8::is_ascii_digit).collect();
-    // The lowest first.
-    let mut limbs: Vec<u32> = Vec::new();
-    for chunk in digits.chunks(9) {
-        let factor = 10u64.pow(chunk.len() as u32);
-        let mut carry = chunk
-            .iter()
-            .fold(0u64, |sum, digit| sum * 10 + u64::from(digit - b'0'));
-        for limb in &mut limbs {
-            let wide = u64::from(*limb) * factor + carry;
-            (*limb, carry) = (wide as u32, wide >> 32);
-        }
-        limbs.extend((carry > 0).then_some(carry as u32));
-    }
-    // Room for the sign.
-    limbs.push(0);
-    if text.starts_with('-') {
-        let mut carries = true;
-        for limb in &mut limbs {
-            (*limb, carries) = (!*limb).overflowing_add(u32::from(carries));
-        }
-    }
-    let bytes: Vec<u8> = limbs.iter().rev().flat_map(|limb| limb.to_be_bytes()).collect();
-    let repeats_sign = |pair: &&[u8]| matches!(pair, [0, 0..=0x7f] | [0xff, 0x80..=0xff]);
-    writer.bytes(bytes.get(bytes.windows(2).take_while(repeats_sign).count()..)?);
-    Some(())
 }

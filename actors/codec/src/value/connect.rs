@@ -77,8 +77,7 @@ pub(crate) fn present(
         Value::Float(v) => finite(value_writer.float(FloatValue::Single(v)))?,
         Value::Double(v) => finite(value_writer.float(FloatValue::Double(v)))?,
         Value::Decimal(v) => {
-            let (bytes, start) = binary::unscaled(v).ok_or_else(|| no_such_member(plan, column))?;
-            value_writer.bytes(bytes.get(start..).unwrap_or_default());
+            binary::write_unscaled(v, value_writer).ok_or_else(|| no_such_member(plan, column))?;
         }
         Value::Date(date) => {
             let days = temporal::epoch_days(date).ok_or_else(|| no_such_member(plan, column))?;

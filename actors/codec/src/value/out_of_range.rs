@@ -47,7 +47,7 @@ pub(super) fn write_upstream(column: &ColumnPlan, text: &[u8], writer: &mut Valu
     match ty {
         _ if is_missing => writer.bytes(&[0]),
         ColumnType::Decimal { scale, .. } => {
-            numeric::write_unscaled(&numeric::rescaled(text, usize::from(*scale)), writer)?;
+            crate::binary::write_unscaled(&numeric::rescaled(text, usize::from(*scale)), writer)?;
         }
         ColumnType::Geometry { kind } if is_point(kind) => geometry::write_point(text, writer)?,
         ColumnType::Geometry { .. } => geometry::write_geometry(text, writer)?,

@@ -247,7 +247,7 @@ fn write_decimal(
                 .extend_from_slice(numeric::rescaled(text, scale).as_bytes());
         }
         (DecimalMode::Precise, Some(scale), _) => {
-            numeric::write_unscaled(&numeric::rescaled(text, scale), writer)?
+            crate::binary::write_unscaled(&numeric::rescaled(text, scale), writer)?
         }
         (DecimalMode::Precise, None, _) => {
             let digits = numeric::trimmed(text);
@@ -255,7 +255,7 @@ fn write_decimal(
             writer.field(b"\"scale\":");
             writer.integer(numeric::scale(digits).try_into().ok()?);
             writer.field(b"\"value\":");
-            numeric::write_unscaled(digits, writer)?;
+            crate::binary::write_unscaled(digits, writer)?;
             writer.close();
         }
     }

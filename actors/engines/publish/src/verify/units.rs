@@ -4,6 +4,7 @@
 use std::collections::HashMap;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
+use num_bigint::{BigInt, Sign};
 use serde_json::Value;
 
 /// Decimals of more bytes are compared as they are written.
@@ -54,35 +55,25 @@ impl ValueUnit {
                 .map(|n| format!("{n}{zeros}")),
             Self::Decimal(scale) => {
                 let bytes = STANDARD.decode(text.strip_prefix('"')?.strip_suffix('"')?).ok()?;
-                (bytes.len() <= MAX_DECIMAL_BYTES).then(|| decimal(bytes, scale))
+                (bytes.len() <= MAX_DECIMAL_BYTES).then(|| decimal(&bytes, scale))
             }
         }
     }
 }
 
 /// The text of a two's complement integer with a point before its last `scale` digits.
-fn decimal(mut bytes: Vec<u8>, scale: usize) -> String {
-    let is_negative = bytes.first().is_some_and(|first| *first >= 0x80);
-    if is_negative {
-        let mut carry = true;
-        for byte in bytes.iter_mut().rev() {
-            (*byte, carry) = (!*byte).overflowing_add(u8::from(carry));
-        }
-    }
-    let mut reversed = Vec::new();
-    while reversed.len() <= scale || bytes.iter().any(|byte| *byte != 0) {
-        let mut rest = 0u16;
-        for byte in &mut bytes {
-            let value = (rest << 8) | u16::from(*byte);
-            (*byte, rest) = ((value / 10) as u8, value % 10);
-        }
-        reversed.push(char::from(b'0' + rest as u8));
-    }
+fn decimal(bytes: &[u8], scale: usize) -> String {
+    let number = BigInt::from_signed_bytes_be(bytes);
+    let digits = number.magnitude().to_string();
+    let sign = if number.sign() == Sign::Minus { "-" } else { "" };
+    let mut text = format!(
+        "{sign}{}{digits}",
+        "0".repeat((scale + 1).saturating_sub(digits.len()))
+    );
     if scale > 0 {
-        reversed.insert(scale, '.');
+        text.insert(text.len() - scale, '.');
     }
-    reversed.extend(is_negative.then_some('-'));
-    reversed.into_iter().rev().collect()
+    text
 }
 
 #[cfg(test)]
@@ -91,9 +82,9 @@ mod tests {
 
     #[test]
     fn decimals_are_read_with_sign_and_scale() {
-        assert_eq!(decimal(vec![0x04, 0xd2], 2), "12.34");
-        assert_eq!(decimal(vec![0xfb, 0x2e], 5), "-0.01234");
-        assert_eq!(decimal(vec![0x80], 0), "-128");
-        assert_eq!(decimal(vec![0], 1), "0.0");
+        assert_eq!(decimal(&[0x04, 0xd2], 2), "12.34");
+        assert_eq!(decimal(&[0xfb, 0x2e], 5), "-0.01234");
+        assert_eq!(decimal(&[0x80], 0), "-128");
+        assert_eq!(decimal(&[0], 1), "0.0");
     }
 }

@@ -1,7 +1,7 @@
 //! Commands that list, retry, skip, remove and edit the objects of a schema migration.
 
 use std::{
-    io::{IsTerminal as _, Read as _, Write as _},
+    io::{IsTerminal as _, Write as _},
     path::{Path, PathBuf},
 };
 
@@ -387,19 +387,12 @@ pub(super) async fn decide(context: &Context, command: ObjectCommand) -> Result<
 }
 
 pub(super) fn read(file: &Path) -> Result<Vec<String>, CliError> {
-    let (name, mut text) = (file.display().to_string(), String::new());
-    if file == Path::new("-") {
-        std::io::stdin()
-            .lock()
-            .take(MAX_BYTES)
-            .read_to_string(&mut text)
-            .map_err(CliError::io("standard input"))?;
-    } else {
-        let open = std::fs::File::open(file).map_err(CliError::io(&name))?;
-        open.take(MAX_BYTES)
-            .read_to_string(&mut text)
-            .map_err(CliError::io(&name))?;
+    let (bytes, name) = super::spec_file::bytes(file)?;
+    if bytes.len() as u64 > MAX_BYTES {
+        return Err(CliError::Usage(format!("{name}: larger than 16 MiB")));
     }
+    let text = crate::text_file::decode(&bytes)
+        .map_err(|at| CliError::Usage(format!("{name}: line {} is not UTF-8", at.line)))?;
     split_statements(&text).map_err(|error| CliError::Statements { name, error })
 }
 

@@ -41,16 +41,9 @@ fn implicit_default(ty: &ColumnType) -> Option<&'static str> {
 /// The labels of an ENUM or SET value. Unlike its number, they keep their meaning when DDL reorders the members. `None` for other
 /// values, and for labels that the catalog may have misreported or that a text cannot express.
 pub(crate) fn labels(from: &ColumnType, value: Value<'_>) -> Option<String> {
-    let chosen: Vec<&str> = match (from, value) {
-        (ColumnType::Enum { members, .. }, Value::Enum(number)) => {
-            vec![members.get(usize::from(number).checked_sub(1)?)?.as_str()]
-        }
-        (ColumnType::Set { members, .. }, Value::Set(bits)) => (0..64usize)
-            .filter(|bit| bits >> bit & 1 == 1)
-            .map(|bit| members.get(bit).map(String::as_str))
-            .collect::<Option<_>>()?,
-        _ => return None,
-    };
+    let chosen = oms_core::enum_label(from, value)
+        .map(|label| vec![label])
+        .or_else(|| oms_core::set_labels(from, value))?;
     let is_exact = |label: &&str| !label.is_empty() && !label.contains(['?', char::REPLACEMENT_CHARACTER]);
     chosen.iter().all(is_exact).then(|| chosen.join(","))
 }

@@ -8,25 +8,15 @@ use serde::{Deserialize, Serialize};
 use crate::config::NodeInfo;
 
 /// An encoded command, the payload of a log entry.
-#[derive(Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Default, Serialize, Deserialize, derive_more::Debug)]
+// Commands may hold sealed secrets and user data; only their size is ever printed.
+#[debug("Command({} bytes)", self.0.len())]
 pub(crate) struct Command(pub(crate) Vec<u8>);
 
-/// Commands may hold sealed secrets and user data; only their size is ever printed.
-impl fmt::Debug for Command {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Command({} bytes)", self.0.len())
-    }
-}
-
 /// The state machine's reply to a command.
-#[derive(Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Default, Serialize, Deserialize, derive_more::Debug)]
+#[debug("Reply({} bytes)", self.0.len())]
 pub(crate) struct Reply(pub(crate) Vec<u8>);
-
-impl fmt::Debug for Reply {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Reply({} bytes)", self.0.len())
-    }
-}
 
 impl fmt::Display for NodeInfo {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -17,7 +17,10 @@ pub type NewTables = Arc<dyn Fn(&TableName) -> Option<TableName> + Send + Sync>;
 pub type NewDatabases = Arc<dyn Fn(&str) -> Option<String> + Send + Sync>;
 
 /// The tables covered by DDL replication, and their names at the destination.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug(
+    "FollowedSelection(named: {named:?}, removed: {removed:?}, joined: {joined:?}, databases: {databases:?}, choices: {choices:?})"
+)]
 pub struct FollowedSelection {
     /// Tables and views that are selected, and their names at the destination.
     pub named: BTreeMap<TableName, TableName>,
@@ -64,18 +67,6 @@ impl FollowedSelection {
             .chain(self.databases.values().map(String::as_str))
             .collect();
         all.into_iter().collect()
-    }
-}
-
-impl std::fmt::Debug for FollowedSelection {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("FollowedSelection")
-            .field("named", &self.named)
-            .field("removed", &self.removed)
-            .field("joined", &self.joined)
-            .field("databases", &self.databases)
-            .field("choices", &self.choices)
-            .finish_non_exhaustive()
     }
 }
 

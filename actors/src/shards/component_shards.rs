@@ -1,6 +1,6 @@
 //! A coordinator's access to its shards, through the metadata and the node's transport.
 
-use std::{fmt, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use oms_core::{ComponentId, ComponentKind, Epoch, Failure, ShardAccess, ShardEvent, ShardSession, Shards};
@@ -14,6 +14,8 @@ use crate::{ComponentLog, Metadata};
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 
 /// The shards of a component that runs on this node.
+#[derive(derive_more::Debug)]
+#[debug("ComponentShards({id:?})")]
 pub(crate) struct ComponentShards {
     pub(crate) metadata: Metadata,
     pub(crate) registry: Arc<ShardRegistry>,
@@ -26,12 +28,6 @@ impl ComponentShards {
     fn assigned(&self, state: &MetaState) -> Option<Vec<u64>> {
         let shards = shards_of(state.component(self.id.project().as_str(), self.id.kind())?)?;
         (shards.epoch == self.epoch.0).then(|| shards.nodes.clone())
-    }
-}
-
-impl fmt::Debug for ComponentShards {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("ComponentShards").field(&self.id).finish()
     }
 }
 

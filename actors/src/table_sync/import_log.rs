@@ -1,6 +1,6 @@
 //! Gives an import the project's change log, so that it can copy tables with cascading foreign keys by chunks.
 
-use std::{fmt, sync::Arc};
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use oms_apply::{EventFeed, EventSource as _};
@@ -11,20 +11,12 @@ use super::fill::BatchFill;
 use crate::definitions::ddl_tables;
 
 /// The change log as an import reads it.
+#[derive(derive_more::Debug)]
+#[debug("the change log of {} from {}", self.fill.settings.log_project, self.start)]
 pub(super) struct ProjectImportLog {
     pub(super) fill: BatchFill,
     /// A position that precedes the first read of a row.
     pub(super) start: Position,
-}
-
-impl fmt::Debug for ProjectImportLog {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "the change log of {} from {}",
-            self.fill.settings.log_project, self.start
-        )
-    }
 }
 
 #[async_trait]

@@ -25,7 +25,9 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 const RETRY_DELAY: Duration = Duration::from_millis(300);
 
 /// Options for joining a cluster.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+// Tokens are secrets.
+#[debug("JoinOptions(seeds: {seeds:?}, witness: {witness:?})")]
 pub struct JoinOptions {
     /// Nodes of the cluster, `HOST:PORT`; one that answers is enough.
     pub seeds: Vec<String>,
@@ -33,16 +35,6 @@ pub struct JoinOptions {
     pub token: String,
     /// Only vote: run no components.
     pub witness: bool,
-}
-
-/// Tokens are secrets.
-impl std::fmt::Debug for JoinOptions {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("JoinOptions")
-            .field("seeds", &self.seeds)
-            .field("witness", &self.witness)
-            .finish_non_exhaustive()
-    }
 }
 
 /// The ids, key and feature level that the cluster gives a node that it has admitted.

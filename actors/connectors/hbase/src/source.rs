@@ -1,6 +1,6 @@
 //! Implements `Source` for an HBase cluster and one project.
 
-use std::{fmt, sync::Arc};
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use oms_connector::SourceOptions;
@@ -21,6 +21,8 @@ use crate::{
     snapshot::CellReader,
 };
 
+#[derive(derive_more::Debug)]
+#[debug("HbaseSource({:?})", self.cluster.endpoint)]
 pub(crate) struct HbaseSource {
     cluster: Arc<Cluster>,
     options: SourceOptions,
@@ -57,14 +59,6 @@ impl HbaseSource {
                 "HBase replicates no DDL",
             )),
         }
-    }
-}
-
-impl fmt::Debug for HbaseSource {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("HbaseSource")
-            .field(&self.cluster.endpoint)
-            .finish()
     }
 }
 

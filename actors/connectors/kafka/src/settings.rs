@@ -1,7 +1,5 @@
 //! Connection settings of a Kafka cluster.
 
-use std::fmt;
-
 use oms_core::Secret;
 use oms_proto::v1::MessageCompression;
 
@@ -84,7 +82,9 @@ pub enum OldBrokers {
 }
 
 /// SASL credentials.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, derive_more::Debug)]
+// Without the password.
+#[debug("Sasl({:?}, {})", self.mechanism, self.user)]
 pub struct Sasl {
     /// The SASL mechanism.
     pub mechanism: Mechanism,
@@ -92,13 +92,6 @@ pub struct Sasl {
     pub user: String,
     /// Its password.
     pub password: String,
-}
-
-impl fmt::Debug for Sasl {
-    /// Without the password.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Sasl({:?}, {})", self.mechanism, self.user)
-    }
 }
 
 /// The SASL mechanism.

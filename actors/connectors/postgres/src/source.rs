@@ -2,7 +2,6 @@
 
 use std::{
     collections::BTreeMap,
-    fmt,
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicU64, Ordering},
@@ -32,6 +31,8 @@ use crate::{
 };
 
 /// The PostgreSQL source. Every call opens a connection of its own; captures and readers keep theirs.
+#[derive(derive_more::Debug)]
+#[debug("PostgresSource({endpoint:?})")]
 pub(crate) struct PostgresSource {
     endpoint: Endpoint,
     options: SourceOptions,
@@ -41,14 +42,6 @@ pub(crate) struct PostgresSource {
     loaded: Mutex<BTreeMap<TableName, Arc<DecodedTable>>>,
     /// The LSN before the last load.
     loaded_at: AtomicU64,
-}
-
-impl fmt::Debug for PostgresSource {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("PostgresSource")
-            .field("endpoint", &self.endpoint)
-            .finish_non_exhaustive()
-    }
 }
 
 impl PostgresSource {

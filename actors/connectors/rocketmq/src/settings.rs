@@ -1,6 +1,6 @@
 //! Connection and producer settings of a RocketMQ cluster.
 
-use std::{fmt, time::Duration};
+use std::time::Duration;
 
 /// Where a RocketMQ cluster is and how messages are sent to it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -18,19 +18,14 @@ pub struct RocketmqSettings {
 }
 
 /// The access key and secret key that sign requests.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, derive_more::Debug)]
+// Without the secret.
+#[debug("Account({})", self.access_key)]
 pub struct Account {
     /// The access key: its name.
     pub access_key: String,
     /// The secret key, which signs requests and is never sent.
     pub secret_key: String,
-}
-
-impl fmt::Debug for Account {
-    /// Without the secret.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Account({})", self.access_key)
-    }
 }
 
 impl RocketmqSettings {

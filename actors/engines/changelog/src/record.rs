@@ -1,7 +1,5 @@
 //! The records that are appended to and read from a change log.
 
-use std::fmt;
-
 use bytes::Bytes;
 use oms_core::{Position, RecordFlags};
 
@@ -11,7 +9,9 @@ use crate::{EncodedPosition, LogSeq, Result};
 pub const MAX_PAYLOAD: usize = 1 << 30;
 
 /// A record to be appended. Made by the constructors, which cannot combine flags wrongly.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+// The payload holds row values: it is never shown.
+#[debug("NewRecord(flags: {flags:?}, source_time_us: {source_time_us:?}, position: {position:?}, payload_len: {:?})", self.payload.len())]
 pub struct NewRecord {
     pub(crate) flags: RecordFlags,
     pub(crate) source_time_us: i64,
@@ -93,23 +93,13 @@ impl NewRecord {
     }
 }
 
-/// The payload holds row values: it is never shown.
-impl fmt::Debug for NewRecord {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("NewRecord")
-            .field("flags", &self.flags)
-            .field("source_time_us", &self.source_time_us)
-            .field("position", &self.position)
-            .field("payload_len", &self.payload.len())
-            .finish()
-    }
-}
-
 /// A record returned by a reader.
 ///
 /// The payload shares the buffer it was read into (up to the read-ahead size). A caller that holds single records for
 /// long should copy the payload; otherwise it keeps the whole buffer alive.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, derive_more::Debug)]
+// The payload holds row values: it is never shown.
+#[debug("LogRecord(seq: {seq:?}, flags: {flags:?}, source_time_us: {source_time_us:?}, position: {position:?}, payload_len: {:?})", self.payload.len())]
 pub struct LogRecord {
     /// The record's number.
     pub seq: LogSeq,
@@ -132,18 +122,5 @@ impl LogRecord {
                 .as_ref()
                 .map_or(0, |position| position.as_bytes().len())
             + crate::segment::FRAME_HEAD
-    }
-}
-
-/// The payload holds row values: it is never shown.
-impl fmt::Debug for LogRecord {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("LogRecord")
-            .field("seq", &self.seq)
-            .field("flags", &self.flags)
-            .field("source_time_us", &self.source_time_us)
-            .field("position", &self.position)
-            .field("payload_len", &self.payload.len())
-            .finish()
     }
 }

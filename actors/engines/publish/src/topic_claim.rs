@@ -40,6 +40,8 @@ const ANNOUNCEMENT_NOTE: &str = "told";
 const NEW_TOPIC_TIMEOUT: Duration = Duration::from_secs(30);
 const NEW_TOPIC_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
+#[derive(derive_more::Debug)]
+#[debug("TopicClaim({:?})", self.claim)]
 pub(crate) struct TopicClaim {
     claim: Arc<dyn MessageClaim>,
     context: Arc<ComposerContext>,
@@ -52,12 +54,6 @@ pub(crate) struct TopicClaim {
     /// A name that no other claim has, and the number of its calls of `delete_rows`.
     run: String,
     deletions: AtomicU64,
-}
-
-impl std::fmt::Debug for TopicClaim {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "TopicClaim({:?})", self.claim)
-    }
 }
 
 impl TopicClaim {

@@ -19,6 +19,8 @@ pub type Clock = Arc<dyn Fn() -> i64 + Send + Sync>;
 ///
 /// It has no definitions of its own, since a message carries the row's columns. It never holds rows, and writes
 /// cannot be undone: a change that is reapplied in safe mode becomes another message.
+#[derive(derive_more::Debug)]
+#[debug("TopicSink({:?})", self.queue)]
 pub struct TopicSink {
     pub(crate) queue: Arc<dyn MessageSink>,
     pub(crate) publication: Arc<Publication>,
@@ -33,12 +35,6 @@ pub struct TopicSink {
     pub(crate) is_for_copies: bool,
     /// The notes of the latest claim.
     claimed: Mutex<Option<(ComponentId, Arc<StateStore>)>>,
-}
-
-impl std::fmt::Debug for TopicSink {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "TopicSink({:?})", self.queue)
-    }
 }
 
 impl TopicSink {

@@ -12,17 +12,13 @@ const BATCH_BYTES: usize = 1 << 20;
 const MAX_DELETES: usize = 1_000;
 
 /// Reads back the tables of a database.
+#[derive(derive_more::Debug)]
+#[debug("DatabaseCopyReader({:?})", self.sink)]
 pub struct DatabaseCopyReader {
     /// The destination.
     pub sink: Arc<dyn Sink>,
     /// Decodes text whose character set differs at the destination.
     pub charsets: Arc<dyn Charsets>,
-}
-
-impl std::fmt::Debug for DatabaseCopyReader {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "DatabaseCopyReader({:?})", self.sink)
-    }
 }
 
 impl CopyReader for DatabaseCopyReader {

@@ -1,9 +1,8 @@
 //! Passwords and tokens.
 
-use std::fmt;
-
 /// A string that must never be displayed or logged.
-#[derive(Clone, Default, PartialEq, Eq)]
+#[derive(Clone, Default, PartialEq, Eq, derive_more::Debug)]
+#[debug("***")]
 pub struct Secret(String);
 
 impl Secret {
@@ -15,11 +14,5 @@ impl Secret {
     /// The text itself, for the one place that needs it.
     pub fn expose(&self) -> &str {
         &self.0
-    }
-}
-
-impl fmt::Debug for Secret {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("***")
     }
 }

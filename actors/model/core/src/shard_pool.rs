@@ -25,18 +25,13 @@ pub enum ShardEvent<'a> {
 }
 
 /// The shards that a component may use.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("{:?}", self.shards)]
 pub struct ShardAccess {
     /// The shards.
     pub shards: Arc<dyn Shards>,
     /// Receives their events. Must not block.
     pub listener: Arc<dyn Fn(ShardEvent<'_>) + Send + Sync>,
-}
-
-impl std::fmt::Debug for ShardAccess {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        self.shards.fmt(f)
-    }
 }
 
 /// Counts the workers on each node, and remembers the shards that failed.

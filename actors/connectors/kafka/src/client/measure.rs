@@ -133,15 +133,11 @@ impl BareKafka {
 }
 
 /// Fetches the watermarks of partitions. It stays connected, so that a query costs the brokers little.
+#[derive(derive_more::Debug)]
+#[debug("Watermarks({:?})", self.partitions)]
 pub struct Watermarks {
     reader: BaseConsumer,
     partitions: Vec<(String, i32)>,
-}
-
-impl std::fmt::Debug for Watermarks {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Watermarks({:?})", self.partitions)
-    }
 }
 
 impl Watermarks {

@@ -141,6 +141,8 @@ pub struct TopicMessage<'m> {
 }
 
 /// Reads all partitions of a topic, each in order, without a consumer group. All calls block, and so does dropping it.
+#[derive(derive_more::Debug)]
+#[debug("TopicReader({})", self.topic.name)]
 pub struct TopicReader {
     topic: Topic,
     consumer: BaseConsumer<QuietConsumerContext>,
@@ -254,12 +256,6 @@ impl TopicReader {
             list.add_partition_offset(&self.topic.name, number(partition), offset)?;
         }
         Ok(list)
-    }
-}
-
-impl std::fmt::Debug for TopicReader {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "TopicReader({})", self.topic.name)
     }
 }
 

@@ -24,15 +24,11 @@ use crate::connection::Endpoint;
 ///   write.
 ///
 /// A reader of the records needs none before a `TXN_FIRST`: context records are for people and may be dropped.
+#[derive(derive_more::Debug)]
+#[debug("BinlogCapture")]
 pub struct BinlogCapture {
     /// A stream keeps the work under way when a wait for it is dropped.
     records: BoxStream<'static, Result<CapturedRecord, Failure>>,
-}
-
-impl std::fmt::Debug for BinlogCapture {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("BinlogCapture").finish_non_exhaustive()
-    }
 }
 
 impl BinlogCapture {

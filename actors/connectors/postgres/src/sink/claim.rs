@@ -1,6 +1,6 @@
 //! Claims a destination for a component, and opens the writers of that claim.
 
-use std::{collections::BTreeSet, fmt, sync::Arc};
+use std::{collections::BTreeSet, sync::Arc};
 
 use async_trait::async_trait;
 use oms_core::{
@@ -42,13 +42,9 @@ pub(super) struct ClaimContext {
 }
 
 /// The right to write to a database.
+#[derive(derive_more::Debug)]
+#[debug("PostgresClaim({:?})", self.0.holder)]
 pub(super) struct PostgresClaim(Arc<ClaimContext>);
-
-impl fmt::Debug for PostgresClaim {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("PostgresClaim").field(&self.0.holder).finish()
-    }
-}
 
 pub(super) async fn take(
     sink: &PostgresSink,

@@ -1,7 +1,5 @@
 //! Reads and writes the records that a component stores at the destination.
 
-use std::fmt;
-
 use async_trait::async_trait;
 use oms_core::{ComponentId, Failure, Record, RecordReader, RecordWriter};
 use tokio::sync::Mutex;
@@ -22,6 +20,8 @@ use crate::{
 const MAX_REMOVED_RECORDS: u64 = 1_000;
 
 /// A connection that is kept between calls. One that a call does not give back, because it failed or was dropped, is closed.
+#[derive(derive_more::Debug)]
+#[debug("{:?}", self.endpoint)]
 struct CachedSession {
     endpoint: Endpoint,
     session: Mutex<Option<Session>>,
@@ -44,12 +44,6 @@ impl CachedSession {
         let done = work(&session).await?;
         *kept = Some(session);
         Ok(done)
-    }
-}
-
-impl fmt::Debug for CachedSession {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.endpoint.fmt(f)
     }
 }
 

@@ -59,6 +59,8 @@ pub enum SyncEnd {
 /// Applies a log to a destination.
 ///
 /// One instance may run several times in sequence; each run needs a new claim. Counters accumulate across runs.
+#[derive(derive_more::Debug)]
+#[debug("Synchronizer(plan: {plan:?}, config: {config:?})")]
 pub struct Synchronizer {
     plan: SyncPlan,
     config: SyncConfig,
@@ -68,15 +70,6 @@ pub struct Synchronizer {
     definitions: Option<Arc<dyn DdlHandler>>,
     failure_memory: FailureMemory,
     drain: CancellationToken,
-}
-
-impl std::fmt::Debug for Synchronizer {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Synchronizer")
-            .field("plan", &self.plan)
-            .field("config", &self.config)
-            .finish_non_exhaustive()
-    }
 }
 
 impl Synchronizer {

@@ -1,6 +1,5 @@
 //! Configuration and identity of a segment log.
 
-use std::fmt;
 use std::path::PathBuf;
 
 use oms_core::Position;
@@ -39,14 +38,9 @@ impl LogConfig {
 
 /// Identity of a log: random, chosen once by its creator. Every checksum in the log is bound to it, so that
 /// a segment or a block of another log is never taken for one of this.
-#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, derive_more::Debug)]
+#[debug("LogId({:032x})", u128::from_be_bytes(self.0))]
 pub struct LogId(pub [u8; 16]);
-
-impl fmt::Debug for LogId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "LogId({:032x})", u128::from_be_bytes(self.0))
-    }
-}
 
 /// The id and start position of a new log. An existing log must have the same id; its own start position is kept.
 #[derive(Clone, Debug)]

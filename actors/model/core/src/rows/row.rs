@@ -30,7 +30,9 @@ pub enum RowError {
 /// this table), then the values, each a tag byte ([`ValueKind`]) and its payload. All numbers are
 /// little endian. Equal rows have equal bytes, so comparing rows is comparing buffers. Cloning is
 /// a reference count; rows built by one [`RowBuilder`] share its allocation.
-#[derive(Clone, PartialEq, Eq, Hash)]
+#[derive(Clone, PartialEq, Eq, Hash, derive_more::Debug)]
+// Kinds and sizes only: rows must not leak their values into logs.
+#[debug("Row({} columns, {} bytes)", self.len(), self.size())]
 pub struct Row {
     bytes: Bytes,
 }
@@ -139,13 +141,6 @@ impl Row {
     /// All values in column order.
     pub fn iter(&self) -> impl Iterator<Item = Value<'_>> {
         (0..self.len()).map(|i| self.get(i))
-    }
-}
-
-impl std::fmt::Debug for Row {
-    /// Kinds and sizes only: rows must not leak their values into logs.
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Row({} columns, {} bytes)", self.len(), self.size())
     }
 }
 

@@ -16,17 +16,13 @@ pub trait ApplierLayer: Send + Sync {
 }
 
 /// A claim whose appliers come from a layer.
+#[derive(derive_more::Debug)]
+#[debug("{:?}", self.claim)]
 pub struct LayeredClaim {
     /// The destination's claim.
     pub claim: Arc<dyn Claim>,
     /// The source of appliers.
     pub layer: Arc<dyn ApplierLayer>,
-}
-
-impl std::fmt::Debug for LayeredClaim {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        self.claim.fmt(f)
-    }
 }
 
 #[async_trait]

@@ -60,7 +60,8 @@ pub struct PublishedTable {
 }
 
 /// The topic settings for tables that are created while a project runs.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("NewTableTopics({:?})", self.plan.is_some())]
 pub struct NewTableTopics {
     /// The topic of a table, by its names at the source and in messages.
     pub topic_of: TopicResolver,
@@ -72,14 +73,6 @@ pub struct NewTableTopics {
 pub type TopicResolver = Arc<dyn Fn(&TableName, &TableName) -> Result<PublishedTable, Failure> + Send + Sync>;
 /// Returns the creation settings for the topic of the given name.
 pub type TopicPlanner = Arc<dyn Fn(&str) -> TopicPlan + Send + Sync>;
-
-impl std::fmt::Debug for NewTableTopics {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("NewTableTopics")
-            .field("creates", &self.plan.is_some())
-            .finish_non_exhaustive()
-    }
-}
 
 impl Publication {
     /// The table of these names at the source and in messages.

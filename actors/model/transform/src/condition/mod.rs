@@ -16,7 +16,7 @@ mod temporal;
 mod token;
 mod value;
 
-use std::{fmt, sync::Arc};
+use std::sync::Arc;
 
 use check::TypeChecker;
 use expression::{Conversion, EvaluationContext, Expression, ExpressionKind, convert};
@@ -45,16 +45,11 @@ pub(crate) fn columns_read(text: &str) -> Vec<String> {
 }
 
 /// A row filter: a condition over the columns of one table.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("Condition({root:?})")]
 pub struct Condition {
     root: Expression,
     texts: Arc<dyn Charsets>,
-}
-
-impl fmt::Debug for Condition {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Condition").field(&self.root).finish()
-    }
 }
 
 impl Condition {
@@ -138,20 +133,12 @@ fn columns_of(expression: &Expression, columns: &mut Vec<usize>) {
 }
 
 /// A computed column: an expression, and the type its values are stored as.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("ComputedColumn(root: {root:?}, ty: {ty:?})")]
 pub struct ComputedColumn {
     root: Expression,
     ty: ColumnType,
     texts: Arc<dyn Charsets>,
-}
-
-impl fmt::Debug for ComputedColumn {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ComputedColumn")
-            .field("root", &self.root)
-            .field("ty", &self.ty)
-            .finish()
-    }
 }
 
 impl ComputedColumn {

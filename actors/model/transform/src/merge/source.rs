@@ -1,6 +1,6 @@
 //! A source wrapper that presents each group of merged tables as one table.
 
-use std::{collections::BTreeMap, fmt, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc};
 
 use async_trait::async_trait;
 use oms_core::{
@@ -23,7 +23,8 @@ use super::{
 /// It remembers the schemas that it returned ([`Source::load_tables`]) and recognizes them when they are passed back.
 /// It checks whether a key that it reads occurs in several of the tables (`OMS-SRC-0018`). Rows of merged tables are
 /// unordered.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("MergedSource(inner: {inner:?}, tables: {:?})", self.tables())]
 pub struct MergedSource {
     inner: Arc<dyn Source>,
     known: Arc<MergeSetRegistry>,
@@ -121,15 +122,6 @@ pub(super) struct MergeSetRegistry {
     known: Mutex<BTreeMap<TableName, MergeSet>>,
     /// The groups given to [`MergedSource::follow`]. Decoders prefer them.
     followed: Mutex<BTreeMap<TableName, MergeSet>>,
-}
-
-impl fmt::Debug for MergedSource {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("MergedSource")
-            .field("inner", &self.inner)
-            .field("tables", &self.tables())
-            .finish()
-    }
 }
 
 impl MergedSource {

@@ -2,7 +2,6 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    fmt,
     sync::Arc,
 };
 
@@ -13,18 +12,13 @@ use super::{CompiledTransform, TableTransform};
 
 /// Table transforms by source table name. Tables without an entry pass through unchanged, unless
 /// [`TableTransforms::for_new_tables`] says otherwise.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("TableTransforms({tables:?})")]
 pub struct TableTransforms {
     tables: Arc<BTreeMap<TableName, TableTransform>>,
     /// The transform of all tables that are not in the set.
     of_new_tables: Option<Arc<(TableTransform, BTreeSet<TableName>)>>,
     pub(super) texts: Arc<dyn Charsets>,
-}
-
-impl fmt::Debug for TableTransforms {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("TableTransforms").field(&self.tables).finish()
-    }
 }
 
 impl Default for TableTransforms {

@@ -1,6 +1,6 @@
 //! A source wrapper that applies table transforms.
 
-use std::{collections::BTreeMap, fmt, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc};
 
 use async_trait::async_trait;
 use oms_core::{
@@ -21,7 +21,8 @@ const MAX_SCHEMA_VERSIONS: usize = 64;
 ///
 /// It remembers the schemas that it returned ([`Source::load_tables`], [`Source::seen`]) and recognizes them when they
 /// are passed back. For a table with a transform, it rejects any other schema.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("TransformedSource(inner: {inner:?}, choice: {:?})", self.seen.choice)]
 pub struct TransformedSource {
     inner: Arc<dyn Source>,
     seen: Arc<TransformRegistry>,
@@ -33,15 +34,6 @@ pub(super) struct TransformRegistry {
     /// The latest last.
     known: Mutex<BTreeMap<TableName, Vec<Arc<CompiledTransform>>>>,
     pub(super) left_out: Arc<FilterCounters>,
-}
-
-impl fmt::Debug for TransformedSource {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("TransformedSource")
-            .field("inner", &self.inner)
-            .field("choice", &self.seen.choice)
-            .finish_non_exhaustive()
-    }
 }
 
 impl TransformedSource {

@@ -25,6 +25,8 @@ pub(crate) fn endpoint(text: &str) -> Result<Url, Failure> {
 }
 
 /// The OAuth token cache that all clients of a cluster share.
+#[derive(derive_more::Debug)]
+#[debug("TokenCache({})", self.oauth.client_id)]
 pub(crate) struct TokenCache {
     oauth: OAuth,
     authorities: Option<String>,
@@ -47,12 +49,6 @@ struct AccessToken {
 impl AccessToken {
     fn is_younger(&self, than: Duration) -> bool {
         self.asked.elapsed().is_ok_and(|age| age < than)
-    }
-}
-
-impl std::fmt::Debug for TokenCache {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "TokenCache({})", self.oauth.client_id)
     }
 }
 

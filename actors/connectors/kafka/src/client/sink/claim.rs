@@ -51,17 +51,13 @@ impl ClaimContext {
 }
 
 /// A claim on a component.
+#[derive(derive_more::Debug)]
+#[debug("KafkaClaim({:?})", self.shared.mine)]
 pub(crate) struct KafkaClaim {
     shared: Arc<ClaimContext>,
     checkpoint: Option<ApplyCheckpoint>,
     notes: BTreeMap<String, Bytes>,
     lanes: Vec<Arc<RdkafkaProducer>>,
-}
-
-impl std::fmt::Debug for KafkaClaim {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "KafkaClaim({:?})", self.shared.mine)
-    }
 }
 
 impl KafkaClaim {

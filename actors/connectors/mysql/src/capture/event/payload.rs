@@ -9,6 +9,8 @@ use super::{error::EventError, event_header::HEADER_LENGTH};
 use crate::capture::bytes_reader::BytesReader;
 
 /// Iterates over the events of a transaction payload. Holds one event and the decompressor's window in memory.
+#[derive(derive_more::Debug)]
+#[debug("PayloadReader({left:?})")]
 pub(crate) struct PayloadReader {
     stream: PayloadStream,
     event: Vec<u8>,
@@ -19,12 +21,6 @@ pub(crate) struct PayloadReader {
 enum PayloadStream {
     Plain(BufReader<Bytes>),
     Zstd(Box<Decoder<'static, std::io::BufReader<BufReader<Bytes>>>>),
-}
-
-impl std::fmt::Debug for PayloadReader {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("PayloadReader").field("left", &self.left).finish()
-    }
 }
 
 const FIELD_END: u64 = 0;

@@ -13,17 +13,13 @@ use crate::client::{
 };
 
 /// A claim on a component.
+#[derive(derive_more::Debug)]
+#[debug("JournalClaim({})", self.book.by())]
 pub(super) struct JournalClaim {
     book: Arc<JournalWriter>,
     checkpoint: Option<ApplyCheckpoint>,
     notes: BTreeMap<String, Bytes>,
     lanes: Vec<Arc<RdkafkaProducer>>,
-}
-
-impl std::fmt::Debug for JournalClaim {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "JournalClaim({})", self.book.by())
-    }
 }
 
 impl JournalClaim {

@@ -19,16 +19,12 @@ use crate::client::{
 };
 
 /// The first partition of a component's topic.
+#[derive(derive_more::Debug)]
+#[debug("Journal({})", self.topic)]
 pub(super) struct PartitionJournal {
     clients: ClientFactory,
     topic: Arc<str>,
     writer: Arc<RdkafkaProducer>,
-}
-
-impl std::fmt::Debug for PartitionJournal {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Journal({})", self.topic)
-    }
 }
 
 impl PartitionJournal {

@@ -213,6 +213,7 @@ phrases! {
     }
     "actors/src/table_sync/states.rs" {
         WAITS_FOR_COPY = "waits to be copied",
+        WAITS_FOR_COMPARISON = "waits to be compared",
     }
     "actors/src/supervision/supervisor.rs" {
         ENDED_AS_FENCED = "ended as fenced",

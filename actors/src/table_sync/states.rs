@@ -161,6 +161,9 @@ impl TableStates {
         for (name, table) in &after.tables {
             match &table.phase {
                 phase if before.tables.get(name).is_some_and(|t| t.phase == *phase) => {}
+                TablePhase::Waiting if table.mode == CopyMode::Repair => context
+                    .log
+                    .info(format!("{name} waits to be compared: {}", table.reason)),
                 TablePhase::Queued | TablePhase::Waiting => context
                     .log
                     .info(format!("{name} waits to be copied: {}", table.reason)),

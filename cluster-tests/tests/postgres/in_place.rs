@@ -1,7 +1,7 @@
 //! Tests the schema changes of PostgreSQL that cost no copy, and those that have a table compared.
 
 use super::{PostgresFixture, reverse::omsnode};
-use crate::wording::WAITS_FOR_COPY;
+use crate::wording::{WAITS_FOR_COMPARISON, WAITS_FOR_COPY};
 
 const TABLES: &str = "
     CREATE TYPE state AS ENUM ('open');
@@ -43,7 +43,11 @@ async fn an_upgrade_in_the_backlog_copies_nothing_and_keeps_the_users_index() {
     for part in ["NOT NULL DEFAULT 'x'", "UNIQUE KEY", "ON DELETE SET NULL", "by_n"] {
         assert!(note.contains(part) && !note.contains("CASCADE"), "{part}: {note}");
     }
-    assert!(!bed.node.log().contains(WAITS_FOR_COPY), "{}", bed.node.log());
+    let log = bed.node.log();
+    assert!(
+        !log.contains(WAITS_FOR_COPY) && !log.contains(WAITS_FOR_COMPARISON),
+        "{log}"
+    );
     assert!(omsnode(&bed.node, 0, "project ddl list test").contains("by_n"));
     for statement in [
         "SELECT 1",
@@ -69,7 +73,7 @@ async fn an_unexplained_change_is_compared_without_ddl_replication() {
     bed.migrate("").await;
     bed.run("VACUUM FULL note").await;
     bed.caught_up().await;
-    assert!(!bed.node.log().contains(WAITS_FOR_COPY));
+    assert!(!bed.node.log().contains(WAITS_FOR_COMPARISON));
     for (table, statements) in [
         ("note", "ALTER TABLE note ALTER n TYPE int USING n * 100"),
         ("event", "CREATE TABLE third PARTITION OF event FOR VALUES IN (3)"),

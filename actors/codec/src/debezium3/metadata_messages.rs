@@ -5,6 +5,7 @@ use crate::{
     Encoding, MessageSettings,
     connect::{MessageSchemas, Schema, SchemaKind, ValueWriter},
     json,
+    postgres_text::hstore::java_hash,
 };
 
 /// The content of a heartbeat or transaction message.
@@ -176,10 +177,4 @@ fn write_boundary(status: &str, id: &str, tables: Option<&[(&str, u64)]>, writer
         writer.close();
     }
     writer.out.push(if is_avro { 0 } else { b']' });
-}
-
-fn java_hash(name: &str) -> u32 {
-    let step = |hash: u32, unit: u16| hash.wrapping_mul(31).wrapping_add(u32::from(unit));
-    let hash = name.encode_utf16().fold(0, step);
-    hash ^ (hash >> 16)
 }

@@ -33,7 +33,7 @@ pub(crate) fn to_json(mut text: &str) -> Option<String> {
 }
 
 /// `String.hashCode`, with its upper half folded into the lower.
-fn java_hash(text: &str) -> u32 {
+pub(crate) fn java_hash(text: &str) -> u32 {
     let step = |hash: u32, unit: u16| hash.wrapping_mul(31).wrapping_add(unit.into());
     let hash = text.encode_utf16().fold(0, step);
     hash ^ (hash >> 16)

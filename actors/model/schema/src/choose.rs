@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     ColumnDefinition, ConversionNote, ConvertOptions, DefaultValue, IndexPartKey, PartitionMethod,
-    TableDefinition, TableName, syntax,
+    TableDefinition, TableName, definition::same_name, syntax,
 };
 
 /// The user's projection of a table: which columns are selected, renamed and added.
@@ -25,20 +25,16 @@ pub struct ColumnProjection {
     pub read: Vec<String>,
 }
 
-fn same(a: &str, b: &str) -> bool {
-    a.to_lowercase() == b.to_lowercase()
-}
-
 impl ColumnProjection {
     /// Whether a column moves.
     pub fn takes(&self, column: &str) -> bool {
-        (self.only.is_empty() || self.only.iter().any(|c| same(c, column)))
-            && !self.omitted.iter().any(|c| same(c, column))
+        (self.only.is_empty() || self.only.iter().any(|c| same_name(c, column)))
+            && !self.omitted.iter().any(|c| same_name(c, column))
     }
 
     /// Its name at the destination.
     pub fn name<'n>(&'n self, column: &'n str) -> &'n str {
-        let renamed = self.renamed.iter().find(|(from, _)| same(from, column));
+        let renamed = self.renamed.iter().find(|(from, _)| same_name(from, column));
         renamed.map_or(column, |(_, to)| to)
     }
 
@@ -60,7 +56,7 @@ impl ColumnProjection {
         let lists = self.only.iter().chain(&self.omitted).chain(&self.read);
         lists
             .chain(self.renamed.iter().map(|(from, _)| from))
-            .any(|name| same(name, column))
+            .any(|name| same_name(name, column))
     }
 
     /// The expression under the names at the destination; `None`: it reads a column that does not move.

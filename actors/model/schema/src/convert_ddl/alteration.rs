@@ -3,7 +3,7 @@
 use oms_core::TableName;
 
 use super::{DdlRequest, diff::ColumnOrigins};
-use crate::{AlterTable, ColumnDefinition, DataType, TableDefinition, syntax};
+use crate::{AlterTable, ColumnDefinition, DataType, TableDefinition, definition::same_name, syntax};
 
 /// A table before and after a statement.
 #[derive(Clone, Copy)]
@@ -48,10 +48,10 @@ impl<'a> TableAlteration<'a> {
                 return table.column(&column.name);
             };
             let mut all = table.columns.iter();
-            all.find(|c| choice.takes(&c.name) && same(choice.name(&c.name), &column.name))
+            all.find(|c| choice.takes(&c.name) && same_name(choice.name(&c.name), &column.name))
         };
         let columns = destination.after.columns.iter().map(|new| {
-            let from = match origins.iter().find(|(to, _)| same(to, &new.name)) {
+            let from = match origins.iter().find(|(to, _)| same_name(to, &new.name)) {
                 Some((_, from)) => from.as_deref(),
                 None => Some(new.name.as_str()),
             };
@@ -76,7 +76,7 @@ impl<'a> TableAlteration<'a> {
     /// The column that had this name at the destination, if it stays.
     pub(super) fn former(&self, name: &str) -> Option<&AlteredColumn<'a>> {
         let mut all = self.columns.iter();
-        all.find(|column| column.old.is_some_and(|old| same(&old.name, name)))
+        all.find(|column| column.old.is_some_and(|old| same_name(&old.name, name)))
     }
 }
 
@@ -99,7 +99,7 @@ impl AlteredColumn<'_> {
     }
 
     pub(super) fn is_renamed(&self) -> bool {
-        self.old.is_some_and(|old| !same(&old.name, &self.new.name))
+        self.old.is_some_and(|old| !same_name(&old.name, &self.new.name))
     }
 
     /// The expression by which the source computes it, if the statement makes it compute the values of all rows.
@@ -133,9 +133,4 @@ pub(super) fn same_type(a: &DataType, b: &DataType) -> bool {
         ) => (kind, unsigned) == (k, u),
         _ => a == b,
     }
-}
-
-/// Whether two names of columns or keys are the same.
-pub(super) fn same(a: &str, b: &str) -> bool {
-    a.to_lowercase() == b.to_lowercase()
 }

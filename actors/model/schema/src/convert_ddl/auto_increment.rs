@@ -3,13 +3,14 @@
 
 use super::{
     DdlPart, DdlPostcondition, DdlSession, DdlStep,
-    alteration::{AlteredColumn, TableAlteration, same},
+    alteration::{AlteredColumn, TableAlteration},
     diff::{ChangeOrder, ColumnOrigins, TableChange},
     existing_rows::{RECOPY_ADVICE, kept_times},
 };
 use crate::{
     AlterClause, ColumnDefinition, DataType, Flavor, SqlMode, TableDefinition, TableOption,
-    definition::column_clause, syntax::identifier,
+    definition::{column_clause, same_name},
+    syntax::identifier,
 };
 
 /// Gives the destination's rows the source's numbers, or adds a guard against rows that would need one. MySQL and
@@ -63,7 +64,7 @@ pub(super) fn number(
         let clause = format!("ADD COLUMN {}", column_clause(&plain, flavor));
         list.push(TableChange::new(ChangeOrder::Prepare, clause, vec![fact]));
         before.columns.push(plain);
-        origins.retain(|(other, _)| !same(other, name));
+        origins.retain(|(other, _)| !same_name(other, name));
     }
     // A row gets one more than the largest number before it: `n` counts the rows that get one, and `given - n` is how
     // far a number that was there has moved the counter ahead of that.

@@ -3,7 +3,7 @@
 use oms_core::TableName;
 
 use super::{DdlRequest, diff::ColumnOrigins, refuse};
-use crate::{ColumnDefinition, ConversionRefusal, DataType, TableDefinition, syntax};
+use crate::{ColumnDefinition, ConversionRefusal, DataType, TableDefinition, definition::same_name, syntax};
 
 /// Old and new names of columns.
 type ColumnRenames = Vec<(String, String)>;
@@ -52,7 +52,7 @@ fn same_values(
     let mut at = 0;
     while let Some(name) = names.get(at).cloned() {
         at += 1;
-        let comes_anew = origins.iter().any(|(column, _)| same(column, &name));
+        let comes_anew = origins.iter().any(|(column, _)| same_name(column, &name));
         let kept = match (before.column(&name), after.column(&name)) {
             (Some(old), Some(new)) if !comes_anew => {
                 names.extend(inputs(before, old, &names));
@@ -72,16 +72,12 @@ fn same_values(
     Ok(())
 }
 
-fn same(a: &str, b: &str) -> bool {
-    a.to_lowercase() == b.to_lowercase()
-}
-
 /// Columns from which a column is computed, without those that are known.
 fn inputs(table: &TableDefinition, column: &ColumnDefinition, known: &[String]) -> Vec<String> {
     let expression = column.generated.iter().map(|g| &g.expression);
     let words = expression.flat_map(|text| syntax::words(text));
     words
-        .filter(|word| table.column(word).is_some() && !known.iter().any(|other| same(other, word)))
+        .filter(|word| table.column(word).is_some() && !known.iter().any(|other| same_name(other, word)))
         .collect()
 }
 

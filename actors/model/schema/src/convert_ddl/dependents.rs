@@ -3,13 +3,13 @@
 
 use super::{
     DdlPart, DdlPostcondition,
-    alteration::{AlteredColumn, TableAlteration, TableVersions, same, same_generation},
+    alteration::{AlteredColumn, TableAlteration, TableVersions, same_generation},
     diff::{ChangeOrder, ColumnOrigins, TableChange},
     json_text,
 };
 use crate::{
     DataType, Flavor, IndexKind, IndexPart, IndexPartKey, TableDefinition,
-    definition::{check_clause, index_clause},
+    definition::{check_clause, index_clause, same_name},
     syntax::{self, identifier},
 };
 
@@ -21,7 +21,7 @@ pub(super) fn replace_generated(
     origins: &mut ColumnOrigins,
 ) {
     for new in &destination.after.columns {
-        let is_marked = origins.iter().any(|(name, _)| same(name, &new.name));
+        let is_marked = origins.iter().any(|(name, _)| same_name(name, &new.name));
         let Some(old) = destination.before.column(&new.name).filter(|_| !is_marked) else {
             continue;
         };
@@ -42,7 +42,7 @@ pub(super) fn replace_generated(
 pub(super) fn recreate(a: &TableAlteration<'_>, before: &TableDefinition) -> Vec<TableChange> {
     let (after, flavor) = (a.destination.after, a.r.destination.flavor);
     let any = |name: &str, test: &dyn Fn(&AlteredColumn<'_>) -> bool| {
-        let mut named = a.columns.iter().filter(|c| same(&c.new.name, name));
+        let mut named = a.columns.iter().filter(|c| same_name(&c.new.name, name));
         named.any(|c| c.old.is_none() || test(c))
     };
     let reads = |expression: &str, test: &dyn Fn(&AlteredColumn<'_>) -> bool| {

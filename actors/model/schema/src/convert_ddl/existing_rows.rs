@@ -3,14 +3,14 @@
 
 use super::{
     DdlStep,
-    alteration::{AlteredColumn, TableAlteration, same, same_generation, same_type},
+    alteration::{AlteredColumn, TableAlteration, same_generation, same_type},
     clock, computed,
     diff::{ChangeOrder, TableChange},
     refuse,
 };
 use crate::{
     ColumnDefinition, ConversionRefusal, DataType, DefaultValue, Flavor, TableDefinition,
-    definition::column_clause,
+    definition::{column_clause, same_name},
     statement::{SqlMode, time_text},
     syntax,
 };
@@ -41,7 +41,7 @@ pub(super) const RECOPY_ADVICE: &str =
 pub(super) fn kept_times(table: &TableDefinition, written: &str, alias: &str) -> String {
     let columns = table.columns.iter();
     columns
-        .filter(|column| column.on_update_now.is_some() && !same(&column.name, written))
+        .filter(|column| column.on_update_now.is_some() && !same_name(&column.name, written))
         .map(|column| format!(", {alias}{0} = {alias}{0}", syntax::identifier(&column.name)))
         .collect()
 }
@@ -97,7 +97,7 @@ fn evaluated<'c>(a: &TableAlteration<'_>, column: &'c AlteredColumn<'_>) -> Opti
             let words = syntax::words(&generated.expression);
             let changes = |input: &AlteredColumn<'_>| {
                 input.source_old.zip(input.source_new).is_some_and(|(old, new)| {
-                    words.iter().any(|word| same(word, &new.name))
+                    words.iter().any(|word| same_name(word, &new.name))
                         && (old.collation != new.collation
                             || !same_generation(old, new)
                             || input.changes_type() && !input.only_gets_longer())

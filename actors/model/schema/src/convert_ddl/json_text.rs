@@ -5,14 +5,15 @@
 
 use super::{
     DdlPart, DdlPostcondition,
-    alteration::{AlteredColumn, TableAlteration, same},
+    alteration::{AlteredColumn, TableAlteration},
     diff::{ChangeOrder, TableChange},
     existing_rows::{RECOPY_ADVICE, kept_times},
     refuse,
 };
 use crate::{
     ColumnDefinition, ConversionRefusal, DataType, Flavor, IndexPartKey, TableDefinition,
-    definition::column_clause, syntax,
+    definition::{column_clause, same_name},
+    syntax,
 };
 
 const STAGING_COLUMN: &str = "omsnode_converted";
@@ -78,7 +79,11 @@ fn obstacle(
     old: &ColumnDefinition,
     column: &AlteredColumn<'_>,
 ) -> Option<&'static str> {
-    let reads = |expression: &str| syntax::words(expression).iter().any(|word| same(word, &old.name));
+    let reads = |expression: &str| {
+        syntax::words(expression)
+            .iter()
+            .any(|word| same_name(word, &old.name))
+    };
     let mut generated = table.columns.iter().filter_map(|c| c.generated.as_ref());
     let mut key = table.primary_key().into_iter().flat_map(|key| &key.parts);
     let mut unnamed = table.checks.iter().filter(|check| check.name.is_none());
@@ -88,7 +93,7 @@ fn obstacle(
         Some("a generated column reads it")
     } else if unnamed.any(|check| reads(&check.expression)) {
         Some("a check without a name reads it")
-    } else if key.any(|part| matches!(&part.key, IndexPartKey::Column(name) if same(name, &old.name))) {
+    } else if key.any(|part| matches!(&part.key, IndexPartKey::Column(name) if same_name(name, &old.name))) {
         Some("it is in the primary key")
     } else {
         table

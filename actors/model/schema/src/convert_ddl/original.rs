@@ -3,8 +3,11 @@
 
 use oms_core::TableName;
 
-use super::{DdlRequest, alteration::same, diff::ColumnOrigins};
-use crate::{ColumnDefinition, DdlStatement, DefaultValue, TableDefinition, TablePart, differences};
+use super::{DdlRequest, diff::ColumnOrigins};
+use crate::{
+    ColumnDefinition, DdlStatement, DefaultValue, TableDefinition, TablePart, definition::same_name,
+    differences,
+};
 
 /// Replaces a collation that the statement has not named with the one that it would have got beside `model`.
 fn inherit(
@@ -84,13 +87,13 @@ pub(super) fn restore(
     for new in &mut after.columns {
         let from = origins
             .iter()
-            .find(|(name, _)| same(name, &new.name))
+            .find(|(name, _)| same_name(name, &new.name))
             .map_or(Some(new.name.clone()), |(_, from)| from.clone())
             .unwrap_or_default();
         let old = before
             .columns
             .iter_mut()
-            .find(|c| same(&c.name, &from))
+            .find(|c| same_name(&c.name, &from))
             .zip(original.column(&from));
         let changed: Vec<TablePart> = old
             .iter()

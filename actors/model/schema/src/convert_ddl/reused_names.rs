@@ -3,8 +3,7 @@
 //! Such a name exists before and after the statement, so it cannot show whether a step has run. The renamed column gets a
 //! temporary name first.
 
-use super::alteration::same;
-use crate::{AlterClause, AlterTable, TableDefinition, track};
+use crate::{AlterClause, AlterTable, TableDefinition, definition::same_name, track};
 
 /// The renames to temporary names, and the rest of the statement. `None` if no name is reused.
 pub(super) fn split(
@@ -19,7 +18,7 @@ pub(super) fn split(
             AlterClause::RenameColumn { old, new, .. } => (old, &*new),
             _ => continue,
         };
-        if same(old, new) || before.column(old).is_none() || after.column(old).is_none() {
+        if same_name(old, new) || before.column(old).is_none() || after.column(old).is_none() {
             continue;
         }
         let temporary = (renames.len()..)

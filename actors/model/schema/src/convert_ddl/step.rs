@@ -3,7 +3,7 @@
 use oms_core::TableName;
 use serde::{Deserialize, Serialize};
 
-use crate::{Flavor, IndexKind, TableDefinition, syntax};
+use crate::{Flavor, IndexKind, TableDefinition, definition::same_name, syntax};
 
 /// One statement for the destination.
 ///
@@ -158,24 +158,23 @@ impl DdlPostcondition {
 
 impl DdlPart {
     fn is_in(&self, table: &TableDefinition) -> bool {
-        let same = |a: &str, b: &str| a.to_lowercase() == b.to_lowercase();
         match self {
             Self::Table => true,
             Self::Column(name) => table.column(name).is_some(),
             Self::PrimaryKey(columns) => table.primary_key().is_some_and(|key| {
                 key.whole_columns().is_some_and(|found| {
-                    found.len() == columns.len() && found.iter().zip(columns).all(|(a, b)| same(a, b))
+                    found.len() == columns.len() && found.iter().zip(columns).all(|(a, b)| same_name(a, b))
                 })
             }),
             Self::Index(name) => table
                 .indexes
                 .iter()
-                .any(|i| i.kind != IndexKind::Primary && same(&i.name, name)),
-            Self::ForeignKey(name) => table.foreign_keys.iter().any(|k| same(&k.name, name)),
+                .any(|i| i.kind != IndexKind::Primary && same_name(&i.name, name)),
+            Self::ForeignKey(name) => table.foreign_keys.iter().any(|k| same_name(&k.name, name)),
             Self::Check(name) => table
                 .checks
                 .iter()
-                .any(|c| c.name.as_deref().is_some_and(|n| same(n, name))),
+                .any(|c| c.name.as_deref().is_some_and(|n| same_name(n, name))),
             Self::Condition(text) => table
                 .checks
                 .iter()
@@ -183,7 +182,7 @@ impl DdlPart {
             Self::Partition(name) => table
                 .partitioning
                 .as_ref()
-                .is_some_and(|p| p.definitions.iter().any(|d| same(&d.name, name))),
+                .is_some_and(|p| p.definitions.iter().any(|d| same_name(&d.name, name))),
             Self::Partitioning => table.partitioning.is_some(),
         }
     }

@@ -26,3 +26,8 @@ pub(crate) use print::{
 };
 pub use table::{TableDefinition, TableOptions};
 pub use view::{NameMapping, ViewCheck, ViewDefinition};
+
+/// Compares the names of columns, indexes or constraints, as servers do.
+pub(crate) fn same_name(a: &str, b: &str) -> bool {
+    a.to_lowercase() == b.to_lowercase()
+}

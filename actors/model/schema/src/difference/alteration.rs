@@ -6,11 +6,11 @@ use oms_core::TableName;
 
 use super::{
     ChangeOrigin, Difference, TablePart, drift,
-    element::{Element, elements, same_name},
+    element::{Element, elements},
 };
 use crate::{
     DefaultValue, DestinationTraits, Flavor, ForeignKeyDefinition, TableDefinition, UNFINISHED_COLUMN,
-    add_column, syntax::identifier, track,
+    add_column, definition::same_name, syntax::identifier, track,
 };
 
 /// What a source that logs no DDL knows about a table's columns beyond their definitions. Changes stay listed after they are made.

@@ -6,7 +6,7 @@ use super::TablePart;
 use crate::{
     CheckDefinition, ColumnDefinition, DataType, DefaultValue, Equivalence, Flavor, ForeignKeyDefinition,
     IndexDefinition, IndexKind, IndexPart, IndexPartKey, PartitionValues, TableDefinition,
-    definition::{check_clause, default_clause, index_clause},
+    definition::{check_clause, default_clause, index_clause, same_name},
     syntax::{self, compare_expressions},
 };
 
@@ -23,10 +23,6 @@ pub enum Element {
     ForeignKey(ForeignKeyDefinition),
     /// A partition by range or list.
     Partition(String),
-}
-
-pub(super) fn same_name(a: &str, b: &str) -> bool {
-    a.to_lowercase() == b.to_lowercase()
 }
 
 pub(super) fn elements(table: &TableDefinition) -> Vec<Element> {

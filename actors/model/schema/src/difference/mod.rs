@@ -11,8 +11,8 @@ mod statements;
 
 use std::fmt;
 
-use self::element::{elements, row_type, same_name};
-use crate::{ColumnDefinition, Equivalence, TableDefinition};
+use self::element::{elements, row_type};
+use crate::{ColumnDefinition, Equivalence, TableDefinition, definition::same_name};
 
 pub use alteration::{AlterRequest, AlterScope, ChangeStage, ColumnHistory, PlannedChange};
 pub use capacity::holds;

@@ -2,10 +2,10 @@
 
 use oms_core::TableName;
 
-use super::{Difference, Element, TablePart, element::same_name};
+use super::{Difference, Element, TablePart};
 use crate::{
     CheckDefinition, ColumnDefinition, DefaultValue, DestinationTraits, Flavor, IndexKind, TableDefinition,
-    definition::{column_clause, default_clause, index_clause},
+    definition::{column_clause, default_clause, index_clause, same_name},
     modify_column,
     syntax::identifier,
 };

@@ -7,15 +7,15 @@
 use oms_core::TableName;
 
 use super::{
-    Result, SchemaTracker, TrackedTable, column,
-    column::{first_timestamp, fit_prefixes, insert, position_of},
+    Result, SchemaTracker, TrackedTable,
+    column::{self, first_timestamp, fit_prefixes, insert, position_of},
     conditional::effective_clauses,
     create::of_column,
     not_followed, partition, side_effects,
 };
 use crate::{
     AlterClause, AlterTable, ColumnDefinition, ColumnPosition, ColumnSpec, IndexDefinition, IndexKind,
-    StatementContext, TableDefinition, TableElement, TableOption,
+    StatementContext, TableDefinition, TableElement, TableOption, definition::same_name,
 };
 
 impl SchemaTracker {
@@ -42,7 +42,7 @@ impl SchemaTracker {
                     .definition
                     .columns
                     .iter_mut()
-                    .find(|c| same(&c.name, column))
+                    .find(|c| same_name(&c.name, column))
             {
                 context.default_as_stored(column);
             }
@@ -197,7 +197,7 @@ impl SchemaTracker {
                     return not_followed(name, format!("the column {column:?} is not known"));
                 }
                 column::leave_keys(definition, column);
-                definition.columns.retain(|other| !same(&other.name, column));
+                definition.columns.retain(|other| !same_name(&other.name, column));
             }
         }
         let staying: Vec<String> = definition.columns.iter().map(|c| c.name.clone()).collect();
@@ -269,12 +269,12 @@ impl SchemaTracker {
                 }
                 None => {}
                 Some((old, _))
-                    if *position == ColumnPosition::Unsaid && staying.iter().any(|c| same(c, old)) =>
+                    if *position == ColumnPosition::Unsaid && staying.iter().any(|c| same_name(c, old)) =>
                 {
                     continue;
                 }
                 // It moves. So does one that MariaDB adds and changes in one statement: to the end, if no place is given.
-                Some(_) => definition.columns.retain(|other| !same(&other.name, column)),
+                Some(_) => definition.columns.retain(|other| !same_name(&other.name, column)),
             }
             insert(name, definition, self.rules.column(spec, charset), position)?;
         }
@@ -363,7 +363,7 @@ impl SchemaTracker {
         for clause in clauses {
             if let AlterClause::RenameIndex { old, new, if_exists } = clause {
                 let mut indexes = names.iter().zip(&mut table.definition.indexes);
-                match indexes.find(|(former, _)| same(former, old)) {
+                match indexes.find(|(former, _)| same_name(former, old)) {
                     Some((_, index)) => index.name.clone_from(new),
                     None if *if_exists => {}
                     None => return not_followed(name, format!("the key {old:?} is not known")),
@@ -406,7 +406,7 @@ impl SchemaTracker {
         match clause {
             AlterClause::IndexVisibility { name: index, visible } => {
                 for other in &mut table.definition.indexes {
-                    if same(&other.name, index) {
+                    if same_name(&other.name, index) {
                         other.invisible = !visible;
                     }
                 }
@@ -416,13 +416,13 @@ impl SchemaTracker {
                 enforced,
             } => {
                 for other in &mut table.definition.checks {
-                    if other.name.as_deref().is_some_and(|n| same(n, check)) {
+                    if other.name.as_deref().is_some_and(|n| same_name(n, check)) {
                         other.enforced = *enforced;
                     }
                 }
             }
             AlterClause::DropPeriod { name: period } => {
-                table.definition.periods.retain(|p| !same(&p.name, period));
+                table.definition.periods.retain(|p| !same_name(&p.name, period));
             }
             AlterClause::SystemVersioning { on } => table.definition.system_versioned = *on,
             _ => {}
@@ -497,13 +497,9 @@ pub(super) fn spec_of(clause: &AlterClause) -> Option<&ColumnSpec> {
 
 /// Whether a column is one that the statement adds; MariaDB can change it in the same statement.
 fn is_added(clauses: &[AlterClause], name: &str) -> bool {
-    clauses
-        .iter()
-        .any(|clause| matches!(clause, AlterClause::AddColumn { spec, .. } if same(&spec.column.name, name)))
-}
-
-pub(super) fn same(a: &str, b: &str) -> bool {
-    a.to_lowercase() == b.to_lowercase()
+    clauses.iter().any(
+        |clause| matches!(clause, AlterClause::AddColumn { spec, .. } if same_name(&spec.column.name, name)),
+    )
 }
 
 fn drop_index(table: &mut TrackedTable, name: &str) -> bool {
@@ -513,16 +509,19 @@ fn drop_index(table: &mut TrackedTable, name: &str) -> bool {
         !(if primary {
             i.kind == IndexKind::Primary
         } else {
-            same(&i.name, name)
+            same_name(&i.name, name)
         })
     });
-    table.generated.retain(|other| !same(other, name));
+    table.generated.retain(|other| !same_name(other, name));
     table.definition.indexes.len() < before
 }
 
 fn drop_foreign_key(table: &mut TrackedTable, name: &str) -> bool {
     let before = table.definition.foreign_keys.len();
-    table.definition.foreign_keys.retain(|k| !same(&k.name, name));
+    table
+        .definition
+        .foreign_keys
+        .retain(|k| !same_name(&k.name, name));
     table.definition.foreign_keys.len() < before
 }
 
@@ -531,6 +530,6 @@ fn drop_check(table: &mut TrackedTable, name: &str) -> bool {
     table
         .definition
         .checks
-        .retain(|c| !c.name.as_deref().is_some_and(|n| same(n, name)));
+        .retain(|c| !c.name.as_deref().is_some_and(|n| same_name(n, name)));
     table.definition.checks.len() < before
 }

@@ -2,10 +2,10 @@
 
 use oms_core::TableName;
 
-use super::{Result, alter::same, not_followed};
+use super::{Result, not_followed};
 use crate::{
     ColumnDefinition, ColumnPosition, ColumnSpec, DataType, DefaultValue, Flavor, IndexKind, IndexPartKey,
-    StatementContext, TableDefinition, syntax,
+    StatementContext, TableDefinition, definition::same_name, syntax,
 };
 
 /// Fills in what the session decides of columns: how a written default is stored, and without
@@ -156,7 +156,7 @@ pub(super) fn rebind_keys(
     let new_name = |name: &str| {
         renamed
             .iter()
-            .find(|(old, _)| same(old, name))
+            .find(|(old, _)| same_name(old, name))
             .map(|(_, new)| new.clone())
     };
     let length = |column: &ColumnDefinition| match column.ty {
@@ -175,16 +175,16 @@ pub(super) fn rebind_keys(
                 }
             };
             let found = table.columns.iter().find(|column| {
-                let former = renamed.iter().find(|(_, new)| same(new, &column.name));
-                same(former.map_or(&column.name, |(old, _)| old), name)
+                let former = renamed.iter().find(|(_, new)| same_name(new, &column.name));
+                same_name(former.map_or(&column.name, |(old, _)| old), name)
             });
             let Some(column) = found else {
                 return false;
             };
             let successor = new_name(name);
-            if successor.as_ref().is_some_and(|new| same(new, &column.name)) {
+            if successor.as_ref().is_some_and(|new| same_name(new, &column.name)) {
                 name.clone_from(&column.name);
-            } else if has_prefixes && (successor.is_some() || !staying.iter().any(|c| same(c, name))) {
+            } else if has_prefixes && (successor.is_some() || !staying.iter().any(|c| same_name(c, name))) {
                 // Over an added column the part keeps its former length.
                 part.prefix = part.prefix.or_else(|| before.column(name).and_then(length));
             }

@@ -1,7 +1,10 @@
 //! MariaDB's IF EXISTS and IF NOT EXISTS in the clauses of an ALTER TABLE.
 
-use super::{alter::same, create::of_column};
-use crate::{AlterClause, IndexDefinition, IndexKind, IndexPartKey, TableDefinition, TableElement};
+use super::create::of_column;
+use crate::{
+    AlterClause, IndexDefinition, IndexKind, IndexPartKey, TableDefinition, TableElement,
+    definition::same_name,
+};
 
 /// The clauses that take effect. Conditions are tested against the table as it was before the statement, so
 /// `DROP c, ADD IF NOT EXISTS c` only drops. An addition is also skipped if an earlier clause defines its name.
@@ -37,7 +40,7 @@ fn is_skipped(clause: &AlterClause, table: &TableDefinition, earlier: &[AlterCla
         } => {
             let mut defined = earlier.iter().filter_map(super::alter::spec_of);
             table.column(&spec.column.name).is_some()
-                || defined.any(|other| same(&other.column.name, &spec.column.name))
+                || defined.any(|other| same_name(&other.column.name, &spec.column.name))
         }
         C::ModifyColumn {
             spec,
@@ -72,7 +75,7 @@ fn is_skipped(clause: &AlterClause, table: &TableDefinition, earlier: &[AlterCla
                 Some(index) if spec.key.name.is_empty() => index,
                 _ => &spec.key.name,
             };
-            table.foreign_keys.iter().any(|key| same(&key.name, name))
+            table.foreign_keys.iter().any(|key| same_name(&key.name, name))
         }
         C::AddCheck {
             check,
@@ -88,7 +91,7 @@ fn has_index(table: &TableDefinition, earlier: &[AlterClause], index: &IndexDefi
         _ => None,
     });
     let mut all = table.indexes.iter().chain(added);
-    all.any(|other| same(name_of(other), name_of(index)))
+    all.any(|other| same_name(name_of(other), name_of(index)))
 }
 
 /// An unnamed key goes by its first column.

@@ -18,9 +18,7 @@ const AFTER_NAME: &str = "') THEN ";
 const STAND_IN_END: &str = "; END IF; END IF";
 
 fn from_hex(digits: &str) -> Option<String> {
-    let byte = |at: usize| u8::from_str_radix(digits.get(at..at + 2)?, 16).ok();
-    let bytes: Option<Vec<u8>> = (0..digits.len()).step_by(2).map(byte).collect();
-    String::from_utf8(bytes?).ok()
+    String::from_utf8(hex::decode(digits).ok()?).ok()
 }
 
 /// A literal that means the same under every `sql_mode` and character set.

@@ -58,8 +58,8 @@ pub use components::{
 pub use context::Context;
 pub use definitions::settings::DdlReplicationSettings;
 pub use definitions::{
-    DdlDecision, DdlEntry, EntryState, EntryStep, FollowedSelection, NewDatabases, NewTables,
-    SchemaHistoryReader, manual_ddl::DdlPosition,
+    DdlDecision, DdlEntry, EntryState, FollowedSelection, NewDatabases, NewTables, SchemaHistoryReader,
+    manual_ddl::DdlPosition,
 };
 pub use destination::{PendingEnds, ProjectDestination};
 pub use factory::ComponentFactory;

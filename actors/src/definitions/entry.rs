@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 
 use oms_core::{EventCoordinates, LoggedDdl, Position, TableName, Watermark};
-use oms_schema::{DdlPostcondition, DdlSession, DdlStatement, DdlStep, Flavor, StatementContext};
+use oms_schema::{DdlStatement, DdlStep, StatementContext};
 use serde::{Deserialize, Serialize};
 
 use super::{applied::AppliedDefinition, followed::without_phase, parsed_ddl::ParsedDdl};
@@ -28,85 +28,6 @@ impl EntryState {
     /// Whether nothing more happens to it.
     pub fn is_closed(self) -> bool {
         matches!(self, Self::Done | Self::Skipped | Self::Passed)
-    }
-}
-
-/// One statement to execute at the destination for a [`DdlEntry`].
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct EntryStep {
-    /// The statement.
-    pub sql: String,
-    /// Whether running it twice does the same as running it once.
-    pub repeatable: bool,
-    /// Conditions that hold at the destination only after the step has run. Empty if none are known.
-    pub facts: Vec<DdlPostcondition>,
-    /// The time to which the session's clock is set while the step runs.
-    #[serde(default)]
-    pub now_us: Option<i64>,
-    /// The session that it needs.
-    #[serde(default)]
-    pub session: DdlSession,
-    /// If set, the statement is a query that must find no row: a row stops the project, for this reason.
-    #[serde(default)]
-    pub guard: Option<String>,
-}
-
-impl From<DdlStep> for EntryStep {
-    fn from(step: DdlStep) -> Self {
-        Self {
-            sql: step.sql,
-            repeatable: step.repeatable,
-            facts: step.facts,
-            now_us: step.now_us,
-            session: step.session,
-            guard: step.guard,
-        }
-    }
-}
-
-impl EntryStep {
-    /// A step that sends the statement unchanged, once.
-    pub(super) fn verbatim(statement: &str) -> Self {
-        Self {
-            sql: statement.to_owned(),
-            repeatable: true,
-            facts: Vec::new(),
-            now_us: None,
-            session: DdlSession::default(),
-            guard: None,
-        }
-    }
-
-    /// The SQL to send: the settings that `session` lacks, then the statement.
-    pub(super) fn statements(&self, session: &mut DdlSession, flavor: Flavor) -> Vec<String> {
-        let mut list = Vec::new();
-        if std::mem::replace(session, self.session) != self.session {
-            list.push(self.session.to_sql(flavor));
-        }
-        if let Some(now) = self.now_us {
-            let (seconds, rest) = (now.div_euclid(1_000_000), now.rem_euclid(1_000_000));
-            list.push(format!("SET timestamp = {seconds}.{rest:06}"));
-        }
-        list.push(self.sql.clone());
-        list
-    }
-
-    /// Whether a statement sets something of its session, which the next session does not have.
-    pub(super) fn is_setting(sql: &str) -> bool {
-        let word = sql.split_whitespace().next();
-        word.is_some_and(|word| word.eq_ignore_ascii_case("SET"))
-    }
-
-    /// A statement of the user's. Whether it ran can be known only from the answer to it.
-    pub(super) fn of_user(sql: &str) -> Self {
-        Self {
-            sql: sql.to_owned(),
-            repeatable: Self::is_setting(sql),
-            facts: Vec::new(),
-            now_us: None,
-            session: DdlSession::default(),
-            guard: None,
-        }
     }
 }
 
@@ -147,7 +68,7 @@ pub struct DdlEntry {
     /// Notes on what differs at the destination and what was left out.
     pub notes: Vec<String>,
     /// The steps to execute at the destination.
-    pub steps: Vec<EntryStep>,
+    pub steps: Vec<DdlStep>,
     /// Steps that are known to have run.
     pub done: usize,
     /// Whether the next step was begun.

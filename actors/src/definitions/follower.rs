@@ -18,7 +18,7 @@ use oms_core::{
     Column, Failure, LoggedDdl, Position, Sink, TableName, TablePair, TableSchema, Watermark, codes,
 };
 use oms_plan::DdlPolicy;
-use oms_schema::{DdlStatement, StatementContext, constant_default};
+use oms_schema::{DdlStatement, DdlStep, StatementContext, constant_default};
 use oms_transform::MergedSource;
 use parking_lot::Mutex;
 
@@ -26,7 +26,7 @@ use super::{
     baseline::refreshed,
     decision::{Decision, Permissions, decide},
     destination_tables::DestinationTables,
-    entry::{DdlDecision, DdlEntry, EntryState, EntryStep},
+    entry::{DdlDecision, DdlEntry, EntryState},
     followed::{HistoryPlacement, HistoryState, is_under_way, without_phase},
     group::GroupLink,
     history::SchemaHistory,
@@ -400,11 +400,7 @@ impl DdlReplicator {
                 entry.outcome = left_out_summary(&entry);
                 return self.close(entry, EntryState::Skipped).await;
             }
-            entry.steps = decision
-                .statements
-                .iter()
-                .map(|s| EntryStep::of_user(s))
-                .collect();
+            entry.steps = decision.statements.iter().map(|s| DdlStep::of_user(s)).collect();
             (entry.done, entry.begun) = (0, false);
             entry.outcome = "as the user wrote it".to_owned();
         } else if let Some(verdict) = judged {

@@ -2,6 +2,7 @@
 
 use oms_connector::SchemaChange;
 use oms_core::{Claim, Failure, LoggedDdl, Position, RecordReader, RecordWriter, codes};
+use oms_schema::DdlStep;
 use parking_lot::Mutex;
 use std::sync::{
     Arc,
@@ -14,7 +15,7 @@ use super::{
         SchemaSnapshot, VERSION, compressed_parts, damaged, joined, parts,
     },
     decision::Decision,
-    entry::{DdlEntry, EntryState, EntryStep},
+    entry::{DdlEntry, EntryState},
     followed::{HistoryPlacement, HistoryState},
     parsed_ddl::ParsedDdl,
 };
@@ -232,7 +233,7 @@ impl SchemaHistory {
             context: oms_core::DdlContext::default(),
         };
         let entry = DdlEntry {
-            steps: statements.iter().map(|sql| EntryStep::verbatim(sql)).collect(),
+            steps: statements.iter().map(|sql| DdlStep::verbatim(sql)).collect(),
             done: statements.len(),
             notes,
             outcome: decision.outcome().to_owned(),

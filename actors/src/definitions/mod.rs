@@ -32,7 +32,7 @@ pub use archive::SchemaHistoryReader;
 pub(crate) use archive::{compressed_parts, forget_definitions, joined, pairs};
 pub(crate) use baseline::{Baseline, BaselineReader, CatalogTables, for_each_ddl};
 pub(crate) use decision::{Decision, Permissions, decide};
-pub use entry::{DdlDecision, DdlEntry, EntryState, EntryStep};
+pub use entry::{DdlDecision, DdlEntry, EntryState};
 pub(crate) use follower::{DdlReplicator, DdlReplicatorDeps};
 pub(crate) use group::{GroupLink, GroupSites, LinkHistory};
 pub(crate) use history::SchemaHistory;

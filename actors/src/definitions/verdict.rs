@@ -11,13 +11,13 @@ use oms_core::{
     table_rules::{KeyProblem, NamePair, key_problems, name_collisions},
 };
 use oms_schema::{
-    AlterClause, ConvertOptions, DdlOutcome, DdlRequest, DdlSelection, DdlStatement, DestinationTraits, Loss,
-    OtherStatementKind, SchemaTracker, StatementContext, convert_ddl,
+    AlterClause, ConvertOptions, DdlOutcome, DdlRequest, DdlSelection, DdlStatement, DdlStep,
+    DestinationTraits, Loss, OtherStatementKind, SchemaTracker, StatementContext, convert_ddl,
 };
 
 use super::{
     applied::AppliedDefinition,
-    entry::{DdlEntry, EntryStep},
+    entry::DdlEntry,
     followed::{HistoryState, created_tables, only_announces, without_phase},
     kept_rows,
     selection::{FollowedSelection, TakenNames},
@@ -51,7 +51,7 @@ pub(super) enum DdlAction {
     Pass(String),
     /// These steps; the notes say what is not the same.
     Execute {
-        steps: Vec<EntryStep>,
+        steps: Vec<DdlStep>,
         notes: Vec<String>,
         /// The steps give existing rows other values than the source has.
         is_inexact: bool,
@@ -226,7 +226,7 @@ impl DdlPlanner {
                     DdlAction::Pass("about nothing that is selected".to_owned())
                 } else {
                     DdlAction::Execute {
-                        steps: vec![EntryStep::verbatim(&ddl.statement)],
+                        steps: vec![DdlStep::verbatim(&ddl.statement)],
                         notes: Vec::new(),
                         is_inexact: false,
                         after: Vec::new(),
@@ -241,7 +241,7 @@ impl DdlPlanner {
                     .notes
                     .iter()
                     .any(|note| note.loss == Some(Loss::FillTime)),
-                steps: converted.steps.into_iter().map(EntryStep::from).collect(),
+                steps: converted.steps,
                 notes: converted
                     .notes
                     .iter()

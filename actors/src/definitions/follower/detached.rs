@@ -3,12 +3,10 @@
 use std::collections::BTreeSet;
 
 use oms_core::{Failure, LoggedDdl, TableName};
+use oms_schema::DdlStep;
 
 use super::DdlReplicator;
-use crate::definitions::{
-    entry::{DdlEntry, EntryStep},
-    kept_rows,
-};
+use crate::definitions::{entry::DdlEntry, kept_rows};
 
 impl DdlReplicator {
     /// The tables of a statement that are not streaming, at the source and in messages. None unless the destination is a queue.
@@ -37,7 +35,7 @@ impl DdlReplicator {
     ) -> Result<(), Failure> {
         let outcome = "sent; its tables are rebuilt or parked";
         entry.outcome = refusal.map_or_else(|| outcome.to_owned(), |why| format!("{outcome}: {why}"));
-        (entry.steps, entry.done) = (vec![EntryStep::verbatim(&entry.statement)], 0);
+        (entry.steps, entry.done) = (vec![DdlStep::verbatim(&entry.statement)], 0);
         entry.error_code.clear();
         self.announce(entry).await
     }

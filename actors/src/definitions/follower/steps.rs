@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 
 use oms_core::{DdlAnnouncement, DdlExecutor, DdlStatementKind, Failure, TableName, codes};
-use oms_schema::{DdlSelection as _, DdlSession, DdlStatement};
+use oms_schema::{DdlSelection as _, DdlSession, DdlStatement, DdlStep};
 
 use super::{
     super::{
-        entry::{DdlEntry, EntryState, EntryStep},
+        entry::{DdlEntry, EntryState},
         followed::without_phase,
         group::GroupMark,
         selection::TakenNames,
@@ -96,7 +96,7 @@ impl DdlReplicator {
         }
         // Restores the user's session settings for the later statements; the earlier session is gone.
         let set = entry.steps.iter().take(entry.done).map(|step| &step.sql);
-        for sql in set.filter(|sql| EntryStep::is_setting(sql)) {
+        for sql in set.filter(|sql| DdlStep::is_setting(sql)) {
             definer.execute(sql).await?;
         }
         let mut session = DdlSession::default();
@@ -117,11 +117,7 @@ impl DdlReplicator {
                 let tables: BTreeSet<TableName> = step.facts.iter().map(|f| f.table.clone()).collect();
                 let tables: Vec<TableName> = tables.into_iter().collect();
                 let found = self.parts.ports.look_up(&tables).await?;
-                if step
-                    .facts
-                    .iter()
-                    .all(|f| f.holds(&|name| found.get(name).cloned().flatten()))
-                {
+                if step.has_run(&|name| found.get(name).cloned().flatten()) {
                     entry.done += 1;
                     entry.begun = false;
                     continue;

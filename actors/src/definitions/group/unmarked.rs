@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use oms_core::{Failure, Position};
-use oms_schema::DdlStatement;
+use oms_schema::{DdlStatement, DdlStep};
 
 use super::{GroupLink, GroupMark};
-use crate::definitions::{DdlEntry, EntryStep, SchemaHistoryReader};
+use crate::definitions::{DdlEntry, SchemaHistoryReader};
 
 /// How far the clocks of a node and a site may differ.
 const CLOCK_SKEW_MS: i64 = 300_000;
@@ -34,7 +34,7 @@ impl GroupLink {
             return Ok(None);
         }
         let logged_ms = logged.source_time_us / 1_000;
-        let is_its_step = |step: &EntryStep| {
+        let is_its_step = |step: &DdlStep| {
             DdlStatement::parse(&step.sql, &logged.context).is_ok_and(|sent| is_printed_as(&sent, &statement))
         };
         let mut mark = None;

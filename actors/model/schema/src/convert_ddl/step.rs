@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Flavor, IndexKind, TableDefinition, definition::same_name, syntax};
 
-/// One statement for the destination.
+/// One statement for the destination, as the schema history stores it.
 ///
 /// Steps are executed in order, and the caller records which step is next before running it. After a crash,
 /// [`DdlStep::has_run`] determines whether that step ran.
@@ -74,6 +74,36 @@ impl DdlSession {
 }
 
 impl DdlStep {
+    /// A step that sends the statement unchanged, once.
+    pub fn verbatim(sql: &str) -> Self {
+        Self::new(sql.to_owned(), true, Vec::new())
+    }
+
+    /// A statement of the user's. Whether it ran can be known only from the answer to it.
+    pub fn of_user(sql: &str) -> Self {
+        Self::new(sql.to_owned(), Self::is_setting(sql), Vec::new())
+    }
+
+    /// The SQL to send: the settings that `session` lacks, then the statement.
+    pub fn statements(&self, session: &mut DdlSession, flavor: Flavor) -> Vec<String> {
+        let mut list = Vec::new();
+        if std::mem::replace(session, self.session) != self.session {
+            list.push(self.session.to_sql(flavor));
+        }
+        if let Some(now) = self.now_us {
+            let (seconds, rest) = (now.div_euclid(1_000_000), now.rem_euclid(1_000_000));
+            list.push(format!("SET timestamp = {seconds}.{rest:06}"));
+        }
+        list.push(self.sql.clone());
+        list
+    }
+
+    /// Whether a statement sets something of its session, which the next session does not have.
+    pub fn is_setting(sql: &str) -> bool {
+        let word = sql.split_whitespace().next();
+        word.is_some_and(|word| word.eq_ignore_ascii_case("SET"))
+    }
+
     pub(super) fn new(sql: String, repeatable: bool, facts: Vec<DdlPostcondition>) -> Self {
         Self {
             sql,

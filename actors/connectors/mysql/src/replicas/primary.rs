@@ -11,6 +11,9 @@ use crate::connection::{Endpoint, Side, connect, failure, variables};
 /// How long a server may take to answer.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// How long several servers may seem writable. A member that leaves its Group Replication does so for about two seconds.
+const ELECTION_SECONDS: u32 = 8;
+
 /// A server's identity, and whether it accepts writes.
 #[derive(Debug)]
 struct ServerRole {
@@ -33,11 +36,13 @@ pub async fn find_primary<'a>(
     }
     let all: Vec<&Endpoint> = std::iter::once(current).chain(others).collect();
     let look = || async { choose(&all, &join_all(all.iter().map(|server| role(server))).await) };
-    match look().await {
-        // Servers are not asked simultaneously: the roles may have changed in between.
-        Err(_) => look().await,
-        found => found,
+    for _ in 0..ELECTION_SECONDS {
+        match look().await {
+            Err(_) => tokio::time::sleep(Duration::from_secs(1)).await,
+            found => return found,
+        }
     }
+    look().await
 }
 
 fn choose<'a>(

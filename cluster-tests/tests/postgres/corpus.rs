@@ -221,6 +221,13 @@ async fn release_18_with_postgis_long() {
     let bed = PostgresFixture::start(18, ServerKind::Mysql84, TYPES).await;
     bed.run_as_superuser("CREATE EXTENSION postgis").await;
     moves(&bed, &[CASES, POSTGIS].concat()).await;
+    assert_eq!(
+        bed.sql
+            .query_one("SELECT count(*) FROM pg_replication_slots WHERE failover")
+            .await
+            .unwrap(),
+        "1"
+    );
 }
 
 /// The oldest release that can be installed stands in for Greenplum.

@@ -167,7 +167,10 @@ impl Slot {
             Box::pin(self.publish_recorded(session, &published)).await?;
             session
                 .rows(
-                    "SELECT 1 FROM pg_create_logical_replication_slot($1, 'pgoutput')",
+                    &format!(
+                        "SELECT 1 FROM pg_create_logical_replication_slot($1, 'pgoutput'{})",
+                        session.since(170_000, ", failover => true", "")
+                    ),
                     &[&self.name],
                 )
                 .await?;

@@ -219,6 +219,8 @@ impl NotificationChannel {
         let mut mail = Message::builder()
             .from(mailbox(&self.public.from)?)
             .subject(subject)
+            // Some providers bounce a mail without one after a relay has accepted it.
+            .message_id(None)
             .header(ContentType::TEXT_PLAIN);
         for address in &self.public.to {
             mail = mail.to(mailbox(address)?);

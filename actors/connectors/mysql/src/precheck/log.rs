@@ -173,7 +173,7 @@ fn evaluate_settings(
             codes::src::ROW_IMAGE.action(),
         );
     }
-    // 0 keeps the log for ever. MySQL 8 has both variables and uses the seconds if they are set.
+    // 0 sets no expiry. MySQL 8 has both variables and uses the seconds if they are set.
     let seconds = match (number("binlog_expire_logs_seconds"), number("expire_logs_days")) {
         (Some(s), _) if s > 0.0 => s,
         (_, Some(days)) => days * 86_400.0,
@@ -221,7 +221,7 @@ fn evaluate_settings(
     }
     if sound {
         let kept = if seconds == 0.0 {
-            "kept for ever".to_owned()
+            "no expiry is set".to_owned()
         } else {
             format!("kept for {:.1} days", seconds / 86_400.0)
         };

@@ -9,7 +9,10 @@ use oms_connector::{ColumnChanges, SchemaChange, SchemaEffect, TableAlteration};
 use oms_core::{Failure, Position, Record, TableName, codes};
 use oms_schema::{AlterScope, ChangeStage, ColumnHistory, PlannedChange, TablePart};
 
-use super::{alter::TriedChange, merged::alter_merged_once, state::TablePhase, states::TableStates};
+use super::{
+    alter::TriedChange, failed_change::is_about_a_row, merged::alter_merged_once,
+    policy::SchemaChangeRefusal, state::TablePhase, states::TableStates,
+};
 use crate::definitions::{Decision, Permissions, decide};
 
 /// The list of records with one for each dropped column: what the user makes of it afterwards must stay.
@@ -171,6 +174,33 @@ impl TableStates {
             .await?;
         self.report().await?;
         Ok(has_changed)
+    }
+
+    /// Has a table compared whose refused row precedes its last change. The row may belong to a definition that is gone again, as
+    /// after DROP NOT NULL and SET NOT NULL. Gives any other failure back.
+    pub(crate) async fn pass_refused_row(&self, failure: Failure, applied: &Position) -> Result<(), Failure> {
+        let record = self.record();
+        let has_changed = |name: &&TableName| {
+            !record.tables.contains_key(name) && record.seen_changes.get(name).is_some_and(|at| at > applied)
+        };
+        let Some(name) = failure
+            .table()
+            .filter(has_changed)
+            .filter(|_| is_about_a_row(&failure) && !self.settings.publishes())
+        else {
+            return Err(failure);
+        };
+        let change = SchemaChange::of_table(
+            name,
+            SchemaEffect::Values,
+            format!(
+                "a row of an earlier definition of {name} was refused ({})",
+                failure.code()
+            ),
+        );
+        self.take_over(&change, SchemaChangeRefusal::default())
+            .await?
+            .map_or(Ok(()), |_| Err(failure))
     }
 
     async fn record_alterations(&self, tried: &[TriedChange], at: &Position) -> Result<(), Failure> {

@@ -95,3 +95,31 @@ async fn an_unexplained_change_is_compared_without_ddl_replication() {
         "{listed}"
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rows_of_definitions_in_between_do_not_stop_the_project() {
+    let bed = PostgresFixture::usual(TABLES).await;
+    bed.migrate("incremental: {ddl: follow}").await;
+    for statements in [
+        [
+            "ALTER TYPE state ADD VALUE 'held'",
+            "INSERT INTO customer VALUES (2, 'b', 'held')",
+            "UPDATE customer SET bio = name",
+            "ALTER TABLE customer DROP bio",
+        ],
+        [
+            "ALTER TABLE customer ALTER name DROP NOT NULL",
+            "INSERT INTO customer VALUES (3)",
+            "UPDATE customer SET name = id",
+            "ALTER TABLE customer ALTER name SET NOT NULL, ALTER name SET DEFAULT 'x'",
+        ],
+    ] {
+        omsnode(&bed.node, 0, "project pause test");
+        for statement in statements {
+            bed.run(statement).await;
+        }
+        bed.resume().await;
+        bed.caught_up().await;
+        bed.assert_same("*", "customer").await;
+    }
+}

@@ -395,9 +395,20 @@ impl IncrSync {
                         return Ok(None);
                     }
                     let (failure, ddl) = (self.awaiting_new_log(failure), (&*manual, &definitions));
-                    return Err(
-                        Box::pin(self.diagnose(context, (failure, next), plan, ddl, resolution)).await,
-                    );
+                    let failure =
+                        Box::pin(self.diagnose(context, (failure, next), plan, ddl, resolution)).await;
+                    let applied = next
+                        .progress()
+                        .borrow()
+                        .watermark
+                        .clone()
+                        .map_or(start.at, |watermark| watermark.position);
+                    return match self.table_states.as_ref().filter(|_| self.follows_catalog()) {
+                        Some(states) => Box::pin(states.pass_refused_row(failure, &applied))
+                            .await
+                            .map(|()| None),
+                        None => Err(failure),
+                    };
                 }
             };
             match end {

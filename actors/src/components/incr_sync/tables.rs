@@ -341,6 +341,8 @@ impl IncrSync {
             return Ok(None);
         }
         let is_needed = |stored: &&CatalogTables| match &present {
+            // Earlier rows may need the other changes in place, which come together with the dropped column.
+            Ok(_) if self.follows_catalog() && !self.settings.publishes => false,
             Ok(present) => present.lacks_columns_of(stored),
             Err(failure) => failure.is_transient(),
         };

@@ -3,7 +3,7 @@
 use oms_connector::{RehearsedObjects, SourceOptions};
 use oms_core::{Failure, ProjectId};
 use oms_meta::has_step;
-use oms_plan::{Findings, Operation, route_obstacle};
+use oms_plan::{Findings, Operation, items::NOT_REHEARSED, route_obstacle};
 use oms_proto::v1::{
     CaptureMethod,
     FindingSeverity::{Blocker, NotChecked, Note, Warning},
@@ -83,7 +83,7 @@ impl Assessor<'_> {
                         rehearsed.insert(item.name.clone(), Err(detail.clone()));
                         continue;
                     }
-                    if item.what.starts_with("not checked") {
+                    if item.what.starts_with(NOT_REHEARSED) {
                         findings
                             .entry(
                                 NotChecked,

@@ -10,6 +10,17 @@ const WRAPPERS: [ErrorCode; 3] = [
     codes::apply::DDL_UNDECIDED,
     codes::apply::TABLE_NOT_STREAMING,
 ];
+/// The codes whose advice refers to their message.
+const EXPLAINED_BY_MESSAGE: [ErrorCode; 8] = [
+    codes::api::WRONG_STATE,
+    codes::cluster::NO_SUITABLE_NODE,
+    codes::dst::STATEMENT_FAILED,
+    codes::filter::NOT_USABLE,
+    codes::hbase::REFUSED,
+    codes::message::BROKER_REFUSED,
+    codes::src::STATEMENT_FAILED,
+    codes::store::CORRUPT,
+];
 
 impl ErrorInfo {
     /// The advice for the error; `None` if its code is unknown. `project` is a name or an id, or empty if it is not
@@ -46,7 +57,7 @@ impl ErrorInfo {
             .find(|inner| !WRAPPERS.contains(inner))?;
         let action = inner.action();
         let is_actionable = inner.disposition() == Disposition::StopAndAsk
-            && !action.starts_with("The message")
+            && !EXPLAINED_BY_MESSAGE.contains(&inner)
             && !action.contains("omsnode project");
         is_actionable.then_some(inner)
     }

@@ -16,6 +16,8 @@ pub const ACCOUNTS: &str = "accounts";
 pub const DEFAULT_TRIGGER: &str = "default-trigger";
 /// The name of the item that says that the destination does not run events.
 pub const EVENT_SCHEDULER: &str = "event-scheduler";
+/// Begins `what` of a stored program that could not be rehearsed.
+pub const NOT_REHEARSED: &str = "not checked at the destination";
 
 /// An item that omsnode has done.
 pub fn done(name: String, what: String) -> SwitchoverItem {

@@ -10,7 +10,10 @@ use oms_mysql::{
     catalog::{ProgramDefinition, TRIGGER_GUARD},
     connection::Side,
 };
-use oms_plan::{items, server_id};
+use oms_plan::{
+    items::{self, NOT_REHEARSED},
+    server_id,
+};
 use oms_proto::v1::SwitchoverItem;
 
 use super::{
@@ -370,7 +373,7 @@ impl ProgramCreator<'_> {
             let remark = match self.scratch.rehearse(planned, rendered).await? {
                 RehearsalOutcome::Accepted => "the destination accepts it".to_owned(),
                 RehearsalOutcome::NotChecked(refusal) => {
-                    format!("not checked at the destination ({refusal})")
+                    format!("{NOT_REHEARSED} ({refusal})")
                 }
                 RehearsalOutcome::Refused(why) => return self.refusal_outcome(planned, why).await,
             };

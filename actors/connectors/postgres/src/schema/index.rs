@@ -58,16 +58,7 @@ pub(super) fn translate(
     } else {
         index.name.clone()
     };
-    Some(IndexDefinition {
-        kind,
-        name,
-        parts,
-        algorithm: None,
-        key_block_size: None,
-        parser: None,
-        comment: String::new(),
-        invisible: false,
-    })
+    Some(IndexDefinition::new(kind, name, parts))
 }
 
 /// Whether the expression of an index may read the column: servers refuse AUTO_INCREMENT, and OceanBase generated ones.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use oms_core::{ColumnType, TableName};
+use oms_core::TableName;
 use oms_proto::{
     Feature,
     meta::SelectedObject,
@@ -10,7 +10,7 @@ use oms_proto::{
 };
 use oms_schema::{
     CharsetRules, CheckPolicy, ColumnDefinition, ColumnProjection, ConvertOptions, DataType,
-    ForeignKeyPolicy, IndexPolicy, IntegerKind, NameMapping,
+    ForeignKeyPolicy, IndexPolicy, NameMapping,
 };
 use oms_transform::{TableTransform, added_column_type};
 
@@ -115,7 +115,7 @@ fn column_choice(shape: TableTransform) -> ColumnProjection {
         let charset = ty.charset().map(str::to_owned);
         Some(ColumnDefinition {
             charset,
-            ..ColumnDefinition::new(added.name, data_type(&ty)?)
+            ..ColumnDefinition::new(added.name, DataType::from(&ty))
         })
     });
     ColumnProjection {
@@ -125,42 +125,6 @@ fn column_choice(shape: TableTransform) -> ColumnProjection {
         renamed: shape.renamed,
         read,
     }
-}
-
-/// The type of an added column as it is written.
-fn data_type(ty: &ColumnType) -> Option<DataType> {
-    Some(match ty {
-        ColumnType::Integer { bytes, unsigned } => DataType::Integer {
-            kind: match bytes {
-                1 => IntegerKind::TinyInt,
-                2 => IntegerKind::SmallInt,
-                3 => IntegerKind::MediumInt,
-                4 => IntegerKind::Int,
-                _ => IntegerKind::BigInt,
-            },
-            width: None,
-            unsigned: *unsigned,
-            zerofill: false,
-        },
-        ColumnType::Decimal {
-            precision,
-            scale,
-            unsigned,
-        } => DataType::Decimal {
-            precision: *precision,
-            scale: *scale,
-            unsigned: *unsigned,
-            zerofill: false,
-        },
-        ColumnType::Char { length, .. } => DataType::Char(*length),
-        ColumnType::VarChar { length, .. } => DataType::VarChar(*length),
-        ColumnType::Text { tier, .. } => DataType::Text(*tier),
-        ColumnType::Date => DataType::Date,
-        ColumnType::Time { fraction } => DataType::Time(*fraction),
-        ColumnType::DateTime { fraction } => DataType::DateTime(*fraction),
-        ColumnType::Timestamp { fraction } => DataType::Timestamp(*fraction),
-        _ => return None,
-    })
 }
 
 pub(crate) fn check(spec: &ProjectSpec, problems: &mut Vec<String>) {

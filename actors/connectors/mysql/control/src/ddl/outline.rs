@@ -45,20 +45,15 @@ pub(crate) async fn outline(conn: &mut Conn, name: &TableName) -> Result<Option<
         let part = IndexPart::column(column.unwrap_or_default());
         match table.indexes.last_mut() {
             Some(last) if last.name == index => last.parts.push(part),
-            _ => table.indexes.push(IndexDefinition {
-                kind: match (index.as_str(), non_unique) {
+            _ => table.indexes.push(IndexDefinition::new(
+                match (index.as_str(), non_unique) {
                     ("PRIMARY", _) => IndexKind::Primary,
                     (_, 0) => IndexKind::Unique,
                     _ => IndexKind::Plain,
                 },
-                name: index,
-                parts: vec![part],
-                algorithm: None,
-                key_block_size: None,
-                parser: None,
-                comment: String::new(),
-                invisible: false,
-            }),
+                index,
+                vec![part],
+            )),
         }
     }
     let constraints: Vec<(String, String)> = conn

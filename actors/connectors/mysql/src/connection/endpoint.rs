@@ -17,7 +17,7 @@ pub struct Endpoint {
     pub password: Secret,
     /// Whether and how the connection is encrypted.
     pub tls: TlsMode,
-    /// PEM certificates that sign the server's, for [`TlsMode::Verify`]; empty: the built-in roots.
+    /// PEM certificates that sign the server's, for [`TlsMode::Verify`]; empty: the system's roots.
     pub tls_ca_pem: String,
     /// Must admit the server of each connection that executes statements.
     pub identity_check: Option<Arc<dyn IdentityCheck>>,
@@ -36,7 +36,7 @@ pub enum TlsMode {
     /// Never.
     #[default]
     Disable,
-    /// If the server offers it; its certificate is not checked.
+    /// If the server offers it and the handshake succeeds; its certificate is not checked.
     Prefer,
     /// Always; the certificate is not checked.
     Require,

@@ -183,10 +183,9 @@ pub(crate) fn server_meaning(e: &ServerError) -> ErrorClass {
     }
 }
 
-fn client_meaning(e: &Error) -> ErrorClass {
+pub(super) fn client_meaning(e: &Error) -> ErrorClass {
     match e {
-        Error::Io(IoError::Tls(TlsError::Tls(tls))) => tls_meaning(tls),
-        Error::Io(IoError::Tls(_)) => ErrorClass::TlsRequired,
+        Error::Io(IoError::Tls(tls)) => tls_meaning(tls),
         Error::Io(IoError::Io(io)) => io_meaning(io),
         Error::Driver(driver) => match driver {
             DriverError::ConnectionClosed | DriverError::PoolDisconnected => ErrorClass::Unreachable,
@@ -204,21 +203,19 @@ fn client_meaning(e: &Error) -> ErrorClass {
     }
 }
 
-fn tls_meaning(e: &rustls::Error) -> ErrorClass {
-    match e {
-        rustls::Error::InvalidCertificate(_) => ErrorClass::CertificateRefused,
-        _ => ErrorClass::TlsRequired,
+/// The library shows OpenSSL's reason only as text.
+fn tls_meaning(error: &TlsError) -> ErrorClass {
+    let text = error.to_string();
+    if text.contains("certificate verify failed") {
+        ErrorClass::CertificateRefused
+    } else if text.contains("SSL routines") && !text.contains("unexpected eof") {
+        ErrorClass::TlsRequired
+    } else {
+        ErrorClass::Unreachable
     }
 }
 
-/// Classifies an I/O error. A TLS failure inside it arrives as an I/O error that wraps it.
-pub(crate) fn io_meaning(e: &io::Error) -> ErrorClass {
-    if let Some(tls) = e
-        .get_ref()
-        .and_then(|inner| inner.downcast_ref::<rustls::Error>())
-    {
-        return tls_meaning(tls);
-    }
+fn io_meaning(e: &io::Error) -> ErrorClass {
     match e.kind() {
         io::ErrorKind::InvalidData | io::ErrorKind::InvalidInput => ErrorClass::WrongProtocol,
         _ => ErrorClass::Unreachable,
@@ -246,6 +243,9 @@ fn client_detail(e: &Error) -> String {
             io::ErrorKind::UnexpectedEof => "the connection was closed".into(),
             _ => io.to_string(),
         },
+        Error::Io(IoError::Tls(tls)) if tls_meaning(tls) == ErrorClass::TlsRequired => format!(
+            "the TLS handshake failed ({tls}). Give the server TLS 1.2 or later, or connect unencrypted with `--tls disable`"
+        ),
         Error::Io(IoError::Tls(tls)) => format!("TLS: {tls}"),
         other => other.to_string(),
     }

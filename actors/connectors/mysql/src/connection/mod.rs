@@ -13,9 +13,9 @@ mod server_info;
 mod session;
 mod start_time;
 
-pub use crate::wire::tls_configuration;
+pub use crate::wire::encrypt;
 pub use endpoint::{Endpoint, Side, TlsMode};
-pub(crate) use failure::{ErrorClass, io_meaning};
+pub(crate) use failure::ErrorClass;
 pub use failure::{catalog_failure, failure};
 pub use identity::identity;
 pub(crate) use identity::{PROCESS_IDENTITY, process_query, read_identity};

@@ -4,13 +4,13 @@ use std::{panic::AssertUnwindSafe, time::Duration};
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use mysql_async::{Conn, DriverError, Error, OptsBuilder, SslOpts};
+use mysql_async::{Conn, Error, OptsBuilder, SslOpts};
 use oms_core::Failure;
 use tokio::time::Instant;
 
 use super::{
     Endpoint, Flavor, Side, TlsMode,
-    failure::{ErrorClass, failure},
+    failure::{ErrorClass, client_meaning, failure},
     greeting::{ProbeResult, ask},
     read_identity, session, unless_lost,
 };
@@ -96,7 +96,10 @@ async fn set_up<T>(
 async fn open(endpoint: &Endpoint, tls: TlsMode, side: Side) -> Result<Conn, Option<Error>> {
     match tokio::time::timeout(CONNECT_TIMEOUT, log_in(endpoint, tls, side)).await {
         Err(_) => Err(None),
-        Ok(Err(Error::Driver(DriverError::NoClientSslFlagFromServer))) if tls == TlsMode::Prefer => {
+        Ok(Err(error)) if tls == TlsMode::Prefer && client_meaning(&error) == ErrorClass::TlsRequired => {
+            if let Error::Io(cause) = error {
+                tracing::warn!(server = endpoint.place(), %cause, "the TLS handshake failed; connecting unencrypted, as `prefer` allows");
+            }
             let plain = log_in(endpoint, TlsMode::Disable, side);
             match tokio::time::timeout(CONNECT_TIMEOUT, plain).await {
                 Err(_) => Err(None),
@@ -142,10 +145,6 @@ fn options(endpoint: &Endpoint, tls: TlsMode, side: Side) -> OptsBuilder {
                 .with_disable_built_in_roots(true),
         ),
     };
-    if ssl.is_some() && rustls::crypto::CryptoProvider::get_default().is_none() {
-        // Losing the race against another connection leaves the same provider installed.
-        let _ = rustls::crypto::ring::default_provider().install_default();
-    }
     OptsBuilder::default()
         .ip_or_hostname(endpoint.host.clone())
         .tcp_port(endpoint.port)

@@ -7,8 +7,13 @@ use mysql_async::{Error, IoError, ServerError};
 use oms_core::{Failure, codes};
 use tokio::net::TcpStream;
 
-use super::{auth::AuthMethod, bytes_reader::BytesReader, encryption::Stream, packet::PacketStream};
-use crate::connection::{Endpoint, ErrorClass, Side, TlsMode, failure, io_meaning};
+use super::{
+    auth::AuthMethod,
+    bytes_reader::BytesReader,
+    encryption::{Stream, encrypt},
+    packet::PacketStream,
+};
+use crate::connection::{Endpoint, Side, TlsMode, failure};
 
 const LONG_PASSWORD: u32 = 1;
 const PROTOCOL_41: u32 = 1 << 9;
@@ -157,7 +162,16 @@ async fn log_in(
     let tcp = TcpStream::connect((endpoint.host.as_str(), endpoint.port))
         .await
         .map_err(broken)?;
-    handshake(tcp, endpoint, limit, wanted).await
+    match handshake(tcp, endpoint, limit, wanted).await {
+        Err(failure) if failure.code() == codes::src::TLS_REQUIRED && endpoint.tls == TlsMode::Prefer => {
+            let plain = Endpoint {
+                tls: TlsMode::Disable,
+                ..endpoint.clone()
+            };
+            Box::pin(log_in(&plain, limit, wanted)).await
+        }
+        outcome => outcome,
+    }
 }
 
 async fn handshake(
@@ -173,7 +187,7 @@ async fn handshake(
     socket2::SockRef::from(&tcp)
         .set_tcp_keepalive(&keepalive)
         .map_err(broken)?;
-    let mut packets = PacketStream::new(Stream::Plain(tcp), limit);
+    let mut packets = PacketStream::new(tcp, limit);
     let first = packets.read().await.map_err(broken)?;
     if first.first() == Some(&0xff) {
         return Err(refusal(&first));
@@ -210,23 +224,28 @@ async fn handshake(
     head.extend(able.mariadb.to_le_bytes());
     if encrypted {
         packets.write(&head).await.map_err(broken)?;
-        if packets.has_unread() {
-            return Err(Failure::new(
-                codes::src::WRONG_PROTOCOL,
-                "unexpected bytes before encryption",
-            ));
-        }
-        let (stream, sequence) = packets.into_inner();
-        let stream = stream.encrypt(endpoint).await.map_err(|e| {
-            let code = match io_meaning(&e) {
-                ErrorClass::CertificateRefused => codes::src::CERTIFICATE_REFUSED,
-                ErrorClass::Unreachable => codes::src::UNREACHABLE,
-                _ => codes::src::TLS_REQUIRED,
-            };
-            Failure::new(code, format!("TLS could not be established: {e}"))
-        })?;
-        packets = PacketStream::new(stream, limit).with_sequence(sequence);
     }
+    if packets.has_unread() {
+        return Err(Failure::new(
+            codes::src::WRONG_PROTOCOL,
+            "unexpected bytes after the greeting",
+        ));
+    }
+    let (tcp, sequence) = packets.into_inner();
+    let stream = match encrypted {
+        true => Stream::Right(
+            encrypt(
+                tcp,
+                &endpoint.host,
+                endpoint.tls,
+                &endpoint.tls_ca_pem,
+                Side::Source,
+            )
+            .await?,
+        ),
+        false => Stream::Left(tcp),
+    };
+    let mut packets = PacketStream::new(stream, limit).with_sequence(sequence);
     // A greeting has no room for the nonce of a signature: the server then asks again.
     let method = AuthMethod::from_plugin_name(&greeting.method).filter(|method| !method.signs());
     let method = method.unwrap_or(AuthMethod::NativePassword);

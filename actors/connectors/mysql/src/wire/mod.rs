@@ -10,4 +10,4 @@ mod auth;
 mod client;
 
 pub(crate) use client::{BulkParameters, Client, StatementOutcome};
-pub use encryption::tls_configuration;
+pub use encryption::encrypt;

@@ -125,7 +125,7 @@ impl PacketStream<Stream> {
     /// Ends the conversation if the bytes can go at once, and without encryption. Only to be called between two exchanges.
     pub(crate) fn quit(&self) {
         const COM_QUIT: u8 = 1;
-        if let Stream::Plain(tcp) = &self.stream {
+        if let Stream::Left(tcp) = &self.stream {
             // Whoever does not hear it notices the end of the connection.
             let _ = tcp.try_write(&[1, 0, 0, 0, COM_QUIT]);
         }

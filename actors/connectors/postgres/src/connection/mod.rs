@@ -25,7 +25,7 @@ pub(crate) struct Endpoint {
     pub(crate) password: Secret,
     pub(crate) database: String,
     pub(crate) tls: TlsMode,
-    /// For [`TlsMode::Verify`]; empty: the built-in roots.
+    /// For [`TlsMode::Verify`]; empty: the system's roots.
     pub(crate) tls_ca_pem: String,
     /// The value policy of the project which uses the database.
     pub(crate) values: Arc<ValuePolicy>,

@@ -1,19 +1,17 @@
 //! The byte stream to a server, with or without TLS.
 
-use std::{io, sync::Arc, time::Duration};
+use std::{io, time::Duration};
 
 use bytes::BytesMut;
 use oms_core::{
     Failure,
     codes::{dst, src},
 };
-use oms_mysql::connection::tls_configuration;
-use rustls::pki_types::ServerName;
+use oms_mysql::connection::encrypt;
 use tokio::{
     io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _},
     net::TcpStream,
 };
-use tokio_rustls::TlsConnector;
 
 use super::{
     Endpoint, Side, TlsMode,
@@ -78,23 +76,16 @@ pub(super) async fn open(endpoint: &Endpoint, side: Side) -> Result<Box<dyn Byte
         b'E' => return Err(unreachable(side, "the server accepts no connection now")),
         _ => return Err(not_postgres(side)),
     }
-    let name =
-        ServerName::try_from(endpoint.host.clone()).map_err(|e| Failure::new(no_tls, e.to_string()))?;
-    let untrusted = code_for_side(side, src::CERTIFICATE_REFUSED, dst::CERTIFICATE_REFUSED);
-    let configuration = tls_configuration(endpoint.tls, &endpoint.tls_ca_pem)
-        .map_err(|e| Failure::new(untrusted, e.to_string()))?;
-    match TlsConnector::from(Arc::new(configuration))
-        .connect(name, tcp)
-        .await
-    {
-        Ok(encrypted) => Ok(Box::new(encrypted)),
-        Err(error) => Err(
-            match error.get_ref().and_then(|e| e.downcast_ref::<rustls::Error>()) {
-                Some(rustls::Error::InvalidCertificate(_)) => Failure::new(untrusted, error.to_string()),
-                Some(_) => Failure::new(no_tls, error.to_string()),
-                None => broken(error),
-            },
-        ),
+    match encrypt(tcp, &endpoint.host, endpoint.tls, &endpoint.tls_ca_pem, side).await {
+        Err(failure) if failure.code() == no_tls && endpoint.tls == TlsMode::Prefer => {
+            tracing::warn!(server = endpoint.address(), %failure, "connecting unencrypted, as `prefer` allows");
+            let plain = Endpoint {
+                tls: TlsMode::Disable,
+                ..endpoint.clone()
+            };
+            Box::pin(open(&plain, side)).await
+        }
+        encrypted => Ok(Box::new(encrypted?)),
     }
 }
 

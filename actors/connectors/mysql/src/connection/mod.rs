@@ -7,6 +7,7 @@ mod identity;
 mod idle;
 mod oceanbase_errors;
 mod open;
+pub mod pool;
 mod reach;
 mod server_assertion;
 mod server_info;

@@ -79,6 +79,8 @@ impl ProjectEnds {
     /// # Errors
     /// Only `OMS-SRC-0042`.
     pub async fn refuse_moved_address(&self) -> Result<(), Failure> {
+        self.source.refresh();
+        self.destination.refresh();
         match timeout(2 * IDENTITY_TIMEOUT, self.destination.identity()).await {
             Ok(Err(failure)) if failure.code() == codes::src::ADDRESS_MOVED => Err(failure),
             _ => Ok(()),

@@ -48,6 +48,12 @@ impl SwitchoverDatabases {
         })
     }
 
+    /// [`DataSource::refresh`] for both.
+    pub fn refresh(&self) {
+        self.source.refresh();
+        self.destination.refresh();
+    }
+
     /// The source's tables that the project's selection covers but does not replicate, as of now.
     pub async fn new_tables(&self, record: &ProjectRecord) -> Result<Vec<ObjectName>, Failure> {
         new_tables(&self.source, record).await

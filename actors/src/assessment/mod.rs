@@ -50,6 +50,8 @@ pub async fn assess(
     let destination = metadata
         .data_source(state, &record.destination_id)?
         .for_project(&spec);
+    source.refresh();
+    destination.refresh();
     if spec.publishes() {
         let detail = "a queue has no application to move; use `omsnode project validate` and `omsnode project preview`";
         return Err(Failure::new(codes::api::NOT_ASSESSABLE, detail));

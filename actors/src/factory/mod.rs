@@ -93,7 +93,10 @@ impl ComponentFactory {
             }
             ComponentKind::FullVerification => assignment.guarded(|a, _| a.verification()),
             // It checks before each piece of work, since cancelling must not depend on the destination.
-            ComponentKind::Switchover => Ok(Arc::new(Switchover::new(self.metadata.clone()))),
+            ComponentKind::Switchover => Ok(Arc::new(Switchover::new(
+                self.metadata.clone(),
+                [assignment.source, assignment.destination],
+            ))),
             // It follows its topology while it runs, and checks every link's destination.
             ComponentKind::AntiEntropy => Ok(Arc::new(AntiEntropyComponent::new(self.metadata.clone()))),
         }
@@ -112,6 +115,11 @@ impl ComponentFactory {
             ComponentKind::Precheck => ProjectEnds::unchecked(&*self.metadata, &state, project)?,
             _ => ProjectEnds::open(&*self.metadata, &state, project)?,
         };
+        // From its write stop on, the switchover refreshes the pools itself.
+        if !state.is_in_write_stop(id.project().as_str()) && !direction_ended(project) {
+            source.refresh();
+            destination.refresh();
+        }
         Ok(AssignedComponent {
             plan: ProjectPlan::new(project, source.capabilities(), destination.capabilities())?,
             factory: self,

@@ -99,6 +99,7 @@ impl BenchServer {
             tls: TlsMode::Disable,
             tls_ca_pem: String::new(),
             identity_check: None,
+            pool: Default::default(),
         }
     }
 

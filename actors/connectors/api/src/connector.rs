@@ -78,6 +78,9 @@ pub trait Database: Any + Send + Sync {
         None
     }
 
+    /// Makes the next connection a new login. If that reaches another server or has other privileges, pooled connections are closed.
+    fn refresh(&self) {}
+
     /// Returns when the server started, in seconds since 1970 by its own clock. `None` if it is not reported, or the server loses no commits
     /// in a restart.
     ///

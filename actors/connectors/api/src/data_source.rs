@@ -48,6 +48,11 @@ impl DataSource {
         self
     }
 
+    /// As [`Database::refresh`].
+    pub fn refresh(&self) {
+        self.database.refresh();
+    }
+
     /// As [`Database::with_identity_check`].
     pub fn with_identity_check(mut self, check: Arc<dyn IdentityCheck>) -> Self {
         if let Some(database) = self.database.with_identity_check(check) {

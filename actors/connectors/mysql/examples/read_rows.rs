@@ -26,6 +26,7 @@ async fn main() -> Result<(), Failure> {
         tls: TlsMode::Disable,
         tls_ca_pem: String::new(),
         identity_check: None,
+        pool: Default::default(),
     };
     let source = MysqlSource::new(endpoint, CaptureOptions::default());
     let name = TableName::new(database, table);

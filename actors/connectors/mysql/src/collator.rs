@@ -1,9 +1,8 @@
 //! Sort keys of strings, computed by the source.
 
 use async_trait::async_trait;
-use mysql_async::{Conn, prelude::Queryable as _};
+use mysql_async::prelude::Queryable as _;
 use oms_core::{Collator, Failure, codes};
-use tokio::sync::Mutex;
 
 use crate::{
     connection::{Endpoint, Side, connect, failure, unless_lost},
@@ -17,27 +16,19 @@ const STRINGS_PER_QUERY: usize = 256;
 #[derive(Debug)]
 pub struct MysqlCollator {
     endpoint: Endpoint,
-    idle: Mutex<Option<Conn>>,
 }
 
 impl MysqlCollator {
     /// The account needs no privilege.
     pub fn new(endpoint: Endpoint) -> Self {
-        Self {
-            endpoint,
-            idle: Mutex::default(),
-        }
+        Self { endpoint }
     }
 }
 
 #[async_trait]
 impl Collator for MysqlCollator {
     async fn sort_keys(&self, collation: &str, strings: &[String]) -> Result<Vec<Vec<u8>>, Failure> {
-        let mut idle = self.idle.lock().await;
-        let mut conn = match idle.take() {
-            Some(conn) => conn,
-            None => connect(&self.endpoint, Side::Source).await?,
-        };
+        let mut conn = connect(&self.endpoint, Side::Source).await?;
         let mut keys = Vec::with_capacity(strings.len());
         for batch in strings.chunks(STRINGS_PER_QUERY) {
             let asked = async {
@@ -54,7 +45,7 @@ impl Collator for MysqlCollator {
                 })?);
             }
         }
-        *idle = Some(conn);
+
         Ok(keys)
     }
 }

@@ -9,7 +9,6 @@ use std::{
 };
 
 use async_trait::async_trait;
-use mysql_async::Conn;
 use oms_core::{
     BackfillValues, Capture, Failure, LogDecoder, LogRetention, NamedPositions, Position, RetentionReport,
     SnapshotReader, Source, SourceExtensions, TableMap, TableName, TableSchema, TimeSearch,
@@ -18,15 +17,13 @@ use oms_core::{
 use crate::{
     capture::{self, BinlogCapture, BinlogDecoder, CaptureOptions},
     catalog::Catalog,
-    connection::{ConnectionLease, Endpoint, IdleSlot, ServerInfo, Side, connect, unless_lost},
+    connection::{Conn, Endpoint, ServerInfo, Side, connect, unless_lost},
     precheck::check_filters,
     replicas::{Standby, StandbyReader},
     snapshot::{MysqlSnapshotReader, await_visible},
 };
 
 /// Reads from MySQL or MariaDB. Cloning is cheap and gives the same source.
-///
-/// Reads of the log's end share a connection. Every other call opens its own and closes it; captures and readers keep theirs.
 #[derive(Clone, Debug)]
 pub struct MysqlSource {
     inner: Arc<SourceState>,
@@ -46,7 +43,6 @@ struct SourceState {
     readers: AtomicU32,
     /// No managed service decides how long the log is kept.
     unmanaged: AtomicBool,
-    idle: IdleSlot<(Conn, ServerInfo)>,
 }
 
 impl MysqlSource {
@@ -60,7 +56,6 @@ impl MysqlSource {
                 capture,
                 readers: AtomicU32::new(0),
                 unmanaged: AtomicBool::new(false),
-                idle: IdleSlot::new(),
             }),
             may_lock: false,
             standby: None,
@@ -138,9 +133,7 @@ impl MysqlSource {
 
     /// Queries the server's flavor and version.
     pub async fn info(&self) -> Result<ServerInfo, Failure> {
-        let (conn, info) = self.open().await?;
-        close(conn).await;
-        Ok(info)
+        Ok(self.open().await?.1)
     }
 
     /// The answer to a question, unless the server is lost meanwhile.
@@ -158,21 +151,6 @@ impl MysqlSource {
             .await?;
         Ok((conn, info))
     }
-
-    /// The idle connection, or else a new one.
-    async fn lease(&self) -> Result<ConnectionLease<(Conn, ServerInfo)>, Failure> {
-        if let Some(lease) = self.inner.idle.take().await {
-            return Ok(lease);
-        }
-        Ok(ConnectionLease::new(Box::pin(self.open()).await?))
-    }
-}
-
-/// Closes a connection. Errors are ignored, because the results have been read.
-async fn close(conn: Conn) {
-    if let Err(e) = conn.disconnect().await {
-        tracing::debug!(error = %e, "closing a connection");
-    }
 }
 
 #[async_trait]
@@ -185,7 +163,6 @@ impl Source for MysqlSource {
             self.unless_server_lost(catalog.load_cascades(&mut tables))
                 .await?;
         }
-        close(conn).await;
         Ok(tables)
     }
 
@@ -195,7 +172,6 @@ impl Source for MysqlSource {
         let values = self
             .unless_server_lost(catalog.backfill_values(tables, std::convert::identity))
             .await?;
-        close(conn).await;
         Ok(values)
     }
 
@@ -203,26 +179,18 @@ impl Source for MysqlSource {
         let (mut conn, info) = self.open().await?;
         let mut catalog = Catalog::new(&mut conn, info.flavor, Side::Source);
         let logs = self.unless_server_lost(catalog.logs_cascades()).await?;
-        close(conn).await;
         Ok(logs)
     }
 
     async fn current_position(&self) -> Result<Position, Failure> {
-        let mut lease = self.lease().await?;
-        let (conn, info) = &mut lease.connection;
-        let position = self
-            .unless_server_lost(capture::current_position(conn, info))
-            .await?;
-        self.inner.idle.keep(lease);
-        Ok(position)
+        let (mut conn, info) = self.open().await?;
+        self.unless_server_lost(capture::current_position(&mut conn, &info))
+            .await
     }
 
     async fn log_end(&self) -> Result<Position, Failure> {
-        let mut lease = self.lease().await?;
-        let (conn, info) = &mut lease.connection;
-        let position = self.unless_server_lost(capture::log_end(conn, info)).await?;
-        self.inner.idle.keep(lease);
-        Ok(position)
+        let (mut conn, info) = self.open().await?;
+        self.unless_server_lost(capture::log_end(&mut conn, &info)).await
     }
 
     async fn start_position(&self) -> Result<Position, Failure> {
@@ -230,7 +198,6 @@ impl Source for MysqlSource {
         let position = self
             .unless_server_lost(capture::start_position(&mut conn, &info))
             .await?;
-        close(conn).await;
         self.unless_server_lost(capture::with_proof(self.endpoint(), info.flavor, position))
             .await
     }
@@ -244,7 +211,6 @@ impl Source for MysqlSource {
             self.unless_server_lost(check_filters(&mut conn, &info, &databases))
                 .await?;
         }
-        close(conn).await;
         Ok(())
     }
 
@@ -252,6 +218,10 @@ impl Source for MysqlSource {
         let Position::Binlog(at) = position else {
             return Ok(());
         };
+        if !at.proof.is_none() {
+            // The proof is read over a new login, which must reach the same server as the queries.
+            self.endpoint().pool.refresh();
+        }
         let (mut conn, info) = self.open().await?;
         self.unless_server_lost(Box::pin(capture::check_continuity(
             self.endpoint(),
@@ -260,7 +230,6 @@ impl Source for MysqlSource {
             at,
         )))
         .await?;
-        close(conn).await;
         Ok(())
     }
 
@@ -327,7 +296,6 @@ impl NamedPositions for MysqlSource {
         let shared = self
             .unless_server_lost(capture::shared_position(&mut conn, &info, read))
             .await?;
-        close(conn).await;
         Ok(shared)
     }
 
@@ -355,7 +323,6 @@ impl RetentionReport for MysqlSource {
         let age = self
             .unless_server_lost(capture::expiry(&mut conn, &self.inner.unmanaged))
             .await?;
-        close(conn).await;
         Ok(LogRetention { age, bytes: None })
     }
 }

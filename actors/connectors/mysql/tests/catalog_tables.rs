@@ -3,11 +3,11 @@
 use oms_core::{ColumnType, GeneratedKind, TableName, codes};
 use oms_mysql::{
     catalog::{Catalog, ObjectType},
-    connection::{Endpoint, Secret, ServerInfo, Side, TlsMode, connect},
+    connection::{Conn, Endpoint, Secret, ServerInfo, Side, TlsMode, connect},
 };
 use oms_testbed::{Server, ServerKind, ServerOptions};
 
-async fn start(kind: ServerKind, statements: &[&str]) -> (Server, mysql_async::Conn, ServerInfo) {
+async fn start(kind: ServerKind, statements: &[&str]) -> (Server, Conn, ServerInfo) {
     let options = match kind {
         ServerKind::SeekDb => ServerOptions::destination(),
         _ => ServerOptions::source(),
@@ -25,6 +25,7 @@ async fn start(kind: ServerKind, statements: &[&str]) -> (Server, mysql_async::C
         tls: TlsMode::Disable,
         tls_ca_pem: String::new(),
         identity_check: None,
+        pool: Default::default(),
     };
     let mut conn = connect(&endpoint, Side::Source).await.unwrap();
     let info = ServerInfo::probe(&mut conn, Side::Source).await.unwrap();

@@ -20,6 +20,7 @@ fn endpoint(host: &str, port: u16, user: &str, password: &str, tls: TlsMode) -> 
         tls,
         tls_ca_pem: String::new(),
         identity_check: None,
+        pool: Default::default(),
     }
 }
 
@@ -193,8 +194,7 @@ async fn signing_account_always_logs_in(kind: ServerKind, library: &str, method:
     assert_eq!(code(&account("wrong")).await, codes::src::ACCESS_DENIED);
     let account = account("secret");
     for _ in 0..2_000 {
-        let conn = connect(&account, Side::Source).await.unwrap();
-        conn.disconnect().await.unwrap();
+        connect(&account.unpooled(), Side::Source).await.unwrap();
     }
     // The log is read by a client of our own.
     let mut conn = connect(&account, Side::Source).await.unwrap();

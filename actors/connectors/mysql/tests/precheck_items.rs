@@ -16,6 +16,7 @@ fn endpoint(server: &Server, user: &str) -> Endpoint {
         tls: TlsMode::Disable,
         tls_ca_pem: String::new(),
         identity_check: None,
+        pool: Default::default(),
     }
 }
 

@@ -43,6 +43,7 @@ async fn chunks_add_up(kind: ServerKind) {
         tls: TlsMode::Disable,
         tls_ca_pem: String::new(),
         identity_check: None,
+        pool: Default::default(),
     };
     let mut conn = connect(&endpoint, Side::Source).await.unwrap();
     let info = ServerInfo::probe(&mut conn, Side::Source).await.unwrap();

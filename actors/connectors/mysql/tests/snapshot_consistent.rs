@@ -31,6 +31,7 @@ fn source(server: &Server) -> MysqlSource {
         tls: TlsMode::Disable,
         tls_ca_pem: String::new(),
         identity_check: None,
+        pool: Default::default(),
     };
     let options = CaptureOptions {
         server_id: 4711,

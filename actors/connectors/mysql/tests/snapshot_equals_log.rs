@@ -99,6 +99,7 @@ async fn both_paths_agree(kind: ServerKind, options: ServerOptions) {
         tls: TlsMode::Disable,
         tls_ca_pem: String::new(),
         identity_check: None,
+        pool: Default::default(),
     };
     let options = CaptureOptions {
         server_id: 4711,

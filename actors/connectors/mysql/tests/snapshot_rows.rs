@@ -22,6 +22,7 @@ fn endpoint(server: &Server) -> Endpoint {
         tls: TlsMode::Disable,
         tls_ca_pem: String::new(),
         identity_check: None,
+        pool: Default::default(),
     }
 }
 

@@ -45,6 +45,7 @@ impl MysqlSourceFixture {
             tls: TlsMode::Disable,
             tls_ca_pem: String::new(),
             identity_check: None,
+            pool: Default::default(),
         };
         let capture = CaptureOptions {
             server_id: 900_000 + u32::from(server.port()),

@@ -48,6 +48,7 @@ async fn everything_captured_is_behind_the_start(kind: ServerKind) {
         tls: TlsMode::Disable,
         tls_ca_pem: String::new(),
         identity_check: None,
+        pool: Default::default(),
     };
     let options = CaptureOptions {
         server_id: 4712,

@@ -41,6 +41,7 @@ async fn main() -> Result<(), Box<dyn Error + Send + Sync>> {
         tls: TlsMode::Disable,
         tls_ca_pem: String::new(),
         identity_check: None,
+        pool: Default::default(),
     };
     let rows: u64 = text(4).parse().unwrap_or(200_000);
     let writers: u64 = text(5).parse().unwrap_or(1);

@@ -1,8 +1,7 @@
 //! Opens and closes sessions at a source tenant.
 
-use mysql_async::Conn;
 use oms_core::{Failure, codes};
-use oms_mysql::connection::{Endpoint, Flavor, ServerInfo, Side, connect};
+use oms_mysql::connection::{Conn, Endpoint, Flavor, ServerInfo, Side, connect};
 
 /// Connects, and refuses another kind of server.
 pub(crate) async fn open(endpoint: &Endpoint) -> Result<(Conn, ServerInfo), Failure> {
@@ -13,11 +12,4 @@ pub(crate) async fn open(endpoint: &Endpoint) -> Result<(Conn, ServerInfo), Fail
     }
     let message = format!("{} ({}) answers, not OceanBase", info.flavor.name(), info.version);
     Err(Failure::new(codes::src::SERVER_CHANGED, message))
-}
-
-/// Closes a connection. Errors are ignored, because the results have been read.
-pub(crate) async fn close(conn: Conn) {
-    if let Err(e) = conn.disconnect().await {
-        tracing::debug!(error = %e, "closing a connection");
-    }
 }

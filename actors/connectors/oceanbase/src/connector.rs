@@ -116,7 +116,6 @@ impl MysqlFamilyMember for TenantMember {
         }
         let is_usable =
             service::has_tenant_log(&mut conn).await? && missing_privileges(&mut conn).await?.is_empty();
-        connection::close(conn).await;
         Ok(match is_usable {
             true => CaptureMethod::Binlog,
             false => CaptureMethod::Polling,

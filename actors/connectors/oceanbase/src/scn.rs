@@ -1,8 +1,8 @@
 //! System change numbers (SCNs): reads the current one, and checks that the source still retains an earlier one.
 
-use mysql_async::{Conn, Error, Row, prelude::Queryable as _};
+use mysql_async::{Error, Row, prelude::Queryable as _};
 use oms_core::{Failure, Position, ScnPosition, TableName, codes};
-use oms_mysql::connection::{ServerInfo, Side, failure};
+use oms_mysql::connection::{Conn, ServerInfo, Side, failure};
 
 /// The SCN of a position.
 pub(crate) fn from_position(position: &Position) -> Result<&ScnPosition, Failure> {

@@ -65,6 +65,10 @@ impl Database for TidbDatabase {
         Ok(facts)
     }
 
+    fn refresh(&self) {
+        self.sql.refresh();
+    }
+
     async fn identity(&self) -> Result<Option<String>, Failure> {
         self.sql.identity().await
     }

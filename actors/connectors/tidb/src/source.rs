@@ -3,7 +3,6 @@
 use std::{path::PathBuf, sync::Arc};
 
 use async_trait::async_trait;
-use mysql_async::Conn;
 use oms_connector::SourceOptions;
 use oms_core::{
     BackfillValues, Capture, CapturedTables, ContinuityProof, Failure, LogDecoder, LogRetention,
@@ -12,7 +11,7 @@ use oms_core::{
 };
 use oms_mysql::{
     catalog::Catalog,
-    connection::{Endpoint, Flavor, ServerInfo, Side, connect},
+    connection::{Conn, Endpoint, Flavor, ServerInfo, Side, connect},
     snapshot::MysqlSnapshotReader,
 };
 use tokio::sync::OnceCell;

@@ -1,8 +1,8 @@
 //! TiDB timestamps (TSOs).
 
-use mysql_async::{Conn, Row, prelude::Queryable as _};
+use mysql_async::{Row, prelude::Queryable as _};
 use oms_core::{Failure, Position, TsoPosition, codes};
-use oms_mysql::connection::{Side, failure};
+use oms_mysql::connection::{Conn, Side, failure};
 
 /// Bits of the counter below the milliseconds.
 const LOGICAL_BITS: u32 = 18;

@@ -50,6 +50,8 @@ pub(crate) struct Switchover {
     /// The attempt in which the reverse project was last resumed.
     resumed: AtomicU32,
     reverse_check: ReverseCheck,
+    /// Keeps the pools of both ends open between the sub-steps.
+    _data_sources: [DataSource; 2],
 }
 
 /// The outcome of a sub-step, to be reported to the metadata.
@@ -85,8 +87,9 @@ impl From<ReportOutcome> for SubStepReport {
 }
 
 impl Switchover {
-    pub(crate) fn new(metadata: Metadata) -> Self {
+    pub(crate) fn new(metadata: Metadata, data_sources: [DataSource; 2]) -> Self {
         Self {
+            _data_sources: data_sources,
             metadata,
             resumed: AtomicU32::new(0),
             reverse_check: ReverseCheck::default(),
@@ -110,6 +113,9 @@ impl Switchover {
     ) -> Result<Option<SubStepReport>, Failure> {
         let started = order.step.name().replace('_', "-");
         context.progress.update(|p| p.detail = started);
+        if order.attempt > 1 || order.step == SwitchStepKind::WritesStopped {
+            ends.refresh();
+        }
         let record = &ends.scope.record;
         let check = Box::pin(async {
             let destination = ProjectDestination::new(&ends.destination, record)?;

@@ -180,6 +180,8 @@ impl ProjectApi {
             .0
             .data_source(state, &spec.destination)
             .map_err(|f| f.context("destination"))?;
+        source.refresh();
+        destination.refresh();
         source.as_source()?;
         let ends = (source.capabilities(), destination.capabilities());
         match is_link {

@@ -217,3 +217,16 @@ fn remove_store_again(record: &mut ProjectRecord) {
         store.epoch = store.epoch.saturating_add(1);
     }
 }
+
+impl crate::MetaState {
+    /// Whether a switchover of the project, or the one that has created it as its reverse project, has stopped writes and not ended.
+    pub fn is_in_write_stop(&self, id: &str) -> bool {
+        let public = |id: &str| self.project(id)?.public.as_ref();
+        let both = public(id)
+            .into_iter()
+            .flat_map(|project| [Some(project), public(&project.reverse_of)]);
+        both.flatten()
+            .filter_map(|project| project.switchovers.last())
+            .any(|s| s.writes_stopped_at_ms != 0 && s.finished_at_ms == 0)
+    }
+}

@@ -63,7 +63,9 @@ pub fn open(
         },
         tls_ca_pem: connection.tls_ca_pem.clone(),
         identity_check: None,
-    };
+        pool: Default::default(),
+    }
+    .with_shared_pool();
     let at = |Address { host, port }| Endpoint {
         host,
         port,
@@ -94,6 +96,7 @@ impl MysqlFamilyDatabase {
 #[async_trait]
 impl Database for MysqlFamilyDatabase {
     async fn probe(&self) -> Result<ServerFacts, Failure> {
+        self.refresh();
         let ServerSession { mut conn, info, side } =
             ServerSession::open(&self.endpoint, Side::Source).await?;
         if info.flavor != self.member.flavor() {
@@ -118,6 +121,10 @@ impl Database for MysqlFamilyDatabase {
             time_zone,
             charset,
         })
+    }
+
+    fn refresh(&self) {
+        self.endpoint.pool.refresh();
     }
 
     async fn identity(&self) -> Result<Option<String>, Failure> {

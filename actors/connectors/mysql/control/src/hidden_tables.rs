@@ -1,8 +1,11 @@
 //! Drops the hidden database when no project has state there any more.
 
-use mysql_async::{Conn, Error, prelude::Queryable as _};
+use mysql_async::{Error, prelude::Queryable as _};
 use oms_core::{Epoch, META_DATABASE, TableName};
-use oms_mysql::sink::{FENCE_TABLE, JOURNAL_TABLE};
+use oms_mysql::{
+    connection::Conn,
+    sink::{FENCE_TABLE, JOURNAL_TABLE},
+};
 
 /// As [`oms_connector::DestinationDatabase::drop_hidden_tables`].
 pub(crate) async fn drop_if_unused(conn: &mut Conn) -> Result<(), Error> {

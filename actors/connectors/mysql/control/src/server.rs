@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use async_trait::async_trait;
-use mysql_async::{Conn, Error, Row, Value, prelude::Queryable as _};
+use mysql_async::{Error, Row, Value, prelude::Queryable as _};
 use oms_connector::LinkProbe;
 use oms_core::{Failure, TableName};
 use oms_mysql::{
     catalog::Catalog,
-    connection::{Endpoint, Flavor, ServerInfo, Side, connect, failure},
+    connection::{Conn, Endpoint, Flavor, ServerInfo, Side, connect, failure},
 };
 use oms_schema::TableDefinition;
 

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use mysql_async::{Conn, prelude::Queryable as _};
+use mysql_async::prelude::Queryable as _;
 use oms_core::Failure;
-use oms_mysql::connection::{Flavor, ServerInfo, Side, failure};
+use oms_mysql::connection::{Conn, Flavor, ServerInfo, Side, failure};
 use oms_schema::{DestinationTraits, Flavor as Dialect, SourceTraits};
 
 use crate::rehearsal::recorded_refusals;

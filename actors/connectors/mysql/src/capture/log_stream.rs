@@ -6,7 +6,7 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-use mysql_async::{Conn, ServerError, prelude::Queryable};
+use mysql_async::{ServerError, prelude::Queryable};
 use oms_core::{BinlogPosition, CapturedRecord, ContinuityProof, Failure, GtidState, Position, codes};
 
 use super::{
@@ -16,7 +16,7 @@ use super::{
     position::place,
     unpacked::UnpackedTransaction,
 };
-use crate::connection::{Endpoint, ServerInfo, Side, connect, failure, lost, unless_lost};
+use crate::connection::{Conn, Endpoint, ServerInfo, Side, connect, failure, lost, unless_lost};
 
 /// The error that MariaDB returns instead of 1236 when another reader has come under our number: its
 /// `ER_SLAVE_SAME_ID`.
@@ -59,6 +59,8 @@ impl LogStream {
                 "a capture needs a server id other than 0",
             ));
         }
+        // The dump logs in anew, so its server must be checked by a new login too.
+        endpoint.pool.refresh();
         let mut conn = connect(endpoint, Side::Source).await?;
         let asked = async {
             let info = ServerInfo::probe(&mut conn, Side::Source).await?;
@@ -111,9 +113,6 @@ impl LogStream {
     pub(super) async fn files_so_far(&self) -> Result<Vec<(String, u64)>, Failure> {
         let mut conn = connect(&self.endpoint, Side::Source).await?;
         let mut files = unless_lost(&self.endpoint, Side::Source, place::files(&mut conn)).await?;
-        if let Err(e) = conn.disconnect().await {
-            tracing::debug!(error = %e, "closing a connection");
-        }
         let known = files.iter().position(|(name, _)| *name == self.place().file);
         files.truncate(known.map_or(0, |at| at + 1));
         files.reverse();

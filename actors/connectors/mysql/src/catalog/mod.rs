@@ -16,10 +16,10 @@ pub use oms_core::{CatalogObject, ObjectType};
 pub(crate) use oms_sql::quote_identifier as quoted;
 pub use programs::{ProgramDefinition, StoredProgram, TRIGGER_GUARD};
 
-use mysql_async::{Conn, Params, Row, prelude::Queryable};
+use mysql_async::{Params, Row, prelude::Queryable};
 use oms_core::{Failure, codes};
 
-use crate::connection::{Flavor, Side, catalog_failure};
+use crate::connection::{Conn, Flavor, Side, catalog_failure};
 
 /// Asks OceanBase for database and name of the tables that its tasks are about. Needs `SELECT ON oceanbase.*`.
 ///

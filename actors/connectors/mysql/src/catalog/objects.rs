@@ -6,6 +6,7 @@ use futures::future::BoxFuture;
 use oms_core::{CatalogObject, Failure, ObjectType, TableName};
 
 use super::{Catalog, number, text};
+use crate::connection::Conn;
 
 /// A database.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -64,7 +65,7 @@ impl Database {
 
 impl Catalog<'_> {
     /// The connection, for what is no definition.
-    pub(crate) fn connection(&mut self) -> &mut mysql_async::Conn {
+    pub(crate) fn connection(&mut self) -> &mut Conn {
         self.conn
     }
 

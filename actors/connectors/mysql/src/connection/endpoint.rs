@@ -4,6 +4,8 @@ use std::sync::Arc;
 
 use oms_core::{IdentityCheck, Secret};
 
+use super::conn::ConnectionPool;
+
 /// A server's address and account.
 #[derive(Clone, Debug)]
 pub struct Endpoint {
@@ -21,9 +23,42 @@ pub struct Endpoint {
     pub tls_ca_pem: String,
     /// Must admit the server of each connection that executes statements.
     pub identity_check: Option<Arc<dyn IdentityCheck>>,
+    /// The idle connections.
+    pub pool: ConnectionPool,
 }
 
 impl Endpoint {
+    /// Shares the pool with all equal endpoints of the process.
+    #[must_use]
+    pub fn with_shared_pool(self) -> Self {
+        Self {
+            pool: ConnectionPool::shared(self.pool_key()),
+            ..self
+        }
+    }
+
+    /// A copy whose first connection is a new login.
+    #[must_use]
+    pub fn unpooled(&self) -> Self {
+        Self {
+            pool: ConnectionPool::default(),
+            ..self.clone()
+        }
+    }
+
+    pub(super) fn pool_key(&self) -> String {
+        format!(
+            "{:?}",
+            (
+                self.place(),
+                &self.user,
+                self.password.expose(),
+                self.tls,
+                &self.tls_ca_pem
+            )
+        )
+    }
+
     /// `host:port`, for messages.
     pub fn place(&self) -> String {
         format!("{}:{}", self.host, self.port)
@@ -45,7 +80,7 @@ pub enum TlsMode {
 }
 
 /// The end of a project that a connection is for. It decides the area of the error codes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Side {
     /// Reads.
     Source,

@@ -1,10 +1,10 @@
 //! Recognizes one server, or one tenant of OceanBase, under several addresses.
 
 use futures::future::BoxFuture;
-use mysql_async::{Conn, Error, prelude::Queryable as _};
+use mysql_async::{Error, Row};
 use oms_core::Failure;
 
-use super::{Endpoint, Flavor, Side, failure, open::open_session};
+use super::{Endpoint, Flavor, Side, conn::connect};
 
 /// The expression that identifies a server process. Containers of one image can agree in all variables, but a UUID ends with a
 /// number that is drawn once per process, and with the hardware address.
@@ -25,27 +25,34 @@ pub(crate) fn process_query() -> String {
     format!("SELECT {PROCESS_IDENTITY} FOR UPDATE")
 }
 
-/// Identifies the server of a connection. Needs no privilege.
-pub(crate) async fn read_identity(conn: &mut Conn, flavor: Flavor) -> Result<String, Error> {
-    if flavor == Flavor::OceanBase {
-        for query in OCEANBASE_QUERIES {
-            match conn.query_first(query).await {
-                Err(Error::Server(error)) if UNKNOWN_NAME.contains(&error.code) => {}
-                answer => return Ok(answer?.unwrap_or_default()),
-            }
-        }
+/// The queries that identify a server, the best one last: a refused query ends its packet. They need no privilege.
+pub(super) fn queries(flavor: Flavor) -> Vec<String> {
+    match flavor {
+        Flavor::OceanBase => std::iter::once(process_query())
+            .chain(OCEANBASE_QUERIES.into_iter().rev().map(str::to_owned))
+            .collect(),
+        _ => vec![process_query()],
     }
-    Ok(conn.query_first(process_query()).await?.unwrap_or_default())
 }
 
-/// Identifies the server that an address leads to now.
+/// The identity in the results of [`queries`].
+pub(super) fn from_results(
+    results: impl DoubleEndedIterator<Item = Result<Vec<Row>, Error>>,
+) -> Result<String, Error> {
+    let is_unknown = |result: &Result<_, _>| matches!(result, Err(Error::Server(error)) if UNKNOWN_NAME.contains(&error.code));
+    let rows = results
+        .rev()
+        .reduce(|best, next| if is_unknown(&best) { next } else { best })
+        .transpose()?;
+    Ok(rows
+        .and_then(|rows| rows.first()?.get_opt(0)?.ok())
+        .unwrap_or_default())
+}
+
+/// Identifies the server that the sessions of an address reach.
 ///
 /// # Errors
 /// As [`super::connect`].
 pub fn identity(endpoint: &Endpoint) -> BoxFuture<'_, Result<String, Failure>> {
-    Box::pin(async move {
-        let (mut conn, flavor) = open_session(endpoint, Side::Source).await?;
-        let identity = read_identity(&mut conn, flavor).await;
-        identity.map_err(|e| failure(e, Side::Source))
-    })
+    Box::pin(async move { Ok(connect(endpoint, Side::Source).await?.facts().identity.clone()) })
 }

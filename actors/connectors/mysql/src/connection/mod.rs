@@ -1,10 +1,12 @@
 //! Opens connections and classifies their errors.
 
+mod batch;
+mod conn;
 mod endpoint;
+mod facts;
 pub(crate) mod failure;
 mod greeting;
 mod identity;
-mod idle;
 mod oceanbase_errors;
 mod open;
 pub mod pool;
@@ -15,14 +17,16 @@ mod session;
 mod start_time;
 
 pub use crate::wire::encrypt;
+pub use batch::query_batch;
+pub use conn::{Conn, ConnectionPool, connect};
+pub(crate) use conn::{Purpose, connect_for};
 pub use endpoint::{Endpoint, Side, TlsMode};
 pub(crate) use failure::ErrorClass;
 pub use failure::{catalog_failure, failure};
 pub use identity::identity;
-pub(crate) use identity::{PROCESS_IDENTITY, process_query, read_identity};
-pub(crate) use idle::{ConnectionLease, IdleSlot, ReusableConnection};
+pub(crate) use identity::{PROCESS_IDENTITY, process_query};
 pub use oms_core::Secret;
-pub use open::{CONNECT_TIMEOUT, connect};
+pub use open::CONNECT_TIMEOUT;
 pub(crate) use reach::{lost, unless_lost};
 pub(crate) use server_assertion::ServerAssertion;
 pub(crate) use server_info::variables;

@@ -3,16 +3,16 @@
 use std::{panic::AssertUnwindSafe, time::Duration};
 
 use futures::FutureExt as _;
-use futures::future::BoxFuture;
 use mysql_async::{Conn, Error, OptsBuilder, SslOpts};
 use oms_core::Failure;
 use tokio::time::Instant;
 
 use super::{
     Endpoint, Flavor, Side, TlsMode,
+    facts::LoginFacts,
     failure::{ErrorClass, client_meaning, failure},
     greeting::{ProbeResult, ask},
-    read_identity, session, unless_lost,
+    session, unless_lost,
 };
 use crate::wire::login;
 
@@ -36,23 +36,11 @@ const ACCESS_DENIED: u16 = 1045;
 /// How often a login that the driver spoils is tried; all fail once in 2^48 times.
 const MAX_LOGIN_ATTEMPTS: usize = 6;
 
-/// Opens a connection and prepares its session.
-///
-/// Afterwards on both sides: names and results are utf8mb4, the time zone is +00:00, autocommit is
-/// on, time limits on statements are lifted and the server does not give up a slow reader for a
-/// day. At a destination also: strict SQL mode without zero-date rules and with
-/// `NO_AUTO_VALUE_ON_ZERO`, foreign keys unchecked, unique keys checked, lock waits end after half
-/// a minute, and affected rows count rows *found*.
-///
-/// # Errors
-/// `OMS-SRC-0001` to `-0004` or `OMS-DST-0001` to `-0004`, as far as the cause can be determined. One that nobody answered says
-/// how long that lasted. Also those of [`Endpoint::identity_check`].
-pub fn connect(endpoint: &Endpoint, side: Side) -> BoxFuture<'_, Result<Conn, Failure>> {
-    Box::pin(async move { Ok(open_session(endpoint, side).await?.0) })
-}
-
-/// [`connect`], with the flavor of the server that answers.
-pub(super) async fn open_session(endpoint: &Endpoint, side: Side) -> Result<(Conn, Flavor), Failure> {
+/// Logs in and sets the session up. Also returns the server's version.
+pub(super) async fn open_session(
+    endpoint: &Endpoint,
+    side: Side,
+) -> Result<(Conn, String, LoginFacts), Failure> {
     let begun = Instant::now();
     let mut conn = match open(endpoint, endpoint.tls, side).await {
         Ok(conn) => conn,
@@ -64,15 +52,14 @@ pub(super) async fn open_session(endpoint: &Endpoint, side: Side) -> Result<(Con
     };
     let to_failure = |error| failure(error, side).context(endpoint.place());
     let prepared = async {
-        let flavor = session::prepare(&mut conn, side).await.map_err(to_failure)?;
-        if let Some(check) = &endpoint.identity_check {
-            let identity = read_identity(&mut conn, flavor).await.map_err(to_failure)?;
-            check.admit(&identity).await?;
-        }
-        Ok(flavor)
+        let version = session::prepare(&mut conn, side).await.map_err(to_failure)?;
+        let facts = LoginFacts::read(&mut conn, Flavor::of(&version))
+            .await
+            .map_err(to_failure)?;
+        Ok((version, facts))
     };
-    let flavor = Box::pin(set_up(endpoint, side, prepared)).await?;
-    Ok((conn, flavor))
+    let (version, facts) = Box::pin(set_up(endpoint, side, prepared)).await?;
+    Ok((conn, version, facts))
 }
 
 /// Waits for the statements that set a session up: long for a server that is slow, briefly for one that is lost.

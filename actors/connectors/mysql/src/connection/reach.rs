@@ -126,6 +126,7 @@ mod tests {
             tls: TlsMode::Disable,
             tls_ca_pem: String::new(),
             identity_check: None,
+            pool: Default::default(),
         };
         (listener, endpoint)
     }

@@ -2,9 +2,9 @@
 
 use std::fmt;
 
-use mysql_async::{Conn, Error, ServerError};
+use mysql_async::ServerError;
 
-use super::variables;
+use super::Conn;
 
 /// `ER_DATA_OUT_OF_RANGE`. Its message quotes the expression.
 const OUT_OF_RANGE: u16 = 1690;
@@ -15,12 +15,11 @@ pub(crate) struct ServerAssertion(u32);
 
 impl ServerAssertion {
     /// For the server that answers SHOW, as it does for log positions. The nodes of a cluster may share their server id.
-    pub(crate) async fn read(conn: &mut Conn) -> Result<Self, Error> {
-        let name: String = variables(conn, &["hostname", "server_id"])
-            .await?
-            .into_values()
-            .collect();
-        Ok(Self(crc32fast::hash(name.as_bytes())))
+    pub(crate) fn of(conn: &Conn) -> Self {
+        let name = ["hostname", "server_id"]
+            .map(|name| conn.facts().variable(name))
+            .concat();
+        Self(crc32fast::hash(name.as_bytes()))
     }
 
     /// Whether the error is that of such a condition.

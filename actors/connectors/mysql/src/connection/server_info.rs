@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use futures::future::BoxFuture;
-use mysql_async::{Conn, Error, Row, prelude::Queryable};
+use mysql_async::{Error, Row, prelude::Queryable};
 use oms_core::Failure;
 
-use super::{Side, failure};
+use super::{Conn, Side, failure};
 
 /// The server product within the MySQL family.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -69,7 +69,7 @@ pub struct ServerInfo {
 }
 
 impl ServerInfo {
-    /// Asks the server.
+    /// Asks the server, unless a session of the pool has.
     pub fn probe(conn: &mut Conn, side: Side) -> BoxFuture<'_, Result<Self, Failure>> {
         Box::pin(async move {
             Self::ask(conn)
@@ -86,48 +86,27 @@ impl ServerInfo {
     }
 
     async fn ask(conn: &mut Conn) -> Result<Self, Error> {
-        let rows: Vec<(Option<String>, Option<String>, Option<String>)> = conn
-            .query(
-                "SELECT CONCAT(VERSION(), ' ', @@version_comment), @@global.sql_mode, character_set_name \
-                 FROM information_schema.character_sets",
-            )
-            .await?;
-        let (version, sql_mode, _) = rows.first().cloned().unwrap_or_default();
-        let version = version.unwrap_or_default();
-        let charsets = rows.into_iter().filter_map(|row| row.2);
-        let charsets: BTreeSet<String> = charsets.map(|name| name.to_ascii_lowercase()).collect();
-        let variables = variables(
+        let charsets = names(
             conn,
-            &[
-                "server_uuid",
-                "server_id",
-                "hostname",
-                "lower_case_table_names",
-                "max_allowed_packet",
-            ],
+            "SELECT character_set_name FROM information_schema.character_sets",
         )
         .await?;
-        let number = |name: &str| {
-            let text = variables.get(name).map(String::as_str).unwrap_or_default();
-            text.parse::<u64>().unwrap_or_default()
-        };
+        let facts = conn.facts();
+        let number = |name: &str| facts.variable(name).parse::<u64>().unwrap_or_default();
         let server_id = number("server_id");
-        let server = match variables.get("server_uuid").filter(|u| !u.is_empty()) {
-            Some(uuid) => uuid.to_ascii_lowercase(),
-            None => {
-                let host = variables.get("hostname").map(String::as_str).unwrap_or_default();
-                format!("{server_id}@{host}")
-            }
+        let server = match facts.variable("server_uuid") {
+            "" => format!("{server_id}@{}", facts.variable("hostname")),
+            uuid => uuid.to_ascii_lowercase(),
         };
         Ok(Self {
-            flavor: Flavor::of(&version),
-            version,
+            flavor: conn.flavor(),
+            version: conn.version().to_owned(),
             server,
             server_id,
             lower_case_table_names: number("lower_case_table_names").try_into().unwrap_or(u8::MAX),
             max_allowed_packet: number("max_allowed_packet"),
             charsets,
-            sql_mode: sql_mode.unwrap_or_default(),
+            sql_mode: facts.variable("sql_mode").to_owned(),
         })
     }
 
@@ -149,14 +128,7 @@ pub(crate) async fn variables(
     conn: &mut Conn,
     wanted: &[&str],
 ) -> Result<std::collections::BTreeMap<String, String>, Error> {
-    let list = wanted
-        .iter()
-        .map(|n| format!("'{n}'"))
-        .collect::<Vec<_>>()
-        .join(",");
-    let rows: Vec<Row> = conn
-        .query(format!("SHOW GLOBAL VARIABLES WHERE Variable_name IN ({list})"))
-        .await?;
+    let rows: Vec<Row> = conn.query(variables_query(wanted)).await?;
     Ok(rows
         .into_iter()
         .filter_map(|row| mysql_async::from_row_opt(row).ok())
@@ -164,7 +136,7 @@ pub(crate) async fn variables(
 }
 
 async fn names(conn: &mut Conn, query: &str) -> Result<BTreeSet<String>, Error> {
-    let rows: Vec<Option<String>> = conn.query(query).await?;
+    let rows: Vec<Option<String>> = conn.query_constant(query).await?;
     Ok(rows
         .into_iter()
         .flatten()
@@ -172,6 +144,12 @@ async fn names(conn: &mut Conn, query: &str) -> Result<BTreeSet<String>, Error> 
         .collect())
 }
 
+pub(super) fn variables_query(names: &[&str]) -> String {
+    format!(
+        "SHOW GLOBAL VARIABLES WHERE Variable_name IN ('{}')",
+        names.join("','")
+    )
+}
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -17,18 +17,18 @@ const SOURCE_MODE: &str = "";
 /// [`crate::capture::OwnWrites`] knows its bits.
 const DESTINATION_MODE: &str = "STRICT_ALL_TABLES,ALLOW_INVALID_DATES,NO_AUTO_VALUE_ON_ZERO";
 
-/// Sets what [`super::connect`] promises, and returns the server's flavor.
-pub(super) async fn prepare(conn: &mut Conn, side: Side) -> Result<Flavor, Error> {
+/// Sets what [`super::connect`] promises, and returns the server's version.
+pub(super) async fn prepare(conn: &mut Conn, side: Side) -> Result<String, Error> {
     let version: Option<String> = conn
         .query_first("SELECT CONCAT(VERSION(), ' ', @@version_comment)")
         .await?;
-    let flavor = Flavor::of(&version.unwrap_or_default());
-    let mut setup = SessionSetup::new(flavor, side);
+    let version = version.unwrap_or_default();
+    let mut setup = SessionSetup::new(Flavor::of(&version), side);
     while let Some(statement) = setup.statement() {
         let outcome = conn.query_drop(statement).await;
         setup.advance(outcome)?;
     }
-    Ok(flavor)
+    Ok(version)
 }
 
 /// One statement of a [`SessionSetup`].

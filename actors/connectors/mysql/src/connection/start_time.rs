@@ -1,9 +1,9 @@
 //! Reads a server's start time, to detect restarts.
 
-use mysql_async::{Conn, Error, prelude::Queryable as _};
+use mysql_async::{Error, prelude::Queryable as _};
 use oms_core::{Failure, codes};
 
-use super::{Endpoint, Flavor, Side, connect, failure};
+use super::{Conn, Endpoint, Flavor, Side, connect, failure};
 
 const ATTEMPTS: usize = 10;
 
@@ -23,7 +23,6 @@ pub async fn started_at(endpoint: &Endpoint, flavor: Flavor) -> Result<Option<i6
             .map_err(|e| failure(e, Side::Source))?;
         // The uptime was then measured in this very second.
         if before == after {
-            let _ = conn.disconnect().await;
             return Ok(before.zip(uptime).map(|(now, uptime)| now.saturating_sub(uptime)));
         }
     }

@@ -1,10 +1,10 @@
 //! Checks that a server syncs each commit to its disk.
 
-use mysql_async::{Conn, Error};
+use mysql_async::Error;
 use oms_core::{PrecheckItem, PrecheckSide};
 
 use super::ledger::PrecheckCollector;
-use crate::connection::{Flavor, ServerInfo, variables};
+use crate::connection::{Conn, Flavor, ServerInfo, variables};
 
 const REDO: &str = "innodb_flush_log_at_trx_commit";
 const BINLOG: &str = "sync_binlog";

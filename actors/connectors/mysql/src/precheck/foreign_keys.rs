@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use mysql_async::{Conn, Error};
+use mysql_async::Error;
 use oms_core::{Failure, PrecheckPlan, PrecheckSide, TableName, TableSchema, codes};
 
 use super::{
@@ -10,7 +10,7 @@ use super::{
     objects::folded,
     privileges,
 };
-use crate::catalog::Catalog;
+use crate::{catalog::Catalog, connection::Conn};
 
 /// Adds the item about keys that refer to tables outside the project.
 pub(super) async fn check(

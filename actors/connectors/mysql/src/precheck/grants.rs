@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 
 use futures::future::BoxFuture;
-use mysql_async::{Conn, Error, prelude::Queryable};
+use mysql_async::{Error, prelude::Queryable};
 use oms_core::TableName;
 
 use super::oceanbase_privileges;
-use crate::connection::ServerInfo;
+use crate::connection::{Conn, ServerInfo};
 
 /// The object to which a line of `SHOW GRANTS` applies.
 #[derive(Clone, Debug, PartialEq, Eq)]

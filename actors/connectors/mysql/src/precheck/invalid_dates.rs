@@ -1,9 +1,10 @@
 //! Checks whether new columns at an OceanBase destination can store invalid dates, such as February 30.
 
-use mysql_async::{Conn, Error, prelude::Queryable as _};
+use mysql_async::{Error, prelude::Queryable as _};
 use oms_core::{ColumnType, PrecheckSide, TableSchema};
 
 use super::ledger::PrecheckCollector;
+use crate::connection::Conn;
 
 /// Warns if they do not, and the source's tables have dates.
 pub(super) async fn check(

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use mysql_async::{Conn, Error, Row, prelude::Queryable};
+use mysql_async::{Error, Row, prelude::Queryable};
 use oms_core::{Failure, PrecheckPlan, PrecheckSide, PrecheckStatus, codes};
 
 use super::ledger::{PrecheckCollector, listed};
 use crate::{
     capture::position::managed_retention::{self, ManagedRetention},
-    connection::{Flavor, ServerInfo, Side, failure, variables},
+    connection::{Conn, Flavor, ServerInfo, Side, failure, variables},
 };
 
 const KEY: &str = "DB_INCR_LOG";

@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use mysql_async::{Conn, Error, prelude::Queryable};
+use mysql_async::{Error, prelude::Queryable};
 use oms_core::{PrecheckPlan, PrecheckSide, TableSchema, codes};
 
 use super::ledger::PrecheckCollector;
-use crate::connection::{ServerInfo, read_identity};
+use crate::connection::{Conn, ServerInfo};
 
 const BOTH: PrecheckSide = PrecheckSide::Both;
 
@@ -53,7 +53,7 @@ impl ServerFacts {
             }
         };
         Ok(Self {
-            identity: read_identity(conn, info.flavor).await?,
+            identity: conn.facts().identity.clone(),
             info,
             clock_ahead_us: clock.unwrap_or(now_us) - now_us,
             zone_seconds: zone.flatten().unwrap_or(0),

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use mysql_async::{Conn, Error, Row, prelude::Queryable};
+use mysql_async::{Error, Row, prelude::Queryable};
 use oms_core::{PrecheckPlan, PrecheckSide, TableName, TableSchema, codes};
 
 use super::{
@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     catalog::quoted,
-    connection::{Flavor, ServerInfo, variables},
+    connection::{Conn, Flavor, ServerInfo, variables},
 };
 
 /// Tables on which a privilege that the grants do not show is tried.

@@ -84,6 +84,5 @@ async fn failover_problem(host: &Endpoint, plan: &PrecheckPlan) -> Result<Option
             why = Some("gtid_mode is not ON".to_owned());
         }
     }
-    let _ = conn.disconnect().await;
     Ok(why)
 }

@@ -1,7 +1,6 @@
 //! Runs all precheck items of a project.
 
 use futures::future::BoxFuture;
-use mysql_async::Conn;
 use oms_core::{Failure, PrecheckItem, PrecheckPlan, PrecheckSide, TableSchema};
 
 use super::{
@@ -13,7 +12,7 @@ use super::{
 };
 use crate::{
     catalog::Catalog,
-    connection::{Endpoint, Flavor, ServerInfo, Side, connect, failure, variables},
+    connection::{Conn, Endpoint, Flavor, ServerInfo, Side, connect, failure, variables},
 };
 
 /// As [`run`], for a project whose destination is no database: only what the source must be.
@@ -24,7 +23,6 @@ pub fn run_source<'f>(source: &'f Endpoint, plan: &'f PrecheckPlan) -> BoxFuture
             if let Err(e) = check_source(&mut conn, &end.info, plan, &mut ledger).await {
                 ledger.failure("DB_SERVICE_STATUS", PrecheckSide::Source, &e);
             }
-            close(conn).await;
         } else {
             ledger.not_checked(
                 "DB_SERVICE_STATUS",
@@ -49,7 +47,6 @@ pub fn run_destination<'f>(
             if let Err(e) = check_destination(&mut conn, &end.info, plan, &found, &mut ledger).await {
                 ledger.failure("DB_SERVICE_STATUS", PrecheckSide::Destination, &e);
             }
-            close(conn).await;
         }
         ledger.into_items()
     })
@@ -79,7 +76,6 @@ pub fn run<'f>(
                 visibility::check(&mut conn, &end.info, plan, Side::Source, &mut ledger).await;
             }
             ends.0 = Some(end);
-            close(conn).await;
         } else {
             ledger.not_checked(
                 "DB_SERVICE_STATUS",
@@ -93,7 +89,6 @@ pub fn run<'f>(
             }
             visibility::check(&mut conn, &end.info, plan, Side::Destination, &mut ledger).await;
             ends.1 = Some(end);
-            close(conn).await;
         } else {
             ledger.not_checked(
                 "DB_SERVICE_STATUS",
@@ -106,13 +101,6 @@ pub fn run<'f>(
         }
         ledger.into_items()
     })
-}
-
-async fn close(conn: Conn) {
-    // The checks are done; a connection that breaks now changes nothing.
-    if let Err(e) = conn.disconnect().await {
-        tracing::debug!(error = %e, "closing a precheck connection");
-    }
 }
 
 async fn open(

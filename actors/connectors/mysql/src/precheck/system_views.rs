@@ -1,10 +1,10 @@
 //! Checks access to the system views that are queried while writing to an OceanBase destination.
 
-use mysql_async::{Conn, Error, prelude::Queryable as _};
+use mysql_async::{Error, prelude::Queryable as _};
 use oms_core::{PrecheckPlan, PrecheckSide};
 
 use super::ledger::PrecheckCollector;
-use crate::catalog::TABLES_UNDER_TASKS;
+use crate::{catalog::TABLES_UNDER_TASKS, connection::Conn};
 
 /// Ask OceanBase for the used bytes, the freeze trigger and the limit of its memstores. Each release knows one of them.
 pub const MEMSTORE_QUERIES: [&str; 3] = [

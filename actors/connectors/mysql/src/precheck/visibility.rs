@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use mysql_async::{Conn, Error, prelude::Queryable as _};
+use mysql_async::{Error, prelude::Queryable as _};
 use oms_core::{Failure, PrecheckPlan, PrecheckSide, TableName};
 
 use super::{grants::Grants, ledger::PrecheckCollector, privileges::account_name};
 use crate::{
     catalog::quoted,
-    connection::{Flavor, ServerInfo, Side, failure},
+    connection::{Conn, Flavor, ServerInfo, Side, failure},
 };
 
 /// The item about it.

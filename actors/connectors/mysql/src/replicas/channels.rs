@@ -1,11 +1,11 @@
 //! Reads a server's replication channels.
 
-use mysql_async::{Conn, Error, Row, prelude::Queryable as _};
+use mysql_async::{Error, Row, prelude::Queryable as _};
 use oms_core::{Failure, codes};
 
 use crate::{
     catalog::Database,
-    connection::{Side, failure},
+    connection::{Conn, Side, failure},
 };
 
 /// MariaDB, MySQL since 8.0.22, MySQL before.

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use mysql_async::{Conn, prelude::Queryable as _};
+use mysql_async::prelude::Queryable as _;
 use oms_core::{Failure, GtidState, MariaDbGtidPosition, MysqlGtidSet, codes};
 use tokio::time::{Instant, sleep};
 
 use crate::{
     capture::{global_variable, gtid_mode, owned, parse_gtids},
-    connection::{Flavor, Side, failure},
+    connection::{Conn, Flavor, Side, failure},
 };
 
 /// The first and the longest pause between two looks at a replica.

@@ -1,10 +1,10 @@
 //! Recognizes a server whose tables other servers write, too.
 
-use mysql_async::{Conn, prelude::Queryable as _};
+use mysql_async::prelude::Queryable as _;
 use oms_core::Failure;
 
 use super::channels::ReplicationChannels;
-use crate::connection::{Side, failure, variables};
+use crate::connection::{Conn, Side, failure, variables};
 
 /// The kind of cluster, if the server is one of several primaries. Its `read_only` and its list of transactions then cover
 /// only its own clients.

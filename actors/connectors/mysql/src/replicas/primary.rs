@@ -83,8 +83,6 @@ async fn role(server: &Endpoint) -> Result<ServerRole, Failure> {
         let identity = ["server_uuid", "server_id", "hostname"];
         let found = variables(&mut conn, &[&switches[..], &identity].concat()).await;
         let found = found.map_err(|e| failure(e, Side::Source))?;
-        // What was asked is known; how the farewell ends changes nothing.
-        let _ = conn.disconnect().await;
         let is_off = |name: &str| found.get(name).is_none_or(|value| value == "OFF");
         Ok(ServerRole {
             writable: found.contains_key("read_only") && switches.into_iter().all(is_off),
@@ -116,6 +114,7 @@ mod tests {
             tls: TlsMode::Disable,
             tls_ca_pem: String::new(),
             identity_check: None,
+            pool: Default::default(),
         });
         let found = choose(&servers.each_ref(), &roles);
         found.map(|server| server.map(|s| s.port)).map_err(|f| f.code())

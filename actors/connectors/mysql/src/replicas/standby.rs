@@ -2,12 +2,11 @@
 
 use std::time::Duration;
 
-use mysql_async::Conn;
 use oms_core::{Failure, GtidState, codes};
 use tokio::sync::OnceCell;
 
 use super::{GtidHistory, channels::ReplicationChannels, logged};
-use crate::connection::{Endpoint, Flavor, ServerInfo, Side, connect, unless_lost};
+use crate::connection::{Conn, Endpoint, Flavor, ServerInfo, Side, connect, unless_lost};
 
 /// How long a standby is waited for before the user is told that it lags.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
@@ -44,7 +43,6 @@ impl Standby {
         let conn = connect(&self.endpoint, Side::Source).await;
         let mut conn = conn.map_err(|f| f.context("the standby"))?;
         self.compare(&mut conn).await?;
-        let _ = conn.disconnect().await;
         Ok(())
     }
 
@@ -71,11 +69,7 @@ impl Standby {
     async fn compare(&self, conn: &mut Conn) -> Result<Option<(Flavor, GtidState)>, Failure> {
         let mut primary = connect(&self.primary, Side::Source).await?;
         let asked = unless_lost(&self.endpoint, Side::Source, self.ask(conn, &mut primary));
-        let found = Box::pin(unless_lost(&self.primary, Side::Source, asked)).await;
-        if found.is_ok() {
-            let _ = primary.disconnect().await;
-        }
-        found
+        Box::pin(unless_lost(&self.primary, Side::Source, asked)).await
     }
 
     async fn ask(&self, conn: &mut Conn, primary: &mut Conn) -> Result<Option<(Flavor, GtidState)>, Failure> {

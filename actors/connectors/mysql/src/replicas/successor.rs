@@ -1,10 +1,12 @@
 //! Checks that a MariaDB server's log continues that of another server.
 
-use mysql_async::Conn;
 use oms_core::{Failure, MariaDbGtidPosition};
 
 use super::{GtidHistory, channels::ReplicationChannels, multi_primary_cluster};
-use crate::{capture::global_variable, connection::Flavor};
+use crate::{
+    capture::global_variable,
+    connection::{Conn, Flavor},
+};
 
 /// Why the server's log does not hold exactly what follows a position of another server; `None`: it does.
 ///

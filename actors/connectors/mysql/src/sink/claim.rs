@@ -25,7 +25,6 @@ use super::{
         receipt,
         record::MysqlRecordWriter,
     },
-    read_sessions::ReadSessions,
     session::{Session, SinkContext, SqlError, impossible},
     site_writer::MysqlSiteWriter,
 };
@@ -45,7 +44,6 @@ const CLEAR_ROWS: u64 = 5_000;
 #[derive(Clone, Debug)]
 pub(crate) struct MysqlClaim {
     shared: Arc<SinkContext>,
-    reads: ReadSessions,
     server: Arc<ServerInfo>,
     holder: Arc<ClaimHolder>,
     options: SinkOptions,
@@ -59,7 +57,6 @@ pub(crate) struct MysqlClaim {
 pub(crate) async fn take(
     session: &mut Session,
     shared: &Arc<SinkContext>,
-    reads: &ReadSessions,
     token: ClaimToken,
     options: SinkOptions,
 ) -> Result<MysqlClaim, Failure> {
@@ -99,7 +96,6 @@ pub(crate) async fn take(
     tracing::debug!(component = %holder.component, epoch = %holder.epoch, claim, "claimed the destination");
     Ok(MysqlClaim {
         shared: shared.clone(),
-        reads: reads.clone(),
         server: session.server.clone(),
         holder: Arc::new(holder),
         options,
@@ -113,7 +109,6 @@ pub(crate) async fn take(
 pub(crate) fn adopt(
     session: &Session,
     shared: &Arc<SinkContext>,
-    reads: &ReadSessions,
     token: ClaimToken,
     claim: ClaimNumber,
     options: SinkOptions,
@@ -121,7 +116,6 @@ pub(crate) fn adopt(
     let plans = TablePlans::new(&options.tables, &session.server, shared.dialect.as_ref())?;
     Ok(MysqlClaim {
         shared: shared.clone(),
-        reads: reads.clone(),
         server: session.server.clone(),
         holder: Arc::new(ClaimHolder {
             component: token.component,
@@ -307,9 +301,8 @@ impl Claim for MysqlClaim {
     }
 
     async fn checkpoint(&self) -> Result<Option<ApplyCheckpoint>, Failure> {
-        let mut lease = self.reads.lease().await?;
-        let states = self.states(&mut lease.connection, "").await?;
-        self.reads.keep(lease);
+        let mut session = self.session().await?;
+        let states = self.states(&mut session, "").await?;
         Ok(ApplyCheckpoint::from_lanes(states))
     }
 
@@ -355,6 +348,7 @@ impl Claim for MysqlClaim {
             )));
         }
         let mut session = self.session().await?;
+        session.set_pinned(true);
         let fence = Fence::open(&mut session, &self.holder, i64::from(lane.0)).await?;
         let keeps = || Journal::new(&self.shared.meta, &self.holder.component);
         let journal = self.shared.journals.then(keeps);
@@ -378,6 +372,7 @@ impl Claim for MysqlClaim {
         let mut plans = TablePlans::new(&tables, &self.server, self.shared.dialect.as_ref())?;
         redefined::allow_absent(&mut plans, &tables);
         let mut session = self.session().await?;
+        session.set_pinned(true);
         let fence = Fence::open(&mut session, &self.holder, 0).await?;
         if self.server.flavor == Flavor::MariaDb {
             // ALTER TABLE waits for the row locks in a table's children while it holds the metadata lock. The server does not
@@ -416,7 +411,7 @@ impl Claim for MysqlClaim {
     }
 
     async fn definer(&self, settings: &[&str]) -> Result<Box<dyn DdlExecutor>, Failure> {
-        let session = self.session().await?;
+        let session = Session::open_known(&self.shared.unpooled(), &self.server).await?;
         let row = WriterRows::take(&self.writers);
         let definer = MysqlDefiner::open(session, &self.holder, row, settings).await?;
         Ok(Box::new(definer))
@@ -445,10 +440,8 @@ impl Claim for MysqlClaim {
         first: u64,
         limit: usize,
     ) -> Result<Vec<ChunkReceipt>, Failure> {
-        let mut lease = self.reads.lease().await?;
-        let receipts = receipt::read(&mut lease.connection, &self.holder, table, first, limit).await?;
-        self.reads.keep(lease);
-        Ok(receipts)
+        let mut session = self.session().await?;
+        receipt::read(&mut session, &self.holder, table, first, limit).await
     }
 
     async fn clear_table(&self, table: u32) -> Result<(), Failure> {

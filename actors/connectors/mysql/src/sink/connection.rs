@@ -4,11 +4,11 @@ use std::{borrow::Cow, io};
 
 use bytes::Bytes;
 use futures::{StreamExt as _, stream};
-use mysql_async::{Conn, Error, Params, Row, Value, prelude::Queryable};
+use mysql_async::{Error, Params, Row, Value, prelude::Queryable};
 use oms_core::Failure;
 
 use crate::{
-    connection::{self, CONNECT_TIMEOUT, Endpoint, Flavor, SessionSetup, Side},
+    connection::{self, CONNECT_TIMEOUT, Conn, Endpoint, Flavor, Purpose, SessionSetup, Side},
     wire::{BulkParameters, Client, StatementOutcome},
 };
 
@@ -27,7 +27,7 @@ impl Connection {
     /// # Errors
     /// As [`connection::connect`].
     pub(super) async fn open(endpoint: &Endpoint) -> Result<Self, Failure> {
-        connection::connect(endpoint, Side::Destination)
+        connection::connect_for(endpoint, Side::Destination, Purpose::Sink)
             .await
             .map(Self::Driver)
     }
@@ -66,7 +66,9 @@ impl Connection {
                 .step_by(piece)
                 .map(|at| Ok(text.slice(at..text.len().min(at + piece))))
                 .collect();
-            conn.set_infile_handler(async move { Ok(stream::iter(pieces).boxed()) });
+            conn.pin();
+            conn.driver()
+                .set_infile_handler(async move { Ok(stream::iter(pieces).boxed()) });
         }
         let done = drive(conn, sql, count, out).await;
         if done.is_err() {
@@ -80,7 +82,9 @@ impl Connection {
     pub(super) fn stream_file(&mut self, mut pieces: tokio::sync::mpsc::Receiver<Bytes>) {
         if let Self::Driver(conn) = self {
             let file = stream::poll_fn(move |context| pieces.poll_recv(context));
-            conn.set_infile_handler(async move { Ok(file.map(Ok::<Bytes, io::Error>).boxed()) });
+            conn.pin();
+            conn.driver()
+                .set_infile_handler(async move { Ok(file.map(Ok::<Bytes, io::Error>).boxed()) });
         }
     }
 
@@ -89,6 +93,23 @@ impl Connection {
         match self {
             Self::Driver(conn) => conn.query(sql).await,
             Self::Own(client) => client.rows(sql).await,
+        }
+    }
+
+    /// See [`Conn::query_once`].
+    pub(crate) async fn rows_once(&mut self, sql: &str) -> Result<Vec<Row>, Error> {
+        match self {
+            Self::Driver(conn) => conn.query_once(sql).await,
+            Self::Own(client) => client.rows(sql.as_bytes()).await,
+        }
+    }
+
+    /// See [`Conn::pin`] and [`Conn::unpin`]. Our own client is never pooled.
+    pub(crate) fn set_pinned(&mut self, is_pinned: bool) {
+        match self {
+            Self::Driver(conn) if is_pinned => conn.pin(),
+            Self::Driver(conn) => conn.unpin(),
+            Self::Own(_) => {}
         }
     }
 

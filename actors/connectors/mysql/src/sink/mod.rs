@@ -23,7 +23,6 @@ mod gauge;
 pub mod journal;
 mod meta;
 mod mysql_sink;
-mod read_sessions;
 mod restore;
 mod session;
 mod site_writer;

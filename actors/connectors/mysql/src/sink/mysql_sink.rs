@@ -17,13 +17,12 @@ use super::{
     encoding::literal,
     gauge::MysqlGauge,
     meta::{MetaTables, fence, record::MysqlRecordReader},
-    read_sessions::ReadSessions,
     restore,
     session::{Session, SinkContext},
 };
 use crate::{
     catalog::Catalog,
-    connection::{self, ConnectionLease, Endpoint, ServerInfo, Side},
+    connection::{self, Endpoint, ServerInfo, Side},
     snapshot::MysqlSnapshotReader,
 };
 
@@ -33,19 +32,16 @@ const FORGET_ROWS: u64 = 1_000;
 /// Seconds that a session waits for a row again once it has claimed, as a new one does.
 const LOCK_WAIT: u32 = 30;
 
-/// A destination that speaks the MySQL protocol. Opens connections as they are needed, and keeps one between short reads.
+/// A destination that speaks the MySQL protocol.
 #[derive(Debug)]
 pub struct MysqlSink {
     shared: Arc<SinkContext>,
-    reads: ReadSessions,
 }
 
 impl MysqlSink {
     fn from_context(context: SinkContext) -> Self {
-        let shared = Arc::new(context);
         Self {
-            reads: ReadSessions::new(shared.clone()),
-            shared,
+            shared: Arc::new(context),
         }
     }
 
@@ -240,18 +236,16 @@ impl Sink for MysqlSink {
     }
 
     async fn has_rows(&self, name: &TableName) -> Result<bool, Failure> {
-        let mut lease = self.reads.lease().await?;
-        let rows: Vec<(u8,)> = lease
-            .connection
+        let mut session = Session::open(&self.shared).await?;
+        let rows: Vec<(u8,)> = session
             .rows(format!("SELECT 1 FROM {name} LIMIT 1"))
             .await
             .map_err(|e| e.failure.context(name))?;
-        self.reads.keep(lease);
         Ok(!rows.is_empty())
     }
 
     async fn execute_ddl(&self, database: Option<&str>, statement: &str) -> Result<(), Failure> {
-        let mut session = Session::open(&self.shared).await?;
+        let mut session = Session::open(&self.shared.unpooled()).await?;
         if let Some(database) = database {
             let mut select = b"USE ".to_vec();
             literal::identifier(&mut select, database);
@@ -262,14 +256,15 @@ impl Sink for MysqlSink {
     }
 
     async fn claim(&self, token: ClaimToken, options: SinkOptions) -> Result<Arc<dyn Claim>, Failure> {
-        // Always a new login: a claim is for the server that the address leads to now, with the account's present privileges.
-        let mut lease = ConnectionLease::new(Session::open(&self.shared).await?);
-        let session = &mut lease.connection;
+        let session = &mut Session::open(&self.shared).await?;
         self.prepare(session).await?;
-        let claim = claim::take(session, &self.shared, &self.reads, token, options).await?;
+        let claim = claim::take(session, &self.shared, token, options).await?;
         let set_lock_wait = self.shared.dialect.lock_wait_statement(LOCK_WAIT);
         session.run(set_lock_wait.as_bytes()).await?;
-        self.reads.keep(lease);
+        if let Some(set_timeout) = self.shared.dialect.transaction_timeout_statement(false) {
+            session.run(set_timeout.as_bytes()).await?;
+        }
+        session.set_pinned(false);
         // Under every claim, also after direct load was turned off: a former owner's swap must not follow what this one writes.
         if let Some(loader) = claim.loader() {
             loader.recover().await?;
@@ -287,7 +282,6 @@ impl Sink for MysqlSink {
         Ok(Arc::new(claim::adopt(
             &session,
             &self.shared,
-            &self.reads,
             token,
             number,
             options,
@@ -295,22 +289,18 @@ impl Sink for MysqlSink {
     }
 
     async fn applied(&self, component: &ComponentId) -> Result<Option<ApplyCheckpoint>, Failure> {
-        let mut lease = self.reads.lease().await?;
-        let checkpoint = fence::read_checkpoint(&mut lease.connection, component).await?;
-        self.reads.keep(lease);
-        Ok(checkpoint)
+        let mut session = Session::open(&self.shared).await?;
+        fence::read_checkpoint(&mut session, component).await
     }
 
     async fn fence_epochs(&self, project: &ProjectId) -> Result<Option<FenceEpochs>, Failure> {
-        let mut lease = self.reads.lease().await?;
-        let epochs = fence::read_epochs(&mut lease.connection, project).await?;
-        self.reads.keep(lease);
-        Ok(epochs)
+        let mut session = Session::open(&self.shared).await?;
+        fence::read_epochs(&mut session, project).await
     }
 
     fn records(&self, component: &ComponentId) -> Option<Arc<dyn RecordReader>> {
         Some(Arc::new(MysqlRecordReader::new(
-            self.reads.clone(),
+            self.shared.clone(),
             component.clone(),
         )))
     }

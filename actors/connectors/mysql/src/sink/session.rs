@@ -17,7 +17,7 @@ use super::{
     meta::MetaTables,
 };
 use crate::{
-    connection::{self, Endpoint, ServerInfo, Side},
+    connection::{self, Endpoint, Purpose, ServerInfo, Side},
     wire::BulkParameters,
 };
 
@@ -39,6 +39,16 @@ pub(crate) struct SinkContext {
     pub(crate) collator: Option<Arc<dyn Collator>>,
     /// Whether referential actions may delete descendants by joins. Cleared for all later claims once a trigger prevents that.
     pub(crate) joins_deletes: Arc<AtomicBool>,
+}
+
+impl SinkContext {
+    /// For DDL. A pooled session may be registered in another component's fence, whose next owner would end it.
+    pub(crate) fn unpooled(&self) -> Arc<Self> {
+        Arc::new(Self {
+            endpoint: self.endpoint.unpooled(),
+            ..self.clone()
+        })
+    }
 }
 
 /// The strict mode of [`connection::connect`] and the same without strictness.
@@ -103,7 +113,7 @@ pub(crate) struct Session {
 impl Session {
     /// Connects.
     pub(crate) async fn open(shared: &Arc<SinkContext>) -> Result<Self, Failure> {
-        let mut conn = connection::connect(&shared.endpoint, Side::Destination).await?;
+        let mut conn = connection::connect_for(&shared.endpoint, Side::Destination, Purpose::Sink).await?;
         let probed = ServerInfo::probe(&mut conn, Side::Destination);
         let server = connection::unless_lost(&shared.endpoint, Side::Destination, probed).await?;
         Self::prepare(Connection::Driver(conn), shared, Arc::new(server)).await
@@ -147,7 +157,7 @@ impl Session {
             in_bulk: false,
         };
         let log: Vec<(String, String)> = session
-            .rows(
+            .rows_once(
                 "SHOW SESSION VARIABLES WHERE Variable_name IN \
                  ('max_allowed_packet', 'log_bin', 'binlog_format', 'local_infile')",
             )
@@ -160,7 +170,7 @@ impl Session {
         session.max_packet = match value("max_allowed_packet").and_then(|text| text.parse().ok()) {
             Some(limit) => limit,
             None => {
-                let limit: Vec<(usize,)> = session.rows("SELECT @@max_allowed_packet").await?;
+                let limit: Vec<(usize,)> = session.rows_once("SELECT @@max_allowed_packet").await?;
                 limit.first().map_or(1 << 20, |row| row.0)
             }
         };
@@ -173,7 +183,7 @@ impl Session {
         session.loads = shared.dialect.loads_text() && value("local_infile") == Some("ON") && logged_by_row;
         session.in_bulk = session.conn.inserts_in_bulk() && logged_by_row;
         for statement in shared.dialect.session_statements(&facts) {
-            session.run(statement.as_bytes()).await?;
+            session.rows_once::<mysql_async::Row>(&statement).await?;
         }
         Ok(session)
     }
@@ -205,10 +215,9 @@ impl Session {
 
     /// Marks the connection as one of a writer, and gives its number.
     pub(crate) async fn mark(&mut self) -> Result<u64, Failure> {
-        let mut sql = b"USE ".to_vec();
-        super::encoding::literal::identifier(&mut sql, self.shared.meta.database());
-        self.run(&sql).await?;
-        let id: Vec<(u64,)> = self.rows("SELECT CONNECTION_ID()").await?;
+        let sql = format!("USE {}", oms_sql::quote_identifier(self.shared.meta.database()));
+        self.rows_once::<mysql_async::Row>(&sql).await?;
+        let id: Vec<(u64,)> = self.rows_once("SELECT CONNECTION_ID()").await?;
         id.first()
             .map(|r| r.0)
             .ok_or_else(|| impossible("CONNECTION_ID() gave no row"))
@@ -384,6 +393,21 @@ impl Session {
         let sent = Instant::now();
         let rows = unless_lost(&self.shared.endpoint, self.conn.rows(sql.as_ref())).await?;
         self.round_trip = self.round_trip.min(sent.elapsed());
+        self.converted(rows)
+    }
+
+    /// See [`connection::Conn::query_once`].
+    async fn rows_once<R: FromRow>(&mut self, sql: &str) -> Result<Vec<R>, SqlError> {
+        let rows = unless_lost(&self.shared.endpoint, self.conn.rows_once(sql)).await?;
+        self.converted(rows)
+    }
+
+    /// See [`Connection::set_pinned`].
+    pub(crate) fn set_pinned(&mut self, is_pinned: bool) {
+        self.conn.set_pinned(is_pinned);
+    }
+
+    fn converted<R: FromRow>(&self, rows: Result<Vec<mysql_async::Row>, Error>) -> Result<Vec<R>, SqlError> {
         let rows = rows.map_err(|e| self.error(e, 0))?;
         rows.into_iter()
             .map(R::from_row_opt)
@@ -480,6 +504,7 @@ impl Session {
         }
         let raise = format!("SET GLOBAL max_allowed_packet = {wanted}");
         let raised = self.conn.run(raise.as_bytes(), 1, None, &mut Vec::new()).await;
+        self.shared.endpoint.pool.refresh();
         match raised {
             Ok(()) => fail(
                 codes::dst::TRANSIENT,

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use mysql_async::{Conn, Row, prelude::Queryable};
+use mysql_async::{Row, prelude::Queryable};
 use oms_core::{BinlogPosition, ContinuityProof, Failure, GtidState, Position};
 
 use super::{
@@ -13,7 +13,7 @@ use super::{
     gap::LogGapReader,
     rounds::PollSchedule,
 };
-use crate::connection::ServerInfo;
+use crate::connection::{Conn, ServerInfo};
 
 /// Begins a snapshot whose position can be determined.
 pub(super) async fn begin(

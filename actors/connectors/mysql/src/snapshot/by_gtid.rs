@@ -2,7 +2,7 @@
 //!
 //! The argument is in `node/docs/design/snapshot-and-log.md`.
 
-use mysql_async::{Conn, prelude::Queryable};
+use mysql_async::prelude::Queryable;
 use oms_core::{Failure, Gtid, GtidState, MysqlGtidSet, Position};
 
 use super::{
@@ -10,7 +10,10 @@ use super::{
     gap::{LogGapReader, SnapshotMembership},
     rounds::PollSchedule,
 };
-use crate::{capture, connection::ServerInfo};
+use crate::{
+    capture,
+    connection::{Conn, ServerInfo},
+};
 
 /// Begins a snapshot whose position can be determined.
 pub(super) async fn begin(

@@ -7,14 +7,14 @@ mod xa_commits;
 
 use std::sync::Arc;
 
-use mysql_async::{Conn, prelude::Queryable};
+use mysql_async::prelude::Queryable;
 use oms_core::{
     BinlogPosition, ContinuityProof, Failure, GtidState, MariaDbGtidPosition, Position, Source,
     StorageEngineClass, TableMap, TableSchema, codes,
 };
 
 use super::{by_engine, by_gtid, gap::LogGapReader};
-use crate::connection::{Flavor, ServerInfo, Side, failure};
+use crate::connection::{Conn, Flavor, ServerInfo, Side, failure};
 
 /// Begins the snapshot on the connection and returns its position. `may_lock`: tables without transactions may be locked.
 pub(super) async fn begin(

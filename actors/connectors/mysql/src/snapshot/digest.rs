@@ -4,14 +4,14 @@
 //! SHA-256 of its concatenated row hashes. Only functions that all servers have are used: MySQL 9.6 dropped MD5 and
 //! SHA1, and MariaDB's BIT_XOR has only 64 bits.
 
-use mysql_async::{Conn, Error, from_row_opt, prelude::Queryable};
+use mysql_async::{Error, from_row_opt, prelude::Queryable};
 use oms_core::{
     ChunkDigest, ChunkRange, Column, DigestColumn, DigestForm, Failure, Row, RowDigest, TableSchema,
 };
 
 use super::statement;
-use crate::catalog::quoted;
 use crate::connection::Flavor;
+use crate::{catalog::quoted, connection::Conn};
 
 /// Hexadecimal digits of a SHA-256.
 const SHA256_HEX_DIGITS: u64 = 64;
@@ -226,7 +226,7 @@ pub(super) async fn is_right(conn: &mut Conn, flavor: Flavor) -> Result<bool, Er
     // OceanBase misreads names beyond ASCII then.
     if matches!(flavor, Flavor::Mysql | Flavor::MariaDb) {
         let sql = "SET SESSION collation_connection = 'binary'";
-        match conn.query_drop(sql).await {
+        match conn.query_once::<mysql_async::Row>(sql).await.map(drop) {
             Err(Error::Server(e)) => tracing::debug!(errno = e.code, "checksums are made of strings here"),
             other => other?,
         }

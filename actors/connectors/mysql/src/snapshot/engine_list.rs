@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use mysql_async::{Conn, Row, prelude::Queryable};
+use mysql_async::{Row, prelude::Queryable};
 use oms_core::{Failure, Position};
 
 use super::{
@@ -16,7 +16,10 @@ use super::{
     gap::LogGapReader,
     rounds::{PollSchedule, random_byte},
 };
-use crate::{capture, connection::ServerInfo};
+use crate::{
+    capture,
+    connection::{Conn, ServerInfo},
+};
 
 /// The time limit for logged transactions to become visible.
 const VISIBILITY_TIMEOUT: Duration = Duration::from_secs(60);

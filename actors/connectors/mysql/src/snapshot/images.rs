@@ -1,11 +1,10 @@
 //! Selects and decodes several images of a table row in one result row.
 
 use futures::future::BoxFuture;
-use mysql_async::Conn;
 use oms_core::{Column, Failure, Row, RowBuilder};
 
 use super::{reader::prepare, statement::select_list};
-use crate::connection::{Endpoint, Side, connect, failure};
+use crate::connection::{Conn, Endpoint, Purpose, Side, connect_for, failure};
 
 /// A connection whose results come as the bytes that are stored, as [`image`] takes them.
 ///
@@ -13,7 +12,7 @@ use crate::connection::{Endpoint, Side, connect, failure};
 /// Any error of [`connect`].
 pub fn connect_for_images(endpoint: &Endpoint, side: Side) -> BoxFuture<'_, Result<Conn, Failure>> {
     Box::pin(async move {
-        let mut conn = connect(endpoint, side).await?;
+        let mut conn = connect_for(endpoint, side, Purpose::Rows).await?;
         prepare(&mut conn).await.map_err(|e| failure(e, side))?;
         Ok(conn)
     })

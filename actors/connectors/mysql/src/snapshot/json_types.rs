@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use mysql_async::{Conn, Value as Wire, prelude::Queryable};
+use mysql_async::{Value as Wire, prelude::Queryable};
 use oms_core::{
     Column, ColumnType, Failure, Row, RowBuilder, TableName, TableSchema, Value, codes,
     json::{self, JsonTypeCandidate},
@@ -19,7 +19,7 @@ use super::{
 };
 use crate::{
     catalog::quoted,
-    connection::{Endpoint, Side, connect, failure},
+    connection::{Conn, Endpoint, Purpose, Side, connect_for, failure},
 };
 
 /// Paths that one statement asks about.
@@ -226,7 +226,7 @@ impl JsonTypeResolver {
         let mut conn = match self.conn.take() {
             Some(conn) => conn,
             None => {
-                let mut conn = connect(&self.endpoint, side).await?;
+                let mut conn = connect_for(&self.endpoint, side, Purpose::Rows).await?;
                 prepare(&mut conn).await.map_err(failed)?;
                 conn
             }

@@ -11,7 +11,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use async_trait::async_trait;
 use futures::future::BoxFuture;
-use mysql_async::{Conn, prelude::Queryable};
+use mysql_async::prelude::Queryable;
 use oms_core::{
     ChunkDigester, ChunkRange, Failure, KeyEstimator, KeyOrder, Position, RangeReader, Row, RowBatch,
     RowBuilder, RowCondition, SnapshotReader, Source, StorageEngineClass, TableName, TableRead, TableSchema,
@@ -32,7 +32,7 @@ use super::{
     statement::{self, KeyEnd, QueryContext},
 };
 use crate::{
-    connection::{Endpoint, Flavor, ServerAssertion, Side, failure},
+    connection::{Conn, Endpoint, Flavor, ServerAssertion, Side, failure},
     replicas::Standby,
 };
 

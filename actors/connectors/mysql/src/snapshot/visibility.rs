@@ -4,7 +4,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use mysql_async::{Conn, Error, Row, prelude::Queryable as _};
+use mysql_async::{Error, Row, prelude::Queryable as _};
 use oms_core::{BinlogPosition, Failure, GtidState, codes};
 use tokio::time::{sleep, timeout};
 
@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     capture,
-    connection::{Flavor, ServerInfo, Side},
+    connection::{Conn, Flavor, ServerInfo, Side},
     replicas::GtidHistory,
 };
 

@@ -330,6 +330,7 @@ mod tests {
             tls: TlsMode::Disable,
             tls_ca_pem: String::new(),
             identity_check: None,
+            pool: Default::default(),
         };
         let silent = open(
             &endpoint,
@@ -367,6 +368,7 @@ mod tests {
             tls: TlsMode::Prefer,
             tls_ca_pem: String::new(),
             identity_check: None,
+            pool: Default::default(),
         };
         let server = async {
             let (mut client, _) = listener.accept().await.unwrap();
@@ -404,6 +406,7 @@ mod tests {
                 tls,
                 tls_ca_pem: String::new(),
                 identity_check: None,
+                pool: Default::default(),
             }
         }
 

@@ -48,6 +48,7 @@ impl BinlogFixture {
             tls: TlsMode::Disable,
             tls_ca_pem: String::new(),
             identity_check: None,
+            pool: Default::default(),
         };
         Self {
             server,

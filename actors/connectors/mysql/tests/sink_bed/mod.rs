@@ -32,6 +32,7 @@ pub(crate) fn endpoint(server: &Server) -> Endpoint {
         tls: TlsMode::Disable,
         tls_ca_pem: String::new(),
         identity_check: None,
+        pool: Default::default(),
     }
 }
 

@@ -12,7 +12,7 @@ use crate::{
         binlog::{missing_privileges, service},
         polling::redefinitions_since,
     },
-    connection::{close, open},
+    connection::open,
 };
 
 const POLLING_ADVICE: &str = "release the projects that read this data source and run `omsnode datasource update NAME --capture polling`";
@@ -64,7 +64,6 @@ pub(crate) async fn items(endpoint: &Endpoint, plan: &PrecheckPlan) -> Result<Ve
         // Other items say what to do.
         Err(failure) => PrecheckItem::unchecked(SERVICE, SOURCE, &failure, ""),
     };
-    close(conn).await;
     Ok(vec![log, privilege, columns])
 }
 

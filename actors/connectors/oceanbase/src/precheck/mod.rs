@@ -3,11 +3,10 @@
 pub(crate) mod binlog;
 pub(crate) mod polling;
 
-use mysql_async::Conn;
 use oms_core::{Failure, PrecheckItem, PrecheckPlan, PrecheckSide, TableName, TableSchema};
 use oms_mysql::{
     catalog::Catalog,
-    connection::{Flavor, Side},
+    connection::{Conn, Flavor, Side},
 };
 
 const LOG: &str = "DB_INCR_LOG";

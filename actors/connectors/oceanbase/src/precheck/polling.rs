@@ -1,15 +1,11 @@
 //! Prechecks for capture by polling.
 
-use mysql_async::{Conn, Error, prelude::Queryable as _};
+use mysql_async::{Error, prelude::Queryable as _};
 use oms_core::{Failure, PrecheckItem, PrecheckPlan, codes};
-use oms_mysql::connection::{Endpoint, Side, failure};
+use oms_mysql::connection::{Conn, Endpoint, Side, failure};
 
 use super::{LOG, PRIVILEGE, SERVICE, SOURCE, tables, warning};
-use crate::{
-    capture::binlog::service,
-    connection::{close, open},
-    scn,
-};
+use crate::{capture::binlog::service, connection::open, scn};
 
 /// OceanBase's default undo retention, in seconds.
 const USUAL_RETENTION: u64 = 1_800;
@@ -46,7 +42,6 @@ pub(crate) async fn items(endpoint: &Endpoint, plan: &PrecheckPlan) -> Result<Ve
         let message = "a Binlog Service answers, but this data source polls; one with `--capture binlog` would get every change";
         items.push(PrecheckItem::passed(SERVICE, SOURCE, message));
     }
-    close(conn).await;
     Ok(items)
 }
 

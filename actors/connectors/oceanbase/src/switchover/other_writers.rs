@@ -8,11 +8,11 @@ use std::{
     time::{Duration, Instant},
 };
 
-use mysql_async::{Conn, Row, Value, prelude::Queryable as _};
+use mysql_async::{Row, Value, prelude::Queryable as _};
 use oms_connector::ForeignWrites;
 use oms_core::{ContinuityProof, Failure, Position, ProjectId, ScnPosition, TableName, codes};
 use oms_mysql::{
-    connection::{Endpoint, Side, failure},
+    connection::{Conn, Endpoint, Side, failure},
     sink::{FENCE_TABLE, META_DATABASE},
 };
 
@@ -102,7 +102,6 @@ pub(crate) async fn find_foreign_writes(
         Err(failure) if failure.is_transient() => return Err(failure),
         found => found,
     };
-    connection::close(search.conn).await;
     let end = ScnPosition {
         scn: to,
         defined: None,

@@ -39,6 +39,7 @@ fn source(server: &Server, definitions: DdlHandling) -> OceanBaseSource {
         tls: TlsMode::Disable,
         tls_ca_pem: String::new(),
         identity_check: None,
+        pool: Default::default(),
     };
     let tables = match definitions {
         DdlHandling::Stop => CapturedTables::these(names()),

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use jiff::SignedDuration;
-use mysql_async::Conn;
 use oms_core::{Failure, PrecheckItem, PrecheckPlan, TableSchema, codes};
+use oms_mysql::connection::Conn;
 
 use super::{SIDE, setting, value, warning};
 

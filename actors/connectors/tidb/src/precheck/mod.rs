@@ -4,11 +4,11 @@ mod changefeed;
 mod gc;
 mod keys;
 
-use mysql_async::{Conn, Error, prelude::Queryable as _};
+use mysql_async::{Error, prelude::Queryable as _};
 use oms_core::{Failure, PrecheckItem, PrecheckPlan, PrecheckSide, PrecheckStatus, TableName, TableSchema};
 use oms_mysql::{
     catalog::Catalog,
-    connection::{Endpoint, Flavor, Side, failure},
+    connection::{Conn, Endpoint, Flavor, Side, failure},
 };
 
 use crate::{capture::changefeed::Changefeed, source::open, tso};

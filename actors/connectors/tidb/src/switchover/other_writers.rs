@@ -5,11 +5,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use mysql_async::{Conn, Error, prelude::Queryable as _};
+use mysql_async::{Error, prelude::Queryable as _};
 use oms_connector::ForeignWrites;
 use oms_core::{Capture as _, CapturedTables, Failure, Position, ProjectId, TableName};
 use oms_mysql::{
-    connection::{Endpoint, Side, failure},
+    connection::{Conn, Endpoint, Side, failure},
     sink::{FENCE_TABLE, META_DATABASE},
 };
 

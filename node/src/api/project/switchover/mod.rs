@@ -68,6 +68,7 @@ impl ProjectApi {
             let record = &*planned_record;
             if can_begin {
                 let ends = SwitchoverDatabases::of(&*self.0.wiring, &state, record)?;
+                ends.refresh();
                 match ends.server_objects()?.hidden().await {
                     Ok(hidden) => missing.extend(hidden),
                     Err(failure) => missing.push(failure.text()),

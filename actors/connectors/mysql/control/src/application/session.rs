@@ -5,9 +5,9 @@ use std::{
     time::Duration,
 };
 
-use mysql_async::{Conn, Error, Row, Value, consts::ColumnType, prelude::Queryable as _};
+use mysql_async::{Error, Row, Value, consts::ColumnType, prelude::Queryable as _};
 use oms_core::{Failure, codes};
-use oms_mysql::connection::{Endpoint, Flavor, Side, failure};
+use oms_mysql::connection::{Conn, Endpoint, Flavor, Side, failure};
 use oms_sql::{Dialect, quote_identifier};
 use tokio::time::{Instant, timeout};
 

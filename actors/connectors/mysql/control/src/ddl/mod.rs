@@ -9,12 +9,12 @@ use std::{
 };
 
 use async_trait::async_trait;
-use mysql_async::{Conn, prelude::Queryable as _};
+use mysql_async::prelude::Queryable as _;
 use oms_connector::{DdlPorts, SchemaReader, SourceDefinitions, SourceFacts, ZoneFacts};
 use oms_core::{Failure, Source, TableName, codes};
 use oms_mysql::{
     catalog::{Catalog, ObjectType},
-    connection::{Endpoint, Flavor, ServerInfo, Side, connect, failure},
+    connection::{Conn, Endpoint, Flavor, ServerInfo, Side, connect, failure},
 };
 use oms_schema::{
     ConvertOptions, DatabaseDefinition, DestinationTraits, SchemaTracker, TableDefinition, TrackerRules,

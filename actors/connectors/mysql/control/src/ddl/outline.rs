@@ -1,8 +1,8 @@
 //! Reads the names of a destination table's parts, which all MySQL-family servers report alike, even if its definition cannot be parsed.
 
-use mysql_async::{Conn, prelude::Queryable as _};
+use mysql_async::prelude::Queryable as _;
 use oms_core::{Failure, TableName};
-use oms_mysql::connection::{Side, failure};
+use oms_mysql::connection::{Conn, Side, failure};
 use oms_schema::{
     CheckDefinition, ColumnDefinition, DataType, ForeignKeyDefinition, IndexDefinition, IndexKind, IndexPart,
     PartitionDefinition, PartitionMethod, PartitionValues, Partitioning, TableDefinition,

@@ -2,14 +2,16 @@
 
 use std::{collections::BTreeMap, ops::RangeInclusive};
 
-use mysql_async::{Conn, Error, prelude::Queryable as _};
+use mysql_async::{Error, prelude::Queryable as _};
 use oms_connector::ZoneFacts;
+use oms_mysql::connection::Conn;
 
 /// The years that a TIMESTAMP has in full.
 const YEARS: RangeInclusive<i32> = 1971..=2037;
 
 /// Asks about a zone and about times in it. The session stays in that zone.
 pub(super) async fn read(conn: &mut Conn, zone: &str, times: &[String]) -> Result<ZoneFacts, Error> {
+    conn.pin();
     match conn.exec_drop("SET time_zone = ?", (zone,)).await {
         // The zone is unknown: its tables were removed since the statement ran.
         Err(Error::Server(error)) if error.code == 1298 => return Ok(ZoneFacts::default()),

@@ -21,7 +21,6 @@ pub(crate) async fn killed_session(endpoint: &Endpoint) -> Option<Failure> {
         .iter()
         .map(ProcessListEntry::from_row)
         .find(ProcessListEntry::stays);
-    let _ = conn.disconnect().await;
     let ProcessListEntry { id, seconds, .. } = found?;
     Some(Failure::new(
         codes::dst::KILLED_SESSION_STAYS,

@@ -1,8 +1,8 @@
 //! Checks whether an existing destination view equals the one that would be created.
 
-use mysql_async::{Conn, Error, Row, prelude::Queryable as _};
+use mysql_async::{Error, Row, prelude::Queryable as _};
 use oms_core::{Failure, TableName};
-use oms_mysql::connection::{Side, failure};
+use oms_mysql::connection::{Conn, Side, failure};
 use oms_proto::v1::SchemaObject;
 use oms_schema::ViewDefinition;
 

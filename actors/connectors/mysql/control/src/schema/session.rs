@@ -1,11 +1,11 @@
 //! The destination session that executes the DDL of a schema migration.
 
 use async_trait::async_trait;
-use mysql_async::{Conn, Error, prelude::Queryable as _};
+use mysql_async::{Error, prelude::Queryable as _};
 use oms_connector::{CreateError, SchemaSession};
 use oms_core::{Failure, codes};
 use oms_mysql::{
-    connection::{Endpoint, Side, failure},
+    connection::{Conn, Endpoint, Side, failure},
     precheck::account_name,
 };
 use oms_plan::label;

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use mysql_async::{Conn, Error, prelude::Queryable as _};
+use mysql_async::{Error, prelude::Queryable as _};
 use oms_connector::{FreezePreview, WriteFreeze};
 use oms_core::{Failure, codes};
 use oms_mysql::{
-    connection::{Side, connect, failure},
+    connection::{Conn, Side, connect, failure},
     replicas::{is_running_replica, multi_primary_cluster},
 };
 use oms_proto::v1::SourceWrites;

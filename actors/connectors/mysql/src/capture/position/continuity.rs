@@ -7,7 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use mysql_async::{Conn, prelude::Queryable as _};
+use mysql_async::prelude::Queryable as _;
 use oms_core::{
     BinlogPosition, BinlogProof, CapturedRecord, ContinuityProof, Failure, GtidState, MariaDbGtidPosition,
     MysqlGtidSet, Position, RecordFlags, codes,
@@ -19,7 +19,7 @@ use crate::{
         BinlogDump, CaptureOptions, DumpPacket, LogFollower, event::event_kind, log_stream::FIRST_EVENT,
         login, sampler::TransactionSampler,
     },
-    connection::{Endpoint, Flavor, ServerInfo, Side, failure},
+    connection::{Conn, Endpoint, Flavor, ServerInfo, Side, failure},
 };
 
 /// `ER_MASTER_FATAL_ERROR_READING_BINLOG`.

@@ -5,11 +5,10 @@ use std::{
     time::Duration,
 };
 
-use mysql_async::Conn;
 use oms_core::Failure;
 
 use super::managed_retention::{self, ManagedRetention};
-use crate::connection::{Side, failure, variables};
+use crate::connection::{Conn, Side, failure, variables};
 
 const VARIABLES: [&str; 3] = [
     "binlog_expire_logs_seconds",

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mysql_async::{Conn, Row, prelude::Queryable as _};
+use mysql_async::{Row, prelude::Queryable as _};
 use oms_core::{BinlogPosition, CapturedRecord, ContinuityProof, Failure, GtidState, Position, RecordFlags};
 
 use super::place::{files, gtid_mode, parse, start_position};
@@ -12,7 +12,7 @@ use crate::{
         event::{event_header::EventHeader, event_kind},
         log_stream::{FIRST_EVENT, LogStream},
     },
-    connection::{Endpoint, Flavor, ServerInfo, Side, connect, failure},
+    connection::{Conn, Endpoint, Flavor, ServerInfo, Side, connect, failure},
 };
 
 /// How soon the server says that its log ends: somebody waits for it.
@@ -45,12 +45,6 @@ impl<'a> LogSearch<'a> {
             conn,
             info,
         })
-    }
-
-    pub(crate) async fn close(self) {
-        if let Err(e) = self.conn.disconnect().await {
-            tracing::debug!(error = %e, "closing a connection");
-        }
     }
 
     /// The position at the beginning of a file, with the transactions before it.

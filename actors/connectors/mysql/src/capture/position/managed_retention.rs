@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use mysql_async::{Conn, Error, Row, prelude::Queryable as _};
+use mysql_async::{Error, Row, prelude::Queryable as _};
+
+use crate::connection::Conn;
 
 /// The variables by which services are recognised.
 pub(crate) const VARIABLES: [&str; 3] = ["basedir", "aurora_version", "rds_release_date"];

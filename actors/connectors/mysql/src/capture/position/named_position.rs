@@ -28,12 +28,10 @@ pub(crate) async fn position_named(
     text: &str,
 ) -> Result<Position, Failure> {
     let mut search = LogSearch::open(endpoint, options).await?;
-    let found = match text.trim().strip_prefix(RESUME_PREFIX) {
+    match text.trim().strip_prefix(RESUME_PREFIX) {
         Some(rest) => Box::pin(find_resume_position(&mut search, rest)).await,
         None => Box::pin(find_exact_position(&mut search, text)).await,
-    };
-    search.close().await;
-    found
+    }
 }
 
 async fn find_exact_position(search: &mut LogSearch<'_>, text: &str) -> Result<Position, Failure> {

@@ -2,14 +2,14 @@
 
 use std::time::{Duration, Instant};
 
-use mysql_async::{Conn, Row, prelude::Queryable};
+use mysql_async::{Row, prelude::Queryable};
 use oms_core::{BinlogPosition, ContinuityProof, Failure, GtidState, MysqlGtidSet, Position, codes};
 
 use tokio::time::sleep;
 
 use super::owned::owned;
 use crate::{
-    connection::{Flavor, ServerInfo, Side, failure},
+    connection::{Conn, Flavor, ServerInfo, Side, failure},
     replicas::check_mariadb_successor,
 };
 

@@ -51,7 +51,7 @@ pub(crate) async fn position_at(
         search.reaches_back(name, time_us).await?;
     }
     let found = search.first_in(name, time_us).await?;
-    search.close().await;
+
     Ok(found)
 }
 

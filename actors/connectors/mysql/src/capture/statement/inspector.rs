@@ -192,7 +192,7 @@ impl StatementInspector {
                 }
             }
         }
-        self.objects.close().await;
+        self.objects.close();
         conclude(&question, walk).map_err(|e| e.at(log.place()))
     }
 

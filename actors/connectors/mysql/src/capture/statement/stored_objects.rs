@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use mysql_async::{Conn, Error, Row, prelude::Queryable};
+use mysql_async::{Error, Row, prelude::Queryable};
 use oms_core::{Failure, TableName};
 
 use super::{
@@ -11,7 +11,7 @@ use super::{
     trigger_history::Trigger,
 };
 use crate::{
-    connection::{Endpoint, Side, connect, failure, unless_lost},
+    connection::{Conn, Endpoint, Side, connect, failure, unless_lost},
     precheck::Grants,
 };
 
@@ -63,12 +63,8 @@ impl StoredObjects {
     }
 
     /// Statements as text are rare, and a connection that waits for the next may not live that long.
-    pub(crate) async fn close(&mut self) {
-        if let Some((conn, _)) = self.session.take()
-            && let Err(e) = conn.disconnect().await
-        {
-            tracing::debug!(error = %e, "closing a connection");
-        }
+    pub(crate) fn close(&mut self) {
+        self.session = None;
     }
 
     async fn session(&mut self, endpoint: &Endpoint) -> Result<&mut (Conn, Grants), Failure> {

@@ -9,11 +9,10 @@ use tokio::{sync::Mutex, time::Instant};
 
 use super::fence::{ClaimHolder, Fence, component_literal};
 use crate::{
-    connection::{ConnectionLease, ServerInfo},
+    connection::ServerInfo,
     sink::{
         claim::WriterRow,
         encoding::literal,
-        read_sessions::ReadSessions,
         session::{Session, SinkContext},
     },
 };
@@ -34,42 +33,23 @@ fn text(value: &str) -> String {
     String::from_utf8_lossy(&out).into_owned()
 }
 
-/// Reads the records of a component, on a connection that it keeps while it is used.
+/// Reads the records of a component.
 #[derive(Debug)]
 pub(crate) struct MysqlRecordReader {
-    reads: ReadSessions,
+    shared: Arc<SinkContext>,
     component: ComponentId,
-    open: Mutex<Option<(ConnectionLease<Session>, Instant)>>,
 }
 
 impl MysqlRecordReader {
-    pub(crate) fn new(reads: ReadSessions, component: ComponentId) -> Self {
-        Self {
-            reads,
-            component,
-            open: Mutex::new(None),
-        }
-    }
-}
-
-impl Drop for MysqlRecordReader {
-    fn drop(&mut self) {
-        if let Some((lease, _)) = self.open.get_mut().take() {
-            self.reads.keep(lease);
-        }
+    pub(crate) fn new(shared: Arc<SinkContext>, component: ComponentId) -> Self {
+        Self { shared, component }
     }
 }
 
 #[async_trait]
 impl RecordReader for MysqlRecordReader {
     async fn read(&self, list: &str, from: u64, limit: u32) -> Result<Vec<Record>, Failure> {
-        let mut open = self.open.lock().await;
-        // Taken out while it is used: an error or a dropped call leaves none.
-        let mut lease = match open.take() {
-            Some((lease, used)) if used.elapsed() < MAX_IDLE_TIME => lease,
-            _ => self.reads.lease().await?,
-        };
-        let session = &mut lease.connection;
+        let mut session = Session::open(&self.shared).await?;
         let sql = format!(
             "SELECT item, content FROM {} WHERE component={} AND list_name={} AND item>={from} ORDER BY item \
              LIMIT {limit}",
@@ -83,7 +63,7 @@ impl RecordReader for MysqlRecordReader {
             Err(error) if matches!(error.number, Some(1146 | 1049)) => Vec::new(),
             Err(error) => return Err(error.failure.context("reading records")),
         };
-        *open = Some((lease, Instant::now()));
+
         let record = |(number, content)| Record {
             list: list.to_owned(),
             number,
@@ -140,9 +120,9 @@ impl MysqlRecordWriter {
     async fn transact(&self, statements: &[Vec<u8>]) -> Result<u64, Failure> {
         let mut slot = self.open.lock().await;
         // Taken out while it is used: an error or a dropped call leaves none, and the server rolls back.
-        let mut open = match slot.take() {
-            Some(open) if open.used.elapsed() < MAX_IDLE_TIME => open,
-            _ => self.connect().await?,
+        let mut open = match slot.take().filter(|open| open.used.elapsed() < MAX_IDLE_TIME) {
+            Some(open) => open,
+            None => self.connect().await?,
         };
         let FencedSession { session, fence, .. } = &mut open;
         fence.begin(session).await?;

@@ -1,9 +1,9 @@
 //! Reads non-transactional tables under a lock.
 
-use mysql_async::Conn;
 use oms_core::{Failure, Position, Source, TableSchema};
 
 use super::run;
+use crate::connection::Conn;
 
 /// Locks the tables for reading on the connection, and returns the position that their rows have until it unlocks them.
 ///

@@ -8,11 +8,14 @@ use std::{
     time::{Duration, Instant},
 };
 
-use mysql_async::{Conn, Row, prelude::Queryable};
+use mysql_async::{Row, prelude::Queryable};
 use oms_core::{Failure, Position, Source};
 
 use super::{at_source, binlog, mariadb_position, run, unknown};
-use crate::snapshot::{gap::LogGapReader, rounds::PollSchedule};
+use crate::{
+    connection::Conn,
+    snapshot::{gap::LogGapReader, rounds::PollSchedule},
+};
 
 /// A transaction that stays prepared for so long was not being committed when the wait began.
 const MAX_COMMIT_DURATION: Duration = Duration::from_secs(3);

@@ -1,12 +1,11 @@
 //! Opens, reuses and abandons the snapshot reader's connection.
 
-use futures::FutureExt as _;
-use mysql_async::{BinaryProtocol, Conn, Error, QueryResult, prelude::Queryable};
+use mysql_async::{BinaryProtocol, Error, QueryResult, prelude::Queryable};
 use oms_core::{Failure, Position, codes};
 
 use super::{MysqlSnapshotReader, ReaderSession};
 use crate::{
-    connection::{Flavor, ServerAssertion, Side, connect, failure, unless_lost},
+    connection::{Conn, Flavor, Purpose, ServerAssertion, Side, connect_for, failure, unless_lost},
     snapshot::await_visible,
 };
 
@@ -18,7 +17,7 @@ impl MysqlSnapshotReader {
                 // Its snapshot died with it.
                 return Err(self.fail(Error::Driver(mysql_async::DriverError::ConnectionClosed)));
             }
-            let mut conn = connect(&self.endpoint, self.side).await?;
+            let mut conn = connect_for(&self.endpoint, self.side, Purpose::Rows).await?;
             if let Some(standby) = &self.standby {
                 Box::pin(standby.admit(&mut conn)).await?;
             }
@@ -34,7 +33,7 @@ impl MysqlSnapshotReader {
             (self.server, self.session) = (None, None);
             if self.side == Side::Source && matches!(self.flavor, Flavor::Mysql | Flavor::MariaDb) {
                 self.session = ReaderSession::read(&mut conn).await.map_err(|e| self.fail(e))?;
-                self.server = Some(ServerAssertion::read(&mut conn).await.map_err(|e| self.fail(e))?);
+                self.server = Some(ServerAssertion::of(&conn));
             }
             self.conn = Some(conn);
             // Another server may answer at the same address.
@@ -76,14 +75,14 @@ impl MysqlSnapshotReader {
             return Ok(());
         };
         if self.consistent {
-            let result = QueryResult::<'_, '_, BinaryProtocol>::new(&mut conn)
+            let result = QueryResult::<'_, '_, BinaryProtocol>::new(conn.driver())
                 .drop_result()
                 .await;
             result.map_err(|e| self.fail(e))?;
             conn.close(running).await.map_err(|e| self.fail(e))?;
             self.conn = Some(conn);
         } else {
-            abandon(conn);
+            conn.abandon();
         }
         Ok(())
     }
@@ -91,28 +90,20 @@ impl MysqlSnapshotReader {
 
 /// Results come as the bytes that are stored: no conversion to the connection's character set.
 pub(in crate::snapshot) async fn prepare(conn: &mut Conn) -> Result<Flavor, Error> {
-    let version: Option<String> = conn
-        .query_first("SELECT CONCAT(VERSION(), ' ', @@version_comment)")
-        .await?;
-    let flavor = Flavor::of(&version.unwrap_or_default());
+    let flavor = conn.flavor();
     // TiDB stores UTF-8, and would convert it to the column's character set.
     if flavor != Flavor::TiDb {
-        conn.query_drop("SET character_set_results = NULL").await?;
+        conn.query_once::<mysql_async::Row>("SET character_set_results = NULL")
+            .await?;
     }
     Ok(flavor)
-}
-
-/// Closes the socket of a connection whose result is not wanted any more. A dropped connection would read the rest in the
-/// background; one whose `disconnect` has begun does not.
-fn abandon(conn: Conn) {
-    let _ = conn.disconnect().now_or_never();
 }
 
 impl Drop for MysqlSnapshotReader {
     fn drop(&mut self) {
         let is_reading = self.is_reading();
         if let Some(conn) = self.conn.take_if(|_| is_reading) {
-            abandon(conn);
+            conn.abandon();
         }
     }
 }

@@ -1,12 +1,12 @@
 //! Queries single keys and row estimates, from which chunk bounds are chosen.
 
 use async_trait::async_trait;
-use mysql_async::{Conn, Error, prelude::Queryable};
+use mysql_async::{Error, prelude::Queryable};
 use oms_core::{ChunkRange, Column, Failure, KeyEstimator, Row, TableSchema};
 
 use super::MysqlSnapshotReader;
 use crate::{
-    connection::failure,
+    connection::{Conn, failure},
     snapshot::{statement, wire_row::build},
 };
 

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use mysql_async::{Conn, Error, prelude::Queryable as _};
+use mysql_async::{Error, prelude::Queryable as _};
 use oms_core::{Failure, TableName, codes};
 use tokio::{task::JoinSet, time::sleep};
 
-use crate::connection::{Endpoint, PROCESS_IDENTITY, Side, connect, failure};
+use crate::connection::{Conn, Endpoint, PROCESS_IDENTITY, Side, connect, failure};
 
 /// Most reads have ended before the first probe.
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
@@ -23,8 +23,9 @@ pub(super) struct ReaderSession {
 impl ReaderSession {
     pub(super) async fn read(conn: &mut Conn) -> Result<Option<Self>, Error> {
         let row = conn
-            .query_first(format!("SELECT {PROCESS_IDENTITY}, CONNECTION_ID()"))
-            .await?;
+            .query_once(&format!("SELECT {PROCESS_IDENTITY}, CONNECTION_ID()"))
+            .await?
+            .pop();
         Ok(row.map(|(server, id)| Self { server, id }))
     }
 

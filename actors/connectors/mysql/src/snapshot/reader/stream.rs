@@ -129,7 +129,7 @@ impl MysqlSnapshotReader {
                 break;
             };
             let table = &reading.table;
-            let mut result = QueryResult::<'_, '_, BinaryProtocol>::new(&mut *conn);
+            let mut result = QueryResult::<'_, '_, BinaryProtocol>::new(conn.driver());
             loop {
                 let wire = match result.next().await {
                     Ok(wire) => wire,

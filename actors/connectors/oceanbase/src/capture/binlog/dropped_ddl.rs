@@ -6,9 +6,8 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use mysql_async::Conn;
 use oms_core::{BinlogPosition, CapturedRecord, Failure, Position, RecordFlags, codes};
-use oms_mysql::connection::Endpoint;
+use oms_mysql::connection::{Conn, Endpoint};
 
 use super::{
     marker,

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use mysql_async::{Conn, Error, prelude::Queryable as _};
+use mysql_async::{Error, prelude::Queryable as _};
 use oms_core::{Failure, META_DATABASE, Position, RecordFlags, codes};
 use oms_mysql::{
-    connection::{Endpoint, Side, failure},
+    connection::{Conn, Endpoint, Side, failure},
     precheck::Grants,
 };
 use uuid::Uuid;
@@ -14,7 +14,7 @@ use super::{
     service,
     stream::{DumpItem, DumpStream},
 };
-use crate::connection::{close, open};
+use crate::connection::open;
 
 /// The layout's version is part of the name.
 const TABLE: &str = "`omsnode_meta`.`binlog_marker_v1`";
@@ -88,7 +88,6 @@ impl Marker {
         conn.query_drop(format!("DELETE {row}"))
             .await
             .map_err(write_failure)?;
-        close(conn).await;
         let stream = DumpStream::open_at_offset(endpoint, &before).await?;
         Ok(Self { name, scn, stream })
     }

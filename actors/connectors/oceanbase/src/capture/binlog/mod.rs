@@ -30,7 +30,7 @@ use oms_mysql::{
 use stream::DumpStream;
 
 use crate::{
-    connection::{close, open},
+    connection::open,
     snapshot::{OceanBaseReader, SnapshotProvider},
 };
 
@@ -63,7 +63,6 @@ impl Source for BinlogSource {
         let (mut conn, info) = open(&self.endpoint).await?;
         let mut catalog = Catalog::new(&mut conn, info.flavor, Side::Source);
         let tables = catalog.load_tables(names).await?;
-        close(conn).await;
         Ok(tables)
     }
 
@@ -71,7 +70,6 @@ impl Source for BinlogSource {
         let (mut conn, info) = open(&self.endpoint).await?;
         let mut catalog = Catalog::new(&mut conn, info.flavor, Side::Source);
         let values = catalog.backfill_values(tables, std::convert::identity).await?;
-        close(conn).await;
         Ok(values)
     }
 
@@ -82,7 +80,6 @@ impl Source for BinlogSource {
     async fn check_position(&self, position: &Position) -> Result<(), Failure> {
         let (mut conn, info) = open(&self.endpoint).await?;
         service::check_position(&mut conn, &info, position).await?;
-        close(conn).await;
         Ok(())
     }
 

@@ -3,15 +3,14 @@
 
 use std::cmp::Ordering;
 
-use mysql_async::Conn;
 use oms_core::{BinlogPosition, ContinuityProof, Failure, GtidState, Position, RecordFlags, codes};
-use oms_mysql::connection::Endpoint;
+use oms_mysql::connection::{Conn, Endpoint};
 
 use super::{
     marker, service,
     stream::{DumpItem, DumpStream},
 };
-use crate::connection::{close, open};
+use crate::connection::open;
 
 /// The offset of a file's first event.
 const FIRST_EVENT: u64 = 4;
@@ -28,9 +27,7 @@ pub(super) async fn position_named(endpoint: &Endpoint, text: &str) -> Result<Po
         gtid: GtidState::None,
         proof: ContinuityProof::default(),
     };
-    let found = marker::with_read_timeout(Box::pin(scan(endpoint, &mut conn, head, offset))).await;
-    close(conn).await;
-    found
+    marker::with_read_timeout(Box::pin(scan(endpoint, &mut conn, head, offset))).await
 }
 
 fn invalid(message: String) -> Failure {

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use mysql_async::{Conn, Error, Row, prelude::Queryable as _};
+use mysql_async::{Error, Row, prelude::Queryable as _};
 use oms_core::{BinlogPosition, ContinuityProof, Failure, GtidState, Position, codes};
-use oms_mysql::connection::{ServerInfo, Side, failure};
+use oms_mysql::connection::{Conn, ServerInfo, Side, failure};
 
 /// ODP knows of a service and cannot reach it, or the service has no log of this tenant.
 const NOT_CONNECTED: u16 = 10102;

@@ -3,9 +3,9 @@
 
 use std::time::{Duration, Instant};
 
-use mysql_async::{Conn, prelude::Queryable as _};
+use mysql_async::prelude::Queryable as _;
 use oms_core::{CapturedTables, Failure, ScnPosition, ScnProof, TableName, codes};
-use oms_mysql::connection::{Side, failure};
+use oms_mysql::connection::{Conn, Side, failure};
 
 use super::{scn, selection::SelectionHistory, shape};
 

@@ -5,9 +5,8 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use mysql_async::Conn;
 use oms_core::{CapturedTables, Failure, TableName, TableSchema};
-use oms_mysql::sink::journal::WrittenKey;
+use oms_mysql::{connection::Conn, sink::journal::WrittenKey};
 use oms_schema::{AlterClause, DdlStatement};
 
 use super::{

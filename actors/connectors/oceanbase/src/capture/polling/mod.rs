@@ -28,7 +28,6 @@ use std::{sync::Arc, time::Duration};
 use async_trait::async_trait;
 use capture::PollingCapture;
 use decoder::PollingDecoder;
-use mysql_async::Conn;
 use oms_connector::SelectionChange;
 use oms_core::{
     BackfillValues, Capture, CapturedTables, ContinuityProof, Failure, LogDecoder, NamedPositions, Position,
@@ -37,7 +36,7 @@ use oms_core::{
 };
 use oms_mysql::{
     catalog::Catalog,
-    connection::{Endpoint, ServerInfo, Side},
+    connection::{Conn, Endpoint, ServerInfo, Side},
     snapshot::MysqlSnapshotReader,
 };
 pub(crate) use operations::redefined_by_others;
@@ -46,8 +45,7 @@ use selection::SelectionHistory;
 pub(crate) use statement::{FULL_SCAN_WITH_HIDDEN_KEY, HIDDEN_KEY, quoted};
 
 use crate::{
-    connection::{self, close},
-    scn,
+    connection, scn,
     snapshot::{OceanBaseReader, SnapshotProvider},
 };
 
@@ -127,7 +125,6 @@ impl OceanBaseSource {
                 }
             }
         }
-        close(conn).await;
         Ok(())
     }
 }
@@ -154,8 +151,7 @@ impl SnapshotProvider for OceanBaseSource {
                 Ok((position, Some(scn)))
             }
             Err(refusal) if [LOG_DISABLED, PRIVILEGE_MISSING, TABLE_MISSING].contains(&refusal.code()) => {
-                let (conn, info) = self.open().await?;
-                close(conn).await;
+                let (_, info) = self.open().await?;
                 let before_all = ScnPosition {
                     server: info.server,
                     scn: 0,
@@ -177,7 +173,6 @@ impl Source for OceanBaseSource {
         let tables = Catalog::new(&mut conn, info.flavor, Side::Source)
             .load_tables(names)
             .await?;
-        close(conn).await;
         Ok(tables)
     }
 
@@ -185,7 +180,6 @@ impl Source for OceanBaseSource {
         let (mut conn, info) = self.open().await?;
         let mut catalog = Catalog::new(&mut conn, info.flavor, Side::Source);
         let values = catalog.backfill_values(tables, std::convert::identity).await?;
-        close(conn).await;
         Ok(values)
     }
 
@@ -198,7 +192,6 @@ impl Source for OceanBaseSource {
             // What was read as of then was read of these tables.
             self.check_readable_as_of(&mut conn, began).await?;
         }
-        close(conn).await;
         Ok(Position::from(ScnPosition {
             server: info.server,
             scn,
@@ -221,7 +214,6 @@ impl Source for OceanBaseSource {
             .cloned()
             .collect();
         start.proof = ContinuityProof(Some(continuity::newest_row(&mut conn, &names, start.scn).await?));
-        close(conn).await;
         Ok(start.into())
     }
 
@@ -232,7 +224,6 @@ impl Source for OceanBaseSource {
         {
             continuity::check(&mut conn, &self.tables, &self.history, at).await?;
         }
-        close(conn).await;
         Ok(())
     }
 
@@ -257,7 +248,6 @@ impl Source for OceanBaseSource {
             let (mut conn, info) = self.open().await?;
             scn::check_same_server(as_of, &info)?;
             self.check_readable_as_of(&mut conn, as_of).await?;
-            close(conn).await;
         }
         let inner = MysqlSnapshotReader::open(self.endpoint.clone(), Side::Source, None).await?;
         let added = self.as_of.as_ref().map(|at| self.history.added_since(at));
@@ -300,7 +290,6 @@ impl NamedPositions for OceanBaseSource {
             }
             layouts.push((storage, columns));
         }
-        close(conn).await;
         if layouts.first() != layouts.last() {
             let message = format!("a table was created, truncated or redefined after SCN {scn}");
             return Err(Failure::new(codes::src::REDEFINED, message));
@@ -318,7 +307,6 @@ impl RetentionReport for OceanBaseSource {
         let (mut conn, _) = self.open().await?;
         let kept = scn::undo_retention(&mut conn).await?;
         let now = scn::current(&mut conn).await?;
-        close(conn).await;
         let passed = Duration::from_nanos(now.saturating_sub(from.scn));
         Ok(kept.map(|seconds| Duration::from_secs(seconds).saturating_sub(passed)))
     }

@@ -1,9 +1,9 @@
 //! Reads the server's DDL history: the statements, and the operations that each of them performed.
 
-use mysql_async::{Conn, prelude::Queryable as _};
+use mysql_async::prelude::Queryable as _;
 use oms_core::{DDL_MARKER, Failure, ScnStatement, TableName};
 use oms_mysql::{
-    connection::{Side, failure},
+    connection::{Conn, Side, failure},
     sink::LOOKUP_INDEX,
 };
 use oms_schema::{AlterClause, DdlStatement, Flavor, StatementContext};

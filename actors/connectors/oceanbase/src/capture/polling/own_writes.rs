@@ -3,10 +3,10 @@
 use std::{collections::HashMap, fmt::Write as _};
 
 use bytes::Bytes;
-use mysql_async::{Conn, prelude::Queryable as _};
+use mysql_async::prelude::Queryable as _;
 use oms_core::{Failure, ProjectId, Row, RowBuilder, TableName, TableSchema, Value, codes};
 use oms_mysql::{
-    connection::{Side, failure},
+    connection::{Conn, Side, failure},
     sink::{
         JOURNAL_TABLE, META_DATABASE,
         journal::{self, RowFate},

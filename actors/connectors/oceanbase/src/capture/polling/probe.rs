@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use mysql_async::{Conn, Value, prelude::Queryable as _};
+use mysql_async::{Value, prelude::Queryable as _};
 use oms_core::Failure;
-use oms_mysql::connection::{Side, failure};
+use oms_mysql::connection::{Conn, Side, failure};
 
 use super::statement::{DiffMethod, DiffScope, ProbeFact, ScnInterval};
 

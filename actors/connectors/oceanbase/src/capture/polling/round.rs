@@ -1,9 +1,9 @@
 //! Computes a table's snapshot diff between the two SCNs of a polling cycle.
 
-use mysql_async::{Conn, prelude::Queryable as _};
+use mysql_async::prelude::Queryable as _;
 use oms_core::{Failure, Row, RowBuilder, codes};
 use oms_mysql::{
-    connection::{Side, failure},
+    connection::{Conn, Side, failure},
     snapshot::{MysqlSnapshotReader, image},
 };
 

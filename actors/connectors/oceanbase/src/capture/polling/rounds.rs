@@ -5,14 +5,14 @@ use std::{
     sync::Arc,
 };
 
-use mysql_async::{Conn, prelude::Queryable as _};
+use mysql_async::prelude::Queryable as _;
 use oms_core::{
     CapturedRecord, CapturedTables, ContinuityProof, Failure, ProjectId, ScnPosition, ScnProof, ScnStatement,
     TableName, TableSchema, UNSEEN_WRITES, codes,
 };
 use oms_mysql::{
     catalog::Catalog,
-    connection::{Endpoint, Flavor, ServerInfo, Side, failure},
+    connection::{Conn, Endpoint, Flavor, ServerInfo, Side, failure},
     snapshot::{MysqlSnapshotReader, connect_for_images},
 };
 use tokio::sync::mpsc;

@@ -8,9 +8,9 @@ use std::{
     sync::Arc,
 };
 
-use mysql_async::Conn;
 use oms_connector::SelectionChange;
 use oms_core::{CapturedTables, Failure, ScnPosition, TableName, codes};
+use oms_mysql::connection::Conn;
 
 use super::{
     scn,

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use mysql_async::{Conn, prelude::Queryable as _};
+use mysql_async::prelude::Queryable as _;
 use oms_core::{CapturedTables, Failure, ScnPosition, TableName, codes};
 use oms_mysql::{
     catalog::SYSTEM_DATABASES,
-    connection::{Side, catalog_failure},
+    connection::{Conn, Side, catalog_failure},
 };
 
 use super::{scn, selection};

@@ -2,10 +2,10 @@
 //!
 //! A cycle with changes ends at the commit of an empty journal entry. That is later than any cycle in which a reader found none.
 
-use mysql_async::{Conn, prelude::Queryable as _};
+use mysql_async::prelude::Queryable as _;
 use oms_core::{ComponentId, Failure, MERGED_CYCLES, ProjectId, site_component};
 use oms_mysql::{
-    connection::{Side, failure},
+    connection::{Conn, Side, failure},
     sink::{
         JOURNAL_TABLE, META_DATABASE, MetaTables, RECORD_TABLE,
         journal::{self, Journal},

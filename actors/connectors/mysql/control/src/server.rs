@@ -74,6 +74,10 @@ impl ServerSession {
         ServerInfo::collations(&mut self.conn, self.side).await
     }
 
+    pub(crate) async fn current_user(&mut self) -> Result<String, Failure> {
+        self.conn.current_user().await.map_err(|e| failure(e, self.side))
+    }
+
     pub(crate) fn is_mariadb(&self) -> bool {
         self.info.flavor == Flavor::MariaDb
     }

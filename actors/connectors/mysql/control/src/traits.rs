@@ -81,11 +81,11 @@ async fn has_explicit_timestamp_defaults(
         Flavor::OceanBase | Flavor::TiDb => return Ok(true),
         // The variable is global and read-only up to 10.6.8.
         Flavor::MariaDb => match conn
-            .query_drop("SET SESSION explicit_defaults_for_timestamp = ON")
+            .query_once::<mysql_async::Row>("SET SESSION explicit_defaults_for_timestamp = ON")
             .await
         {
             Err(mysql_async::Error::Server(_)) => {}
-            set => return set.map(|()| true),
+            set => return set.map(|_| true),
         },
         Flavor::Mysql => {}
     }
@@ -107,8 +107,11 @@ pub(crate) async fn family_traits(conn: &mut Conn, info: &ServerInfo) -> Result<
     traits.supports.sequences = info.flavor == Flavor::MariaDb;
     if traits.supports.uuid_and_inet {
         // INET4 is the youngest of these types: MariaDB has it from 10.10 on.
-        traits.supports.uuid_and_inet = match conn.query_drop("SELECT CAST('0.0.0.0' AS INET4)").await {
-            Ok(()) => true,
+        traits.supports.uuid_and_inet = match conn
+            .query_constant::<mysql_async::Row>("SELECT CAST('0.0.0.0' AS INET4)")
+            .await
+        {
+            Ok(_) => true,
             Err(mysql_async::Error::Server(error)) if [SYNTAX_ERROR, UNKNOWN_TYPE].contains(&error.code) => {
                 false
             }
@@ -140,9 +143,9 @@ pub(crate) async fn collations(
     } else {
         COLLATIONS_QUERY
     };
-    let rows: Vec<(Option<u64>, String, Option<String>)> = match conn.query(first).await {
+    let rows: Vec<(Option<u64>, String, Option<String>)> = match conn.query_constant(first).await {
         Err(mysql_async::Error::Server(error)) if error.code == UNKNOWN_COLUMN => {
-            conn.query(COLLATIONS_QUERY).await
+            conn.query_constant(COLLATIONS_QUERY).await
         }
         other => other,
     }
@@ -157,7 +160,8 @@ pub(crate) async fn collations(
 
 async fn default_collations(conn: &mut Conn, side: Side) -> Result<BTreeMap<String, String>, Failure> {
     let query = "SELECT character_set_name, default_collate_name FROM information_schema.character_sets";
-    let rows: Vec<(String, Option<String>)> = conn.query(query).await.map_err(|e| failure(e, side))?;
+    let rows: Vec<(String, Option<String>)> =
+        conn.query_constant(query).await.map_err(|e| failure(e, side))?;
     Ok(rows
         .into_iter()
         .filter_map(|(c, d)| Some((c.to_lowercase(), d?.to_lowercase())))

@@ -7,7 +7,7 @@ use mysql_common::{
     packets::{ComBinlogDumpGtid, GnoInterval, Sid, Tag},
     proto::MySerialize,
 };
-use oms_core::{BinlogPosition, Failure, GtidState, MariaDbGtidPosition, MysqlGtidSet, codes};
+use oms_core::{BinlogPosition, Failure, GtidState, MysqlGtidSet, codes};
 
 use super::{decoder::own_writes::OwnWrites, encryption::Stream, login, packet::PacketStream};
 use crate::connection::{Endpoint, Flavor};
@@ -125,31 +125,37 @@ impl BinlogDump {
         if answer.first() != Some(&0xff) || login::server_error(&answer).code != UNKNOWN_VARIABLE {
             expect_ok(&answer, "SET @master_binlog_checksum")?;
         }
-        self.query(&format!(
-            "SET @master_heartbeat_period = {heartbeat}, @source_heartbeat_period = {heartbeat}"
-        ))
-        .await?;
-        // A reader that waits for its disk must not be taken for dead.
-        self.query("SET SESSION net_write_timeout = 600").await?;
         let uuid = format!("6f6d736e-6f64-4500-8000-{:012x}", options.server_id);
-        self.query(&format!("SET @slave_uuid = '{uuid}', @replica_uuid = '{uuid}'"))
-            .await?;
+        let mut settings = vec![
+            format!("@master_heartbeat_period = {heartbeat}, @source_heartbeat_period = {heartbeat}"),
+            // A reader that waits for its disk must not be taken for dead.
+            "SESSION net_write_timeout = 600".to_owned(),
+            format!("@slave_uuid = '{uuid}', @replica_uuid = '{uuid}'"),
+        ];
         if flavor == Flavor::MariaDb {
             // 4: understands GTID events. Below that, the server rewrites events for old readers.
-            self.query("SET @mariadb_slave_capability = 4").await?;
+            settings.push("@mariadb_slave_capability = 4".to_owned());
         }
         let by_file = |file: &str, offset| dump_by_file(options.server_id, file, offset);
         let command = match &from.gtid {
             GtidState::Mysql(set) => dump_by_gtid(options.server_id, set)?,
             GtidState::MariaDb(position) => {
-                self.query(&mariadb_start(position)).await?;
+                // Digits, dashes and commas only.
+                settings.push(format!("@slave_connect_state = '{position}'"));
                 // Otherwise a server whose log begins after the position starts there without a word.
-                self.query("SET @slave_gtid_strict_mode = 1, @slave_gtid_ignore_duplicates = 0")
-                    .await?;
+                settings.push("@slave_gtid_strict_mode = 1, @slave_gtid_ignore_duplicates = 0".to_owned());
                 by_file("", 4)?
             }
             GtidState::None => by_file(&from.file, from.offset)?,
         };
+        // The Binlog Service is only known to take them one by one.
+        for together in settings.chunks(if flavor == Flavor::OceanBase {
+            1
+        } else {
+            usize::MAX
+        }) {
+            self.query(&format!("SET {}", together.join(", "))).await?;
+        }
         self.register(options.server_id).await?;
         self.packets.command(&command).await.map_err(login::broken)
     }
@@ -195,11 +201,6 @@ pub enum DumpPacket {
     Error(mysql_async::ServerError),
     /// The server has ended the dump without a reason.
     End,
-}
-
-fn mariadb_start(position: &MariaDbGtidPosition) -> String {
-    // Digits, dashes and commas only.
-    format!("SET @slave_connect_state = '{position}'")
 }
 
 fn dump_by_file(server_id: u32, file: &str, offset: u64) -> Result<Vec<u8>, Failure> {

@@ -6,7 +6,7 @@ use mysql_async::{Row, prelude::Queryable};
 use oms_core::{Cascade, CascadeAction, Failure, TableName, TableSchema, codes};
 
 use super::{Catalog, quoted, text};
-use crate::connection::{Flavor, failure, variables};
+use crate::connection::{Flavor, failure};
 
 /// Up to this many tables of a database are asked for one by one.
 const FEW_TABLES: usize = 12;
@@ -24,11 +24,11 @@ impl Catalog<'_> {
         if self.flavor == Flavor::OceanBase {
             return Ok(true);
         }
-        let found = variables(self.conn, &[NATIVE_KEYS_VARIABLE]).await;
-        let found = found.map_err(|e| failure(e, self.side))?;
-        Ok(found
-            .get(NATIVE_KEYS_VARIABLE)
-            .is_some_and(|v| v.eq_ignore_ascii_case("OFF")))
+        Ok(self
+            .conn
+            .facts()
+            .variable(NATIVE_KEYS_VARIABLE)
+            .eq_ignore_ascii_case("OFF"))
     }
 
     /// Fills in [`TableSchema::cascades`].

@@ -117,7 +117,7 @@ impl Catalog<'_> {
         for name in names {
             by_database.entry(&name.database).or_default().insert(&name.table);
         }
-        let fold = self.folds_case().await?;
+        let fold = matches!(self.conn.facts().variable("lower_case_table_names"), "1" | "2");
         let mut found: HashMap<&str, CatalogRows> = HashMap::new();
         for (database, tables) in &by_database {
             found.insert(database, self.find(database, tables).await?);
@@ -169,12 +169,6 @@ impl Catalog<'_> {
             }
             Err(e) => Err(e),
         }
-    }
-
-    /// Whether table names are compared without regard to case.
-    pub(crate) async fn folds_case(&mut self) -> Result<bool, Failure> {
-        let rows = self.rows("SELECT @@lower_case_table_names", ()).await?;
-        Ok(rows.first().and_then(|r| number(r, 0)).is_some_and(|n| n != 0))
     }
 
     async fn find(&mut self, database: &str, tables: &BTreeSet<&str>) -> Result<CatalogRows, Failure> {

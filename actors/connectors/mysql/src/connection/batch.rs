@@ -45,3 +45,16 @@ async fn send(
     }
     answer.drop_result().await
 }
+
+/// Replaces each `?` of a query with a name, as a literal that means the same in every SQL mode. Prepared statements cannot share a packet.
+pub fn bound(query: &str, names: &[&str]) -> String {
+    let literal = |name: &&str| match name.contains('\\') {
+        true => format!("_utf8mb4 X'{}'", hex::encode(name)),
+        false => format!("'{}'", name.replace('\'', "''")),
+    };
+    let mut literals = names.iter().map(literal);
+    query
+        .split('?')
+        .flat_map(|part| [part.to_owned(), literals.next().unwrap_or_default()])
+        .collect()
+}

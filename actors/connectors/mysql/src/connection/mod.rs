@@ -17,7 +17,7 @@ mod session;
 mod start_time;
 
 pub use crate::wire::encrypt;
-pub use batch::query_batch;
+pub use batch::{bound, query_batch};
 pub use conn::{Conn, ConnectionPool, connect};
 pub(crate) use conn::{Purpose, connect_for};
 pub use endpoint::{Endpoint, Side, TlsMode};

@@ -95,8 +95,8 @@ impl Grants {
     pub fn query(conn: &mut Conn) -> BoxFuture<'_, Result<Self, Error>> {
         Box::pin(async move {
             // MySQL lists a role's privileges only when asked; MariaDB always does.
-            let roles: Option<Option<String>> = match conn.query_first("SELECT CURRENT_ROLE()").await {
-                Ok(roles) => roles,
+            let roles: Option<Option<String>> = match conn.query_constant("SELECT CURRENT_ROLE()").await {
+                Ok(mut roles) => roles.pop(),
                 // Servers without roles do not know the function.
                 Err(Error::Server(_)) => None,
                 Err(e) => return Err(e),
@@ -104,7 +104,7 @@ impl Grants {
             let roles = roles
                 .flatten()
                 .filter(|r| !r.is_empty() && !r.eq_ignore_ascii_case("NONE"));
-            let mut lines: Vec<String> = conn.query("SHOW GRANTS").await?;
+            let mut lines: Vec<String> = conn.query_constant("SHOW GRANTS").await?;
             if let Some(roles) = roles.filter(|r| r.starts_with('`')) {
                 let using = format!("SHOW GRANTS FOR CURRENT_USER() USING {roles}");
                 match conn.query::<String, _>(using).await {

@@ -271,8 +271,7 @@ fn grant_advice(missing: &[String], account: &str, introduction: &str) -> String
 }
 
 async fn current_account(conn: &mut Conn) -> Result<String, Error> {
-    let account: Option<String> = conn.query_first("SELECT CURRENT_USER()").await?;
-    Ok(account_name(&account.unwrap_or_default()))
+    Ok(account_name(&conn.current_user().await?))
 }
 
 /// `user@host` as statements want it.

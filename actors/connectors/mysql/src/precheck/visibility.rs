@@ -67,14 +67,14 @@ async fn find(
         return Ok(Vec::new());
     }
     let grants = Grants::query(conn).await?.with_implicit(info);
-    let account: Option<String> = conn.query_first("SELECT CURRENT_USER()").await?;
-    let account = account_name(&account.unwrap_or_default());
+
+    let account = account_name(&conn.current_user().await?);
     let has_events = match conn
-        .query_drop("SELECT 1 FROM information_schema.events LIMIT 0")
+        .query_constant::<u8>("SELECT 1 FROM information_schema.events LIMIT 0")
         .await
     {
         Err(Error::Server(e)) if NO_TABLE.contains(&e.code) => false,
-        other => other.map(|()| true)?,
+        other => other.map(|_| true)?,
     };
     let reads_all_routines = match info.flavor {
         Flavor::OceanBase => false,

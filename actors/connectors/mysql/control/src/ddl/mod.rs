@@ -87,10 +87,10 @@ impl SchemaReader for DdlSchemaReader {
             .filter_map(|c| Some((u16::try_from(c.id?).ok()?, (c.charset?, c.name))))
             .collect();
         let explicit = "SELECT @@global.explicit_defaults_for_timestamp + 0";
-        let explicit: Option<i64> = match conn.query_first(explicit).await {
+        let explicit: Option<i64> = match conn.query_constant(explicit).await {
             // MySQL 5.5 acts as if it were off.
             Err(mysql_async::Error::Server(e)) if e.code == 1193 => None,
-            explicit => explicit.map_err(of_source)?,
+            explicit => explicit.map_err(of_source)?.pop(),
         };
         let system_zone: Option<String> = conn
             .query_first("SELECT @@system_time_zone")
@@ -99,12 +99,12 @@ impl SchemaReader for DdlSchemaReader {
         // The same now, half a year ago and half a year ahead, or it changes with the seasons.
         // OceanBase does not know the zone by that name, and gives NULL.
         let offsets: Option<(Option<i32>, Option<i32>)> = conn
-            .query_first(
+            .query_constant(
                 "SELECT MIN(o), MAX(o) FROM (SELECT TIMESTAMPDIFF(SECOND, CONVERT_TZ(t, 'SYSTEM', '+00:00'), t) AS o FROM \
                  (SELECT NOW() AS t UNION ALL SELECT NOW() - INTERVAL 182 DAY UNION ALL SELECT NOW() + INTERVAL 182 DAY) a) b",
             )
             .await
-            .map_err(of_source)?;
+            .map_err(of_source)?.pop();
         Ok(SourceFacts {
             flavor: dialect(info.flavor),
             version: comment_version(&info.version),

@@ -185,10 +185,7 @@ async fn missing_grant(server: &mut ServerSession) -> Result<Option<String>, Fai
     if missing.is_empty() {
         return Ok(None);
     }
-    let account = server
-        .value("SELECT CURRENT_USER()", 0)
-        .await?
-        .map_err(fatal_failure)?;
+    let account = server.current_user().await?;
     Ok(Some(format!(
         "GRANT {} ON `{META_DATABASE}`.* TO {};",
         missing.join(", "),

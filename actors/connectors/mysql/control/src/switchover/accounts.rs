@@ -109,10 +109,7 @@ pub(super) async fn list(
     destination: &mut ServerSession,
 ) -> Result<AccountList, Failure> {
     let renames = inventory::renames(ends, destination);
-    let own = source
-        .value("SELECT CURRENT_USER()", 0)
-        .await?
-        .unwrap_or_default();
+    let own = source.current_user().await?;
     let hidden = |refusal| {
         let grant = format!("GRANT SELECT ON `mysql`.* TO {}", account_name(&own));
         AccountList(Err(format!(

@@ -25,10 +25,7 @@ pub(crate) struct Definers {
 
 impl Definers {
     pub(crate) async fn read(server: &mut ServerSession) -> Result<Self, Failure> {
-        let own = server
-            .value("SELECT CURRENT_USER()", 0)
-            .await?
-            .unwrap_or_default();
+        let own = server.current_user().await?;
         let grants = Grants::query(&mut server.conn)
             .await
             .map_err(|e| failure(e, server.side))?;

@@ -9,7 +9,7 @@ use tokio::time::sleep;
 
 use super::owned::owned;
 use crate::{
-    connection::{Conn, Flavor, ServerInfo, Side, failure},
+    connection::{Conn, Flavor, ServerInfo, Side, bound, failure},
     replicas::check_mariadb_successor,
 };
 
@@ -26,7 +26,7 @@ pub async fn current_position(conn: &mut Conn, info: &ServerInfo) -> Result<Posi
         Flavor::MariaDb => {
             // The state at exactly this offset; NULL when the server cannot tell.
             let text: Option<Option<String>> = conn
-                .exec_first("SELECT BINLOG_GTID_POS(?, ?)", (&file, offset))
+                .query_first(bound(&format!("SELECT BINLOG_GTID_POS(?, {offset})"), &[&file]))
                 .await
                 .map_err(|e| failure(e, Side::Source))?;
             match text.flatten() {
@@ -316,10 +316,14 @@ pub(crate) async fn files(conn: &mut Conn) -> Result<Vec<(String, u64)>, Failure
 /// File, offset and (of MySQL) executed transactions.
 async fn status(conn: &mut Conn) -> Result<(String, u64, String), Failure> {
     // MySQL 8.4 dropped the old statement; others do not know the new one.
-    let row: Option<Row> = match conn.query_first("SHOW BINARY LOG STATUS").await {
+    let mut statements = ["SHOW BINARY LOG STATUS", "SHOW MASTER STATUS"];
+    if conn.flavor() != Flavor::Mysql || conn.driver().server_version() < (8, 4, 0) {
+        statements.reverse();
+    }
+    let row: Option<Row> = match conn.query_first(statements[0]).await {
         Ok(row) => row,
         Err(mysql_async::Error::Server(e)) if e.code == 1064 => conn
-            .query_first("SHOW MASTER STATUS")
+            .query_first(statements[1])
             .await
             .map_err(|e| failure(e, Side::Source))?,
         Err(e) => return Err(failure(e, Side::Source)),

@@ -8,7 +8,7 @@ use oms_connector::LinkProbe;
 use oms_core::{Failure, TableName};
 use oms_mysql::{
     catalog::Catalog,
-    connection::{Conn, Endpoint, Flavor, ServerInfo, Side, connect, failure},
+    connection::{Conn, Endpoint, Flavor, ServerInfo, Side, connect, failure, query_batch},
 };
 use oms_schema::TableDefinition;
 
@@ -46,11 +46,12 @@ impl ServerSession {
         &mut self,
         names: &[TableName],
     ) -> Result<BTreeMap<TableName, Result<TableDefinition, String>>, Failure> {
-        let mut found = BTreeMap::new();
+        let (mut found, mut catalog) = (BTreeMap::new(), self.catalog());
+        catalog.prefetch_definitions(names).await?;
         for name in names {
             found.insert(
                 name.clone(),
-                match self.catalog().create_table(name).await {
+                match catalog.create_table(name).await {
                     Ok(text) => TableDefinition::parse(&text).map_err(|error| error.to_string()),
                     Err(failure) if failure.is_transient() => return Err(failure),
                     Err(failure) => Err(failure.text()),
@@ -92,12 +93,28 @@ impl ServerSession {
 
     /// The rows of a statement, with NULL as an empty text.
     pub(crate) async fn rows(&mut self, statement: &str) -> StatementResult<Vec<Vec<String>>> {
+        let result = self.conn.query(statement).await;
+        self.texts(result)
+    }
+
+    /// [`Self::rows`] of several queries, in one round trip.
+    pub(crate) async fn rows_of_each(
+        &mut self,
+        queries: &[String],
+    ) -> Result<Vec<Result<Vec<Vec<String>>, StatementRefusal>>, Failure> {
+        let results = query_batch(&mut self.conn, queries)
+            .await
+            .map_err(|e| failure(e, self.side))?;
+        results.into_iter().map(|result| self.texts(result)).collect()
+    }
+
+    fn texts(&self, result: Result<Vec<Row>, Error>) -> StatementResult<Vec<Vec<String>>> {
         let text = |value: Option<&Value>| match value {
             Some(Value::Bytes(bytes)) => String::from_utf8_lossy(bytes).into_owned(),
             _ => String::new(),
         };
         let texts = |row: &Row| (0..row.len()).map(|i| text(row.as_ref(i))).collect();
-        match self.conn.query::<Row, _>(statement).await {
+        match result {
             Ok(rows) => Ok(Ok(rows.iter().map(texts).collect())),
             Err(Error::Server(e)) => {
                 let refusal = StatementRefusal {

@@ -13,6 +13,8 @@ impl Catalog<'_> {
         tables: &[TableSchema],
         translate: fn(String) -> String,
     ) -> Result<BackfillValues, Failure> {
+        self.prefetch_definitions(&Vec::from_iter(tables.iter().map(|table| table.name.clone())))
+            .await?;
         let mut values = BackfillValues::new();
         for table in tables {
             let shown = translate(self.create_table(&table.name).await?);

@@ -2,14 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use mysql_async::{Row, prelude::Queryable};
 use oms_core::{Cascade, CascadeAction, Failure, TableName, TableSchema, codes};
 
-use super::{Catalog, quoted, text};
-use crate::connection::{Flavor, failure};
-
-/// Up to this many tables of a database are asked for one by one.
-const FEW_TABLES: usize = 12;
+use super::{Catalog, quoted, tables::table_conditions, text};
+use crate::connection::{Flavor, bound, catalog_failure, failure, query_batch};
 
 const COLUMNS: &str = "SELECT table_name AS a, constraint_name AS b, column_name AS c, referenced_table_schema AS d, \
     referenced_table_name AS e, referenced_column_name AS f FROM information_schema.key_column_usage \
@@ -53,15 +49,17 @@ impl Catalog<'_> {
     /// The same.
     pub async fn load_foreign_keys(&mut self, tables: &mut [TableSchema]) -> Result<(), Failure> {
         let mut keys = self.referring_columns(tables).await?;
+        let referring: Vec<TableName> = tables
+            .iter()
+            .map(|table| table.name.clone())
+            .filter(|name| keys.contains_key(name))
+            .collect();
+        self.prefetch_definitions(&referring).await?;
         for table in tables {
             let Some(keys) = keys.remove(&table.name) else {
                 continue;
             };
-            let shown: Option<Row> = self
-                .conn
-                .query_first(format!("SHOW CREATE TABLE {}", table.name))
-                .await
-                .map_err(|e| failure(e, self.side).context(&table.name))?;
+            let shown = self.show(&format!("SHOW CREATE TABLE {}", table.name)).await?;
             let definition = shown.map(|row| text(&row, 1)).unwrap_or_default();
             for mut key in keys {
                 let Some(clauses) = keywords(&definition, &key.name) else {
@@ -87,14 +85,22 @@ impl Catalog<'_> {
         let mut found: BTreeMap<TableName, Vec<Cascade>> = BTreeMap::new();
         for (database, names) in by_database {
             let mut rows = Vec::new();
-            if names.len() > FEW_TABLES {
-                rows = self.rows(&format!("{COLUMNS} {ORDER}"), (database,)).await?;
-            } else {
-                for name in names {
-                    let query = format!("{COLUMNS} AND table_name = ? {ORDER}");
-                    let of_name = self.rows(&query, (database, name)).await?;
-                    rows.extend(of_name.into_iter().filter(|row| text(row, 0) == name));
-                }
+            let conditions = table_conditions(&names);
+            let queries: Vec<String> = conditions
+                .iter()
+                .map(|condition| format!("{}{condition} {ORDER}", bound(COLUMNS, &[database])))
+                .collect();
+            let results = query_batch(self.conn, &queries)
+                .await
+                .map_err(|e| failure(e, self.side))?;
+            for ((result, condition), name) in results.into_iter().zip(conditions).zip(names) {
+                let found =
+                    result.map_err(|e| catalog_failure(e, self.side).context("reading definitions"))?;
+                rows.extend(
+                    found
+                        .into_iter()
+                        .filter(|row| condition.is_empty() || text(row, 0) == name),
+                );
             }
             for row in rows {
                 let keys = found.entry(TableName::new(database, text(&row, 0))).or_default();

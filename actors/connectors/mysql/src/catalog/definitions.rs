@@ -5,7 +5,7 @@ mod literals;
 mod reference_systems;
 
 use futures::future::BoxFuture;
-use mysql_async::{Row, Value, prelude::Queryable};
+use mysql_async::{Row, Value};
 use oms_core::{Failure, TableName};
 
 use super::{Catalog, quoted, text};
@@ -40,9 +40,13 @@ impl Catalog<'_> {
                 return Ok(String::from_utf8_lossy(&shown).into_owned());
             }
             // MySQL keeps the characters of expressions, and loses them only when it converts the result.
+            let was_pinned = self.conn.is_pinned();
             self.show("SET character_set_results = binary").await?;
             let raw = self.show(&statement).await;
             self.show("SET character_set_results = utf8mb4").await?;
+            if !was_pinned {
+                self.conn.unpin();
+            }
             let mut shown = bytes(raw?);
             for literal in literals::find(&shown).into_iter().rev() {
                 if characters::is_doubtful(&literal)
@@ -87,11 +91,23 @@ impl Catalog<'_> {
         Ok(row.map(|r| text(&r, 1)).unwrap_or_default())
     }
 
-    async fn show(&mut self, statement: &str) -> Result<Option<Row>, Failure> {
-        let side = self.side;
-        self.conn
-            .query_first(statement)
+    /// The first row of a statement.
+    pub(super) async fn show(&mut self, statement: &str) -> Result<Option<Row>, Failure> {
+        let rows = self
+            .query(statement)
             .await
-            .map_err(|e| failure(e, side).context(statement))
+            .map_err(|e| failure(e, self.side).context(statement))?;
+        Ok(rows.into_iter().next())
+    }
+
+    /// Reads ahead for [`Self::create_table`] of these tables.
+    pub async fn prefetch_definitions(&mut self, tables: &[TableName]) -> Result<(), Failure> {
+        self.prefetch(
+            tables
+                .iter()
+                .map(|name| format!("SHOW CREATE TABLE {name}"))
+                .collect(),
+        )
+        .await
     }
 }

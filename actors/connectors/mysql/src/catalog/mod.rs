@@ -16,10 +16,12 @@ pub use oms_core::{CatalogObject, ObjectType};
 pub(crate) use oms_sql::quote_identifier as quoted;
 pub use programs::{ProgramDefinition, StoredProgram, TRIGGER_GUARD};
 
-use mysql_async::{Params, Row, prelude::Queryable};
+use std::collections::HashMap;
+
+use mysql_async::{Error, Row, prelude::Queryable};
 use oms_core::{Failure, codes};
 
-use crate::connection::{Conn, Flavor, Side, catalog_failure};
+use crate::connection::{Conn, Flavor, Side, bound, catalog_failure, failure, query_batch};
 
 /// Asks OceanBase for database and name of the tables that its tasks are about. Needs `SELECT ON oceanbase.*`.
 ///
@@ -38,26 +40,47 @@ pub struct Catalog<'c> {
     conn: &'c mut Conn,
     flavor: Flavor,
     side: Side,
+    /// The results that were read ahead, by their queries. Each is used once.
+    prefetched: HashMap<String, Result<Vec<Row>, Error>>,
 }
 
 impl<'c> Catalog<'c> {
     /// A catalog over a connection that [`crate::connection::connect`] opened.
     pub fn new(conn: &'c mut Conn, flavor: Flavor, side: Side) -> Self {
-        Self { conn, flavor, side }
+        Self {
+            conn,
+            flavor,
+            side,
+            prefetched: HashMap::new(),
+        }
     }
 
-    async fn rows(&mut self, query: &str, params: impl Into<Params>) -> Result<Vec<Row>, Failure> {
-        let side = self.side;
-        // Rows are taken as they come: `Vec<Row>` cannot fail to convert.
-        self.conn
-            .exec::<Row, _, _>(query, params.into())
+    /// Reads the results of queries that are about to be made, in one round trip.
+    async fn prefetch(&mut self, mut queries: Vec<String>) -> Result<(), Failure> {
+        queries.retain(|query| !self.prefetched.contains_key(query));
+        let results = query_batch(self.conn, &queries)
             .await
-            .map_err(|e| catalog_failure(e, side).context("reading definitions"))
+            .map_err(|e| failure(e, self.side))?;
+        self.prefetched.extend(queries.into_iter().zip(results));
+        Ok(())
+    }
+
+    async fn query(&mut self, query: &str) -> Result<Vec<Row>, Error> {
+        match self.prefetched.remove(query) {
+            Some(result) => result,
+            None => self.conn.query(query).await,
+        }
+    }
+
+    async fn rows(&mut self, query: &str, names: &[&str]) -> Result<Vec<Row>, Failure> {
+        self.query(&bound(query, names))
+            .await
+            .map_err(|e| catalog_failure(e, self.side).context("reading definitions"))
     }
 
     /// As [`Self::rows`], of the table of triggers or of events. A server without the table has none: OceanBase got both late.
     async fn rows_if_any(&mut self, query: &str, database: &str) -> Result<Vec<Row>, Failure> {
-        match self.rows(query, (database,)).await {
+        match self.rows(query, &[database]).await {
             Err(e) if [codes::src::TABLE_MISSING, codes::dst::TABLE_MISSING].contains(&e.code()) => {
                 Ok(Vec::new())
             }

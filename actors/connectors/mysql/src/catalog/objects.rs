@@ -6,7 +6,7 @@ use futures::future::BoxFuture;
 use oms_core::{CatalogObject, Failure, ObjectType, TableName};
 
 use super::{Catalog, number, text};
-use crate::connection::Conn;
+use crate::connection::{Conn, bound};
 
 /// A database.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -63,7 +63,31 @@ impl Database {
     }
 }
 
+const OBJECTS: &str = "SELECT table_name AS a, table_type AS b, engine AS c, table_rows AS d, data_length AS e, \
+    table_collation AS f, create_options AS g, table_comment AS h, table_schema AS i \
+    FROM information_schema.tables WHERE table_schema = ? ORDER BY table_name";
+const FOREIGN_KEYS: &str = "SELECT table_name AS a, constraint_name AS b, referenced_table_schema AS c, \
+    referenced_table_name AS d, table_schema AS e FROM information_schema.key_column_usage \
+    WHERE table_schema = ? AND referenced_table_name IS NOT NULL AND ordinal_position = 1 ORDER BY a, b";
+const TRIGGERS: &str = "SELECT trigger_name AS a, event_object_table AS b, event_manipulation AS c, \
+    event_object_schema AS d FROM information_schema.triggers \
+    WHERE event_object_schema = ? ORDER BY trigger_name";
+const CHECKS: &str = "SELECT table_name AS a, constraint_name AS b FROM information_schema.table_constraints \
+    WHERE table_schema = ? AND constraint_type = 'CHECK' ORDER BY a, b";
+const INDEXES: &str = "SELECT DISTINCT table_name AS a, index_name AS b FROM information_schema.statistics \
+    WHERE table_schema = ? ORDER BY a, b";
+
 impl Catalog<'_> {
+    /// Reads ahead for the lists of a database's objects, foreign keys, triggers, checks and indexes.
+    pub async fn prefetch_lists(&mut self, database: &str) -> Result<(), Failure> {
+        self.prefetch(
+            [OBJECTS, FOREIGN_KEYS, TRIGGERS, CHECKS, INDEXES]
+                .map(|query| bound(query, &[database]))
+                .into(),
+        )
+        .await
+    }
+
     /// The connection, for what is no definition.
     pub(crate) fn connection(&mut self) -> &mut Conn {
         self.conn
@@ -73,7 +97,7 @@ impl Catalog<'_> {
     pub async fn tables_with_stored_columns(&mut self, database: &str) -> Result<Vec<TableName>, Failure> {
         let query = "SELECT DISTINCT table_name AS a FROM information_schema.columns \
                      WHERE table_schema = ? AND extra LIKE '%STORED GENERATED%' ORDER BY a";
-        let rows = self.rows(query, (database,)).await?;
+        let rows = self.rows(query, &[database]).await?;
         Ok(rows
             .iter()
             .map(|row| TableName::new(database, text(row, 0)))
@@ -85,7 +109,7 @@ impl Catalog<'_> {
         Box::pin(async move {
             let query = "SELECT schema_name AS a, default_character_set_name AS b, default_collation_name AS c \
                      FROM information_schema.schemata ORDER BY schema_name";
-            let rows = self.rows(query, ()).await?;
+            let rows = self.rows(query, &[]).await?;
             Ok(rows
                 .iter()
                 .map(|row| {
@@ -107,10 +131,7 @@ impl Catalog<'_> {
         database: &'f str,
     ) -> BoxFuture<'f, Result<Vec<CatalogObject>, Failure>> {
         Box::pin(async move {
-            let query = "SELECT table_name AS a, table_type AS b, engine AS c, table_rows AS d, data_length AS e, \
-                     table_collation AS f, create_options AS g, table_comment AS h, table_schema AS i \
-                     FROM information_schema.tables WHERE table_schema = ? ORDER BY table_name";
-            let rows = self.rows(query, (database,)).await?;
+            let rows = self.rows(OBJECTS, &[database]).await?;
             Ok(rows
                 .iter()
                 .filter(|row| {
@@ -146,25 +167,24 @@ impl Catalog<'_> {
         database: &'f str,
     ) -> BoxFuture<'f, Result<Vec<ForeignKey>, Failure>> {
         Box::pin(async move {
-            let query = "SELECT table_name AS a, constraint_name AS b, referenced_table_schema AS c, \
-                referenced_table_name AS d, table_schema AS e FROM information_schema.key_column_usage \
-                WHERE table_schema = ? AND referenced_table_name IS NOT NULL AND ordinal_position = 1 ORDER BY a, b";
             let key = |row| ForeignKey {
                 name: text(row, 1),
                 table: TableName::new(text(row, 4), text(row, 0)),
                 referenced: TableName::new(text(row, 2), text(row, 3)),
             };
-            Ok(self.rows(query, (database,)).await?.iter().map(key).collect())
+            Ok(self
+                .rows(FOREIGN_KEYS, &[database])
+                .await?
+                .iter()
+                .map(key)
+                .collect())
         })
     }
 
     /// All triggers of a database that the account sees (TRIGGER privilege).
     pub fn triggers<'f>(&'f mut self, database: &'f str) -> BoxFuture<'f, Result<Vec<Trigger>, Failure>> {
         Box::pin(async move {
-            let query = "SELECT trigger_name AS a, event_object_table AS b, event_manipulation AS c, \
-                     event_object_schema AS d FROM information_schema.triggers \
-                     WHERE event_object_schema = ? ORDER BY trigger_name";
-            let rows = self.rows_if_any(query, database).await?;
+            let rows = self.rows_if_any(TRIGGERS, database).await?;
             Ok(rows
                 .iter()
                 .map(|row| Trigger {
@@ -178,17 +198,13 @@ impl Catalog<'_> {
 
     /// All checks of the tables of a database as (table, check), by name. Empty on servers that know none.
     pub async fn checks(&mut self, database: &str) -> Result<Vec<(String, String)>, Failure> {
-        let query = "SELECT table_name AS a, constraint_name AS b FROM information_schema.table_constraints \
-                     WHERE table_schema = ? AND constraint_type = 'CHECK' ORDER BY a, b";
-        let rows = self.rows(query, (database,)).await?;
+        let rows = self.rows(CHECKS, &[database]).await?;
         Ok(rows.iter().map(|row| (text(row, 0), text(row, 1))).collect())
     }
 
     /// All indexes of the tables of a database as (table, index), by name.
     pub async fn indexes(&mut self, database: &str) -> Result<Vec<(String, String)>, Failure> {
-        let query = "SELECT DISTINCT table_name AS a, index_name AS b FROM information_schema.statistics \
-                     WHERE table_schema = ? ORDER BY a, b";
-        let rows = self.rows(query, (database,)).await?;
+        let rows = self.rows(INDEXES, &[database]).await?;
         Ok(rows.iter().map(|row| (text(row, 0), text(row, 1))).collect())
     }
 

@@ -4,7 +4,7 @@ use mysql_async::{Row, prelude::Queryable as _};
 use oms_core::{Failure, codes};
 
 use super::{Catalog, Trigger, number, quoted, text};
-use crate::connection::{Side, failure};
+use crate::connection::{Side, bound, failure};
 
 /// A trigger whose body begins so does nothing in the sessions that omsnode writes with: they set the variable.
 pub const TRIGGER_GUARD: &str = "IF @omsnode_writes IS NULL THEN ";
@@ -135,7 +135,7 @@ impl Catalog<'_> {
                 ),
             ));
         }
-        let rows = self.rows(details, (database, name)).await?;
+        let rows = self.rows(details, &[database, name]).await?;
         // Names of triggers may differ in case alone.
         let row = rows.iter().find(|r| text(r, 0) == name).or(rows.first());
         let detail = |i| row.map(|r| text(r, i)).unwrap_or_default();
@@ -160,11 +160,20 @@ impl Catalog<'_> {
     pub async fn programs(&mut self, database: &str) -> Result<Vec<StoredProgram>, Failure> {
         let query = "SELECT LOWER(routine_type) AS a, routine_name AS b FROM information_schema.routines \
                      WHERE routine_schema = ?";
-        let mut rows = self.rows(query, (database,)).await?;
-        for query in [
+        let optional = [
             "SELECT 'trigger' AS a, trigger_name AS b FROM information_schema.triggers WHERE trigger_schema = ?",
             "SELECT 'event' AS a, event_name AS b FROM information_schema.events WHERE event_schema = ?",
-        ] {
+        ];
+        self.prefetch(
+            [query]
+                .iter()
+                .chain(&optional)
+                .map(|query| bound(query, &[database]))
+                .collect(),
+        )
+        .await?;
+        let mut rows = self.rows(query, &[database]).await?;
+        for query in optional {
             rows.extend(self.rows_if_any(query, database).await?);
         }
         let mut programs: Vec<StoredProgram> = rows

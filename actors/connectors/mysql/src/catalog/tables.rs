@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use futures::future::BoxFuture;
-use mysql_async::{Error, Row, prelude::Queryable};
+use mysql_async::{Error, Row};
 use oms_core::{
     Column, ColumnDeclaration, Failure, GeneratedKind, Key, KeyPart, TableName, TableSchema, codes,
 };
@@ -14,7 +14,7 @@ use super::{
     column_type::{ColumnTypeInfo, parse},
     number, optional_text, quoted, text,
 };
-use crate::connection::{Flavor, Side, catalog_failure, failure};
+use crate::connection::{Flavor, Side, bound, catalog_failure, failure};
 
 /// Up to this many tables of a database are asked for one by one: MySQL 5.6 opens every table of a
 /// database for a query that does not name one by equality.
@@ -55,6 +55,34 @@ impl CatalogRows {
             .filter_map(|(c, bad)| bad.as_ref().map(|ty| format!("{name}.{} {ty}", quoted(&c.name))))
             .collect()
     }
+}
+
+/// The conditions that select these tables of a database, to append to a query.
+pub(super) fn table_conditions(tables: &BTreeSet<&str>) -> Vec<String> {
+    match tables.len() <= FEW_TABLES {
+        true => tables
+            .iter()
+            .map(|table| bound(" AND table_name = ?", &[table]))
+            .collect(),
+        false => vec![String::new()],
+    }
+}
+
+/// The queries for tables, columns and keys.
+fn queries(database: &str, tables: &BTreeSet<&str>) -> Vec<[String; 3]> {
+    let parts = [
+        (TABLES, ""),
+        (COLUMNS, " ORDER BY table_name, ordinal_position"),
+        (KEYS, " ORDER BY table_name, index_name, seq_in_index"),
+    ];
+    table_conditions(tables)
+        .iter()
+        .map(|condition| parts.map(|(query, order)| bound(query, &[database]) + condition + order))
+        .collect()
+}
+
+fn has_ambiguous_order(keys: &BTreeMap<String, FoundParts>) -> bool {
+    keys.keys().filter(|key| *key != "PRIMARY").count() > 1
 }
 
 fn all_readable(unreadable: &[String]) -> Result<(), Failure> {
@@ -117,7 +145,15 @@ impl Catalog<'_> {
         for name in names {
             by_database.entry(&name.database).or_default().insert(&name.table);
         }
-        let fold = matches!(self.conn.facts().variable("lower_case_table_names"), "1" | "2");
+        let fold = self.folds_case();
+        self.prefetch(
+            by_database
+                .iter()
+                .flat_map(|(database, tables)| queries(database, tables))
+                .flatten()
+                .collect(),
+        )
+        .await?;
         let mut found: HashMap<&str, CatalogRows> = HashMap::new();
         for (database, tables) in &by_database {
             found.insert(database, self.find(database, tables).await?);
@@ -171,29 +207,40 @@ impl Catalog<'_> {
         }
     }
 
+    /// Whether table names are compared without regard to case.
+    pub(crate) fn folds_case(&self) -> bool {
+        matches!(self.conn.facts().variable("lower_case_table_names"), "1" | "2")
+    }
+
     async fn find(&mut self, database: &str, tables: &BTreeSet<&str>) -> Result<CatalogRows, Failure> {
         let mut found = CatalogRows::default();
-        if tables.len() <= FEW_TABLES {
-            for table in tables {
-                self.find_some(&mut found, database, Some(table)).await?;
-            }
-        } else {
-            self.find_some(&mut found, database, None).await?;
+        for queries in queries(database, tables) {
+            self.find_some(&mut found, queries).await?;
         }
+        let ordered = found
+            .keys
+            .iter()
+            .filter(|(table, keys)| tables.contains(table.as_str()) && has_ambiguous_order(keys));
+        self.prefetch(Vec::from_iter(ordered.map(|(table, _)| {
+            format!("SHOW INDEX FROM {}", TableName::new(database, table))
+        })))
+        .await?;
         Ok(found)
     }
 
     async fn find_some(
         &mut self,
         found: &mut CatalogRows,
-        database: &str,
-        table: Option<&str>,
+        [tables, columns, keys]: [String; 3],
     ) -> Result<(), Failure> {
-        let (more, params) = match table {
-            Some(table) => (" AND table_name = ?", vec![database, table]),
-            None => ("", vec![database]),
-        };
-        let tables = self.rows(&format!("{TABLES}{more}"), params.clone()).await?;
+        let side = self.side;
+        let failed = |e| catalog_failure(e, side).context("reading definitions");
+        let (tables, column_rows, keys) = (
+            self.query(&tables).await,
+            self.query(&columns).await,
+            self.query(&keys).await,
+        );
+        let tables = tables.map_err(failed)?;
         if tables.is_empty() {
             return Ok(());
         }
@@ -208,21 +255,18 @@ impl Catalog<'_> {
             );
             found.tables.insert(text(&row, 0), entry);
         }
-        let query = format!("{COLUMNS}{more} ORDER BY table_name, ordinal_position");
-        let rows = match self.conn.exec::<Row, _, _>(&query, params.clone()).await {
+        let rows = match column_rows {
             // MySQL 5.5 has no fractions of seconds.
             Err(Error::Server(e)) if e.code == UNKNOWN_COLUMN => {
-                self.rows(&query.replace("datetime_precision", "0"), params.clone())
-                    .await?
+                self.query(&columns.replacen("datetime_precision", "0", 1)).await
             }
-            rows => rows.map_err(|e| catalog_failure(e, self.side).context("reading definitions"))?,
+            rows => rows,
         };
-        for row in rows {
+        for row in rows.map_err(failed)? {
             let column = self.column(&row);
             found.columns.entry(text(&row, 0)).or_default().push(column);
         }
-        let query = format!("{KEYS}{more} ORDER BY table_name, index_name, seq_in_index");
-        for row in self.rows(&query, params).await? {
+        for row in keys.map_err(failed)? {
             let prefix = number(&row, 4).and_then(|n| u32::try_from(n).ok());
             let key = found.keys.entry(text(&row, 0)).or_default();
             key.entry(text(&row, 1))
@@ -321,16 +365,14 @@ impl Catalog<'_> {
         name: &TableName,
         found: &BTreeMap<String, FoundParts>,
     ) -> Result<Vec<String>, Failure> {
-        let others = found.keys().filter(|k| *k != "PRIMARY").count();
-        if others < 2 {
+        if !has_ambiguous_order(found) {
             let mut order: Vec<String> = found.keys().cloned().collect();
             order.sort_by_key(|k| k != "PRIMARY");
             return Ok(order);
         }
         let side = self.side;
         let rows: Vec<Row> = self
-            .conn
-            .query(format!("SHOW INDEX FROM {name}"))
+            .query(&format!("SHOW INDEX FROM {name}"))
             .await
             .map_err(|e| failure(e, side).context(name))?;
         let mut order: Vec<String> = Vec::new();

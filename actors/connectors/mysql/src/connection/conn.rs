@@ -229,6 +229,10 @@ impl Conn {
         self.0.effect = SessionEffect::Pinned;
     }
 
+    pub(crate) fn is_pinned(&self) -> bool {
+        self.0.effect == SessionEffect::Pinned
+    }
+
     /// Declares that the caller has restored all that it changed since the checkout.
     pub(crate) fn unpin(&mut self) {
         self.0.effect = SessionEffect::Transaction;

@@ -390,7 +390,7 @@ async fn existing_objects(
     ledger: &mut PrecheckCollector,
 ) -> Result<BTreeMap<TableName, CatalogObject>, Failure> {
     let known = catalog.databases().await?;
-    let fold = catalog.folds_case().await?;
+    let fold = catalog.folds_case();
     let exists = |name: &str| {
         known
             .iter()

@@ -11,7 +11,7 @@ use std::{
 use async_trait::async_trait;
 use mysql_async::prelude::Queryable as _;
 use oms_connector::{DdlPorts, SchemaReader, SourceDefinitions, SourceFacts, ZoneFacts};
-use oms_core::{Failure, Source, TableName, codes};
+use oms_core::{CatalogObject, Failure, Source, TableName, codes};
 use oms_mysql::{
     catalog::{Catalog, ObjectType},
     connection::{Conn, Endpoint, Flavor, ServerInfo, Side, connect, failure},
@@ -136,9 +136,19 @@ impl SchemaReader for DdlSchemaReader {
             let shown = catalog.create_database(database).await.map(self.translate)?;
             let definition = DatabaseDefinition::parse(&shown).map_err(|e| e.into_failure(database))?;
             tracker.load_database(&definition);
-            for object in catalog.objects(database).await? {
+            let objects = catalog.objects(database).await?;
+            let is_read = |o: &CatalogObject| {
+                o.object_type == ObjectType::Table && only.is_none_or(|only| only.contains(&o.name))
+            };
+            let tables: Vec<TableName> = objects
+                .iter()
+                .filter(|o| is_read(o))
+                .map(|o| o.name.clone())
+                .collect();
+            catalog.prefetch_definitions(&tables).await?;
+            for object in objects {
                 match object.object_type {
-                    ObjectType::Table if only.is_none_or(|only| only.contains(&object.name)) => {}
+                    _ if is_read(&object) => {}
                     ObjectType::View => {
                         tracker.load_view(&object.name);
                         continue;

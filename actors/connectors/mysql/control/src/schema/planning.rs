@@ -121,6 +121,13 @@ async fn definitions(
     omit_views: bool,
 ) -> Result<Vec<SourceObject>, Failure> {
     let (mut objects, mut databases) = (Vec::new(), BTreeSet::new());
+    let tables: Vec<TableName> = selection
+        .iter()
+        .filter(|o| !o.view)
+        .filter_map(|o| o.source.as_ref())
+        .map(table_name)
+        .collect();
+    catalog.prefetch_definitions(&tables).await?;
     for selected in selection {
         let Some(name) = selected.source.as_ref().map(table_name) else {
             continue;
@@ -189,6 +196,7 @@ async fn existing(
             table: table.to_owned(),
             part: part.to_owned(),
         };
+        catalog.prefetch_lists(database).await?;
         let found = catalog.objects(database).await?;
         let names: Vec<TableName> = found
             .iter()

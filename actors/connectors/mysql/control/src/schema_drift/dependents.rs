@@ -2,10 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use mysql_async::prelude::Queryable as _;
 use oms_connector::DriftAction;
 use oms_core::{Failure, TableName, listed};
-use oms_mysql::connection::failure;
+use oms_mysql::connection::{bound, failure, query_batch};
 use oms_plan::items;
 
 use super::SchemaComparison;
@@ -22,13 +21,17 @@ const NO_SUCH_VIEW: [u16; 2] = [1109, 1146];
 
 async fn programs(source: &mut ServerSession, database: &str) -> Result<Vec<[String; 4]>, Failure> {
     let mut all = Vec::new();
-    for query in PROGRAM_QUERIES {
+    let queries = PROGRAM_QUERIES.map(|query| bound(query, &[database]));
+    for rows in query_batch(&mut source.conn, &queries)
+        .await
+        .map_err(|e| failure(e, source.side))?
+    {
         let texts = |row: mysql_async::Row| {
             std::array::from_fn(|at| row.get_opt(at).and_then(Result::ok).unwrap_or_default())
         };
-        match source.conn.exec_map(query, (database,), texts).await {
+        match rows {
             Err(mysql_async::Error::Server(e)) if NO_SUCH_VIEW.contains(&e.code) => {}
-            rows => all.extend(rows.map_err(|e| failure(e, source.side))?),
+            rows => all.extend(rows.map_err(|e| failure(e, source.side))?.into_iter().map(texts)),
         }
     }
     Ok(all)

@@ -36,6 +36,8 @@ struct SchemaComparison<'a> {
     spec: ProjectSpec,
     action: DriftAction,
     destination: ServerSession,
+    /// Whether `destination` has the settings for DDL.
+    has_settings: bool,
     traits: DestinationTraits,
     definers: Definers,
     /// The objects that get omsnode's account as their definer.
@@ -53,6 +55,9 @@ struct SchemaComparison<'a> {
 impl SchemaComparison<'_> {
     /// Gives the session the settings that converted definitions expect, as far as the server has them.
     async fn set_session(&mut self) -> Result<(), Failure> {
+        if std::mem::replace(&mut self.has_settings, true) {
+            return Ok(());
+        }
         for statement in self.traits.session_statements() {
             self.destination.execute(statement).await?.ok();
         }
@@ -64,6 +69,7 @@ impl SchemaComparison<'_> {
         match self.action {
             DriftAction::List => Ok(Ok(())),
             _ => {
+                self.set_session().await?;
                 let marked = format!("/* {DDL_MARKER}switchover */ {statement}");
                 self.destination.execute(&marked).await
             }
@@ -130,6 +136,7 @@ async fn compare_into(
         definers: Definers::read(&mut destination).await?,
         dependents: Vec::new(),
         destination,
+        has_settings: false,
         traits,
         owns_schema: steps_include(record, StepKind::StructTransfer)
             || record.public.as_ref().is_some_and(|p| !p.reverse_of.is_empty()),
@@ -142,7 +149,7 @@ async fn compare_into(
         baselines: baselines(scope),
         found,
     };
-    comparison.set_session().await?;
+
     let views = match action {
         DriftAction::BeforeVerification => views::SelectedViews::default(),
         _ => comparison.selected_views(&mut open).await?,

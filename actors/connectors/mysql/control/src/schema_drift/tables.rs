@@ -280,6 +280,15 @@ impl SchemaComparison<'_> {
         let compared: BTreeSet<TableName> = self.scope.tables().into_iter().collect();
         let (mut due, mut unsettled) = (Vec::<(&ObjectRecord, SwitchoverDrift)>::new(), BTreeSet::new());
         let mut deferrable = Vec::new();
+        let tables = present
+            .objects
+            .iter()
+            .map(|o| &o.record)
+            .filter(|r| r.source.kind == ObjectKind::Table && compared.contains(&source_of(r)));
+        let names: Vec<TableName> = tables
+            .map(|r| TableName::new(&r.name.database, &r.name.table))
+            .collect();
+        let definitions = self.destination.definitions(&names).await?;
         for object in &present.objects {
             let (record, from) = (&object.record, source_of(&object.record));
             if record.source.kind != ObjectKind::Table || !compared.contains(&from) {
@@ -308,7 +317,7 @@ impl SchemaComparison<'_> {
             let has_changed = former
                 .as_ref()
                 .is_some_and(|former| !differences(&wanted, former).is_empty());
-            // While writes are stopped, only what can have news is read.
+            // While writes are stopped, only tables that may have changed are compared.
             if matches!(
                 self.action,
                 DriftAction::BeforeVerification | DriftAction::AfterWriteStop
@@ -319,12 +328,7 @@ impl SchemaComparison<'_> {
             {
                 continue;
             }
-            let existing = self
-                .destination
-                .definitions(std::slice::from_ref(&to))
-                .await?
-                .remove(&to)
-                .unwrap_or(Err(String::new()));
+            let existing = definitions.get(&to).cloned().unwrap_or(Err(String::new()));
             for (loss, why) in losses {
                 if loss.kind == "default" && restores_default(&self.scope.earlier, &to, &loss.part, &why) {
                     continue;

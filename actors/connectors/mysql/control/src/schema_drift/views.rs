@@ -381,6 +381,7 @@ impl SchemaComparison<'_> {
                 && refusal.code != ROUTINE_EXISTS
             {
                 // A function's settings may still be in force.
+                self.has_settings = false;
                 self.set_session().await?;
                 return Ok(Some(format!(
                     "the destination refuses the source's view ({refusal})"

@@ -13,7 +13,7 @@ use oms_proto::v1::SwitchoverItem;
 use oms_sql::{Dialect, Lexer};
 
 use super::{SwitchoverServers, inventory};
-use crate::server::{ServerSession, StatementResult};
+use crate::server::{ServerSession, StatementRefusal, StatementResult};
 
 /// A table's counter, from `SHOW CREATE TABLE`. MySQL caches the one in `information_schema`; OceanBase has none there.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -48,9 +48,23 @@ impl AutoIncrementCounter {
         counter
     }
 
-    async fn read(server: &mut ServerSession, table: &TableName) -> StatementResult<Self> {
-        let definition = server.value(&format!("SHOW CREATE TABLE {table}"), 1).await?;
-        Ok(definition.map(|text| Self::from_ddl(&text)))
+    /// The counter of each table.
+    async fn read(
+        server: &mut ServerSession,
+        tables: &[TableName],
+    ) -> Result<Vec<Result<Self, StatementRefusal>>, Failure> {
+        let queries: Vec<String> = tables
+            .iter()
+            .map(|table| format!("SHOW CREATE TABLE {table}"))
+            .collect();
+        let counter =
+            |rows: Vec<Vec<String>>| Self::from_ddl(rows.concat().get(1).map_or("", String::as_str));
+        Ok(server
+            .rows_of_each(&queries)
+            .await?
+            .into_iter()
+            .map(|rows| rows.map(counter))
+            .collect())
     }
 }
 
@@ -62,8 +76,10 @@ pub(super) async fn raise(
 ) -> Result<usize, Failure> {
     // Of tables that are merged, the highest.
     let mut wanted: BTreeMap<TableName, u128> = BTreeMap::new();
-    for (from, to) in ends.all_tables() {
-        match AutoIncrementCounter::read(source, &from).await? {
+    let (sources, destinations): (Vec<_>, Vec<_>) = ends.all_tables().into_iter().unzip();
+    let counters = AutoIncrementCounter::read(source, &sources).await?;
+    for ((from, to), counter) in sources.iter().zip(destinations).zip(counters) {
+        match counter {
             Ok(counter) if counter.next > 1 => {
                 let next = wanted.entry(to).or_default();
                 *next = counter.next.max(*next);
@@ -96,16 +112,17 @@ pub(crate) async fn read_counters(
 ) -> Result<BTreeMap<TableName, (String, u128)>, Failure> {
     let mut server = ServerSession::open(endpoint, side).await?;
     let mut found = BTreeMap::new();
-    for table in tables {
-        let counter = AutoIncrementCounter::read(&mut server, table)
-            .await?
-            .map_err(|refusal| {
-                let code = match side {
-                    Side::Source => codes::src::STATEMENT_FAILED,
-                    Side::Destination => codes::dst::STATEMENT_FAILED,
-                };
-                Failure::new(code, format!("reading the counter of {table}: {refusal}"))
-            })?;
+    for (table, counter) in tables
+        .iter()
+        .zip(AutoIncrementCounter::read(&mut server, tables).await?)
+    {
+        let counter = counter.map_err(|refusal| {
+            let code = match side {
+                Side::Source => codes::src::STATEMENT_FAILED,
+                Side::Destination => codes::dst::STATEMENT_FAILED,
+            };
+            Failure::new(code, format!("reading the counter of {table}: {refusal}"))
+        })?;
         if let Some(quoted) = &counter.column {
             let bare = quoted.strip_prefix('`').and_then(|name| name.strip_suffix('`'));
             found.insert(
@@ -126,8 +143,14 @@ pub(crate) async fn raise_to(
 ) -> Result<usize, Failure> {
     let mut destination = ServerSession::open(endpoint, Side::Destination).await?;
     let mut raised = 0;
-    for (table, next) in wanted {
-        match raise_one(is_read_back, &mut destination, &table, next).await? {
+    let counters =
+        AutoIncrementCounter::read(&mut destination, &Vec::from_iter(wanted.keys().cloned())).await?;
+    for ((table, next), now) in wanted.into_iter().zip(counters) {
+        let outcome = match now {
+            Ok(now) => raise_one(is_read_back, &mut destination, &table, now, next).await?,
+            Err(refusal) => Err(refusal.to_string()),
+        };
+        match outcome {
             Ok(was_raised) => raised += usize::from(was_raised),
             Err(error) => left.push(items::left(
                 item(&table),
@@ -149,12 +172,9 @@ async fn raise_one(
     is_read_back: bool,
     server: &mut ServerSession,
     table: &TableName,
+    now: AutoIncrementCounter,
     next: u128,
 ) -> Result<Result<bool, String>, Failure> {
-    let now = match AutoIncrementCounter::read(server, table).await? {
-        Ok(now) => now,
-        Err(refusal) => return Ok(Err(refusal.to_string())),
-    };
     let Some(column) = now.column.filter(|_| now.next < next || now.cached) else {
         return Ok(Ok(false));
     };
@@ -176,11 +196,8 @@ async fn raise_one(
     ];
     let inserted = server.execute_all(&statements).await?;
     let rolled_back = server.execute("ROLLBACK").await?;
-    let now = AutoIncrementCounter::read(server, table).await?;
-    let is_raised = inserted
-        .and(rolled_back)
-        .and(now)
-        .is_ok_and(|now| now.next >= next);
+    let now = AutoIncrementCounter::read(server, std::slice::from_ref(table)).await?;
+    let is_raised = inserted.and(rolled_back).is_ok() && now.iter().flatten().any(|now| now.next >= next);
     Ok(if is_raised { Ok(true) } else { Err(error) })
 }
 

@@ -133,10 +133,18 @@ pub(crate) async fn programs(
     destination: &mut ServerSession,
 ) -> Result<Vec<PlannedRoutine>, Failure> {
     let renames = renames(ends, destination);
+    let mut found = Vec::new();
+    for database in renames.databases.keys() {
+        found.push((database, source.catalog().programs(database).await?));
+    }
+    found.retain(|(_, programs)| !programs.is_empty());
+    if found.is_empty() {
+        return in_creation_order(ends, destination, Vec::new()).await;
+    }
     let target = target(ends, &renames, source, destination).await?;
     let staying = Box::pin(conversion_triggers::find(&ends.scope, source)).await?;
     let mut all = Vec::new();
-    for database in renames.databases.keys() {
+    for (database, programs) in found {
         let triggers = source.catalog().triggers(database).await?;
         let moves = |name: &str| {
             let mut named = triggers.iter().filter(|t| t.name == name);
@@ -145,7 +153,7 @@ pub(crate) async fn programs(
                     .iter()
                     .any(|t| t.name == name && t.database.eq_ignore_ascii_case(database))
         };
-        for listed in source.catalog().programs(database).await? {
+        for listed in programs {
             if listed.name != SCRATCH && (listed.kind != "trigger" || moves(&listed.name)) {
                 all.push(read(ends, source, &target, database, listed).await?);
             }

@@ -31,9 +31,9 @@ impl Catalog<'_> {
                  'multilinestring', 'multipolygon', 'geometrycollection', 'geomcollection') ORDER BY a, b"
             )
         };
-        let rows = match self.rows(&query("srs_id"), (database,)).await {
+        let rows = match self.rows(&query("srs_id"), &[database]).await {
             // MariaDB and MySQL 5.7 have no such attribute.
-            Err(failed) if !failed.is_transient() => self.rows(&query("NULL"), (database,)).await?,
+            Err(failed) if !failed.is_transient() => self.rows(&query("NULL"), &[database]).await?,
             rows => rows?,
         };
         let column = |row| GeometryColumn {

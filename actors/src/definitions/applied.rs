@@ -11,6 +11,7 @@ use oms_types::ProjectId;
 use super::archive::{MAX_PARTS, parts, values};
 
 const APPLIED_LIST: &str = "applied-definitions";
+const TABLES_PER_TRANSACTION: usize = 100;
 
 /// A table at the destination, with its definition unless it was dropped.
 pub(crate) type AppliedDefinition = (TableName, Option<TableDefinition>);
@@ -47,10 +48,12 @@ pub(crate) async fn save_applied(
     writer: &dyn RecordWriter,
     tables: &[AppliedDefinition],
 ) -> Result<(), Failure> {
-    for table in tables {
-        writer
-            .put(&parts(APPLIED_LIST, first_record(&table.0), table)?)
-            .await?;
+    for batch in tables.chunks(TABLES_PER_TRANSACTION) {
+        let mut records = Vec::new();
+        for table in batch {
+            records.extend(parts(APPLIED_LIST, first_record(&table.0), table)?);
+        }
+        writer.put(&records).await?;
     }
     Ok(())
 }

@@ -34,6 +34,8 @@ use crate::connection::{Flavor, ServerInfo};
 /// know. Transactions that are about to end do so within it; waiting for the others helps nobody.
 pub(super) const LOCK_WAIT_SECONDS: u32 = 1;
 
+/// Seconds that a session waits for a row again once it has claimed, as a new one does.
+const SESSION_LOCK_WAIT_SECONDS: u32 = 30;
 /// Lock waits of a claim before it gives up for now.
 pub(super) const MAX_LOCK_WAITS: usize = 10;
 
@@ -64,14 +66,12 @@ pub(crate) async fn take(
     if shared.journals {
         journal::check(&plans)?;
     }
-    session
-        .run(shared.dialect.lock_wait_statement(LOCK_WAIT_SECONDS).as_bytes())
-        .await?;
+
     let component = fence::component_literal(&token.component);
-    let locker = LockAnnouncement::announce(session, &component, token.epoch).await?;
+    let locker = LockAnnouncement::new(session, &component, token.epoch).await?;
     let mut attempt = 1;
     let claim = loop {
-        match raise(session, &component, &token, options.lanes).await {
+        match raise(session, &locker, &component, &token, options.lanes).await {
             Ok(claim) => break claim,
             Err(ClaimError::Blocked(error)) if is_lock_wait(&error) && attempt < MAX_LOCK_WAITS => {
                 attempt += 1;
@@ -86,7 +86,7 @@ pub(crate) async fn take(
             Err(ClaimError::Failed(failure)) => return Err(failure),
         }
     };
-    locker.withdraw_all(session).await?;
+    session.set_pinned(false);
     let holder = ClaimHolder {
         component: token.component,
         epoch: token.epoch,
@@ -163,6 +163,7 @@ pub(super) fn is_lock_wait(error: &SqlError) -> bool {
 /// Raises epoch and claim on all rows. Waits for transactions that hold one.
 async fn raise(
     session: &mut Session,
+    locker: &LockAnnouncement,
     component: &str,
     token: &ClaimToken,
     lanes: u32,
@@ -173,10 +174,14 @@ async fn raise(
         "INSERT INTO {table} ({columns}) VALUES ({component}, {COMPONENT_ROW}, 0, 0, 0, 0, NULL) \
          ON DUPLICATE KEY UPDATE lane = lane;BEGIN"
     );
-    session.run_all(own.as_bytes(), 2).await?;
+    let (short_wait, registration) = (
+        session.dialect().lock_wait_statement(LOCK_WAIT_SECONDS),
+        locker.registration(),
+    );
     let now: Vec<(u64, u64)> = session
         .rows(format!(
-            "SELECT epoch, claim FROM {table} WHERE component={component} AND lane={COMPONENT_ROW} FOR UPDATE"
+            "{short_wait};{registration};{own};\
+             SELECT epoch, claim FROM {table} WHERE component={component} AND lane={COMPONENT_ROW} FOR UPDATE"
         ))
         .await?;
     let (epoch, claim) = *now
@@ -202,10 +207,20 @@ async fn raise(
         "UPDATE {table} SET epoch={}, claim={next} WHERE component={component}",
         token.epoch
     );
-    statements.extend([update, "COMMIT".to_owned()]);
+    statements.extend([
+        update,
+        "COMMIT".to_owned(),
+        locker.withdrawal(),
+        session.dialect().lock_wait_statement(SESSION_LOCK_WAIT_SECONDS),
+    ]);
+    statements.extend(session.dialect().transaction_timeout_statement(false));
+    statements.push(locker.listing());
     // A connection that breaks here leaves the claim taken or not; the caller claims again either way.
-    let packet = statements.join(";");
-    session.run_all(packet.as_bytes(), statements.len()).await?;
+    let registered = session.rows(statements.join(";")).await?;
+    locker
+        .remove_ended(session, &registered)
+        .await
+        .map_err(ClaimError::Failed)?;
     Ok(next)
 }
 
@@ -309,11 +324,14 @@ impl Claim for MysqlClaim {
     async fn initialize(&self, state: &LaneState) -> Result<(), Failure> {
         let mut session = self.session().await?;
         let component = self.holder.component_literal();
-        let locker = LockAnnouncement::announce(&mut session, &component, self.holder.epoch).await?;
-        session.run(b"BEGIN").await?;
+        let locker = LockAnnouncement::new(&mut session, &component, self.holder.epoch).await?;
+        session
+            .run_each(&[locker.registration(), "BEGIN".to_owned()])
+            .await?;
         if !self.states(&mut session, " FOR UPDATE").await?.is_empty() {
-            session.run(b"ROLLBACK").await?;
-            locker.withdraw(&mut session).await?;
+            session
+                .run_each(&["ROLLBACK".to_owned(), locker.withdrawal()])
+                .await?;
             return Err(impossible(format!(
                 "{} has a checkpoint already",
                 self.holder.component
@@ -327,17 +345,20 @@ impl Claim for MysqlClaim {
         );
         sql.extend_from_slice(row.as_bytes());
         session.run(&sql).await?;
-        session.run(b"COMMIT").await.map_err(|error| {
-            Failure::new(
-                codes::apply::COMMIT_UNKNOWN,
-                format!(
-                    "{}: the first checkpoint: {}",
-                    self.holder.component,
-                    error.failure.detail()
-                ),
-            )
-        })?;
-        locker.withdraw(&mut session).await
+        session
+            .run_each(&["COMMIT".to_owned(), locker.withdrawal()])
+            .await
+            .map_err(|error| {
+                Failure::new(
+                    codes::apply::COMMIT_UNKNOWN,
+                    format!(
+                        "{}: the first checkpoint: {}",
+                        self.holder.component,
+                        error.failure.detail()
+                    ),
+                )
+            })?;
+        Ok(())
     }
 
     async fn applier(&self, lane: LaneId) -> Result<Box<dyn Applier>, Failure> {

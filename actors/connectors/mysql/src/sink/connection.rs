@@ -88,10 +88,17 @@ impl Connection {
         }
     }
 
-    /// The rows of one query.
+    /// The rows of the last statement of a packet.
     pub(super) async fn rows(&mut self, sql: &[u8]) -> Result<Vec<Row>, Error> {
         match self {
-            Self::Driver(conn) => conn.query(sql).await,
+            Self::Driver(conn) => {
+                let mut result = conn.query_iter(sql).await?;
+                let mut rows = result.collect().await?;
+                while !result.is_empty() {
+                    rows = result.collect().await?;
+                }
+                result.drop_result().await.map(|()| rows)
+            }
             Self::Own(client) => client.rows(sql).await,
         }
     }

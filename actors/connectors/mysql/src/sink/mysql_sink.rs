@@ -29,9 +29,6 @@ use crate::{
 /// Rows that one statement of `forget` removes at most.
 const FORGET_ROWS: u64 = 1_000;
 
-/// Seconds that a session waits for a row again once it has claimed, as a new one does.
-const LOCK_WAIT: u32 = 30;
-
 /// A destination that speaks the MySQL protocol.
 #[derive(Debug)]
 pub struct MysqlSink {
@@ -259,12 +256,6 @@ impl Sink for MysqlSink {
         let session = &mut Session::open(&self.shared).await?;
         self.prepare(session).await?;
         let claim = claim::take(session, &self.shared, token, options).await?;
-        let set_lock_wait = self.shared.dialect.lock_wait_statement(LOCK_WAIT);
-        session.run(set_lock_wait.as_bytes()).await?;
-        if let Some(set_timeout) = self.shared.dialect.transaction_timeout_statement(false) {
-            session.run(set_timeout.as_bytes()).await?;
-        }
-        session.set_pinned(false);
         // Under every claim, also after direct load was turned off: a former owner's swap must not follow what this one writes.
         if let Some(loader) = claim.loader() {
             loader.recover().await?;

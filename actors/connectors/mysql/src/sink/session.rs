@@ -229,6 +229,15 @@ impl Session {
         Ok(outcomes.pop().unwrap_or_default())
     }
 
+    /// Executes statements in one round trip. They end at the first that fails.
+    pub(crate) async fn run_each(
+        &mut self,
+        statements: &[String],
+    ) -> Result<Vec<StatementOutcome>, SqlError> {
+        self.run_all(statements.join(";").as_bytes(), statements.len())
+            .await
+    }
+
     /// Executes `count` statements sent together, one of which loads this text.
     pub(crate) async fn run_with_text(
         &mut self,

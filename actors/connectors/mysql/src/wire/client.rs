@@ -153,14 +153,19 @@ impl Client {
         }
     }
 
-    /// The rows of one query; none of another statement.
+    /// The rows of the last statement of a packet.
     pub(crate) async fn rows(&mut self, sql: &[u8]) -> Result<Vec<Row>, Error> {
         self.command(&[COM_QUERY], sql).await?;
-        match self.read_response_head().await? {
-            ResponseHead::Rows(columns) => Ok(self.result(columns).await?.0),
-            ResponseHead::Done { .. } => Ok(Vec::new()),
-            // There is none to give, and the server waits for it.
-            ResponseHead::File => Err(protocol_error()),
+        loop {
+            let (rows, more) = match self.read_response_head().await? {
+                ResponseHead::Rows(columns) => self.result(columns).await?,
+                ResponseHead::Done { more, .. } => (Vec::new(), more),
+                // There is none to give, and the server waits for it.
+                ResponseHead::File => return Err(protocol_error()),
+            };
+            if !more {
+                return Ok(rows);
+            }
         }
     }
 

@@ -422,17 +422,18 @@ impl TransactionPrelude {
 pub(crate) async fn make_row(session: &mut Session, holder: &ClaimHolder, lane: i64) -> Result<(), Failure> {
     let component = holder.component_literal();
     let table = session.meta().fence().to_owned();
-    let locker = LockAnnouncement::announce(session, &component, holder.epoch).await?;
-    session.run(b"BEGIN").await?;
+    let locker = LockAnnouncement::new(session, &component, holder.epoch).await?;
     let held: Vec<(u8,)> = session
         .rows(format!(
-            "SELECT 1 FROM {table} WHERE {} FOR UPDATE",
+            "{};BEGIN;SELECT 1 FROM {table} WHERE {} FOR UPDATE",
+            locker.registration(),
             holder.row(COMPONENT_ROW)
         ))
         .await?;
     if held.is_empty() {
-        session.run(b"ROLLBACK").await?;
-        locker.withdraw(session).await?;
+        session
+            .run_each(&["ROLLBACK".to_owned(), locker.withdrawal()])
+            .await?;
         return Err(holder.fenced());
     }
     let insert = format!(
@@ -440,9 +441,10 @@ pub(crate) async fn make_row(session: &mut Session, holder: &ClaimHolder, lane: 
          VALUES ({component}, {lane}, {}, {}, 0, 0, NULL) ON DUPLICATE KEY UPDATE lane = lane",
         holder.epoch, holder.claim
     );
-    session.run(insert.as_bytes()).await?;
-    session.run(b"COMMIT").await?;
-    locker.withdraw(session).await
+    session
+        .run_each(&[insert, "COMMIT".to_owned(), locker.withdrawal()])
+        .await?;
+    Ok(())
 }
 
 /// Reads a component's checkpoint without claiming; it is empty where there are no hidden tables.

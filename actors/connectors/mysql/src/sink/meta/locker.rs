@@ -16,65 +16,79 @@ const LIST: &str = "'lockers'";
 pub(crate) struct LockAnnouncement {
     component: String,
     connection: u64,
+    epoch: Epoch,
+    /// The record table.
+    table: String,
 }
 
 impl LockAnnouncement {
-    /// Says that this session will lock the own row of the component (a literal).
-    pub(crate) async fn announce(
-        session: &mut Session,
-        component: &str,
-        epoch: Epoch,
-    ) -> Result<Self, Failure> {
-        let connection = session.mark().await?;
-        let sql = format!(
-            "REPLACE INTO {} (component, list_name, item, epoch, content) \
-             VALUES ({component},{LIST},{connection},{epoch},'')",
-            session.meta().record()
-        );
-        session.run(sql.as_bytes()).await?;
+    /// For the own row of this component (a literal). Writes nothing yet.
+    pub(crate) async fn new(session: &mut Session, component: &str, epoch: Epoch) -> Result<Self, Failure> {
         Ok(Self {
             component: component.to_owned(),
-            connection,
+            connection: session.mark().await?,
+            epoch,
+            table: session.meta().record().to_owned(),
         })
     }
 
-    /// Unregisters the session, after its transaction.
-    pub(crate) async fn withdraw(self, session: &mut Session) -> Result<(), Failure> {
-        self.remove(session, &[self.connection]).await
+    /// The statement that registers the session, before its transaction.
+    pub(crate) fn registration(&self) -> String {
+        let Self {
+            component,
+            connection,
+            epoch,
+            table,
+        } = self;
+        format!(
+            "REPLACE INTO {table} (component, list_name, item, epoch, content) VALUES ({component},{LIST},{connection},{epoch},'')"
+        )
     }
 
-    /// Unregisters the session, and all sessions that no longer exist.
-    pub(crate) async fn withdraw_all(self, session: &mut Session) -> Result<(), Failure> {
-        let record = session.meta().record().to_owned();
-        // Read before the list of sessions: one that comes later is not taken for one that has gone.
-        let announced: Vec<(u64,)> = session
-            .rows(format!(
-                "SELECT item FROM {record} WHERE component={} AND list_name={LIST}",
-                self.component
-            ))
-            .await?;
+    /// The statement that unregisters the session, after its transaction.
+    pub(crate) fn withdrawal(&self) -> String {
+        self.removal(&[self.connection])
+    }
+
+    /// The query for the registered sessions.
+    pub(crate) fn listing(&self) -> String {
+        format!(
+            "SELECT item FROM {} WHERE component={} AND list_name={LIST}",
+            self.table, self.component
+        )
+    }
+
+    /// Unregisters those sessions of a [`Self::listing`] that no longer exist.
+    pub(crate) async fn remove_ended(
+        &self,
+        session: &mut Session,
+        registered: &[(u64,)],
+    ) -> Result<(), Failure> {
+        if registered.is_empty() {
+            return Ok(());
+        }
         let alive = session
             .sessions("SELECT id FROM information_schema.processlist")
             .await?;
-        let mut gone: Vec<u64> = announced
-            .into_iter()
-            .filter(|connection| !alive.contains(connection))
-            .map(|(connection,)| connection)
+        let ended: Vec<u64> = registered
+            .iter()
+            .filter(|id| !alive.contains(id))
+            .map(|id| id.0)
             .collect();
-        gone.push(self.connection);
-        self.remove(session, &gone).await
+        if !ended.is_empty() {
+            session.run(self.removal(&ended).as_bytes()).await?;
+        }
+        Ok(())
     }
 
-    async fn remove(&self, session: &mut Session, connections: &[u64]) -> Result<(), Failure> {
+    fn removal(&self, connections: &[u64]) -> String {
         let connections: Vec<String> = connections.iter().map(u64::to_string).collect();
-        let sql = format!(
+        format!(
             "DELETE FROM {} WHERE component={} AND list_name={LIST} AND item IN ({})",
-            session.meta().record(),
+            self.table,
             self.component,
             connections.join(",")
-        );
-        session.run(sql.as_bytes()).await?;
-        Ok(())
+        )
     }
 
     /// The highest epoch that has claimed, as far as it is committed. Waits for nobody.

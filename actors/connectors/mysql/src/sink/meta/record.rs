@@ -7,7 +7,7 @@ use bytes::Bytes;
 use oms_core::{ComponentId, Failure, Record, RecordReader, RecordWriter};
 use tokio::{sync::Mutex, time::Instant};
 
-use super::fence::{ClaimHolder, Fence, component_literal};
+use super::fence::{ClaimHolder, Fence, TransactionPrelude, component_literal};
 use crate::{
     connection::ServerInfo,
     sink::{
@@ -125,14 +125,26 @@ impl MysqlRecordWriter {
             None => self.connect().await?,
         };
         let FencedSession { session, fence, .. } = &mut open;
-        fence.begin(session).await?;
+        let mut prelude = Some(fence.opening(session).await?);
         let mut affected = 0;
         for statement in statements {
-            affected = session
-                .run(statement)
-                .await
-                .map_err(|e| e.failure.context("writing records"))?
-                .affected;
+            let outcomes = match prelude.take() {
+                Some(prelude) => {
+                    let sent = session
+                        .run_all(
+                            &[prelude.sql(), statement].concat(),
+                            TransactionPrelude::STATEMENTS + 1,
+                        )
+                        .await;
+                    sent.map_err(|e| prelude.refusal(&e).unwrap_or(e.failure))
+                        .and_then(|outcomes| prelude.verify(&outcomes).map(|()| outcomes))
+                }
+                None => session.run_all(statement, 1).await.map_err(Failure::from),
+            };
+            affected = outcomes
+                .map_err(|failure| failure.context("writing records"))?
+                .last()
+                .map_or(0, |last| last.affected);
         }
         fence.commit(session, None, None).await?;
         open.used = Instant::now();

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use super::{
     difference::{Difference, DifferenceKey, key_text},
     packing::{self, encode, pack},
-    recorder::{RECORDS_PER_TRANSACTION, put},
+    recorder::{RECORDS_PER_TRANSACTION, put, remove_all},
 };
 use crate::{Side, VerifyError};
 
@@ -79,7 +79,7 @@ pub(crate) struct JournalState {
 pub(crate) struct CandidateMark(u64);
 
 /// A chunk that is done so long after the last ones were noted is noted at once, and does not wait for others.
-const FLUSH_INTERVAL: Duration = Duration::from_secs(1);
+pub(crate) const FLUSH_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Appends to a table's journal. Candidates are durable before the chunk in which they were found, and their re-check
 /// results are durable before they are removed. An interruption at any point therefore loses no result and only repeats
@@ -97,14 +97,12 @@ pub(crate) struct TableJournal {
 }
 
 impl TableJournal {
-    /// Opens a table's journal (lists of entries and of candidates), and begins a new one when there is
-    /// none or it was written for other definitions.
-    pub(crate) async fn open(
-        reader: &dyn RecordReader,
+    /// A journal whose lists are known to be empty. A table that ends quickly never writes it.
+    pub(super) fn empty(
         writer: Arc<dyn RecordWriter>,
         [entries, candidates]: [String; 2],
         fingerprint: &str,
-    ) -> Result<(Self, JournalState), VerifyError> {
+    ) -> Result<Self, VerifyError> {
         let mut journal = Self {
             writer,
             entries,
@@ -114,16 +112,35 @@ impl TableJournal {
             waiting: Vec::new(),
             written: Instant::now(),
         };
+        journal.append(&JournalEntry::Begin {
+            fingerprint: fingerprint.to_owned(),
+        })?;
+        Ok(journal)
+    }
+
+    /// Opens a table's journal (lists of entries and of candidates), and begins a new one when there is
+    /// none or it was written for other definitions.
+    pub(crate) async fn open(
+        reader: &dyn RecordReader,
+        writer: Arc<dyn RecordWriter>,
+        lists: [String; 2],
+        fingerprint: &str,
+    ) -> Result<(Self, JournalState), VerifyError> {
+        let mut journal = Self::empty(writer, lists, fingerprint)?;
         let first: Option<JournalEntry> = packing::one(reader, &journal.entries, 0).await?;
         if !matches!(&first, Some(JournalEntry::Begin { fingerprint: other }) if other == fingerprint) {
-            journal.begin(fingerprint).await?;
+            // Its first entry goes first, so that an interrupted removal leaves what is removed again.
+            for list in [&journal.entries, &journal.candidates] {
+                remove_all(journal.writer.as_ref(), list).await?;
+            }
             return Ok((journal, JournalState::default()));
         }
+        journal.waiting.clear();
         let mut state = JournalState::default();
         let mut found = Vec::new();
         let mut below = 0;
         for (number, entry) in packing::all(reader, &journal.entries, 1).await? {
-            journal.next_entry = number;
+            journal.next_entry = number + 1;
             match entry {
                 JournalEntry::Begin { .. } => {
                     return Err(VerifyError::Damaged {
@@ -140,7 +157,6 @@ impl TableJournal {
                 }
             }
         }
-        journal.next_entry += 1;
         journal.next_candidates = below;
         let noted: Vec<(u64, Vec<DifferenceKey>)> = packing::all(reader, &journal.candidates, below).await?;
         for (number, keys) in noted {
@@ -148,17 +164,6 @@ impl TableJournal {
             state.candidates.extend(keys);
         }
         Ok((journal, state))
-    }
-
-    async fn begin(&mut self, fingerprint: &str) -> Result<(), VerifyError> {
-        // Its first entry goes first, so that an interrupted removal leaves what is removed again.
-        for list in [&self.entries, &self.candidates] {
-            let removed = self.writer.remove_below(list, u64::MAX).await;
-            removed.map_err(VerifyError::Records)?;
-        }
-        let fingerprint = fingerprint.to_owned();
-        self.append(&JournalEntry::Begin { fingerprint })?;
-        self.write().await
     }
 
     fn append(&mut self, entry: &JournalEntry) -> Result<(), VerifyError> {

@@ -20,7 +20,7 @@ mod table_result;
 
 pub(crate) use difference::key_text;
 pub use difference::{Difference, DifferenceKey, DifferenceKind};
-pub(crate) use journal::{DoneChunk, JournalState, TableJournal};
+pub(crate) use journal::{DoneChunk, FLUSH_INTERVAL, JournalState, TableJournal};
 pub(crate) use recorder::ResultRecorder;
 pub use run::{DifferenceReader, RunResults, VerifyResults};
 pub use table_result::{RunSummary, TableResult, TableVerdict};

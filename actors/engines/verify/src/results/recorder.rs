@@ -1,15 +1,16 @@
 //! Writes the results of a verification run to the destination.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use oms_core::{Record, RecordWriter, TableName};
+use parking_lot::Mutex;
 
 use super::{
     difference::Difference,
     journal::{JournalState, TableJournal},
     packing::{encode, pack},
     run::{DONE_LIST, RUNS_LIST, RunManifest, RunResults, VERSION, VerifyResults, list, table_list},
-    table_result::{RunSummary, TableResult},
+    table_result::{RunSummary, TableResult, TableVerdict},
 };
 use crate::{RunScope, VerifyError};
 
@@ -23,6 +24,12 @@ const RESULTS_PER_TRANSACTION: usize = 500;
 pub(crate) struct ResultRecorder {
     run: RunResults,
     writer: Arc<dyn RecordWriter>,
+    /// An earlier owner may have left records of the run's tables.
+    is_resumed: bool,
+    /// The tables whose journals this owner has opened.
+    journals: Arc<Mutex<BTreeSet<usize>>>,
+    /// The results of equal tables that await [`Self::flush`].
+    pending: Arc<tokio::sync::Mutex<Vec<Record>>>,
 }
 
 /// Puts records, some at a time.
@@ -33,7 +40,7 @@ pub(super) async fn put(writer: &dyn RecordWriter, records: &[Record]) -> Result
     Ok(())
 }
 
-async fn remove_all(writer: &dyn RecordWriter, list: &str) -> Result<(), VerifyError> {
+pub(super) async fn remove_all(writer: &dyn RecordWriter, list: &str) -> Result<(), VerifyError> {
     let removed = writer.remove_below(list, u64::MAX).await;
     removed.map_err(VerifyError::Records)
 }
@@ -49,6 +56,16 @@ fn same(a: &[(TableName, TableName)], b: &[(TableName, TableName)]) -> bool {
 }
 
 impl ResultRecorder {
+    fn new(run: RunResults, writer: Arc<dyn RecordWriter>, is_resumed: bool) -> Self {
+        Self {
+            run,
+            writer,
+            is_resumed,
+            journals: Arc::default(),
+            pending: Arc::default(),
+        }
+    }
+
     /// Begins a run, or takes up the one with this number that was begun before: its tables then have the order in which it
     /// was begun ([`RunResults::places`]), whichever they are given in now.
     ///
@@ -67,7 +84,7 @@ impl ResultRecorder {
                     format!("verification run {number} was begun with another scope or other tables");
                 return Err(VerifyError::Unknown(message));
             }
-            return Ok(Self { run, writer });
+            return Ok(Self::new(run, writer, true));
         }
         let names = list(number, "tables");
         // Of a beginning that was interrupted.
@@ -78,8 +95,7 @@ impl ResultRecorder {
             number: n,
             content,
         };
-        let records: Vec<Record> = (0..).zip(packed).map(record).collect();
-        put(writer.as_ref(), &records).await?;
+        let mut records: Vec<Record> = (0..).zip(packed).map(record).collect();
         let manifest = RunManifest {
             version: VERSION,
             scope,
@@ -90,14 +106,15 @@ impl ResultRecorder {
             number: u64::from(number),
             content: encode(&manifest)?,
         };
-        put(writer.as_ref(), &[record]).await?;
+        records.push(record);
+        put(writer.as_ref(), &records).await?;
         let run = RunResults {
             records: results.records.clone(),
             number,
             scope,
             tables: Arc::new(tables),
         };
-        Ok(Self { run, writer })
+        Ok(Self::new(run, writer, false))
     }
 
     /// The results written so far.
@@ -115,10 +132,16 @@ impl ResultRecorder {
             table_list(self.run.number, "journal", table),
             table_list(self.run.number, "candidates", table),
         ];
+        if self.journals.lock().insert(table) && !self.is_resumed {
+            return Ok((
+                TableJournal::empty(self.writer.clone(), lists, fingerprint)?,
+                JournalState::default(),
+            ));
+        }
         TableJournal::open(self.run.records.as_ref(), self.writer.clone(), lists, fingerprint).await
     }
 
-    /// Ends a table: differences first, then the result that says they are complete.
+    /// Ends a table: differences first, then the result that says they are complete. That of an equal table awaits [`Self::flush`].
     pub(crate) async fn end_table(
         &self,
         table: usize,
@@ -128,39 +151,36 @@ impl ResultRecorder {
         let (run, writer) = (self.run.number, self.writer.as_ref());
         let found = table_list(run, "differences", table);
         // Of an end that was interrupted.
-        remove_all(writer, &found).await?;
+        if self.is_resumed {
+            remove_all(writer, &found).await?;
+        }
         let record = |(n, content)| Record {
             list: found.clone(),
             number: n,
             content,
         };
-        let records: Vec<Record> = (0..).zip(pack(differences)?).map(record).collect();
-        put(writer, &records).await?;
+        let mut records: Vec<Record> = (0..).zip(pack(differences)?).map(record).collect();
+        let is_equal = result.verdict == TableVerdict::Consistent;
         let result = Record {
             list: list(run, "result"),
             number: table as u64,
             content: encode(result)?,
         };
-        put(writer, &[result]).await?;
-        for what in ["journal", "candidates"] {
-            remove_all(writer, &table_list(run, what, table)).await?;
+        if is_equal {
+            self.pending.lock().await.push(result);
+            return Ok(());
         }
-        Ok(())
+        records.push(result);
+        put(writer, &records).await
     }
 
-    /// Ends tables of which nothing had to be read.
-    pub(crate) async fn end_equal_tables(&self, tables: &[(usize, TableResult)]) -> Result<(), VerifyError> {
-        for part in tables.chunks(RESULTS_PER_TRANSACTION) {
-            let record = |(table, result): &(usize, TableResult)| {
-                Ok(Record {
-                    list: list(self.run.number, "result"),
-                    number: *table as u64,
-                    content: encode(result)?,
-                })
-            };
-            let records = part.iter().map(record).collect::<Result<Vec<_>, VerifyError>>()?;
-            self.writer.put(&records).await.map_err(VerifyError::Records)?;
+    /// Writes the results of the equal tables that have ended. Cancel safe.
+    pub(crate) async fn flush(&self) -> Result<(), VerifyError> {
+        let mut pending = self.pending.lock().await;
+        for part in pending.chunks(RESULTS_PER_TRANSACTION) {
+            self.writer.put(part).await.map_err(VerifyError::Records)?;
         }
+        pending.clear();
         Ok(())
     }
 
@@ -174,7 +194,10 @@ impl ResultRecorder {
             content: encode(summary)?,
         };
         put(writer, &[done]).await?;
-        let mut groups = vec![list(run, "journal"), list(run, "candidates")];
+        let mut groups = Vec::new();
+        if self.is_resumed || !self.journals.lock().is_empty() {
+            groups.extend([list(run, "journal"), list(run, "candidates")]);
+        }
         let results = VerifyResults {
             records: self.run.records.clone(),
         };

@@ -19,7 +19,7 @@ use super::{
 use crate::{
     DifferenceKey, RunResults, RunScope, RunSummary, TableResult, TableVerdict, VerifyError, VerifyProgress,
     progress::TableProgressCell,
-    results::ResultRecorder,
+    results::{FLUSH_INTERVAL, ResultRecorder},
     scan::{ReadThrottle, ReaderPair},
     shards::{RunShards, WorkerShard, request_shards},
 };
@@ -111,7 +111,7 @@ impl TableQueue {
     }
 
     /// Has journals written that wait, so that who takes the run up repeats nothing that was finished.
-    async fn note(&self) {
+    async fn note(&self, recorder: &ResultRecorder) {
         let open: Vec<_> = {
             let tables = self.tables.lock();
             tables.iter().filter_map(|slot| slot.run.get().cloned()).collect()
@@ -120,7 +120,7 @@ impl TableQueue {
             for run in open {
                 run.note().await?;
             }
-            Ok::<(), VerifyError>(())
+            recorder.flush().await
         };
         // The end has another cause already, and it must not wait for a destination that is away.
         match tokio::time::timeout(INTERRUPTION_TIMEOUT, all).await {
@@ -159,7 +159,7 @@ pub(super) async fn run(
     let ended: Vec<TableResult> = recorder.results().tables().await?;
     let pace = Arc::new(ReadThrottle::new(plan.options.pacing, progress.clone()));
     let (sender, receiver) = mpsc::channel(chosen.len().max(1));
-    let (mut slots, mut equal, mut delegated) = (Vec::new(), Vec::new(), Vec::new());
+    let (mut slots, mut delegated) = (Vec::new(), Vec::new());
     for (number, table) in chosen.into_iter().enumerate() {
         let (source, destination) = table.names();
         let estimate = match &table {
@@ -189,8 +189,8 @@ pub(super) async fn run(
                     rows: plan.narrowed.get(&source).map_or(0, |n| n.rows),
                     ..TableResult::unfinished(source, destination)
                 };
-                cell.end(result.clone());
-                equal.push((number, result));
+                recorder.end_table(number, &result, &[]).await?;
+                cell.end(result);
             }
             SelectedTable::Pair(pair, recorded) => slots.push(TableSlot {
                 opening: Arc::new(TableInput {
@@ -206,13 +206,13 @@ pub(super) async fn run(
             }),
         }
     }
-    recorder.end_equal_tables(&equal).await?;
+
     if let Some(comparer) = &plan.comparer {
         let compared = Box::pin(compare_tables(plan, &**comparer, &recorder, &pace, delegated));
-        cancel
-            .run_until_cancelled(compared)
-            .await
-            .ok_or(VerifyError::Cancelled)??;
+        tokio::select! {
+            ended = cancel.run_until_cancelled(compared) => ended.ok_or(VerifyError::Cancelled)??,
+            error = flush_results(&recorder) => return Err(error),
+        }
     }
     let open = slots.len();
     let by_chunks = slots
@@ -234,16 +234,28 @@ pub(super) async fn run(
         biased;
         () = cancel.cancelled() => Err(VerifyError::Cancelled),
         never = request_shards(shards.as_deref()) => match never {},
+        error = flush_results(&recorder) => Err(error),
         outcome = work(plan, &recorder, &pace, shards.as_ref(), &queue, receiver, open, &mut workers) => outcome,
     };
     workers.shutdown().await;
     if outcome.is_err() {
-        queue.note().await;
+        queue.note(&recorder).await;
     }
     outcome?;
+    recorder.flush().await?;
     let summary = RunSummary::from_tables(plan.run, plan.scope, &recorder.results().tables().await?);
     recorder.end(&summary).await?;
     Ok(summary)
+}
+
+/// Writes the pending results periodically, until that fails.
+async fn flush_results(recorder: &ResultRecorder) -> VerifyError {
+    loop {
+        tokio::time::sleep(FLUSH_INTERVAL).await;
+        if let Err(error) = recorder.flush().await {
+            return error;
+        }
+    }
 }
 
 /// Starts the workers and ends tables as they are scanned, until all have ended.

@@ -145,6 +145,14 @@ impl TableRun {
         if mode == ComparisonMode::Multiset {
             return Ok(ChunkCursor::exhausted());
         }
+        if mode == ComparisonMode::Recorded {
+            let mut inner = self.lock();
+            let recorded = self.recorded.clone().unwrap_or_default();
+            let before = self.plan.narrowed.get(&self.rule.pair.source.name);
+            inner.rows = before.map_or(0, |n| n.rows).max(recorded.len() as u64);
+            self.add_candidates(&mut inner, recorded);
+            return Ok(ChunkCursor::exhausted());
+        }
         let fingerprint = format!("{} {mode:?}", self.rule.fingerprint());
         let (opened, state) = self.recorder.journal(self.number, &fingerprint).await?;
         *journal = Some(opened);
@@ -154,13 +162,6 @@ impl TableRun {
             candidates,
             differences,
         } = state;
-        if inner.mode == ComparisonMode::Recorded {
-            let recorded = self.recorded.clone().unwrap_or_default();
-            let before = self.plan.narrowed.get(&self.rule.pair.source.name);
-            inner.rows = before.map_or(0, |n| n.rows).max(recorded.len() as u64);
-            self.add_candidates(&mut inner, recorded);
-            return Ok(ChunkCursor::exhausted());
-        }
         inner.rows = chunks.iter().map(|c| c.rows).sum();
         self.cell.add_rows(inner.rows);
         self.add_candidates(&mut inner, candidates);

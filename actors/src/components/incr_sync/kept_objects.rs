@@ -21,6 +21,7 @@ const PAUSE_FACTOR: u32 = 100;
 const MAX_PAUSE: Duration = Duration::from_secs(3_600);
 /// The pause after a transient error, and after a schema change, which seldom comes alone.
 const RETRY_PAUSE: Duration = Duration::from_secs(30);
+const WRITE_STOP_PAUSE: Duration = Duration::from_secs(1);
 
 /// Reads the source's counters, routines and postponed constraints, beside incremental synchronization.
 pub(crate) struct ObjectKeeper {
@@ -39,6 +40,14 @@ impl ObjectKeeper {
 
     /// Runs until it is dropped. While the source cannot be read, what was kept stays.
     pub(crate) async fn run(&self, context: &Context, schema_changed: &tokio::sync::Notify) -> Infallible {
+        // The start of a reverse project is part of a write stop.
+        while self
+            .metadata
+            .state()
+            .is_ok_and(|state| state.is_in_write_stop(context.id.project().as_str()))
+        {
+            tokio::time::sleep(WRITE_STOP_PAUSE).await;
+        }
         loop {
             let due = *self.due.lock();
             if tokio::time::timeout_at(due, schema_changed.notified())

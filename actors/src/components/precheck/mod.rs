@@ -82,19 +82,10 @@ impl Precheck {
     /// Checks that both ends can recognize the writes of either direction.
     async fn loops(&self, context: &Context) -> Result<Vec<v1::PrecheckItem>, Failure> {
         let is_alone = follows_switchover(&*self.metadata.latest().await?, context.id.project().as_str());
-        let at_source = Box::pin(self.loop_test(context, PrecheckSide::Source, is_alone));
-        let at_destination = Box::pin(self.loop_test(context, PrecheckSide::Destination, is_alone));
-        // At once while writes may be stopped, but not at one server: both claim the same rows of the fence.
-        let (first, second) = match is_alone && Box::pin(self.has_two_servers()).await {
-            true => tokio::join!(at_source, at_destination),
-            false => (at_source.await, at_destination.await),
-        };
-        Ok(vec![first?, second?])
-    }
-
-    async fn has_two_servers(&self) -> bool {
-        let identities = tokio::join!(self.source.identity(), self.destination.identity());
-        matches!(identities, (Ok(Some(source)), Ok(Some(destination))) if source != destination)
+        Ok(vec![
+            Box::pin(self.loop_test(context, PrecheckSide::Source, is_alone)).await?,
+            Box::pin(self.loop_test(context, PrecheckSide::Destination, is_alone)).await?,
+        ])
     }
 
     async fn loop_test(
@@ -152,7 +143,9 @@ impl Behavior for Precheck {
         if items.iter().all(|i| i.status() != v1::PrecheckStatus::Failed) {
             items.extend(Box::pin(self.values_item(context)).await?);
         }
-        if !self.spec.reverse_of.is_empty() || self.is_link_without_copy(context)? {
+        // A switchover tests both ends before it stops writes.
+        let is_tested = items.iter().filter(|item| item.key == "LOOP_TEST").count() == 2;
+        if !is_tested && (!self.spec.reverse_of.is_empty() || self.is_link_without_copy(context)?) {
             let loops = self.loops(context).await?;
             read_only_for_others(&mut items, &loops);
             items.retain(|item| loops.iter().all(|tested| tested.key != item.key));

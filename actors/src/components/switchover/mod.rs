@@ -24,7 +24,10 @@ use oms_meta::{MetaCommand, SwitchoverOrder, SwitchoverWork, switchover_order};
 use oms_plan::position;
 use oms_proto::{
     meta::{ReportSwitchover, report_switchover::Outcome as ReportOutcome},
-    v1::{ErrorInfo, ProjectState, SourceWrites, SwitchStepKind, SwitchoverAccount, SwitchoverItem},
+    v1::{
+        ErrorInfo, PrecheckStatus, ProjectState, SourceWrites, SwitchStepKind, SwitchoverAccount,
+        SwitchoverItem,
+    },
 };
 
 use crate::{
@@ -291,7 +294,14 @@ impl Switchover {
         }
         let mut missing = self.check_reverse(ends).await?;
         if missing.is_empty() {
-            missing.extend(reverse::loop_test(context, ends).await?);
+            let items = reverse::loop_tests(context, ends).await;
+            missing.extend(
+                items
+                    .iter()
+                    .filter(|item| item.status() == PrecheckStatus::Failed)
+                    .map(reverse::describe_failure),
+            );
+            *self.reverse_check.loop_tests.lock() = items;
         }
         if missing.is_empty() {
             return Ok(());

@@ -15,13 +15,17 @@ use oms_proto::{
         report_switchover::Outcome as ReportOutcome,
     },
     v1::{
-        DdlSynchronization, PrecheckStatus, Project, ProjectState, Side, SourceWrites, Step, StepKind,
-        StepState,
+        DdlSynchronization, PrecheckItem, PrecheckStatus, Project, ProjectState, Side, SourceWrites, Step,
+        StepKind, StepState,
     },
 };
 
 use super::{SubStepReport, end_names::swapped, reverse_check::ReverseCheck};
-use crate::{Context, Metadata, prechecks::items::precheck_items, switchover_ends::SwitchoverDatabases};
+use crate::{
+    Context, Metadata,
+    prechecks::items::{api_item, precheck_items},
+    switchover_ends::SwitchoverDatabases,
+};
 
 /// The item about triggers on tables that are written. Those at the source are guarded at the end of `objects`, not before.
 pub(super) const TRIGGER_ITEM_KEY: &str = "DB_TRIGGER";
@@ -87,45 +91,43 @@ async fn failed_checks(
         .iter()
         .filter(|i| i.status() == PrecheckStatus::Failed && i.key != TRIGGER_ITEM_KEY)
         .filter(|i| !(opened && i.side() == Side::Source && i.read_only));
-    failed
-        .map(|i| {
-            let place = match i.side() {
-                Side::Source => "the destination",
-                Side::Destination => "the source",
-                Side::Both | Side::Unspecified => "both ends",
-            };
-            let (message, action) = (swapped(&i.message), swapped(&i.action));
-            format!("{} at {place}: {message}. {action}", i.key)
-        })
-        .collect()
+    failed.map(describe_failure).collect()
 }
 
-/// Why the reverse project's loop test would fail at the destination. It writes there, so a dry run leaves it out.
-pub(super) async fn loop_test(
-    context: &Context,
-    ends: &SwitchoverDatabases,
-) -> Result<Option<String>, Failure> {
-    if ends.scope.is_read_back || ends.destination.capabilities().needs_slot {
-        return Ok(None);
-    }
-    let writer = ClaimToken {
-        component: context.id.clone(),
-        epoch: context.epoch,
+/// A failed item of the reverse project, with the ends named as in the forward direction.
+pub(super) fn describe_failure(item: &PrecheckItem) -> String {
+    let place = match item.side() {
+        Side::Source => "the destination",
+        Side::Destination => "the source",
+        Side::Both | Side::Unspecified => "both ends",
     };
-    let item = ends
-        .destination
-        .as_source()?
-        .loop_test(writer, PrecheckSide::Source, &[])
-        .await;
-    let failed = item.status == oms_core::PrecheckStatus::Failed;
-    Ok(failed.then(|| {
-        format!(
-            "{} at the destination: {}. {}",
-            item.key,
-            swapped(&item.message),
-            swapped(&item.action)
-        )
-    }))
+    format!(
+        "{} at {place}: {}. {}",
+        item.key,
+        swapped(&item.message),
+        swapped(&item.action)
+    )
+}
+
+/// The reverse project's loop tests that need not wait for the write stop. They write, so a dry run leaves them out.
+pub(super) async fn loop_tests(context: &Context, ends: &SwitchoverDatabases) -> Vec<PrecheckItem> {
+    let mut items = Vec::new();
+    for (end, side) in [
+        (&ends.destination, PrecheckSide::Source),
+        (&ends.source, PrecheckSide::Destination),
+    ] {
+        if let Ok(database) = end.as_source()
+            && !ends.scope.is_read_back
+            && !end.capabilities().needs_slot
+        {
+            let writer = ClaimToken {
+                component: context.id.clone(),
+                epoch: context.epoch,
+            };
+            items.push(api_item(&database.loop_test(writer, side, &[]).await, &[]));
+        }
+    }
+    items
 }
 
 /// The record of the reverse project of a project's switchover. It replicates DDL unless the project says `stop` or the databases

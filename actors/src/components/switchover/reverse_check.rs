@@ -6,7 +6,7 @@ use oms_core::Failure;
 use oms_meta::switchover_order;
 use oms_proto::{
     meta::ProjectRecord,
-    v1::{PrecheckStatus, SwitchStepKind, SwitchStepState, Switchover as SwitchoverRecord},
+    v1::{PrecheckItem, PrecheckStatus, SwitchStepKind, SwitchStepState, Switchover as SwitchoverRecord},
 };
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -29,18 +29,22 @@ struct CompletedCheck {
 
 /// The last check of the reverse project. Only in memory: an owner that has none checks in the write stop.
 #[derive(Default)]
-pub(super) struct ReverseCheck(Mutex<Option<CompletedCheck>>);
+pub(super) struct ReverseCheck {
+    last: Mutex<Option<CompletedCheck>>,
+    /// From the switchover's precheck.
+    pub(super) loop_tests: Mutex<Vec<PrecheckItem>>,
+}
 
 impl ReverseCheck {
     fn is_due(&self, number: u32) -> bool {
-        let last = self.0.lock();
+        let last = self.last.lock();
         last.as_ref()
             .is_none_or(|last| last.number != number || last.at.elapsed() > REPEAT_AFTER)
     }
 
     /// The reverse project as it was checked, if that still holds. Its items are those that did not fail.
     pub(super) fn valid_for(&self, switchover: &SwitchoverRecord) -> Option<ProjectRecord> {
-        let last = self.0.lock();
+        let last = self.last.lock();
         let last = last.as_ref()?;
         let is_recent = last.number == switchover.number && last.at.elapsed() < VALID_FOR;
         let mut record = last
@@ -54,6 +58,9 @@ impl ReverseCheck {
         if has_triggers && switchover.items.iter().all(|i| i.program.is_none()) {
             return None;
         }
+        record
+            .precheck_items
+            .extend(self.loop_tests.lock().iter().cloned());
         // A check that passed has only failures that the switchover has removed since.
         record
             .precheck_items
@@ -84,7 +91,7 @@ impl Switchover {
             Err(missing) => (None, missing),
         };
         let number = ends.scope.switchover().map_or(0, |s| s.number);
-        *self.reverse_check.0.lock() = Some(CompletedCheck { number, at, record });
+        *self.reverse_check.last.lock() = Some(CompletedCheck { number, at, record });
         Ok(missing)
     }
 
@@ -148,17 +155,20 @@ mod tests {
             ..Default::default()
         };
         let passed = item("DB_INCR_LOG", PrecheckStatus::Passed);
-        let check = ReverseCheck(Mutex::new(Some(CompletedCheck {
-            number: 1,
-            at: Instant::now(),
-            record: Some(ProjectRecord {
-                precheck_items: vec![
-                    passed.clone(),
-                    item(reverse::TRIGGER_ITEM_KEY, PrecheckStatus::Failed),
-                ],
-                ..Default::default()
-            }),
-        })));
+        let check = ReverseCheck {
+            last: Mutex::new(Some(CompletedCheck {
+                number: 1,
+                at: Instant::now(),
+                record: Some(ProjectRecord {
+                    precheck_items: vec![
+                        passed.clone(),
+                        item(reverse::TRIGGER_ITEM_KEY, PrecheckStatus::Failed),
+                    ],
+                    ..Default::default()
+                }),
+            })),
+            ..Default::default()
+        };
         let guarded = SwitchoverItem {
             automatic: true,
             completed_at_ms: 20,

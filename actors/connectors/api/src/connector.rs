@@ -149,6 +149,11 @@ pub trait WriteFreeze: Send + Sync {
     /// Predicts what [`WriteFreeze::freeze`] would do, and changes nothing.
     async fn preview(&self) -> Result<FreezePreview, Failure>;
 
+    /// Checks that reverse replication can write although the user has stopped the applications.
+    async fn check_writable(&self) -> Result<(), Failure> {
+        Ok(())
+    }
+
     /// Returns the current write settings. The caller records them before [`WriteFreeze::freeze`].
     async fn current(&self) -> Result<SourceWrites, Failure>;
 

@@ -193,6 +193,10 @@ impl Switchover {
                         .freeze(ends.scope.has_reverse())
                         .await?;
                     context.log.info("the source is read-only");
+                } else if let Ok(freeze) = ends.source.write_freeze()
+                    && ends.scope.has_reverse()
+                {
+                    freeze.check_writable().await?;
                 }
                 if !Box::pin(self.await_transactions(context, ends, order)).await? {
                     return Ok(None);

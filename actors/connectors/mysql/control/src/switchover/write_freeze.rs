@@ -37,6 +37,14 @@ impl WriteFreeze for MysqlFamilyDatabase {
         })
     }
 
+    async fn check_writable(&self) -> Result<(), Failure> {
+        let mut conn = connect(&self.endpoint, Side::Source).await?;
+        match variable(&mut conn, "read_only").await? {
+            Some(true) => may_write(&mut conn).await,
+            _ => Ok(()),
+        }
+    }
+
     async fn current(&self) -> Result<SourceWrites, Failure> {
         read(&mut connect(&self.endpoint, Side::Source).await?).await
     }
@@ -128,7 +136,8 @@ async fn may_write(conn: &mut Conn) -> Result<(), Failure> {
         Err(Error::Server(e)) if e.code == READ_ONLY => Err(Failure::new(
             codes::switchover::CANNOT_STOP_WRITES,
             "the source is read-only now, also for the account by which changes are to come back: grant it READ_ONLY ADMIN \
-             (MariaDB), CONNECTION_ADMIN (MySQL) or SUPER",
+             (MariaDB), CONNECTION_ADMIN (MySQL) or SUPER. Where a managed service allows none of them, lock the applications' \
+             accounts instead of setting read_only",
         )),
         Err(e) => Err(failure(e, Side::Source)),
     }

@@ -24,6 +24,7 @@ pub(crate) async fn find_reset(source: &dyn Source, at: &Position) -> Option<Fai
 pub(crate) async fn until_reset(source: &dyn Source, log: &dyn ChangeLog) -> Failure {
     let (mut before, mut pause) = (log.resume_position().ok(), CHECK_PAUSE_RANGE.0);
     let mut waited = Duration::ZERO;
+    let resets = source.reset_count().await.ok().flatten();
     loop {
         tokio::time::sleep(CHECK_PAUSE_RANGE.0).await;
         waited += CHECK_PAUSE_RANGE.0;
@@ -31,7 +32,14 @@ pub(crate) async fn until_reset(source: &dyn Source, log: &dyn ChangeLog) -> Fai
         if now != before {
             (before, pause, waited) = (now, CHECK_PAUSE_RANGE.0, Duration::ZERO);
         } else if let Some(at) = now.filter(|_| waited >= pause) {
-            if let Some(reset) = find_reset(source, &at).await {
+            // The full check reads the log over a new login.
+            let is_unchanged = resets.is_some()
+                && source.reset_count().await.is_ok_and(|now| now == resets)
+                && source
+                    .log_end()
+                    .await
+                    .is_ok_and(|end| end.partial_cmp(&at) == Some(std::cmp::Ordering::Equal));
+            if !is_unchanged && let Some(reset) = find_reset(source, &at).await {
                 return reset;
             }
             (pause, waited) = ((pause * 2).min(CHECK_PAUSE_RANGE.1), Duration::ZERO);

@@ -122,6 +122,10 @@ impl Source for HistorySource {
         self.server.log_end().await
     }
 
+    async fn reset_count(&self) -> Result<Option<u64>, Failure> {
+        self.server.reset_count().await
+    }
+
     fn extensions(&self) -> SourceExtensions<'_> {
         self.server.extensions()
     }

@@ -9,6 +9,8 @@ use std::{
 };
 
 use async_trait::async_trait;
+use futures::TryFutureExt;
+use mysql_async::prelude::Queryable;
 use oms_core::{
     BackfillValues, Capture, Failure, LogDecoder, LogRetention, NamedPositions, Position, RetentionReport,
     SnapshotReader, Source, SourceExtensions, TableMap, TableName, TableSchema, TimeSearch,
@@ -17,7 +19,7 @@ use oms_core::{
 use crate::{
     capture::{self, BinlogCapture, BinlogDecoder, CaptureOptions},
     catalog::Catalog,
-    connection::{Conn, Endpoint, ServerInfo, Side, connect, unless_lost},
+    connection::{Conn, Endpoint, ServerInfo, Side, connect, failure, unless_lost},
     precheck::check_filters,
     replicas::{Standby, StandbyReader},
     snapshot::{MysqlSnapshotReader, await_visible},
@@ -191,6 +193,15 @@ impl Source for MysqlSource {
     async fn log_end(&self) -> Result<Position, Failure> {
         let (mut conn, info) = self.open().await?;
         self.unless_server_lost(capture::log_end(&mut conn, &info)).await
+    }
+
+    async fn reset_count(&self) -> Result<Option<u64>, Failure> {
+        let (mut conn, _) = self.open().await?;
+        let counter = conn.query_first::<(String, u64), _>("SHOW GLOBAL STATUS LIKE 'Com_reset'");
+        let counter = self
+            .unless_server_lost(counter.map_err(|e| failure(e, Side::Source)))
+            .await?;
+        Ok(counter.map(|(_, count)| count))
     }
 
     async fn start_position(&self) -> Result<Position, Failure> {

@@ -63,6 +63,11 @@ pub trait Source: Send + Sync + std::fmt::Debug {
         self.current_position().await
     }
 
+    /// A number that changes whenever the running server's log is reset; `None` if the server has none.
+    async fn reset_count(&self) -> Result<Option<u64>, Failure> {
+        Ok(None)
+    }
+
     /// Returns a position at which to start capture. In the order of positions, everything committed before the call is
     /// before it, and every transaction that a capture from it delivers is after it.
     ///

@@ -372,6 +372,10 @@ impl Source for MergedSource {
         self.inner.log_end().await
     }
 
+    async fn reset_count(&self) -> Result<Option<u64>, Failure> {
+        self.inner.reset_count().await
+    }
+
     /// Merged tables have none in common: each got its columns at its own time.
     async fn backfill_values(&self, tables: &[TableSchema]) -> Result<BackfillValues, Failure> {
         let merged = self.tables();

@@ -263,6 +263,10 @@ impl Source for TransformedSource {
         self.inner.log_end().await
     }
 
+    async fn reset_count(&self) -> Result<Option<u64>, Failure> {
+        self.inner.reset_count().await
+    }
+
     fn extensions(&self) -> SourceExtensions<'_> {
         self.inner.extensions()
     }

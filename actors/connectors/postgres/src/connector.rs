@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use oms_connector::{Connector, ConnectorDescriptor, Credentials, Database, GrantRequest};
 use oms_core::{Capabilities, Failure, LoopPrevention, META_DATABASE, codes};
+use oms_mysql::connection::pool::SessionPool;
 use oms_proto::{
     Feature,
     v1::{self, Connection, DataSourceKind},
@@ -60,7 +61,7 @@ impl Connector for PostgresConnector {
                 "PostgreSQL needs a database: end the URL with /DATABASE, or give --database".to_owned(),
             ));
         }
-        let endpoint = Endpoint {
+        let mut endpoint = Endpoint {
             host: connection.host.trim().to_owned(),
             port: connection
                 .port
@@ -77,7 +78,9 @@ impl Connector for PostgresConnector {
             },
             tls_ca_pem: connection.tls_ca_pem.clone(),
             values: Arc::default(),
+            pool: SessionPool::default(),
         };
+        endpoint.pool = SessionPool::shared(endpoint.pool_key());
         Ok(Arc::new(PostgresDatabase { endpoint }))
     }
 

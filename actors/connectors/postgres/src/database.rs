@@ -48,6 +48,7 @@ impl PostgresDatabase {
 #[async_trait]
 impl Database for PostgresDatabase {
     async fn probe(&self) -> Result<ServerFacts, Failure> {
+        self.refresh();
         let session = self.session().await?;
         let [version, charset] = session
             .texts("SELECT current_setting('server_version'), current_setting('server_encoding')")
@@ -63,6 +64,10 @@ impl Database for PostgresDatabase {
             time_zone: session.time_zone.clone(),
             charset,
         })
+    }
+
+    fn refresh(&self) {
+        self.endpoint.pool.refresh();
     }
 
     async fn identity(&self) -> Result<Option<String>, Failure> {

@@ -260,7 +260,7 @@ impl<F: SessionFactory> Manager for Recycler<F> {
     async fn recycle(&self, entry: &mut Self::Type, _: &Metrics) -> RecycleResult<Failure> {
         let (server, invalid) = (&self.server, || RecycleError::message("the session is invalid"));
         let checking = server.checking.lock().await;
-        if !server.accepts(entry) {
+        if !server.accepts(entry) || !F::is_reusable(&mut entry.session) {
             return Err(invalid());
         }
         if server.needs_login() {

@@ -80,6 +80,8 @@ pub(crate) async fn open(
     tables: &CapturedTables,
     with_coordinates: bool,
 ) -> Result<Box<dyn Capture>, Failure> {
+    // The replication connection logs in anew, so its server must be checked by a new login too.
+    endpoint.pool.refresh();
     let session = Session::open(endpoint, Side::Source).await?;
     slot.check(&session, from).await?;
     let mut replication = ReplicationConnection::open(endpoint, session.version).await?;

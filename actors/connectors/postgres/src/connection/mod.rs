@@ -1,6 +1,7 @@
 //! Connections for queries and for replication.
 
 pub(crate) mod failure;
+mod pooled;
 mod replication;
 mod session;
 mod stream;
@@ -8,11 +9,12 @@ mod stream;
 use std::sync::Arc;
 
 use oms_core::Secret;
+use oms_mysql::connection::pool::SessionPool;
 pub(crate) use oms_mysql::connection::{Side, TlsMode};
 
 pub(crate) use failure::{concurrent_ddl, failure};
+pub(crate) use pooled::Session;
 pub(crate) use replication::{ReplicationConnection, WalMessage};
-pub(crate) use session::Session;
 
 use crate::schema::value_policy::ValuePolicy;
 
@@ -29,9 +31,24 @@ pub(crate) struct Endpoint {
     pub(crate) tls_ca_pem: String,
     /// The value policy of the project which uses the database.
     pub(crate) values: Arc<ValuePolicy>,
+    pub(crate) pool: SessionPool<pooled::ConnectionFactory>,
 }
 
 impl Endpoint {
+    pub(crate) fn pool_key(&self) -> String {
+        format!(
+            "{:?}",
+            (
+                self.address(),
+                &self.database,
+                &self.user,
+                self.password.expose(),
+                self.tls,
+                &self.tls_ca_pem
+            )
+        )
+    }
+
     fn address(&self) -> String {
         format!("{}:{}", self.host, self.port)
     }

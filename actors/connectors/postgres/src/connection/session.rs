@@ -1,6 +1,6 @@
 //! A connection for queries.
 
-use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use oms_core::{
     Failure,
@@ -18,7 +18,6 @@ use super::{
     failure::{code_for_side, failure},
     stream,
 };
-use crate::schema::value_policy::ValuePolicy;
 
 /// Settings under which values have one text, whatever the server, database or role has set; each with its first version.
 const SETTINGS: [(u32, &str); 16] = [
@@ -52,9 +51,19 @@ pub(super) fn settings(version: u32) -> impl Iterator<Item = String> {
     known.chain([UNCHECKED_TEXT.to_owned()])
 }
 
+/// Also where a switchover has made the database read-only for applications. A commit that is reported and then lost would take
+/// changes with it that the change log no longer has.
+const DESTINATION_SETTINGS: &str = "SET default_transaction_read_only = off; SET lock_timeout = '60s'; \
+    SELECT set_config('synchronous_commit', 'local', false) WHERE current_setting('synchronous_commit') = 'off';";
+
+/// Parts of a query that may leave state in its session.
+const STATEFUL: [&str; 4] = [";", "set_config", "advisory_lock", "_replication_slot("];
+
 /// A connection with omsnode's settings. Dropping it closes it.
-pub(crate) struct Session {
-    pub(crate) client: Client,
+pub(crate) struct Connection {
+    client: Client,
+    /// The requests that are unanswered or have left state. With any, the pool does not lend it again.
+    pub(super) pins: AtomicUsize,
     pub(crate) side: Side,
     /// `server_version_num`.
     pub(crate) version: u32,
@@ -67,17 +76,11 @@ pub(crate) struct Session {
     /// Whether the catalogue has Greenplum's lists of partitions (releases 4 to 6), and of external tables.
     pub(crate) lists_partitions: bool,
     pub(crate) lists_external_tables: bool,
-    /// As [`Endpoint::values`].
-    pub(crate) values: Arc<ValuePolicy>,
     _driver: AbortOnDropHandle<()>,
 }
 
-impl Session {
-    pub(crate) async fn open(endpoint: &Endpoint, side: Side) -> Result<Self, Failure> {
-        stream::in_time(endpoint, side, Self::log_in(endpoint, side)).await
-    }
-
-    async fn log_in(endpoint: &Endpoint, side: Side) -> Result<Self, Failure> {
+impl Connection {
+    pub(super) async fn log_in(endpoint: &Endpoint, side: Side) -> Result<Self, Failure> {
         let mut config = Config::new();
         config
             .user(&endpoint.user)
@@ -109,6 +112,7 @@ impl Session {
         }));
         let mut session = Self {
             client,
+            pins: AtomicUsize::new(0),
             side,
             version: 0,
             banner: String::new(),
@@ -116,7 +120,6 @@ impl Session {
             money_scale: 0,
             lists_partitions: false,
             lists_external_tables: false,
-            values: endpoint.values.clone(),
             _driver: driver,
         };
         // The namespace 11 is `pg_catalog`.
@@ -129,13 +132,43 @@ impl Session {
         session.version = version.parse().map_err(|_| stream::not_postgres(side))?;
         (session.banner, session.time_zone) = (banner, time_zone);
         session.money_scale = u8::try_from(one.matches('0').count()).unwrap_or(2);
+        let mut all: String = settings(session.version).collect();
+        all.push_str(session.since(90_000, "SET application_name = 'omsnode';", ""));
+        all.extend((side == Side::Destination).then_some(DESTINATION_SETTINGS));
         session
-            .execute(&settings(session.version).collect::<String>())
-            .await?;
-        session
-            .execute(session.since(90_000, "SET application_name = 'omsnode'", ""))
-            .await?;
+            .client
+            .batch_execute(&all)
+            .await
+            .map_err(|e| failure(e, side))?;
         Ok(session)
+    }
+
+    /// The driver's client, for streams. The session is not lent again.
+    pub(crate) fn client(&self) -> &Client {
+        self.pins.fetch_add(1, Ordering::Relaxed);
+        &self.client
+    }
+
+    pub(crate) fn is_closed(&self) -> bool {
+        self.client.is_closed()
+    }
+
+    /// Awaits the answer to `sql`. Only a plain query that succeeds leaves the session reusable.
+    async fn answer<T>(
+        &self,
+        sql: &str,
+        request: impl Future<Output = Result<T, tokio_postgres::Error>>,
+    ) -> Result<T, Failure> {
+        self.pins.fetch_add(1, Ordering::Relaxed);
+        let answer = request.await.map_err(|e| failure(e, self.side))?;
+        if ["SELECT ", "WITH ", "SHOW "]
+            .iter()
+            .any(|word| sql.starts_with(word))
+            && !STATEFUL.iter().any(|part| sql.contains(part))
+        {
+            self.pins.fetch_sub(1, Ordering::Relaxed);
+        }
+        Ok(answer)
     }
 
     pub(crate) fn is_greenplum(&self) -> bool {
@@ -149,10 +182,8 @@ impl Session {
 
     /// Executes statements that are separated by semicolons, in one transaction unless they say otherwise.
     pub(crate) async fn execute(&self, statements: &str) -> Result<(), Failure> {
-        self.client
-            .batch_execute(statements)
+        self.answer(statements, self.client.batch_execute(statements))
             .await
-            .map_err(|e| failure(e, self.side))
     }
 
     /// The rows of a query with bound values.
@@ -161,10 +192,7 @@ impl Session {
         query: &str,
         values: &[&(dyn ToSql + Sync)],
     ) -> Result<Vec<Row>, Failure> {
-        self.client
-            .query(query, values)
-            .await
-            .map_err(|e| failure(e, self.side))
+        self.answer(query, self.client.query(query, values)).await
     }
 
     /// A column of a row.
@@ -174,11 +202,7 @@ impl Session {
 
     /// The first row of a query as texts; empty for NULL, and where there is no row.
     pub(crate) async fn texts<const N: usize>(&self, query: &str) -> Result<[String; N], Failure> {
-        let messages = self
-            .client
-            .simple_query(query)
-            .await
-            .map_err(|e| failure(e, self.side))?;
+        let messages = self.answer(query, self.client.simple_query(query)).await?;
         let row = messages.iter().find_map(|message| match message {
             SimpleQueryMessage::Row(row) => Some(row),
             _ => None,
@@ -188,16 +212,5 @@ impl Session {
                 .unwrap_or_default()
                 .to_owned()
         }))
-    }
-}
-
-#[async_trait::async_trait]
-impl oms_connector::LinkProbe for Session {
-    async fn exchange(&mut self, up: usize, down: usize) -> Result<(), Failure> {
-        self.execute(&format!(
-            "SELECT octet_length('{}'), repeat('x', {down})",
-            "x".repeat(up)
-        ))
-        .await
     }
 }

@@ -32,7 +32,7 @@ use crate::{
     sql,
 };
 
-/// The PostgreSQL sink. Every call opens a connection of its own; writers keep theirs.
+/// The PostgreSQL sink.
 #[derive(Debug)]
 pub(crate) struct PostgresSink {
     pub(crate) endpoint: Endpoint,
@@ -42,12 +42,7 @@ pub(crate) struct PostgresSink {
 
 /// A connection that may write, also where a switchover has made the database read-only for applications.
 pub(crate) async fn writing_session(endpoint: &Endpoint) -> Result<Session, Failure> {
-    let session = Session::open(endpoint, Side::Destination).await?;
-    // A commit that is reported and then lost would take changes with it that the change log no longer has.
-    let settings = "SET default_transaction_read_only = off; SET lock_timeout = '60s'; \
-        SELECT set_config('synchronous_commit', 'local', false) WHERE current_setting('synchronous_commit') = 'off'";
-    session.execute(settings).await?;
-    Ok(session)
+    Session::open(endpoint, Side::Destination).await
 }
 
 /// Keeps triggers, rules and foreign keys of the tables from acting in this session: what they do arrives as rows.

@@ -38,7 +38,7 @@ impl CachedSession {
     async fn with<T>(&self, work: impl AsyncFnOnce(&Session) -> Result<T, Failure>) -> Result<T, Failure> {
         let mut kept = self.session.lock().await;
         let session = match kept.take() {
-            Some(session) if !session.client.is_closed() => session,
+            Some(session) if !session.is_closed() => session,
             _ => writing_session(&self.endpoint).await?,
         };
         let done = work(&session).await?;
@@ -49,16 +49,13 @@ impl CachedSession {
 
 #[derive(Debug)]
 pub(super) struct PostgresRecordReader {
-    connection: CachedSession,
+    endpoint: Endpoint,
     component: ComponentId,
 }
 
 impl PostgresRecordReader {
     pub(super) fn new(endpoint: Endpoint, component: ComponentId) -> Self {
-        Self {
-            connection: CachedSession::new(endpoint),
-            component,
-        }
+        Self { endpoint, component }
     }
 
     async fn select(
@@ -94,8 +91,7 @@ impl PostgresRecordReader {
 #[async_trait]
 impl RecordReader for PostgresRecordReader {
     async fn read(&self, list: &str, from: u64, limit: u32) -> Result<Vec<Record>, Failure> {
-        self.connection
-            .with(async |session| self.select(session, list, from, limit).await)
+        self.select(&writing_session(&self.endpoint).await?, list, from, limit)
             .await
     }
 }

@@ -19,7 +19,7 @@ const REQUEST_BYTES: usize = 1 << 20;
 async fn execute(session: &Session, request: &str) -> (Vec<u64>, Result<(), tokio_postgres::Error>) {
     let mut found = Vec::new();
     let ended = async {
-        let mut answers = pin!(session.client.simple_query_raw(request).await?);
+        let mut answers = pin!(session.client().simple_query_raw(request).await?);
         while let Some(answer) = answers.try_next().await? {
             if let SimpleQueryMessage::CommandComplete(rows) = answer {
                 found.push(rows);

@@ -26,7 +26,7 @@ pub(super) struct CopyRows {
 impl CopyRows {
     pub(super) async fn start(session: &Session, select: SelectStatement) -> Result<Self, Failure> {
         let started = session
-            .client
+            .client()
             .copy_out(&format!("COPY ({}) TO STDOUT", select.sql))
             .await;
         let stream = started.map_err(|e| failure(e, session.side).context(&select.table))?;

@@ -59,6 +59,7 @@ pub(super) enum RestartDecision {
 pub(super) struct RestartCounter {
     retry: Option<Retry>,
     crashes: u32,
+    unclassified: u32,
 }
 
 impl RestartCounter {
@@ -70,8 +71,14 @@ impl RestartCounter {
         failure: &Failure,
     ) -> RestartDecision {
         if began.elapsed() >= policy.healthy_after {
-            *self = Self::default();
+            (self.retry, self.crashes) = (None, 0);
         }
+        // A permanent error may come only at the end of a long statement.
+        if began.elapsed() >= policy.stall_limit {
+            self.unclassified = 0;
+        }
+        self.unclassified += u32::from(failure.is_unclassified());
+        let may_pass = failure.is_unclassified() && self.unclassified <= Retry::UNCLASSIFIED_ATTEMPTS;
         let code = failure.code();
         let has_crashed = code == codes::apply::CRASHED;
         self.crashes += u32::from(has_crashed);
@@ -81,7 +88,7 @@ impl RestartCounter {
                 format!("{}; {} times in a row", failure.text(), self.crashes),
             );
         }
-        if !(has_crashed || failure.is_transient() || failure.is_fenced()) {
+        if !(has_crashed || may_pass || failure.is_transient() || failure.is_fenced()) {
             return RestartDecision::GiveUp(code, failure.text());
         }
         let retry = self.retry.get_or_insert_with(|| policy.retry());
@@ -97,5 +104,21 @@ impl RestartCounter {
                 format!("{}; gave up after {:?}", failure.text(), policy.window),
             ),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unclassified_error_is_retried_for_about_a_minute() {
+        let (policy, mut counter) = (RestartPolicy::default(), RestartCounter::default());
+        let failure = Failure::new(codes::dst::STATEMENT_FAILED, "error 10018").unclassified(true);
+        let mut waited = Duration::ZERO;
+        while let RestartDecision::Restart(pause) = counter.decide(&policy, Instant::now(), &failure) {
+            waited += pause;
+        }
+        assert_eq!(waited.as_secs(), 63);
     }
 }

@@ -28,6 +28,8 @@ struct FailureSubject {
     fields: ErrorFields,
     /// The context of [`Failure::in_batch`].
     batch: String,
+    /// See [`Failure::is_unclassified`].
+    is_unclassified: bool,
 }
 
 impl Failure {
@@ -177,6 +179,19 @@ impl Failure {
     /// Whether trying again may help without anybody doing anything.
     pub fn is_transient(&self) -> bool {
         self.disposition() == Disposition::Retry
+    }
+
+    /// Sets [`Failure::is_unclassified`].
+    pub fn unclassified(mut self, is_unclassified: bool) -> Self {
+        self.subject.get_or_insert_default().is_unclassified = is_unclassified;
+        self
+    }
+
+    /// Whether it is a server's error that is known neither as transient nor as permanent. It is retried for about a minute.
+    pub fn is_unclassified(&self) -> bool {
+        self.subject
+            .as_ref()
+            .is_some_and(|subject| subject.is_unclassified)
     }
 
     /// Whether a newer owner exists.

@@ -5,7 +5,7 @@ use std::io;
 use mysql_async::{DriverError, Error, IoError, ServerError, TlsError};
 use oms_core::{ErrorCode, Failure, codes};
 
-use super::{ServerAssertion, Side, oceanbase_errors};
+use super::{ServerAssertion, Side};
 
 /// The class of an error, independent of whether it occurred at the source or the destination.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,6 +71,7 @@ pub fn failure(error: Error, side: Side) -> Failure {
             Failure::new(meaning.code(side), detail)
                 .with_server_error(server.code, &text)
                 .about_column(column_in(&text))
+                .unclassified(meaning == ErrorClass::StatementFailed && is_unclassified(&server))
         }
         other => {
             let meaning = client_meaning(&other);
@@ -173,14 +174,46 @@ pub(crate) fn server_meaning(e: &ServerError) -> ErrorClass {
             ErrorClass::Transient
         }
         1047 | 1213..=1214 if has("wsrep") => ErrorClass::Transient,
-        number if oceanbase_errors::is_transient(number, &text) => ErrorClass::Transient,
-        // TiDB: a write conflict, a schema that has just changed, or PD, TiKV or a region that does not answer.
-        8002 | 8005 | 8022 | 8027 | 8028 | 9007 if has("retry") || has("conflict") || has("schema") => {
-            ErrorClass::Transient
-        }
-        9001..=9005 | 9010 | 9011 if has("timeout") || has("tikv") || has("region") => ErrorClass::Transient,
+        FIRST_PRODUCT_ERROR.. if announces_retry(&e.state, &text) => ErrorClass::Transient,
         _ => ErrorClass::StatementFailed,
     }
+}
+
+/// From here on, each product and proxy has numbers of its own.
+const FIRST_PRODUCT_ERROR: u16 = 4000;
+
+/// Whether an error says that it passes: by the SQLSTATE of a connection or a rollback, or by its text before any quoted name.
+fn announces_retry(state: &str, text: &str) -> bool {
+    const WORDS: [&str; 15] = [
+        "retry",
+        "tablet does not exist",
+        "timeout",
+        "not ready",
+        "not refreshed",
+        "schema error",
+        "rpc",
+        "leader",
+        "the master",
+        "tenant memory",
+        "standby",
+        "initializing",
+        "stopping",
+        "needs rollback",
+        "unavailable",
+    ];
+    let before_names = text.split(['\'', '`']).next().unwrap_or_default();
+    state.starts_with("08")
+        || state.starts_with("40")
+        || text.contains("try again")
+        || WORDS.iter().any(|word| before_names.contains(word))
+}
+
+/// Whether neither the number nor the SQLSTATE blames the statement or its data. MySQL's numbers here stand for any failure of an engine or a commit.
+fn is_unclassified(e: &ServerError) -> bool {
+    matches!(
+        e.code,
+        1030 | 1105 | 1180 | 1181 | 1815 | 3100 | FIRST_PRODUCT_ERROR..
+    ) && !matches!(e.state.get(..2), Some("0A" | "21" | "22" | "23" | "42" | "45"))
 }
 
 pub(super) fn client_meaning(e: &Error) -> ErrorClass {
@@ -357,6 +390,9 @@ mod tests {
     #[test]
     fn what_passes_in_an_oceanbase_cluster_is_retried_at_both_ends() {
         for (code, message) in [
+            (4012, "Transaction result is unknown"),
+            (4669, "cluster not exist"),
+            (10018, "proxy execute internal request failed"),
             (8001, "Server is initializing"),
             (8002, "Server is stopping"),
             (4012, "RPC send error"),
@@ -395,12 +431,14 @@ mod tests {
                     state: "HY000".into(),
                     message: message.into(),
                 };
+                let failure = failure(Error::Server(error), side);
                 assert!(
-                    failure(Error::Server(error), side).is_transient(),
+                    failure.is_transient() || failure.is_unclassified(),
                     "{code} {message}"
                 );
             }
         }
+        assert!(!server(1364, "Field 'a' doesn't have a default value").is_unclassified());
         // Other servers use some of the numbers for other things.
         for code in [8001, 4019, 4029, 4038, 4225, 4242, 4265, 6231] {
             assert!(!server(code, "Something else").is_transient(), "{code}");

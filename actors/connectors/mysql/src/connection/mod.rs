@@ -7,7 +7,6 @@ mod facts;
 pub(crate) mod failure;
 mod greeting;
 mod identity;
-mod oceanbase_errors;
 mod open;
 pub mod pool;
 mod reach;

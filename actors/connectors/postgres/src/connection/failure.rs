@@ -94,5 +94,7 @@ pub(super) fn refused(state: &str, message: &str, side: Side) -> Failure {
         }
         _ => code_for_side(side, src::STATEMENT_FAILED, dst::STATEMENT_FAILED),
     };
-    Failure::new(code, format!("SQLSTATE {state}: {message}")).with_server_error(state, message)
+    Failure::new(code, format!("SQLSTATE {state}: {message}"))
+        .with_server_error(state, message)
+        .unclassified(state == "25006" && side == Side::Destination || state == "58030")
 }

@@ -226,7 +226,9 @@ async fn raise(
 
 impl MysqlClaim {
     async fn session(&self) -> Result<Session, Failure> {
-        Session::open_known(&self.shared, &self.server).await
+        Session::open_known(&self.shared, &self.server)
+            .await
+            .map(Session::with_deadline)
     }
 
     fn pair(&self, table: u32) -> Result<&TablePair, Failure> {
@@ -420,7 +422,9 @@ impl Claim for MysqlClaim {
     }
 
     async fn chunk_writer(&self) -> Result<Box<dyn ChunkWriter>, Failure> {
-        let mut session = Session::open_for_bulk(&self.shared, &self.server).await?;
+        let mut session = Session::open_for_bulk(&self.shared, &self.server)
+            .await?
+            .with_deadline();
         let (fence, row) = self.writer_row(&mut session).await?;
         Ok(Box::new(MysqlChunkWriter::new(
             session,

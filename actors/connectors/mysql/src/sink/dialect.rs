@@ -1,5 +1,7 @@
 //! The differences between destinations that speak the MySQL protocol.
 
+use std::time::Duration;
+
 use oms_core::{ErrorCode, Failure, codes};
 
 use crate::connection::{Flavor, ServerInfo};
@@ -22,6 +24,11 @@ pub trait Dialect: Send + Sync + std::fmt::Debug {
     /// transaction, or the ordinary limit. `None` if the server has no such limit. Sessions start with the ordinary
     /// limit.
     fn transaction_timeout_statement(&self, _streamed: bool) -> Option<String> {
+        None
+    }
+
+    /// How long a write may go unanswered. `None` leaves it to the component's stall limit, which grows for slow statements.
+    fn write_deadline(&self, _streamed: bool) -> Option<Duration> {
         None
     }
 

@@ -183,8 +183,9 @@ async fn delete_hidden_rows(
     for (table, condition) in [
         (meta.fence(), unless_ended.as_str()),
         (meta.receipt(), ""),
-        (meta.record(), records),
+        // Often missing, and a session whose last write has failed is not pooled.
         (meta.journal(), ""),
+        (meta.record(), records),
     ] {
         let sql = format!("DELETE FROM {table} WHERE component={component}{condition} LIMIT {FORGET_ROWS}");
         loop {
@@ -253,7 +254,7 @@ impl Sink for MysqlSink {
     }
 
     async fn claim(&self, token: ClaimToken, options: SinkOptions) -> Result<Arc<dyn Claim>, Failure> {
-        let session = &mut Session::open(&self.shared).await?;
+        let session = &mut Session::open(&self.shared).await?.with_deadline();
         self.prepare(session).await?;
         let claim = claim::take(session, &self.shared, token, options).await?;
         // Under every claim, also after direct load was turned off: a former owner's swap must not follow what this one writes.

@@ -102,6 +102,8 @@ pub(crate) struct Session {
     max_packet: usize,
     /// The shortest time in which the server has answered: the network's round trip.
     round_trip: Duration,
+    /// See [`Dialect::write_deadline`]. Sessions for DDL have none.
+    pub(crate) deadline: Option<Duration>,
     /// Each statement alone, so that its warnings can be read.
     pub(crate) one_by_one: bool,
     /// Rows may be sent as a LOAD DATA payload.
@@ -152,6 +154,7 @@ impl Session {
             server,
             max_packet: 0,
             round_trip: Duration::MAX,
+            deadline: None,
             one_by_one: false,
             loads: false,
             in_bulk: false,
@@ -186,6 +189,12 @@ impl Session {
             session.rows_once::<mysql_async::Row>(&statement).await?;
         }
         Ok(session)
+    }
+
+    /// Gives its statements the deadline of ordinary writes.
+    pub(crate) fn with_deadline(mut self) -> Self {
+        self.deadline = self.dialect().write_deadline(false);
+        self
     }
 
     pub(crate) fn meta(&self) -> &MetaTables {
@@ -271,13 +280,16 @@ impl Session {
         let mut outcomes = Vec::with_capacity(count);
         let sent = Instant::now();
         // After a loss the connection is in the middle of an answer: like any broken one it is not used again.
-        let result = tokio::select! {
-            biased;
-            result = self.conn.run(sql, count, file, &mut outcomes) => result,
-            failure = connection::lost(&self.shared.endpoint, Side::Destination) => {
-                return Err(SqlError { at: outcomes.len(), number: None, failure });
-            }
-        };
+        let answer = unless_lost(
+            &self.shared.endpoint,
+            self.deadline,
+            self.conn.run(sql, count, file, &mut outcomes),
+        )
+        .await;
+        let result = answer.map_err(|error| SqlError {
+            at: outcomes.len(),
+            ..error
+        })?;
         self.round_trip = self.round_trip.min(sent.elapsed());
         match result {
             Ok(()) => Ok(outcomes),
@@ -301,7 +313,12 @@ impl Session {
         sql: &[u8],
         rows: &BulkParameters,
     ) -> Result<StatementOutcome, SqlError> {
-        let result = unless_lost(&self.shared.endpoint, self.conn.execute_for(sql, rows)).await?;
+        let result = unless_lost(
+            &self.shared.endpoint,
+            self.deadline,
+            self.conn.execute_for(sql, rows),
+        )
+        .await?;
         result.map_err(|error| self.error(error, 0))
     }
 
@@ -311,7 +328,12 @@ impl Session {
         if length + 64 > self.max_packet {
             return Err(self.too_long(length).await);
         }
-        let result = unless_lost(&self.shared.endpoint, self.conn.execute(sql, values)).await?;
+        let result = unless_lost(
+            &self.shared.endpoint,
+            self.deadline,
+            self.conn.execute(sql, values),
+        )
+        .await?;
         result.map_err(|error| self.error(error, 0))
     }
 
@@ -400,14 +422,14 @@ impl Session {
         sql: impl AsRef<[u8]>,
     ) -> Result<Vec<R>, SqlError> {
         let sent = Instant::now();
-        let rows = unless_lost(&self.shared.endpoint, self.conn.rows(sql.as_ref())).await?;
+        let rows = unless_lost(&self.shared.endpoint, self.deadline, self.conn.rows(sql.as_ref())).await?;
         self.round_trip = self.round_trip.min(sent.elapsed());
         self.converted(rows)
     }
 
     /// See [`connection::Conn::query_once`].
     async fn rows_once<R: FromRow>(&mut self, sql: &str) -> Result<Vec<R>, SqlError> {
-        let rows = unless_lost(&self.shared.endpoint, self.conn.rows_once(sql)).await?;
+        let rows = unless_lost(&self.shared.endpoint, self.deadline, self.conn.rows_once(sql)).await?;
         self.converted(rows)
     }
 
@@ -430,7 +452,7 @@ impl Session {
 
     /// The rows of a query in the binary protocol. Not for a session of [`Session::open_for_bulk`].
     pub(crate) async fn binary_rows(&mut self, sql: &[u8]) -> Result<Vec<mysql_async::Row>, SqlError> {
-        let rows = unless_lost(&self.shared.endpoint, self.conn.binary_rows(sql)).await?;
+        let rows = unless_lost(&self.shared.endpoint, self.deadline, self.conn.binary_rows(sql)).await?;
         rows.map_err(|e| self.error(e, 0))
     }
 
@@ -537,15 +559,26 @@ impl Session {
     }
 }
 
-/// Awaits a single statement, unless the server becomes unreachable meanwhile.
+/// Awaits a single statement, unless the server becomes unreachable or the deadline passes.
 async fn unless_lost<T>(
     endpoint: &Endpoint,
+    deadline: Option<Duration>,
     asked: impl Future<Output = Result<T, Error>>,
 ) -> Result<Result<T, Error>, SqlError> {
+    let deadline = deadline.unwrap_or(Duration::MAX);
+    let given_up = async {
+        let lost = tokio::time::timeout(deadline, connection::lost(endpoint, Side::Destination)).await;
+        lost.unwrap_or_else(|_| {
+            Failure::new(
+                codes::dst::TRANSIENT,
+                format!("a write was not answered within {} s", deadline.as_secs()),
+            )
+        })
+    };
     tokio::select! {
         biased;
         answer = asked => Ok(answer),
-        failure = connection::lost(endpoint, Side::Destination) => Err(SqlError { at: 0, number: None, failure }),
+        failure = given_up => Err(SqlError { at: 0, number: None, failure }),
     }
 }
 

@@ -29,6 +29,16 @@ impl Default for OceanBaseDialect {
     }
 }
 
+impl OceanBaseDialect {
+    fn timeout(&self, streamed: bool) -> Duration {
+        if streamed {
+            self.streamed_timeout
+        } else {
+            self.ordinary_timeout
+        }
+    }
+}
+
 impl Dialect for OceanBaseDialect {
     fn check_flavor(&self, server: &ServerInfo) -> Result<(), Failure> {
         if server.flavor == Flavor::OceanBase {
@@ -69,17 +79,18 @@ impl Dialect for OceanBaseDialect {
     }
 
     fn transaction_timeout_statement(&self, streamed: bool) -> Option<String> {
-        let bound = if streamed {
-            self.streamed_timeout
-        } else {
-            self.ordinary_timeout
-        };
+        let bound = self.timeout(streamed);
         // A value of 64 MB is under way for longer than 20 s where the network is slow, and the server takes that for idleness.
         let idle = if streamed { 120 } else { 20 };
         Some(format!(
             "SET SESSION ob_trx_timeout = {}, ob_trx_idle_timeout = {idle}000000",
             bound.as_micros()
         ))
+    }
+
+    fn write_deadline(&self, streamed: bool) -> Option<Duration> {
+        // A server that works reports the transaction's timeout first.
+        Some(self.timeout(streamed) * 6 / 5)
     }
 
     fn error_code(&self, number: u16, _: &str) -> Option<ErrorCode> {

@@ -150,6 +150,7 @@ impl MysqlApplier {
             self.session.run(bound.as_bytes()).await?;
         }
         self.streamed = streamed;
+        self.session.deadline = self.session.dialect().write_deadline(streamed);
         Ok(())
     }
 

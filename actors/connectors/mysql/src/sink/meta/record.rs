@@ -107,7 +107,9 @@ impl MysqlRecordWriter {
     }
 
     async fn connect(&self) -> Result<FencedSession, Failure> {
-        let mut session = Session::open_known(&self.shared, &self.server).await?;
+        let mut session = Session::open_known(&self.shared, &self.server)
+            .await?
+            .with_deadline();
         let fence = Fence::open(&mut session, &self.holder, self.row.lane()).await?;
         Ok(FencedSession {
             session,

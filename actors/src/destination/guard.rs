@@ -246,7 +246,7 @@ impl DestinationGuard {
         self.check(context).await.map(drop)
     }
 
-    /// Describes how the destination differs from what the running component has written, if it does. Errors are left to the run.
+    /// Describes how the destination differs from what the running component has written, or that it is down while the run is idle.
     async fn probe(&self, context: &Context, committed: Option<&ApplyCheckpoint>) -> Option<String> {
         let destination = &self.destination;
         let probing = async {
@@ -270,7 +270,10 @@ impl DestinationGuard {
                 codes::apply::DIRECTION_ENDED,
                 codes::message::TOPIC_MISSING,
             ];
-            stops.contains(&failure.code()).then(|| failure.text())
+            // An idle run writes nothing, so it would not notice.
+            let is_down =
+                committed.is_some() && failure.is_transient() && failure.code() != codes::dst::TRANSIENT;
+            (is_down || stops.contains(&failure.code())).then(|| failure.text())
         })
     }
 

@@ -65,7 +65,7 @@ impl Connector for TidbConnector {
             // Switching back raises AUTO_INCREMENT counters by ALTER.
             _ if request.switches_over => (
                 "SELECT, INSERT, UPDATE, DELETE, ALTER, SHOW VIEW",
-                vec![settings, checkpoints],
+                vec![settings, checkpoints, "PROCESS ON *.*"],
             ),
             AccountRole::Source => ("SELECT, SHOW VIEW", vec![settings]),
             AccountRole::Destination => ("SELECT, INSERT, UPDATE, DELETE", vec![checkpoints]),

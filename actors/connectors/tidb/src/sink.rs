@@ -78,7 +78,9 @@ impl Dialect for TidbDialect {
         false
     }
 
-    fn has_savepoints(&self, server: &ServerInfo) -> bool {
-        release(&server.version).is_some_and(|release| release >= (6, 2))
+    fn has_savepoints(&self, server: &ServerInfo, session: &SessionFacts) -> bool {
+        !session.has_log
+            && !session.defers_unique_checks
+            && release(&server.version).is_some_and(|release| release >= (6, 2))
     }
 }

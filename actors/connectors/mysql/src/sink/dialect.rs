@@ -102,7 +102,7 @@ pub trait Dialect: Send + Sync + std::fmt::Debug {
     }
 
     /// Whether the server has SAVEPOINT. Without it every statement is sent alone.
-    fn has_savepoints(&self, _server: &ServerInfo) -> bool {
+    fn has_savepoints(&self, _server: &ServerInfo, _session: &SessionFacts) -> bool {
         true
     }
 
@@ -122,6 +122,10 @@ pub trait Dialect: Send + Sync + std::fmt::Debug {
 pub struct SessionFacts {
     /// The server writes its own log as statements, and refuses READ COMMITTED for that reason.
     pub statement_log: bool,
+    /// `log_bin` is on. At TiDB this means TiDB Binlog.
+    pub has_log: bool,
+    /// TiDB checks unique keys only at the commit.
+    pub defers_unique_checks: bool,
 }
 
 /// MySQL and MariaDB.

@@ -162,7 +162,7 @@ impl Session {
         let log: Vec<(String, String)> = session
             .rows_once(
                 "SHOW SESSION VARIABLES WHERE Variable_name IN \
-                 ('max_allowed_packet', 'log_bin', 'binlog_format', 'local_infile')",
+                 ('max_allowed_packet', 'log_bin', 'binlog_format', 'local_infile', 'tidb_constraint_check_in_place_pessimistic')",
             )
             .await?;
         let value = |name: &str| {
@@ -178,9 +178,11 @@ impl Session {
             }
         };
         let facts = SessionFacts {
+            has_log: value("log_bin") == Some("ON"),
+            defers_unique_checks: value("tidb_constraint_check_in_place_pessimistic") == Some("OFF"),
             statement_log: value("log_bin") == Some("ON") && value("binlog_format") == Some("STATEMENT"),
         };
-        session.one_by_one = facts.statement_log || !shared.dialect.has_savepoints(&session.server);
+        session.one_by_one = facts.statement_log || !shared.dialect.has_savepoints(&session.server, &facts);
         // A log of statements would carry the text as a file, which not every reader of the log follows.
         let logged_by_row = value("log_bin") != Some("ON") || value("binlog_format") == Some("ROW");
         session.loads = shared.dialect.loads_text() && value("local_infile") == Some("ON") && logged_by_row;

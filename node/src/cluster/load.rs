@@ -20,7 +20,9 @@ impl LoadMeter {
             load.cpu_percent = self.last.map_or(0, |last| busy_percent(last, now));
             self.last = Some(now);
         }
-        load.memory_percent = memory_percent(&text("/proc/meminfo")).unwrap_or_default();
+        load.memory_percent = memory_percent(&text("/proc/meminfo"))
+            .max(cgroup_memory_percent(text))
+            .unwrap_or_default();
         load.resident_bytes = resident_bytes(&text("/proc/self/status")).unwrap_or_default();
         if let Ok(disk) = rustix::fs::statvfs(data_dir) {
             load.disk_free_bytes = disk.f_bavail.saturating_mul(disk.f_frsize);
@@ -69,6 +71,37 @@ fn memory_percent(meminfo: &str) -> Option<u32> {
     u32::try_from(used).ok()
 }
 
+/// The working set against the limit of the process's control group, in version 2 or 1.
+fn cgroup_memory_percent(text: impl Fn(&str) -> String) -> Option<u32> {
+    let groups = text("/proc/self/cgroup");
+    let own = groups
+        .lines()
+        .find_map(|line| line.strip_prefix("0::"))
+        .unwrap_or_default();
+    let versions = [
+        (own, "current", "max", "inactive_file "),
+        (
+            "/memory",
+            "usage_in_bytes",
+            "limit_in_bytes",
+            "total_inactive_file ",
+        ),
+    ];
+    versions.into_iter().find_map(|(group, usage, limit, cache)| {
+        let file = |name: &str| text(&format!("/sys/fs/cgroup{group}/memory.{name}"));
+        let number = |name: &str| file(name).trim().parse::<u64>().ok();
+        let cache: u64 = file("stat")
+            .lines()
+            .find_map(|line| line.strip_prefix(cache)?.parse().ok())?;
+        number(usage)?
+            .saturating_sub(cache)
+            .saturating_mul(100)
+            .checked_div(number(limit)?)?
+            .try_into()
+            .ok()
+    })
+}
+
 fn resident_bytes(status: &str) -> Option<u64> {
     Some(kilobytes(status, "VmRSS")?.saturating_mul(1024))
 }
@@ -76,6 +109,22 @@ fn resident_bytes(status: &str) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_containers_limit_counts_without_its_cache() {
+        for (limit, percent) in [("1000\n", Some(85)), ("max\n", None)] {
+            let text = |path: &str| {
+                String::from(match path {
+                    "/proc/self/cgroup" => "0::/pod\n",
+                    "/sys/fs/cgroup/pod/memory.max" => limit,
+                    "/sys/fs/cgroup/pod/memory.current" => "950\n",
+                    "/sys/fs/cgroup/pod/memory.stat" => "anon 800\ninactive_file 100\n",
+                    _ => "",
+                })
+            };
+            assert_eq!(cgroup_memory_percent(text), percent);
+        }
+    }
 
     #[test]
     fn processor_use_is_what_was_not_idle_between_two_readings() {

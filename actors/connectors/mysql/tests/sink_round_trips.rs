@@ -159,7 +159,7 @@ async fn a_batch_with_cascades_takes_one_round_trip_as_a_block_and_two_in_steps(
     };
     let claim = sink.claim(token, options).await.unwrap();
     let mut applier = claim.applier(LaneId(0)).await.unwrap();
-    assert!(applier.network_delay() >= Some(DELAY));
+    assert!(applier.batch_overhead() >= Some(DELAY));
     let state = LaneState {
         watermark: Watermark {
             applied: 1,

@@ -96,9 +96,9 @@ pub trait Dialect: Send + Sync + std::fmt::Debug {
         ""
     }
 
-    /// Whether batches may grow beyond their usual size to make up for a long round trip.
-    fn takes_large_batches(&self, _server: &ServerInfo) -> bool {
-        true
+    /// The fixed cost of a transaction, which batches grow to make up for. `None`: they keep their usual size.
+    fn batch_overhead(&self, _server: &ServerInfo, network_delay: Option<Duration>) -> Option<Duration> {
+        network_delay
     }
 
     /// Whether the server has SAVEPOINT. Without it every statement is sent alone.

@@ -128,9 +128,12 @@ impl Dialect for OceanBaseDialect {
         "/*+ OPT_PARAM('hash_join_enabled','false') OPT_PARAM('optimizer_sortmerge_join_enabled','false') */ "
     }
 
-    fn takes_large_batches(&self, server: &ServerInfo) -> bool {
+    fn batch_overhead(&self, server: &ServerInfo, network_delay: Option<Duration>) -> Option<Duration> {
+        // The fence, the commit, hot rows and cascades cost about this much in every transaction, whatever its size.
+        const SERVER_OVERHEAD: Duration = Duration::from_millis(10);
         // seekdb may keep the locks of a large transaction for ever if it is killed.
-        !server.version.to_ascii_lowercase().contains("seekdb")
+        let is_seekdb = server.version.to_ascii_lowercase().contains("seekdb");
+        (!is_seekdb).then(|| SERVER_OVERHEAD + network_delay.unwrap_or_default())
     }
 
     fn statements_per_packet(&self) -> usize {

@@ -54,7 +54,7 @@ pub struct SyncConfig {
     /// In strict order: how long a destination transaction may hold its locks while it waits for its turn. Then it is
     /// rolled back, and executed again when it is its turn.
     pub turn_timeout: Duration,
-    /// Rows after which a destination transaction is committed; more where [`oms_core::Applier::network_delay`] is long.
+    /// Rows after which a destination transaction is committed; more where [`oms_core::Applier::batch_overhead`] is long.
     pub batch_rows: usize,
     /// Bytes of rows after which a destination transaction is committed.
     pub batch_bytes: usize,

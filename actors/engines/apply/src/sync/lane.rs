@@ -260,7 +260,7 @@ impl Lane {
             }
         }
         let writing = begun.elapsed();
-        let delay = self.applier.network_delay();
+        let delay = self.applier.batch_overhead();
         self.size.written(batch.rows, batch.bytes, writing, delay);
         // In strict order the lane whose turn it is may need the permit.
         let _permit = self.turn.is_none().then_some(permit);
@@ -298,7 +298,7 @@ impl Lane {
 
     /// Whether the batch is complete, free to commit, and small beside a round trip.
     fn may_go_at_once(&self, batch: &WriteBatch) -> bool {
-        (batch.rows <= MAX_SINGLE_CALL_ROWS || self.applier.network_delay().is_some())
+        (batch.rows <= MAX_SINGLE_CALL_ROWS || self.applier.batch_overhead().is_some())
             && !self.fits(batch)
             && !self.halt.is_cancelled()
             && self

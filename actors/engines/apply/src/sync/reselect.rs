@@ -272,8 +272,8 @@ impl Applier for ReselectingApplier {
             .await
     }
 
-    fn network_delay(&self) -> Option<std::time::Duration> {
-        self.applier.network_delay()
+    fn batch_overhead(&self) -> Option<std::time::Duration> {
+        self.applier.batch_overhead()
     }
 
     async fn try_at_once(&mut self, ops: &[RowOp], state: &LaneState) -> Result<bool, Failure> {

@@ -476,9 +476,9 @@ pub trait Applier: Send {
         self.write(ops).await
     }
 
-    /// Returns the round-trip time to the destination, if it is long and larger transactions may make up for it. Batches then grow,
+    /// Returns a transaction's fixed cost, such as a long round trip, if larger transactions may make up for it. Batches then grow,
     /// and each is offered to [`Applier::try_at_once`].
-    fn network_delay(&self) -> Option<Duration> {
+    fn batch_overhead(&self) -> Option<Duration> {
         None
     }
 

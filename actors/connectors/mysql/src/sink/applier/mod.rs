@@ -157,7 +157,7 @@ impl MysqlApplier {
     /// The statement that is the whole transaction, if there can be one.
     async fn block(&mut self, ops: &[RowOp], state: &LaneState) -> Result<Option<Vec<u8>>, Failure> {
         let rows = ops.iter().flat_map(|op| [&op.before, &op.after]).flatten();
-        let is_distant = self.network_delay().is_some();
+        let is_distant = self.batch_overhead().is_some();
         if !self.blocks
             || self.session.one_by_one
             || (!is_distant && has_actions(ops))
@@ -584,11 +584,13 @@ impl Applier for MysqlApplier {
         Ok(())
     }
 
-    fn network_delay(&self) -> Option<Duration> {
+    fn batch_overhead(&self) -> Option<Duration> {
         // Beside other writers, larger transactions meet more conflicts and deadlocks.
         let is_alone = self.journal.is_none();
-        let takes_large = self.session.dialect().takes_large_batches(&self.session.server);
-        self.session.network_delay().filter(|_| is_alone && takes_large)
+        self.session
+            .dialect()
+            .batch_overhead(&self.session.server, self.session.network_delay())
+            .filter(|_| is_alone)
     }
 
     async fn try_at_once(&mut self, ops: &[RowOp], state: &LaneState) -> Result<bool, Failure> {

@@ -10,6 +10,7 @@ mod checksum;
 mod client;
 mod cluster;
 mod corpus;
+mod delayed_link;
 mod error;
 mod load;
 mod movable_address;
@@ -31,6 +32,7 @@ pub use cluster::{
     NodeLocation, SlowLink, SmallDisk,
 };
 pub use corpus::Corpus;
+pub use delayed_link::DelayedLink;
 pub use error::{Result, TestbedError};
 pub use load::{LOAD_TABLES, Load, LoadCounters, LoadOptions};
 pub use movable_address::MovableAddress;

@@ -2,7 +2,6 @@
 
 mod application;
 mod bare;
-mod delayed_link;
 mod kept;
 mod purchases;
 mod replica;

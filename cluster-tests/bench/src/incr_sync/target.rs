@@ -12,12 +12,11 @@ use tempfile::TempDir;
 use tokio::time::sleep;
 
 use super::bare::{self, ReadyStatements};
-use super::delayed_link::DelayedLink;
 use super::{
     BenchServer, DATABASE, DatabaseChecksums, Destination, ProcessUse, SavedDataDirectory, UsageMeter,
     Workload,
 };
-use oms_testbed::{OmsNode, ProjectClient};
+use oms_testbed::{DelayedLink, OmsNode, ProjectClient};
 use oms_testbed::{Role, Server, ServerKind, data_source_kind};
 
 /// The name of the node among the processes.

@@ -15,17 +15,18 @@ const PIECES_UNDER_WAY: usize = 1_024;
 
 /// A loopback port that leads to another one and delays its answers, until it is dropped.
 ///
-/// The testbed's links wait on the runtime's timer, which adds up to a millisecond in each direction even without a delay.
+/// A cluster's links wait on the runtime's timer, which adds up to a millisecond in each direction even without a delay.
 #[derive(Debug)]
-pub(super) struct DelayedLink {
-    pub(super) port: u16,
+pub struct DelayedLink {
+    /// The port that clients connect to.
+    pub port: u16,
     milliseconds: Arc<AtomicU64>,
     _listener: JoinSet<()>,
 }
 
 impl DelayedLink {
     /// Opens a link without a delay.
-    pub(super) async fn to(server: u16) -> io::Result<Self> {
+    pub async fn to(server: u16) -> io::Result<Self> {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let port = listener.local_addr()?.port();
         let milliseconds = Arc::new(AtomicU64::new(0));
@@ -45,7 +46,8 @@ impl DelayedLink {
         })
     }
 
-    pub(super) fn set_round_trip(&self, milliseconds: u64) {
+    /// Sets the delay of later answers.
+    pub fn set_round_trip(&self, milliseconds: u64) {
         self.milliseconds.store(milliseconds, Ordering::Relaxed);
     }
 }

@@ -19,6 +19,12 @@ pub struct BenchOptions {
     /// Another omsnode binary that takes turns, too (incr-sync, sysbench's workloads to MariaDB)
     #[arg(long, value_name = "FILE")]
     pub baseline: Option<PathBuf>,
+    /// MariaDB does not sync at commit, as destination or as replica (incr-sync, application)
+    #[arg(long)]
+    pub no_sync: bool,
+    /// seekdb passes for a cluster, which gets larger batches (incr-sync, application)
+    #[arg(long)]
+    pub as_cluster: bool,
 }
 
 fn rounds(text: &str) -> Result<usize, String> {
@@ -37,6 +43,8 @@ impl BenchOptions {
             rounds,
             cases,
             baseline: None,
+            no_sync: false,
+            as_cluster: false,
         }
     }
 

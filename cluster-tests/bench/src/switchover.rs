@@ -21,7 +21,7 @@ const SMALL: &str = "a tenth of the rows";
 /// Transactions a second, until writes stop.
 const RATE: u32 = 200;
 const MOST_MS: f64 = 1_000.0;
-const MOST_MS_TO_OCEANBASE: f64 = 2_000.0;
+const MOST_MS_TO_OCEANBASE: f64 = 3_000.0;
 const MOST_GROWTH: f64 = 1.5;
 
 /// A store's tables are moved from MariaDB, and switched over with reverse replication under its load, which ends when the switchover

@@ -25,8 +25,8 @@ pub struct DelayedLink {
 }
 
 impl DelayedLink {
-    /// Opens a link without a delay.
-    pub async fn to(server: u16) -> io::Result<Self> {
+    /// Opens a link without a delay. `hides_seekdb` replaces that name in all answers, so that the server passes for a cluster.
+    pub async fn to(server: u16, hides_seekdb: bool) -> io::Result<Self> {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let port = listener.local_addr()?.port();
         let milliseconds = Arc::new(AtomicU64::new(0));
@@ -36,7 +36,7 @@ impl DelayedLink {
             let mut connections = JoinSet::new();
             while let Ok((client, _)) = listener.accept().await {
                 while connections.try_join_next().is_some() {}
-                connections.spawn(forward(client, server, delay.clone()));
+                connections.spawn(forward(client, server, delay.clone(), hides_seekdb));
             }
         });
         Ok(Self {
@@ -52,7 +52,12 @@ impl DelayedLink {
     }
 }
 
-async fn forward(client: TcpStream, server: u16, milliseconds: Arc<AtomicU64>) -> io::Result<()> {
+async fn forward(
+    client: TcpStream,
+    server: u16,
+    milliseconds: Arc<AtomicU64>,
+    hides_seekdb: bool,
+) -> io::Result<()> {
     let server = TcpStream::connect(("127.0.0.1", server)).await?;
     client.set_nodelay(true)?;
     server.set_nodelay(true)?;
@@ -68,6 +73,13 @@ async fn forward(client: TcpStream, server: u16, milliseconds: Arc<AtomicU64>) -
         loop {
             let mut piece = Vec::with_capacity(BUFFER_BYTES);
             let length = from_server.read_buf(&mut piece).await?;
+            while hides_seekdb
+                && let Some(at) = piece
+                    .windows(6)
+                    .position(|word| word.eq_ignore_ascii_case(b"seekdb"))
+            {
+                piece.splice(at..at + 6, *b"tenant");
+            }
             let due = Instant::now() + Duration::from_millis(milliseconds.load(Ordering::Relaxed));
             if length == 0 || sender.send((due, piece)).await.is_err() {
                 return Ok::<(), io::Error>(());

@@ -5,4 +5,5 @@ mod commit_order;
 mod generated_columns;
 mod keyless_changes;
 mod large;
+mod large_batches;
 mod member_keys;

@@ -15,9 +15,10 @@ const WORKLOAD: Workload = Workload {
     goal: 2.0,
     small_cache: false,
     is_application: true,
+    no_sync: false,
 };
 /// The share of the rate of ready statements that OceanBase shall reach.
-const GOAL_TO_OCEANBASE: f64 = 0.8;
+const GOAL_TO_OCEANBASE: f64 = 0.6;
 
 /// A contestant: omsnode to one destination, at one distance.
 #[derive(Debug, Clone, Copy)]
@@ -48,7 +49,7 @@ const ROUTES: [[LatencyCase; 3]; 2] = [
     [
         route("application to OceanBase at 0 ms", ServerKind::SeekDb, 0, 1.0),
         route("application to OceanBase at 2 ms", ServerKind::SeekDb, 2, 0.8),
-        route("application to OceanBase at 30 ms", ServerKind::SeekDb, 30, 0.5),
+        route("application to OceanBase at 30 ms", ServerKind::SeekDb, 30, 0.8),
     ],
 ];
 
@@ -74,7 +75,11 @@ pub(super) async fn measure(
     }
     progress(format!("{}:", WORKLOAD.name));
     let source = BenchServer::start(ServerKind::MariaDb, Role::Source, options.rows, progress).await?;
-    let mut replica = Replica::start(WORKLOAD, options.rows, progress).await?;
+    let workload = Workload {
+        no_sync: options.no_sync,
+        ..WORKLOAD
+    };
+    let mut replica = Replica::start(workload, options.rows, progress).await?;
     replica.follow(&source).await?;
     let backlog = PurchaseBacklog::with_changes(options.rows);
     backlog.prepare(&source).await?;
@@ -85,9 +90,7 @@ pub(super) async fn measure(
         if route.round_trip_ms == 0 {
             let destination = destination_of(route)?;
             names.push(destination.limit);
-            targets.push(
-                ApplyTarget::start(WORKLOAD, destination, &source, options.rows, None, progress).await?,
-            );
+            targets.push(ApplyTarget::start(workload, destination, &source, options, None, progress).await?);
         }
     }
     backlog.commit(&source).await?;

@@ -41,6 +41,8 @@ struct Workload {
     small_cache: bool,
     /// The store's tables in place of sysbench's, and a link to the destination that can be delayed.
     is_application: bool,
+    /// As [`BenchOptions::no_sync`].
+    no_sync: bool,
 }
 
 const WORKLOADS: [Workload; 3] = [
@@ -50,6 +52,7 @@ const WORKLOADS: [Workload; 3] = [
         goal: 1.5,
         small_cache: false,
         is_application: false,
+        no_sync: false,
     },
     Workload {
         name: "hot rows",
@@ -57,6 +60,7 @@ const WORKLOADS: [Workload; 3] = [
         goal: 1.0,
         small_cache: false,
         is_application: false,
+        no_sync: false,
     },
     Workload {
         name: "128 MB cache",
@@ -64,6 +68,7 @@ const WORKLOADS: [Workload; 3] = [
         goal: 2.0,
         small_cache: true,
         is_application: false,
+        no_sync: false,
     },
 ];
 
@@ -145,6 +150,7 @@ impl Workload {
     fn settings(&self, options: ServerOptions) -> ServerOptions {
         match self.small_cache {
             true => BenchServer::with_small_cache(options),
+            false if self.no_sync => options.durable(false),
             false => options,
         }
     }
@@ -196,7 +202,7 @@ async fn measure(
     let (mut names, mut targets) = (vec![PEER], Vec::new());
     for destination in destinations {
         names.extend([destination.ours, destination.limit]);
-        targets.push(ApplyTarget::start(workload, destination, &source, options.rows, None, progress).await?);
+        targets.push(ApplyTarget::start(workload, destination, &source, options, None, progress).await?);
         if let Some(program) = options
             .baseline
             .as_deref()
@@ -209,8 +215,7 @@ async fn measure(
             };
             names.push(BASELINE);
             targets.push(
-                ApplyTarget::start(workload, baseline, &source, options.rows, Some(program), progress)
-                    .await?,
+                ApplyTarget::start(workload, baseline, &source, options, Some(program), progress).await?,
             );
         }
     }

@@ -16,6 +16,7 @@ use super::{
     BenchServer, DATABASE, DatabaseChecksums, Destination, ProcessUse, SavedDataDirectory, UsageMeter,
     Workload,
 };
+use crate::options::BenchOptions;
 use oms_testbed::{DelayedLink, OmsNode, ProjectClient};
 use oms_testbed::{Role, Server, ServerKind, data_source_kind};
 
@@ -49,13 +50,16 @@ impl ApplyTarget {
         workload: Workload,
         destination: Destination,
         source: &Server,
-        rows: u64,
+        bench: &BenchOptions,
         program: Option<&Path>,
         progress: &mut dyn FnMut(String),
     ) -> anyhow::Result<Self> {
         let folder = tempfile::tempdir()?;
-        let mut options =
-            workload.settings(BenchServer::options_of(destination.kind, Role::Destination, rows));
+        let mut options = workload.settings(BenchServer::options_of(
+            destination.kind,
+            Role::Destination,
+            bench.rows,
+        ));
         for (name, value) in destination.settings {
             options = options.set(name, value);
         }
@@ -65,7 +69,7 @@ impl ApplyTarget {
         let node = OmsNode::start_with(&folder.path().join("node"), &environment).await?;
         node.register("src", source).await?;
         let link = match workload.is_application {
-            true => Some(DelayedLink::to(server.port()).await?),
+            true => Some(DelayedLink::to(server.port(), bench.as_cluster).await?),
             false => None,
         };
         let request = CreateDataSourceRequest {

@@ -122,3 +122,38 @@ async fn certificates_and_host_names_are_checked() {
     };
     connect(&unchecked, Side::Source).await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn old_certificates_work_and_only_prefer_falls_back_to_plain_text() {
+    let folder = tempfile::tempdir().unwrap();
+    let folder = folder.path();
+    // Without extensions it is a version 1 certificate.
+    openssl(folder, "genrsa -traditional -out known.key 2048");
+    openssl(folder, "req -new -key known.key -out known.csr -subj /CN=db");
+    openssl(
+        folder,
+        "x509 -req -in known.csr -signkey known.key -out known.pem",
+    );
+    // This build of MySQL 5.7 has no TLS 1.2.
+    for (kind, required) in [
+        (ServerKind::MariaDb, Ok(())),
+        (ServerKind::Mysql57, Err(codes::src::TLS_REQUIRED)),
+    ] {
+        let bed = BinlogFixture::start(kind, with_certificate(folder, "known")).await;
+        let with = |tls| Endpoint {
+            tls,
+            ..bed.endpoint.clone()
+        };
+        assert_eq!(answer(&bed, &with(TlsMode::Prefer)).await, Ok(()), "{kind}");
+        let connected = connect(&with(TlsMode::Require), Side::Source).await;
+        assert_eq!(
+            connected.map(drop).map_err(|failure| failure.code()),
+            required,
+            "{kind}"
+        );
+        assert!(
+            connect(&with(TlsMode::Verify), Side::Source).await.is_err(),
+            "{kind}"
+        );
+    }
+}

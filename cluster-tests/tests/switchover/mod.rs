@@ -10,6 +10,7 @@ mod late_writes;
 mod prepared;
 mod programs;
 mod rehearsal;
+mod round_trips;
 mod schema_history;
 mod schemas;
 mod switch_back;

@@ -22,6 +22,7 @@ mod charset_tables;
 mod conflict_cases;
 mod conflicts;
 mod connection_errors;
+mod connection_pool;
 mod own_writes;
 mod precheck_items;
 mod row_filters;

@@ -141,9 +141,35 @@ async fn the_bound_frees_what_an_abandoned_transaction_holds(bed: &MysqlSinkFixt
     assert!(rows.is_empty());
 }
 
+/// The deadline passes before the server counts as unreachable, which has another code.
+async fn an_unanswered_write_is_given_up(bed: &MysqlSinkFixture) {
+    let dialect = Arc::new(OceanBaseDialect {
+        ordinary_timeout: Duration::from_secs(4),
+        ..Default::default()
+    });
+    let link = oms_testbed::DelayedLink::to(bed.server.port(), false)
+        .await
+        .unwrap();
+    let sink = MysqlSink::with_dialect(
+        Endpoint {
+            port: link.port,
+            ..endpoint(&bed.server)
+        },
+        dialect,
+        MetaTables::default(),
+    );
+    let mut hanging = applier(bed, &sink, "hanging").await;
+    link.set_round_trip(5_400);
+    assert_eq!(
+        hanging.begin_writing(&[insert(1)]).await.unwrap_err().code(),
+        oms_core::codes::dst::TRANSIENT
+    );
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn transactions_are_bounded() {
     let bed = MysqlSinkFixture::start(ServerKind::SeekDb, bounded).await;
+    an_unanswered_write_is_given_up(&bed).await;
     a_streamed_transaction_may_take_longer(&bed).await;
     the_bound_frees_what_an_abandoned_transaction_holds(&bed).await;
     bed.finish().await;

@@ -10,7 +10,7 @@ use mysql_common::{
 use oms_core::{BinlogPosition, Failure, GtidState, MysqlGtidSet, codes};
 
 use super::{decoder::own_writes::OwnWrites, encryption::Stream, login, packet::PacketStream};
-use crate::connection::{Endpoint, Flavor};
+use crate::connection::{Endpoint, Flavor, PROCESS_IDENTITY};
 
 /// Options for capturing a binary log.
 #[derive(Clone, Debug)]
@@ -31,6 +31,8 @@ pub struct CaptureOptions {
     pub coordinates: bool,
     /// Recognizes the transactions that decoders leave out. Snapshot readers consider all.
     pub own_writes: Option<OwnWrites>,
+    /// The dump fails unless it reaches the server with this [`crate::connection::identity`].
+    pub identity: Option<String>,
 }
 
 impl Default for CaptureOptions {
@@ -45,6 +47,7 @@ impl Default for CaptureOptions {
             refuse_partial_rows: false,
             coordinates: false,
             own_writes: None,
+            identity: None,
         }
     }
 }
@@ -135,6 +138,13 @@ impl BinlogDump {
         if flavor == Flavor::MariaDb {
             // 4: understands GTID events. Below that, the server rewrites events for old readers.
             settings.push("@mariadb_slave_capability = 4".to_owned());
+        }
+        if let Some(identity) = &options.identity {
+            // The sum overflows at another server.
+            settings.push(format!(
+                "@omsnode_server = ~0 + ({PROCESS_IDENTITY} <> X'{}')",
+                hex::encode(identity)
+            ));
         }
         let by_file = |file: &str, offset| dump_by_file(options.server_id, file, offset);
         let command = match &from.gtid {

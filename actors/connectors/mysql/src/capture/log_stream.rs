@@ -59,9 +59,34 @@ impl LogStream {
                 "a capture needs a server id other than 0",
             ));
         }
-        // The dump logs in anew, so its server must be checked by a new login too.
-        endpoint.pool.refresh();
-        let mut conn = connect(endpoint, Side::Source).await?;
+        let conn = connect(endpoint, Side::Source).await?;
+        let same_server = CaptureOptions {
+            identity: Some(conn.facts().identity.clone()),
+            ..options.clone()
+        };
+        match Box::pin(Self::start(conn, endpoint, &same_server, from)).await {
+            // The pooled session may be at a server that the address no longer leads to.
+            Err(failure) if !failure.is_transient() => {
+                endpoint.pool.refresh();
+                Box::pin(Self::start(
+                    connect(endpoint, Side::Source).await?,
+                    endpoint,
+                    options,
+                    from,
+                ))
+                .await
+            }
+            started => started,
+        }
+    }
+
+    /// Checks the position over `conn`, and starts the dump over a new login.
+    async fn start(
+        mut conn: Conn,
+        endpoint: &Endpoint,
+        options: &CaptureOptions,
+        from: &Position,
+    ) -> Result<Self, Failure> {
         let asked = async {
             let info = ServerInfo::probe(&mut conn, Side::Source).await?;
             let start = place::start(&mut conn, &info, from).await?;

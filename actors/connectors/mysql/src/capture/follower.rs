@@ -137,12 +137,7 @@ impl LogFollower {
             EventRole::Heartbeat => {
                 self.heartbeat(&header, body)?;
                 if self.group == TransactionPhase::Between {
-                    out.push_back(CapturedRecord {
-                        flags: RecordFlags::HEARTBEAT,
-                        source_time_us: now_us,
-                        position: Some(self.boundary_position()),
-                        payload: Bytes::new(),
-                    });
+                    out.push_back(self.heartbeat_record(now_us));
                 }
                 return Ok(());
             }
@@ -314,6 +309,16 @@ impl LogFollower {
             return;
         }
         self.place.offset = unwrap_offset(self.place.offset, header.end);
+    }
+
+    /// A heartbeat at the present place, which must be between transactions.
+    pub(super) fn heartbeat_record(&self, now_us: i64) -> CapturedRecord {
+        CapturedRecord {
+            flags: RecordFlags::HEARTBEAT,
+            source_time_us: now_us,
+            position: Some(self.boundary_position()),
+            payload: Bytes::new(),
+        }
     }
 
     fn heartbeat(&mut self, header: &EventHeader, body: &[u8]) -> Result<(), EventError> {

@@ -16,7 +16,10 @@ use super::{
     position::place,
     unpacked::UnpackedTransaction,
 };
-use crate::connection::{Conn, Endpoint, ServerInfo, Side, connect, failure, lost, unless_lost};
+use crate::{
+    capture::event::event_kind,
+    connection::{Conn, Endpoint, ServerInfo, Side, connect, failure, lost, unless_lost},
+};
 
 /// The error that MariaDB returns instead of 1236 when another reader has come under our number: its
 /// `ER_SLAVE_SAME_ID`.
@@ -41,6 +44,8 @@ pub(super) struct LogStream {
     place: String,
     silence: Duration,
     started: bool,
+    /// The dump began at the log's end, which the server would say only after a heartbeat interval.
+    is_heartbeat_due: bool,
     /// The source's clock minus ours, in microseconds.
     clock_difference_us: i64,
 }
@@ -91,9 +96,10 @@ impl LogStream {
             let info = ServerInfo::probe(&mut conn, Side::Source).await?;
             let start = place::start(&mut conn, &info, from).await?;
             let clock_difference_us = clock_difference(&mut conn).await?;
-            Ok((info, start, clock_difference_us))
+            let is_idle = matches!(place::log_end(&mut conn, &info).await, Ok(Position::Binlog(end)) if end.file == start.file && end.offset == start.offset);
+            Ok((info, start, clock_difference_us, is_idle))
         };
-        let (info, start, clock_difference_us) = unless_lost(endpoint, Side::Source, asked).await?;
+        let (info, start, clock_difference_us, is_idle) = unless_lost(endpoint, Side::Source, asked).await?;
         let dump = BinlogDump::start(endpoint, info.flavor, options, &start).await?;
         drop(conn);
         let same_server = matches!(from, Position::Binlog(p) if p.server == start.server);
@@ -110,6 +116,7 @@ impl LogStream {
             place: format!("{}:{}", endpoint.host, endpoint.port),
             silence: (options.heartbeat * 4).max(Duration::from_secs(5)),
             started: false,
+            is_heartbeat_due: is_idle && same_server,
             clock_difference_us,
             follower,
         })
@@ -248,9 +255,13 @@ impl LogStream {
             match packet {
                 DumpPacket::Event(event) => {
                     let now_us = now_us() + self.clock_difference_us;
+                    let is_accepted = event.get(4) == Some(&event_kind::FORMAT_DESCRIPTION);
                     self.follower.accept(event, now_us, &mut self.ready)?;
                     let context = |r: &CapturedRecord| r.flags.has(oms_core::RecordFlags::CONTEXT);
                     self.started |= self.ready.back().is_some_and(|r| !context(r));
+                    if is_accepted && std::mem::take(&mut self.is_heartbeat_due) {
+                        self.ready.push_back(self.follower.heartbeat_record(now_us));
+                    }
                 }
                 DumpPacket::Error(error) => return Err(self.dump_failure(error)),
                 DumpPacket::End => {

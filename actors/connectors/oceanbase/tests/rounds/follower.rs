@@ -137,7 +137,7 @@ impl Follower {
         loop {
             let mut capture = self.source.open_capture(&position).await?;
             let mut decoder = self.source.decoder(tables.clone(), &position)?;
-            let mut round = Vec::new();
+            let (mut round, mut is_first) = (Vec::new(), true);
             // Now and then it ends somewhere, also within a round, and resumes after the last whole one.
             while self.rng.random_bool(0.99) {
                 if end.is_none() && over.is_cancelled() {
@@ -160,6 +160,12 @@ impl Follower {
                 };
                 let mut events = Vec::new();
                 decoder.decode(&record, &mut events)?;
+                // A capture may begin with a heartbeat at its start.
+                if std::mem::take(&mut is_first)
+                    && matches!(&events[..], [LogEvent::Heartbeat { position: at, .. }] if scn(at) == scn(&position) && *at <= position)
+                {
+                    continue;
+                }
                 for event in events {
                     let reached = match event {
                         LogEvent::Begin { .. } => {

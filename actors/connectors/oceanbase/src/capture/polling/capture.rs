@@ -12,6 +12,7 @@ use tokio::{
 };
 
 use super::{
+    record_encoder::RecordEncoder,
     round::PollAbort,
     rounds::{PollOutcome, SnapshotPoller},
     selection::SelectionHistory,
@@ -82,7 +83,11 @@ async fn poll_forever(
     from: ScnPosition,
     records: &mpsc::Sender<Result<CapturedRecord, Failure>>,
 ) -> Result<Infallible, PollAbort> {
-    let mut rounds = SnapshotPoller::open(endpoint, followed, history, from, records).await?;
+    let mut rounds = SnapshotPoller::open(endpoint, followed, history, from.clone(), records).await?;
+    // A new reverse project then knows its lag, and writes need not stay stopped for its first cycle.
+    if from.proof.is_none() && from.defined.is_none() {
+        RecordEncoder::new(records, from.scn).finish(from).await?;
+    }
     let mut last = Instant::now();
     loop {
         let begun = Instant::now();

@@ -8,9 +8,9 @@ use std::time::Duration;
 use anyhow::ensure;
 use bed::{KafkaFixture, committed, spec, updates};
 use oms_proto::v1::{
-    AddObjectsRequest, Connection, DataSourceKind, DatabaseSelection, KafkaOptions, ListProjectsRequest,
-    ObjectName, ProjectState, RemoveObjectsRequest, SaslMechanism, Steps, TableSelection, TlsMode,
-    TopicSetting,
+    AddObjectsRequest, Connection, DataSourceKind, DatabaseSelection, HealthState, KafkaOptions,
+    ListProjectsRequest, ObjectName, Project, ProjectState, RemoveObjectsRequest, SaslMechanism, Steps,
+    TableSelection, TlsMode, TopicSetting,
 };
 use oms_testbed::{Listener, ProjectClient};
 use serde_json::Value;
@@ -405,4 +405,30 @@ async fn capture_is_restarted_after_the_source_went_back() {
         let is_stale = |project: &oms_proto::v1::Project| project.stale_topics.len() == 1;
         project.wait(&bed.node, "a stale topic", is_stale).await.unwrap();
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_idle_project_notices_a_dead_broker_long() {
+    let mut bed = KafkaFixture::start(
+        1,
+        &["CREATE DATABASE shop", "CREATE TABLE shop.t (id INT PRIMARY KEY)"],
+    )
+    .await;
+    let project = bed.launch(spec("idle", CHANGES, KafkaOptions::default())).await;
+    bed.following(&project).await;
+    project.wait_caught_up(&bed.node).await.unwrap();
+    let is_healthy = |project: &Project| {
+        project
+            .health
+            .as_ref()
+            .is_some_and(|health| health.state() == HealthState::Healthy)
+    };
+    project.wait(&bed.node, "healthy", is_healthy).await.unwrap();
+    bed.kafka.kill(0).unwrap();
+    project
+        .wait(&bed.node, "the outage", |project| !is_healthy(project))
+        .await
+        .unwrap();
+    bed.kafka.restart(0).await.unwrap();
+    project.wait(&bed.node, "the recovery", is_healthy).await.unwrap();
 }

@@ -126,7 +126,7 @@ impl TablePlan {
             .map(|(i, c)| {
                 let sent = sent.get(i) == Some(&true);
                 let read = sent || key.contains(&i) || sharding.contains(&i);
-                ColumnPlan::new(&schema.name, i, c, (sent, read), settings)
+                ColumnPlan::new(&schema.name, i, c, sent, read, settings)
             })
             .collect::<Result<Vec<_>, _>>()?;
         let mut plan = Self {
@@ -225,7 +225,7 @@ impl TablePlan {
         let key = (!self.sharding.is_empty())
             .then(|| MessageSchemas::key_of(server, table, keys.map(|c| &c.column)));
         let connector = settings.connector();
-        let value = MessageSchemas::value_of((server, connector), table, self.sent().map(|c| &c.column));
+        let value = MessageSchemas::value_of(server, connector, table, self.sent().map(|c| &c.column));
         Ok(Some(if avro {
             MessageSchemas::avro(key.as_ref(), &value)
         } else {
@@ -453,7 +453,8 @@ impl ColumnPlan {
         table: &TableName,
         index: usize,
         column: &Column,
-        (sent, read): (bool, bool),
+        sent: bool,
+        read: bool,
         settings: &MessageSettings,
     ) -> Result<Self, CodecError> {
         let reserved = match settings.format {

@@ -53,7 +53,8 @@ impl MessageSchemas {
 
     /// The schema of a table's message values, for the connector of this name.
     pub(crate) fn value_of<'a>(
-        (server, connector): (&str, &str),
+        server: &str,
+        connector: &str,
         table: &TableName,
         columns: impl Iterator<Item = &'a Column>,
     ) -> Schema {

@@ -183,7 +183,7 @@ pub(super) fn value(
     let wrapped = head(table, MessagePart::Value, out);
     let mut writer = ValueWriter::new(out, table.encoding);
     writer.in_snapshot = images.full;
-    write_struct(table, table.sent(), (row, !is_delete), &mut writer)?;
+    write_struct(table, table.sent(), row, !is_delete, &mut writer)?;
     if !writer.is_avro() {
         // The closing brace: more fields follow.
         writer.out.pop();

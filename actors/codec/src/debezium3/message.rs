@@ -113,7 +113,7 @@ pub(crate) fn value(input: &EnvelopeInput<'_>, out: &mut Vec<u8>) -> EnvelopeRes
             None => writer.null(),
             Some(row) => {
                 writer.some();
-                write_struct(table, table.sent(), (row, is_new), &mut writer)?;
+                write_struct(table, table.sent(), row, is_new, &mut writer)?;
             }
         }
     }
@@ -127,7 +127,7 @@ pub(crate) fn value(input: &EnvelopeInput<'_>, out: &mut Vec<u8>) -> EnvelopeRes
 
 /// Writes the payload of a row's key. It is spelled alike in snapshot rows and changes, or compaction would keep both.
 pub(crate) fn key(table: &TablePlan, row: &Row, writer: &mut ValueWriter<'_>) -> Result<(), CodecError> {
-    write_struct(table, key_plans(table), (row, false), writer)
+    write_struct(table, key_plans(table), row, false, writer)
 }
 
 fn key_plans(table: &TablePlan) -> impl Iterator<Item = &ColumnPlan> {
@@ -137,7 +137,8 @@ fn key_plans(table: &TablePlan) -> impl Iterator<Item = &ColumnPlan> {
 pub(super) fn write_struct<'a>(
     table: &TablePlan,
     columns: impl Iterator<Item = &'a ColumnPlan>,
-    (row, is_new): (&Row, bool),
+    row: &Row,
+    is_new: bool,
     writer: &mut ValueWriter<'_>,
 ) -> Result<(), CodecError> {
     writer.open();

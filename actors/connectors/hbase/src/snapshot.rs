@@ -59,12 +59,13 @@ impl CellReader {
 
     async fn scan(&mut self, table: &TableSchema, range: &ChunkRange) -> Result<RangeScan, Failure> {
         let bound = |key: &Option<Row>| key.as_ref().map(CellKey::of).transpose();
-        let bounds = (bound(&range.after)?, bound(&range.through)?);
+        let (after, through) = (bound(&range.after)?, bound(&range.through)?);
         Ok(RangeScan::new(
             self.cluster.clone(),
             self.family(table).await?,
             self.max_versions,
-            bounds,
+            after,
+            through,
         ))
     }
 

@@ -88,7 +88,7 @@ fn version(status: &ClusterStatus) -> PrecheckItem {
 async fn readable(cluster: &Arc<Cluster>, families: &[Family]) -> PrecheckItem {
     const KEY: &str = "DB_ACCOUNT_FULL_READ_PRIVILEGE";
     for family in families {
-        let mut scan = RangeScan::new(cluster.clone(), family.clone(), 1, (None, None)).keys_only();
+        let mut scan = RangeScan::new(cluster.clone(), family.clone(), 1, None, None).keys_only();
         if let Err(failure) = scan.next().await {
             let action = format!(
                 "Enable the table, and in HBase's shell: grant '{}', 'RWA'",

@@ -103,11 +103,11 @@ impl JsonTypeResolver {
                 let mut rest = documents.as_mut_slice();
                 while !rest.is_empty() {
                     let (group, later) = rest.split_at_mut(alike(rest));
-                    self.ask_rows(table, view, (at, column), rows, group).await?;
+                    self.ask_rows(table, view, at, column, rows, group).await?;
                     rest = later;
                 }
             } else {
-                self.ask_table(table, view, (at, column), &mut documents).await?;
+                self.ask_table(table, view, at, column, &mut documents).await?;
             }
             for document in documents.iter().filter(|d| !d.typed.is_empty()) {
                 let Some(row) = rows.get_mut(document.row) else {
@@ -127,7 +127,8 @@ impl JsonTypeResolver {
         &mut self,
         table: &TableSchema,
         view: QueryContext,
-        (at, column): (usize, &Column),
+        at: usize,
+        column: &Column,
         rows: &[Row],
         documents: &mut [CandidateDocument],
     ) -> Result<(), Failure> {
@@ -183,7 +184,8 @@ impl JsonTypeResolver {
         &mut self,
         table: &TableSchema,
         view: QueryContext,
-        (at, column): (usize, &Column),
+        at: usize,
+        column: &Column,
         documents: &mut [CandidateDocument],
     ) -> Result<(), Failure> {
         let known = self.scanned.take().filter(|(name, _)| *name == table.name);

@@ -98,7 +98,7 @@ pub(crate) async fn find_foreign_writes(
         }
     }
     let lower_case = info.lower_case_table_names == 1;
-    let redefined = match redefined_by_others(&mut search.conn, (from, to), lower_case, tables).await {
+    let redefined = match redefined_by_others(&mut search.conn, from, to, lower_case, tables).await {
         Err(failure) if failure.is_transient() => return Err(failure),
         found => found,
     };
@@ -261,7 +261,8 @@ impl WriterSearch {
         &mut self,
         table: &str,
         key: &[KeyColumn],
-        (from, to): (u64, u64),
+        from: u64,
+        to: u64,
     ) -> Result<Vec<String>, Failure> {
         let query = format!(
             "SELECT {FULL_SCAN_WITH_HIDDEN_KEY}{} FROM {table} AS OF SNAPSHOT {from} o LEFT JOIN {table} AS OF SNAPSHOT {to} n ON {} \
@@ -284,7 +285,7 @@ impl WriterSearch {
         let columns = join_terms(key, |c| format!("n.{}{}", c.quoted, c.conversion), ", ");
         let (mut intervals, mut deadline) = (vec![interval], None);
         while let Some((mut from, end)) = intervals.pop() {
-            let deleted = self.deleted_keys(table, key, (from, end)).await?;
+            let deleted = self.deleted_keys(table, key, from, end).await?;
             // From here on, so that a large table without deletes is not late.
             let deadline = *deadline.get_or_insert_with(|| Instant::now() + TRACE_LIMIT);
             if Instant::now() >= deadline {
@@ -305,7 +306,7 @@ impl WriterSearch {
                 if Instant::now() >= deadline {
                     return Ok(ChangeOrigin::Unknown);
                 }
-                let (before, commit) = self.bisect(table, &filter, present, (from, end)).await?;
+                let (before, commit) = self.bisect(table, &filter, present, from, end).await?;
                 let after = self.count(table, &filter, commit).await?;
                 if !self.has_own_commit(before, commit).await? {
                     // A partition that is dropped meanwhile leaves the earlier snapshots too, so the earlier count comes last.
@@ -333,7 +334,8 @@ impl WriterSearch {
         table: &str,
         filter: &str,
         present: u64,
-        (mut from, mut to): (u64, u64),
+        mut from: u64,
+        mut to: u64,
     ) -> Result<(u64, u64), Failure> {
         if self.has_own_commit(from, to).await? {
             while to - from > 1 {

@@ -43,9 +43,15 @@ pub(super) async fn item(
         }
     }
     if !referring.is_empty() {
-        let found = (referring.as_slice(), "columns that refer to large objects");
         return Ok(Some(
-            none_of(KEY, codes::src::TYPE_NOT_SUPPORTED, found, ACTION).skippable(),
+            none_of(
+                KEY,
+                codes::src::TYPE_NOT_SUPPORTED,
+                referring.as_slice(),
+                "columns that refer to large objects",
+                ACTION,
+            )
+            .skippable(),
         ));
     }
     let (mut messages, mut actions) = (Vec::new(), Vec::new());

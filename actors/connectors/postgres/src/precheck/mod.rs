@@ -104,7 +104,7 @@ async fn check(
             .extend(large_objects::item(session, plan, &tables).await?);
     }
     if plan.steps.incr {
-        replication::check(session, endpoint, plan, (&tables, target), &mut checked.items).await?;
+        replication::check(session, endpoint, plan, &tables, target, &mut checked.items).await?;
     }
     for table in tables.iter().filter(|table| table.relation.is_readable) {
         let is_moved = |name: &str| {
@@ -151,12 +151,7 @@ fn warning(key: &'static str, message: String, action: &str) -> PrecheckItem {
 }
 
 /// Passes when nothing is listed.
-fn none_of(
-    key: &'static str,
-    code: ErrorCode,
-    (found, what): (&[String], &str),
-    action: &str,
-) -> PrecheckItem {
+fn none_of(key: &'static str, code: ErrorCode, found: &[String], what: &str, action: &str) -> PrecheckItem {
     match found {
         [] => PrecheckItem::passed(key, SIDE, format!("no {what}")),
         _ => PrecheckItem {

@@ -18,7 +18,8 @@ pub(super) async fn check(
     session: &Session,
     endpoint: &Endpoint,
     plan: &PrecheckPlan,
-    (tables, target): (&[Table], DestinationKind),
+    tables: &[Table],
+    target: DestinationKind,
     items: &mut Vec<PrecheckItem>,
 ) -> Result<(), Failure> {
     if let Some(problem) = server_problem(session).await? {
@@ -32,7 +33,8 @@ pub(super) async fn check(
     items.push(none_of(
         "DB_ENGINE",
         codes::src::NO_LOGICAL_DECODING,
-        (&refused, "tables that cannot be published"),
+        &refused,
+        "tables that cannot be published",
         "Change them, or leave them out.",
     ));
     if target == DestinationKind::Messages {
@@ -127,7 +129,8 @@ async fn privileges(
     Ok(none_of(
         "DB_ACCOUNT_INCR_READ_PRIVILEGE",
         codes::src::PRIVILEGE_MISSING,
-        (&missing, "missing privileges"),
+        &missing,
+        "missing privileges",
         &action,
     ))
 }
@@ -185,7 +188,8 @@ fn identities(plan: &PrecheckPlan, tables: &[Table]) -> PrecheckItem {
     none_of(
         KEY,
         codes::src::REPLICA_IDENTITY,
-        (&lacking, "tables that need REPLICA IDENTITY FULL"),
+        &lacking,
+        "tables that need REPLICA IDENTITY FULL",
         &action,
     )
 }
@@ -204,7 +208,8 @@ fn generated_columns(session: &Session, plan: &PrecheckPlan, tables: &[Table]) -
     none_of(
         "DB_GENERATED_KEY",
         codes::src::TYPE_NOT_SUPPORTED,
-        (&found, "generated columns that are not logged"),
+        &found,
+        "generated columns that are not logged",
         "Leave them out with `omit_columns`.",
     )
 }

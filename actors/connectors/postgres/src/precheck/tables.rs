@@ -34,7 +34,8 @@ pub(super) async fn check(
     items.push(none_of(
         "RDB_TABLE_EXIST",
         code,
-        (&missing, "missing objects"),
+        &missing,
+        "missing objects",
         code.action(),
     ));
 
@@ -48,7 +49,8 @@ pub(super) async fn check(
     items.push(none_of(
         "DB_TABLE_TYPE",
         codes::src::TYPE_NOT_SUPPORTED,
-        (&others, "foreign tables, views or partitions among the tables"),
+        &others,
+        "foreign tables, views or partitions among the tables",
         "Leave them out; a partitioned table moves as a whole.",
     ));
 
@@ -75,7 +77,8 @@ pub(super) async fn check(
     items.push(none_of(
         "DB_ACCOUNT_FULL_READ_PRIVILEGE",
         codes::src::PRIVILEGE_MISSING,
-        (&unreadable, "tables that the account may not read whole"),
+        &unreadable,
+        "tables that the account may not read whole",
         &action,
     ));
 

@@ -26,7 +26,7 @@ pub(super) fn translate(
     let parts: Option<Vec<IndexPart>> = index
         .parts
         .iter()
-        .map(|(number, text)| part(table, (*number, text), definition))
+        .map(|(number, text)| part(table, *number, text, definition))
         .collect();
     let Some(parts) = parts.filter(|parts| is_key || (is_ordinary && parts.len() <= MAX_KEY_PARTS)) else {
         let what = if index.is_unique {
@@ -83,7 +83,7 @@ pub(super) fn short_columns(table: &Table, definition: &TableDefinition) -> Expr
     )
 }
 
-fn part(table: &Table, (number, text): (i16, &str), definition: &TableDefinition) -> Option<IndexPart> {
+fn part(table: &Table, number: i16, text: &str, definition: &TableDefinition) -> Option<IndexPart> {
     let Some(attribute) = table.column_index(number).and_then(|at| table.columns.get(at)) else {
         let columns = short_columns(table, definition);
         return Some(IndexPart {

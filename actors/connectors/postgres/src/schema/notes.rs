@@ -8,7 +8,7 @@ use crate::catalog::Behaviour;
 pub(super) struct ConversionNotes(pub(super) Vec<ConversionNote>);
 
 impl ConversionNotes {
-    fn add(&mut self, object: &str, what: &str, (from, to): (&str, &str), lossy: bool) {
+    fn add(&mut self, object: &str, what: &str, from: &str, to: &str, lossy: bool) {
         self.0.push(ConversionNote {
             object: object.to_owned(),
             what: what.to_owned(),
@@ -21,17 +21,17 @@ impl ConversionNotes {
 
     /// It becomes something that serves the same purpose.
     pub(super) fn changed(&mut self, object: &str, what: &str, from: &str, to: &str) {
-        self.add(object, what, (from, to), false);
+        self.add(object, what, from, to, false);
     }
 
     /// It becomes something that is not quite the same.
     pub(super) fn weakened(&mut self, object: &str, what: &str, from: &str, to: &str) {
-        self.add(object, what, (from, to), true);
+        self.add(object, what, from, to, true);
     }
 
     /// It is left out.
     pub(super) fn lost(&mut self, object: &str, what: &str, from: &str) {
-        self.add(object, what, (from, ""), true);
+        self.add(object, what, from, "", true);
     }
 
     /// An application may notice the change. `to` is empty if the part is left out.

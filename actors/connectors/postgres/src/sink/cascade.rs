@@ -66,7 +66,7 @@ pub(super) async fn execute_action(
         });
         let condition = parts.collect::<Result<Vec<_>, Failure>>()?.join(" AND ");
         for edge in claimed.cascades.to(action.table) {
-            due.extend(dependent_action(session, (plan, &condition), &action, edge).await?);
+            due.extend(dependent_action(session, plan, &condition, &action, edge).await?);
         }
         let statement = match &action.setting {
             None => format!("DELETE FROM {} WHERE {condition}", plan.target),
@@ -93,7 +93,8 @@ pub(super) async fn execute_action(
 /// The action of a foreign key that refers to the rows of another action. Computed before they change.
 async fn dependent_action(
     session: &Session,
-    (plan, condition): (&TablePlan, &str),
+    plan: &TablePlan,
+    condition: &str,
     action: &ReferentialAction,
     edge: &CascadeEdge,
 ) -> Result<Vec<ReferentialAction>, Failure> {

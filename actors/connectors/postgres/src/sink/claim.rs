@@ -72,7 +72,7 @@ pub(super) async fn take(
         let mut relations = table.leaves.iter().chain([&table.relation]);
         if sink.net_changes && !relations.any(|relation| triggering.contains(&relation.oid)) {
             plan.deferral =
-                ConstraintDeferral::for_table((pair, &plan), table, excluding.contains(&table.relation.oid));
+                ConstraintDeferral::for_table(pair, &plan, table, excluding.contains(&table.relation.oid));
         }
         plans.push(plan);
     }

@@ -47,7 +47,8 @@ pub(super) struct ConstraintDeferral {
 impl ConstraintDeferral {
     /// `None`: the source has all of the table's constraints, so its order is valid.
     pub(super) fn for_table(
-        (pair, plan): (&TablePair, &TablePlan),
+        pair: &TablePair,
+        plan: &TablePlan,
         table: &Table,
         has_exclusions: bool,
     ) -> Option<Arc<Self>> {

@@ -124,7 +124,8 @@ impl<'p> StatementBatch<'p> {
     fn update(
         &mut self,
         plan: &'p TablePlan,
-        (before, after): (&Row, &Row),
+        before: &Row,
+        after: &Row,
         hint: Option<&str>,
         rows: Option<u64>,
     ) -> Result<(), Failure> {
@@ -162,15 +163,13 @@ impl<'p> StatementBatch<'p> {
         match (op.mode, &op.before, &op.after) {
             (_, None, None) => Err(impossible(format!("{}: a change without a row", plan.name))),
             (ApplyMode::Strict, None, Some(after)) => self.insert(plan, after),
-            (ApplyMode::Strict, Some(before), Some(after)) => {
-                self.update(plan, (before, after), hint, Some(1))
-            }
+            (ApplyMode::Strict, Some(before), Some(after)) => self.update(plan, before, after, hint, Some(1)),
             (ApplyMode::Strict, Some(before), None) => self.delete(plan, before, hint, Some(1)),
             (ApplyMode::Safe, ..) if plan.key.is_none() => {
                 Err(impossible(format!("{}: safe mode without a key", plan.name)))
             }
             (ApplyMode::Safe, Some(before), Some(after)) if after.is_partial() => {
-                self.update(plan, (before, after), hint, None)
+                self.update(plan, before, after, hint, None)
             }
             (ApplyMode::Safe, before, after) => {
                 before

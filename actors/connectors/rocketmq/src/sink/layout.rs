@@ -84,7 +84,8 @@ impl QueueLayouts {
         &self,
         cluster: &Cluster,
         book: &JournalWriter,
-        (topic, partition): (&str, u32),
+        topic: &str,
+        partition: u32,
     ) -> Result<Queue, Failure> {
         let find = |all: &[Queue]| all.get(partition as usize).cloned();
         let known = self.cached_queues(topic).unwrap_or_default();

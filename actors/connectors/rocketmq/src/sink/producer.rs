@@ -129,11 +129,10 @@ impl LaneProducer {
         self.post.book.confirm().await?;
         let mut queues = Vec::with_capacity(waiting.len());
         for ((topic, partition), messages) in waiting {
-            let place = (&*topic, partition);
             let queue = self
                 .post
                 .layouts
-                .queue(&self.post.cluster, &self.post.book, place)
+                .queue(&self.post.cluster, &self.post.book, &topic, partition)
                 .await?;
             queues.push((topic, queue, messages));
         }

@@ -22,7 +22,7 @@ impl TranslatedDdl {
         Some((last_shard << (value_bits - shard_bits)) + self.auto_random_base.max(1))
     }
 
-    fn note(&mut self, object: &str, what: &str, (from, to): (&str, &str), lossy: bool) {
+    fn note(&mut self, object: &str, what: &str, from: &str, to: &str, lossy: bool) {
         self.notes.push(ConversionNote {
             object: object.to_owned(),
             what: what.to_owned(),
@@ -43,7 +43,7 @@ impl TranslatedDdl {
                 self.auto_random = random_bits(argument, line.contains(" unsigned"));
                 self.text.push_str("AUTO_INCREMENT");
                 let what = "new values rise from the greatest one instead of being scattered";
-                return self.note(&object, what, (clause, "AUTO_INCREMENT"), true);
+                return self.note(&object, what, clause, "AUTO_INCREMENT", true);
             }
             "AUTO_RANDOM_BASE" => {
                 self.auto_random_base = argument.trim_start_matches('=').parse().unwrap_or_default();
@@ -58,7 +58,7 @@ impl TranslatedDdl {
             "FOREIGN" => ("TiDB does not enforce this key, and the destination will", true),
             _ => ("a clause of TiDB that omsnode does not know", true),
         };
-        self.note(&object, what, (clause, ""), lossy);
+        self.note(&object, what, clause, "", lossy);
     }
 }
 
@@ -141,7 +141,7 @@ pub(crate) fn translate(printed: &str, whole: &str) -> TranslatedDdl {
         match piece {
             "latin1" => {
                 let what = "TiDB lets latin1 hold any UTF-8 text";
-                out.note(&part_of(line, whole), what, (piece, "utf8mb4"), false);
+                out.note(&part_of(line, whole), what, piece, "utf8mb4", false);
                 out.text.push_str("utf8mb4");
             }
             "latin1_bin" => out.text.push_str("utf8mb4_bin"),

@@ -76,7 +76,7 @@ impl ReplicationPeer {
                     if live.contains(server) && logs.iter().all(|log| old.contains(log)) {
                         let address = server.split(',').take(2).collect::<Vec<_>>().join(":");
                         self.cluster
-                            .call::<()>((&address, RpcService::Admin), "RollWALWriter", &())
+                            .call::<()>(&address, RpcService::Admin, "RollWALWriter", &())
                             .await?;
                     }
                 }

@@ -44,7 +44,8 @@ impl Cluster {
         request: &impl Message,
     ) -> Result<A, Failure> {
         self.call(
-            (&self.server_of("master").await?, RpcService::Master),
+            &self.server_of("master").await?,
+            RpcService::Master,
             method,
             request,
         )

@@ -102,7 +102,8 @@ impl Cluster {
     /// A call whose answer has no cells.
     pub(crate) async fn call<A: Message + Default>(
         &self,
-        (address, service): (&str, RpcService),
+        address: &str,
+        service: RpcService,
         method: &str,
         request: &impl Message,
     ) -> Result<A, Failure> {

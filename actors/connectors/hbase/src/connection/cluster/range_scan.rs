@@ -38,7 +38,8 @@ impl RangeScan {
         cluster: Arc<Cluster>,
         family: Family,
         max_versions: u32,
-        (after, through): (Option<CellKey>, Option<CellKey>),
+        after: Option<CellKey>,
+        through: Option<CellKey>,
     ) -> Self {
         Self {
             cluster,

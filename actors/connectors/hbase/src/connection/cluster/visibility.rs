@@ -64,7 +64,7 @@ impl Cluster {
             ..ScanRequest::default()
         };
         let opened: ScanResponse = self
-            .call((&region.server, RpcService::Client), "Scan", &request)
+            .call(&region.server, RpcService::Client, "Scan", &request)
             .await?;
         match opened.read_point {
             Some(point) if point >= sequence => Ok(()),
@@ -119,7 +119,7 @@ impl Cluster {
             },
         };
         match self
-            .call((&region.server, RpcService::Client), "Mutate", &request)
+            .call(&region.server, RpcService::Client, "Mutate", &request)
             .await
         {
             // It was opened again to become read-only.

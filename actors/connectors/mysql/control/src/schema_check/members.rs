@@ -23,8 +23,11 @@ fn members(ty: &ColumnType) -> &[String] {
 /// The members that have question marks at one side where the other has characters, in words. `wanted` has the destination's names of
 /// columns. Reads nothing of a table whose members show no question mark.
 pub(super) async fn compare(
-    (source, table, wanted): (&mut ServerSession, &TableName, &TableSchema),
-    (destination, existing): (&mut ServerSession, &TableSchema),
+    source: &mut ServerSession,
+    table: &TableName,
+    wanted: &TableSchema,
+    destination: &mut ServerSession,
+    existing: &TableSchema,
     choice: Option<&ColumnProjection>,
 ) -> Result<Vec<String>, Failure> {
     let mut found = Vec::new();
@@ -42,8 +45,8 @@ pub(super) async fn compare(
         let renamed = renamed.find(|(_, to)| to.eq_ignore_ascii_case(&column.name));
         let from = renamed.map_or(column.name.as_str(), |(from, _)| from.as_str());
         for part in uncertain.chunks(MEMBERS_PER_QUERY) {
-            let ours = labels(source, table, (from, &column.ty), part).await?;
-            let theirs = labels(destination, &existing.name, (&other.name, &other.ty), part).await?;
+            let ours = labels(source, table, from, &column.ty, part).await?;
+            let theirs = labels(destination, &existing.name, &other.name, &other.ty, part).await?;
             for ((at, a), b) in part.iter().zip(ours).zip(theirs) {
                 if let (Some(a), Some(b)) = (a, b)
                     && a.matches('?').count() != b.matches('?').count()
@@ -63,7 +66,8 @@ pub(super) async fn compare(
 async fn labels(
     server: &mut ServerSession,
     table: &TableName,
-    (column, ty): (&str, &ColumnType),
+    column: &str,
+    ty: &ColumnType,
     places: &[usize],
 ) -> Result<Vec<Option<String>>, Failure> {
     let name = oms_sql::quote_identifier(column);

@@ -235,7 +235,7 @@ impl ProjectSchemaCheck {
                 .find(|(table, _)| table == name)
                 .map(|(_, choice)| choice);
             if let OpenSource::Family(source) = source {
-                let labels = members::compare((source, name, &schema), (destination, existing), renamed);
+                let labels = members::compare(source, name, &schema, destination, existing, renamed);
                 differences.harmful.extend(labels.await?);
             }
             found

@@ -109,13 +109,14 @@ pub(crate) async fn compare(
     action: DriftAction,
 ) -> Result<DriftReport, Failure> {
     let mut found = DriftFindings::new(scope);
-    let ended = Box::pin(compare_into(&mut found, (source, destination), scope, action)).await;
+    let ended = Box::pin(compare_into(&mut found, source, destination, scope, action)).await;
     found.report(ended)
 }
 
 async fn compare_into(
     found: &mut DriftFindings,
-    (source, endpoint): (&SchemaSource, &Endpoint),
+    source: &SchemaSource,
+    endpoint: &Endpoint,
     scope: &SwitchoverScope,
     action: DriftAction,
 ) -> Result<(), Failure> {

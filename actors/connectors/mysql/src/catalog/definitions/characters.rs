@@ -73,7 +73,8 @@ impl Catalog<'_> {
         &mut self,
         table: &TableName,
         column: &str,
-        (set, at): (bool, usize),
+        set: bool,
+        at: usize,
         shown: &str,
     ) -> Result<Option<String>, Failure> {
         let number = if set { 1u64 << at.min(63) } else { at as u64 + 1 };
@@ -137,7 +138,7 @@ impl Catalog<'_> {
                 if !member.contains('?') || !WIDE_CHARSETS.contains(&charset.as_str()) {
                     continue;
                 }
-                match self.member(&table.name, &column.name, (set, at), member).await? {
+                match self.member(&table.name, &column.name, set, at, member).await? {
                     Some(real) => *member = real,
                     None => {
                         unreadable.push(unknown_member(&table.name, &column.name, at, charset));
@@ -173,7 +174,7 @@ impl Catalog<'_> {
                 if !WIDE_CHARSETS.contains(&charset.as_ref()) {
                     return Ok(None);
                 }
-                match self.member(table, column, (*set, *at), &shown).await? {
+                match self.member(table, column, *set, *at, &shown).await? {
                     Some(real) => Ok(Some(literals::of_text(&real))),
                     None => Err(unknown(unknown_member(table, column, *at, &charset))),
                 }

@@ -102,7 +102,7 @@ impl StatementPacket {
                     let outcomes = session.run_all(&sql, items.len() + 1).await;
                     let outcomes = match outcomes {
                         Ok(outcomes) => outcomes,
-                        Err(error) => return Err(explain_one(session, error, (&sql, &items), 1).await),
+                        Err(error) => return Err(explain_one(session, error, &sql, &items, 1).await),
                     };
                     check_outcomes(session, outcomes.get(1..).unwrap_or_default(), &sql, &items).await
                 }
@@ -130,7 +130,7 @@ impl StatementPacket {
                     session.run(b"ROLLBACK").await?;
                     return Err(fenced);
                 }
-                Err(explain_one(session, error, (&sql, &items), ahead).await)
+                Err(explain_one(session, error, &sql, &items, ahead).await)
             }
         }
     }
@@ -182,7 +182,8 @@ impl StatementQueue for StatementPacket {
 async fn explain_one(
     session: &mut Session,
     error: SqlError,
-    (sql, items): (&[u8], &[QueuedStatement]),
+    sql: &[u8],
+    items: &[QueuedStatement],
     ahead: usize,
 ) -> Failure {
     let Some(at) = error.at.checked_sub(ahead) else {

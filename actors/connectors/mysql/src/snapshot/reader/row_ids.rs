@@ -123,7 +123,8 @@ impl RowIdSnapshot {
     /// The queries for the rows of a range, one for each partition.
     fn statements(
         &self,
-        (table, list): (&TableName, &str),
+        table: &TableName,
+        list: &str,
         range: &ChunkRange,
         view: QueryContext,
         only: Option<&String>,
@@ -276,7 +277,7 @@ impl MysqlSnapshotReader {
         Box::pin(async move {
             self.confirm(&table.name, snapshot).await?;
             let (list, only) = (statement::all_columns(&table), self.only.get(&table.name));
-            let statements = snapshot.statements((&table.name, list.as_str()), range, self.view(), only)?;
+            let statements = snapshot.statements(&table.name, list.as_str(), range, self.view(), only)?;
             self.start(table, statements).await
         })
     }
@@ -308,7 +309,7 @@ mod tests {
     ) -> Vec<String> {
         let (table, range) = (TableName::new("d", "t"), ChunkRange { after, through });
         snapshot(partitions)
-            .statements((&table, "a"), &range, view, None)
+            .statements(&table, "a", &range, view, None)
             .unwrap()
     }
 

@@ -39,13 +39,14 @@ impl PollingCapture {
     /// Begins after a position that was checked.
     pub(super) fn start(
         endpoint: Endpoint,
-        (tables, own): (CapturedTables, Option<ProjectId>),
+        tables: CapturedTables,
+        own: Option<ProjectId>,
         history: SelectionHistory,
         from: ScnPosition,
     ) -> Self {
         let (sender, records) = mpsc::channel(CHANNEL_CAPACITY);
         let running = tokio::spawn(async move {
-            let Err(end) = poll_forever(&endpoint, (&tables, own.as_ref()), &history, from, &sender).await;
+            let Err(end) = poll_forever(&endpoint, &tables, own.as_ref(), &history, from, &sender).await;
             if let PollAbort::Failed(failure) = end {
                 // Whoever no longer takes records does not want to know why they end.
                 let _ = sender.send(Err(failure)).await;
@@ -78,12 +79,13 @@ impl Capture for PollingCapture {
 
 async fn poll_forever(
     endpoint: &Endpoint,
-    followed: (&CapturedTables, Option<&ProjectId>),
+    tables: &CapturedTables,
+    own: Option<&ProjectId>,
     history: &SelectionHistory,
     from: ScnPosition,
     records: &mpsc::Sender<Result<CapturedRecord, Failure>>,
 ) -> Result<Infallible, PollAbort> {
-    let mut rounds = SnapshotPoller::open(endpoint, followed, history, from.clone(), records).await?;
+    let mut rounds = SnapshotPoller::open(endpoint, tables, own, history, from.clone(), records).await?;
     // A new reverse project then knows its lag, and writes need not stay stopped for its first cycle.
     if from.proof.is_none() && from.defined.is_none() {
         RecordEncoder::new(records, from.scn).finish(from).await?;

@@ -61,7 +61,8 @@ impl DdlCrossing {
         &mut self,
         conn: &mut Conn,
         captured: &CapturedTables,
-        (then, now): (&StoredTables, &CapturedLayout),
+        then: &StoredTables,
+        now: &CapturedLayout,
         to: u64,
         pasts: &mut BTreeMap<TableName, RetainedRows>,
     ) -> Result<(), Failure> {
@@ -210,7 +211,7 @@ mod tests {
     /// A cycle with one statement of this kind at SCN 20. The table's key is its first column, `id`.
     fn crossing(kind: i64, text: &str) -> DdlCrossing {
         let at = ScnStatement { scn: 20, place: 1 };
-        let operation = DdlOperation::new(at, "d".into(), (7, kind), text.into(), true);
+        let operation = DdlOperation::new(at, "d".into(), 7, kind, text.into(), true);
         let mut table = TableSchema::clone(&TableShape::Keyless.schema(name()));
         table.columns[0].name = "id".into();
         table.columns[0].nullable = false;

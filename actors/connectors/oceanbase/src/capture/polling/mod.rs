@@ -232,7 +232,8 @@ impl Source for OceanBaseSource {
         self.check_resumable(&from).await?;
         let capture = PollingCapture::start(
             self.endpoint.clone(),
-            (self.tables.clone(), self.own.clone()),
+            self.tables.clone(),
+            self.own.clone(),
             self.history.clone(),
             from,
         );

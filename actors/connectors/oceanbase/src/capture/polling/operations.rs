@@ -68,7 +68,8 @@ pub(super) async fn read(
             DdlOperation::new(
                 ScnStatement { scn, place },
                 database,
-                (table, kind),
+                table,
+                kind,
                 text,
                 lower_case,
             )
@@ -85,7 +86,8 @@ pub(super) async fn read(
 /// As [`read`].
 pub(crate) async fn redefined_by_others(
     conn: &mut Conn,
-    (from, to): (u64, u64),
+    from: u64,
+    to: u64,
     lower_case: bool,
     tables: &[TableName],
 ) -> Result<Vec<TableName>, Failure> {
@@ -189,7 +191,8 @@ impl DdlOperation {
     pub(super) fn new(
         at: ScnStatement,
         database: String,
-        (table, kind): (u64, i64),
+        table: u64,
+        kind: i64,
         text: String,
         lower_case: bool,
     ) -> Self {
@@ -396,11 +399,12 @@ fn keeps_rows_comparable(clause: &AlterClause) -> bool {
 mod tests {
     use super::*;
 
-    fn operation(scn: u64, (table, kind): (u64, i64), text: &str) -> DdlOperation {
+    fn operation(scn: u64, table: u64, kind: i64, text: &str) -> DdlOperation {
         DdlOperation::new(
             ScnStatement { scn, place: 1 },
             "d".into(),
-            (table, kind),
+            table,
+            kind,
             text.into(),
             true,
         )
@@ -408,7 +412,7 @@ mod tests {
 
     #[test]
     fn default_databases_are_told_where_they_are_known() {
-        let of = |text| operation(1, (7, 3), text);
+        let of = |text| operation(1, 7, 3, text);
         assert_eq!(of("ALTER TABLE t ADD a INT").database, "d");
         assert!(of("ALTER TABLE t ADD a INT").names(&TableName::new("d", "t")));
         // Sent from any database.
@@ -422,8 +426,8 @@ mod tests {
     #[test]
     fn what_the_server_takes_back_never_was() {
         let second = 1_000_000_000;
-        let add = operation(second, (7, 3), "alter table t add unique u (a)");
-        let index = operation(second, (9, CREATE_INDEX), "");
+        let add = operation(second, 7, 3, "alter table t add unique u (a)");
+        let index = operation(second, 9, CREATE_INDEX, "");
         let given = |all: &[DdlOperation], now| -> Option<Vec<String>> {
             lasting_statements(all, None, now).map(|all| all.iter().map(|o| o.text.clone()).collect())
         };
@@ -434,22 +438,23 @@ mod tests {
         let made = [
             add.clone(),
             index.clone(),
-            operation(2 * second, (9, ENABLE_INDEX), ""),
+            operation(2 * second, 9, ENABLE_INDEX, ""),
         ];
         assert_eq!(given(&made, 5 * second).unwrap().len(), 1);
         let back = [
             add,
             index,
-            operation(2 * second, (9, DROP_INDEX), ""),
-            operation(2 * second, (9, DROP_INDEX), "drop index u on t"),
+            operation(2 * second, 9, DROP_INDEX, ""),
+            operation(2 * second, 9, DROP_INDEX, "drop index u on t"),
         ];
         assert_eq!(given(&back, 5 * second).unwrap(), Vec::<String>::new());
-        let check = operation(second, (7, 3), "alter table t add check (a > 5)");
+        let check = operation(second, 7, 3, "alter table t add check (a > 5)");
         assert_eq!(given(std::slice::from_ref(&check), 2 * second), None);
         assert_eq!(given(std::slice::from_ref(&check), 4 * second).unwrap().len(), 1);
         let dropped = operation(
             2 * second,
-            (7, 3),
+            7,
+            3,
             "ALTER TABLE `d`.`t` DROP CHECK (`t_OBCHECK_17`)",
         );
         assert_eq!(
@@ -457,16 +462,16 @@ mod tests {
             Vec::<String>::new()
         );
         // Another one than was added.
-        let named = operation(second, (7, 3), "alter table t add constraint one check (a > 5)");
-        let other = operation(2 * second, (7, 3), "ALTER TABLE `d`.`t` DROP CHECK (`other`)");
+        let named = operation(second, 7, 3, "alter table t add constraint one check (a > 5)");
+        let other = operation(2 * second, 7, 3, "ALTER TABLE `d`.`t` DROP CHECK (`other`)");
         assert_eq!(given(&[named, other], 5 * second).unwrap().len(), 2);
     }
 
     #[test]
     fn only_what_is_behind_is_given() {
         let all = [
-            operation(5, (7, 3), "ALTER TABLE t ADD a INT"),
-            operation(6, (7, 3), "ALTER TABLE t ADD b INT"),
+            operation(5, 7, 3, "ALTER TABLE t ADD a INT"),
+            operation(6, 7, 3, "ALTER TABLE t ADD b INT"),
         ];
         let behind = lasting_statements(&all, Some(all[0].at), 9).unwrap();
         assert_eq!(behind, [&all[1]]);

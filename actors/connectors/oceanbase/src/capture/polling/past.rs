@@ -109,7 +109,7 @@ mod tests {
 
     fn operation(kind: i64, text: &str) -> DdlOperation {
         let at = ScnStatement { scn: 5, place: 1 };
-        DdlOperation::new(at, "d".into(), (7, kind), text.into(), true)
+        DdlOperation::new(at, "d".into(), 7, kind, text.into(), true)
     }
 
     fn judged(then: Option<&TableStorage>, now: &TableStorage, statements: &[&str]) -> RetainedRows {

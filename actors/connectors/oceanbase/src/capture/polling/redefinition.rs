@@ -28,7 +28,7 @@ impl Redefinition {
     /// The redefinitions of a logged statement, given its default database.
     pub(crate) fn of_logged(database: String, text: String, lower_case: bool) -> Vec<Self> {
         let at = ScnStatement { scn: 0, place: 0 };
-        Self::from_operation(&DdlOperation::new(at, database, (0, 0), text, lower_case))
+        Self::from_operation(&DdlOperation::new(at, database, 0, 0, text, lower_case))
     }
 
     fn from_operation(operation: &DdlOperation) -> Vec<Self> {

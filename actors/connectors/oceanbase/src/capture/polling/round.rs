@@ -69,7 +69,8 @@ pub(super) struct PollConnections {
 pub(super) async fn compare(
     connections: &mut PollConnections,
     scope: &DiffScope,
-    (between, readable_from): (ScnInterval, Option<u64>),
+    between: ScnInterval,
+    readable_from: Option<u64>,
     known: Option<u64>,
     counts: bool,
     echoes: &ReplicatedWrites,

@@ -81,7 +81,8 @@ impl<'s> SnapshotPoller<'s> {
     /// Begins after a position that was checked.
     pub(super) async fn open(
         endpoint: &Endpoint,
-        (tables, own): (&'s CapturedTables, Option<&'s ProjectId>),
+        tables: &'s CapturedTables,
+        own: Option<&'s ProjectId>,
         history: &'s SelectionHistory,
         from: ScnPosition,
         records: &'s RecordSender,
@@ -258,7 +259,7 @@ impl<'s> SnapshotPoller<'s> {
         let counts = self.rounds % CYCLES_PER_COUNT == 1;
         let crossing = DdlCrossing::default();
         let done = self
-            .compare_all(&mut compared, (between, &crossing), counts, &mut record_encoder)
+            .compare_all(&mut compared, between, &crossing, counts, &mut record_encoder)
             .await;
         let failed = explicable_failure(done)?;
         // Rows of a table that is redefined meanwhile do not add up, or are refused: that is the reason to report then.
@@ -343,7 +344,8 @@ impl<'s> SnapshotPoller<'s> {
     async fn compare_all(
         &mut self,
         all: &mut [PolledScope],
-        (between, crossing): (ScnInterval, &DdlCrossing),
+        between: ScnInterval,
+        crossing: &DdlCrossing,
         counts: bool,
         record_encoder: &mut RecordEncoder<'_>,
     ) -> Result<(), PollAbort> {
@@ -372,11 +374,11 @@ impl<'s> SnapshotPoller<'s> {
                     let changes = record_encoder.changes;
                     polled.scope.leave_out(echoes.commits());
                     let name = &polled.scope.table.name;
-                    let interval = (crossing.interval(name, between), crossing.readable_from(name));
                     polled.rows = compare(
                         &mut self.connections,
                         &polled.scope,
-                        interval,
+                        crossing.interval(name, between),
+                        crossing.readable_from(name),
                         polled.rows,
                         counts,
                         &echoes,
@@ -450,7 +452,7 @@ impl<'s> SnapshotPoller<'s> {
         let mut crossing = DdlCrossing::default();
         if self.own.is_some() {
             crossing = DdlCrossing::new(&since, &tables);
-            Box::pin(crossing.find_starts(conn, self.tables, (&then, &now), to, &mut pasts)).await?;
+            Box::pin(crossing.find_starts(conn, self.tables, &then, &now, to, &mut pasts)).await?;
         }
         let record_encoder = RecordEncoder::new(self.records, to);
         for statement in statements.iter().filter(|statement| statement.at.scn <= to) {
@@ -488,7 +490,7 @@ impl<'s> SnapshotPoller<'s> {
         if same && crossing.is_plain() && pasts.values().all(|past| *past == RetainedRows::Whole) {
             return self.run_cycle(to, &now).await;
         }
-        self.rows_after_ddl(to, now, (&schemas, &tables), (&pasts, &crossing), record_encoder)
+        self.rows_after_ddl(to, now, &schemas, &tables, &pasts, &crossing, record_encoder)
             .await
     }
 
@@ -545,8 +547,10 @@ impl<'s> SnapshotPoller<'s> {
         &mut self,
         to: u64,
         now: CapturedLayout,
-        (schemas, tables): (&[Arc<TableSchema>], &[Arc<TableSchema>]),
-        (pasts, crossing): (&BTreeMap<TableName, RetainedRows>, &DdlCrossing),
+        schemas: &[Arc<TableSchema>],
+        tables: &[Arc<TableSchema>],
+        pasts: &BTreeMap<TableName, RetainedRows>,
+        crossing: &DdlCrossing,
         mut record_encoder: RecordEncoder<'_>,
     ) -> Result<PollOutcome, PollAbort> {
         let mut compared = Vec::new();
@@ -561,7 +565,7 @@ impl<'s> SnapshotPoller<'s> {
             to,
         };
         let done = self
-            .compare_all(&mut compared, (between, crossing), true, &mut record_encoder)
+            .compare_all(&mut compared, between, crossing, true, &mut record_encoder)
             .await;
         let failed = explicable_failure(done)?;
         if self.was_redefined(&now, failed.as_ref()).await? {

@@ -87,9 +87,11 @@ enum TableChange {
 /// Determines a table's schema change. Records all that its rows can follow.
 async fn redefinition(
     session: &Session,
-    (record, table): (&mut PublishedTable, &Table),
+    record: &mut PublishedTable,
+    table: &Table,
     followed: Followed,
-    (published, at): (&BTreeSet<u32>, u64),
+    published: &BTreeSet<u32>,
+    at: u64,
 ) -> Result<Option<TableChange>, Failure> {
     if let Some(how) = record.redefined.take() {
         return Ok(Some(TableChange::Replaced(how)));
@@ -172,7 +174,8 @@ fn inherit(new: &mut PublishedTable, old: PublishedTable, pending: bool) {
 /// commit together with the record.
 pub(super) async fn update(
     session: &Session,
-    (slot, selected): (&Slot, &CapturedTables),
+    slot: &Slot,
+    selected: &CapturedTables,
     record: &mut PublicationRecord,
     published: &BTreeSet<u32>,
 ) -> Result<Vec<String>, Failure> {
@@ -204,7 +207,7 @@ pub(super) async fn update(
     let at = wal::inserted(session).await?.position.lsn + 1;
 
     let applied = slot.state(session).await?.and_then(|state| state.confirmed);
-    views::update(record, views, (at, applied));
+    views::update(record, views, at, applied);
     record.tables.retain(|t| !t.is_gone || applied <= t.redefined_at);
     let mut present: BTreeMap<u32, &Table> = tables.iter().map(|t| (t.relation.oid, t)).collect();
     let mut new = Vec::new();
@@ -230,7 +233,7 @@ pub(super) async fn update(
         let how = match unpublishable_reason(table) {
             obstacle @ Some(_) if obstacle == known.obstacle => None,
             Some(_) => Some(TableChange::Replaced("cannot be published".to_owned())),
-            None => redefinition(session, (known, table), followed, (published, at)).await?,
+            None => redefinition(session, known, table, followed, published, at).await?,
         };
         if let Some(how) = how {
             let entry = match how {

@@ -48,7 +48,8 @@ pub(super) async fn definitions(
 pub(super) fn update(
     record: &mut PublicationRecord,
     mut present: BTreeMap<TableName, u32>,
-    (at, applied): (u64, Option<u64>),
+    at: u64,
+    applied: Option<u64>,
 ) {
     let changed_at = record.views.is_some().then_some(at);
     let views = record.views.get_or_insert_default();

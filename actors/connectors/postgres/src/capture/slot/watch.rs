@@ -188,7 +188,7 @@ impl SchemaWatcher {
             .ok_or_else(|| self.slot.publication_lost())?;
         let members = self.slot.published_relations(session).await?;
         self.published = match &self.followed {
-            Some(tables) => Box::pin(self.follow(session, (recorded, &members), tables, fingerprint)).await?,
+            Some(tables) => Box::pin(self.follow(session, recorded, &members, tables, fingerprint)).await?,
             None if recorded.compared.is_some() => recorded,
             None => Box::pin(self.record_stops(session, recorded, &members)).await?,
         };
@@ -209,7 +209,8 @@ impl SchemaWatcher {
     async fn follow(
         &self,
         session: &Session,
-        (mut record, members): (PublicationRecord, &BTreeSet<u32>),
+        mut record: PublicationRecord,
+        members: &BTreeSet<u32>,
         tables: &CapturedTables,
         fingerprint: &str,
     ) -> Result<PublicationRecord, Failure> {
@@ -219,7 +220,7 @@ impl SchemaWatcher {
             lsn: wal::inserted(session).await?.position.lsn,
         });
         let updating = async {
-            let steps = follow::update(session, (&self.slot, tables), &mut record, members).await?;
+            let steps = follow::update(session, &self.slot, tables, &mut record, members).await?;
             execute_locking(session, steps, &record.save_statements(&self.slot)).await
         };
         match updating.await {

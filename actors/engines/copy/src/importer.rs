@@ -198,9 +198,9 @@ impl Importer {
     async fn groups(&self, claim: &dyn Claim) -> Result<(Vec<SnapshotSet>, Vec<ChunkedCascadeSet>), Failure> {
         let (tables, sink) = (self.tables.as_slice(), &*self.sink);
         let (mut whole, mut chunked) = (Vec::new(), Vec::new());
-        for group in snapshot_sets(tables, &self.config, (&*self.source, sink, claim)).await? {
+        for group in snapshot_sets(tables, &self.config, &*self.source, sink, claim).await? {
             let begun =
-                ChunkedCascadeSet::begin(&group, (tables, &self.config), self.log.as_ref(), (sink, claim))
+                ChunkedCascadeSet::begin(&group, tables, &self.config, self.log.as_ref(), sink, claim)
                     .await?;
             match begun {
                 Some(begun) => chunked.push(begun),

@@ -154,14 +154,38 @@ impl MessageComposer {
             let start = buffer.bytes.len();
             match context.router.split(&change) {
                 None => {
-                    let provenance = (origin, last, now_ms);
-                    self.change(&context, prepared, (&change, None), provenance, &mut buffer)?;
+                    self.change(
+                        &context,
+                        prepared,
+                        &change,
+                        None,
+                        origin,
+                        last,
+                        now_ms,
+                        &mut buffer,
+                    )?;
                 }
                 Some([gone, new]) => {
-                    let provenance = (origin, false, now_ms);
-                    self.change(&context, prepared, (&gone, Some(&new)), provenance, &mut buffer)?;
-                    let provenance = (origin, last, now_ms);
-                    self.change(&context, prepared, (&new, Some(&gone)), provenance, &mut buffer)?;
+                    self.change(
+                        &context,
+                        prepared,
+                        &gone,
+                        Some(&new),
+                        origin,
+                        false,
+                        now_ms,
+                        &mut buffer,
+                    )?;
+                    self.change(
+                        &context,
+                        prepared,
+                        &new,
+                        Some(&gone),
+                        origin,
+                        last,
+                        now_ms,
+                        &mut buffer,
+                    )?;
                 }
             }
             let largest = self.largest.entry(op.table).or_default();
@@ -187,8 +211,11 @@ impl MessageComposer {
         &mut self,
         context: &ComposerContext,
         prepared: &PreparedTable,
-        (change, twin): (&Change<'_>, Option<&Change<'_>>),
-        (origin, last, now_ms): (&TransactionOrigin, bool, i64),
+        change: &Change<'_>,
+        twin: Option<&Change<'_>>,
+        origin: &TransactionOrigin,
+        last: bool,
+        now_ms: i64,
         buffer: &mut MessageBuffer,
     ) -> Result<(), Failure> {
         let ordinal = if let Some((number, ordinal)) = self.place
@@ -226,7 +253,7 @@ impl MessageComposer {
             message_id: (u128::from(origin.number) << 32) | u128::from(ordinal),
             source,
         };
-        append(context, prepared.place(), (change, twin), &metadata, buffer)
+        append(context, prepared.place(), change, twin, &metadata, buffer)
             .map_err(|failure| failure.of_table(&prepared.source))?;
         prepared.check_compaction(std::mem::take(&mut buffer.has_parts))
     }
@@ -260,7 +287,8 @@ impl MessageComposer {
             append(
                 context,
                 prepared.place(),
-                (&Change::Heartbeat, None),
+                &Change::Heartbeat,
+                None,
                 &metadata,
                 &mut buffer,
             )?;
@@ -299,14 +327,8 @@ impl MessageComposer {
                 row,
             };
             let start = buffer.bytes.len();
-            append(
-                &context,
-                prepared.place(),
-                (&change, None),
-                &metadata,
-                &mut buffer,
-            )
-            .map_err(|failure| failure.of_table(&prepared.source))?;
+            append(&context, prepared.place(), &change, None, &metadata, &mut buffer)
+                .map_err(|failure| failure.of_table(&prepared.source))?;
             prepared.check_compaction(std::mem::take(&mut buffer.has_parts))?;
             let largest = self.largest.entry(table).or_default();
             largest.note(

@@ -178,7 +178,7 @@ impl DebeziumEnvelope {
         if self.has_transactions && (is_postgres || self.maria_db) {
             let named = |lsn: u64| {
                 let mut name = String::new();
-                write_transaction_id(event, event.gtid.as_deref(), ("", lsn), &mut name);
+                write_transaction_id(event, event.gtid.as_deref(), "", lsn, &mut name);
                 name
             };
             let (first, last) = (named(event.begin_offset), named(offset(position)));
@@ -208,7 +208,8 @@ impl DebeziumEnvelope {
 pub(crate) fn write_transaction_id(
     event: &EventCoordinates,
     gtid: Option<&str>,
-    (file, lsn): (&str, u64),
+    file: &str,
+    lsn: u64,
     out: &mut String,
 ) {
     // Writing to a string cannot fail.

@@ -64,7 +64,8 @@ impl TopicClaim {
         claim: Arc<dyn MessageClaim>,
         options: SinkOptions,
         lanes: u32,
-        (stream, run): (String, String),
+        stream: String,
+        run: String,
         state_store: Arc<StateStore>,
     ) -> Result<Self, Failure> {
         let partitions = partitions(sink, &*claim, &options, &state_store).await?;
@@ -170,7 +171,7 @@ async fn partitions(
             continue;
         }
         let note = known.get(&note_of(topic)).cloned();
-        let found = used(&*sink.queue, &sink.publication, (topic, published), note).await;
+        let found = used(&*sink.queue, &sink.publication, topic, published, note).await;
         let (used, is_new) = found.map_err(|failure| failure.of_table(&pair.source.name))?;
         if is_new {
             new.push((note_of(topic), Some(Bytes::from(used.to_string()))));
@@ -229,7 +230,8 @@ fn note_of(topic: &str) -> String {
 async fn used(
     queue: &dyn MessageSink,
     publication: &Publication,
-    (topic, table): (&str, &TableName),
+    topic: &str,
+    table: &TableName,
     note: Option<Bytes>,
 ) -> Result<(u32, bool), Failure> {
     let missing = |what: String| Failure::new(codes::message::TOPIC_MISSING, what);
@@ -362,14 +364,14 @@ impl Claim for TopicClaim {
                 continue;
             }
             let note = known.get(&note_of(&topic)).cloned();
-            let found = used(&*self.queue, &self.publication, (&topic, published), note).await;
+            let found = used(&*self.queue, &self.publication, &topic, published, note).await;
             let (used, is_new) = found.map_err(|failure| failure.about_table(source))?;
             if is_new {
                 notes.push((note_of(&topic), Some(Bytes::from(used.to_string()))));
             }
             let about = self
                 .context
-                .statement(announcement, (&topic, used), published, (self.clock)())?;
+                .statement(announcement, &topic, used, published, (self.clock)())?;
             messages.extend(about);
             done.push(topic);
         }

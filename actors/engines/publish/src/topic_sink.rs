@@ -134,7 +134,7 @@ impl Sink for TopicSink {
         let reads_records = has_own_lane || component.kind() == ComponentKind::FullVerification;
         *self.claimed.lock() = reads_records.then(|| (component, state_store.clone()));
         Ok(Arc::new(
-            TopicClaim::new(self, claim, options, lanes, (stream, run), state_store).await?,
+            TopicClaim::new(self, claim, options, lanes, stream, run, state_store).await?,
         ))
     }
 

@@ -99,8 +99,13 @@ impl TransactionTracker {
         self.id.clear();
         match origin.event.as_deref() {
             Some(event) => {
-                let place = (binlog_file(origin), lsn);
-                write_transaction_id(event, self.gtid.as_deref(), place, &mut self.id);
+                write_transaction_id(
+                    event,
+                    self.gtid.as_deref(),
+                    binlog_file(origin),
+                    lsn,
+                    &mut self.id,
+                );
             }
             // Without a log's name for it, the position may be that of several transactions.
             None => {

@@ -213,7 +213,7 @@ impl Resolver {
             && write.after.is_none()
             && row.is_some_and(|row| !Counts::between(table, write.before, row).is_zero())
         {
-            self.record(write.id, (*row, None), true, ConflictCause::Row, None);
+            self.record(write.id, *row, None, true, ConflictCause::Row, None);
         }
         if outcome == Outcome::Replace && write.kind() == ChangeKind::Insert {
             self.cancel_orphan_correction(write.id);
@@ -353,7 +353,8 @@ impl Resolver {
                 .filter(|_| matches!(cause, ConflictCause::UniqueKey | ConflictCause::Orphan));
             self.record(
                 write.id,
-                (*row, write.after),
+                *row,
+                write.after,
                 true,
                 cause,
                 author.map(|version| version.site),
@@ -376,18 +377,12 @@ impl Resolver {
             return Err(stopped(table, write.image, "a row was changed at both ends"));
         }
         let wins = outcome != Outcome::Keep;
-        self.record(
-            write.id,
-            if wins {
-                (*row, write.after)
-            } else {
-                (write.after, *row)
-            },
-            wins,
-            cause,
-            losing_site,
-        )
-        .change = write.kind();
+        let (lost, kept) = if wins {
+            (*row, write.after)
+        } else {
+            (write.after, *row)
+        };
+        self.record(write.id, lost, kept, wins, cause, losing_site).change = write.kind();
         Ok(())
     }
 

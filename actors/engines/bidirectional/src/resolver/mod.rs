@@ -279,7 +279,8 @@ impl Resolver {
     fn record(
         &mut self,
         id: RowId,
-        (lost, kept): (Option<&Row>, Option<&Row>),
+        lost: Option<&Row>,
+        kept: Option<&Row>,
         source_won: bool,
         cause: ConflictCause,
         losing_site: Option<SiteId>,

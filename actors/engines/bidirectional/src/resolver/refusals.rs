@@ -90,7 +90,7 @@ impl Resolver {
         let kept = overlay(row, former.unwrap_or(&image), |at| {
             former.is_none() || table.counters.contains(&at)
         })?;
-        self.record(id, (Some(&image), Some(&kept)), false, ConflictCause::Row, None);
+        self.record(id, Some(&image), Some(&kept), false, ConflictCause::Row, None);
         self.set(id, Some(kept));
         self.correct(id, None)
     }
@@ -128,7 +128,8 @@ impl Resolver {
             // The named site has another version of the holder, which the repair brings too.
             self.record(
                 holder,
-                (Some(&held), Some(&row)),
+                Some(&held),
+                Some(&row),
                 true,
                 ConflictCause::Divergence,
                 None,
@@ -137,7 +138,7 @@ impl Resolver {
             return self.try_store(holder).await?.map_or(Ok(()), Err);
         }
         let (claim, held_claim) = (self.claim(table, id, &row)?, self.claim(table, holder, &held)?);
-        match self.keeper(table, (id, claim.as_ref()), (holder, held_claim.as_ref()))? {
+        match self.keeper(table, id, claim.as_ref(), holder, held_claim.as_ref())? {
             Keeper::Arriving => {
                 let former = held_claim.and_then(|claim| claim.before);
                 self.give_up_value(
@@ -155,13 +156,7 @@ impl Resolver {
             Keeper::Holder => self.give_up_value(id, with_former_values(table, &row, former)?, &held, false),
             Keeper::Unexplained => {
                 self.suspect(number);
-                self.record(
-                    id,
-                    (Some(&row), Some(&held)),
-                    false,
-                    ConflictCause::UniqueKey,
-                    None,
-                );
+                self.record(id, Some(&row), Some(&held), false, ConflictCause::UniqueKey, None);
                 self.set(id, with_former_values(table, &row, former)?);
                 Ok(())
             }
@@ -192,13 +187,7 @@ impl Resolver {
         } else {
             writer.map(|stamp| stamp.site)
         };
-        self.record(
-            id,
-            (Some(lost), Some(kept)),
-            wins,
-            ConflictCause::Row,
-            losing_site,
-        );
+        self.record(id, Some(lost), Some(kept), wins, ConflictCause::Row, losing_site);
         let sums = Counts::of(table, Some(&row)).plus(&Counts::of(table, Some(&local)));
         self.set(id, Some(sums.assign(table, kept, kept)?));
         self.writer.write(&[RowOp::strict_delete(number, local)]).await?;
@@ -221,8 +210,10 @@ impl Resolver {
     fn keeper(
         &self,
         table: &SiteTable,
-        (id, claim): (RowId, Option<&PastChange>),
-        (holder, held): (RowId, Option<&PastChange>),
+        id: RowId,
+        claim: Option<&PastChange>,
+        holder: RowId,
+        held: Option<&PastChange>,
     ) -> Result<Keeper, Failure> {
         let Some((history, stamp)) = self.history.as_ref().zip(self.rows[&id].writer.as_ref()) else {
             return Ok(Keeper::Unexplained);
@@ -265,7 +256,8 @@ impl Resolver {
         let author = self.chain(id)?.author().map(|version| version.site);
         self.record(
             id,
-            (lost.as_ref(), Some(winner)),
+            lost.as_ref(),
+            Some(winner),
             is_holder,
             ConflictCause::UniqueKey,
             author,

@@ -89,9 +89,11 @@ impl ChunkedCascadeSet {
     /// Begins or resumes the copy of a group. `None`: it is copied in one snapshot, or is complete.
     pub(crate) async fn begin(
         group: &SnapshotSet,
-        (tables, config): (&[TablePair], &ImportConfig),
+        tables: &[TablePair],
+        config: &ImportConfig,
         log: Option<&Arc<dyn ImportLog>>,
-        (sink, claim): (&dyn Sink, &dyn Claim),
+        sink: &dyn Sink,
+        claim: &dyn Claim,
     ) -> Result<Option<Self>, Failure> {
         let members = group.tables.as_slice();
         let (mut states, mut has_keyless_receipts) = (BTreeMap::new(), false);

@@ -32,7 +32,7 @@ impl ImportPass {
             };
             self.progress.enter(table, TableState::Waiting);
             let kept = self
-                .keep_or_empty((table, pair), not_resumable, &mut connections)
+                .keep_or_empty(table, pair, not_resumable, &mut connections)
                 .await;
             members.push((table, kept.map_err(|failure| (table, failure))?));
         }
@@ -53,7 +53,7 @@ impl ImportPass {
             };
             self.progress.enter(table, TableState::Running);
             // A failure ends the copy, because a new connection would not be in the snapshot.
-            let copying = self.copy_rows((table, pair), (resumed, snapshot), &mut connections);
+            let copying = self.copy_rows(table, pair, resumed, snapshot, &mut connections);
             let outcome = Box::pin(copying).await.map_err(|failure| (table, failure))?;
             if outcome != SnapshotOutcome::Complete {
                 return Ok(outcome);

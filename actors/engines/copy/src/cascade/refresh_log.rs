@@ -162,7 +162,7 @@ impl<'c> LogCursor<'c> {
                     if let Some(places) = self.places.get(&table) {
                         project(&mut change, places)?;
                     }
-                    stale.note(self.plan, (table, &change), &mut self.seen)?;
+                    stale.note(self.plan, table, &change, &mut self.seen)?;
                     continue;
                 }
                 LogEvent::Commit { position, .. } | LogEvent::Heartbeat { position, .. } => {

@@ -227,8 +227,10 @@ impl CascadePlanner<'_> {
     /// The lookup of a child's columns by the values of a parent's.
     fn children(
         &self,
-        (parent, referenced): (usize, &[usize]),
-        (child, columns): (usize, &[usize]),
+        parent: usize,
+        referenced: &[usize],
+        child: usize,
+        columns: &[usize],
     ) -> Result<RowLookup, String> {
         let (parent, pair) = (&self.pair(parent)?.source, self.pair(child)?);
         let lookup = RowLookup::new(child, pair, columns)?;
@@ -270,7 +272,7 @@ impl CascadePlanner<'_> {
         Ok(ParentReference {
             parent,
             columns: edge.parent_columns.clone(),
-            children: self.children((parent, &edge.parent_columns), (child, &edge.columns))?,
+            children: self.children(parent, &edge.parent_columns, child, &edge.columns)?,
             on_delete: edge.on_delete.is_some(),
             on_update: edge.on_update.is_some(),
             unlogged: unlogged.transpose()?,
@@ -312,7 +314,7 @@ impl CascadePlanner<'_> {
                 references.push(ParentReference {
                     parent,
                     columns: from.clone(),
-                    children: self.children((parent, &from), (next.child as usize, &to))?,
+                    children: self.children(parent, &from, next.child as usize, &to)?,
                     on_delete: false,
                     on_update: true,
                     unlogged: None,

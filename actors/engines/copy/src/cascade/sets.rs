@@ -31,7 +31,9 @@ impl SnapshotSet {
 pub(crate) async fn snapshot_sets(
     tables: &[TablePair],
     config: &ImportConfig,
-    (source, sink, claim): (&dyn Source, &dyn Sink, &dyn Claim),
+    source: &dyn Source,
+    sink: &dyn Sink,
+    claim: &dyn Claim,
 ) -> Result<Vec<SnapshotSet>, Failure> {
     let keeps_rows = config.existing == ExistingPolicy::Ignore || !config.check_empty;
     let mut groups = Vec::new();

@@ -70,7 +70,8 @@ impl StaleRows {
     pub(super) fn note(
         &mut self,
         plan: &RefreshPlan,
-        (table, change): (usize, &RowChange),
+        table: usize,
+        change: &RowChange,
         seen: &mut LoggedActions,
     ) -> Result<(), RefreshError> {
         let mut changes_unique_key = false;

@@ -29,7 +29,8 @@ pub(crate) enum SnapshotOutcome {
 
 /// The batches that one query gives of a table, each with its own checkpoint.
 pub(crate) struct BatchSequence<'t> {
-    table: (usize, &'t TablePair),
+    table: usize,
+    pair: &'t TablePair,
     snapshot: &'t Position,
     next_number: u64,
     written: TableTotals,
@@ -37,9 +38,10 @@ pub(crate) struct BatchSequence<'t> {
 }
 
 impl<'t> BatchSequence<'t> {
-    pub(crate) fn new(table: (usize, &'t TablePair), snapshot: &'t Position, first_number: u64) -> Self {
+    pub(crate) fn new(table: usize, pair: &'t TablePair, snapshot: &'t Position, first_number: u64) -> Self {
         Self {
             table,
+            pair,
             snapshot,
             next_number: first_number,
             written: TableTotals::default(),
@@ -59,7 +61,7 @@ impl<'t> BatchSequence<'t> {
         batch: RowBatch,
         connections: &mut WorkerConnections,
     ) -> Result<(), CopyFailure> {
-        let (_, pair) = self.table;
+        let pair = self.pair;
         let receipt = receipt(pair, self.next_number, &batch, self.snapshot);
         self.next_number += 1;
         self.written.rows += receipt.rows;
@@ -71,10 +73,11 @@ impl<'t> BatchSequence<'t> {
             && !batch.rows.is_empty()
             && batch.bytes <= 2 * pass.config.batch_bytes as u64;
         if is_parallel && self.writers.has_room(pass)? {
-            self.writers.start(pass, self.table, batch, receipt);
+            self.writers.start(pass, self.table, pair, batch, receipt);
             return Ok(());
         }
-        pass.write_batch(self.table, &batch, &receipt, connections).await
+        pass.write_batch(self.table, pair, &batch, &receipt, connections)
+            .await
     }
 
     /// Waits for every write. Call it after a failure, too.
@@ -97,7 +100,7 @@ impl ImportPass {
         let mut by_ranges = self.may_copy_ranges(group);
         let mut not_resumable = BTreeSet::new();
         loop {
-            match Box::pin(self.copy_once(group, (by_ranges, &not_resumable), connections)).await {
+            match Box::pin(self.copy_once(group, by_ranges, &not_resumable, connections)).await {
                 Ok(SnapshotOutcome::RangesLost) => by_ranges = false,
                 Ok(SnapshotOutcome::NotResumable(table)) => {
                     not_resumable.insert(table);
@@ -121,7 +124,8 @@ impl ImportPass {
     async fn copy_once(
         self: &Arc<Self>,
         group: &SnapshotSet,
-        (by_ranges, not_resumable): (bool, &BTreeSet<usize>),
+        by_ranges: bool,
+        not_resumable: &BTreeSet<usize>,
         connections: &mut WorkerConnections,
     ) -> Result<SnapshotOutcome, CopyFailure> {
         let mut members = Vec::new();
@@ -151,20 +155,20 @@ impl ImportPass {
         }
         let ranged = members.first().filter(|_| by_ranges);
         if let Some((table, pair, receipts)) = ranged
-            && Box::pin(self.resume_ranges((*table, *pair), receipts, connections)).await?
+            && Box::pin(self.resume_ranges(*table, pair, receipts, connections)).await?
                 == RangeOutcome::Complete
         {
             return Ok(SnapshotOutcome::Complete);
         }
         let mut resumed = Vec::new();
         for (table, pair, _) in &members {
-            let preparing = self.keep_or_empty((*table, *pair), not_resumable, connections);
+            let preparing = self.keep_or_empty(*table, pair, not_resumable, connections);
             resumed.push(Box::pin(preparing).await?);
         }
         let reader = connections.reader(self).await?;
         let snapshot = reader.begin_consistent(&group.watched).await?;
         if let Some((table, pair, _)) = ranged.filter(|_| resumed.iter().all(Option::is_none)) {
-            match Box::pin(self.begin_ranges((*table, *pair), &snapshot, connections)).await? {
+            match Box::pin(self.begin_ranges(*table, pair, &snapshot, connections)).await? {
                 RangeOutcome::Complete => return Ok(SnapshotOutcome::Complete),
                 RangeOutcome::SnapshotLost => return Ok(SnapshotOutcome::RangesLost),
                 RangeOutcome::NotBegun => {}
@@ -173,7 +177,7 @@ impl ImportPass {
         for (at, ((table, pair, _), resumed)) in members.iter().zip(resumed).enumerate() {
             self.progress.enter(*table, TableState::Running);
             match self
-                .copy_rows((*table, *pair), (resumed, &snapshot), connections)
+                .copy_rows(*table, pair, resumed, &snapshot, connections)
                 .await
             {
                 Err(CopyFailure::Table(failure)) if at > 0 => {
@@ -198,15 +202,16 @@ impl ImportPass {
     /// Keeps the table's rows from an earlier snapshot if it can be resumed. Otherwise removes them.
     pub(crate) async fn keep_or_empty(
         &self,
-        (table, pair): (usize, &TablePair),
+        table: usize,
+        pair: &TablePair,
         not_resumable: &BTreeSet<usize>,
         connections: &mut WorkerConnections,
     ) -> Result<Option<ResumedTable>, CopyFailure> {
         let receipts = merged_receipts::read(&*self.claim, &pair.source.name).await?;
-        self.remove_handle((table, pair), &receipts, connections).await?;
+        self.remove_handle(table, pair, &receipts, connections).await?;
         if !not_resumable.contains(&table)
             && let Some(resumed) =
-                Box::pin(self.load_copied_rows((table, pair), &receipts, connections)).await?
+                Box::pin(self.load_copied_rows(table, pair, &receipts, connections)).await?
         {
             return Ok(Some(resumed));
         }
@@ -237,19 +242,21 @@ impl ImportPass {
     /// Copies a table from the snapshot that the reader is in. Unless it is `resumed`, it must be empty.
     pub(crate) async fn copy_rows(
         self: &Arc<Self>,
-        (table, pair): (usize, &TablePair),
-        (resumed, snapshot): (Option<ResumedTable>, &Position),
+        table: usize,
+        pair: &TablePair,
+        resumed: Option<ResumedTable>,
+        snapshot: &Position,
         connections: &mut WorkerConnections,
     ) -> Result<SnapshotOutcome, CopyFailure> {
         if let Some(resumed) = resumed {
-            return Box::pin(self.resume_rows((table, pair), (resumed, snapshot), connections)).await;
+            return Box::pin(self.resume_rows(table, pair, resumed, snapshot, connections)).await;
         }
         connections
             .reader(self)
             .await?
             .read_all(pair.source.clone())
             .await?;
-        let mut batches = BatchSequence::new((table, pair), snapshot, 0);
+        let mut batches = BatchSequence::new(table, pair, snapshot, 0);
         let copying = async {
             loop {
                 let batch = self.next_batch(connections).await?;
@@ -292,7 +299,8 @@ impl ImportPass {
     /// Commits a batch of a snapshot. The rows are still in memory, so a failure to write them does not cost the snapshot.
     pub(crate) async fn write_batch(
         &self,
-        (table, pair): (usize, &TablePair),
+        table: usize,
+        pair: &TablePair,
         batch: &RowBatch,
         receipt: &ChunkReceipt,
         connections: &mut WorkerConnections,

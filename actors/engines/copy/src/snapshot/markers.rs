@@ -46,8 +46,11 @@ impl ImportPass {
     /// Commits the marker with this number.
     pub(super) async fn write_marker(
         &self,
-        (table, pair): (usize, &TablePair),
-        (number, handle, position): (u64, Option<&Row>, Option<&Position>),
+        table: usize,
+        pair: &TablePair,
+        number: u64,
+        handle: Option<&Row>,
+        position: Option<&Position>,
         connections: &mut WorkerConnections,
     ) -> Result<(), CopyFailure> {
         let marker = ChunkReceipt {
@@ -62,7 +65,7 @@ impl ImportPass {
             snapshot: position.cloned(),
         };
         let no_rows = RowBatch::default();
-        Box::pin(self.write_batch((table, pair), &no_rows, &marker, connections)).await?;
+        Box::pin(self.write_batch(table, pair, &no_rows, &marker, connections)).await?;
         // It could time out before the next write.
         connections.drop_writer();
         Ok(())
@@ -71,7 +74,8 @@ impl ImportPass {
     /// Marks a resumed table as complete at a position, with its totals, or else as incomplete.
     pub(super) async fn mark_resumed(
         &self,
-        table: (usize, &TablePair),
+        table: usize,
+        pair: &TablePair,
         complete: Option<(&Position, TableTotals)>,
         connections: &mut WorkerConnections,
     ) -> Result<(), CopyFailure> {
@@ -79,19 +83,23 @@ impl ImportPass {
         let (position, totals) = complete.unzip();
         let TableTotals { rows, bytes } = totals.unwrap_or_default();
         let totals = build_row([Value::UInt(rows), Value::UInt(bytes)].into_iter())?;
-        self.write_marker(table, (RESUMED, Some(&totals), position), connections)
+        self.write_marker(table, pair, RESUMED, Some(&totals), position, connections)
             .await
     }
 
     /// Removes the handle of a copy in ranges, before other rows than those of its checkpoints are written or deleted.
     pub(super) async fn remove_handle(
         &self,
-        table: (usize, &TablePair),
+        table: usize,
+        pair: &TablePair,
         receipts: &[ChunkReceipt],
         connections: &mut WorkerConnections,
     ) -> Result<(), CopyFailure> {
         match stored_handle(receipts, RANGES) {
-            Some(_) => self.write_marker(table, (RANGES, None, None), connections).await,
+            Some(_) => {
+                self.write_marker(table, pair, RANGES, None, None, connections)
+                    .await
+            }
             None => Ok(()),
         }
     }

@@ -76,7 +76,8 @@ impl ImportPass {
     /// Copies an empty table from the snapshot that the worker's reader has begun.
     pub(super) async fn begin_ranges(
         self: &Arc<Self>,
-        (table, pair): (usize, &TablePair),
+        table: usize,
+        pair: &TablePair,
         position: &Position,
         connections: &mut WorkerConnections,
     ) -> Result<RangeOutcome, CopyFailure> {
@@ -92,7 +93,7 @@ impl ImportPass {
             Err(failure) if failure.is_transient() => return Err(failure.into()),
             Err(failure) => return Ok(abandon_snapshot(pair, &failure, connections)),
         };
-        self.write_marker((table, pair), (RANGES, Some(&handle), None), connections)
+        self.write_marker(table, pair, RANGES, Some(&handle), None, connections)
             .await?;
         let copy = RangeCopy {
             table,
@@ -106,7 +107,8 @@ impl ImportPass {
     /// Copies the ranges that an interrupted copy has left, if its snapshot can be read again.
     pub(super) async fn resume_ranges(
         self: &Arc<Self>,
-        (table, pair): (usize, &TablePair),
+        table: usize,
+        pair: &TablePair,
         receipts: &[ChunkReceipt],
         connections: &mut WorkerConnections,
     ) -> Result<RangeOutcome, CopyFailure> {
@@ -152,9 +154,15 @@ impl ImportPass {
         }
         // Closing the connection ends the snapshot.
         connections.drop_reader();
-        let complete = (RANGES, None, Some(&copy.position));
-        self.write_marker((copy.table, &copy.pair), complete, connections)
-            .await?;
+        self.write_marker(
+            copy.table,
+            &copy.pair,
+            RANGES,
+            None,
+            Some(&copy.position),
+            connections,
+        )
+        .await?;
         self.work.set_snapshot(copy.table, copy.position.clone());
         Ok(RangeOutcome::Complete)
     }

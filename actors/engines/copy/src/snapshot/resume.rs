@@ -83,7 +83,8 @@ impl ImportPass {
     /// Reads the checksums of the rows that an earlier snapshot has left. `None` if there are none, or they cannot be kept.
     pub(crate) async fn load_copied_rows(
         &self,
-        (table, pair): (usize, &TablePair),
+        table: usize,
+        pair: &TablePair,
         receipts: &[ChunkReceipt],
         connections: &mut WorkerConnections,
     ) -> Result<Option<ResumedTable>, CopyFailure> {
@@ -94,7 +95,7 @@ impl ImportPass {
         let loading = async {
             let copy = resume.reader.open(pair).map_err(ResumeError::Unusable)?;
             // Before the read, because a queue's writer sends a row that it has held back with this commit.
-            self.mark_resumed((table, pair), None, connections).await?;
+            self.mark_resumed(table, pair, None, connections).await?;
             let creating = KeptRows::new(copy, &resume.spill_dir, written.rows);
             let mut kept = creating.await.map_err(ResumeError::of_copied_rows)?;
             while self
@@ -134,12 +135,14 @@ impl ImportPass {
     /// Makes the table equal to the snapshot that the reader is in.
     pub(crate) async fn resume_rows(
         self: &Arc<Self>,
-        (table, pair): (usize, &TablePair),
-        (resumed, snapshot): (ResumedTable, &Position),
+        table: usize,
+        pair: &TablePair,
+        resumed: ResumedTable,
+        snapshot: &Position,
         connections: &mut WorkerConnections,
     ) -> Result<SnapshotOutcome, CopyFailure> {
         let (mut kept, name) = (resumed.kept, &pair.source.name);
-        let mut batches = BatchSequence::new((table, pair), snapshot, resumed.next_number);
+        let mut batches = BatchSequence::new(table, pair, snapshot, resumed.next_number);
         let rows = kept.unmatched();
         self.progress.log(format!(
             "{name} resumes in a new snapshot, which is compared with its {rows} copied rows"
@@ -150,7 +153,7 @@ impl ImportPass {
             if !pair.destination.keys.is_empty() && !self.sink.announces() {
                 kept.record_matches().await.map_err(ResumeError::of_copied_rows)?;
                 Box::pin(self.subtract_snapshot(pair, &mut kept, None, connections)).await?;
-                deleted += Box::pin(self.delete_stale_rows((table, pair), &mut kept)).await?;
+                deleted += Box::pin(self.delete_stale_rows(table, pair, &mut kept)).await?;
                 kept.match_again();
             }
             let totals =
@@ -160,14 +163,14 @@ impl ImportPass {
                 (totals, finished) => totals.and_then(|totals| Ok(finished.map(|()| totals)?))?,
             };
             connections.drop_writer();
-            deleted += Box::pin(self.delete_stale_rows((table, pair), &mut kept)).await?;
+            deleted += Box::pin(self.delete_stale_rows(table, pair, &mut kept)).await?;
             Ok((totals, deleted))
         };
         let Some((totals, deleted)) = self.unless_unusable(pair, Box::pin(resuming).await)? else {
             connections.drop_reader();
             return Ok(SnapshotOutcome::NotResumable(table));
         };
-        self.mark_resumed((table, pair), Some((snapshot, totals)), connections)
+        self.mark_resumed(table, pair, Some((snapshot, totals)), connections)
             .await?;
         self.work.restore(table, totals.rows, totals.bytes, None);
         self.progress.set(table, totals.rows, totals.bytes);
@@ -220,7 +223,8 @@ impl ImportPass {
     /// Deletes the copied rows that are still unmatched, and returns their number.
     async fn delete_stale_rows(
         &self,
-        (table, pair): (usize, &TablePair),
+        table: usize,
+        pair: &TablePair,
         kept: &mut KeptRows,
     ) -> Result<u64, ResumeError> {
         let deleting = async {

@@ -61,7 +61,8 @@ impl SnapshotWriters {
     pub(crate) fn start(
         &mut self,
         pass: &Arc<ImportPass>,
-        (table, pair): (usize, &TablePair),
+        table: usize,
+        pair: &TablePair,
         batch: RowBatch,
         receipt: ChunkReceipt,
     ) {
@@ -69,7 +70,7 @@ impl SnapshotWriters {
         let mut connections = self.idle.pop().unwrap_or_default();
         self.running.spawn(async move {
             let written = pass
-                .write_batch((table, &pair), &batch, &receipt, &mut connections)
+                .write_batch(table, &pair, &batch, &receipt, &mut connections)
                 .await;
             written.map(|()| connections)
         });

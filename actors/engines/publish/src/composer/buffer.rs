@@ -68,7 +68,8 @@ impl MessageBuffer {
 pub(super) fn append(
     context: &ComposerContext,
     (topic, partitions): (&Arc<str>, u32),
-    (change, twin): (&Change<'_>, Option<&Change<'_>>),
+    change: &Change<'_>,
+    twin: Option<&Change<'_>>,
     metadata: &ChangeMetadata<'_>,
     buffer: &mut MessageBuffer,
 ) -> Result<(), Failure> {

@@ -204,7 +204,8 @@ impl ComposerContext {
     pub(crate) fn statement(
         &self,
         announcement: &DdlAnnouncement,
-        (topic, partitions): (&str, u32),
+        topic: &str,
+        partitions: u32,
         table: &TableName,
         now_ms: i64,
     ) -> Result<Vec<Message>, Failure> {
@@ -254,7 +255,8 @@ impl ComposerContext {
         append(
             self,
             (&topic.into(), partitions),
-            (&change, None),
+            &change,
+            None,
             &metadata,
             &mut buffer,
         )?;

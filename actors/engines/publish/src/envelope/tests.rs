@@ -271,7 +271,7 @@ fn a_truncate_has_the_tables_schema_and_a_transaction() {
         coordinates: Some(wal_event(900)),
     };
     let context = context(DbType::Postgresql, "public");
-    let messages = context.statement(&announcement, ("topic", 2), &name, 99).unwrap();
+    let messages = context.statement(&announcement, "topic", 2, &name, 99).unwrap();
     let [changes, boundaries] = payloads(&messages);
     assert_eq!(members(&changes, "/op"), json!(["t", "t"]));
     assert_eq!(

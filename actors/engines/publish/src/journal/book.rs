@@ -292,7 +292,7 @@ async fn write_whole(
     pages: &mut WriterState,
 ) -> Result<(), AppendError> {
     let base = pages.next;
-    for record in whole(&pages.entries, by, (pages.next, pages.base)) {
+    for record in whole(&pages.entries, by, pages.next, pages.base) {
         append(partition, pages, &record).await?;
     }
     pages.base = base;

@@ -44,7 +44,7 @@ pub(super) struct JournalRecord {
 }
 
 /// The records of a complete state that begins at a place.
-pub(super) fn whole(entries: &JournalEntries, by: ClaimStamp, (at, base): (i64, i64)) -> Vec<JournalRecord> {
+pub(super) fn whole(entries: &JournalEntries, by: ClaimStamp, at: i64, base: i64) -> Vec<JournalRecord> {
     let mut parts: Vec<BTreeMap<String, Option<String>>> = vec![BTreeMap::new()];
     let mut size = 0;
     for (name, value) in entries {
@@ -130,7 +130,7 @@ mod tests {
         let entries: JournalEntries = (0..5)
             .map(|n| (n.to_string(), "x".repeat(PART_BYTES / 2)))
             .collect();
-        let parts = whole(&entries, stamp(1), (7, 2));
+        let parts = whole(&entries, stamp(1), 7, 2);
         let brief: Vec<_> = parts.iter().map(|r| (r.at, r.base, r.part)).collect();
         assert_eq!(
             brief,
@@ -140,7 +140,8 @@ mod tests {
         let earlier = whole(
             &JournalEntries::from([("a".into(), "1".into())]),
             stamp(1),
-            (0, NO_BASE_OFFSET),
+            0,
+            NO_BASE_OFFSET,
         );
         let torn = earlier.into_iter().chain(parts.into_iter().take(2));
         let then = [change(9, &[("b", Some("2"))])];
@@ -156,7 +157,8 @@ mod tests {
         let first = whole(
             &JournalEntries::from([("a".into(), "1".into())]),
             stamp(1),
-            (0, NO_BASE_OFFSET),
+            0,
+            NO_BASE_OFFSET,
         );
         let rest = [
             change(1, &[("a", None), ("b", Some("2"))]),

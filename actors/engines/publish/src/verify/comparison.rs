@@ -257,7 +257,7 @@ impl TopicComparison {
                     false => offsets.start..mark,
                     true => mark..offsets.end,
                 };
-                self.read_partition(&mut messages, (partition, range), is_recent, input.throttle)
+                self.read_partition(&mut messages, partition, range, is_recent, input.throttle)
                     .await?;
             }
         }
@@ -307,7 +307,8 @@ impl TopicComparison {
     async fn read_partition(
         &mut self,
         messages: &mut WholeMessages,
-        (partition, offsets): (u32, Range<u64>),
+        partition: u32,
+        offsets: Range<u64>,
         is_recent: bool,
         throttle: &ReadThrottle,
     ) -> Result<(), Failure> {

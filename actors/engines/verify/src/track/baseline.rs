@@ -77,7 +77,8 @@ impl TableSnapshot {
         mut self,
         side: Side,
         rule: &TableRule,
-        (pace, batch_bytes): (&ReadThrottle, usize),
+        pace: &ReadThrottle,
+        batch_bytes: usize,
     ) -> Result<RowSum, VerifyError> {
         self.reader.read_all(self.table.clone()).await?;
         let (mut sum, mut scratch) = (RowSum::default(), Vec::new());
@@ -101,10 +102,10 @@ async fn difference(
     [source, destination]: [TableSnapshot; 2],
 ) -> Result<RowSum, VerifyError> {
     let pace = ReadThrottle::new(plan.options.pacing, Arc::default());
-    let reading = (&pace, plan.options.batch_bytes());
+    let batch_bytes = plan.options.batch_bytes();
     let (source, destination) = futures::try_join!(
-        source.sum(Side::Source, &rule, reading),
-        destination.sum(Side::Destination, &rule, reading)
+        source.sum(Side::Source, &rule, &pace, batch_bytes),
+        destination.sum(Side::Destination, &rule, &pace, batch_bytes)
     )?;
     Ok(source.minus(destination))
 }

@@ -52,7 +52,8 @@ impl LogReader {
     /// A reader for these tables, by their places and the names that the log has for them.
     pub(super) async fn new(
         side: Side,
-        (log, polled): (Arc<dyn Source>, bool),
+        log: Arc<dyn Source>,
+        polled: bool,
         tables: Vec<(usize, TableName)>,
         traits: &BTreeMap<TableName, TrackedTableTraits>,
         position: Position,

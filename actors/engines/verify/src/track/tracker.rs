@@ -283,14 +283,16 @@ impl ChangeTracker {
         let (mut source, destination) = futures::try_join!(
             LogReader::new(
                 Side::Source,
-                (logs.source.clone(), source_polled),
+                logs.source.clone(),
+                source_polled,
                 of_source,
                 &logs.traits,
                 at_source
             ),
             LogReader::new(
                 Side::Destination,
-                (logs.destination.clone(), destination_polled),
+                logs.destination.clone(),
+                destination_polled,
                 of_destination,
                 &none,
                 at_destination

@@ -177,8 +177,15 @@ pub(super) async fn run(
         match table {
             SelectedTable::Refused(_, _, failure) => {
                 let copy = oms_core::Failure::new(failure.code(), failure.detail().to_owned());
-                let names = (source, destination);
-                refuse(&recorder, number, &cell, names, VerifyError::Database(copy)).await?;
+                refuse(
+                    &recorder,
+                    number,
+                    &cell,
+                    source,
+                    destination,
+                    VerifyError::Database(copy),
+                )
+                .await?;
             }
             SelectedTable::Pair(pair, _) if plan.comparer.is_some() => delegated.push((number, pair, cell)),
             SelectedTable::Pair(_, Some(keys))
@@ -296,8 +303,8 @@ async fn work(
                     match ready {
                         FinishedTable::Scanned(run) => end_table(&plan, run).await?,
                         FinishedTable::Refused(opening, error) => {
-                            let names = (opening.pair.source.name.clone(), opening.pair.destination.name.clone());
-                            refuse(&recorder, opening.number, &opening.cell, names, error).await?;
+                            let (from, to) = (opening.pair.source.name.clone(), opening.pair.destination.name.clone());
+                            refuse(&recorder, opening.number, &opening.cell, from, to, error).await?;
                         }
                     }
                     Ok(true)
@@ -364,7 +371,8 @@ async fn refuse(
     recorder: &ResultRecorder,
     number: usize,
     cell: &TableProgressCell,
-    (source, destination): (TableName, TableName),
+    source: TableName,
+    destination: TableName,
     error: VerifyError,
 ) -> Result<(), VerifyError> {
     let failure = error.into();

@@ -232,8 +232,10 @@ async fn schemas(
 }
 
 async fn pairs(
-    (source, from): (&Server, &str),
-    (destination, to): (&Server, &str),
+    source: &Server,
+    from: &str,
+    destination: &Server,
+    to: &str,
     tables: &[&str],
 ) -> Vec<TablePair> {
     let from = schemas(source, connection::Side::Source, from, tables).await;
@@ -425,7 +427,7 @@ async fn every_change_is_found(source: ServerKind) {
             fill_letters(&to, "d").await;
             tables.push("letters");
         }
-        let pairs = pairs((&from, "s"), (&to, "d"), &tables).await;
+        let pairs = pairs(&from, "s", &to, "d", &tables).await;
         for chunk_rows in [1, 1_000] {
             let found = verify(&from, &to, &pairs, true, chunk_rows).await;
             for (table, differences) in &found.tables {
@@ -514,7 +516,7 @@ async fn the_corpus_gives_the_same(kind: ServerKind) {
         }
     }
     let tables: Vec<&str> = corpus.tables.iter().map(String::as_str).collect();
-    let pairs = pairs((&server, "corpus"), (&server, "twin"), &tables).await;
+    let pairs = pairs(&server, "corpus", &server, "twin", &tables).await;
     let equal = verify(&server, &server, &pairs, true, 1).await;
     let read = verify(&server, &server, &pairs, false, 1).await;
     println!(
@@ -582,7 +584,7 @@ async fn only_what_differs_is_read(kind: ServerKind) {
     there.run_all(&changes).await.unwrap();
     let changes = changes.map(|change| change.replace("d.t", "d.parted"));
     there.run_all(&changes).await.unwrap();
-    let pairs = pairs((&from, "s"), (&to, "d"), &["t", "parted"]).await;
+    let pairs = pairs(&from, "s", &to, "d", &["t", "parted"]).await;
     let found = verify(&from, &to, &pairs, true, 1_000).await;
     let expected = BTreeSet::from([2, 2000, 3000, 4501, 7000, 7002, 10001]);
     assert_eq!(found.ids(0), expected, "{kind}");
@@ -643,7 +645,7 @@ async fn quoted_keys_bound_chunks() {
         }
     }
     let tables = kinds.map(|(table, ..)| table);
-    let pairs = pairs((&server, "s"), (&server, "d"), &tables).await;
+    let pairs = pairs(&server, "s", &server, "d", &tables).await;
     for changed in [0, 1] {
         for (digests, chunk_rows) in [(false, 2), (true, 1), (true, 2)] {
             let found = verify(&server, &server, &pairs, digests, chunk_rows).await;

@@ -90,7 +90,7 @@ fn charset(
         if mapped.collation != collation && members_collide(&old.ty, &mapped.collation) {
             mapped.collation = format!("{}_bin", mapped.charset);
         }
-        note_charset(work, old, (&charset, &collation), &mapped, label, report);
+        note_charset(work, old, &charset, &collation, &mapped, label, report);
         if let DataType::Text(tier @ 1..=3) = new.ty
             && grows(&charset, &mapped.charset)
         {
@@ -131,7 +131,8 @@ fn members_collide(ty: &DataType, collation: &str) -> bool {
 fn note_charset(
     work: &ConversionContext<'_>,
     column: &ColumnDefinition,
-    (charset, collation): (&str, &str),
+    charset: &str,
+    collation: &str,
     mapped: &MappedCharset,
     label: &str,
     report: &mut ConversionReport,

@@ -194,7 +194,8 @@ fn finish(
     if !matches!(converted.outcome, ConversionOutcome::NotSupported(_)) {
         write_statements(
             &mut converted,
-            (work.table, &definition),
+            work.table,
+            &definition,
             &name,
             work.destination,
             work.options,
@@ -207,7 +208,8 @@ fn finish(
 /// Writes the statements of a definition under its destination name. `original` is the source's definition.
 pub(crate) fn write_statements(
     converted: &mut ConvertedObject,
-    (original, definition): (&TableDefinition, &TableDefinition),
+    original: &TableDefinition,
+    definition: &TableDefinition,
     name: &TableName,
     destination: &DestinationTraits,
     options: &ConvertOptions,

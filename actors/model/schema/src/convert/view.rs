@@ -18,14 +18,15 @@ pub fn convert_view(
     options: &ConvertOptions,
 ) -> Result<ConvertedObject, SchemaError> {
     let name = options.renames.table(&TableName::new(database, &definition.name));
-    convert_view_as(definition, database, ("CREATE", name), destination, options)
+    convert_view_as(definition, database, "CREATE", name, destination, options)
 }
 
 /// [`convert_view`] with this verb and destination name. Tables without a database are in `database`.
 pub(crate) fn convert_view_as(
     definition: &ViewDefinition,
     database: &str,
-    (verb, name): (&str, TableName),
+    verb: &str,
+    name: TableName,
     destination: &DestinationTraits,
     options: &ConvertOptions,
 ) -> Result<ConvertedObject, SchemaError> {

@@ -49,7 +49,7 @@ pub(super) fn table(r: &DdlRequest<'_>, alter: &AlterTable) -> PartialConversion
     }
     let old = table::converted(r, r.before, name, &to)?;
     let new = table::converted(r, r.after, &last, &to)?;
-    let mut result = changes(r, alter, (&last, &to), &old, &new)?;
+    let mut result = changes(r, alter, &last, &to, &old, &new)?;
     if let Some(last) = renamed_to {
         result.and(rename(r, &to, &last)?);
     }
@@ -85,7 +85,8 @@ fn convert_in_sequence(r: &DdlRequest<'_>, first: AlterTable, second: &AlterTabl
 fn changes(
     r: &DdlRequest<'_>,
     alter: &AlterTable,
-    (last, to): (&TableName, &TableName),
+    last: &TableName,
+    to: &TableName,
     old: &ConvertedObject,
     new: &ConvertedObject,
 ) -> PartialConversion {
@@ -109,15 +110,13 @@ fn changes(
     let (expected, mut restored) = (after.clone(), (before.clone(), after.clone()));
     super::original::restore(r, to, &origins, &mut restored.0, &mut restored.1);
     let (before, after) = &restored;
-    let versions = (
-        TableVersions {
-            before: at_source,
-            after: then,
-        },
-        TableVersions { before, after },
-    );
-    dependents::replace_generated(flavor, versions, &mut origins);
-    let alteration = TableAlteration::new(r, alter, to, versions, &origins);
+    let source_versions = TableVersions {
+        before: at_source,
+        after: then,
+    };
+    let destination_versions = TableVersions { before, after };
+    dependents::replace_generated(flavor, source_versions, destination_versions, &mut origins);
+    let alteration = TableAlteration::new(r, alter, to, source_versions, destination_versions, &origins);
     let (steps, notes) = steps(&alteration, origins, &renamed)?;
     let mut result = ConvertedDdl::ignored("it changes nothing that the destination keeps");
     if !steps.is_empty() {
@@ -128,7 +127,7 @@ fn changes(
     result.notes = new.notes.iter().filter(is_new).cloned().chain(notes).collect();
     for clause in &alter.clauses {
         time_zone::known_bounds(r.context, clause.new_partitions())?;
-        if let Some(part) = partition::convert(r, to, (before, after), clause) {
+        if let Some(part) = partition::convert(r, to, before, after, clause) {
             let part = part?;
             if let DdlOutcome::Ignored(why) = &part.outcome {
                 result.notes.push(left_out(clause, why));
@@ -164,7 +163,7 @@ fn steps(
     };
     let mut before = time_zone::localized(a.destination.before, offset_s);
     let after = time_zone::localized(a.destination.after, offset_s);
-    let mut list = auto_increment::number(a, (&mut before, &mut origins), &mut session, &mut guards);
+    let mut list = auto_increment::number(a, &mut before, &mut origins, &mut session, &mut guards);
     list.extend(recode::changes(a, &mut before, &mut guards));
     list.extend(json_text::changes(a, &mut before)?);
     list.extend(existing_rows::replace_nulls(

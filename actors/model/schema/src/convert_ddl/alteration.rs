@@ -39,7 +39,8 @@ impl<'a> TableAlteration<'a> {
         r: &DdlRequest<'a>,
         alter: &'a AlterTable,
         to: &'a TableName,
-        (source, destination): (TableVersions<'a>, TableVersions<'a>),
+        source: TableVersions<'a>,
+        destination: TableVersions<'a>,
         origins: &ColumnOrigins,
     ) -> Self {
         let choice = r.options.choice(&alter.table);

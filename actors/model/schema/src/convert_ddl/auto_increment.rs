@@ -18,7 +18,8 @@ use crate::{
 /// `origins` get the column that is added for it.
 pub(super) fn number(
     a: &TableAlteration<'_>,
-    (before, origins): (&mut TableDefinition, &mut ColumnOrigins),
+    before: &mut TableDefinition,
+    origins: &mut ColumnOrigins,
     session: &mut DdlSession,
     guards: &mut Vec<DdlStep>,
 ) -> Vec<TableChange> {

@@ -17,7 +17,8 @@ use crate::{
 /// or ceases to compute them. Their values follow from the other columns.
 pub(super) fn replace_generated(
     flavor: Flavor,
-    (source, destination): (TableVersions<'_>, TableVersions<'_>),
+    source: TableVersions<'_>,
+    destination: TableVersions<'_>,
     origins: &mut ColumnOrigins,
 ) {
     for new in &destination.after.columns {

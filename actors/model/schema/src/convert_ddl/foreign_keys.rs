@@ -39,7 +39,7 @@ pub(super) fn recreate(a: &TableAlteration<'_>, list: &mut Vec<TableChange>) -> 
             if child != *altered && parent != *altered {
                 continue;
             }
-            let Some(old) = link(r, r.before, (&child, &parent), &key.name) else {
+            let Some(old) = link(r, r.before, &child, &parent, &key.name) else {
                 continue;
             };
             let drop = format!("DROP FOREIGN KEY {}", identifier(&old.key.name));
@@ -48,7 +48,7 @@ pub(super) fn recreate(a: &TableAlteration<'_>, list: &mut Vec<TableChange>) -> 
                 own.alone |= !old.fits;
                 continue;
             }
-            let Some(new) = link(r, r.after, (&child, &parent), &key.name) else {
+            let Some(new) = link(r, r.after, &child, &parent, &key.name) else {
                 continue;
             };
             let is_in_the_way = child == *altered && changes(a, &old.key.columns)
@@ -109,7 +109,8 @@ fn changes(a: &TableAlteration<'_>, names: &[String]) -> bool {
 fn link(
     r: &DdlRequest<'_>,
     tracker: &SchemaTracker,
-    (child, parent): (&TableName, &TableName),
+    child: &TableName,
+    parent: &TableName,
     name: &str,
 ) -> Option<PlannedForeignKey> {
     let converted = |table: &TableName| {

@@ -14,8 +14,8 @@ pub(super) fn is_needed(a: &TableAlteration<'_>, guards: &mut Vec<DdlStep>) -> b
         return false;
     }
     guards.extend(a.columns.iter().filter_map(|column| guard(a, column)));
-    let flavors = (a.r.source.flavor, a.r.destination.flavor);
-    if flavors.0 != flavors.1 {
+    let (source, destination) = (a.r.source.flavor, a.r.destination.flavor);
+    if source != destination {
         guards.extend(a.columns.iter().filter_map(|column| time_guard(a, column)));
     }
     let changed = || {
@@ -26,11 +26,11 @@ pub(super) fn is_needed(a: &TableAlteration<'_>, guards: &mut Vec<DdlStep>) -> b
     changed().next().is_some()
         && changed().all(|c| {
             c.old
-                .is_some_and(|old| truncates_identically(flavors, &old.ty, &c.new.ty))
+                .is_some_and(|old| truncates_identically(source, destination, &old.ty, &c.new.ty))
         })
 }
 
-fn truncates_identically((source, destination): (Flavor, Flavor), old: &DataType, new: &DataType) -> bool {
+fn truncates_identically(source: Flavor, destination: Flavor, old: &DataType, new: &DataType) -> bool {
     use DataType as T;
     match (old, new) {
         _ if source == destination || old == new => true,

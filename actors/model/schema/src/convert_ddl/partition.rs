@@ -13,7 +13,8 @@ use crate::{
 pub(super) fn convert(
     r: &DdlRequest<'_>,
     to: &TableName,
-    (old, new): (&TableDefinition, &TableDefinition),
+    old: &TableDefinition,
+    new: &TableDefinition,
     clause: &AlterClause,
 ) -> Option<PartialConversion> {
     let part = match clause {

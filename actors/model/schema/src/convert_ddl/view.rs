@@ -41,9 +41,15 @@ pub(super) fn create(r: &DdlRequest<'_>, create: &CreateView) -> PartialConversi
             options.renames.tables.insert(0, (written, to));
         }
     }
-    let target = ("CREATE OR REPLACE", to.clone());
-    let converted =
-        convert_view_as(&definition, database, target, r.destination, &options).map_err(unreadable)?;
+    let converted = convert_view_as(
+        &definition,
+        database,
+        "CREATE OR REPLACE",
+        to.clone(),
+        r.destination,
+        &options,
+    )
+    .map_err(unreadable)?;
     if let ConversionOutcome::NotSupported(refusal) = converted.outcome {
         return Err(refusal);
     }

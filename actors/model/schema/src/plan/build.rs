@@ -257,13 +257,7 @@ impl PlanBuilder<'_> {
         let renamed = self.constraint_names.make_unique(&name, &mut wanted, destination);
         if !renamed.is_empty() {
             converted.notes.extend(renamed);
-            write_statements(
-                &mut converted,
-                (&definition, &wanted),
-                &name,
-                destination,
-                options,
-            );
+            write_statements(&mut converted, &definition, &wanted, &name, destination, options);
             if converted.outcome == ConversionOutcome::Compatible {
                 converted.outcome = ConversionOutcome::Converted;
             }

@@ -33,7 +33,7 @@ impl SchemaTracker {
         let mut clauses = self.with_session_settings(alter, &table, context)?;
         let before = table.definition.clone();
         let charset = self.new_charset(&name.database, &mut table, &clauses);
-        side_effects::of_conversion(name, (&before, &table.definition), &mut clauses, context)?;
+        side_effects::of_conversion(name, &before, &table.definition, &mut clauses, context)?;
         self.drop_and_rename_keys(name, &mut table, &clauses)?;
         let renamed = self.alter_columns(name, &mut table, &clauses, &charset)?;
         for clause in &clauses {

@@ -23,7 +23,8 @@ fn redefined(clause: &mut AlterClause) -> Option<(String, &mut ColumnSpec)> {
 /// When it damages the members of an ENUM or SET: servers keep their bytes and read them in the new character set.
 pub(super) fn of_conversion(
     name: &TableName,
-    (before, converted): (&TableDefinition, &TableDefinition),
+    before: &TableDefinition,
+    converted: &TableDefinition,
     clauses: &mut [AlterClause],
     context: &StatementContext,
 ) -> Result<()> {

@@ -119,8 +119,10 @@ struct TypeFindings {
 
 async fn from_type(
     flavor: Flavor,
-    (from, to): (&mut Client, &mut Client),
-    (old, values): (&str, &[&str]),
+    from: &mut Client,
+    to: &mut Client,
+    old: &str,
+    values: &[&str],
 ) -> TypeFindings {
     let mut found = TypeFindings::default();
     let types: Vec<&str> = TARGETS.iter().copied().filter(|ty| *ty != old).collect();
@@ -230,7 +232,7 @@ async fn all(source: ServerKind, flavor: Flavor) {
             run(&mut to, sql).await;
         }
         run(&mut from, "USE d").await;
-        let found = from_type(flavor, (&mut from, &mut to), (old, values)).await;
+        let found = from_type(flavor, &mut from, &mut to, old, values).await;
         println!(
             "{old}: {} as at the source, {} refused, the destination refuses {:?}{}",
             found.same,

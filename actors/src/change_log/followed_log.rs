@@ -116,8 +116,10 @@ impl ResumingLogReader {
     /// themselves.
     pub(crate) async fn open(
         log_registry: Arc<LogRegistry>,
-        (project, reader): (ProjectId, &ProjectId),
-        (from, exact): (&Position, bool),
+        project: ProjectId,
+        reader: &ProjectId,
+        from: &Position,
+        exact: bool,
         link: Arc<CurrentLogHandle>,
         log: Arc<ComponentLog>,
     ) -> Result<Self, Failure> {
@@ -150,16 +152,27 @@ impl ResumingLogReader {
     /// As [`ResumingLogReader::open`].
     pub(crate) async fn open_needed(
         log_registry: Arc<LogRegistry>,
-        who: (ProjectId, &ProjectId),
-        from: (&Position, bool),
+        project: ProjectId,
+        reader: &ProjectId,
+        from: &Position,
+        exact: bool,
         link: Arc<CurrentLogHandle>,
         log: Arc<ComponentLog>,
     ) -> Result<Self, Failure> {
         let mut attempts = 0;
         loop {
-            let who = (who.0.clone(), who.1);
-            let shared = who.0 != *who.1;
-            match Self::open(log_registry.clone(), who, from, link.clone(), log.clone()).await {
+            let shared = project != *reader;
+            match Self::open(
+                log_registry.clone(),
+                project.clone(),
+                reader,
+                from,
+                exact,
+                link.clone(),
+                log.clone(),
+            )
+            .await
+            {
                 Err(failure)
                     if shared
                         && failure.code() == codes::apply::POSITION_BEHIND_STORE

@@ -90,11 +90,12 @@ impl LogEventSource {
     /// Unless `exact`, the feed begins with the polling cycle that the position lies in.
     pub(crate) async fn open_at(&self, from: &Position, exact: bool) -> Result<Box<dyn EventFeed>, Failure> {
         let decoder = self.source.decoder(self.tables.clone(), from)?;
-        let who = (self.project.clone(), &self.reader);
         let reader = ResumingLogReader::open_needed(
             self.log_registry.clone(),
-            who,
-            (from, exact),
+            self.project.clone(),
+            &self.reader,
+            from,
+            exact,
             self.link.clone(),
             self.log.clone(),
         )

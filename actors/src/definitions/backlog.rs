@@ -18,15 +18,16 @@ const MAX_STATEMENTS_PER_TABLE: usize = 64;
 pub(super) struct DdlBacklog(BTreeMap<TableName, Vec<ParsedDdl>>);
 
 impl DdlBacklog {
-    /// Reads the log in `range` for statements about `tables` that the history does not hold yet.
+    /// Reads the log between `from` and `to` for statements about `tables` that the history does not hold yet.
     pub(super) async fn read(
         history: &HistoryState,
         log: &dyn EventSource,
-        range: (&Position, &Position),
+        from: &Position,
+        to: &Position,
         tables: &[TableName],
     ) -> Result<Self, Failure> {
         let mut found: BTreeMap<TableName, Vec<ParsedDdl>> = BTreeMap::new();
-        for_each_ddl(log, range, |ddl| {
+        for_each_ddl(log, from, to, |ddl| {
             if history.has_closed(&ddl.position, ddl.context.in_transaction) {
                 return Ok(());
             }

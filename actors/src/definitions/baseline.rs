@@ -165,7 +165,8 @@ pub(super) async fn refreshed<T>(
 /// Visits the statements of the log in `(from, to]`, in order. Waits until the log reaches `to`.
 pub(crate) async fn for_each_ddl(
     log: &dyn EventSource,
-    (from, to): (&Position, &Position),
+    from: &Position,
+    to: &Position,
     mut visit: impl FnMut(LoggedDdl) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
     if from >= to {

@@ -145,7 +145,8 @@ impl DdlPlanner {
     pub(super) fn merged_verdict(
         &self,
         statement: &DdlStatement,
-        (before, after): (&HistoryState, &SchemaTracker),
+        before: &HistoryState,
+        after: &SchemaTracker,
         concerned: &BTreeSet<TableName>,
         converted: DdlAction,
     ) -> DdlAction {

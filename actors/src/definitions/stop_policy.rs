@@ -222,7 +222,7 @@ impl StopPolicy {
         if let Some((facts, _)) = &baseline.parsed {
             state.snapshot.facts = Some(facts.clone());
         }
-        let backlog = DdlBacklog::read(state, log, (from, &baseline.read_at), names).await?;
+        let backlog = DdlBacklog::read(state, log, from, &baseline.read_at, names).await?;
         if let Some((_, read)) = &baseline.parsed {
             backlog.adopt(&mut state.snapshot.tracker, &read.tracker, names);
         }
@@ -341,7 +341,7 @@ impl StopPolicy {
             .chain(unreadable)
             .collect();
         lacking.retain(|name| state.tracker().table(name).is_none());
-        let backlog = DdlBacklog::read(&state, log, (from, &read.read_at), &lacking).await?;
+        let backlog = DdlBacklog::read(&state, log, from, &read.read_at, &lacking).await?;
         lacking.retain(|name| !backlog.creates(name));
         let snapshot = &mut state.snapshot;
         backlog.adopt(&mut snapshot.tracker, &read.tracker, &lacking);

@@ -252,7 +252,7 @@ impl DdlPlanner {
                     .collect(),
             },
         };
-        let verdict = self.merged_verdict(&statement, (before, &after), &concerned, verdict);
+        let verdict = self.merged_verdict(&statement, before, &after, &concerned, verdict);
         let verdict = kept_rows::verdict(&statement, &self.selection.choices, &concerned).unwrap_or(verdict);
         let verdict = match (verdict, self.transform_mismatch(&after, &concerned)) {
             (refused @ DdlAction::Refuse { .. }, _) | (refused, None) => refused,

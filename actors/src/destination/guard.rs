@@ -115,7 +115,7 @@ impl DestinationGuard {
         }
         let number = self
             .destination
-            .write_marker((kind, claim), self.metadata.now_ms(), imported_at)
+            .write_marker(kind, claim, self.metadata.now_ms(), imported_at)
             .await?;
         // The new marker stands for the earlier one from now on.
         self.destination.check_evidence(record).await?;

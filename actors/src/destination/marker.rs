@@ -52,7 +52,8 @@ impl ProjectDestination {
     /// with the destination.
     pub(super) async fn write_marker(
         &self,
-        (kind, claim): (ComponentKind, &dyn Claim),
+        kind: ComponentKind,
+        claim: &dyn Claim,
         now_ms: i64,
         imported_at: Option<&Position>,
     ) -> Result<u64, Failure> {

@@ -85,7 +85,8 @@ fn obstacles(
 /// The item for the tables as one of these sites has them.
 pub(crate) fn item(
     options: &ConflictOptions,
-    (site, tables): (&DataSource, &[TableSchema]),
+    site: &DataSource,
+    tables: &[TableSchema],
     sites: &[&DataSource],
 ) -> PrecheckItem {
     let polled = sites.iter().find(|site| site.capabilities().net_changes);
@@ -115,7 +116,8 @@ pub(crate) fn item(
 /// The item of a project with rules for single tables or `last_writer`. Other projects have none.
 pub(super) async fn project_item(
     options: &ConflictOptions,
-    (source, destination): (&DataSource, &DataSource),
+    source: &DataSource,
+    destination: &DataSource,
     tables: &[(TableName, TableName)],
 ) -> Option<PrecheckItem> {
     if options.tables.is_empty() && options.winner() != ConflictWinner::LastWriter {
@@ -124,7 +126,7 @@ pub(super) async fn project_item(
     let names: Vec<TableName> = tables.iter().map(|(name, _)| name.clone()).collect();
     let loading = async { source.reader()?.load_tables(&names).await };
     Some(match loading.await {
-        Ok(tables) => item(options, (source, &tables), &[source, destination]),
+        Ok(tables) => item(options, source, &tables, &[source, destination]),
         Err(failure) => PrecheckItem::failed(KEY, PrecheckSide::Both, &failure, failure.code().action()),
     })
 }

@@ -11,13 +11,14 @@ use oms_proto::v1::ProjectSpec;
 /// The item of a project that asks for direct load. It only warns: full import falls back by itself.
 pub(crate) async fn item(
     spec: &ProjectSpec,
-    ends: (&DataSource, &DataSource),
+    source: &DataSource,
+    destination: &DataSource,
     plan: &PrecheckPlan,
 ) -> Option<PrecheckItem> {
     let found = match DirectLoadPolicy::from_spec(spec) {
         DirectLoadPolicy::Off => return None,
         DirectLoadPolicy::Excluded(reason) => Ok(Some(for_all(reason))),
-        DirectLoadPolicy::On => obstacles(ends, plan).await,
+        DirectLoadPolicy::On => obstacles(source, destination, plan).await,
     };
     let mut item = PrecheckItem::passed(
         "DB_DIRECT_LOAD",
@@ -40,7 +41,8 @@ fn for_all(reason: &str) -> String {
 }
 
 async fn obstacles(
-    (source, destination): (&DataSource, &DataSource),
+    source: &DataSource,
+    destination: &DataSource,
     plan: &PrecheckPlan,
 ) -> Result<Option<String>, Failure> {
     let (reader, sink) = (source.reader()?, destination.sink()?);

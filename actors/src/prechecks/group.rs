@@ -90,7 +90,7 @@ pub async fn group_prechecks(
                     own.push(stricter);
                 }
                 let options = spec.conflicts.iter();
-                items.extend(options.map(|options| conflict_rules::item(options, (end, &schemas), &all)));
+                items.extend(options.map(|options| conflict_rules::item(options, end, &schemas, &all)));
             }
             if !skips_triggers(&spec) {
                 let gets_triggers = has_triggers && !site.has_tables;

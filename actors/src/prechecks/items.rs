@@ -89,13 +89,7 @@ async fn check_once(
                 .all(|item| item.key != "MQ_CONNECT" || item.status == PrecheckStatus::Passed)
             {
                 items.extend(
-                    Box::pin(topic_rows::items(
-                        (spec, &options),
-                        (&*reader, queue),
-                        &plan,
-                        &tables,
-                    ))
-                    .await,
+                    Box::pin(topic_rows::items(spec, &options, &*reader, queue, &plan, &tables)).await,
                 );
             }
             items
@@ -125,7 +119,7 @@ async fn check_once(
             items.extend(Box::pin(checking).await);
         }
         if let Some(options) = &spec.conflicts {
-            let checking = conflict_rules::project_item(options, (source, destination), &plan.tables);
+            let checking = conflict_rules::project_item(options, source, destination, &plan.tables);
             items.extend(Box::pin(checking).await);
         }
         if spec.merge_tables {
@@ -135,7 +129,7 @@ async fn check_once(
         }
         if route.is_some() && plan.steps.full {
             items.push(existing_rows::item(spec, destination, &plan.tables).await);
-            items.extend(Box::pin(direct_load::item(spec, (source, destination), &plan)).await);
+            items.extend(Box::pin(direct_load::item(spec, source, destination, &plan)).await);
         }
         if let Some(route) = route.filter(|_| plan.steps.schema) {
             let (planned, rehearsal) = match route.rehearse_schema(spec, selection).await {

@@ -43,8 +43,10 @@ struct KeyedTable {
 /// The items `MQ_REBUILD` and, if a topic is or may be compacted, `MQ_COMPACTION`. None if the tables or their topics' names
 /// are wrong, which other items report.
 pub(crate) async fn items(
-    (spec, options): (&ProjectSpec, &KafkaOptions),
-    (source, queue): (&dyn Source, &dyn Queue),
+    spec: &ProjectSpec,
+    options: &KafkaOptions,
+    source: &dyn Source,
+    queue: &dyn Queue,
     plan: &PrecheckPlan,
     mappings: &[TableNameMapping],
 ) -> Vec<PrecheckItem> {

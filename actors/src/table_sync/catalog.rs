@@ -68,7 +68,7 @@ impl TableStates {
             let is_listed = selection.listed.contains_key(&table.name);
             let is_new = !table.is_gone && selection.destination(&table.name).is_some();
             if is_listed || follows && is_new || before.tables.get(&table.name).is_some_and(|t| !t.is_view) {
-                self.follow_table(catalog, table, &before, (is_listed, may_expose))
+                self.follow_table(catalog, table, &before, is_listed, may_expose)
                     .await?;
                 let positions = table.changes.iter().filter_map(|change| change.position.as_ref());
                 let last = positions.reduce(|a, b| if a < b { b } else { a });
@@ -146,7 +146,8 @@ impl TableStates {
         catalog: &dyn ColumnChanges,
         table: &CapturedTable,
         record: &TableStateRecord,
-        (is_listed, may_expose): (bool, bool),
+        is_listed: bool,
+        may_expose: bool,
     ) -> Result<(), Failure> {
         let (name, detached) = (&table.name, record.tables.get(&table.name));
         let seen = record.seen_changes.get(name);

@@ -66,7 +66,7 @@ impl DdlHandler for TruncateOnly {
                 .iter()
                 .any(|(table, at)| table == name && ddl.position <= *at);
             if truncated.contains(name) && !is_in_snapshot {
-                announce_truncation(&**claim, ddl, (number, pair)).await?;
+                announce_truncation(&**claim, ddl, number, pair).await?;
                 if !self.states.settings.removals.truncates {
                     self.states
                         .report_stale([(name.clone(), TRUNCATED.to_owned())].into())

@@ -89,7 +89,8 @@ impl TableStates {
 pub(crate) async fn announce_truncation(
     claim: &dyn Claim,
     ddl: &LoggedDdl,
-    (number, pair): (u32, &TablePair),
+    number: u32,
+    pair: &TablePair,
 ) -> Result<(), Failure> {
     let Position::Lsn(at) = &ddl.position else {
         return Err(Failure::new(codes::apply::INTERNAL, "TRUNCATE without an LSN"));

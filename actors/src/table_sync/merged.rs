@@ -34,7 +34,8 @@ fn awaits_equality(table: &DetachedTable) -> bool {
 /// The columns that only some shards have once the shards' due `changes` are made in place, or why they cannot be. A shard that adds
 /// a column must give its rows the `recorded` value, which they have at the destination.
 fn backfills(
-    (destination, shards): (&TableName, &[TableSchema]),
+    destination: &TableName,
+    shards: &[TableSchema],
     values: &BackfillValues,
     changes: &[TableAlteration],
     recorded: &[Backfill],
@@ -110,7 +111,8 @@ impl TableStates {
     /// Why these shards cannot be copied in this mode yet. A rebuild creates the table from one of them, so it needs them equal.
     async fn member_problem(
         &self,
-        (destination, shards): (&TableName, &[TableSchema]),
+        destination: &TableName,
+        shards: &[TableSchema],
         mode: CopyMode,
     ) -> Result<Option<String>, Failure> {
         let (settings, rebuilds) = (&self.settings, mode == CopyMode::Rebuild);
@@ -163,7 +165,7 @@ impl TableStates {
         groups.retain(|_, (.., shards)| shards.len() > 1);
         let mut parked = Vec::new();
         for (destination, (name, table, shards)) in groups {
-            if let Some(problem) = Box::pin(self.member_problem((destination, &shards), table.mode)).await? {
+            if let Some(problem) = Box::pin(self.member_problem(destination, &shards, table.mode)).await? {
                 let message =
                     format!("the merged tables are copied once all have the same definition: {problem}");
                 let cause = ParkCause::from(&Failure::new(codes::schema::DEFINITION_DIFFERS, message));
@@ -182,13 +184,14 @@ impl TableStates {
     /// Whether the source has these shards with equal definitions, as far as a copy in this mode needs that.
     async fn are_equal(
         &self,
-        (destination, names): (&TableName, &[TableName]),
+        destination: &TableName,
+        names: &[TableName],
         mode: CopyMode,
     ) -> Result<bool, Failure> {
         let source = (self.settings.source)(None)?;
         let shards = present_tables(&*source, names).await?;
         Ok(shards.len() < 2
-            || Box::pin(self.member_problem((destination, &shards), mode))
+            || Box::pin(self.member_problem(destination, &shards, mode))
                 .await?
                 .is_none())
     }
@@ -227,8 +230,7 @@ impl TableStates {
                 .then_some(CopyMode::Repair),
         };
         if let Some(mode) = mode
-            && (mode == CopyMode::Rebuild
-                || self.are_equal((&destination, &group), CopyMode::Rebuild).await?)
+            && (mode == CopyMode::Rebuild || self.are_equal(&destination, &group, CopyMode::Rebuild).await?)
         {
             let now_ms = self.settings.metadata.now_ms();
             let table = DetachedTable::waiting(destination, mode, change.description.clone(), now_ms);
@@ -252,7 +254,7 @@ impl TableStates {
         for (destination, names) in &groups {
             let state = names.first().and_then(|name| before.tables.get(name));
             if let Some(table) = state.filter(|table| awaits_equality(table)) {
-                Box::pin(self.release_members((destination, names), table.mode)).await?;
+                Box::pin(self.release_members(destination, names, table.mode)).await?;
             }
         }
         groups.retain(|_, names| names.len() > 1 && names.iter().all(|name| self.takes_columns(name)));
@@ -266,7 +268,7 @@ impl TableStates {
         for (destination, names) in &groups {
             let shards: Vec<TableSchema> = names.iter().filter_map(|name| present.remove(name)).collect();
             let Some(first) = shards.first() else { continue };
-            let found = backfills((destination, &shards), &values, changes, &before.backfills);
+            let found = backfills(destination, &shards, &values, changes, &before.backfills);
             match found {
                 Ok(found) => partial.extend(found),
                 Err(why) => {
@@ -285,11 +287,12 @@ impl TableStates {
     /// Lets parked shards wait for their copy if they have become equal.
     async fn release_members(
         &self,
-        (destination, names): (&TableName, &[TableName]),
+        destination: &TableName,
+        names: &[TableName],
         mode: CopyMode,
     ) -> Result<(), Failure> {
         // The copy meets any other error again, and reports it.
-        let stays_parked = match self.are_equal((destination, names), mode).await {
+        let stays_parked = match self.are_equal(destination, names, mode).await {
             Err(failure) if failure.is_transient() => return Err(failure),
             found => matches!(found, Ok(false)),
         };
@@ -354,7 +357,7 @@ mod tests {
             }
             schemas.push(schema);
         }
-        backfills((&name("all"), &schemas), &values, due, recorded)
+        backfills(&name("all"), &schemas, &values, due, recorded)
     }
 
     fn change(shard: &str, adds: bool) -> TableAlteration {

@@ -119,7 +119,7 @@ impl TableWorker {
             for (number, pair) in (0..).zip(copied.iter()) {
                 pace.run(
                     &fill,
-                    Box::pin(self.replace_rows(&*claim, (number, pair), reader.as_mut(), &at, &pace)),
+                    Box::pin(self.replace_rows(&*claim, number, pair, reader.as_mut(), &at, &pace)),
                 )
                 .await
                 .map_err(|failure| failure.of_table(&pair.source.name))?;
@@ -134,7 +134,8 @@ impl TableWorker {
     async fn replace_rows(
         &self,
         claim: &dyn Claim,
-        (table, pair): (u32, &TablePair),
+        table: u32,
+        pair: &TablePair,
         reader: &mut dyn SnapshotReader,
         at: &Position,
         pace: &Pace,

@@ -107,11 +107,13 @@ async fn a_preview_that_was_lost_is_continued_by_position() {
     let mut before = WrittenLog::new().await;
     before.commit(vec![whole(1)]).await;
     let guard = log_registry.put(project.clone(), before.open_log.clone());
-    let (who, from) = ((project.clone(), &project), position(0));
+    let from = position(0);
     let opened = ResumingLogReader::open(
         log_registry.clone(),
-        who,
-        (&from, false),
+        project.clone(),
+        &project,
+        &from,
+        false,
         Arc::default(),
         Arc::new(lines),
     );

@@ -105,7 +105,7 @@ impl FullImport {
                 Arc::new(TableMap::default().following_definitions()),
             );
             let mut reindexed = BTreeSet::new();
-            let scanning = for_each_ddl(&log, (start, &now), |ddl| {
+            let scanning = for_each_ddl(&log, start, &now, |ddl| {
                 let affected = affected_by(&ddl);
                 match added_columns(&ddl).is_some_and(|added| added.is_empty()) {
                     true => reindexed.extend(affected.changed),

@@ -155,7 +155,8 @@ impl IncrSync {
         synchronizer: &Synchronizer,
         round: ApplyRunInput,
         definitions: &SchemaOrigin,
-        (coordinator, drain): (Option<&TableCoordinator>, &CancellationToken),
+        coordinator: Option<&TableCoordinator>,
+        drain: &CancellationToken,
         caught_up: &mut bool,
     ) -> Result<Option<SyncEnd>, Failure> {
         let list = match definitions {
@@ -193,8 +194,10 @@ impl IncrSync {
             context,
             progress,
             synchronizer.counters(),
-            (marks, link),
-            (list, coordinator),
+            marks,
+            link,
+            list,
+            coordinator,
             caught_up,
         );
         tokio::select! {

@@ -61,8 +61,10 @@ impl IncrSync {
         context: &Context,
         progress: watch::Receiver<ApplyProgress>,
         counters: Arc<ProgressCounters>,
-        (marks, link): (Arc<PositionIndex>, Arc<CurrentLogHandle>),
-        (list, tables): (Option<&TableList>, Option<&TableCoordinator>),
+        marks: Arc<PositionIndex>,
+        link: Arc<CurrentLogHandle>,
+        list: Option<&TableList>,
+        tables: Option<&TableCoordinator>,
         caught_up: &mut bool,
     ) -> Result<(), Failure> {
         let (mut tick, mut published) = (tokio::time::interval(PROGRESS_INTERVAL), 0);

@@ -61,7 +61,7 @@ impl IncrSync {
             SchemaOrigin::Replicated(follower, _) => {
                 let doubted = coordinator.requested(&tables);
                 follower
-                    .take_back((&tables, &doubted), &self.ddl_log(context), at)
+                    .take_back(&tables, &doubted, &self.ddl_log(context), at)
                     .await?
             }
             SchemaOrigin::Manual(history) => history.take_back(&tables).await.map(|()| Vec::new())?,
@@ -150,9 +150,11 @@ impl IncrSync {
     async fn diagnose(
         &self,
         context: &Context,
-        (failure, failed): (Failure, &Synchronizer),
+        failure: Failure,
+        failed: &Synchronizer,
         mut plan: SyncPlan,
-        (manual, definitions): (&Arc<ManualDdl>, &SchemaOrigin),
+        manual: &Arc<ManualDdl>,
+        definitions: &SchemaOrigin,
         resolution: &mut ConflictResolution,
     ) -> Failure {
         let Some(dialect) = self
@@ -365,10 +367,9 @@ impl IncrSync {
                 .following(ddl)
                 .remembering(self.recovery.failure_memory.clone());
             let next = &*synchronizer.insert(next.draining(drain.clone()));
-            let tables = (coordinator.as_ref(), &drain);
             let claim = round.claim.clone();
             let end = tokio::select! {
-                end = Box::pin(self.round(context, next, round, &definitions, tables, caught_up)) => end,
+                end = Box::pin(self.round(context, next, round, &definitions, coordinator.as_ref(), &drain, caught_up)) => end,
                 failed = Box::pin(self.watch_topology(resolution, &*claim, &drain)) => failed.map(|()| None),
             };
             let end = match end {
@@ -394,9 +395,17 @@ impl IncrSync {
                     {
                         return Ok(None);
                     }
-                    let (failure, ddl) = (self.awaiting_new_log(failure), (&*manual, &definitions));
-                    let failure =
-                        Box::pin(self.diagnose(context, (failure, next), plan, ddl, resolution)).await;
+                    let failure = self.awaiting_new_log(failure);
+                    let failure = Box::pin(self.diagnose(
+                        context,
+                        failure,
+                        next,
+                        plan,
+                        manual,
+                        &definitions,
+                        resolution,
+                    ))
+                    .await;
                     let applied = next
                         .progress()
                         .borrow()

@@ -83,7 +83,7 @@ impl RunDdl {
             .filter(|(_, pair)| truncated.contains(&&pair.source.name));
         for (number, pair) in emptied {
             match decision == Decision::Announce {
-                true => announce_truncation(&**claim, ddl, (number, pair)).await?,
+                true => announce_truncation(&**claim, ddl, number, pair).await?,
                 false => claim.clear_table(number).await?,
             }
         }

@@ -27,7 +27,8 @@ impl IdleLog {
         &self,
         context: &Context,
         registry: &Arc<LogRegistry>,
-        (settings, source): (&StoreSettings, &dyn Source),
+        settings: &StoreSettings,
+        source: &dyn Source,
         needed: &[Position],
     ) -> Result<(), Failure> {
         let is_open = self.0.lock().is_some();

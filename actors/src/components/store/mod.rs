@@ -619,9 +619,15 @@ impl Behavior for Store {
         let ended = self.open_and_capture(context).await;
         match &ended {
             Err(failure) if failure.is_transient() && failure.code().as_str().starts_with("OMS-SRC-") => {
-                let (needed, store) = (self.needed()?, (&self.settings, &*self.source));
-                if let Err(other) =
-                    Box::pin(self.idle.open(context, &self.log_registry, store, &needed)).await
+                let needed = self.needed()?;
+                if let Err(other) = Box::pin(self.idle.open(
+                    context,
+                    &self.log_registry,
+                    &self.settings,
+                    &*self.source,
+                    &needed,
+                ))
+                .await
                 {
                     tracing::debug!(component = %context.id, "the change log stays closed: {other}");
                 }

@@ -52,12 +52,13 @@ impl SharedStore {
             Some(time_us) => self.source.position_at(time_us).await?,
             None => self.source.start_position().await?,
         };
-        let who = (self.log_project.clone(), context.id.project());
         let link = Arc::default();
         match ResumingLogReader::open(
             self.log_registry.clone(),
-            who,
-            (&start, false),
+            self.log_project.clone(),
+            context.id.project(),
+            &start,
+            false,
             link,
             context.log.clone(),
         )

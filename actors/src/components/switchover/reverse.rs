@@ -57,7 +57,7 @@ pub(super) async fn checked(
         Ok(position) => ReverseStart::At(position),
         Err(failure) => return Err(vec![format!("the destination's log cannot be read: {failure}")]),
     };
-    let record = Box::pin(build_record(state, ends, (0, from), None, now_us)).await;
+    let record = Box::pin(build_record(state, ends, 0, from, None, now_us)).await;
     let mut record = record.map_err(|failure| vec![failure.text()])?;
     let failed = Box::pin(failed_checks(state, ends, &mut record, now_us)).await;
     match failed.is_empty() {
@@ -135,7 +135,8 @@ pub(super) async fn loop_tests(context: &Context, ends: &SwitchoverDatabases) ->
 async fn build_record(
     state: &MetaState,
     ends: &SwitchoverDatabases,
-    (number, start): (u32, ReverseStart),
+    number: u32,
+    start: ReverseStart,
     earlier: Option<&ProjectRecord>,
     now_us: i64,
 ) -> Result<ProjectRecord, Failure> {
@@ -292,8 +293,18 @@ impl ReverseStep<'_> {
                 ReverseStart::after(&switchover)?,
                 self.metadata.now_ms().saturating_mul(1_000),
             );
-            let (at, earlier) = ((switchover.number, start), self.check.valid_for(&switchover));
-            let record = Some(Box::pin(build_record(&state, self.ends, at, earlier.as_ref(), now_us)).await?);
+            let earlier = self.check.valid_for(&switchover);
+            let record = Some(
+                Box::pin(build_record(
+                    &state,
+                    self.ends,
+                    switchover.number,
+                    start,
+                    earlier.as_ref(),
+                    now_us,
+                ))
+                .await?,
+            );
             let create = MetaCommand::CreateProject(CreateProject { record });
             self.metadata.propose(create).await?;
             return Ok(None);

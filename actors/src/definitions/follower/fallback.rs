@@ -155,7 +155,8 @@ impl DdlReplicator {
     /// that it lacks and that have changed again since.
     pub(crate) async fn take_back(
         &self,
-        (tables, doubted): (&[TableName], &BTreeSet<TableName>),
+        tables: &[TableName],
+        doubted: &BTreeSet<TableName>,
         log: &dyn EventSource,
         at: &Position,
     ) -> Result<Vec<TableName>, Failure> {
@@ -178,7 +179,7 @@ impl DdlReplicator {
                 return Err(failure.of_table(name));
             }
             let read = Vec::from_iter(read);
-            let backlog = DdlBacklog::read(&state, log, (at, &present.read_at), &read).await?;
+            let backlog = DdlBacklog::read(&state, log, at, &present.read_at, &read).await?;
             backlog.adopt(&mut state.snapshot.tracker, &present.tracker, &read);
             changed = read;
             changed.retain(|name| state.tracker().table(name).is_none());

@@ -149,12 +149,13 @@ pub(super) async fn first(
         judge,
         &read.tracker,
         log,
-        (from, &read.read_at),
+        from,
+        &read.read_at,
     ))
     .await?;
     let mut born: BTreeSet<TableName> = rewound.keys().cloned().collect();
     let mut early = EarlyDdl::default();
-    for_each_ddl(log, (from, &read.read_at), |ddl| {
+    for_each_ddl(log, from, &read.read_at, |ddl| {
         match judge.concerns(&read.tracker, &ddl) {
             true => judge
                 .before_reading(&read.tracker, &ddl, &mut born)
@@ -258,7 +259,7 @@ pub(super) async fn complete(
         return Err(Failure::new(codes::schema::STATEMENT_NOT_UNDERSTOOD, message));
     }
     let lacking = Vec::from_iter(lacking);
-    let backlog = DdlBacklog::read(state, log, (from, &read.read_at), &lacking).await?;
+    let backlog = DdlBacklog::read(state, log, from, &read.read_at, &lacking).await?;
     if let Some(refusal) = lacking.iter().find_map(|name| backlog.refusal(name)) {
         return Err(Failure::new(refusal.code, refusal.detail));
     }

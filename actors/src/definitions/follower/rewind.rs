@@ -25,16 +25,17 @@ pub(super) enum EarlierTable {
     Defined(Box<TableDefinition>),
 }
 
-/// The selected tables that DDL in `range` has changed and whose statements can be replayed. `present` has the later ones.
+/// The selected tables that DDL in `from..to` has changed and whose statements can be replayed. `present` has the later ones.
 pub(super) async fn earlier_tables(
     parts: &DdlReplicatorDeps,
     judge: &DdlPlanner,
     present: &SchemaTracker,
     log: &dyn EventSource,
-    range: (&Position, &Position),
+    from: &Position,
+    to: &Position,
 ) -> Result<BTreeMap<TableName, EarlierTable>, Failure> {
     let mut found: BTreeMap<TableName, Vec<ParsedDdl>> = BTreeMap::new();
-    for_each_ddl(log, range, |ddl| {
+    for_each_ddl(log, from, to, |ddl| {
         let ddl = ParsedDdl::new(ddl, Some(&judge.facts));
         let mut tables: BTreeSet<&TableName> = judge
             .selection

@@ -34,13 +34,14 @@ impl Lookahead {
             return Ok(());
         };
         let end = source.current_position().await?;
-        self.read(log, (from, &end), facts, concerns).await
+        self.read(log, from, &end, facts, concerns).await
     }
 
     pub(crate) async fn read(
         &mut self,
         log: &dyn EventSource,
-        (from, to): (&Position, &Position),
+        from: &Position,
+        to: &Position,
         facts: &SourceFacts,
         concerns: impl Fn(&LoggedDdl) -> bool,
     ) -> Result<(), Failure> {
@@ -63,7 +64,7 @@ impl Lookahead {
             let logged = &ddl.logged;
             !is_before(&logged.position, logged.context.in_transaction, from).unwrap_or(false)
         });
-        for_each_ddl(log, (&start, to), |ddl| {
+        for_each_ddl(log, &start, to, |ddl| {
             if self.statements.len() < MAX_STATEMENTS && concerns(&ddl) {
                 let ddl = ParsedDdl::new(ddl, Some(facts));
                 if !matches!(ddl.statement, None | Some(DdlStatement::TruncateTable { .. })) {

@@ -134,10 +134,7 @@ async fn a_group_link_finds_the_ddl_of_its_destination_later_in_its_log() {
     let mut lookahead = group.lookahead.lock().clone();
     let facts = FakePorts(world.clone()).facts().await.unwrap();
     let (log, from, to) = (FakeLog(world.clone()), at(0), at(500));
-    lookahead
-        .read(&log, (&from, &to), &facts, |_| true)
-        .await
-        .unwrap();
+    lookahead.read(&log, &from, &to, &facts, |_| true).await.unwrap();
     *group.lookahead.lock() = lookahead;
     let pairs = pairs(&world).await.unwrap();
     assert_eq!(pairs.len(), 1);

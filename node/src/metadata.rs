@@ -178,11 +178,12 @@ impl Metadata {
     /// Stands for election after a while; see [`RaftHandle::stand`].
     pub(crate) async fn stand(
         &self,
-        from: (u64, u64),
+        leader: u64,
+        term: u64,
         last_log: u64,
         after: Duration,
     ) -> Result<(), Failure> {
-        let stood = self.raft.stand(from, last_log, after).await;
+        let stood = self.raft.stand(leader, term, last_log, after).await;
         stood.map_err(|e| Failure::new(codes::cluster::MEMBERSHIP_REFUSED, e.to_string()))
     }
 

@@ -280,8 +280,8 @@ impl<S: StateMachine> RaftHandle<S> {
     ///
     /// # Cancellation
     /// Dropping the future before `after` is over calls it off.
-    pub async fn stand(&self, (leader, term): (u64, u64), last_log: u64, after: Duration) -> RaftResult<()> {
-        handover::stand(&self.raft, (leader, term), last_log, after).await
+    pub async fn stand(&self, leader: u64, term: u64, last_log: u64, after: Duration) -> RaftResult<()> {
+        handover::stand(&self.raft, leader, term, last_log, after).await
     }
 
     /// The gRPC service that other nodes call; add it to the node's server.

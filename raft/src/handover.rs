@@ -142,7 +142,8 @@ impl Drop for HandoverGuard {
 /// Returns when the votes have been asked for; dropping the future before that calls it off.
 pub(crate) async fn stand(
     raft: &Raft,
-    (leader, term): (u64, u64),
+    leader: u64,
+    term: u64,
     last_log: u64,
     after: Duration,
 ) -> RaftResult<()> {

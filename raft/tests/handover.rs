@@ -63,7 +63,7 @@ async fn the_chosen_voter_leads_and_nothing_is_lost() {
         // It does not confirm itself meanwhile, which would keep the voters with it.
         assert!(!leader.confirm_leadership(SECOND).await);
         let wait = silence.remaining();
-        next.stand((leader.node_id(), silence.term()), silence.last_log(), wait)
+        next.stand(leader.node_id(), silence.term(), silence.last_log(), wait)
             .await
             .unwrap();
         assert!(
@@ -131,19 +131,19 @@ async fn only_a_follower_with_the_log_stands() {
     let (id, term) = (leader.node_id(), leader.metrics().status.term);
     let end = leader.metrics().last_log;
     let refused = [
-        leader.stand((id, term), end, Duration::ZERO).await,
-        follower.stand((id, term + 1), end, Duration::ZERO).await,
+        leader.stand(id, term, end, Duration::ZERO).await,
+        follower.stand(id, term + 1, end, Duration::ZERO).await,
         follower
-            .stand((follower.node_id(), term), end, Duration::ZERO)
+            .stand(follower.node_id(), term, end, Duration::ZERO)
             .await,
-        follower.stand((id, term), end + 1_000, Duration::ZERO).await,
+        follower.stand(id, term, end + 1_000, Duration::ZERO).await,
         follower.begin_handover(id, SECOND).await.map(drop),
     ];
     for outcome in refused {
         assert!(matches!(outcome, Err(RaftError::Membership(_))), "{outcome:?}");
     }
     // Called off in time.
-    let asked = follower.stand((id, term), end, Duration::from_secs(60));
+    let asked = follower.stand(id, term, end, Duration::from_secs(60));
     assert!(
         tokio::time::timeout(Duration::from_millis(50), asked)
             .await

@@ -214,7 +214,7 @@ fn every_node_must_know_of_it() {
 }
 
 /// A plain project that moves one table.
-fn plain(id: &str, (source, from): (&str, &str), (destination, to): (&str, &str)) -> ProjectRecord {
+fn plain(id: &str, source: &str, from: &str, destination: &str, to: &str) -> ProjectRecord {
     record(id, (source, destination), vec![object(from, to)])
 }
 
@@ -229,7 +229,7 @@ fn assert_cycle(outcome: Result<u64, String>) {
 
 #[test]
 fn plain_projects_form_no_cycle() {
-    let back = || plain("p_back", ("e_b", "U"), ("e_a", "t"));
+    let back = || plain("p_back", "e_b", "U", "e_a", "t");
     assert_cycle(propose(&mut state(8), create(back())));
     // A stored log replays as it was applied.
     propose(&mut state(7), create(back())).unwrap();
@@ -242,10 +242,10 @@ fn plain_projects_form_no_cycle() {
     propose(&mut state(8), create(copy)).unwrap();
 
     let mut state = state(8);
-    propose(&mut state, create(plain("p_2", ("e_b", "u"), ("e_b", "v")))).unwrap();
-    let closing = || plain("p_3", ("e_b", "v"), ("e_a", "t"));
+    propose(&mut state, create(plain("p_2", "e_b", "u", "e_b", "v"))).unwrap();
+    let closing = || plain("p_3", "e_b", "v", "e_a", "t");
     assert_cycle(propose(&mut state, create(closing())));
-    propose(&mut state, create(plain("p_4", ("e_b", "x"), ("e_a", "x")))).unwrap();
+    propose(&mut state, create(plain("p_4", "e_b", "x", "e_a", "x"))).unwrap();
     let add = Body::AddObjects(AddObjects {
         project: "p_4".into(),
         sub_project: Some(closing()),
@@ -264,13 +264,13 @@ fn a_reverse_project_is_no_cycle() {
     let mut state = state(8);
     propose(&mut state, change(FORWARD, ProjectChange::Start)).unwrap();
     propose(&mut state, create(reverse("r1"))).unwrap();
-    propose(&mut state, create(plain("p_2", ("e_b", "u"), ("e_a", "v")))).unwrap();
+    propose(&mut state, create(plain("p_2", "e_b", "u", "e_a", "v"))).unwrap();
     assert!(state.projects().all(|p| state.cycle(p, &[].into()).is_none()));
 }
 
 #[test]
 fn identities_show_a_cycle_through_two_data_sources_of_one_server() {
-    let (state, back) = (state(8), plain("p_2", ("e_a", "u"), ("e_a", "t")));
+    let (state, back) = (state(8), plain("p_2", "e_a", "u", "e_a", "t"));
     assert_eq!(state.cycle_candidates(&back), ["e_a", "e_b"].into());
     for (second, is_cycle) in [("one", true), ("two", false)] {
         let identities = [("e_a", "one".to_owned()), ("e_b", second.to_owned())];

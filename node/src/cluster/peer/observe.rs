@@ -16,7 +16,7 @@ pub(crate) async fn observe(backend: &Backend, request: &ObserveRequest) -> Obse
     };
     for (id, epoch) in backend.host.list() {
         if request.components.is_empty() || request.components.contains(&id.to_string()) {
-            show(&backend.host, (&id, epoch), request.with_tables, &mut response).await;
+            show(&backend.host, &id, epoch, request.with_tables, &mut response).await;
         }
     }
     response
@@ -24,7 +24,8 @@ pub(crate) async fn observe(backend: &Backend, request: &ObserveRequest) -> Obse
 
 async fn show(
     host: &ComponentHost,
-    (id, epoch): (&ComponentId, Epoch),
+    id: &ComponentId,
+    epoch: Epoch,
     with_tables: bool,
     into: &mut ObserveResponse,
 ) {

@@ -31,8 +31,10 @@ pub(crate) async fn stand(
         let message = format!("{} ms are longer than any lease", request.after_ms);
         return Err(Failure::new(codes::api::INVALID_ARGUMENT, message));
     }
-    let from = (request.leader, request.term);
-    backend.metadata.stand(from, request.last_log, after).await?;
+    backend
+        .metadata
+        .stand(request.leader, request.term, request.last_log, after)
+        .await?;
     tracing::info!(
         leader = request.leader,
         "the leader hands over: this node stands for election"

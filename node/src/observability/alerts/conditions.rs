@@ -114,7 +114,7 @@ impl AlertConditions {
             {
                 let subject = subject.component(&component.kind);
                 match progress.get(&subject.id) {
-                    Some(p) => all.of_component(state, (&subject, thresholds), (project, component), p),
+                    Some(p) => all.of_component(state, &subject, thresholds, project, component, p),
                     None => drop(all.unseen.insert(subject.id)),
                 }
             }
@@ -364,8 +364,10 @@ impl AlertConditions {
     fn of_component(
         &mut self,
         state: &MetaState,
-        (subject, thresholds): (&AlertSubject<'_>, AlertThresholds),
-        (project, component): (&Project, &ComponentRecord),
+        subject: &AlertSubject<'_>,
+        thresholds: AlertThresholds,
+        project: &Project,
+        component: &ComponentRecord,
         p: &StepProgress,
     ) {
         if component.desired() != Desired::Run && component.state() == ComponentState::Running {

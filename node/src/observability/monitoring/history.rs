@@ -88,7 +88,7 @@ impl HistoryFiles {
             node => vec![(format!("node-{node}"), "", NODE_SERIES)],
         };
         for (of, component, names) in files {
-            let all = ring::read(&self.0.join(format!("{of}.series")), (r.from_ms, r.to_ms), now_ms)
+            let all = ring::read(&self.0.join(format!("{of}.series")), r.from_ms, r.to_ms, now_ms)
                 .map_err(failed)?;
             let seen = names
                 .into_iter()

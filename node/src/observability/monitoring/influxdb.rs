@@ -62,7 +62,8 @@ impl InfluxDb {
 pub(super) fn line(
     measurement: &str,
     tags: &[(&str, &str)],
-    (names, sample): ([&str; SERIES], &Sample),
+    names: [&str; SERIES],
+    sample: &Sample,
     at_ms: i64,
 ) -> String {
     let fields: Vec<String> = names

@@ -96,11 +96,7 @@ pub(super) fn step_ms(from_ms: i64, now_ms: i64) -> u64 {
 }
 
 /// The points of each series between two times; none if there is no such file.
-pub(super) fn read(
-    path: &Path,
-    (from_ms, to_ms): (i64, i64),
-    now_ms: i64,
-) -> io::Result<[Vec<Point>; SERIES]> {
+pub(super) fn read(path: &Path, from_ms: i64, to_ms: i64, now_ms: i64) -> io::Result<[Vec<Point>; SERIES]> {
     let (ring, mut series) = (ring_for(from_ms, now_ms), <[Vec<Point>; SERIES]>::default());
     let file = match File::open(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(series),
@@ -141,12 +137,7 @@ mod tests {
             .unwrap();
         }
         assert!(std::fs::metadata(&path).unwrap().len() <= 160_000);
-        let since = |ago: i64| {
-            (
-                step_ms(end - ago, end),
-                read(&path, (end - ago, end), end).unwrap(),
-            )
-        };
+        let since = |ago: i64| (step_ms(end - ago, end), read(&path, end - ago, end, end).unwrap());
 
         let (step, [changing, unseen, .., constant]) = since(HOUR);
         assert_eq!((step, changing.len(), unseen.len()), (10_000, 360, 0));
@@ -158,7 +149,7 @@ mod tests {
 
         let later = end + 2 * HOUR;
         assert!(
-            read(&path, (later - HOUR, later), later).unwrap()[0].is_empty(),
+            read(&path, later - HOUR, later, later).unwrap()[0].is_empty(),
             "old slots are no new points"
         );
     }

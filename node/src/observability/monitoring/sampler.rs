@@ -121,7 +121,8 @@ impl MetricsSampler {
                     line(
                         "omsnode_node",
                         &[("node", &node.to_string())],
-                        (NODE_SERIES, &sample),
+                        NODE_SERIES,
+                        &sample,
                         at_ms,
                     )
                 }));
@@ -156,7 +157,8 @@ impl MetricsSampler {
                     line(
                         "omsnode_component",
                         &[("component", &kind), ("project", name)],
-                        (COMPONENT_SERIES, &sample),
+                        COMPONENT_SERIES,
+                        &sample,
                         at_ms,
                     )
                 }));

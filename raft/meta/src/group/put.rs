@@ -47,7 +47,7 @@ impl MetaState {
         if old.version != c.expected_version {
             return refuse(codes::api::CONFLICT, "the group has changed");
         }
-        self.atomically(|state| state.update_group(now, &old, (record, wanted), c))
+        self.atomically(|state| state.update_group(now, &old, record, wanted, c))
     }
 
     fn create_group(&mut self, now: i64, record: &GroupRecord, wanted: &Group) -> CommandResult {
@@ -96,7 +96,8 @@ impl MetaState {
         &mut self,
         now: i64,
         old: &GroupRecord,
-        (record, wanted): (&GroupRecord, &Group),
+        record: &GroupRecord,
+        wanted: &Group,
         c: &PutGroup,
     ) -> CommandResult {
         let wrong = |message: String| refuse(codes::api::WRONG_STATE, message);

@@ -117,7 +117,7 @@ impl GroupApi {
         let mut added = sites_in(group, SiteState::Joining);
         added.retain(|site| state_in(old, site).is_none());
         let donor = donor_of(group).unwrap_or_default();
-        let mut links = self.all_links(&visible, group, (&donor, &added))?;
+        let mut links = self.all_links(&visible, group, &donor, &added)?;
         if let Some(copy) = links.iter().find(|link| is_copy(link)) {
             let source = self.0.data_source(&visible, &donor)?;
             let selection = Box::pin(ResolvedSelection::resolve(&spec_of(copy), &source))
@@ -224,7 +224,8 @@ impl GroupApi {
         &self,
         state: &MetaState,
         group: &GroupRecord,
-        (donor, added): (&String, &Vec<String>),
+        donor: &str,
+        added: &[String],
     ) -> Result<Vec<ProjectRecord>, Failure> {
         let projects = ProjectApi(self.0.clone());
         let sites = [

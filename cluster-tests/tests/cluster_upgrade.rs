@@ -147,7 +147,7 @@ async fn conversion_level(d: &Deployment, through: u8) -> u32 {
 }
 
 /// While an old node is there, nothing that it would not understand is let in, whoever is asked, and everything else is.
-async fn mixed(d: &Deployment, bank: &Bank, (new, old): (u8, u8), level: u32, when: &str) {
+async fn mixed(d: &Deployment, bank: &Bank, new: u8, old: u8, level: u32, when: &str) {
     assert_eq!(conversion_level(d, new).await, level, "{when}");
     for through in [new, old] {
         let name = format!("{when} {new} {through}").replace(' ', "_");
@@ -176,12 +176,12 @@ async fn mixed(d: &Deployment, bank: &Bank, (new, old): (u8, u8), level: u32, wh
         let seen = d.cluster.nodes(asked).await.unwrap();
         assert_eq!(seen.len(), 3, "{when}");
     }
-    migrates_a_schema(d, (new, old), level, when).await;
+    migrates_a_schema(d, new, old, level, when).await;
     goes_on(d, bank, when).await;
 }
 
 /// A project goes through its schema migration on the upgraded node, whose records the old ones must understand.
-async fn migrates_a_schema(d: &Deployment, (new, old): (u8, u8), level: u32, when: &str) {
+async fn migrates_a_schema(d: &Deployment, new: u8, old: u8, level: u32, when: &str) {
     let project = ProjectClient {
         name: format!("{}_{new}", when.replace(' ', "_")),
     };
@@ -288,7 +288,7 @@ async fn an_older_version_is_upgraded_node_by_node_long() {
         d.cluster.node_mut(*number).set_binary(&new);
         restart(&mut d, &bank, *number, "upgraded").await;
         if d.cluster.leader(*number).await.unwrap() == leader {
-            mixed(&d, &bank, (*number, leader), level, "an old leader").await;
+            mixed(&d, &bank, *number, leader, level, "an old leader").await;
         }
     }
     // The old one restarts as it is: a new one leads it.
@@ -300,7 +300,7 @@ async fn an_older_version_is_upgraded_node_by_node_long() {
         Ok(())
     });
     led.await.unwrap();
-    mixed(&d, &bank, (followers[0], leader), level, "a new leader").await;
+    mixed(&d, &bank, followers[0], leader, level, "a new leader").await;
 
     d.cluster.node_mut(leader).set_binary(&new);
     restart(&mut d, &bank, leader, "upgraded").await;

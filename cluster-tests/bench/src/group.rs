@@ -45,8 +45,10 @@ pub async fn group(
         let database = format!("shop{number}");
         let drained = drain(
             &node,
-            (&east, &west),
-            (database.as_str(), file.as_path()),
+            &east,
+            &west,
+            database.as_str(),
+            file.as_path(),
             rows,
             turn.name == GROUP,
         );
@@ -72,8 +74,10 @@ pub async fn group(
 /// Returns the seconds that one turn's backlog takes. The group or project is named after its database.
 async fn drain(
     node: &OmsNode,
-    (east, west): (&Server, &Server),
-    (name, file): (&str, &Path),
+    east: &Server,
+    west: &Server,
+    name: &str,
+    file: &Path,
     rows: u64,
     is_group: bool,
 ) -> anyhow::Result<f64> {

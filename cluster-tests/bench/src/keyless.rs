@@ -44,7 +44,8 @@ pub async fn keyless(
             };
             let seconds = update(
                 &node,
-                (&source, &destination),
+                &source,
+                &destination,
                 &format!("bare{number}"),
                 rows.max(1),
             )
@@ -64,7 +65,8 @@ pub async fn keyless(
 
 async fn update(
     node: &OmsNode,
-    (source, destination): (&Server, &Server),
+    source: &Server,
+    destination: &Server,
     database: &str,
     rows: u64,
 ) -> anyhow::Result<f64> {

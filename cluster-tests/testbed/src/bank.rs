@@ -245,7 +245,7 @@ impl TransferWriter {
             let payer = self.rng.random_range(0..self.accounts);
             let payee = (payer + self.rng.random_range(1..self.accounts)) % self.accounts;
             let amount = self.rng.random_range(1..50);
-            while let Err(error) = transfer(&mut client, n, (payer, payee), amount).await {
+            while let Err(error) = transfer(&mut client, n, payer, payee, amount).await {
                 match error.server_code() {
                     // Lock wait, deadlock: nothing is left of it.
                     Some(1205 | 1213) => client.query_drop("ROLLBACK").await?,
@@ -279,7 +279,7 @@ impl TransferWriter {
     }
 }
 
-async fn transfer(client: &mut Client, n: u64, (payer, payee): (u32, u32), amount: u32) -> Result<()> {
+async fn transfer(client: &mut Client, n: u64, payer: u32, payee: u32, amount: u32) -> Result<()> {
     let change = |id: u32, sign: char| {
         format!("UPDATE accounts SET balance = balance {sign} {amount} WHERE id = {id}")
     };

@@ -283,7 +283,7 @@ async fn objects_are_found_again_after_an_interruption_long() {
     // Its statement is not repeatable: run twice, the second would fail.
     let edit = ["CREATE TABLE shop.a_edited (id BIGINT PRIMARY KEY, v BIGINT, w INT DEFAULT 7)"];
     project
-        .decide_table(node, ("shop", "a_edited"), ObjectDecision::Edit, &edit)
+        .decide_table(node, "shop", "a_edited", ObjectDecision::Edit, &edit)
         .await
         .unwrap()
         .unwrap();

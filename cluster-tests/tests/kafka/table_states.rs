@@ -109,7 +109,8 @@ async fn assert_folded(
 async fn await_state(
     bed: &KafkaFixture,
     project: &ProjectClient,
-    (table, state): (&str, TableState),
+    table: &str,
+    state: TableState,
     words: &str,
 ) {
     let is_wanted = |status: &TableStatus| {
@@ -180,7 +181,7 @@ async fn ddl_during_the_import_and_a_recopy_is_sent_and_its_tables_follow_long()
 
     omsnode(&bed, "project set deployed full.max_rows_per_second=20");
     omsnode(&bed, "project recopy deployed --table shop.big");
-    await_state(&bed, &project, ("big", TableState::Copying), "").await;
+    await_state(&bed, &project, "big", TableState::Copying, "").await;
     let changes = [
         "DELETE FROM shop.big WHERE id % 5 = 0",
         DURING_RECOPY,
@@ -263,9 +264,9 @@ async fn filtered_tables_are_rebuilt_unless_renamed_and_parked_ones_come_back_lo
         "ALTER TABLE shop.people ADD later INT",
     ];
     sql(&bed.source, &renames).await;
-    await_state(&bed, &filtered, ("people", TableState::Parked), renames[1]).await;
+    await_state(&bed, &filtered, "people", TableState::Parked, renames[1]).await;
 
-    await_state(&bed, &parked, ("notes", TableState::Parked), "OMS-MESSAGE-0005").await;
+    await_state(&bed, &parked, "notes", TableState::Parked, "OMS-MESSAGE-0005").await;
     let changes = [
         "UPDATE shop.notes SET v = 'short'",
         "INSERT INTO shop.other VALUES (2)",

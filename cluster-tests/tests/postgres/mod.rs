@@ -85,7 +85,8 @@ impl PostgresFixture {
     async fn start(release: u32, destination: ServerKind, statements: &str) -> Self {
         Box::pin(Self::start_with(
             release,
-            (destination, ServerOptions::destination()),
+            destination,
+            ServerOptions::destination(),
             statements,
         ))
         .await
@@ -93,7 +94,8 @@ impl PostgresFixture {
 
     async fn start_with(
         release: u32,
-        (destination, options): (ServerKind, ServerOptions),
+        destination: ServerKind,
+        options: ServerOptions,
         statements: &str,
     ) -> Self {
         let folder = tempfile::tempdir().unwrap();

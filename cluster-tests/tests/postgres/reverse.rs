@@ -106,7 +106,8 @@ async fn load_postgres(client: PostgresClient) -> u32 {
 async fn bed(release: u32, destination: ServerKind) -> PostgresFixture {
     let bed = Box::pin(PostgresFixture::start_with(
         release,
-        (destination, ServerOptions::source().gtid(true)),
+        destination,
+        ServerOptions::source().gtid(true),
         SCHEMA,
     ))
     .await;

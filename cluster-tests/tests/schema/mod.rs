@@ -76,7 +76,7 @@ async fn losses_stop_and_constraints_wait() {
     assert_eq!(there.query_count(tables).await.unwrap(), 0);
 
     project
-        .decide_table(node, ("shop", "parent"), ObjectDecision::Retry, &[])
+        .decide_table(node, "shop", "parent", ObjectDecision::Retry, &[])
         .await
         .unwrap()
         .unwrap();

@@ -123,7 +123,8 @@ impl Topic {
     /// Rows go by their place in the cluster's events, so that no partition orders a table or a key.
     async fn publish(
         &self,
-        (format, profile): (Format, TicdcProfile),
+        format: Format,
+        profile: TicdcProfile,
         events: &[Event],
         first: usize,
         random: &mut StdRng,
@@ -156,14 +157,15 @@ pub(crate) struct Changefeed {
 impl Changefeed {
     /// Sends what is committed after `start`. Returns when every partition has a mark.
     pub(crate) async fn start(cluster: &Arc<Cluster>, topic: &Topic, format: Format, start: u64) -> Self {
-        Self::start_as(cluster, topic, (format, TicdcProfile::Documented), start).await
+        Self::start_as(cluster, topic, format, TicdcProfile::Documented, start).await
     }
 
     /// Starts a changefeed that imitates one release.
     pub(super) async fn start_as(
         cluster: &Arc<Cluster>,
         topic: &Topic,
-        (format, profile): (Format, TicdcProfile),
+        format: Format,
+        profile: TicdcProfile,
         start: u64,
     ) -> Self {
         topic.mark(format, start).await;
@@ -191,7 +193,7 @@ impl Changefeed {
                 if restarts {
                     topic.mark(format, start).await;
                 }
-                topic.publish((format, profile), &events, from, &mut random).await;
+                topic.publish(format, profile, &events, from, &mut random).await;
                 sent = from + events.len();
                 for partition in 0..topic.partitions {
                     if tick % 3 == 0 || random.random_bool(0.6) {

@@ -97,16 +97,16 @@ impl Cluster {
     pub(crate) async fn create(&self, printed: &str) {
         let name = printed.split('`').nth(1).unwrap();
         let versioned = printed.replacen(") ENGINE=InnoDB", ") WITH SYSTEM VERSIONING ENGINE=InnoDB", 1);
-        self.define_as(name, (&versioned, printed), printed).await;
+        self.define_as(name, &versioned, printed, printed).await;
     }
 
     /// Executes DDL on a table, after which TiDB prints this text for it.
     pub(super) async fn define(&self, name: &str, statement: &str, printed: &str) {
-        self.define_as(name, (statement, statement), printed).await;
+        self.define_as(name, statement, statement, printed).await;
     }
 
     /// Runs DDL for which TiCDC sends another text than MariaDB executes.
-    pub(super) async fn define_as(&self, name: &str, (statement, sent): (&str, &str), printed: &str) {
+    pub(super) async fn define_as(&self, name: &str, statement: &str, sent: &str, printed: &str) {
         let mut oracle = self.state.oracle.lock().await;
         let mut client = self.client.lock().await;
         client.query_drop(statement).await.unwrap();

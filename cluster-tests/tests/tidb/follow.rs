@@ -39,11 +39,7 @@ async fn a_deployment_stops_nothing_and_a_backup_catches_up_long() {
         format!("ALTER TABLE `ITEMS` ADD COLUMN {note}"),
     );
     bed.tidb
-        .define_as(
-            "items",
-            (&added.0, &added.1),
-            &table("items", &[ID, note, KEY], ""),
-        )
+        .define_as("items", &added.0, &added.1, &table("items", &[ID, note, KEY], ""))
         .await;
     bed.tidb.commit(&["INSERT INTO items VALUES (3, '名')"]).await;
     let random = format!("{ID} /*T![auto_rand] AUTO_RANDOM(5) */");

@@ -215,7 +215,7 @@ async fn to_oceanbase_and_back(profile: TicdcProfile) {
     .await;
     create(&bed).await;
     let now = bed.tidb.now().await;
-    let _changefeed = Changefeed::start_as(&bed.tidb, &bed.topic, (Format::Open, profile), now).await;
+    let _changefeed = Changefeed::start_as(&bed.tidb, &bed.topic, Format::Open, profile, now).await;
     let bank = Bank::start(&bed.tidb);
     bed.node.launch(spec("full: {chunk_rows: 1000}")).await.unwrap();
     bed.verified().await;

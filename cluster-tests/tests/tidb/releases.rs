@@ -39,7 +39,7 @@ async fn rows_older_than_their_columns_change_through_ticdc_61_and_8_long() {
         (TicdcProfile::V8, Format::Canal),
     ];
     for ((profile, format), first) in changefeeds.into_iter().zip([1, 11, 21, 31]) {
-        let mut changefeed = Changefeed::start_as(&bed.tidb, &bed.topic, (format, profile), checkpoint).await;
+        let mut changefeed = Changefeed::start_as(&bed.tidb, &bed.topic, format, profile, checkpoint).await;
         if first == 1 {
             bed.node.launch(spec("")).await.unwrap();
             bed.verified().await;

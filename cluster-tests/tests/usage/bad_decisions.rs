@@ -179,7 +179,7 @@ async fn objects_that_failed_are_decided() {
     }
     let decide = async |table: &str, decision: ObjectDecision, statements: &[&str]| {
         project
-            .decide_table(node, ("shop", table), decision, statements)
+            .decide_table(node, "shop", table, decision, statements)
             .await
             .unwrap()
     };

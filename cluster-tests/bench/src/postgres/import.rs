@@ -71,7 +71,7 @@ pub(super) async fn measure(
             None => pipes(&source, &destination, &project.name).await?,
         };
         for table in TABLES {
-            ensure_equal(&sql, &mut there, (&project.name, table), COLUMNS).await?;
+            ensure_equal(&sql, &mut there, &project.name, table, COLUMNS).await?;
         }
         there
             .query_drop(&format!("DROP DATABASE {}", project.name))

@@ -58,7 +58,8 @@ fn spec(project: &ProjectClient, steps: Steps) -> ProjectSpec {
 async fn ensure_equal(
     source: &PostgresClient,
     destination: &mut Client,
-    (database, table): (&str, &str),
+    database: &str,
+    table: &str,
     columns: &str,
 ) -> anyhow::Result<()> {
     let digest = format!("substr(md5(concat_ws('|', {columns})), 1, 8)");

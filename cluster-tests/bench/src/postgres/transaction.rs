@@ -49,7 +49,7 @@ pub(super) async fn measure(
         .await?;
         project.wait_caught_up_within(&node, TIMEOUT).await?;
         let peak = node.peak_memory()? as f64 / f64::from(1 << 20);
-        ensure_equal(&sql, &mut there, (&project.name, "t"), "id, body").await?;
+        ensure_equal(&sql, &mut there, &project.name, "t", "id, body").await?;
         there
             .query_drop(&format!("DROP DATABASE {}", project.name))
             .await?;

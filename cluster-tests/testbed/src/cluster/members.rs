@@ -146,7 +146,7 @@ impl NodeCluster {
         if let DiskKind::Own { megabytes } = self.disk {
             self.disks.insert(number, SmallDisk::mount(&data, megabytes)?);
         }
-        let mut node = OmsNode::at(home, &data, (place.region, place.zone));
+        let mut node = OmsNode::at(home, &data, place.region, place.zone);
         node.set_environment(&self.environment);
         self.nodes.insert(number, node);
         Ok(number)

@@ -106,7 +106,8 @@ impl ProjectClient {
     pub async fn decide_table(
         &self,
         node: &OmsNode,
-        (database, table): (&str, &str),
+        database: &str,
+        table: &str,
         decision: ObjectDecision,
         statements: &[&str],
     ) -> CallResult<()> {

@@ -68,7 +68,7 @@ impl OmsNode {
             advertise: address,
             _port: Some(Arc::new(lease)),
         };
-        let mut node = Self::at(home, data, ("default", "default"));
+        let mut node = Self::at(home, data, "default", "default");
         node.environment = environment;
         node.spawn(None)?;
         node.wait_ready().await?;
@@ -84,13 +84,13 @@ impl OmsNode {
             advertise: address,
             _port: None,
         };
-        let mut node = Self::at(home, data, ("default", "default"));
+        let mut node = Self::at(home, data, "default", "default");
         node.spawn(admission)?;
         Ok(node)
     }
 
     /// A node that has not been started yet.
-    pub(crate) fn at(home: NodeAddresses, data: &Path, (region, zone): (&str, &str)) -> Self {
+    pub(crate) fn at(home: NodeAddresses, data: &Path, region: &str, zone: &str) -> Self {
         Self {
             child: None,
             data: data.to_owned(),

@@ -37,14 +37,28 @@ impl Debezium {
     /// Sets one up. It reads no rows; it begins where the log ends when it is started for the first time. `more` are
     /// settings of the connector over those that it has by itself.
     pub fn new(source: &Server, bootstrap: &str, database: &str, more: &[(&str, &str)]) -> Result<Self> {
-        let connector = (NAME, "mariadb.MariaDbConnector", "disable");
-        Self::of_binlog(connector, source, bootstrap, database, more)
+        Self::of_binlog(
+            NAME,
+            "mariadb.MariaDbConnector",
+            "disable",
+            source,
+            bootstrap,
+            database,
+            more,
+        )
     }
 
     /// Starts the connector for MySQL. Its worker also has the JDBC sink.
     pub fn of_mysql(source: &Server, bootstrap: &str, database: &str, more: &[(&str, &str)]) -> Result<Self> {
-        let connector = ("debeziummy", "mysql.MySqlConnector", "disabled");
-        Self::of_binlog(connector, source, bootstrap, database, more)
+        Self::of_binlog(
+            "debeziummy",
+            "mysql.MySqlConnector",
+            "disabled",
+            source,
+            bootstrap,
+            database,
+            more,
+        )
     }
 
     /// Gives the worker the JDBC sink before its start.
@@ -72,7 +86,9 @@ impl Debezium {
     }
 
     fn of_binlog(
-        (installed, class, without_tls): (&'static str, &str, &str),
+        installed: &'static str,
+        class: &str,
+        without_tls: &str,
         source: &Server,
         bootstrap: &str,
         database: &str,

@@ -116,7 +116,7 @@ async fn objects_that_cannot_move() {
     mentions(&message, &["`shop`.`old`", "ARCHIVE"]);
     let edit = ["CREATE TABLE shop.old (id INT PRIMARY KEY, v INT)"];
     project
-        .decide_table(node, ("shop", "old"), ObjectDecision::Edit, &edit)
+        .decide_table(node, "shop", "old", ObjectDecision::Edit, &edit)
         .await
         .unwrap()
         .unwrap();

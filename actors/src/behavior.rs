@@ -10,7 +10,7 @@ use crate::Context;
 pub enum RunCompletion {
     /// All work is done; one line about the result.
     Done(String),
-    /// It was asked to stop and has stopped.
+    /// The run was asked to stop and has stopped.
     Stopped,
 }
 
@@ -19,6 +19,13 @@ pub enum RunCompletion {
 /// `run` may be called again after it ended with an error, and must then determine from durable state alone where to
 /// resume. It must watch [`Context::cancel`] and return soon after cancellation. Dropping the future must leave no
 /// partial write that a later run cannot repair.
+///
+/// ```text
+/// run ─┬─ Ok(Done) ─────▶ completed
+///  ▲   ├─ Ok(Stopped) ──▶ stopped
+///  │   └─ Err or panic ─┬─▶ failed
+///  └────── back-off ────┘   (the restart policy decides)
+/// ```
 #[async_trait]
 pub trait Behavior: Send + Sync + 'static {
     /// Runs until done, cancelled or failed.

@@ -54,6 +54,18 @@ pub(super) struct Supervisor {
 }
 
 /// The supervisor's state, named after what it waits for.
+///
+/// ```text
+/// Confirming ──▶ Running ── done, stopped, given up ──▶ Reporting ──▶ Ended
+///                 ▲   ├── error ────────────────────────────────┐
+///                 │   ├── no progress ──▶ Stalled ──────────────┤
+///                 │   └── fenced ──▶ Confirming ── still owner ─┤
+///                 └────────────────── BackingOff ◀──────────────┘
+/// any phase with a worker ── Abort ──▶ Aborting ──▶ Ended
+/// ```
+///
+/// At most one worker exists at a time. The restart policy may give up instead of backing off. A component that is
+/// assigned elsewhere, or stopped silently, ends without a report. See `node/docs/design/architecture.md`.
 enum SupervisorPhase {
     /// The metadata's word that this node is the owner: at first, or after the run that began then was fenced.
     Confirming(Option<(Instant, Failure)>),
@@ -117,7 +129,7 @@ impl Actor for Supervisor {
     }
 
     async fn post_stop(&self, _: ActorRef<SupervisorMessage>, _: &mut SupervisorState) -> HandlerResult {
-        // Its worker is killed with it; this ends the tasks that the run has spawned.
+        // The worker is killed with the supervisor; this ends the tasks that the run has spawned.
         self.context.cancel.cancel();
         Ok(())
     }

@@ -14,6 +14,13 @@ use crate::{LogRecord, LogSeq, NewRecord, Result};
 /// - **Durability.** A reader never sees a record before it is durable, and a durable record is never lost or changed.
 ///   Records that were appended but not committed may be lost.
 /// - **Boundary.** A log always starts at a transaction boundary: retention never splits a transaction.
+///
+/// ```text
+/// first_seq     lowest watermark or reader     durable_seq
+///     ├── removable ───────┼─────── retained ───────┼── appended, invisible ──▶
+/// ```
+///
+/// The design is in `node/docs/design/change-log.md`.
 #[async_trait]
 pub trait ChangeLog: Send + Sync {
     /// Returns the log's only writer, or `WriterTaken` while another exists.

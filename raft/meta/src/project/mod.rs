@@ -1,4 +1,14 @@
 //! Applies the project lifecycle commands: create, start, pause, resume, release and delete.
+//!
+//! ```text
+//! INIT ── start ──▶ RUNNING ─┬─ pause ──▶ SUSPEND ──┐
+//!                            ├─ error ──▶ FAILED ───┼─ release ──▶ RELEASING ──▶ RELEASED
+//!                            └─ done ───▶ FINISHED ─┘
+//! ```
+//!
+//! Resume returns SUSPEND and FAILED to RUNNING, and verify returns FINISHED. While objects are added, RUNNING becomes
+//! RUNNING_MODIFYING or RUNNING_MERGING. Only INIT and RELEASED projects can be deleted. The steps are in
+//! `node/docs/reference/lifecycle.md`.
 
 pub(crate) mod changes;
 pub(crate) mod copy_refusal;
@@ -87,7 +97,7 @@ impl MetaState {
         record.components.clear();
         record.began_with_anti_entropy = forward.is_some() && !self.replays(OldRule::NoAntiEntropy);
         if let Some(p) = record.public.as_mut() {
-            // It stays theirs when the forward project is deleted.
+            // A reverse project keeps its owner when the forward project is deleted.
             if let Some(forward) = forward {
                 (p.owner, p.department) = forward;
             }
@@ -212,7 +222,7 @@ impl MetaState {
                 step.set_state(StepState::Skipped);
                 step.finished_at_ms = now;
                 step.summary = "skipped by the user".to_owned();
-                // What failed the project is something else then.
+                // With `verifies_failed`, the project has failed for another reason.
                 if !record.stops.as_ref().is_some_and(|stops| stops.verifies_failed) {
                     project.error = None;
                     project.set_state(running_state(project));
@@ -373,7 +383,7 @@ pub(crate) fn suspend(record: &mut ProjectRecord) {
 
 /// SUSPEND or FAILED to RUNNING.
 pub(crate) fn resume(record: &mut ProjectRecord) {
-    // It counted changes that were not applied yet as differences.
+    // The verification counted changes that were not applied yet as differences.
     if verification::verifies_failed(record) {
         verification::reset(record);
     }

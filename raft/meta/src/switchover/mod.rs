@@ -1,5 +1,15 @@
 //! The switchover state machine: the order of sub-steps, and queries shared by its modules. The design is in
 //! `node/docs/design/switchover.md`.
+//!
+//! ```text
+//! Precheck ─▶ [Prepared] ─▶ WritesStopped ─▶ Drained ─▶ Verified ─▶ ForwardStopped ─▶ Objects ─▶ [WayBack]
+//!                                 ▲             │                         │
+//!                                 └─────────────┴─ the source was written ┘
+//! ```
+//!
+//! Bracketed sub-steps are optional. Each must be done or skipped before the next begins. Once `forward_stopped` is set,
+//! the switchover can neither return to `WritesStopped` nor be cancelled. Until then an expired verification repeats
+//! `Prepared` or, during the write stop, `Drained`.
 
 mod advance;
 mod begin;

@@ -28,6 +28,14 @@ use crate::{
 /// transaction*, on the condition that the epoch and claim number are still the writer's. A former owner's transaction
 /// therefore cannot commit, and position and data commit atomically. A claim is also fenced once the destination has
 /// lost a transaction that was committed under it.
+///
+/// ```text
+/// Sink ── claim ──▶ Claim ─┬─ applier ──────▶ Applier      one per lane
+///                          ├─ chunk_writer ─▶ ChunkWriter  any number
+///                          └─ definer ──────▶ DdlExecutor  at most one
+/// ```
+///
+/// The argument is in `node/docs/design/fencing-and-exactly-once.md`.
 #[async_trait]
 pub trait Sink: Send + Sync + std::fmt::Debug {
     /// Returns the schemas of the tables in the order requested, with `None` for a table that does not exist.
@@ -237,9 +245,10 @@ pub struct DdlAnnouncement {
     pub number: (u64, u64),
     /// The kind of statement.
     pub kind: DdlStatementKind,
-    /// Its text.
+    /// The statement's text.
     pub statement: String,
-    /// It is the TRUNCATE or DROP of a rebuild, and not the source's. Some formats without DDL messages have an event for that.
+    /// The statement is the TRUNCATE or DROP of a rebuild, and not the source's. Some formats without DDL messages have
+    /// an event for that.
     pub is_rebuild: bool,
     /// The tables of the project that it is about, before and after it: at the source and at the destination.
     pub tables: Vec<(TableName, TableName)>,
@@ -247,11 +256,18 @@ pub struct DdlAnnouncement {
     pub position: Position,
     /// When the source executed it, in microseconds since the epoch.
     pub source_time_us: i64,
-    /// Its log event, where the source reports it.
+    /// The statement's log event, where the source reports it.
     pub coordinates: Option<Box<crate::EventCoordinates>>,
 }
 
 /// The right to write for a component, valid until a later claim is made.
+///
+/// Claims are ordered by epoch, then by claim number. Only the latest can commit.
+///
+/// ```text
+/// claim A ── commit 1 ────────────────────── commit 2: OMS-APPLY-0004
+/// claim B               Sink::claim ── checkpoint = 1 ── commit 2
+/// ```
 #[async_trait]
 pub trait Claim: Send + Sync + std::fmt::Debug {
     /// The number of this claim within the epoch.
@@ -405,9 +421,10 @@ pub struct RowOp {
     pub after: Option<Row>,
     /// The source transaction, for destinations that publish it. `None` unless it was requested.
     pub origin: Option<Arc<TransactionOrigin>>,
-    /// It is the action of a foreign key ([`crate::TableSchema::cascades`]) or a range delete, and no change of one row: every row
-    /// whose columns equal those that `before` carries is deleted, or gets the values that `after` carries and no others, and the keys that refer to
-    /// these rows act in turn. It is no error if there is none. Under [`ConflictRules`] it is left out with the change that it follows.
+    /// The operation is the action of a foreign key ([`crate::TableSchema::cascades`]) or a range delete, and no change
+    /// of one row: every row whose columns equal those that `before` carries is deleted, or gets the values that
+    /// `after` carries and no others, and the keys that refer to these rows act in turn. It is no error if there is
+    /// none. Under [`ConflictRules`] it is left out with the change that it follows.
     pub cascades: bool,
 }
 
@@ -431,9 +448,9 @@ impl RowOp {
 /// The source transaction that a change belongs to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TransactionOrigin {
-    /// Its number in the component.
+    /// The transaction's number in the component.
     pub number: u64,
-    /// Its GTID at the source.
+    /// The transaction's GTID at the source.
     pub id: Option<crate::Gtid>,
     /// When the source committed it, in microseconds since the epoch. `None` if it is streamed before its end is
     /// known, because it does not fit into memory.
@@ -449,9 +466,12 @@ pub struct TransactionOrigin {
 
 /// Writes the transactions of one lane.
 ///
-/// The call sequence is `begin`, any number of `write`, then `commit` or `rollback`. After an error the transaction is
-/// aborted, the applier must be dropped, and the component claims again. The error `OMS-APPLY-0005` means that the
-/// outcome of the commit is unknown; claiming again resolves it.
+/// ```text
+/// idle ── begin ──▶ open: any number of write ── commit or rollback ──▶ idle
+/// ```
+///
+/// After an error the transaction is aborted, the applier must be dropped, and the component claims again.
+/// `OMS-APPLY-0005` means that the outcome of the commit is unknown; claiming again resolves it.
 #[async_trait]
 pub trait Applier: Send {
     /// Begins a destination transaction and locks the lane's fence row.
@@ -541,7 +561,7 @@ pub struct ChunkReceipt {
     pub table: TableName,
     /// Number of the chunk in the table, from 0.
     pub number: u64,
-    /// Its range.
+    /// The chunk's range.
     pub range: ChunkRange,
     /// Rows it had.
     pub rows: u64,

@@ -22,6 +22,14 @@ pub type BackfillValues = BTreeMap<(TableName, String), Row>;
 ///
 /// No method changes rows in the source. Only its [`LogSlot`](crate::LogSlot) creates or removes anything there.
 ///
+/// ```text
+/// Source ─┬─ open_capture ──▶ Capture ──▶ records ──▶ change log
+///         ├─ decoder ───────▶ LogDecoder: records ──▶ events
+///         └─ open_snapshot ─▶ SnapshotReader ──▶ rows
+/// ```
+///
+/// `node/docs/design/snapshot-and-log.md` explains how rows and log fit together.
+///
 /// A wrapper denies `clippy::missing_trait_methods`, so that no default body replaces the method of the source that it wraps.
 #[async_trait]
 pub trait Source: Send + Sync + std::fmt::Debug {
@@ -111,7 +119,7 @@ pub trait Source: Send + Sync + std::fmt::Debug {
 /// A record of a source's log in the source's own format.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CapturedRecord {
-    /// Its place in a transaction.
+    /// The record's place in a transaction.
     pub flags: RecordFlags,
     /// The source's time of it, in microseconds since the epoch.
     pub source_time_us: i64,
@@ -126,6 +134,12 @@ pub struct CapturedRecord {
 /// Records arrive in log order, and transactions never interleave. An error ends the capture. The caller then opens a
 /// new one after the last `TXN_LAST` that it made durable, and records an abort if it had made part of a transaction
 /// durable.
+///
+/// ```text
+/// source log ───────┬──────────────────────┬────────────┬──▶
+///           applied │ durable in the Store │ delivered  │
+///                confirm              acknowledge      next
+/// ```
 #[async_trait]
 pub trait Capture: Send {
     /// Waits for the next record. Cancel safe: dropping the future never loses a record. An idle source yields a
@@ -180,6 +194,6 @@ pub trait LogDecoder: Send {
 pub enum DecodeProgress {
     /// All of its events were given.
     Done,
-    /// It holds more events.
+    /// The record holds more events.
     More,
 }

@@ -35,7 +35,7 @@ impl Encoder {
         Ok(Self { settings })
     }
 
-    /// Its settings; plans of its tables are made with the same.
+    /// The settings, which the tables' plans must share.
     pub fn settings(&self) -> &MessageSettings {
         &self.settings
     }

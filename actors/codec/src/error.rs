@@ -13,7 +13,7 @@ pub enum CodecError {
         table: TableName,
         /// The column.
         column: String,
-        /// Its character set.
+        /// The column's character set.
         charset: String,
     },
     /// An ENUM or SET value without a member of its number, or text that is no value of its type.
@@ -41,7 +41,7 @@ pub enum CodecError {
         table: TableName,
         /// The column.
         column: String,
-        /// Its character set.
+        /// The column's character set.
         charset: String,
     },
     /// A column of a name that the format uses itself.
@@ -106,7 +106,7 @@ impl CodecError {
         }
     }
 
-    /// Its public code.
+    /// The error's public code.
     pub fn code(&self) -> ErrorCode {
         match self {
             Self::NotText { .. } | Self::NoSuchMember { .. } | Self::WrongKind { .. } => {

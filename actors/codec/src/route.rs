@@ -183,7 +183,7 @@ impl Router {
         }
         match images.before.or(images.after) {
             Some(row) if self.hashes_whole_key(&images) => debezium_key(table, row, MessagePart::Key, key),
-            // What Kafka's producer takes for Debezium's key without a schema.
+            // The bytes that Kafka's producer uses for Debezium's key without a schema.
             Some(row) if table.tool == Some(UpstreamTool::Debezium) => {
                 debezium_key(table, row, MessagePart::KeyValues(Encoding::Json), key)
             }

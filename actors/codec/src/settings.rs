@@ -44,7 +44,7 @@ impl Format {
         Self::Maxwell,
     ];
 
-    /// Its name, as OMS's API has it.
+    /// The format's name, as OMS's API has it.
     pub fn name(self) -> &'static str {
         match self {
             Self::Default => "DEFAULT",
@@ -66,7 +66,7 @@ impl Format {
             .find(|f| f.name().eq_ignore_ascii_case(name))
     }
 
-    /// Whether it is one of the Debezium family, which has no DDL.
+    /// Whether the format is one of the Debezium family, which has no DDL.
     pub(crate) fn is_debezium(self) -> bool {
         matches!(self, Self::Debezium | Self::DebeziumFlatten | Self::DebeziumSmt)
     }

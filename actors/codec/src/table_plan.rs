@@ -45,18 +45,18 @@ pub struct TablePlan {
 /// The Avro schemas of a table's messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AvroSchemas<'a> {
-    /// Of keys; none where messages have none.
+    /// The key schema, if messages have keys.
     pub key: Option<&'a str>,
-    /// Of contents.
+    /// The value schema.
     pub value: &'a str,
 }
 
 /// A column that is sent.
 #[derive(Debug)]
 pub(crate) struct ColumnPlan {
-    /// Its place in the rows.
+    /// The column's place in the rows.
     pub(crate) index: usize,
-    /// Whether it is in the messages; else it is here for the key only.
+    /// Whether the column is in the messages; else it is here for the key only.
     pub(crate) sent: bool,
     pub(crate) column: Column,
     pub(crate) charset: Decoder,

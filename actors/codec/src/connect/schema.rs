@@ -46,7 +46,7 @@ impl Schema {
         }
     }
 
-    /// Of a meaning that is known by name.
+    /// A schema with a named logical type.
     pub(crate) fn named(kind: SchemaKind, name: impl Into<String>, version: Option<u32>) -> Self {
         Self {
             name: Some((name.into(), version)),

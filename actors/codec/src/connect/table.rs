@@ -9,11 +9,11 @@ use super::schema::{DECIMAL, SCALE, Schema, SchemaKind};
 /// The serialized key and value schemas of a table's messages.
 #[derive(Debug, Default)]
 pub(crate) struct MessageSchemas {
-    /// Of keys; empty if the table has none.
+    /// The key schema; empty if the table has none.
     pub(crate) key: String,
-    /// Of contents.
+    /// The value schema.
     pub(crate) value: String,
-    /// Of the null that stands for a deleted row among flat messages in JSON.
+    /// The schema of the null that stands for a deleted row among flat messages in JSON.
     pub(crate) null_value: String,
 }
 

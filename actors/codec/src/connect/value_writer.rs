@@ -12,7 +12,7 @@ pub(crate) struct ValueWriter<'a> {
     encoding: Encoding,
     /// Whether the values are those of a snapshot row, some of which Debezium spells differently.
     pub(crate) in_snapshot: bool,
-    /// Whether they go into a header, where Kafka Connect writes its logical types as bare text.
+    /// Whether the values go into a header, where Kafka Connect writes its logical types as bare text.
     pub(crate) in_header: bool,
 }
 
@@ -65,7 +65,7 @@ impl<'a> ValueWriter<'a> {
         self.branch(1);
     }
 
-    /// Of a value that has a default the first branch is the value.
+    /// Selects the union's first branch, which holds the value in a field with a default.
     pub(crate) fn first(&mut self) {
         self.branch(0);
     }

@@ -16,11 +16,11 @@ const COMMON_MEMBERS: usize = 9;
 /// The change metadata in Debezium's `source` and `transaction` members.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SourceMetadata<'a> {
-    /// When it happened, in microseconds since the epoch.
+    /// When the change happened, in microseconds since the epoch.
     pub time_us: i64,
-    /// Of a snapshot row: its place in the snapshot.
+    /// A snapshot row's place in the snapshot.
     pub snapshot: SnapshotMarker,
-    /// Its log event, where the source reports it.
+    /// The change's log event, where the source reports it.
     pub event: Option<&'a EventCoordinates>,
     /// The GTID of its transaction.
     pub gtid: Option<&'a str>,
@@ -32,7 +32,7 @@ pub struct SourceMetadata<'a> {
     pub row: u32,
     /// PostgreSQL: the LSN after the previous commit.
     pub previous_commit: Option<u64>,
-    /// Its place in its transaction, with `transaction_metadata`.
+    /// The change's place in its transaction, with `transaction_metadata`.
     pub order: Option<TransactionOrder<'a>>,
 }
 

@@ -15,12 +15,12 @@ pub enum MetadataMessage<'a> {
     Heartbeat,
     /// A transaction begins.
     Begin {
-        /// Its id.
+        /// The transaction's id.
         id: &'a str,
     },
     /// A transaction ends.
     End {
-        /// Its id.
+        /// The transaction's id.
         id: &'a str,
         /// The tables that it changed, in the order of their first changes, each with the number of its changes.
         tables: &'a [(&'a str, u64)],

@@ -29,7 +29,7 @@ pub(crate) fn canal(input: &EnvelopeInput<'_>, out: &mut Vec<u8>) -> EnvelopeRes
         match (images.before, images.after) {
             (Some(before), Some(after)) => {
                 out.push(b'[');
-                // What the log does not carry is not known to have changed.
+                // A column that the log does not carry is not known to have changed.
                 let changed = |index: usize| {
                     before.cell(index) != after.cell(index)
                         && !before.get(index).is_absent()

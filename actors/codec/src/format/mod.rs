@@ -61,7 +61,6 @@ impl<'a> RowImages<'a> {
         self.after.or(self.before)
     }
 
-    /// How its values are written.
     pub(crate) fn value_options(&self, style: ValueStyle, settings: &MessageSettings) -> ValueOptions {
         ValueOptions {
             style,

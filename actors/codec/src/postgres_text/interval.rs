@@ -36,7 +36,8 @@ fn fields(text: &str) -> Option<IntervalFields<'_>> {
     Some(fields)
 }
 
-/// Its microseconds, with 30.4375 days in a month. The floating-point steps are Debezium's, so that both round alike.
+/// The interval's microseconds, with 30.4375 days in a month. The floating-point steps are Debezium's, so that both
+/// round alike.
 pub(crate) fn micros(text: &str) -> Option<i64> {
     match text {
         "infinity" => return Some(i64::MAX),
@@ -54,7 +55,7 @@ pub(crate) fn micros(text: &str) -> Option<i64> {
     Some(((minutes * 60.0 + seconds) * 1e6) as i64)
 }
 
-/// Its ISO 8601 text with every field.
+/// The interval's ISO 8601 text with every field.
 pub(crate) fn iso_text(text: &str) -> Option<String> {
     if text.ends_with("infinity") {
         return Some(text.to_owned());

@@ -32,7 +32,7 @@ pub(crate) fn maxwell(
         Value::Double(v) => sure(number::shortest(FloatValue::Double(v), out))?,
         Value::Enum(v) => json::string(enum_member(plan, column, v)?, out),
         Value::Set(bits) => json::array(set_members(plan, column, bits)?, out),
-        // It is part of the message, not text in it.
+        // JSON is embedded in the message, not quoted.
         Value::Json(text) => json::raw(&oms_core::json::unmarked(text), out),
         Value::Text(bytes) => quoted(out, |out| characters(plan, column, bytes, true, out))?,
         Value::Bytes(bytes) => quoted(out, |out| {

@@ -118,7 +118,7 @@ pub(crate) fn sheet(
         Value::Time(span) => temporal::time(span, FractionStyle::Trimmed, out),
         Value::DateTime(at) => {
             let fraction = match style {
-                // What the calendar does not have is written as the source has it.
+                // An invalid date is written as the source has it.
                 _ if !at.date.exists() => FractionStyle::Digits(declared_fraction(column)),
                 ValueStyle::Maxwell => FractionStyle::Digits(6),
                 _ => FractionStyle::Trimmed,

@@ -25,7 +25,7 @@ use crate::{
 #[derive(Debug)]
 pub(crate) struct PostgresForm {
     scalar: ScalarForm,
-    /// Of an array: whether its elements are optional.
+    /// For an array: whether its elements are optional.
     elements: Option<bool>,
     /// The text of the schema's default, and the form that writes it.
     default: Option<(ScalarForm, String)>,

@@ -18,7 +18,7 @@ pub(crate) struct ToastPlaceholder {
     form: ScalarForm,
     /// The server's text of the value, or of the array's elements.
     texts: Vec<String>,
-    /// Of an array: whether its elements are optional.
+    /// For an array: whether its elements are optional.
     elements: Option<bool>,
 }
 

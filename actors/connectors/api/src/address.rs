@@ -5,7 +5,7 @@ use std::{fmt, net::Ipv6Addr};
 use oms_core::{Failure, codes};
 use oms_proto::v1::Connection;
 
-/// So many replicas of a data source are looked at every few seconds, at most.
+/// The limit on a data source's replicas, which are polled every few seconds.
 const MAX_FAILOVER_HOSTS: usize = 8;
 
 /// The host and port of a server.

@@ -19,7 +19,7 @@ pub struct Workload<'a> {
     pub statements: &'a [ApplicationStatement],
     /// The selected tables and views, with their names at the destination.
     pub names: &'a NameMapping,
-    /// Has the stored routines that the switchover would create.
+    /// The stored routines that the switchover would create.
     pub rehearsed: &'a RehearsedObjects,
     /// The destination has yet to get postponed indexes.
     pub awaits_indexes: bool,

@@ -42,23 +42,23 @@ pub trait ColumnChanges: Send + Sync {
 pub struct CapturedTable {
     /// At the source.
     pub name: TableName,
-    /// Its last change of each effect. One that is gone has a removal in place of a change of its definition.
+    /// The table's last change of each effect. A table that is gone has a removal in place of a change of its definition.
     pub changes: Vec<SchemaChange>,
-    /// It is a view.
+    /// The object is a view.
     pub is_view: bool,
-    /// It was dropped or renamed.
+    /// The table was dropped or renamed.
     pub is_gone: bool,
-    /// Why its changes are not captured, with the remedy.
+    /// Why the table's changes are not captured, with the remedy.
     pub obstacle: Option<String>,
 }
 
 impl CapturedTable {
-    /// Its last change with this effect.
+    /// The table's last change with this effect.
     pub fn last(&self, effect: SchemaEffect) -> Option<&SchemaChange> {
         self.changes.iter().find(|change| change.effect == effect)
     }
 
-    /// Its last change after which the destination's table cannot follow.
+    /// The table's last change after which the destination's table cannot follow.
     pub fn redefinition(&self) -> Option<&SchemaChange> {
         self.last(SchemaEffect::Removal)
             .or(self.last(SchemaEffect::Definition))

@@ -13,7 +13,7 @@ use crate::{
 /// Static properties of a kind of data source, known without connecting.
 #[derive(Clone, Copy, Debug)]
 pub struct ConnectorDescriptor {
-    /// Its value in the API.
+    /// The connector's kind in the API.
     pub kind: DataSourceKind,
     /// The feature level from which nodes have the connector.
     pub feature_level: u32,
@@ -175,6 +175,6 @@ pub struct FreezePreview {
     pub effect: &'static str,
     /// The users' databases that become read-only, as far as the account sees them.
     pub databases: Vec<String>,
-    /// Why it would fail, or would not stop all writers; with the remedy.
+    /// Why the freeze would fail, or would not stop all writers; with the remedy.
     pub refusal: Option<String>,
 }

@@ -19,9 +19,9 @@ pub struct Credentials {
 /// The connection settings and credentials of another data source.
 #[derive(Clone, Debug)]
 pub struct DataSourceLogin {
-    /// Where it is.
+    /// The connection settings.
     pub connection: Connection,
-    /// Its secrets.
+    /// The data source's secrets.
     pub credentials: Credentials,
 }
 

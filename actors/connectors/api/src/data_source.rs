@@ -15,7 +15,7 @@ use crate::{
 pub struct DataSource {
     /// As the API shows it.
     pub record: v1::DataSource,
-    /// Its secrets.
+    /// The data source's secrets.
     pub credentials: Credentials,
     pub(crate) descriptor: ConnectorDescriptor,
     pub(crate) database: Arc<dyn Database>,

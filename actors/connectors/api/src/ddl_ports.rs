@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 pub struct SourceFacts {
     /// The family of the server.
     pub flavor: Flavor,
-    /// Its version as versioned comments say it.
+    /// The server's version as versioned comments say it.
     pub version: u32,
     /// The server's defaults for what its definitions do not specify.
     pub traits: SourceTraits,

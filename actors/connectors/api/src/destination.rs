@@ -73,7 +73,7 @@ pub trait DestinationDatabase: Send + Sync {
 /// A notice for the user, given once, from a wait for running DDL.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DdlWait {
-    /// It waits for DDL on this table.
+    /// The wait is for DDL on this table.
     Running(TableName),
     /// Running DDL cannot be seen, so nothing is waited for; why, and what to do.
     Hidden(String),

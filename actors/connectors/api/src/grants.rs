@@ -5,20 +5,20 @@ use oms_proto::v1::Steps;
 /// Whether an account is used at the source or the destination of a project.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AccountRole {
-    /// It reads.
+    /// The account reads.
     Source,
-    /// It writes.
+    /// The account writes.
     Destination,
-    /// It reads and writes at a site of a replication group, and looks after its triggers.
+    /// The account reads and writes at a site of a replication group, and looks after its triggers.
     Site,
 }
 
 /// An account and its intended use, which determine the privileges that it needs.
 #[derive(Clone, Debug)]
 pub struct GrantRequest {
-    /// Its end.
+    /// The account's end.
     pub role: AccountRole,
-    /// Its name, as the database's statements know it.
+    /// The account's name, as the database's statements know it.
     pub account: String,
     /// The databases that move, by their names at this end.
     pub databases: Vec<String>,

@@ -9,7 +9,7 @@ use oms_core::{Position, TableName};
 pub enum SchemaEffect {
     /// None of them is selected, or nothing changes that the destination keeps.
     Nothing,
-    /// They were emptied.
+    /// The tables were emptied.
     Truncation,
     /// Columns were added, dropped or widened. The rows still replicate.
     Columns,
@@ -17,11 +17,11 @@ pub enum SchemaEffect {
     Alteration,
     /// Values or keys may have changed without being logged.
     Values,
-    /// They were created, or altered so that later changes may not fit the destination's table.
+    /// The tables were created, or altered so that later changes may not fit the destination's table.
     Definition,
     /// Rows may be gone or have other keys, without a logged change.
     Rows,
-    /// They may have been dropped or renamed.
+    /// The tables may have been dropped or renamed.
     Removal,
 }
 
@@ -29,9 +29,9 @@ pub enum SchemaEffect {
 /// it through [`crate::ColumnChanges::captured_tables`]. Table states act on nothing else.
 #[derive(Clone, Debug)]
 pub struct SchemaChange {
-    /// By their names at the source. Those that are not selected are ignored.
+    /// The objects, by source name. Those that are not selected are ignored.
     pub objects: BTreeSet<TableName>,
-    /// They are views.
+    /// The objects are views.
     pub are_views: bool,
     /// The effect of the change on the tables.
     pub effect: SchemaEffect,
@@ -61,7 +61,7 @@ impl SchemaChange {
         self.effect == SchemaEffect::Removal
     }
 
-    /// Whether it has a position, and that is after `known`. All positions are after `None`.
+    /// Whether the change has a position, and that is after `known`. All positions are after `None`.
     pub fn is_after(&self, known: Option<&Position>) -> bool {
         let at = self.position.as_ref();
         at.is_some_and(|at| known.is_none_or(|known| at > known))

@@ -26,7 +26,7 @@ pub trait SchemaCheck: Send + Sync {
 /// The tables of [`SchemaCheck::alterations`].
 #[derive(Debug)]
 pub struct AlteredTables {
-    /// By their names at the source.
+    /// The column histories, by source table name.
     pub histories: BTreeMap<TableName, ColumnHistory>,
     /// The definitions that replication has given tables, by their names at the destination. Others have that of schema migration.
     pub applied: BTreeMap<TableName, TableDefinition>,
@@ -37,7 +37,7 @@ pub struct AlteredTables {
 /// The outstanding changes of a destination table.
 #[derive(Debug)]
 pub struct TableAlteration {
-    /// Its names.
+    /// The table's names.
     pub names: TableNameMapping,
     /// The source's present definition, converted.
     pub wanted: TableDefinition,
@@ -45,7 +45,7 @@ pub struct TableAlteration {
     pub baseline: TableDefinition,
     /// The changes.
     pub changes: Vec<PlannedChange>,
-    /// Why it cannot follow in place.
+    /// Why the table cannot follow in place.
     pub refusal: Option<String>,
     /// The clauses of the indexes that the user has made there.
     pub own_indexes: Vec<String>,

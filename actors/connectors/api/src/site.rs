@@ -69,7 +69,7 @@ pub struct ProgramReport {
 /// A program that a site lacks or has in another form.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProgramProblem {
-    /// Its kind and name.
+    /// The stored routine's kind and name.
     pub program: String,
     /// Why. It may quote the program's text.
     pub reason: String,

@@ -58,9 +58,10 @@ pub struct SourceOptions {
 pub struct SelectionChange {
     /// Rises with each change of the project.
     pub number: u32,
-    /// They were added. Their changes are needed only from some position after the capture's first; their rows are copied from there.
+    /// The tables were added. Their changes are needed only from some position after the capture's first; their rows
+    /// are copied from there.
     pub adds: bool,
-    /// By their names at the source.
+    /// The tables, by source name.
     pub tables: Vec<TableName>,
 }
 
@@ -202,9 +203,9 @@ pub trait SourceDatabase: Send + Sync {
 /// Whether a source has prepared transactions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PreparedTransactions {
-    /// It has none.
+    /// The source has no prepared transactions.
     None,
-    /// It has some; how many, and where they are listed.
+    /// How many transactions are prepared, and where they are listed.
     Some(String),
     /// The account cannot see them; why, and what to grant.
     Hidden(String),
@@ -285,8 +286,8 @@ pub trait Catalog: Send + Sync {
 pub struct Routine {
     /// `trigger`, `function`, `procedure` or `event`.
     pub kind: String,
-    /// Its database.
+    /// The routine's database.
     pub database: String,
-    /// Its name.
+    /// The routine's name.
     pub name: String,
 }

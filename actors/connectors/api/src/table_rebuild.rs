@@ -11,7 +11,7 @@ const NAME_CHARACTERS: usize = 40;
 /// A table that is replaced.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RebuiltTable {
-    /// Its names at both ends.
+    /// The table's names at both ends.
     pub names: TableNameMapping,
     /// The source no longer has it: it is dropped and gets no shadow table.
     pub is_dropped: bool,
@@ -23,7 +23,7 @@ impl RebuiltTable {
         self.auxiliary_name("new")
     }
 
-    /// Its name between the swap and its removal.
+    /// The table's name between the swap and its removal.
     pub fn retired(&self) -> TableName {
         self.auxiliary_name("old")
     }
@@ -40,9 +40,9 @@ impl RebuiltTable {
 /// A foreign key of a table that stays, to one that is replaced.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeptForeignKey {
-    /// Its table at the destination.
+    /// The foreign key's table at the destination.
     pub table: TableName,
-    /// Its name.
+    /// The foreign key's name.
     pub name: String,
     /// Creates it.
     pub statement: String,

@@ -58,7 +58,7 @@ impl SourceDatabase for HbaseDatabase {
         self
     }
 
-    /// It has no SQL; its keys are shown as the destination has them.
+    /// HBase has no SQL; its keys are shown as the destination has them.
     fn dialect(&self) -> Arc<dyn SqlDialect> {
         Arc::new(oms_mysql::MysqlSql)
     }

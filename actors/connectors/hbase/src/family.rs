@@ -19,14 +19,14 @@ pub(crate) const LENGTHS: [u32; 3] = [1024, 256, 1 << 20];
 pub(crate) struct Family {
     /// The table's name in OBKV: `table$family` in the database `default`, `namespace:table$family` in the others.
     pub(crate) name: TableName,
-    /// Its table, as HBase's log and `hbase:meta` name it.
+    /// The family's table, as HBase's log and `hbase:meta` name it.
     pub(crate) table: String,
     pub(crate) family: Bytes,
     pub(crate) versions: u32,
     pub(crate) min_versions: u32,
     pub(crate) ttl_seconds: Option<u32>,
     pub(crate) is_replicated: bool,
-    /// Its table writes no log, unless a client asks for one.
+    /// The family's table writes no log, unless a client asks for one.
     pub(crate) skips_log: bool,
 }
 
@@ -125,7 +125,7 @@ impl CellKey {
         ]
     }
 
-    /// Of a row of K, Q and T.
+    /// Parses a key row of K, Q and T.
     pub(crate) fn of(key: &Row) -> Result<Self, Failure> {
         match (key.get(0), key.get(1), key.get(2)) {
             (Value::Bytes(row), Value::Bytes(qualifier), Value::Int(version)) => Ok(Self {

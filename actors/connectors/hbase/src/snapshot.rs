@@ -96,7 +96,7 @@ impl CellReader {
 #[async_trait]
 impl SnapshotReader for CellReader {
     async fn key_span(&mut self, table: &TableSchema) -> Result<Option<(Row, Row)>, Failure> {
-        // It is asked for integer keys, and of readers that estimate rows.
+        // Only called for integer keys, and on readers that estimate rows.
         let message = format!("the last key of {} is found only by a scan", table.name);
         Err(Failure::new(codes::api::INTERNAL, message))
     }

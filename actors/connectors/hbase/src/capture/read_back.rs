@@ -90,7 +90,7 @@ impl ReadBackWorker {
                         });
                     }
                     ReadBackRequest::TellRecord(tell) => {
-                        // Its connection may be gone.
+                        // The requester's connection may be gone.
                         let _ = tell.send(self.position.record + running.len() as u64);
                     }
                 }

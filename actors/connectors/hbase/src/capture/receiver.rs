@@ -88,7 +88,7 @@ impl EditReceiver {
                 },
                 Some(done) = connections.join_next() => match done.map_err(task_ended)? {
                     Err(BatchError::Capture(failure)) => return Err(failure),
-                    // Its calls have no answer, so they come again.
+                    // The connection's unanswered calls are sent again.
                     Err(BatchError::Connection(failure)) if failure.is_transient() => tracing::debug!("{failure}"),
                     Err(BatchError::Connection(failure)) => tracing::warn!("a connection to the receiver is closed: {failure}"),
                     Ok(()) => {}

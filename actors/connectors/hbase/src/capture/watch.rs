@@ -11,9 +11,9 @@ use tokio::sync::watch;
 use super::peer::{ReceiverGeneration, ReplicationPeer};
 use crate::family::Family;
 
-/// Between two looks for a requested barrier.
+/// The interval between polls for a requested barrier.
 const BARRIER_POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// Between two looks at the settings and the lag. Region servers report every 3 s.
+/// The interval between polls of the settings and the lag. Region servers report every 3 s.
 const SETTINGS_POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The last passed barrier, and the approximate time up to which edits have arrived.

@@ -10,7 +10,7 @@ use oms_core::Failure;
 use super::ReplicationPeer;
 use crate::connection::wire::RpcService;
 
-/// Between two looks at the queues.
+/// The interval between polls of the queues.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// After this time a server without a new log is asked again: it drops a request that comes during a roll.
 const ROLL_RETRY_INTERVAL: Duration = Duration::from_secs(3);

@@ -39,7 +39,7 @@ pub(crate) struct MultiGetReader {
     table: String,
     /// The unanswered Gets, by row.
     left: Vec<Get>,
-    /// It has cells of an answer.
+    /// The connection with unread cells of a response.
     reading: Option<Connection>,
     /// Why a get of that answer failed.
     refused: Option<Failure>,

@@ -133,7 +133,7 @@ impl ServerName {
         format!("{}:{}", self.host, self.port)
     }
 
-    /// Its name in ZooKeeper.
+    /// The server's name in ZooKeeper.
     pub(crate) fn znode(&self) -> String {
         format!("{},{},{}", self.host, self.port, self.start_code)
     }

@@ -51,7 +51,7 @@ impl Cluster {
             .ok_or_else(|| Failure::new(codes::src::TRANSIENT, "hbase:meta has no region for a row"))
     }
 
-    /// By their first rows.
+    /// A table's regions, ordered by start row.
     pub(super) async fn regions_of(&self, table: &str) -> Result<Arc<[Region]>, Failure> {
         if let Some(known) = self.regions.lock().get(table) {
             return Ok(known.clone());

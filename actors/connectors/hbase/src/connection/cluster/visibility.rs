@@ -50,7 +50,7 @@ impl Cluster {
             self.regions.lock().remove(&family.table);
             region = find().await?;
         }
-        // It was split or merged, and closed for that.
+        // The region was split or merged, and closed for that.
         let Some(region) = region else { return Ok(()) };
         let scan = Scan {
             start_row: region.start.clone(),
@@ -122,7 +122,7 @@ impl Cluster {
             .call(&region.server, RpcService::Client, "Mutate", &request)
             .await
         {
-            // It was opened again to become read-only.
+            // The region was opened again to become read-only.
             Err(failure) if failure.code() == codes::src::STATEMENT_FAILED => Ok(()),
             checked => checked,
         }

@@ -21,7 +21,7 @@ pub(crate) struct Cell {
     pub(crate) family: Bytes,
     pub(crate) kind: u8,
     pub(crate) value: Bytes,
-    /// It has a TTL, labels or permissions of its own.
+    /// The cell has a TTL, labels or permissions of its own.
     pub(crate) tagged: bool,
 }
 

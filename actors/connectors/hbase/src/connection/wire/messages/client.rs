@@ -103,7 +103,7 @@ pub(crate) struct ScanResponse {
     pub(crate) read_point: Option<u64>,
 }
 
-/// Its cells are in the cell block, unless the server has ignored the codec.
+/// The result's cells are in the cell block, unless the server has ignored the codec.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct CellResult {
     #[prost(bytes = "bytes", repeated, tag = "1")]

@@ -48,7 +48,7 @@ pub struct OAuth {
     pub scope: String,
     /// The client.
     pub client_id: String,
-    /// Its secret.
+    /// The client's secret.
     pub client_secret: Secret,
 }
 
@@ -57,7 +57,7 @@ pub struct OAuth {
 pub struct ClientCertificate {
     /// The certificate and its intermediate ones, as PEM.
     pub chain_pem: String,
-    /// Its private key, as PEM.
+    /// The certificate's private key, as PEM.
     pub key_pem: Secret,
 }
 
@@ -68,16 +68,16 @@ pub struct RegistryLogin {
     pub address: String,
     /// The account.
     pub user: String,
-    /// Its password.
+    /// The user's password.
     pub password: Secret,
 }
 
 /// Brokers without transactions and headers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OldBrokers {
-    /// They cannot be asked what they can do, nor to create or delete a topic.
+    /// These brokers cannot be asked what they can do, nor to create or delete a topic.
     V0_9,
-    /// They cannot be asked for settings.
+    /// These brokers cannot be asked for settings.
     V0_10,
 }
 
@@ -90,7 +90,7 @@ pub struct Sasl {
     pub mechanism: Mechanism,
     /// The account.
     pub user: String,
-    /// Its password.
+    /// The user's password.
     pub password: String,
 }
 

@@ -152,7 +152,7 @@ pub(crate) async fn written_exactly_once(kafka: &KafkaCluster) {
     assert!(first.producer(LaneId(0)).is_err(), "one producer per lane");
     assert!(first.producer(LaneId(2)).is_err(), "only lanes that were claimed");
     write(&mut old, "orders", 1..=20).await;
-    // What is given up is not there.
+    // Rolled-back messages are invisible.
     old.begin().await.unwrap();
     old.write(vec![message("orders", 999)]).await.unwrap();
     old.rollback().await.unwrap();

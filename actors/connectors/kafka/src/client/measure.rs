@@ -119,7 +119,7 @@ impl BareKafka {
     fn producer(&self) -> Result<BaseProducer, KafkaError> {
         let mut config = connect::base(&self.settings);
         config.set("acks", "all");
-        // Without it a message may come twice, or after later ones.
+        // Without idempotence a message may come twice, or after later ones.
         config.set("enable.idempotence", "true");
         config.set("message.max.bytes", "60000000");
         config.create()

@@ -54,12 +54,12 @@ impl Topic {
         })
     }
 
-    /// Its name.
+    /// The topic's name.
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// Its `retention.ms`; `None` without a limit, or where the brokers do not report it.
+    /// The topic's `retention.ms`; `None` without a limit, or where the brokers do not report it.
     ///
     /// # Errors
     /// When its settings cannot be read.
@@ -128,15 +128,15 @@ fn of_source(failure: Failure) -> Failure {
 /// A message of a topic.
 #[derive(Clone, Copy, Debug)]
 pub struct TopicMessage<'m> {
-    /// Its partition.
+    /// The message's partition.
     pub partition: usize,
-    /// Its offset.
+    /// The message's offset.
     pub offset: i64,
-    /// When it was written, in milliseconds since 1970, if it says so.
+    /// When the message was written, in milliseconds since 1970, if it says so.
     pub time_ms: Option<i64>,
-    /// Its key; empty: none.
+    /// The message's key; empty: none.
     pub key: &'m [u8],
-    /// Its content; empty: none.
+    /// The message's content; empty: none.
     pub value: &'m [u8],
 }
 

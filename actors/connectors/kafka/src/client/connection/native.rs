@@ -22,8 +22,8 @@ use rdkafka::{
 
 use crate::client::sink::producer::RdkafkaProducer;
 
-/// Has everything sent at once, waits until brokers have answered for it or the time is over, and gives what is left of the
-/// time. Every acknowledgement has reached the lane's context: librdkafka counts a message until then. Blocks.
+/// Flushes all messages, waits until brokers have answered or the time is over, and returns the time left. Every
+/// acknowledgement has reached the lane's context: librdkafka counts a message until then. Blocks.
 ///
 /// To be called before each call that would `flush`. While rdkafka's own waits, librdkafka keeps waiting for more messages, as
 /// long as `linger.ms` says. So a transaction of ten messages would take 29 ms, and takes 7 or 8.

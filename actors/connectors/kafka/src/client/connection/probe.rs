@@ -25,11 +25,11 @@ const MAX_EVENTS: usize = 100_000;
 /// The broker count and features that a probe found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KafkaFacts {
-    /// Its brokers that are up.
+    /// The number of live brokers.
     pub brokers: usize,
-    /// Whether they have transactions, as from 0.11 on.
+    /// Whether the brokers have transactions, as from 0.11 on.
     pub transactions: bool,
-    /// Whether they take zstd, as from 2.1 on. librdkafka sends others uncompressed batches instead.
+    /// Whether the brokers take zstd, as from 2.1 on. librdkafka sends others uncompressed batches instead.
     pub zstd: bool,
 }
 

@@ -17,14 +17,15 @@ use rdkafka::{
 use super::producer::{CALL_TIMEOUT, RdkafkaProducer};
 use crate::client::connection::native::enqueue;
 
-/// Between two looks at a queue that is full.
+/// The interval between polls of a queue that is full.
 const QUEUE_FULL_DELAY: Duration = Duration::from_millis(1);
 const QUEUE_FULL: KafkaError = KafkaError::MessageProduction(RDKafkaErrorCode::QueueFull);
 
 /// Hands messages over, partition by partition and those of each in their order; waits while the queue is full. After an error or a
 /// dropped call any of them may have been taken.
 ///
-/// It runs where the messages were made: another thread would have to be woken, and to fetch them from this one's cache.
+/// Runs on the thread that built the messages: another thread would have to be woken, and to fetch them from this one's
+/// cache.
 pub(crate) async fn hand_over(lane: &RdkafkaProducer, messages: &[Message]) -> Result<(), KafkaError> {
     for partition in by_partition(messages) {
         // Only a message that is handed over alone can have headers.

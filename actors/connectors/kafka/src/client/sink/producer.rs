@@ -249,7 +249,7 @@ impl LaneProducer {
         })
         .await
         .map_err(|failure| {
-            // What was not answered in time may have happened.
+            // A request that timed out may have taken effect.
             if failure.code() == codes::dst::TRANSIENT || failure.code() == codes::dst::UNREACHABLE {
                 Failure::new(codes::apply::COMMIT_UNKNOWN, failure.detail().to_owned()).with_source(failure)
             } else {

@@ -28,7 +28,7 @@ pub(super) struct PartitionJournal {
 }
 
 impl PartitionJournal {
-    /// Of a topic that exists.
+    /// Opens the journal in an existing topic.
     pub(super) async fn open(clients: ClientFactory, topic: &str) -> Result<Self, Failure> {
         let topic = Arc::from(topic);
         blocking(move || {

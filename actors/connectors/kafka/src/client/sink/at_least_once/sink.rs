@@ -38,7 +38,7 @@ const JOURNAL_SETTINGS: [(&str, &str); 5] = [
 
 /// A cluster of Kafka 0.9 or 0.10. Cheap to share.
 ///
-/// It cannot commit messages and state atomically, as [`MessageSink`] requires. A state is stored only after all
+/// This sink cannot commit messages and state atomically, as [`MessageSink`] requires. A state is stored only after all
 /// messages before it, so messages that no state covers at the next claim are sent again.
 #[derive(Clone, Debug)]
 pub struct AtLeastOnceSink {
@@ -72,7 +72,7 @@ impl AtLeastOnceSink {
         })
     }
 
-    /// Has the brokers create a topic with their defaults, by asking for it.
+    /// Makes the brokers create a topic with their defaults, by asking for it.
     async fn auto_create(&self, topic: &str, doing: &str) -> Result<(), Failure> {
         let (admin, topic, doing) = (self.topics.admin().await?, topic.to_owned(), doing.to_owned());
         blocking(move || {

@@ -128,7 +128,7 @@ impl MysqlSource {
         capture
     }
 
-    /// Where it is.
+    /// The server's endpoint.
     pub fn endpoint(&self) -> &Endpoint {
         &self.inner.endpoint
     }

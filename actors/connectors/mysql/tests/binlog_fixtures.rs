@@ -108,7 +108,7 @@ async fn write_fixture(kind: ServerKind, name: &str) {
 #[tokio::test]
 #[ignore = "writes the fixtures"]
 async fn write_fixtures() {
-    // The one of MySQL 5.6 is kept as that server wrote it.
+    // The fixture of MySQL 5.6 is kept as that server wrote it.
     for (kind, name) in [(ServerKind::MariaDb, "mariadb"), (ServerKind::Mysql97, "mysql97")] {
         write_fixture(kind, name).await;
     }

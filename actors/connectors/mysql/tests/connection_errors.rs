@@ -74,7 +74,7 @@ async fn ports_that_are_no_database() {
         tokio::join!(code(&http), code(&postgres), connect(&silent, Side::Destination));
     assert_eq!(http, codes::src::WRONG_PROTOCOL);
     assert_eq!(postgres, codes::src::WRONG_PROTOCOL);
-    // It may be a server that hangs, so this is not final.
+    // The peer may be a server that hangs, so this is not final.
     let silent = silent.unwrap_err();
     assert_eq!(silent.code(), codes::dst::UNREACHABLE);
     assert!(silent.detail().contains("not a MySQL port"), "{silent}");
@@ -109,7 +109,7 @@ async fn passwords_and_encryption() {
     for tls in [TlsMode::Prefer, TlsMode::Require] {
         connect(&at("strict", "p", tls), Side::Source).await.unwrap();
     }
-    // Its certificate is signed by nobody we know.
+    // The server's certificate is signed by nobody we know.
     assert_eq!(
         code(&at("strict", "p", TlsMode::Verify)).await,
         codes::src::CERTIFICATE_REFUSED

@@ -241,7 +241,7 @@ async fn a_start_takes_few_requests_and_short_reads_share_a_connection() {
     // A connection that has ended fails no read.
     let idle = "SELECT id FROM information_schema.processlist WHERE command = 'Sleep'";
     for row in client.query_strings(idle).await.unwrap() {
-        // It may have ended by itself.
+        // The session may have ended by itself.
         let _ = client.query_drop(&format!("KILL {}", row[0])).await;
     }
     sink.applied(&token.component).await.unwrap();

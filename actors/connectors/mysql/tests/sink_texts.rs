@@ -125,7 +125,7 @@ async fn mariadb() {
         "{in_bulk} of {} types",
         samples.len()
     );
-    // What is not UTF-8 would be converted as a parameter.
+    // Text that is not UTF-8 would be converted as a parameter.
     assert!(each_type(&bed, &charsets(), LOAD_COUNTER).await > 0);
     // Many servers take no files.
     bed.execute("SET GLOBAL local_infile = OFF").await;

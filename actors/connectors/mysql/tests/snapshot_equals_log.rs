@@ -122,7 +122,7 @@ async fn both_paths_agree(kind: ServerKind, options: ServerOptions) {
         );
         assert!(query.iter().filter(|rows| !rows.is_empty()).count() > 5);
         for (table, (query, log)) in tables.iter().zip(query.iter().zip(&log)) {
-            // Of these servers only MySQL 9.7 logs what ON DELETE and ON UPDATE rules do to other rows.
+            // Among these servers only MySQL 9.7 logs what ON DELETE and ON UPDATE rules do to other rows.
             if table.name.table == "fk_child" && kind != ServerKind::Mysql97 && when == "mutate" {
                 assert_ne!(
                     query.keys().collect::<Vec<_>>(),

@@ -64,7 +64,7 @@ pub trait ForeignSource: Send + Sync {
         false
     }
 
-    /// Whether its log has its DDL, so that DDL replication misses no change of a table.
+    /// Whether the source's log has its DDL, so that DDL replication misses no change of a table.
     fn logs_ddl(&self) -> bool {
         true
     }
@@ -102,7 +102,7 @@ impl MysqlFamilyDestination {
         ))
     }
 
-    /// Where it is.
+    /// The server's endpoint.
     pub fn endpoint(&self) -> &Endpoint {
         &self.0
     }

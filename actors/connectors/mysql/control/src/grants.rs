@@ -98,7 +98,7 @@ fn privileges(
     if is_captured && flavor != Flavor::OceanBase {
         others.push(("REPLICATION SLAVE, REPLICATION CLIENT", "*.*"));
     }
-    // It shows open transactions. Without GTIDs, MySQL's snapshots are placed in the log by them.
+    // PROCESS shows open transactions. Without GTIDs, MySQL's snapshots are placed in the log by them.
     if switches || (is_captured && flavor == Flavor::Mysql) {
         others.push(("PROCESS", "*.*"));
     }

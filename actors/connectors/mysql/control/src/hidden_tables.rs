@@ -21,7 +21,7 @@ pub(crate) async fn drop_if_unused(conn: &mut Conn) -> Result<(), Error> {
                 Epoch::ENDED
             )),
             "receipt_v1" | "record_v1" | JOURNAL_TABLE => uses.push(format!("EXISTS (SELECT 1 FROM {name})")),
-            // Whoever needs these creates them again.
+            // These tables are recreated on demand.
             "refused_construct_v1" | "binlog_marker_v1" => {}
             // A rehearsal or a direct load is under way, or the table is not omsnode's.
             _ => return Ok(()),

@@ -66,17 +66,17 @@ impl WithheldEvents {
 /// The action to take for a record.
 #[derive(Debug)]
 pub(super) enum RecordAction {
-    /// It is given.
+    /// Emit the record.
     Pass,
-    /// It is not given, or later.
+    /// Drop or defer the record.
     Withhold,
-    /// It commits a transaction: first this is given.
+    /// The record commits a transaction: emit these events first.
     Release(Box<WithheldEvents>),
-    /// It is given, and prepares the XA transaction of this id.
+    /// Emit the record, which prepares the XA transaction of this id.
     Prepare(String, Box<WithheldEvents>),
-    /// It is the XA COMMIT of a transaction that was prepared before.
+    /// The record is the XA COMMIT of a transaction that was prepared before.
     Commit(String),
-    /// It is given, and is the XA ROLLBACK of a transaction that was prepared before.
+    /// Emit the record, the XA ROLLBACK of a transaction that was prepared before.
     Rollback(String),
 }
 

@@ -136,7 +136,7 @@ impl CommittedStream {
         tracing::info!("searching the source's log for the prepared XA transaction {xid}");
         let files = self.log.files_so_far().await?;
         let mut end = self.outcomes.offset();
-        // Those that end in a later file than they are prepared in.
+        // XA transactions that end in a later file than they are prepared in.
         let mut ended = HashSet::new();
         for (file, _) in &files {
             let mut read = read_file(&self.log, file, end).await?;

@@ -21,8 +21,8 @@ pub(super) struct UnpackedTransaction {
 }
 
 impl UnpackedTransaction {
-    /// Of a compressed transaction that is more than rows and a commit: XA, a rollback, a statement as text. A damaged one
-    /// is left to the decoder, which reports it.
+    /// Unpacks a compressed transaction that is more than rows and a commit: XA, a rollback, a statement as text. A
+    /// damaged one is left to the decoder, which reports it.
     #[inline]
     pub(super) fn if_needed(record: &CapturedRecord, limit: usize) -> Option<Box<Self>> {
         if record.payload.get(4) != Some(&event_kind::TRANSACTION_PAYLOAD) {

@@ -25,8 +25,9 @@ use crate::connection::{Conn, Flavor, Side, bound, catalog_failure, failure, que
 
 /// Asks OceanBase for database and name of the tables that its tasks are about. Needs `SELECT ON oceanbase.*`.
 ///
-/// It builds keys, checks constraints and rewrites tables in tasks, and shows the key or constraint meanwhile. A task outlives the
-/// session of its statement, and then either ends it or takes it back (seekdb 1.4.0: one that was not yet scheduled only a minute later).
+/// OceanBase builds keys, checks constraints and rewrites tables in tasks, and shows the key or constraint meanwhile. A
+/// task outlives the session of its statement, and then either ends it or takes it back (seekdb 1.4.0: one that was not
+/// yet scheduled only a minute later).
 pub const TABLES_UNDER_TASKS: &str = "SELECT d.database_name, t.table_name FROM oceanbase.__all_ddl_task_status s \
     JOIN oceanbase.__all_table t ON t.table_id IN (s.object_id, s.target_object_id) \
     JOIN oceanbase.__all_database d ON d.database_id = t.database_id";

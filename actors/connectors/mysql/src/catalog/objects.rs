@@ -11,20 +11,20 @@ use crate::connection::{Conn, bound};
 /// A database.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Database {
-    /// Its name.
+    /// The database's name.
     pub name: String,
     /// Default character set.
     pub charset: String,
     /// Default collation.
     pub collation: String,
-    /// Whether it belongs to the server itself and is never migrated.
+    /// Whether the database belongs to the server itself and is never migrated.
     pub system: bool,
 }
 
 /// A foreign key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ForeignKey {
-    /// Its name.
+    /// The foreign key's name.
     pub name: String,
     /// The referring table.
     pub table: TableName,
@@ -35,9 +35,9 @@ pub struct ForeignKey {
 /// A trigger.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Trigger {
-    /// Its name.
+    /// The trigger's name.
     pub name: String,
-    /// Its table.
+    /// The trigger's table.
     pub table: TableName,
     /// `INSERT`, `UPDATE` or `DELETE`.
     pub event: String,
@@ -153,7 +153,7 @@ impl Catalog<'_> {
                         estimated_bytes: number(row, 4).unwrap_or(0),
                         collation: text(row, 5),
                         options: text(row, 6),
-                        // Of a view the server says "VIEW".
+                        // The server reports "VIEW" as a view's comment.
                         comment: if view { String::new() } else { text(row, 7) },
                     }
                 })

@@ -26,7 +26,7 @@ fn is_guarded(action: &str) -> bool {
 pub struct StoredProgram {
     /// `trigger`, `procedure`, `function` or `event`; at MariaDB also `package` and `package body`.
     pub kind: String,
-    /// Its name in its database.
+    /// The routine's name in its database.
     pub name: String,
 }
 
@@ -35,17 +35,17 @@ pub struct StoredProgram {
 pub struct ProgramDefinition {
     /// As in [`StoredProgram`].
     pub kind: String,
-    /// Its database.
+    /// The routine's database.
     pub database: String,
-    /// Its name.
+    /// The routine's name.
     pub name: String,
     /// The table of a trigger.
     pub table: String,
     /// The output of `SHOW CREATE`. The texts in `information_schema` lose characters beyond U+FFFF.
     pub statement: String,
-    /// Its `sql_mode`.
+    /// The routine's `sql_mode`.
     pub sql_mode: String,
-    /// Its `collation_connection`, which its literals have.
+    /// The routine's `collation_connection`, which its literals have.
     pub collation: String,
     /// The time zone of an event.
     pub time_zone: String,

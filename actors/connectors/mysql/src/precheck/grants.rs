@@ -29,7 +29,7 @@ pub struct GrantLine {
     pub privileges: String,
     /// On what.
     pub scope: GrantScope,
-    /// Whether it takes them away.
+    /// Whether the line revokes the privileges.
     pub revoked: bool,
     /// WITH GRANT OPTION.
     pub grantable: bool,
@@ -67,7 +67,7 @@ impl GrantLine {
         })
     }
 
-    /// Whether it is about all of this database.
+    /// Whether the grant is about all of this database.
     pub fn covers(&self, database: &str) -> bool {
         match &self.scope {
             GrantScope::Global => true,

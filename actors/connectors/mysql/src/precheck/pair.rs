@@ -15,7 +15,7 @@ const BOTH: PrecheckSide = PrecheckSide::Both;
 pub(super) struct ServerFacts {
     pub(super) info: ServerInfo,
     identity: String,
-    /// Its clock, in microseconds since the epoch, minus ours.
+    /// The server's clock, in microseconds since the epoch, minus ours.
     pub(super) clock_ahead_us: i64,
     /// The current UTC offset of its default time zone, in seconds.
     pub(super) zone_seconds: i64,

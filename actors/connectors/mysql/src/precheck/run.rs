@@ -158,7 +158,7 @@ async fn check_source(
     let at = |e| failure(e, Side::Source);
     if plan.steps.incr {
         match info.flavor {
-            // They have no binary log of their own: their connectors check how they capture.
+            // OceanBase and TiDB have no binary log of their own: their connectors check how they capture.
             Flavor::OceanBase | Flavor::TiDb => {}
             _ => log::check(conn, info, plan, ledger).await.map_err(at)?,
         }

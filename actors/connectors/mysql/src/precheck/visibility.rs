@@ -62,7 +62,7 @@ async fn find(
     info: &ServerInfo,
     tables: &[TableName],
 ) -> Result<Vec<HiddenPrograms>, Error> {
-    // It has no triggers, routines or events.
+    // TiDB has no triggers, routines or events.
     if info.flavor == Flavor::TiDb {
         return Ok(Vec::new());
     }

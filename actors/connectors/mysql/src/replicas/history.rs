@@ -91,7 +91,7 @@ impl GtidHistory {
         }
     }
 
-    /// Of MariaDB: what queries see. The log also has what replication is still committing.
+    /// For MariaDB: what queries see. The log also has what replication is still committing.
     fn visible(&self) -> Vec<MariaDbGtid> {
         match self {
             Self::Mysql { .. } => Vec::new(),
@@ -160,7 +160,7 @@ impl GtidHistory {
         )
     }
 
-    /// Of MariaDB: what the server has replicated after a position, for people.
+    /// For MariaDB: what the server has replicated after a position, for people.
     pub(super) fn replicated_after(&self, position: &MariaDbGtidPosition) -> Option<String> {
         let Self::MariaDb { replicated, .. } = self else {
             return None;

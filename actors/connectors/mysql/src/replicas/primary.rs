@@ -22,8 +22,8 @@ struct ServerRole {
     writable: bool,
 }
 
-/// The one among `others` that has replaced `current`: it is the only writable server, and `current` is read-only or cannot be
-/// reached. `None` also while no server is writable.
+/// The server among `others` that has replaced `current`: it is the only writable server, and `current` is read-only or
+/// cannot be reached. `None` also while no server is writable.
 ///
 /// # Errors
 /// `OMS-SRC-0030` when several are writable.
@@ -58,7 +58,7 @@ fn choose<'a>(
             writable.push((server, role));
         }
     }
-    // One that refuses the login is there, and may be writable.
+    // A server that refuses the login is there, and may be writable.
     let has_resigned = match roles.first() {
         Some(Ok(role)) => !role.writable,
         Some(Err(failure)) => failure.code() == codes::src::UNREACHABLE,

@@ -35,7 +35,7 @@ impl Standby {
         &self.endpoint
     }
 
-    /// Whether it can stand in for the primary, however far it lags.
+    /// Whether the standby can stand in for the primary, however far it lags.
     ///
     /// # Errors
     /// `OMS-SRC-0032` says why not; those of connecting.

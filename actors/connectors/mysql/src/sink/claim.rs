@@ -541,7 +541,6 @@ pub(crate) struct WriterRow {
 }
 
 impl WriterRow {
-    /// Its lane.
     pub(crate) fn lane(&self) -> i64 {
         FIRST_WRITER + i64::from(self.number)
     }

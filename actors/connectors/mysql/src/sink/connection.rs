@@ -127,7 +127,7 @@ impl Connection {
         };
         let prepared = conn.prep(Cow::Borrowed(sql)).await?;
         let rows = conn.exec(&prepared, Params::Empty).await?;
-        // Its literals make it useless for another call.
+        // The statement's literals make it useless for another call.
         conn.close(prepared).await?;
         Ok(rows)
     }

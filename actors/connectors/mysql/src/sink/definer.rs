@@ -135,7 +135,7 @@ async fn take(session: &mut Session, lock: &str, holder: &ClaimHolder) -> Result
                 "ending an idle session of an earlier owner that holds the lock"
             );
             match session.run(format!("KILL {connection}").as_bytes()).await {
-                // It ended by itself.
+                // The session ended by itself.
                 Err(error) if error.number == Some(1094) => {}
                 other => drop(other?),
             }

@@ -60,7 +60,7 @@ impl MysqlGauge {
         };
         let mut answer = session.rows(*first).await;
         for other in others {
-            // Its syntax or its table is unknown.
+            // The query's syntax or its table is unknown.
             if answer
                 .as_ref()
                 .is_err_and(|error| matches!(error.number, Some(1064 | 1146)))

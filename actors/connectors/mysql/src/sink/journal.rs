@@ -43,11 +43,11 @@ const REMOVED_ROWS: u64 = 1_000;
 /// The effect of a write on a row's existence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RowFate {
-    /// It is there; it may not have been there before.
+    /// The row exists, and may be new.
     Came,
-    /// It was there and is.
+    /// The row existed and still does.
     Stayed,
-    /// It is gone.
+    /// The row is gone.
     Went,
 }
 
@@ -58,7 +58,7 @@ pub struct WrittenKey {
     pub table: TableName,
     /// Names of the key's columns there.
     pub columns: Vec<String>,
-    /// Their values, in that order.
+    /// The key columns' values, in that order.
     pub key: Row,
     /// The row's fate.
     pub fate: RowFate,
@@ -106,7 +106,7 @@ impl Journal {
                 }
                 _ => {}
             }
-            // What replaces a row may have found none.
+            // A write that replaces a row may have found none.
             if let Some(after) = op.after.as_ref().filter(|_| moved || op.mode == ApplyMode::Safe) {
                 let whole = match &op.before {
                     Some(before) => plan.overlay(before, after)?,

@@ -81,7 +81,7 @@ struct SnapshotAttempt {
     /// Ends of the log before and after it was taken.
     low: BinlogCoordinates,
     high: BinlogCoordinates,
-    /// Whether it certainly holds all that is before `low`.
+    /// Whether the snapshot certainly holds all that is before `low`.
     is_enclosed: bool,
 }
 

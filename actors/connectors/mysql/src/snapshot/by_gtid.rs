@@ -58,8 +58,8 @@ async fn place(
     if look.is_settled() && in_log.is_superset(&look.before) {
         return Ok(Some(low.clone()));
     }
-    // What a capture from `low` leaves out must be known to be in the snapshot. MySQL 5.6 counts transactions as
-    // executed that are not committed yet.
+    // Transactions that a capture from `low` leaves out must be known to be in the snapshot. MySQL 5.6 counts
+    // transactions as executed that are not committed yet.
     if look.unsure.difference(in_log) != look.unsure {
         return Ok(None);
     }
@@ -118,7 +118,7 @@ impl SnapshotAttempt {
         }
     }
 
-    /// Whether it is certain of every transaction.
+    /// Whether every transaction is known to be in or out of the snapshot.
     fn is_settled(&self) -> bool {
         self.unsure.is_empty()
     }

@@ -23,7 +23,7 @@ use crate::{
 
 /// The time limit for logged transactions to become visible.
 const VISIBILITY_TIMEOUT: Duration = Duration::from_secs(60);
-/// Between two looks at the server.
+/// The interval between polls of the server.
 const POLL_INTERVAL: Duration = Duration::from_millis(120);
 /// Longest wait between two looks at a list that others look at too.
 const MAX_POLL_INTERVAL: Duration = Duration::from_secs(3);

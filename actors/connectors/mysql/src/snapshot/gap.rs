@@ -146,7 +146,7 @@ impl<'m, M: Fn(Option<&Gtid>) -> SnapshotMembership> PositionSearch<'m, M> {
                 }
                 self.reach(position);
             }
-            // What a change of the definition does to the snapshot is not worth to be found out.
+            // The effect of DDL on the snapshot is not worth determining.
             LogEvent::Ddl(ddl) if ddl.position > self.low => return false,
             LogEvent::Ddl(_) | LogEvent::Heartbeat { .. } | LogEvent::Coordinates(_) | LogEvent::Note(_) => {}
         }

@@ -68,7 +68,7 @@ pub(super) struct JsonTypeResolver {
     side: Side,
     conn: Option<Conn>,
     builder: RowBuilder,
-    /// Of the table without a key that was read last, by column.
+    /// The scans of the last keyless table read, by column.
     scanned: Option<(TableName, HashMap<usize, ColumnScan>)>,
 }
 

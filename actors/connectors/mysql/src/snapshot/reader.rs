@@ -49,7 +49,7 @@ pub struct MysqlSnapshotReader {
     side: Side,
     flavor: Flavor,
     conn: Option<Conn>,
-    /// Of the connection's server, at a source that has replicas.
+    /// Identifies the connection's server, at a source that has replicas.
     server: Option<ServerAssertion>,
     /// Set at a source whose reads hold metadata locks.
     session: Option<ReaderSession>,

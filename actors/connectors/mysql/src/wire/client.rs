@@ -62,8 +62,8 @@ pub(crate) struct BulkParameters {
 
 /// A connection that executes statements, one round trip at a time.
 ///
-/// It returns the driver's error type. After an I/O error, or when a future was dropped, the connection is in the
-/// middle of a response and must be dropped too, which rolls back its transaction.
+/// The client returns the driver's error type. After an I/O error, or when a future was dropped, the connection is in
+/// the middle of a response and must be dropped too, which rolls back its transaction.
 #[derive(Debug)]
 pub(crate) struct Client {
     packets: PacketStream<Stream>,

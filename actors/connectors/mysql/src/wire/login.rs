@@ -143,7 +143,7 @@ pub(crate) async fn succeeds_by_signature(endpoint: &Endpoint) -> bool {
     let Ok((mut packets, _, method)) = log_in(endpoint, 1 << 16, ClientCapabilities::default()).await else {
         return false;
     };
-    // What was asked is known; how the farewell ends changes nothing.
+    // The result is known, so a failed COM_QUIT does not matter.
     let _ = packets.command(&[COM_QUIT]).await;
     method.signs()
 }

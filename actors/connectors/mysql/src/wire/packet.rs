@@ -126,7 +126,7 @@ impl PacketStream<Stream> {
     pub(crate) fn quit(&self) {
         const COM_QUIT: u8 = 1;
         if let Stream::Left(tcp) = &self.stream {
-            // Whoever does not hear it notices the end of the connection.
+            // A server that misses COM_QUIT notices the closed connection.
             let _ = tcp.try_write(&[1, 0, 0, 0, COM_QUIT]);
         }
     }

@@ -213,7 +213,7 @@ impl DdlPorts for DdlSchemaReader {
         Ok(found.map_err(|e| failure(e, Side::Destination))?.is_some())
     }
 
-    /// Of a queue of messages, that of the source: it takes every definition as it is.
+    /// A message queue has the source's traits: it accepts every definition unchanged.
     async fn destination(&self) -> Result<DestinationTraits, Failure> {
         if self.destination.is_none() {
             let (mut conn, info) = self.at_source().await?;

@@ -123,7 +123,7 @@ async fn find_missing_srids(
     let mut there = connect(destination, Side::Destination).await?;
     let flavor = ServerInfo::probe(&mut there, Side::Destination).await?.flavor;
     if flavor == Flavor::MariaDb {
-        // It stores any SRID.
+        // MariaDB stores any SRID.
         return Ok(found);
     }
     let mut there = Catalog::new(&mut there, flavor, Side::Destination);

@@ -1,6 +1,7 @@
 //! Reserves and drops the scratch table on which a rehearsal tries schema constructs.
 //!
-//! It is in `omsnode_meta`, which no project selects, so it is neither replicated nor verified. No row in it is ever committed.
+//! The table is in `omsnode_meta`, which no project selects, so it is neither replicated nor verified. No row in it is
+//! ever committed.
 
 use oms_core::{Failure, META_DATABASE, TableName, codes};
 

@@ -114,7 +114,7 @@ impl GuardedTrigger {
         }
     }
 
-    /// Of a stand-in: the trigger that it stands in for.
+    /// The trigger that this stand-in replaces.
     pub(crate) fn original(&self) -> Option<Self> {
         let (name, body) = self.body.split_once(BEFORE_NAME)?.1.split_once(AFTER_NAME)?;
         Some(Self {

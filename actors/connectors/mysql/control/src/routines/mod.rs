@@ -35,7 +35,7 @@ pub(crate) struct RoutineTarget {
     collations: BTreeSet<String>,
     /// MySQL 8 has removed the mode NO_AUTO_CREATE_USER, which means nothing for a routine that creates no accounts.
     lacks_auto_create_user: bool,
-    /// It fires triggers for rows that foreign keys change, and does not know the time zone `SYSTEM`.
+    /// OceanBase fires triggers for rows that foreign keys change, and does not know the time zone `SYSTEM`.
     pub(crate) is_oceanbase: bool,
     /// Columns that are renamed or left out, with their tables at the source.
     pub(crate) changed_columns: Vec<(TableName, String)>,
@@ -110,11 +110,11 @@ pub(crate) struct RenderedRoutine {
     pub(crate) session: Vec<String>,
     /// Notes on the replacements of names that the destination does not know.
     pub(crate) notes: Vec<String>,
-    /// Of a trigger: creates [`PROBE_TRIGGER`], which has the same body and never runs it.
+    /// For a trigger: creates [`PROBE_TRIGGER`], which has the same body and never runs it.
     pub(crate) probe: Option<String>,
     /// Creates it under the name [`SCRATCH`]; a trigger on the table of that name.
     pub(crate) rehearsal: String,
-    /// Of a trigger: its table at the destination.
+    /// For a trigger: its table at the destination.
     pub(crate) table: String,
     /// The statement from its kind on.
     pub(crate) rest: String,

@@ -69,13 +69,13 @@ impl<'t> RoutineParts<'t> {
         self.tokens.get(..self.body).unwrap_or_default()
     }
 
-    /// Of a trigger: when it fires.
+    /// When a trigger fires.
     pub(super) fn timing(&self) -> String {
         let words = self.header().iter().take_while(|t| !t.is("ON"));
         words.map(|t| t.text.to_uppercase()).collect::<Vec<_>>().join(" ")
     }
 
-    /// Of an event: what comes before its status, and its comment in quotes.
+    /// An event's clauses before its status, and its quoted comment.
     pub(super) fn schedule(&self) -> (&str, Option<&str>) {
         let header = self.header();
         let ends = |t: &&Token<'_>| ["ENABLE", "DISABLE", "COMMENT", "DO"].iter().any(|w| t.is(w));

@@ -20,7 +20,7 @@ pub(super) struct FunctionPlanner<'a, 'c> {
     pub(super) source: &'a mut Catalog<'c>,
     pub(super) destination: &'a mut Catalog<'c>,
     pub(super) target: RoutineTarget,
-    /// Of the destination's account.
+    /// The destination account's grants.
     pub(super) grants: Grants,
     /// The project's databases at the source. Routines of others are not created.
     pub(super) databases: BTreeSet<String>,

@@ -114,7 +114,7 @@ pub(crate) async fn plan_schema(
     Ok((plan, existing_tables.into_keys().collect()))
 }
 
-/// What a MySQL-family source prints for the selected objects and their databases.
+/// The definitions that a MySQL-family source prints for the selected objects and their databases.
 async fn definitions(
     catalog: &mut Catalog<'_>,
     selection: &[SelectedObject],

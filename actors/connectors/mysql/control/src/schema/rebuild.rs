@@ -178,7 +178,7 @@ impl MysqlTableRebuilder {
         let touches = |key: &SchemaObject| {
             tables.iter().any(|table| {
                 let parent = format!("{} (", quote_identifier(&table.names.destination.table)).to_lowercase();
-                // Of merged tables, another one may have the keys in the plan.
+                // The plan may list the keys under another of the merged tables.
                 table.names.destination == TableName::new(&key.destination_database, &key.destination_table)
                     || table.names.source == source_of(key)
                     || key.source_definition.to_lowercase().contains(&parent)
@@ -375,7 +375,7 @@ impl TableRebuilder for MysqlTableRebuilder {
             arrivals.extend((leaves && !table.is_dropped).then(|| format!("{} TO {name}", table.shadow())));
         }
         renames.append(&mut arrivals);
-        // They would follow the old tables to their new names.
+        // Foreign keys would follow the old tables to their new names.
         for (table, name, _) in Self::touching_keys(&mut server, &leaving).await? {
             let name = quote_identifier(&name);
             session

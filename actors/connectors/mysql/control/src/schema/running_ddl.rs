@@ -28,7 +28,7 @@ pub(crate) async fn wait_for_ddl(
     loop {
         let under_tasks: Vec<(String, String)> = match conn.query(TABLES_UNDER_TASKS).await {
             Ok(rows) => rows,
-            // Not for this account, or not in this version.
+            // The account lacks the privilege, or the version lacks the table.
             Err(Error::Server(e)) if matches!(e.code, 1044 | 1142 | 1146) => {
                 tell(DdlWait::Hidden(format!(
                     "the destination's tasks cannot be seen ({}): if this step was interrupted, compare the keys and \

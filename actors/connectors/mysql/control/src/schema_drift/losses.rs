@@ -8,7 +8,7 @@ pub(super) const DEFERRED_FOREIGN_KEYS: &str = "deferred-foreign-keys";
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct LostBehaviour {
     pub(super) loss: Loss,
-    /// Its kind in the name of its item.
+    /// The kind of loss, as it appears in the item's name.
     pub(super) kind: &'static str,
     /// The column, key or other part; empty for the table or view.
     pub(super) part: String,

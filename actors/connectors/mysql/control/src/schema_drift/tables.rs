@@ -276,7 +276,7 @@ impl SchemaComparison<'_> {
         selection: &[SelectedObject],
     ) -> Result<(), Failure> {
         let formers = self.table_baselines(present, source, selection);
-        // Of merged tables, the first gives the definition.
+        // The first of the merged tables supplies the definition.
         let compared: BTreeSet<TableName> = self.scope.tables().into_iter().collect();
         let (mut due, mut unsettled) = (Vec::<(&ObjectRecord, SwitchoverDrift)>::new(), BTreeSet::new());
         let mut deferrable = Vec::new();

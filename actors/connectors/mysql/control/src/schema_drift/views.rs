@@ -400,7 +400,7 @@ pub(super) async fn list_changed(
 ) -> Result<(), Failure> {
     let mut server = ServerSession::open(source, Side::Source).await?;
     let mut known = baselines(scope);
-    // Those that the user wrote or accepted then have an item and no baseline.
+    // Views that the user wrote or accepted then have an item and no baseline.
     let were_listed: BTreeSet<String> = scope
         .earlier
         .iter()

@@ -19,7 +19,7 @@ use crate::{
 
 /// The trigger that refuses an application's writes at OceanBase, whose LOCK TABLES does not hold them up.
 pub(super) const WRITE_BLOCK_TRIGGER: &str = "omsnode_hold";
-/// It ends by itself after this many seconds, in case its creator dies.
+/// The write block ends by itself after this many seconds, in case its creator dies.
 const HOLD_SECONDS: u32 = 60;
 
 const LOCK: &str = "SELECT GET_LOCK('omsnode_programs', 60)";
@@ -192,7 +192,7 @@ impl TriggerEditor {
 
     async fn block_writes(&mut self, trigger: &GuardedTrigger) -> StatementResult<()> {
         let database = &trigger.table.database;
-        // One that was left may have ended. If it stays, the CREATE is refused.
+        // A leftover write block may have expired. If it stays, the CREATE is refused.
         drop_trigger(&mut self.server, database, WRITE_BLOCK_TRIGGER)
             .await?
             .ok();

@@ -61,7 +61,7 @@ async fn triggers_without_guard(
     all.retain(|t| is_application_trigger(&t.name) && folded.contains(&server.folded(&t.table)));
     let mut unguarded = Vec::new();
     for trigger in all {
-        // One that replacing would not change must not be replaced again and again.
+        // A trigger that replacing would not change must not be replaced again and again.
         let read = server
             .catalog()
             .create_program(&trigger.table.database, "trigger", &trigger.name)

@@ -344,7 +344,7 @@ impl<'a> AccountMover<'a> {
         let flavor = destination.info.flavor;
         for (clause, mark) in self.passwords(login, flavor) {
             let statement = match flavor {
-                // Its ALTER USER takes no hash.
+                // OceanBase's ALTER USER takes no hash.
                 Flavor::OceanBase => format!("GRANT USAGE ON *.* TO {name} {clause}"),
                 _ => format!("ALTER USER {name} {clause}"),
             };
@@ -480,7 +480,7 @@ impl<'a> AccountMover<'a> {
         if self.stage == CreationStage::Rehearsal {
             return Ok(all);
         }
-        // Of the accounts that do not move any more.
+        // Revoke the grants of accounts that are no longer migrated.
         let mut due = refused_revocations(ends.items());
         due.retain(|plain, _| accounts.iter().all(|a| a.plain != *plain));
         for former in ends.moved_accounts() {

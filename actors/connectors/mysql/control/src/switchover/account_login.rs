@@ -93,7 +93,8 @@ pub(super) struct AccountLogin {
     pub(super) require: Option<String>,
     /// Resource limits and password policies, as clauses of ALTER USER.
     pub(super) limits: Vec<String>,
-    /// Its attributes and its exemptions from the server's password policies, as clauses for a server of the same kind.
+    /// The account's attributes and its exemptions from the server's password policies, as clauses for a server of the
+    /// same kind.
     pub(super) settings: Vec<String>,
 }
 
@@ -128,7 +129,7 @@ fn begins_clause(before: &Token<'_>, token: &Token<'_>) -> bool {
 }
 
 impl AccountLogin {
-    /// Of the account `user@host`, or why it cannot be read.
+    /// Reads the login of `user@host`, or says why it cannot.
     pub(super) async fn read(
         server: &mut ServerSession,
         plain: &str,
@@ -149,7 +150,7 @@ impl AccountLogin {
             return Ok(Err("SHOW CREATE USER is not understood".to_owned()));
         };
         if flavor == Flavor::OceanBase {
-            // It prints no lock, and a withheld hash looks like a missing one.
+            // OceanBase prints no lock, and a withheld hash looks like a missing one.
             let locked = "SELECT CONCAT(user, '@', host) FROM mysql.user WHERE account_locked = 'Y'";
             match server.rows(locked).await? {
                 Ok(rows) => login.locked = rows.iter().flatten().any(|account| account == plain),

@@ -22,7 +22,7 @@ use crate::server::{ServerSession, StatementResult};
 
 /// `ER_PARSE_ERROR` and `ER_SYNTAX_ERROR`.
 pub(super) const SYNTAX_ERRORS: [u16; 2] = [1064, 1149];
-/// Of the privileges on everything, those that can be granted on a database.
+/// The global privileges that can also be granted on a database.
 const ON_DATABASES: [&str; 19] = [
     "ALL PRIVILEGES",
     "SELECT",
@@ -70,7 +70,7 @@ pub(super) struct Account {
     pub(super) login: Result<AccountLogin, String>,
     /// The statements that give it its privileges, roles and default roles.
     pub(super) grants: Vec<String>,
-    /// Its privileges that the destination does not know.
+    /// The account's privileges that the destination does not know.
     pub(super) lacking: BTreeSet<String>,
     /// The scopes that it has privileges on at the source.
     pub(super) scopes: Vec<GrantScope>,

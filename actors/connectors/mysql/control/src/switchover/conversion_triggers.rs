@@ -75,7 +75,7 @@ pub(super) async fn find(
             match read {
                 Ok(program) if program.statement.to_lowercase().contains(part) => found.push(program),
                 Err(failure) if failure.is_transient() => return Err(failure),
-                // It is treated as the user's, and has an item as such.
+                // The trigger is treated as the user's, and has an item as such.
                 _ => {}
             }
         }
@@ -98,7 +98,7 @@ pub(super) fn item(trigger: ProgramDefinition) -> SwitchoverItem {
     }
 }
 
-/// Their databases and names.
+/// The conversion triggers' databases and names.
 pub(crate) async fn names(source: &Endpoint, scope: &SwitchoverScope) -> Result<Vec<TableName>, Failure> {
     let mut source = ServerSession::open(source, Side::Source).await?;
     let found = find(scope, &mut source).await?;

@@ -74,7 +74,7 @@ pub(super) async fn raise(
     source: &mut ServerSession,
     left: &mut Vec<SwitchoverItem>,
 ) -> Result<usize, Failure> {
-    // Of tables that are merged, the highest.
+    // Merged tables get their highest counter.
     let mut wanted: BTreeMap<TableName, u128> = BTreeMap::new();
     let (sources, destinations): (Vec<_>, Vec<_>) = ends.all_tables().into_iter().unzip();
     let counters = AutoIncrementCounter::read(source, &sources).await?;
@@ -167,7 +167,7 @@ fn alter(table: &TableName, next: u128) -> String {
     format!("ALTER TABLE {table} AUTO_INCREMENT = {next}")
 }
 
-/// Whether it had to be raised, or why it could not be.
+/// Whether the counter had to be raised, or why it could not be.
 async fn raise_one(
     is_read_back: bool,
     server: &mut ServerSession,

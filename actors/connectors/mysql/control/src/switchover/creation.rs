@@ -188,7 +188,7 @@ async fn drop_guarded(
                 // The user has dropped it at the other end since.
                 None => true,
             };
-            // If it stays, its successor is refused and becomes an item.
+            // If the trigger stays, its successor is refused and becomes an item.
             if is_replaceable {
                 drop_trigger(destination, database, &name).await?.ok();
             }
@@ -214,7 +214,7 @@ fn settle_former(ends: &SwitchoverServers, items: &mut Vec<SwitchoverItem>) {
                     .to_owned(),
                 ..former.clone()
             },
-            // Whether it was dropped for good or only for the reverse project, the user knows.
+            // Whether the routine was dropped for good or only for the reverse project, the user knows.
             "trigger" | "event" | "function" | "procedure" => SwitchoverItem {
                 what: format!("create the {kind} at the destination, if applications need it there"),
                 error: "the source had it at the precheck, and does not show it any more".to_owned(),

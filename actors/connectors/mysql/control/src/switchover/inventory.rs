@@ -25,16 +25,16 @@ pub(crate) struct PlannedRoutine {
     pub(super) name: String,
     /// The definition to create: the source's, or the one that the destination had before it was switched away from.
     pub(crate) program: ProgramDefinition,
-    /// Its database at the destination.
+    /// The routine's database at the destination.
     pub(crate) database: String,
-    /// How it is created, or why only the user can.
+    /// How the routine is created, or why only the user can.
     pub(crate) rendered: Result<RenderedRoutine, String>,
-    /// Of a trigger or an event: what is needed to take it out of the way at the source.
+    /// For a trigger or an event: what is needed to take it out of the way at the source.
     pub(super) saved: Option<SavedProgram>,
 }
 
 impl PlannedRoutine {
-    /// Of a function or procedure: how other programs call it.
+    /// How other routines call this function or procedure.
     pub(crate) fn as_callee(&self) -> Option<Construct> {
         let name = self.program.name.to_lowercase();
         match self.program.kind.as_str() {
@@ -44,7 +44,7 @@ impl PlannedRoutine {
         }
     }
 
-    /// Its item, as one that is left to the user.
+    /// The switchover item that leaves this routine to the user.
     pub(super) fn manual_item(&self, error: String) -> SwitchoverItem {
         let (kind, name) = (&self.program.kind, &self.program.name);
         let mut what =
@@ -227,7 +227,7 @@ async fn read(
     };
     let database = target.database_of(&program);
     let saved = runs_by_itself.then(|| {
-        // It may have been disabled since the precheck, for the stop of writes.
+        // An event may have been disabled since the precheck, for the stop of writes.
         let mut known = ends
             .items()
             .iter()

@@ -51,8 +51,8 @@ const KEPT_TABLE_MAPS: usize = 4096;
 
 /// Decodes the records of a [`super::LogFollower`] for the tables of a project.
 ///
-/// It needs no record before a `TXN_FIRST`: what events look like follows from their types, and
-/// the follower refuses logs in which it does not.
+/// The decoder needs no record before a `TXN_FIRST`: what events look like follows from their types, and the follower
+/// refuses logs in which it does not.
 ///
 /// A group that is a single statement (a definition, a grant) gives [`LogEvent::Ddl`] if it
 /// concerns the project and [`LogEvent::Heartbeat`] if not, never `Begin` and `Commit`, so that the
@@ -75,7 +75,7 @@ pub struct BinlogDecoder {
     refuse_partial_rows: bool,
     /// Recognizes the transactions that loop prevention leaves out.
     own: Option<OwnWrites>,
-    /// Of the current event, if they are wanted.
+    /// The current event's coordinates, if requested.
     coordinates: Option<EventCoordinates>,
 }
 
@@ -85,9 +85,9 @@ struct OpenTransaction {
     id: Option<Gtid>,
     /// `Begin` was given.
     begun: bool,
-    /// It bears the mark of a writer whose transactions are left out.
+    /// The transaction bears the mark of a writer whose transactions are left out.
     own: bool,
-    /// It changed rows of the project that are left out.
+    /// The transaction changed rows of the project that are left out.
     left_out: bool,
     /// The indirect writes that the capture recorded for the next statement.
     effects: Option<Box<IndirectWrites>>,
@@ -639,7 +639,7 @@ impl BinlogDecoder {
                 Some(own) => own.is_own_change(&mark)?,
                 None => false,
             };
-            // Whoever reads has got changes of it already, and cannot give them back.
+            // The reader already has changes of this transaction, and cannot undo them.
             if made && open.begun {
                 return Err(EventError::with_code(
                     codes::src::MARK_TOO_LATE,

@@ -94,7 +94,7 @@ impl OwnWrites {
         };
         let project = component.split(|b| *b == b'.').next().unwrap_or_default();
         let project = std::str::from_utf8(project).ok();
-        // What is no id of ours was not written by us.
+        // A mark without a valid project id is not ours.
         let project = project.and_then(|p| p.parse::<ProjectId>().ok());
         Ok(project.is_some_and(|p| p.family() == self.0.project().family()))
     }

@@ -13,7 +13,7 @@ pub(crate) const FLAG_THREAD_SPECIFIC: u16 = 0x4;
 /// The server made the event up for this connection; it is not in the file.
 pub(crate) const FLAG_ARTIFICIAL: u16 = 0x20;
 
-/// Whoever does not know the type may pass the event over.
+/// A reader that does not know the event's type may skip it.
 pub(crate) const FLAG_IGNORABLE: u16 = 0x80;
 
 /// An event's header.

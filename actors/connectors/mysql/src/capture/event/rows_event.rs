@@ -59,9 +59,9 @@ pub(crate) fn has_bit(bytes: &[u8], index: usize) -> bool {
 pub(crate) struct RowsEvent<'a> {
     pub(crate) kind: RowsKind,
     pub(crate) columns: usize,
-    /// Of the rows before the change, or of the only rows.
+    /// The columns in the before image, or in the only image.
     pub(crate) present: ColumnBits<'a>,
-    /// Of the rows after an update.
+    /// The columns in an update's after image.
     pub(crate) present_after: ColumnBits<'a>,
     /// Whether rows after the change may hold changes of JSON values instead of values.
     pub(crate) partial_json: bool,

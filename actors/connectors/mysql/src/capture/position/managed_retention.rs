@@ -14,7 +14,7 @@ pub(crate) const VARIABLES: [&str; 3] = ["basedir", "aurora_version", "rds_relea
 pub(crate) enum ManagedRetention {
     /// Amazon's `binlog retention hours`.
     Hours(u32),
-    /// It is not set: files go as soon as the service has no use for them.
+    /// Retention is not set: files go as soon as the service has no use for them.
     Unset,
     /// The named service does not report its retention, at least not to this account.
     Unknown(&'static str),

@@ -63,7 +63,7 @@ pub async fn log_end(conn: &mut Conn, info: &ServerInfo) -> Result<Position, Fai
 
 /// How long transactions that are in the log may take to be committed.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(30);
-/// Between two looks at them.
+/// The interval between polls for those commits.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// A position to begin at: [`current_position`], of which the offset and the GTID set of MySQL fit together.

@@ -48,7 +48,7 @@ pub(crate) struct TableWrite {
 pub(crate) struct RoutineCall {
     pub(crate) name: TableName,
     pub(crate) procedure: bool,
-    /// It cannot be a built-in or loadable function.
+    /// The callee cannot be a built-in or loadable function.
     pub(crate) is_stored: bool,
 }
 
@@ -117,7 +117,7 @@ impl ObjectAccess {
         .contains(&word)
     }
 
-    /// Of a logged statement. `None`: it changes no rows.
+    /// Analyzes a logged statement. `None`: it changes no rows.
     pub(crate) fn of_statement(database: &str, tokens: &[Token]) -> Option<Self> {
         let (first, rest) = tokens.split_first()?;
         let body = match first {
@@ -142,7 +142,7 @@ impl ObjectAccess {
         (!is_empty || !access.understood).then_some(access)
     }
 
-    /// Of a text that cannot be read.
+    /// The access of a text that cannot be parsed.
     pub(crate) fn unknown() -> Self {
         Self {
             understood: false,
@@ -150,7 +150,7 @@ impl ObjectAccess {
         }
     }
 
-    /// Of any number of statements. The verbs that write are reserved words, so each is found wherever it stands.
+    /// Analyzes any number of statements. The verbs that write are reserved words, so each is found wherever it stands.
     /// Triggers and functions, and the procedures that they call, can run neither dynamic SQL nor DDL.
     pub(crate) fn of_body(database: &str, tokens: &[Token]) -> Self {
         let mut access = Self {
@@ -233,7 +233,7 @@ impl ObjectAccess {
         after
     }
 
-    /// Of several tables those are written whose columns are set.
+    /// A multi-table UPDATE writes the tables whose columns it sets.
     fn update(&mut self, database: &str, tokens: &[Token]) {
         let (listed, rest) = tables(database, after_any(tokens, &MODIFIERS));
         let mut targets = Vec::new();

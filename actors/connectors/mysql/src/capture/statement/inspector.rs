@@ -35,7 +35,7 @@ pub(crate) struct DmlStatement {
     /// The databases of all tables that it opened, where the log lists them.
     opened: Vec<String>,
     uses_temporary: bool,
-    /// It has the form in which a server logs that a MEMORY table is empty.
+    /// The statement has the form in which a server logs that a MEMORY table is empty.
     empties: bool,
 }
 

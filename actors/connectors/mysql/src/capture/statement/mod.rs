@@ -34,13 +34,14 @@ pub(crate) struct ProjectNames {
 /// The classification of a statement by its effect on the project.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum StatementClass {
-    /// It frames or divides a transaction.
+    /// The statement frames or divides a transaction.
     Framing,
-    /// It undoes part of a transaction.
+    /// The statement undoes part of a transaction.
     PartialRollback,
-    /// It is known to change no definition of the project. [`ProjectNames::describe_writes`] gives its effect on rows.
+    /// The statement is known to change no definition of the project. [`ProjectNames::describe_writes`] gives its
+    /// effect on rows.
     Other,
-    /// It changed, or may have changed, the definition of something of the project.
+    /// The statement changed, or may have changed, the definition of something of the project.
     Definition,
 }
 
@@ -244,7 +245,7 @@ impl ProjectNames {
     }
 }
 
-/// Whether it is a statement by which a project that writes to this server adds or drops its temporary index.
+/// Whether the tokens are a statement by which a project that writes to this server adds or drops its temporary index.
 fn is_lookup_index(tokens: &[Token]) -> bool {
     matches!(tokens, [verb, index, name, ..]
         if verb.is_any(&["CREATE", "DROP"]) && index.is("INDEX") && name.name() == Some(crate::sink::LOOKUP_INDEX))

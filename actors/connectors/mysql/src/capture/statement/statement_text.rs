@@ -69,7 +69,8 @@ impl StatementText {
             None => format!("/*! {rest}"),
         };
         if sets_mode {
-            // It was parsed in the session's own mode, which is not logged. Only these would be misread unnoticed.
+            // The statement was parsed in the session's own mode, which is not logged. Only these would be misread
+            // unnoticed.
             self.sql_mode &= !PARSING_MODES;
             self.exact &= !text.contains('\\') && !text.contains("||");
         }

@@ -23,9 +23,9 @@ const MAX_CACHED: usize = 10_000;
 pub(super) enum RelationLookup {
     /// Nothing that the account sees.
     Missing {
-        /// It would see a table of that name.
+        /// The account would see a table of that name.
         may_read: bool,
-        /// It would see that table's triggers.
+        /// The account would see that table's triggers.
         sees_triggers: bool,
     },
     /// A view. `None`: the account may not see its definition.
@@ -33,7 +33,7 @@ pub(super) enum RelationLookup {
     Table {
         /// `None`: the account may not see them.
         triggers: Option<Vec<Trigger>>,
-        /// It has the columns of a checksum tool's results: `db`, `tbl` and a CRC.
+        /// The table has the columns of a checksum tool's results: `db`, `tbl` and a CRC.
         holds_checksums: bool,
         in_memory: bool,
     },

@@ -17,17 +17,17 @@ pub(crate) enum Token {
 }
 
 impl Token {
-    /// Whether it is this keyword (upper case).
+    /// Whether the token is this keyword (upper case).
     pub(crate) fn is(&self, keyword: &str) -> bool {
         matches!(self, Self::Word(w) if w.eq_ignore_ascii_case(keyword))
     }
 
-    /// Whether it is one of these keywords.
+    /// Whether the token is one of these keywords.
     pub(crate) fn is_any(&self, keywords: &[&str]) -> bool {
         keywords.iter().any(|keyword| self.is(keyword))
     }
 
-    /// Its text as a name.
+    /// The token's text as a name.
     pub(crate) fn name(&self) -> Option<&str> {
         match self {
             Self::Word(name) | Self::Quoted(name) => Some(name),

@@ -13,11 +13,11 @@ use crate::{
 /// A geometry column.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GeometryColumn {
-    /// Its table.
+    /// The column's table.
     pub table: TableName,
-    /// Its name.
+    /// The column's name.
     pub name: String,
-    /// Its SRID attribute, which all of its values then have.
+    /// The column's SRID attribute, which all of its values then have.
     pub srid: Option<u32>,
 }
 

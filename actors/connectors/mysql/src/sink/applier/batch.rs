@@ -315,7 +315,7 @@ fn net_steps(plan: &TablePlan, ops: &[IndexedOp<'_>]) -> Result<Option<Vec<Batch
                 before: net.first,
             }),
             (false, Some(now)) => inserts.push((net.at, now.clone())),
-            // It must not have been there. Another row may be found by its key where other bytes are the same key.
+            // The row must not have existed. An inexact key could match another row.
             (false, None) if plan.exact_key => deletes.push((net.at, net.first, false)),
             (false, None) => return Ok(None),
         }

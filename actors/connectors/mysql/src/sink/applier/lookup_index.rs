@@ -1,7 +1,7 @@
 //! A temporary index for finding rows in a table without a key.
 //!
-//! It is added at the first update or delete in a table that is not small, so insert-only tables get none. It affects
-//! only speed: where it cannot be added, rows are found by table scans.
+//! The index is added at the first update or delete in a table that is not small, so insert-only tables get none. It
+//! affects only speed: where it cannot be added, rows are found by table scans.
 
 use std::{
     collections::{BTreeMap, HashMap},

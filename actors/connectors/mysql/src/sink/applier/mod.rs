@@ -178,7 +178,7 @@ impl MysqlApplier {
             .filter(|sql| sql.len() < self.session.max_packet() / 2))
     }
 
-    /// Whether it was committed; otherwise nothing of it is left.
+    /// Whether the block was committed; otherwise nothing of it is left.
     async fn run_block(&mut self, sql: &[u8]) -> Result<bool, Failure> {
         if self.waits {
             let set = match self.session.run(NO_LOCK_WAITS.as_bytes()).await {

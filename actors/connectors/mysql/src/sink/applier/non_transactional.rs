@@ -29,7 +29,7 @@ impl NonTransactionalWriter {
         }
     }
 
-    /// Whether it writes this change.
+    /// Whether this writer writes this change.
     pub(crate) fn takes(plans: &TablePlans, op: &RowOp) -> bool {
         !op.cascades && plans.get(op.table).is_ok_and(|plan| !plan.transactional)
     }
@@ -44,7 +44,8 @@ impl NonTransactionalWriter {
         }
         self.fence.lock(&mut self.session).await?;
         let written = Box::pin(execute(&mut self.session, plans, &ops, None)).await;
-        // It only releases the lock. After a refused value the worker may continue; after a transient error it claims again.
+        // COMMIT only releases the lock. After a refused value the worker may continue; after a transient error it
+        // claims again.
         if !written.as_ref().is_err_and(|failure| failure.is_transient()) {
             self.session.run(b"COMMIT").await?;
         }

@@ -11,7 +11,7 @@ use crate::sink::{
 /// The condition that a statement's outcome must meet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ExpectedOutcome {
-    /// So many rows found.
+    /// This many rows were found.
     Rows(u64),
     /// No row found by a guard ([`crate::sink::collision::guards`]), whose origin names table and key.
     NoCollision,

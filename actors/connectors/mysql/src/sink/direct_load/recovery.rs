@@ -53,7 +53,7 @@ async fn drop_staging(session: &mut Session, load: &LoadName) -> Result<(), Fail
     );
     for (connection,) in session.sessions(&loading).await? {
         match session.run(format!("KILL {connection}").as_bytes()).await {
-            // It ended by itself.
+            // The session ended by itself.
             Err(error) if error.number == Some(1094) => {}
             other => {
                 other?;

@@ -139,7 +139,7 @@ fn write(
     }
     out.push(INDICATOR_VALUE);
     match (kind, value) {
-        // What is out of range is an error in strict mode.
+        // An out-of-range value is an error in strict mode.
         (ParameterType::Signed, Value::Int(v)) => out.extend_from_slice(&v.to_le_bytes()),
         (ParameterType::Unsigned, Value::UInt(v)) => out.extend_from_slice(&v.to_le_bytes()),
         (ParameterType::DateTime, Value::DateTime(v)) => {

@@ -111,7 +111,7 @@ impl ValueFormat for LoadDataFormat {
 pub(crate) enum ParameterFormat {}
 
 impl ValueFormat for ParameterFormat {
-    /// Whoever has NULL says so beside the bytes.
+    /// NULL is flagged outside the value's bytes.
     fn null(_out: &mut Vec<u8>) {}
 
     fn text(out: &mut Vec<u8>, value: &[u8]) {

@@ -54,7 +54,7 @@ fn is_plain(from: &Column, to: &Column, text: &TextPath) -> bool {
         return false;
     }
     match &to.ty {
-        // Their text and their bytes can be taken for each other; a JSON column does not take bytes.
+        // Text and binary forms of these types can be confused; a JSON column does not take bytes.
         ColumnType::Uuid | ColumnType::Inet4 | ColumnType::Inet6 => false,
         ColumnType::Json | ColumnType::Geometry { .. } => false,
         // Numbers are looked up as labels first.

@@ -28,7 +28,7 @@ pub(crate) struct TablePlan {
     pub(crate) name: TableName,
     /// The destination, quoted.
     pub(crate) target: Vec<u8>,
-    /// Its changes roll back with the checkpoint.
+    /// The table's changes roll back with the checkpoint.
     pub(crate) transactional: bool,
     /// Written columns, in the order of the pair.
     pub(crate) columns: Vec<ColumnPlan>,
@@ -56,7 +56,7 @@ pub(crate) struct TablePlan {
     pub(crate) load: Option<Vec<u8>>,
     /// How many rows are inserted at once, where that is exact.
     pub(crate) bulk: Option<BulkInsert>,
-    /// Of a table without a key.
+    /// Finds rows in a table without a key.
     pub(crate) lookup: LookupIndex,
     pub(crate) dates: DateColumns,
 }
@@ -65,7 +65,7 @@ pub(crate) struct TablePlan {
 #[derive(Debug)]
 pub(crate) struct ColumnPlan {
     pub(crate) source: usize,
-    /// Its name at the destination, for messages.
+    /// The column's name at the destination, for messages.
     pub(crate) label: String,
     /// Quoted.
     pub(crate) name: Vec<u8>,
@@ -83,14 +83,14 @@ pub(crate) struct ColumnPlan {
     pub(crate) uniform: bool,
     /// As [`TablePair::is_redefinable`].
     pub(crate) is_redefinable: bool,
-    /// What an insert writes for an absent value. `None`: that is an error.
+    /// The SQL that an insert writes for an absent value. `None`: that is an error.
     pub(crate) default: Option<&'static str>,
 }
 
 /// The way a column's text is encoded for the server.
 #[derive(Debug)]
 pub(crate) enum TextPath {
-    /// They are UTF-8.
+    /// The bytes are UTF-8.
     Utf8,
     /// The destination column has their set: by introducer. The flag: bytes below 128 are ASCII.
     Introducer(String, bool),

@@ -107,7 +107,7 @@ struct MysqlColumnRule {
     /// A planned JSON column will be LONGTEXT, which keeps all digits.
     json_is_text: bool,
     invalid_dates: bool,
-    /// Of the source's character set.
+    /// Decodes the source's character set.
     decoder: Option<Decoder>,
     repertoire: CharsetRepertoire,
 }

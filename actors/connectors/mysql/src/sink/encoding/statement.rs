@@ -46,7 +46,7 @@ impl Statement {
         self
     }
 
-    /// Whether it cannot be sent together with others.
+    /// Whether the statement cannot be sent together with others.
     pub(crate) fn is_alone(&self) -> bool {
         self.relaxed || !self.tail.is_empty() || !self.values.is_empty()
     }
@@ -281,7 +281,7 @@ pub(crate) fn condition(sql: &mut Vec<u8>, plan: &TablePlan, before: &Row) -> Re
     Ok(())
 }
 
-/// Whether it is a text that is worth being sent twice.
+/// Whether the value is a text that is worth being sent twice.
 fn is_short_text(column: &ColumnPlan, value: Value<'_>) -> bool {
     const MAX_BYTES: usize = 16 << 10;
     let is_text = matches!(
@@ -536,7 +536,7 @@ pub(crate) fn update_together<'c>(
         for change in changes.clone() {
             let value = change.after.get(column.source);
             if same_shape && value.is_null() {
-                // What no branch is for becomes NULL.
+                // A row without a WHEN branch gets NULL.
                 nulls += 1;
                 continue;
             }

@@ -395,7 +395,7 @@ impl TransactionPrelude {
     /// The number of its statements.
     pub(crate) const STATEMENTS: usize = 2;
 
-    /// Its statements, each with a semicolon after it.
+    /// The prelude's statements, each with a semicolon after it.
     pub(crate) fn sql(&self) -> &[u8] {
         &self.sql
     }

@@ -132,7 +132,7 @@ pub(crate) async fn end_sessions(session: &mut Session, sql: &str) -> Result<(),
             "ending a session of an earlier owner that holds a lock"
         );
         match session.run(format!("KILL {connection}").as_bytes()).await {
-            // It ended by itself, or the answer is that of a proxy, which knows sessions by numbers of its own.
+            // The session ended by itself, or the answer is that of a proxy, which knows sessions by numbers of its own.
             Err(error) if error.number == Some(1094) => {
                 if session.sessions(sql).await?.contains(&(connection,)) {
                     tracing::warn!(

@@ -14,7 +14,7 @@ impl MysqlSnapshotReader {
     pub(super) async fn conn(&mut self) -> Result<&mut Conn, Failure> {
         if self.conn.is_none() {
             if self.consistent {
-                // Its snapshot died with it.
+                // The snapshot was lost with the connection.
                 return Err(self.fail(Error::Driver(mysql_async::DriverError::ConnectionClosed)));
             }
             let mut conn = connect_for(&self.endpoint, self.side, Purpose::Rows).await?;

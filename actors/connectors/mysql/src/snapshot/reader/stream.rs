@@ -135,7 +135,7 @@ impl MysqlSnapshotReader {
                     Ok(wire) => wire,
                     Err(e) => {
                         let failed = failure(e, side).context(&table.name);
-                        // What is left of the result cannot be trusted.
+                        // The rest of the result cannot be trusted.
                         self.reading = None;
                         self.conn = None;
                         return Err(failed);

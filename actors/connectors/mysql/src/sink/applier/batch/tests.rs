@@ -154,7 +154,7 @@ fn changes_of_a_row_are_merged_where_only_the_key_matters() {
         panic!("updates")
     };
     assert_eq!((&changes[1].before, &changes[1].after), (&r(5, 0), &r(5, 2)));
-    // What changes a value of another unique key makes room for it first.
+    // An update that changes a value of another unique key makes room for it first.
     assert_eq!(step_summary(&ops, &plans(true)).unwrap(), "-2,!3,-4,-5 +1,+4,+5");
 }
 

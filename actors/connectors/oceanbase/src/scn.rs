@@ -70,7 +70,7 @@ pub(crate) async fn undo_retention(conn: &mut Conn) -> Result<Option<u64>, Failu
 
 /// Tries to read a table as it was.
 pub(crate) async fn check_retained(conn: &mut Conn, table: &TableName, scn: u64) -> Result<(), Failure> {
-    // Of the table itself: an index may be younger.
+    // Read the table itself: an index may be younger.
     let query = format!("SELECT /*+ FULL(n) */ 1 FROM {table} AS OF SNAPSHOT {scn} n LIMIT 1");
     conn.query_drop(query)
         .await

@@ -150,20 +150,20 @@ async fn a_former_owners_load_cannot_land_long() {
     let bed = start().await;
     let (stale, fresh) = ([row(1, 1)], [row(1, 2), row(2, 2)]);
 
-    // It freezes amid its rows.
+    // The former owner freezes amid its rows.
     let (name, pair) = table(&bed, "amid_rows", PLAIN).await;
     let former = values::claim(&bed, pair.clone()).await;
     let mut staging = former.direct_loader().unwrap().begin(0, 2).await.unwrap();
     staging.write(&stale).await.unwrap();
     let owner = values::claim(&bed, pair).await;
     assert!(staging.swap(&receipts(&name, &stale)).await.is_err());
-    // It begins another load only now.
+    // The former owner begins another load only now.
     assert!(load_fenced(&*former, &name, &stale).await);
     assert!(bed.rows(&name).await.is_empty());
     load(&*owner, &name, &fresh).await.unwrap();
     assert!(bed.rows(&name).await == fresh);
 
-    // It freezes between the fence and the swap: that state is restored by taking the swap back.
+    // The former owner freezes between the fence and the swap: that state is restored by taking the swap back.
     let (name, pair) = table(&bed, "before_swap", PLAIN).await;
     let former = values::claim(&bed, pair.clone()).await;
     swap(&*former, &name, &stale).await.unwrap();
@@ -177,7 +177,7 @@ async fn a_former_owners_load_cannot_land_long() {
     assert!(bed.rows(&name).await.is_empty());
     assert!(owner.receipts(&name, 0, 10).await.unwrap().is_empty());
 
-    // It dies after the swap, which another writer's row has just preceded.
+    // The owner dies after the swap, which another writer's row has just preceded.
     swap(&*owner, &name, &fresh).await.unwrap();
     let replaced = leftovers(&bed).await.remove(0);
     bed.execute(&format!("INSERT INTO {replaced} VALUES (9, 9)"))

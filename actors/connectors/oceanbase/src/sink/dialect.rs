@@ -159,7 +159,7 @@ impl Dialect for OceanBaseDialect {
     }
 
     fn counts_duplicates(&self) -> bool {
-        // Its message says 0 duplicates when affected rows count the rows found.
+        // The server's message says 0 duplicates when affected rows count the rows found.
         false
     }
 }

@@ -1,3 +1,3 @@
-//! What a switchover needs of a tenant.
+//! Switchover support for a tenant.
 
 pub(crate) mod other_writers;

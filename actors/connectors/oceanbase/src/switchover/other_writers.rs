@@ -80,7 +80,7 @@ pub(crate) async fn find_foreign_writes(
         family: project.family().to_owned(),
         own: HashMap::new(),
     };
-    // It fails if that SCN is too old, which a table could not distinguish from its having been renamed.
+    // This query fails if that SCN is too old, which a table could not distinguish from its having been renamed.
     search.has_own_commit(from.saturating_sub(1), from).await?;
     // DDL has dropped, renamed or rewritten the table, and with it the SCNs of its rows.
     let rewritten = [

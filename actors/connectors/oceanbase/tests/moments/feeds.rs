@@ -17,8 +17,8 @@ const REFUSED_WITH_LOG: &[&str] = &[
     "TRUNCATE TABLE mlog$_t",
 ];
 
-/// It has every version of a row, with its transaction's number. Its owner cannot redefine the table any more, and what was read
-/// cannot be removed without the rest.
+/// A materialized view log has every version of a row, with its transaction's number. Its owner cannot redefine the
+/// table any more, and what was read cannot be removed without the rest.
 pub(super) async fn logs_of_materialized_views(t: &mut Table) {
     t.make().await;
     let create =
@@ -60,7 +60,7 @@ pub(super) async fn logs_of_materialized_views(t: &mut Table) {
     t.run(&["DROP MATERIALIZED VIEW LOG ON t", "DROP TABLE t"]).await;
 }
 
-/// They work, at the cost of a second write for each.
+/// Triggers work, at the cost of a second write for each.
 pub(super) async fn triggers(t: &mut Table) {
     t.make().await;
     t.run(&[

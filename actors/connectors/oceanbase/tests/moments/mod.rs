@@ -260,14 +260,14 @@ async fn questions(t: &mut Table) {
             format!("{fate}, d.x FROM long_values AS OF SNAPSHOT {now} d WHERE d.ora_rowscn > {then}"),
             delta_of_long,
         ),
-        // It says that it writes a binary log, and has none.
+        // The server says that it writes a binary log, and has none.
         ("SHOW MASTER STATUS".to_owned(), Refused(1064)),
         ("SELECT @@log_bin".to_owned(), Rows(1)),
     ];
     for (query, answer) in all {
         assert_eq!(t.count(&query).await, answer, "{query}");
     }
-    // Where it is a direct load it recreates the table.
+    // An INSERT that runs as a direct load recreates the table.
     t.run(&[
         "INSERT /*+ append enable_parallel_dml parallel(2) */ INTO long_values SELECT id + 100, 'c' FROM t",
     ])

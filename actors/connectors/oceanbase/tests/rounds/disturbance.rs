@@ -81,7 +81,7 @@ impl Disturbance {
     }
 
     async fn freeze(&mut self, kind: &str) {
-        // One that is under way refuses the next.
+        // A freeze that is under way refuses the next.
         match self
             .client
             .query_drop(&format!("ALTER SYSTEM {kind} FREEZE"))

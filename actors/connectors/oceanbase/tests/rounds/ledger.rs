@@ -129,7 +129,7 @@ impl Ledger {
         self.lock().redefining.push(scn);
     }
 
-    /// It was changed before this number was given, with these rows.
+    /// A definition was changed before this number was given, with these rows.
     pub(crate) fn redefined(&self, scn: u64, steps: Vec<RowStep>) {
         let mut entries = self.lock();
         entries.redefined.push(scn);

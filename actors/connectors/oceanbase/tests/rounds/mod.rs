@@ -162,7 +162,7 @@ async fn soak(kind: ServerKind, definitions: DdlHandling) {
     // A redefinition voids an import, and on a slow machine no import would fit between two of them.
     tokio::select! {
         () = has_begun.cancelled() => {}
-        // It ends early only when something is wrong.
+        // Replication ends early only when something is wrong.
         ended = &mut following => panic!("{:?}", ended.unwrap()),
     }
     let pause = Duration::from_secs(asked("ROUNDS_PAUSE").unwrap_or(1));

@@ -77,10 +77,10 @@ impl Replica {
             | "ALTER TABLE soak.parted COMMENT 'soaked'"
             | "CREATE INDEX n ON soak.keyed (n)"
             | "DROP INDEX n ON soak.keyed"
-            // Its rows stay where they are: it is renamed back.
+            // The table's rows stay where they are: it is renamed back.
             | "RENAME TABLE soak.named TO soak.away"
             | "RENAME TABLE soak.away TO soak.named" => {}
-            // Of other databases; the server has some of its own.
+            // DDL of other databases; the server has some of its own.
             other if !other.contains("soak.") => {}
             other => {
                 let path = other.strip_prefix("TRUNCATE TABLE ");

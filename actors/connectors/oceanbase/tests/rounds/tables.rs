@@ -2,7 +2,6 @@
 
 use std::{fmt::Write as _, sync::Arc};
 
-/// Where they are.
 pub(crate) const DATABASE: &str = "soak";
 
 /// A value as text; `None` is NULL.
@@ -14,7 +13,7 @@ pub(crate) type RowValues = Arc<[Cell]>;
 pub(crate) enum Table {
     /// With another unique key, whose values wander.
     Keyed,
-    /// Of several partitions, between which rows move.
+    /// A table with several partitions, between which rows move.
     Parted,
     /// With values that are stored beside their row.
     Long,

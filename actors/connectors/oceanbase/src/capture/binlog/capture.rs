@@ -13,7 +13,7 @@ use tokio::{
 
 use super::{audited_stream::AuditedStream, marker, stream::DumpItem};
 
-/// Between two heartbeats, written or given.
+/// The interval between heartbeats, written or emitted.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 /// After a heartbeat that could not be written.
 const HEARTBEAT_RETRY_DELAY: Duration = Duration::from_secs(10);

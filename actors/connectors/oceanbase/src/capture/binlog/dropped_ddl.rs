@@ -154,8 +154,8 @@ fn statement(event: &[u8]) -> Option<(String, String)> {
 
 /// The executed statements that the log lacks, in commit order. The service rewrites texts, so statements are counted by table.
 fn unlogged_statements(mut executed: Vec<Redefinition>, mut logged: Vec<Redefinition>) -> Vec<Redefinition> {
-    // One that cannot be parsed may be logged as any statement, so it is matched last. Otherwise the latest are matched first: a stop
-    // may come too early, but never too late.
+    // A statement that cannot be parsed may be logged as any statement, so it is matched last. Otherwise the latest are
+    // matched first: a stop may come too early, but never too late.
     executed.sort_by_key(|own| (own.affects_rows.is_none(), std::cmp::Reverse(own.scn)));
     let mut first_of_table = executed.clone();
     first_of_table.sort_by_key(|own| own.scn);

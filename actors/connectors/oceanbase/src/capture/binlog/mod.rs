@@ -43,7 +43,7 @@ pub(crate) struct BinlogSource {
     pub(crate) endpoint: Endpoint,
     /// Selects the transactions that its decoders leave out.
     pub(crate) loop_filter: Option<LoopFilter>,
-    /// Its decoders give the coordinates of rows and statements.
+    /// Decoders report the coordinates of rows and statements.
     pub(crate) coordinates: bool,
     /// Decides for its decoders which new tables are selected.
     pub(crate) tables: CapturedTables,

@@ -8,7 +8,7 @@ use oms_mysql::connection::{Conn, ServerInfo, Side, failure};
 
 /// ODP knows of a service and cannot reach it, or the service has no log of this tenant.
 const NOT_CONNECTED: u16 = 10102;
-/// Its number in ODP 4.2.1. From 4.2.3 on that is another error.
+/// The same error in ODP 4.2.1. From 4.2.3 on this number means another.
 const NOT_CONNECTED_421: u16 = 10025;
 /// How often, and after what pause, the list of files is asked for again. The service sends events before it lists them.
 const MAX_POLLS: u32 = 10;

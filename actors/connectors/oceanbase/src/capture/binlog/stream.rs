@@ -160,7 +160,7 @@ impl DumpStream {
             }
             let event = self.event().await?;
             match event.get(4).copied().unwrap_or_default() {
-                // It names its file by a path on the service's machine, and has no timestamp.
+                // A heartbeat names its file by a path on the service's machine, and has no timestamp.
                 HEARTBEAT if self.follower.is_between_transactions() => return Ok(DumpItem::Idle),
                 HEARTBEAT => continue,
                 GTID | ROTATE | FORMAT_DESCRIPTION => {}

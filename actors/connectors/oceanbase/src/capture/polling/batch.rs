@@ -15,11 +15,11 @@ const DELETE: u8 = 3;
 /// A change of one row.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum DiffChange {
-    /// It is new.
+    /// The row is new.
     Insert(Row),
-    /// It stays.
+    /// The row was updated.
     Update { before: Row, after: Row },
-    /// It is gone.
+    /// The row is gone.
     Delete(Row),
 }
 

@@ -48,7 +48,7 @@ impl PollingCapture {
         let running = tokio::spawn(async move {
             let Err(end) = poll_forever(&endpoint, &tables, own.as_ref(), &history, from, &sender).await;
             if let PollAbort::Failed(failure) = end {
-                // Whoever no longer takes records does not want to know why they end.
+                // A dropped receiver does not need the error.
                 let _ = sender.send(Err(failure)).await;
             }
         });

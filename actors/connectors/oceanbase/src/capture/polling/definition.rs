@@ -9,7 +9,7 @@ const STATEMENT: u8 = 2;
 /// A DDL statement as the change log stores it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct DdlPayload {
-    /// Its default database; empty: none is needed, or it is not known.
+    /// The statement's default database; empty: none is needed, or it is not known.
     pub(super) database: String,
     pub(super) statement: String,
 }

@@ -34,7 +34,7 @@ const UNREPORTED_VALIDATION_WAIT_NS: u64 = 2_000_000_000;
 /// One step of a DDL statement. One step of each statement has its text.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct DdlOperation {
-    /// When it took effect, and its place among the steps of one commit.
+    /// When the operation took effect, and its place among the steps of one commit.
     pub(super) at: ScnStatement,
     /// The default database under which the text means what it meant; empty: none is needed, or it is not known.
     pub(super) database: String,
@@ -211,8 +211,8 @@ impl DdlOperation {
         }
     }
 
-    /// Whether it is the step that made a table which a statement creates. One that is made to take the place of another is
-    /// not.
+    /// Whether the operation is the step that made a table which a statement creates. One that is made to take the
+    /// place of another is not.
     pub(super) fn creates_table(&self) -> bool {
         self.kind == CREATE_TABLE && !self.text.is_empty()
     }
@@ -229,7 +229,7 @@ impl DdlOperation {
         }
     }
 
-    /// Whether it can be refused because of rows that are there.
+    /// Whether the operation can be refused because of rows that are there.
     pub(super) fn validates_rows(&self) -> bool {
         use oms_schema::IndexKind::{Primary, Unique};
         let demands = |clause: &AlterClause| match clause {
@@ -247,7 +247,7 @@ impl DdlOperation {
         }
     }
 
-    /// Whether it reverts a statement that added this constraint.
+    /// Whether the operation reverts a statement that added this constraint.
     fn undoes(&self, clause: &AlterClause) -> bool {
         match (clause, &self.statement) {
             (AlterClause::AddIndex { index, .. }, Some(DdlStatement::DropIndex { name, .. })) => {
@@ -345,7 +345,7 @@ fn understood(text: &str, database: String, lower_case: bool) -> (String, Option
         let read = parse(&database);
         (database, read)
     } else {
-        // Of which database the others are is not known: without one the statement will not be understood, and stops.
+        // The other tables' database is unknown, so the statement is not parsed and stops replication.
         (String::new(), None)
     }
 }

@@ -30,7 +30,7 @@ pub(super) struct ReplicatedWrites {
 /// The last replicated write to one row.
 #[derive(Debug)]
 pub(super) struct LastWrite {
-    /// It left the row there.
+    /// The write left the row there.
     pub(super) there: bool,
     /// The row may have been inserted between the two SCNs.
     came: bool,
@@ -123,7 +123,7 @@ impl ReplicatedWrites {
         &self.commits
     }
 
-    /// Of one table; `None`: nothing is listed.
+    /// The writes to one table; `None`: nothing is listed.
     pub(super) fn for_table(&self, table: &TableName) -> Option<ReplicatedTableWrites<'_>> {
         let table = &self.lookup_name(table.clone());
         Some(ReplicatedTableWrites {

@@ -15,9 +15,9 @@ pub(super) const SCOPES_PER_PROBE: usize = 100;
 #[derive(Debug)]
 pub(super) struct PolledScope {
     pub(super) scope: DiffScope,
-    /// Its number of rows, where that is known.
+    /// The scope's number of rows, where that is known.
     pub(super) rows: Option<u64>,
-    /// It had changes. It probably has some again, so a probe would only add to its cost.
+    /// The scope had changes. It probably has some again, so a probe would only add to its cost.
     pub(super) is_busy: bool,
 }
 
@@ -131,7 +131,7 @@ mod tests {
     /// The number of rows of an idle scope, or `None` if it must be compared.
     fn verdict(scope: &PolledScope, counts: bool, found: &[(ProbeFact, u64)]) -> Option<Option<u64>> {
         let mut answers: ProbeResults = found.iter().map(|(fact, n)| ((4, *fact as u8), *n)).collect();
-        // Of another scope.
+        // An answer for another scope.
         answers.insert((5, ProbeFact::Changed as u8), 1);
         evaluate_probes(&[(4, scope)], &answers, counts).remove(&4)
     }

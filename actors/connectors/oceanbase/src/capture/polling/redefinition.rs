@@ -18,7 +18,7 @@ pub(crate) struct Redefinition {
     pub(crate) scn: u64,
     /// An empty database is unknown. An empty table stands for all tables of the database.
     pub(crate) table: TableName,
-    /// Whether it changes the table's name, columns or rows; `None`: it cannot be parsed.
+    /// Whether the statement changes the table's name, columns or rows; `None`: it cannot be parsed.
     pub(crate) affects_rows: Option<bool>,
     /// The start of its text.
     pub(crate) statement: String,
@@ -54,7 +54,7 @@ impl Redefinition {
         tables.into_iter().map(of_table).collect()
     }
 
-    /// Whether it may be about this table, whatever the case of the names.
+    /// Whether the statement may be about this table, whatever the case of the names.
     pub(crate) fn concerns(&self, table: &TableName) -> bool {
         let same = |a: &str, b: &str| a.to_lowercase() == b.to_lowercase();
         let own = &self.table;

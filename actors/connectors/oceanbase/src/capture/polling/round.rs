@@ -26,7 +26,7 @@ const HELD_BYTES: usize = 8 << 20;
 pub(super) enum PollAbort {
     /// Nobody wants it any more.
     Gone,
-    /// It failed.
+    /// Polling failed.
     Failed(Failure),
 }
 

@@ -295,7 +295,7 @@ impl<'s> SnapshotPoller<'s> {
             return Err(failure.into());
         }
         if !known.matches_position(&self.from) {
-            // It may count rows of removed tables.
+            // The proof may count rows of removed tables.
             self.from.proof = ContinuityProof::default();
         }
         self.adopt(&known);
@@ -329,7 +329,7 @@ impl<'s> SnapshotPoller<'s> {
                 since,
                 as_of: to,
             },
-            // Its rows are still there, unless the other direction has deleted them.
+            // The proof's rows are still there, unless the other direction has deleted them.
             Some(proof) if proof.as_of == since && changes.is_empty() && self.own.is_none() => {
                 ScnProof { as_of: to, ..proof }
             }
@@ -411,8 +411,8 @@ impl<'s> SnapshotPoller<'s> {
 
     /// DDL statements, with the rows that they found and those that they left.
     ///
-    /// It ends before the first statement that demands something of the rows, if they can be given up to there; the next pass begins
-    /// with it.
+    /// The cycle ends before the first statement that demands something of the rows, if they can be given up to there;
+    /// the next pass begins with it.
     async fn cross_ddl(
         &mut self,
         to: u64,
@@ -506,7 +506,7 @@ impl<'s> SnapshotPoller<'s> {
         let conn = &mut self.connections.other;
         for statement in statements.iter().filter(|statement| statement.validates_rows()) {
             let before = statement.at.scn - 1;
-            // Of one commit all statements are given, or none.
+            // A commit's statements are emitted all or none.
             if before <= self.from.scn || self.from.defined.is_some_and(|last| last.scn > before) {
                 continue;
             }
@@ -575,13 +575,13 @@ impl<'s> SnapshotPoller<'s> {
         if let Some(failure) = failed {
             return Err(failure.into());
         }
-        // Its rows may be gone with their table.
+        // The proof's rows may be gone with their table.
         self.from.proof = ContinuityProof::default();
         if schemas == tables {
             self.adopt(&now);
             self.set_layout(now, schemas)?;
         } else {
-            // What they looked like then has no digest; the source is asked again.
+            // The tables' earlier layout has no checksum; the source is asked again.
             self.from.shape = match self.added.is_empty() {
                 true => self.history.shape(""),
                 // Added tables may not have existed yet, so the next cycle leaves them out, too.

@@ -58,7 +58,7 @@ pub(super) async fn read(conn: &mut Conn, tables: &CapturedTables) -> Result<Cap
             }
         }
     }
-    // One that came or went between the two questions is not there.
+    // A table created or dropped between the two queries counts as absent.
     found.retain(|_, shape| !shape.columns.is_empty());
     if let CapturedTables::These(wanted) = tables {
         let missing = wanted.iter().filter(|name| !found.contains_key(name));
@@ -187,7 +187,7 @@ impl CapturedLayout {
         }
     }
 
-    /// Of tables that differ only in their names.
+    /// The layout of tables that differ only in their names.
     #[cfg(test)]
     pub(super) fn of_names(names: Vec<TableName>) -> Self {
         Self::from_tables(
@@ -203,14 +203,13 @@ impl CapturedLayout {
         &self.digest
     }
 
-    /// Of some tables only.
+    /// Keeps only the wanted tables.
     pub(super) fn restricted_to(self, wanted: impl Fn(&TableName) -> bool) -> Self {
         let mut tables = self.tables;
         tables.retain(|name, _| wanted(name));
         Self::from_tables(tables)
     }
 
-    /// Their names.
     pub(super) fn names(&self) -> impl Iterator<Item = &TableName> {
         self.tables.keys()
     }
@@ -366,7 +365,7 @@ mod tests {
 
     #[test]
     fn the_digest_is_that_of_its_definition() {
-        // Of no text at all: the offset basis; positions of earlier releases stay valid.
+        // Empty input hashes to the offset basis; positions of earlier releases stay valid.
         assert_eq!(Fnv128::default().text(), "6c62272e07bb014262b821756295c58d");
         let mut one = Fnv128::default();
         one.add("ab");

@@ -20,7 +20,7 @@ pub(super) struct SharedCycles {
     journal: Journal,
     /// The site has a state, so links decide by versions there.
     is_active: bool,
-    /// Those after the reader's position, in order.
+    /// The end SCNs of the cycles after the reader's position, in order.
     ends: Vec<u64>,
     /// The last cycle had changes, so the next is expected to.
     is_busy: bool,

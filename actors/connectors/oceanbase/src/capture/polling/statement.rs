@@ -140,8 +140,8 @@ fn scopes_by(
                     let column = name(column)?;
                     format!("NOT (n.{column} <=> o.{column})")
                 }
-                // Of an expression it cannot be known without evaluating it, and of what is stored beside the row not in
-                // one statement: any change may move it.
+                // An expression would need evaluating, and an out-of-row value another statement: assume that any
+                // change moves the key.
                 _ => "TRUE".to_owned(),
             });
         }
@@ -417,8 +417,8 @@ impl DiffScope {
         )
     }
 
-    /// Of the changed rows that are not new, what identifies them and their image at the beginning, in the order of
-    /// [`DiffScope::changed_rows`]; none where that gives it.
+    /// The query for the identity and before image of updated rows, in the order of [`DiffScope::changed_rows`]; `None`
+    /// where that query returns them.
     pub(super) fn before_images(&self, b: ScnInterval) -> Option<String> {
         (self.apart && !self.is_new()).then(|| {
             let identity = self.identity();
@@ -432,7 +432,7 @@ impl DiffScope {
         })
     }
 
-    /// Of the rows that stay and are moved, the image at the beginning.
+    /// The query for the before images of surviving rows that moved.
     pub(super) fn moved_rows(&self, b: ScnInterval) -> Option<String> {
         let moves = self.moves.as_deref().filter(|_| !self.is_new())?;
         Some(format!(

@@ -8,7 +8,7 @@ use crate::{
     sql::{dollar_quoted, identifier, string},
 };
 
-/// Has a row on Amazon RDS and Aurora, where this role replaces the attribute REPLICATION.
+/// Returns a row on Amazon RDS and Aurora, where this role replaces the attribute REPLICATION.
 pub(crate) const RDS_ROLE: &str = "SELECT 1 FROM pg_roles WHERE rolname = 'rds_replication'";
 
 /// To be run by a superuser, or the administrator of a managed service, in the database that moves.

@@ -22,11 +22,11 @@ pub(super) const EPOCH_US: i64 = 946_684_800_000_000;
 pub(super) type TableLookup<'t> = &'t dyn Fn(u32) -> Option<(TableName, Vec<u32>)>;
 
 struct OpenTransaction {
-    /// Where its commit record begins.
+    /// Where the transaction's commit record begins.
     lsn: u64,
     time_us: i64,
     origin: Option<Bytes>,
-    /// If they are stored.
+    /// The event coordinates, if they are stored.
     coordinates: Option<EventCoordinates>,
     /// The parts that are ended. Each TRUNCATE ends one of rows and one of its own.
     parts: u32,
@@ -82,7 +82,7 @@ impl RecordAssembler {
         self.transaction.as_ref().map(|transaction| transaction.lsn)
     }
 
-    /// They go before the next change or heartbeat.
+    /// Redefinitions go before the next change or heartbeat.
     pub(super) fn queue_redefinitions(&mut self, redefinitions: Vec<Redefinition>) {
         self.redefinitions.extend(redefinitions);
     }

@@ -28,9 +28,9 @@ use super::{
 };
 use crate::connection::{ReplicationConnection, Session, WalMessage};
 
-/// Between two status updates while the end of the log has not been reached.
+/// The interval between status updates while the end of the log has not been reached.
 const STATUS_INTERVAL: Duration = Duration::from_millis(250);
-/// Between two looks at the end of the log and at the catalogue.
+/// The interval between polls of the end of the log and of the catalogue.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// A look that takes longer means that the server is gone. Less than the default `wal_sender_timeout`.
 const POLL_TIMEOUT: Duration = Duration::from_secs(45);

@@ -34,7 +34,7 @@ struct CatalogColumn {
     type_oid: u32,
     modifier: i32,
     declared: String,
-    /// Its COLLATE clause, or nothing.
+    /// The column's COLLATE clause, or nothing.
     collate: String,
     expression: Option<String>,
     /// The columns that the expression reads.
@@ -63,7 +63,7 @@ type LoggedValue<'b> = Option<Option<&'b str>>;
 struct Tuple<'b> {
     /// `N`, `O` or `K`.
     kind: u8,
-    /// Its cells as they were sent.
+    /// The tuple's cells as they were sent.
     sent: &'b [u8],
     cells: Vec<LoggedValue<'b>>,
     generated: Option<Vec<Option<String>>>,

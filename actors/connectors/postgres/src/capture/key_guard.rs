@@ -10,7 +10,8 @@ use crate::{connection::Session, sql::dollar_quoted};
 /// The name of the trigger and of its function's schema. The administrator owns both, because the function runs in everybody's DDL.
 pub(crate) const NAME: &str = "omsnode_key_guard";
 
-/// It runs with the rights of the statement's author, touches only tables that the statement has locked, and never fails it.
+/// The function runs with the rights of the statement's author, touches only tables that the statement has locked, and
+/// never fails it.
 const FUNCTION: &str = "DECLARE t regclass; BEGIN \
     IF current_setting('omsnode.in_key_guard', true) = 'on' THEN RETURN; END IF; \
     PERFORM set_config('omsnode.in_key_guard', 'on', true); \

@@ -17,7 +17,7 @@ const MAX_ROW_OBJECT_BYTES: usize = 500 << 20;
 /// Reads the contents as they are when a change is captured. That may be later than its commit; the row's last change corrects it.
 #[derive(Default)]
 pub(super) struct LargeObjectReader {
-    /// Of each relation that has such columns: its table, and their places in a tuple.
+    /// For each relation that has such columns: its table, and their places in a tuple.
     relations: HashMap<u32, (TableName, Vec<usize>)>,
     /// The transaction that is being received, until other sessions are known to see it.
     unseen: Option<u32>,

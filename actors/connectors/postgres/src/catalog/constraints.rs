@@ -7,7 +7,7 @@ use crate::connection::Session;
 /// A check, foreign key or exclusion constraint.
 #[derive(Clone, Debug)]
 pub(crate) struct Constraint {
-    /// Its table or domain.
+    /// The constraint's table or domain.
     pub(crate) owner: u32,
     pub(crate) name: String,
     /// `c`, `f` or `x`.
@@ -15,7 +15,7 @@ pub(crate) struct Constraint {
     /// The text that follows ADD CONSTRAINT.
     pub(crate) definition: String,
     pub(crate) columns: Vec<i16>,
-    /// Of a foreign key: the table and its columns, and the actions by their letters.
+    /// For a foreign key: the table and its columns, and the actions by their letters.
     pub(crate) parent: u32,
     pub(crate) parent_columns: Vec<i16>,
     pub(crate) on_update: u8,

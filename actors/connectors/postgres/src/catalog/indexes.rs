@@ -20,7 +20,7 @@ pub(crate) struct Index {
     pub(crate) method: String,
     /// For each part of the key: the column's number, 0 for an expression, and its text.
     pub(crate) parts: Vec<(i16, String)>,
-    /// Its CREATE INDEX.
+    /// The index's CREATE INDEX.
     pub(crate) definition: String,
 }
 

@@ -115,7 +115,7 @@ async fn query(
     );
     let mut found = Vec::new();
     for row in &session.rows(&query, &[value]).await? {
-        // Its privileges are NULL if it was dropped during the query.
+        // A relation's privileges are NULL if it was dropped during the query.
         if session.get::<Option<bool>>(row, 11)?.is_none() {
             continue;
         }

@@ -24,15 +24,15 @@ pub(crate) struct Attribute {
     pub(crate) name: String,
     pub(crate) type_oid: u32,
     pub(crate) modifier: i32,
-    /// Its type as the table's definition says it.
+    /// The column's type as the table's definition says it.
     pub(crate) declared: String,
     pub(crate) ty: ResolvedType,
     pub(crate) not_null: bool,
-    /// Its own default or its domain's; of a generated column the expression.
+    /// The column's or its domain's default, or a generated column's expression.
     pub(crate) default: Option<String>,
     pub(crate) is_identity: bool,
     pub(crate) generated: Option<GeneratedKind>,
-    /// Its text in rows that are older than the column, if the table was not rewritten for that.
+    /// The column's text in rows that are older than the column, if the table was not rewritten for that.
     pub(crate) missing: Option<String>,
     /// Whether values with different bytes may be equal: `citext`, or a nondeterministic collation.
     pub(crate) folds: bool,
@@ -103,7 +103,7 @@ impl Table {
             .map(|(index, _)| index)
     }
 
-    /// Whether it has a generated column that is not stored.
+    /// Whether the table has a generated column that is not stored.
     pub(crate) fn has_virtual_columns(&self) -> bool {
         let is_virtual = |column: &Attribute| column.generated == Some(GeneratedKind::Virtual);
         self.columns.iter().any(is_virtual)

@@ -13,16 +13,16 @@ use crate::{
 struct TypeEntry {
     schema: String,
     name: String,
-    /// Of a domain: its base type, modifier, default and whether it refuses NULL.
+    /// For a domain: its base type, modifier, default and whether it refuses NULL.
     base: u32,
     modifier: i32,
     default: Option<String>,
     not_null: bool,
-    /// Of an array.
+    /// An array's element type.
     element: u32,
     delimiter: i8,
     labels: Option<Vec<String>>,
-    /// Whether it is a base type, unlike a composite type or a range.
+    /// Whether this is a base type, unlike a composite type or a range.
     is_base: bool,
 }
 

@@ -19,17 +19,17 @@ impl ConversionNotes {
         });
     }
 
-    /// It becomes something that serves the same purpose.
+    /// Notes an equivalent conversion.
     pub(super) fn changed(&mut self, object: &str, what: &str, from: &str, to: &str) {
         self.add(object, what, from, to, false);
     }
 
-    /// It becomes something that is not quite the same.
+    /// Notes a lossy conversion.
     pub(super) fn weakened(&mut self, object: &str, what: &str, from: &str, to: &str) {
         self.add(object, what, from, to, true);
     }
 
-    /// It is left out.
+    /// Notes an omission.
     pub(super) fn lost(&mut self, object: &str, what: &str, from: &str) {
         self.add(object, what, from, "", true);
     }

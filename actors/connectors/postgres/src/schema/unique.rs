@@ -122,7 +122,7 @@ fn attribute(table: &Table, number: i16) -> Option<&Attribute> {
     table.columns.get(table.column_index(number)?)
 }
 
-/// Whether it is `citext` whose collation at the destination takes other values for equal.
+/// Whether the column is `citext` whose collation at the destination takes other values for equal.
 fn needs_lower(attribute: &Attribute, definition: &TableDefinition) -> bool {
     let collation = definition
         .column(&attribute.name)

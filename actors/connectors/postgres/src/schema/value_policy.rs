@@ -143,7 +143,7 @@ impl ValuePolicy {
 
     fn column(&self, table: &Table, original: &Attribute) -> Result<Attribute, &'static str> {
         let (mut column, kind) = (original.clone(), &original.ty.kind);
-        // One that has become a `bytea` holds the contents itself.
+        // A column that has become a `bytea` holds the contents itself.
         if self.is_large_object(table.name(), &column.name) && *kind != TypeKind::Bytes {
             if let Some(obstacle) = large_object_obstacle(table, original) {
                 return Err(obstacle);

@@ -39,7 +39,8 @@ impl PostgresApplier {
         }
     }
 
-    /// It is void until the caller has succeeded. COMMIT of a failed transaction would roll back without an error.
+    /// The transaction is void until the caller has succeeded. COMMIT of a failed transaction would roll back without
+    /// an error.
     fn leave_state(&mut self, wanted: TransactionState) -> Result<(), Failure> {
         match std::mem::replace(&mut self.stage, TransactionState::Void) == wanted {
             true => Ok(()),

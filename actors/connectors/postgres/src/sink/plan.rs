@@ -58,7 +58,7 @@ pub(crate) fn destination_schema(table: &Table) -> TableSchema {
 /// A column that is written.
 #[derive(Clone)]
 pub(super) struct ColumnPlan {
-    /// Its place in the source's rows.
+    /// The column's place in the source's rows.
     pub(super) source: usize,
     from: ColumnType,
     pub(super) to: Attribute,
@@ -70,7 +70,7 @@ pub(super) struct ColumnPlan {
 
 #[derive(Clone)]
 pub(super) struct TablePlan {
-    /// Its place among the claim's tables.
+    /// The table's place among the claim's tables.
     pub(super) number: u32,
     pub(super) source: TableName,
     pub(super) name: TableName,
@@ -96,7 +96,7 @@ pub(super) fn numbered(plans: &[TablePlan], table: u32) -> Result<&TablePlan, Fa
 }
 
 impl ColumnPlan {
-    /// Whether it has this text, as its type compares: through an index.
+    /// Whether the column has this text, as its type compares: through an index.
     pub(super) fn equals(&self, text: &str) -> String {
         let (name, cast) = (&self.name, self.to.ty.cast());
         // A domain over an enum has no operators of its own.
@@ -108,7 +108,8 @@ impl ColumnPlan {
         format!("{column} = {}::{cast}", sql::string(text))
     }
 
-    /// Whether its values are told apart by their text. Not every type has `=`, and that of some joins values that differ.
+    /// Whether the column's values are told apart by their text. Not every type has `=`, and that of some joins values
+    /// that differ.
     pub(super) fn compares_as_text(&self) -> bool {
         matches!(
             self.to.ty.kind,
@@ -116,7 +117,7 @@ impl ColumnPlan {
         )
     }
 
-    /// Whether it has this very value.
+    /// Whether the column has this very value.
     fn is_exactly(&self, text: Option<&str>) -> String {
         let name = &self.name;
         match text {

@@ -18,7 +18,7 @@ const QUERY: &str = "WITH RECURSIVE moved (oid) AS ( \
       AND l.database = (SELECT oid FROM pg_database WHERE datname = current_database()) \
       AND l.relation IN (SELECT oid FROM moved) AND a.usename IS NOT NULL";
 
-/// Has the columns of [`QUERY`].
+/// Returns the columns of [`QUERY`].
 const WRITERS: &str = "SELECT backend_xid::text, pid::text, coalesce(usename::text, ''), coalesce(host(client_addr), ''), \
       extract(epoch FROM now() - xact_start)::int8 FROM pg_stat_activity WHERE backend_xid IS NOT NULL AND datname = current_database() \
     UNION ALL SELECT transaction::text, '(prepared transaction ' || quote_literal(gid) || ')', coalesce(owner::text, ''), '', \

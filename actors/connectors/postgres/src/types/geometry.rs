@@ -5,7 +5,7 @@ const HAS_SRID: u32 = 0x2000_0000;
 /// No SRID, little endian, a point.
 const POINT: [u8; 9] = [0, 0, 0, 0, 1, 1, 0, 0, 0];
 
-/// Of `(x,y)`; `None` unless both are finite.
+/// Converts `(x,y)`; `None` unless both are finite.
 pub(super) fn from_point(text: &str, out: &mut Vec<u8>) -> Option<()> {
     let (x, y) = text.strip_prefix('(')?.strip_suffix(')')?.split_once(',')?;
     out.extend_from_slice(&POINT);

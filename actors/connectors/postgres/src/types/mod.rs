@@ -74,12 +74,12 @@ pub(crate) enum TypeKind {
 pub(crate) enum ArrayElementKind {
     Boolean,
     Integer,
-    /// Their text, which loses no digit.
+    /// The elements' text, which loses no digit.
     Text,
 }
 
 impl TypeKind {
-    /// Of a type of `pg_catalog` with this modifier (`atttypmod`).
+    /// The kind of a type of `pg_catalog` with this modifier (`atttypmod`).
     pub(crate) fn built_in(name: &str, modifier: i32, money_scale: u8) -> Self {
         let given = u32::try_from(modifier).ok();
         // Lengths and precisions count a header of four bytes.

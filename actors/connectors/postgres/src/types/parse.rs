@@ -77,7 +77,7 @@ fn number<T: FromStr>(text: &[u8]) -> Option<T> {
     from_utf8(text).ok()?.parse().ok()
 }
 
-/// Of at most nine digits.
+/// Parses at most nine digits.
 fn digits(text: &[u8]) -> Option<u32> {
     text.iter().try_fold(0, |sum, byte| {
         byte.is_ascii_digit().then(|| sum * 10 + u32::from(byte - b'0'))

@@ -31,7 +31,7 @@ pub(crate) const ORIGIN_PREFIX: &str = "omsnode:";
 /// The transaction that is being decoded.
 #[derive(Clone, Copy)]
 struct OpenTransaction {
-    /// Where its commit record begins.
+    /// Where the transaction's commit record begins.
     lsn: u64,
     /// The other direction of the link wrote it.
     is_echo: bool,
@@ -49,7 +49,7 @@ pub(crate) struct PgoutputDecoder {
     relations: HashMap<u32, Relation>,
     loop_filter: Option<LoopFilter>,
     open: Option<OpenTransaction>,
-    /// Of the next change, if its transaction was captured with them.
+    /// The coordinates of the next change, if its transaction was captured with them.
     coordinates: Option<EventCoordinates>,
     builder: RowBuilder,
     scratch: Vec<u8>,

@@ -23,7 +23,7 @@ enum TupleValue<'b> {
 enum ColumnOrigin {
     /// From this place of the tuple.
     Logged(usize),
-    /// It was added after the change; rows of that time have this text.
+    /// The column was added after the change; rows of that time have this text.
     Added(Option<String>),
     NotLogged,
 }

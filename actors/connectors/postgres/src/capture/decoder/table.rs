@@ -26,7 +26,7 @@ pub(crate) struct DecodedTable {
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct DecodedColumn {
     pub(super) name: String,
-    /// Its type and modifier.
+    /// The column's type and modifier.
     pub(super) ty: (u32, i32),
     pub(super) kind: TypeKind,
     /// Not stored with the definition: the project's rules may change.
@@ -35,7 +35,7 @@ pub(super) struct DecodedColumn {
     pub(super) is_generated: bool,
     #[serde(default)]
     pub(super) is_key: bool,
-    /// Its names before [`DecodedTable::redefined_at`].
+    /// The column's names before [`DecodedTable::redefined_at`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) former_names: Vec<String>,
     /// As [`crate::catalog::Attribute::in_older_rows`].
@@ -108,7 +108,7 @@ impl DecodedTable {
         self.columns.iter().filter_map(value).collect()
     }
 
-    /// Whether its rows have these columns.
+    /// Whether the table's rows have these columns.
     pub(crate) fn is(&self, schema: &TableSchema) -> bool {
         let ours = self
             .columns

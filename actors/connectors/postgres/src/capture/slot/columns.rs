@@ -172,7 +172,7 @@ impl Slot {
         ))
     }
 
-    /// Of the tables that were redefined under `incremental.ddl: follow`, by OID.
+    /// The former definitions of the tables that were redefined under `incremental.ddl: follow`, by OID.
     pub(crate) async fn former_definitions(
         &self,
         session: &Session,

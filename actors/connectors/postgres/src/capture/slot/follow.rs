@@ -78,7 +78,7 @@ pub(super) fn unpublishable_reason(table: &Table) -> Option<String> {
 
 /// A change of a table that its rows at the destination cannot follow.
 enum TableChange {
-    /// Its rows keep their keys.
+    /// The table's rows keep their keys.
     Altered(String),
     /// Rows may be gone, or have other keys.
     Replaced(String),
@@ -222,7 +222,7 @@ pub(super) async fn update(
     for known in record.tables.iter_mut().filter(|t| !t.is_gone) {
         let table = present.remove(&known.oid);
         let Some(table) = table.filter(|table| *table.name() == known.name) else {
-            // Its leaves stay, for the changes that the server has yet to send.
+            // The table's leaves stay, for the changes that the server has yet to send.
             (known.is_gone, known.redefined_at, known.redefined) = (true, Some(at), None);
             known.how = table.map_or("was dropped".to_owned(), |t| {
                 format!("was renamed to {}", t.name())

@@ -133,7 +133,7 @@ impl IdentityRecord {
         self.is_closed = true;
         for altered in self.tables.clone() {
             let found = catalog::relations_by_oid(session, &[altered.oid]).await?;
-            // One that has another identity by now was altered by its owner.
+            // A table that has another identity by now was altered by its owner.
             let leaf = found
                 .first()
                 .filter(|leaf| leaf.identity == ReplicaIdentity::Full);

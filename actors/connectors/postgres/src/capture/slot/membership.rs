@@ -172,7 +172,7 @@ impl Slot {
             .iter()
             .filter(|table| !table.is_gone && table.redefined.is_none());
         let captured: BTreeSet<&TableName> = captured.map(|table| &table.name).collect();
-        // One that is gone is reported by its copy.
+        // A table that is gone is reported by its copy.
         let present = catalog::relations_by_name(session, tables).await?;
         Ok(present.keys().all(|name| captured.contains(name)))
     }

@@ -82,7 +82,7 @@ impl Slot {
         name
     }
 
-    /// It needs no quotes.
+    /// The name needs no quotes.
     pub(crate) fn name(&self) -> &str {
         &self.name
     }

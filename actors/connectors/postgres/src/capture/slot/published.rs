@@ -41,9 +41,9 @@ pub(super) struct PublicationRecord {
 pub(super) struct Comparison {
     /// The schemas whose new tables it looked for.
     pub(super) schemas: Vec<String>,
-    /// Of the catalogue before it.
+    /// The catalogue's fingerprint before the comparison.
     pub(super) fingerprint: String,
-    /// It saw all commits before this LSN.
+    /// The comparison saw all commits before this LSN.
     pub(super) lsn: u64,
 }
 
@@ -60,26 +60,26 @@ pub(super) struct PublishedTable {
     pub(super) takes_partitions: bool,
     /// By `attnum`; also those that have been dropped since.
     pub(super) columns: BTreeMap<i16, PublishedColumn>,
-    /// Of `columns`, those that were added after the start.
+    /// The `columns` that were added after the start.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(super) added_columns: BTreeSet<i16>,
-    /// Of `columns`, those that were dropped.
+    /// The `columns` that were dropped.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(super) dropped_columns: BTreeSet<i16>,
-    /// Of `columns`, those whose type was widened.
+    /// The `columns` whose type was widened.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(super) widened_columns: BTreeSet<i16>,
     /// Definitions that were read before this LSN may lack the last change of these three.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) columns_changed_at: Option<u64>,
     pub(super) key: Vec<i16>,
-    /// How it was changed beyond what can be followed.
+    /// How the table was changed beyond what can be followed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) redefined: Option<String>,
-    /// It was selected by name although it is a partition.
+    /// The table was selected by name although it is a partition.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) is_partition: bool,
-    /// Of each leaf: [`Relation::column_version`] and [`Relation::attachment`].
+    /// For each leaf: [`Relation::column_version`] and [`Relation::attachment`].
     #[serde(default)]
     pub(super) versions: BTreeMap<u32, (i64, i64)>,
     /// The checksums of the enum labels of each column that has some.
@@ -103,7 +103,7 @@ pub(super) struct PublishedTable {
     pub(super) obstacle: Option<String>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) renamed_at: Option<u64>,
-    /// Of its defaults, indexes and constraints.
+    /// The checksum of the table's defaults, indexes and constraints.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) checksum: u32,
     /// Partitions that it has lost, whose changes the server may still send.

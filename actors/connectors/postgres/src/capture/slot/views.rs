@@ -16,7 +16,7 @@ use crate::{
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct WatchedView {
     pub(super) name: TableName,
-    /// Of its definition; `None` once it is gone.
+    /// The checksum of the view's definition; `None` once it is gone.
     pub(super) checksum: Option<u32>,
     /// `None`: it is as at the first comparison.
     pub(super) changed_at: Option<u64>,

@@ -78,7 +78,7 @@ pub(crate) struct SchemaWatcher {
     published: PublicationRecord,
     /// The table of each leaf, by its place in `published`.
     tables: BTreeMap<u32, usize>,
-    /// Of the catalogue before the last comparison.
+    /// The fingerprint of the catalogue before the last comparison.
     fingerprint: String,
     /// The last that was given of each table.
     told: BTreeMap<(u32, TableName), RedefinitionKind>,
@@ -177,7 +177,7 @@ impl SchemaWatcher {
                 });
             }
         }
-        // What stops goes before what only makes decoders begin again.
+        // Changes that stop replication precede those that only restart decoders.
         new.sort_by(|a, b| a.how.cmp(&b.how));
         Ok(new)
     }
@@ -192,7 +192,7 @@ impl SchemaWatcher {
             None if recorded.compared.is_some() => recorded,
             None => Box::pin(self.record_stops(session, recorded, &members)).await?,
         };
-        // Of the entries that name a relation, the one that has it now counts.
+        // Among the entries that name a relation, the one that has it now counts.
         let tables = || self.published.tables.iter().enumerate();
         let former = tables().flat_map(|(at, t)| {
             t.former_leaves

@@ -171,7 +171,7 @@ impl Translator<'_> {
                 && query.order_by.is_none()
                 && query.limit_clause.is_none()
                 && query.fetch.is_none();
-            // It reads itself if it cannot be translated without itself.
+            // A CTE is recursive if it cannot be translated without itself.
             if rows.is_err() && with.recursive && is_plain {
                 rows = self.uncorrelated(|this| this.recursion(alias, &table.query.body, &names));
             }

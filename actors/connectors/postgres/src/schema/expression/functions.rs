@@ -53,7 +53,7 @@ impl Translator<'_> {
         }
         match (name.database.is_empty(), name.table.as_str()) {
             (true, built_in) => self.call(&built_in.to_lowercase(), &arguments),
-            // Of the extensions uuid-ossp and pgcrypto.
+            // Functions of the extensions uuid-ossp and pgcrypto.
             (false, "uuid_generate_v4" | "gen_random_uuid") => self.call("gen_random_uuid", &arguments),
             _ => Err(format!("the function {}.{}", name.database, name.table)),
         }
@@ -144,7 +144,7 @@ impl Translator<'_> {
     fn concatenation(&mut self, (mut sql, mut class): Operand, arguments: &[&Expr]) -> Translation {
         for argument in arguments {
             let operand = self.expression(argument)?;
-            // They print booleans as t and f.
+            // PostgreSQL's concat functions print booleans as t and f.
             if operand.1 == TypeClass::Boolean {
                 return refuse("a boolean in concat");
             }

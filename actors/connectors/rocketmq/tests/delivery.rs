@@ -153,7 +153,7 @@ async fn one_after_the_other(release: RocketmqRelease) {
     assert!(first.producer(LaneId(0)).is_err(), "one producer per lane");
     assert!(first.producer(LaneId(2)).is_err(), "only lanes that were claimed");
     write(&mut old, "orders", 1..=20).await;
-    // What waits when it is given up is not sent.
+    // Buffered messages are not sent after a rollback.
     old.begin().await.unwrap();
     old.write(vec![message("orders", 999)]).await.unwrap();
     old.rollback().await.unwrap();
@@ -343,7 +343,7 @@ async fn with_accounts(releases: &[RocketmqRelease]) {
     }
 }
 
-/// Of two brokers one goes away: its queues keep their numbers, and are waited for.
+/// One of two brokers goes away: its queues keep their numbers, and are waited for.
 #[tokio::test(flavor = "multi_thread")]
 async fn queues_keep_their_numbers_while_a_broker_is_away_long() {
     let mut cluster = RocketmqCluster::start(RocketmqRelease::V4, 2).await.unwrap();

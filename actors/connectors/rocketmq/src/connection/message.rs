@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
-/// Between a property's name and its value, and after the value.
+/// The separators between a property's name and its value, and after the value.
 const NAME_END: char = '\u{1}';
 const VALUE_END: char = '\u{2}';
 /// Bytes of a key that go into the properties, of which brokers take 32 kB in all.
@@ -74,7 +74,7 @@ pub(crate) fn batch(messages: &[OutgoingMessage]) -> Bytes {
     for message in messages {
         let number = |n: usize| i32::try_from(n).unwrap_or(i32::MAX);
         out.put_i32(number(size_in_batch(message)));
-        // What kind, checksum and flag are left to the broker.
+        // Magic code, checksum and flag are left to the broker.
         out.put_bytes(0, 12);
         out.put_i32(number(message.body.len()));
         out.put_slice(&message.body);
@@ -94,11 +94,11 @@ pub(crate) fn batch(messages: &[OutgoingMessage]) -> Bytes {
 pub struct StoredMessage {
     /// The broker's number of its queue.
     pub queue: i32,
-    /// Its place in the queue.
+    /// The message's place in the queue.
     pub offset: i64,
-    /// Its properties by name.
+    /// The message's properties by name.
     pub properties: BTreeMap<String, String>,
-    /// Its content.
+    /// The message's content.
     pub body: Bytes,
 }
 
@@ -138,7 +138,7 @@ fn next(bytes: &mut Bytes) -> Result<StoredMessage, String> {
     let _place = bytes.try_get_i64().map_err(short)?;
     let bits = bytes.try_get_i32().map_err(short)?;
     let address = |bit: i32| if bits & bit == 0 { 8 } else { 20 };
-    // When it was born, where, when it was stored, where, how often it was consumed again, and a transaction's place.
+    // Skips the born and store times and hosts, the reconsume count and the transaction offset.
     skip(bytes, 8 + address(BORN_V6) + 8 + address(STORED_V6) + 4 + 8)?;
     let length = usize::try_from(bytes.try_get_i32().map_err(short)?).map_err(|_| "a length below 0")?;
     let body = take(bytes, length)?;

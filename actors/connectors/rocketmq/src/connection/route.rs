@@ -14,7 +14,7 @@ const MASTER: &str = "0";
 pub(crate) struct Queue {
     /// The broker's name, which its copies share.
     pub(crate) broker: String,
-    /// Its number there, from 0.
+    /// The queue's number at its broker, from 0.
     pub(crate) id: u32,
 }
 

@@ -31,7 +31,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The broker count and version that a cluster reports.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RocketmqFacts {
-    /// Its brokers that take messages.
+    /// The number of brokers that accept messages.
     pub brokers: usize,
     /// The version of one of them, as it names it; `None` if the account may not ask, or while they have only just started.
     pub version: Option<String>,
@@ -39,7 +39,7 @@ pub struct RocketmqFacts {
 
 /// A RocketMQ cluster. Cheap to share.
 ///
-/// It cannot commit messages and state atomically, as [`MessageSink`] requires. A state is stored only after all
+/// This sink cannot commit messages and state atomically, as [`MessageSink`] requires. A state is stored only after all
 /// messages before it, so messages that no state covers at the next claim are sent again.
 #[derive(Clone, Debug)]
 pub struct RocketmqSink {
@@ -170,7 +170,7 @@ impl MessageSink for RocketmqSink {
     }
 
     async fn claim(&self, token: ClaimToken, lanes: u32) -> Result<Arc<dyn MessageClaim>, Failure> {
-        // What this process still has under way ends first.
+        // Wait for this process's requests in flight.
         drop(self.under_way.write().await);
         let component = &token.component;
         let mut found = find(&self.cluster, component).await?;

@@ -23,7 +23,7 @@ pub(crate) enum PinnedReads {
 
 /// The reader of the MySQL family under `tidb_snapshot`.
 ///
-/// It gives no estimates, so the ends of chunks are found by reading keys, however AUTO_RANDOM has scattered them.
+/// The reader gives no estimates, so the ends of chunks are found by reading keys, however AUTO_RANDOM has scattered them.
 #[derive(Debug)]
 pub(crate) struct TidbReader {
     inner: MysqlSnapshotReader,

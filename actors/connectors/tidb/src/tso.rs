@@ -7,7 +7,7 @@ use oms_mysql::connection::{Conn, Side, failure};
 /// Bits of the counter below the milliseconds.
 const LOGICAL_BITS: u32 = 18;
 
-/// Its time in microseconds since the epoch.
+/// A TSO's time in microseconds since the epoch.
 pub(crate) fn micros(tso: u64) -> i64 {
     // 46 bits of milliseconds always fit.
     (tso >> LOGICAL_BITS).cast_signed() * 1_000

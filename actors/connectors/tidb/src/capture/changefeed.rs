@@ -21,7 +21,7 @@ pub(crate) struct Changefeed {
 }
 
 impl Changefeed {
-    /// The one that a connection names, if any. Connects to nothing.
+    /// The changefeed that a connection names, if any. Connects to nothing.
     ///
     /// # Errors
     /// `OMS-API-0001` for settings that are missing or wrong.
@@ -59,7 +59,7 @@ impl Changefeed {
     pub(crate) async fn watermarks(&self) -> Result<Vec<(i64, i64)>, Failure> {
         let (mut asking, topic) = (self.asking.clone().lock_owned().await, self.topic.clone());
         let asked = blocking(move || {
-            // One that fails is not used again: its login may have expired.
+            // A reader that fails is not used again: its login may have expired.
             let reader = asking.take().map_or_else(|| topic.reader(), Ok)?;
             let found = reader.watermarks()?;
             *asking = Some(reader);

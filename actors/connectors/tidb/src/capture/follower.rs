@@ -19,7 +19,7 @@ use super::{
 };
 
 const POLL_TIMEOUT: Duration = Duration::from_millis(50);
-/// Between two releases while messages keep coming. Each costs a question to the brokers.
+/// The interval between releases of sorted events while messages keep coming. Each costs a request to the brokers.
 const RELEASE_INTERVAL: Duration = Duration::from_millis(200);
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 /// How long the partition with the lowest mark may be waited for. TiCDC sends a mark every second, unless its

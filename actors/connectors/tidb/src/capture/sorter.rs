@@ -32,7 +32,7 @@ struct PartitionState {
 
 /// Holds events back until the resolved marks of all partitions have passed them.
 ///
-/// What it releases depends only on the set of events: not on partitions, replays, or where marks fall.
+/// The output depends only on the set of events: not on partitions, replays, or where marks fall.
 #[derive(Debug)]
 pub(super) struct EventSorter {
     topic: String,

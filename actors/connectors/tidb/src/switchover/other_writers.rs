@@ -101,7 +101,7 @@ async fn fence_rows(conn: &mut Conn, family: &str, at: u64) -> Result<Vec<Vec<u8
 struct CommitScan<'a> {
     family: &'a str,
     fence: TableName,
-    /// By their names in lower case.
+    /// The tables, by lower-case name.
     tables: BTreeMap<TableName, &'a TableName>,
     /// The tables that the commit under way has changed, and whether it has the marker.
     open: BTreeSet<TableName>,

@@ -28,13 +28,13 @@ pub(crate) fn folded(name: &TableName) -> TableName {
 struct CapturedTable {
     number: u32,
     schema: Arc<TableSchema>,
-    /// By their names as the definition writes them.
+    /// The column indexes, by name as the definition spells it.
     columns: HashMap<String, usize>,
     key: Option<Vec<usize>>,
 }
 
 pub(crate) struct EntryDecoder {
-    /// By their names in lower case.
+    /// The tables, by lower-case name.
     tables: HashMap<TableName, CapturedTable>,
     builder: RowBuilder,
     /// DDL of other tables is given, too.

@@ -44,7 +44,7 @@ pub(crate) enum EventBody {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct RowEvent {
     pub(crate) table: TableName,
-    /// Of a delete it may hold the key alone. Without old values an update has none.
+    /// A delete's before image may hold the key alone. Without old values an update has none.
     pub(crate) before: Option<RowImage>,
     pub(crate) after: Option<RowImage>,
     /// An update that may have changed the row's key.

@@ -61,7 +61,7 @@ fn samples_of_the_makers_pin_the_framing() {
         .collect();
     assert_eq!(keys, [(1, 1, "b"), (2, 1, "b"), (3, 1, "b"), (4, 1, "c")]);
     assert!(rows[3].1.ends_with(br#""cc"}}}"#));
-    // Its rows are of the time before column flags.
+    // The sample's rows predate column flags.
     assert!(read("row", 0).unwrap_err().detail().contains("before 4.0.5"));
 }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 /// A batch of rows that took so long to write says that the destination is at its limit.
 const SLOW_BATCH: Duration = Duration::from_secs(3);
-/// One that took so long says that it is beyond.
+/// A batch that took this long shows that the destination is overloaded.
 const TOO_SLOW_BATCH: Duration = Duration::from_secs(12);
 
 /// The worker limits and sampling parameters of [`AdaptiveConcurrency`].
@@ -48,9 +48,9 @@ pub enum OverloadLevel {
     /// Neither.
     #[default]
     None,
-    /// It is at its limit: there must not be more workers.
+    /// The server is at its limit: there must not be more workers.
     Hold,
-    /// It has refused or delayed work: there must be fewer workers, at once.
+    /// The server has refused or delayed work: there must be fewer workers, at once.
     Ease,
 }
 
@@ -78,8 +78,8 @@ pub struct ThroughputSample {
 
 /// Raises the number of workers until throughput stops rising, and lowers it when a database is overloaded.
 ///
-/// Of two levels with the same throughput it prefers the lower, because the extra workers only add load. Pure: the same
-/// samples give the same levels.
+/// At equal throughput the lower level wins, because the extra workers only add load. Pure: the same samples give the
+/// same levels.
 #[derive(Clone, Debug)]
 pub struct AdaptiveConcurrency {
     config: AdaptiveConfig,

@@ -30,7 +30,7 @@ pub enum ApplyError {
     DdlNotFollowed {
         /// First words of the statement.
         kind: String,
-        /// Its default database.
+        /// The statement's default database.
         database: String,
         /// The statement, shortened.
         statement: String,

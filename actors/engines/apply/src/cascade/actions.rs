@@ -55,7 +55,7 @@ impl CascadeActions {
         before: &Row,
         after: Option<&Row>,
     ) -> Result<Option<RowChange>, ApplyError> {
-        // By their bytes, as the engine does: a key that changes only in case is a changed key.
+        // Compare bytes, as the engine does: a key that changes only in case is a changed key.
         let differs =
             |c: &usize| after.is_some_and(|a| !a.get(*c).is_absent() && a.cell(*c) != before.cell(*c));
         let changed: Vec<usize> = edge.parent_columns.iter().copied().filter(differs).collect();

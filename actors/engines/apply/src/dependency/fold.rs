@@ -7,7 +7,7 @@ use super::hash::KeyHash;
 /// The rule by which a column's values are normalized before hashing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum FoldRule {
-    /// By their canonical bytes.
+    /// Values are compared by their canonical bytes.
     Exact,
     /// Floating point: the two zeros are equal.
     Float,
@@ -30,11 +30,11 @@ pub(super) enum FoldRule {
 /// The result of folding one value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum FoldOutcome {
-    /// It went into the hash.
+    /// The value went into the hash.
     Hashed,
-    /// It is NULL.
+    /// The value is NULL.
     Null,
-    /// It may be equal to any other value of the column.
+    /// The value may be equal to any other value of the column.
     Wild,
     /// The log does not carry it.
     Absent,

@@ -10,11 +10,11 @@ use super::{
 /// The lanes to which a transaction may be dispatched.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LanePlacement {
-    /// It conflicts with nothing in flight: any lane.
+    /// The transaction conflicts with nothing in flight: any lane.
     Anywhere,
     /// All its conflicts are on this lane, so it queues there.
     OnLane(u32),
-    /// It conflicts with transactions on several lanes: wait until one of them is left.
+    /// The transaction conflicts with transactions on several lanes: wait until one of them is left.
     Wait,
 }
 

@@ -11,7 +11,7 @@ use super::{fold::FoldRule, hash::KeyHash};
 pub struct ForeignKeyEdge {
     /// Number of the referencing table.
     pub child: u32,
-    /// Its columns.
+    /// The child table's columns.
     pub child_columns: Vec<usize>,
     /// Number of the referenced table.
     pub parent: u32,
@@ -79,7 +79,8 @@ pub(super) fn build(tables: &[TablePair], edges: &[ForeignKeyEdge]) -> Vec<Vec<L
 
 /// The one lock that stands for all of a table's where range deletes name only the leading column of the row key for sure.
 ///
-/// It is the whole table if some key lacks that column: a range delete may then free a value that any row can take.
+/// The lock covers the whole table if some key lacks that column: a range delete may then free a value that any row can
+/// take.
 pub(super) fn of_ranges(specs: &[LockSpec], leading: Option<usize>) -> Option<LockSpec> {
     let part_of = |spec: &LockSpec| {
         let is_leading = |part: &&LockKeyColumn| leading.is_some() && part.column == leading;

@@ -8,7 +8,7 @@ use oms_core::{Failure, LoggedDdl, Watermark};
 pub enum AfterDdl {
     /// With the same tables.
     Continue,
-    /// It ends ([`super::SyncEnd::Redefined`]): the set of tables or their definitions changed.
+    /// The run ends ([`super::SyncEnd::Redefined`]): the set of tables or their definitions changed.
     Redefined,
 }
 

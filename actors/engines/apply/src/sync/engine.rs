@@ -50,7 +50,8 @@ pub enum SyncEnd {
     /// A statement redefined tables; what precedes it and the statement itself are durable at the destination. Run
     /// again with a plan of the new tables ([`Synchronizer::succeeded_by`]) and a new claim.
     Redefined(Watermark),
-    /// It was asked to end ([`Synchronizer::draining`]). Exactly the transactions up to here are durable at the destination.
+    /// The run was asked to end ([`Synchronizer::draining`]). Exactly the transactions up to here are durable at the
+    /// destination.
     Drained(Watermark),
     /// The run was cancelled. What is at the destination is what its checkpoint says.
     Cancelled,
@@ -150,10 +151,9 @@ impl Synchronizer {
     /// failure. The claim must have been made for [`SyncConfig::lanes`] lanes and the plan's tables, and `checkpoint`
     /// must be what it holds ([`resume_or_initialize`]).
     ///
-    /// When it returns no lane works any more and every open transaction is rolled back or its
-    /// connection closed. The exception is a commit that did not answer within
-    /// [`SyncConfig::stop_grace`]; the next claim waits for its end. Dropping the future is allowed
-    /// and closes all connections.
+    /// When the run returns no lane works any more and every open transaction is rolled back or its connection closed.
+    /// The exception is a commit that did not answer within [`SyncConfig::stop_grace`]; the next claim waits for its
+    /// end. Dropping the future is allowed and closes all connections.
     ///
     /// # Errors
     /// The failure of a lane, the feed or the DDL handler. After a transient one (also `OMS-APPLY-0005`) claim again

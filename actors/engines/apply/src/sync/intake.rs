@@ -56,13 +56,13 @@ struct OpenTransaction {
 }
 
 enum AssemblyMode {
-    /// Its rows are collected.
+    /// The transaction's rows are collected.
     Collect(Vec<RowOp>),
-    /// It is at the destination already.
+    /// The transaction is at the destination already.
     Skip,
     /// Only its end is looked for: it is large, and how it is treated depends on its end.
     Measure,
-    /// Its rows go to the destination as they come.
+    /// The transaction's rows go to the destination as they come.
     Stream(StreamedTransaction),
 }
 

@@ -26,7 +26,7 @@ const MAX_SINGLE_CALL_ROWS: usize = 64;
 #[derive(Debug)]
 pub(super) struct QueuedTransaction {
     pub(super) number: u64,
-    /// The one that was given to some lane before it; 0: none in this run.
+    /// The transaction dispatched before this one, to any lane; 0: none in this run.
     pub(super) previous: u64,
     pub(super) ops: Vec<RowOp>,
     pub(super) bytes: usize,
@@ -79,7 +79,7 @@ pub(super) enum LaneReport {
         rows: u64,
         bytes: u64,
         watermark: Watermark,
-        /// If it was a batch.
+        /// The cost, if the commit was a batch.
         effort: Option<BatchCost>,
     },
     /// A streamed transaction was given up as the log asked.
@@ -248,7 +248,8 @@ impl Lane {
                 }
                 written.map_err(|leave| leave.with_context(what))?;
             }
-            // What came meanwhile is left to the next batch: were it taken, a steady load would put the commit off again and again.
+            // Work that came meanwhile is left to the next batch: were it taken, a steady load would put the commit off
+            // again and again.
             if batch.next.is_none() && !self.is_full(&batch) && !self.config.linger.is_zero() {
                 batch.next = self.next_work(&batch, begun.elapsed()).await;
             }

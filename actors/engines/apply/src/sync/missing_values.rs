@@ -24,7 +24,7 @@ pub(super) type RowId = (u32, Row);
 /// A change whose new row lacks values that it needs.
 #[derive(Debug)]
 pub(super) struct IncompleteChange {
-    /// Its index among the changes.
+    /// The index in the list of changes.
     pub(super) at: usize,
     /// The row after the change.
     pub(super) row: RowId,
@@ -32,7 +32,7 @@ pub(super) struct IncompleteChange {
     carriers: Vec<Option<usize>>,
     /// Whether no change carries some of the values.
     pub(super) needs_source: bool,
-    /// It lacks generated columns, whose values hold only for a row with the same other values.
+    /// The change lacks generated columns, whose values hold only for a row with the same other values.
     is_generated: bool,
 }
 

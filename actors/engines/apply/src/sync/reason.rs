@@ -5,8 +5,8 @@ use parking_lot::Mutex;
 
 /// The first failure of any lane.
 ///
-/// It is stored before the halt is signalled. Lanes that exit because of the signal may be noticed before the failed
-/// lane has reported, and must not hide the cause.
+/// The failure is stored before the halt is signalled. Lanes that exit because of the signal may be noticed before the
+/// failed lane has reported, and must not hide the cause.
 #[derive(Debug, Default)]
 pub(super) struct FirstFailure(Mutex<Option<Failure>>);
 

@@ -22,7 +22,7 @@ use super::{
 };
 use crate::{ApplyError, DependencyGraph, KeyExtractor, LanePlacement, TransactionKeys};
 
-/// So many rows stay on one lane beside idle ones, at a destination that answers at once.
+/// This many rows stay on one lane beside idle ones, at a destination that answers at once.
 const FEW_ROWS: usize = 32;
 
 /// Why a run leaves its loop early.
@@ -46,7 +46,7 @@ impl From<ApplyError> for RunInterruption {
 
 struct LaneHandle {
     work: mpsc::Sender<LaneWork>,
-    /// Its uncommitted transactions, in commit order.
+    /// The apply worker's uncommitted transactions, in commit order.
     in_flight: VecDeque<InFlight>,
     rows: usize,
 }

@@ -121,7 +121,7 @@ impl PositionBounds {
                 return Ok(None);
             }
         }
-        // One that begins before the bound may always be applied in safe mode.
+        // A transaction that begins before the bound may always be applied in safe mode.
         let safe = match &self.safe {
             Some(bound) => compare(begin, SAFE_MODE_BOUND, bound)? == Ordering::Less,
             None => false,

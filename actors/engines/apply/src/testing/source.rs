@@ -21,7 +21,7 @@ use crate::{EventFeed, EventSource};
 
 /// A database in memory whose transactions are kept as a log. Clones are the same database.
 ///
-/// Its log is read through [`EventSource`], or as records, one for each event.
+/// The source's log is read through [`EventSource`], or as records, one for each event.
 #[derive(Clone, Debug)]
 pub struct MemorySource {
     shared: Arc<SharedSource>,

@@ -24,7 +24,7 @@ pub struct MemoryTable {
     rows: BTreeMap<u64, Row>,
     /// By number of the key in the definition.
     indexes: Vec<BTreeMap<Vec<u8>, u64>>,
-    /// Of tables without a row key: which rows are equal to this one.
+    /// For a table without a row key: the copies of each row.
     equal: HashMap<Row, Vec<u64>>,
     next: u64,
 }

@@ -46,7 +46,7 @@ struct SampleWindow {
     length: f64,
     /// For how long lanes had work, summed.
     worked: f64,
-    /// Of the batches that were committed.
+    /// Rows in committed batches.
     rows: u64,
     took: f64,
     strain: OverloadLevel,
@@ -121,7 +121,7 @@ impl<'a> LaneScaler<'a> {
         self.failed(failure)
     }
 
-    /// So many lanes have work from now on.
+    /// This many lanes have work from now on.
     pub(crate) fn occupied(&mut self, lanes: usize) {
         if lanes != self.busy.0 {
             self.count_time();

@@ -20,7 +20,7 @@ use crate::{
     vector::{Dot, VersionVector, checksum},
 };
 
-/// Between two looks at the membership or the source's state.
+/// The interval between polls of the membership or the source's state.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// For how long a new link waits until the opposite one keeps versions too.
 const OPPOSITE_LINK_WAIT: Duration = Duration::from_secs(5);
@@ -34,7 +34,8 @@ struct Candidate {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Route {
     Direct,
-    /// Its dot is not after its site's earlier ones. No vector can show whether a site has it, so it is never relayed or skipped.
+    /// The transaction's dot is not after its site's earlier ones. No vector can show whether a site has it, so it is
+    /// never relayed or skipped.
     OutOfOrder,
     Relayed,
 }
@@ -97,7 +98,7 @@ impl VersionedApplier {
         if std::mem::replace(&mut self.own.capture, capture) != capture {
             self.own.previous = None;
             match start {
-                // It may have been a site before, with a log that was reset since.
+                // The source may have been a site before, with a log that was reset since.
                 CaptureStart::NewSource => self.own.passed = self.site.vector.clone(),
                 CaptureStart::Promotion => {
                     passed.dots.iter().for_each(|dot| self.own.seen.set(*dot));

@@ -20,7 +20,7 @@ impl Counts {
         Self(table.counters.iter().map(number).collect())
     }
 
-    /// What an insert or update adds.
+    /// The increments that an insert or update adds.
     pub(crate) fn between(table: &SiteTable, before: Option<&Row>, after: &Row) -> Self {
         let pairs = Self::of(table, Some(after))
             .0

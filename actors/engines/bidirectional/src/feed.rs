@@ -18,10 +18,10 @@ use crate::{
     table::build_row,
 };
 
-/// Between two checkpoints of a link that has read only other links' checkpoints.
+/// The interval between checkpoints of a link that has read only other links' checkpoints.
 const IDLE_CHECKPOINT_INTERVAL: Duration = Duration::from_secs(60);
 
-/// What a link's feed and its applier tell each other.
+/// The state shared by a link's feed and its applier.
 #[derive(Default)]
 pub(crate) struct LinkProgress {
     /// The source's states that the applier has not reached.
@@ -37,7 +37,7 @@ pub(crate) struct LinkProgress {
 pub struct LinkFeed {
     /// The link.
     pub link: Arc<Link>,
-    /// Its source's log, with notes.
+    /// The log of the link's source, with notes.
     pub log: Box<dyn EventSource>,
 }
 
@@ -84,7 +84,7 @@ struct NoteFilter {
     link: Arc<Link>,
     events: Box<dyn EventFeed>,
     notes: NoteDecoder,
-    /// Of the open transaction.
+    /// The site state noted in the open transaction.
     state: Option<SiteState>,
     has_rows: bool,
     /// The serial of the state before it.

@@ -15,7 +15,7 @@ use crate::{
     vector::{Dot, SiteId, VersionVector, checksum},
 };
 
-/// What the rules need to know of a write.
+/// The attributes of a write that conflict rules compare.
 #[derive(Clone, Message)]
 pub(crate) struct Version {
     #[prost(message, required, tag = 1)]
@@ -81,7 +81,7 @@ impl Chain {
     }
 }
 
-/// What a write did to counters, to unique values, or to a row without a key. It counts even if the write has lost.
+/// A write's effect on counters, unique values, or a row without a key. It counts even if the write has lost.
 #[derive(Message)]
 struct WriteEffect {
     #[prost(message, required, tag = 1)]
@@ -113,7 +113,7 @@ pub(crate) enum Arrival<'v> {
     Locked,
     /// A link decides it, knowing only these local writes.
     Knowing(&'v VersionVector),
-    /// It has lost at this or another site.
+    /// The write has lost at this or another site.
     Lost,
 }
 

@@ -20,12 +20,13 @@ use crate::{
 /// A link's part in a join.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum LinkRole {
-    /// Its destination is active.
+    /// The link's destination is active.
     #[default]
     Deciding,
-    /// Its destination is a copy of its source, and lacks the history from before that. It follows the source's decisions.
+    /// The link's destination is a copy of its source, and lacks the history from before that. It follows the source's
+    /// decisions.
     Donor,
-    /// Its destination joins with another donor. It delivers nothing, and waits for that link instead.
+    /// The link's destination joins with another donor. It delivers nothing, and waits for that link instead.
     Following,
 }
 
@@ -56,24 +57,24 @@ pub trait LinkTopology: Send + Sync {
 pub enum CaptureStart {
     /// Applications have not written at its source yet.
     NewSource,
-    /// Its destination was copied.
+    /// The link's destination was copied.
     NewDestination,
-    /// Its source is a promoted replica, which lacks the transactions after it.
+    /// The link's source is a promoted replica, which lacks the transactions after the checkpoint.
     Promotion,
-    /// Its source was restored.
+    /// The link's source was restored.
     Restore,
     /// By an earlier release, in safe mode, or by skipping changes.
     Unversioned,
 }
 
-/// What a link needs to decide by versions.
+/// A link's inputs for resolving conflicts by version.
 #[derive(Clone)]
 pub struct Versioning {
-    /// Its source.
+    /// The link's source.
     pub source: SiteId,
     /// The history of its destination.
     pub history: Arc<SiteHistory>,
-    /// Its topology.
+    /// The link's topology.
     pub topology: Arc<dyn LinkTopology>,
     /// Changes whenever the checkpoint moves without the link.
     pub capture: String,

@@ -19,7 +19,7 @@ pub(crate) const STATE: u8 = 1;
 const BATCH_PART: u8 = 2;
 const BATCH_END: u8 = 3;
 const PART_BYTES: usize = 255 << 10;
-/// By their numbers in a batch.
+/// The conflict causes, by their numbers in a batch.
 const CAUSES: [ConflictCause; 4] = [
     ConflictCause::Row,
     ConflictCause::UniqueKey,
@@ -216,7 +216,7 @@ impl RelayBatch {
         Ok(())
     }
 
-    /// Its transactions, converted to `tables`. A table that these lack was dropped or is not replicated.
+    /// The batch's transactions, converted to `tables`. A table that these lack was dropped or is not replicated.
     pub(crate) fn transactions(&self, tables: &SiteTables) -> Result<Vec<Transaction>, Failure> {
         let body = Bytes::from(zstd::decode_all(&self.body[..]).map_err(damaged)?);
         let body = BatchBody::decode(body).map_err(damaged)?;

@@ -73,7 +73,8 @@ impl SiteSession {
         Ok(converter.convert(Some(row))?.unwrap_or_else(|| row.clone()))
     }
 
-    /// Has the links give all sites this site's rows with the keys of these, or its lack of them. Writes that are in transit still win.
+    /// Makes the links send all sites this site's rows with the keys of these, or its lack of them. Writes that are in
+    /// transit still win.
     pub async fn publish_rows(
         &mut self,
         site: SiteId,

@@ -41,7 +41,7 @@ pub(crate) struct HistoryState {
     /// Local writes that could not be read.
     pub(crate) gap: VersionVector,
     pub(crate) suspects: BTreeSet<TableName>,
-    /// It has writes of a transaction that has not committed.
+    /// The history has writes of a transaction that has not committed.
     pub(crate) is_uncommitted: bool,
     pub(crate) failure: Option<Failure>,
 }
@@ -103,7 +103,7 @@ impl SiteHistory {
         self.lock().gap.add_all(&VersionVector::before(self.site, end));
     }
 
-    /// Has a table verified.
+    /// Marks a table for verification.
     pub fn suspect(&self, table: TableName) {
         self.lock().suspects.insert(table);
     }

@@ -14,7 +14,7 @@ use crate::{
 };
 
 const MEMORY_BYTES: usize = 16 << 20;
-/// What a record takes beside its content.
+/// A record's size without its content.
 const RECORD_OVERHEAD: usize = 96;
 
 /// A row, and the record's number among that row's.

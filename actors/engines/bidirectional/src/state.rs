@@ -31,7 +31,7 @@ pub struct SiteState {
     pub suspects: Vec<SuspectTable>,
 }
 
-/// What a link knows of its source at its checkpoint.
+/// A link's knowledge of its source at its checkpoint.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct LinkState {
     /// The checksum of [`crate::Versioning::capture`].
@@ -57,10 +57,9 @@ pub(crate) struct LinkState {
 /// A table that may differ between the sites.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct SuspectTable {
-    /// Its database at this site; empty for all tables.
+    /// The table's database at this site; empty for all tables.
     #[prost(string, tag = 1)]
     database: String,
-    /// Its name.
     #[prost(string, tag = 2)]
     table: String,
     /// Tells this suspicion from an earlier one that was verified.
@@ -69,7 +68,8 @@ pub struct SuspectTable {
 }
 
 impl SuspectTable {
-    /// Whether it stands for this table of its site. A server that folds names logs them otherwise than a spec spells them.
+    /// Whether the entry stands for this table of its site. A server that folds names logs them otherwise than a spec
+    /// spells them.
     pub fn covers(&self, name: &TableName) -> bool {
         let is_same = |a: &str, b: &str| a.to_lowercase() == b.to_lowercase();
         self.database.is_empty()

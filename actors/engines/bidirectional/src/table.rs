@@ -21,7 +21,7 @@ pub struct SiteTable {
     pub(crate) key: Option<Vec<usize>>,
     /// The columns that links write.
     written: Vec<usize>,
-    /// Those of unique keys in which rows with different ids can collide.
+    /// The columns of unique keys in which rows with different ids can collide.
     pub(crate) unique: Vec<usize>,
     pub(crate) counters: Vec<usize>,
     /// `None`: the sites may differ on purpose, and only crossing updates are decided.
@@ -185,7 +185,7 @@ impl SiteTable {
         }
     }
 
-    /// Whether it is an update of counters at most, which conflicts with no other update.
+    /// Whether the write is an update of counters at most, which conflicts with no other update.
     pub(crate) fn is_increment(&self, write: &RowWrite<'_>) -> bool {
         self.is_alike(write.before, write.after, &[])
     }

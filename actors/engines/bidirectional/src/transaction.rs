@@ -31,12 +31,12 @@ pub(crate) struct Stamp {
     pub(crate) seen: Option<Arc<VersionVector>>,
     /// The site's transaction before it.
     pub(crate) previous: Option<Dot>,
-    /// Of a polling cycle: its start.
+    /// For a polling cycle: its start.
     pub(crate) since: Option<Dot>,
 }
 
 impl Stamp {
-    /// Whether it had seen a write that has arrived before it.
+    /// Whether the transaction had seen a write that has arrived before it.
     pub(crate) fn has_seen(&self, dot: Dot) -> bool {
         dot.origin == self.dot.origin || self.seen.as_ref().is_none_or(|seen| seen.contains(dot))
     }
@@ -51,7 +51,7 @@ impl Stamp {
 pub(crate) struct Transaction {
     pub(crate) stamp: Arc<Stamp>,
     pub(crate) changes: Vec<Change>,
-    /// It is a polling cycle of which the site has a part already.
+    /// The transaction is a polling cycle of which the site has a part already.
     pub(crate) overlaps: bool,
 }
 
@@ -91,9 +91,9 @@ impl Transaction {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
 pub(crate) enum KeyChecks {
     Off = 0,
-    /// Their actions are changes of their own.
+    /// The foreign keys' actions are changes of their own.
     Logged = 1,
-    /// Their actions must be reproduced.
+    /// The foreign keys' actions must be reproduced.
     Unlogged = 2,
 }
 
@@ -104,11 +104,11 @@ pub(crate) struct Change {
     pub(crate) before: Option<Row>,
     pub(crate) after: Option<Row>,
     pub(crate) checks: KeyChecks,
-    /// Of a correction or repair: the cause with which a replaced row is recorded, if it is.
+    /// For a correction or repair: the cause with which a replaced row is recorded, if it is.
     pub(crate) cause: Option<ConflictCause>,
     /// By [`Change::writes`]: it has lost at some site, and so loses at all.
     pub(crate) has_lost: [bool; 2],
-    /// It is applied in safe mode.
+    /// The change is applied in safe mode.
     pub(crate) is_replayed: bool,
 }
 

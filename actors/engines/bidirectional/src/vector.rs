@@ -32,8 +32,8 @@ pub(crate) struct Dot {
     /// The site, with the server or domain that numbers its transactions. The site alone numbers its links' own writes.
     #[prost(fixed64, tag = 1)]
     pub(crate) origin: u64,
-    /// When its log file was created, which tells a restored server's transactions from those whose numbers they reuse.
-    /// 0 if it was read from another server's log.
+    /// When the transaction's log file was created, which tells a restored server's transactions from those whose
+    /// numbers they reuse. 0 if it was read from another server's log.
     #[prost(uint32, tag = 2)]
     pub(crate) file_time: u32,
     #[prost(uint64, tag = 3)]
@@ -154,7 +154,7 @@ impl VersionVector {
         self.get(dot.origin).is_some_and(|last| last.is_at_least(dot))
     }
 
-    /// Whether it has all transactions of `other`.
+    /// Whether the vector has all transactions of `other`.
     pub fn covers(&self, other: &Self) -> bool {
         other.dots.iter().all(|dot| self.contains(*dot))
     }

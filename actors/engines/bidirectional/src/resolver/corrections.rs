@@ -56,7 +56,7 @@ pub(crate) async fn read_corrections<F: Future<Output = Result<VersionVector, Fa
 }
 
 impl Resolver {
-    /// Has a locked row published as it is when the transaction ends.
+    /// Publishes a locked row as it is when the transaction ends.
     pub(super) fn correct(&mut self, id: RowId, cause: Option<ConflictCause>) -> Result<(), Failure> {
         if self.history.is_some() && !self.is_joining {
             let row = &self.rows[&id];

@@ -14,14 +14,14 @@ use crate::{
     vector::SiteId,
 };
 
-/// What a write does to its row.
+/// A write's effect on its row.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Outcome {
-    /// It only adds to the counters.
+    /// The write only adds to the counters.
     Keep,
     ChangedColumns,
     Replace,
-    /// It replaces the counters, too.
+    /// The write replaces the counters, too.
     Reset,
 }
 

@@ -21,9 +21,9 @@ pub(super) struct ParentChange {
     table: u32,
     before: Row,
     after: Option<Row>,
-    /// Of an application, or else a correction's.
+    /// The stamp of an application's write, or else of a correction.
     stamp: Arc<Stamp>,
-    /// It has lost here, but its actions have run at its site.
+    /// The change has lost here, but its actions have run at its site.
     is_undone: bool,
 }
 

@@ -31,14 +31,14 @@ use crate::{
 /// A row that the open transaction has read.
 struct LockedRow {
     table: u32,
-    /// What the database has, and what it is to have.
+    /// The row as stored, and as it is to be stored.
     stored: Option<Row>,
     decided: Option<Row>,
     /// The last image that was read or has arrived.
     image: Row,
     /// The last transaction that arrived for it.
     writer: Option<Arc<Stamp>>,
-    /// Its counters, even if it has lost its unique value and is gone.
+    /// The row's counters, even if it has lost its unique value and is gone.
     counts: Counts,
     /// The arriving transactions write it. Other rows were found by a query.
     is_written: bool,

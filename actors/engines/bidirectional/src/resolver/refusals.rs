@@ -116,7 +116,7 @@ impl Resolver {
             )));
         }
         let Some(held) = self.writer.lock_duplicate(number, &row).await? else {
-            // It was deleted meanwhile, unless a trigger has met the duplicate.
+            // The conflicting row was deleted meanwhile, unless a trigger has met the duplicate.
             return self.try_store(id).await?.map_or(Ok(()), Err);
         };
         if table.id(&held) == id {

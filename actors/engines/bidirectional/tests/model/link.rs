@@ -105,7 +105,7 @@ impl LogEnd for DestinationLog {
     }
 }
 
-/// What a kill loses.
+/// The state that a kill loses.
 struct LinkRun {
     applier: Box<dyn Applier>,
     source: LinkFeed,

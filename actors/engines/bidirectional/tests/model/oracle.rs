@@ -107,7 +107,7 @@ impl Oracle {
             .collect()
     }
 
-    /// What holds at any moment. `is_final`: so does the decision.
+    /// Checks the invariants that hold at any moment. `is_final`: so does the decision.
     pub(crate) fn check(&mut self, site: &Site, is_final: bool) {
         let arrived = marks(site);
         self.expect(
@@ -129,7 +129,7 @@ impl Oracle {
         }
     }
 
-    /// What holds when the links are idle.
+    /// Checks the invariants that hold when the links are idle.
     pub(crate) fn check_settled(&mut self, group: &Group) {
         let (first, arrived) = (&group.sites[0], marks(&group.sites[0]));
         for site in &group.sites {

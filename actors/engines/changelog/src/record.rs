@@ -103,7 +103,7 @@ impl NewRecord {
 pub struct LogRecord {
     /// The record's number.
     pub seq: LogSeq,
-    /// Its place in the transaction.
+    /// The record's place in the transaction.
     pub flags: RecordFlags,
     /// The source's time of the change, microseconds since the Unix epoch.
     pub source_time_us: i64,

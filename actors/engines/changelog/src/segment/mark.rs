@@ -15,9 +15,9 @@ const FILE_BYTES: usize = 28;
 
 /// A file next to the segments that identifies the last acknowledged record: log id, number, checksum.
 ///
-/// It is rewritten in place after each commit, without its own sync. It is exact after the process is killed and may be
-/// stale after a power failure, but it is never ahead of the log. It can therefore only prove that acknowledged records
-/// are missing, and never causes a loss.
+/// The file is rewritten in place after each commit, without its own sync. It is exact after the process is killed and
+/// may be stale after a power failure, but it is never ahead of the log. It can therefore only prove that acknowledged
+/// records are missing, and never causes a loss.
 #[derive(Debug)]
 pub(crate) struct CommitMarkFile {
     file: File,

@@ -107,7 +107,8 @@ impl LogReader for SegmentReader {
                     }
                     continue;
                 }
-                // What was just written is in the system's cache: another thread would take longer to wake than this to read.
+                // Data that was just written is in the system's cache: another thread would take longer to wake than
+                // this to read.
                 if let Some(mut cursor) = self.cursor.take_if(|cursor| cursor.is_near_end(&self.engine)) {
                     let records = cursor.read(&self.engine, ReadLimit::Buffer);
                     self.store_read_result(cursor, records)?;

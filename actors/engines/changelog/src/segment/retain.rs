@@ -30,7 +30,7 @@ pub(crate) fn remove_oldest(
     while let Some(segment) = leaving.front() {
         let first = segment.first();
         if let Err(error) = engine.disk.remove(first) {
-            // What could not go stays in the log, to be tried again.
+            // A segment that could not be removed stays in the log, to be tried again.
             let mut state = engine.state();
             leaving
                 .into_iter()

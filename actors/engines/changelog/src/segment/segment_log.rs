@@ -74,7 +74,7 @@ impl SegmentLog {
                 ConsumerChange::Add(name, mark) => {
                     let mut state = engine.state();
                     state.check_inside(*mark)?;
-                    // It is safe from here on, whatever happens while the list is being written.
+                    // The consumer's mark is safe from here on, whatever happens while the list is being written.
                     state.pins.consumers.insert(name.clone(), *mark);
                     consumers.insert(name.clone(), *mark).is_some()
                 }

@@ -27,7 +27,7 @@ pub enum DirectLoadPolicy {
     Off,
     /// Each table that can be.
     On,
-    /// It was asked for, but the project rules it out for this reason.
+    /// Direct load was asked for, but the project rules it out for this reason.
     Excluded(&'static str),
 }
 

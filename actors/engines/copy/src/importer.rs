@@ -29,7 +29,7 @@ use super::{
 pub enum ImportEnd {
     /// Every table was tried to the end; look into the report for those that failed.
     Finished(ImportReport),
-    /// It was cancelled. Running again continues.
+    /// The import was cancelled. Running again continues.
     Cancelled,
 }
 
@@ -119,7 +119,7 @@ impl Importer {
         self.back_pressure.reason()
     }
 
-    /// Whether it waits for a call that may show no progress for long, such as the end of a direct load.
+    /// Whether the import waits for a call that may show no progress for long, such as the end of a direct load.
     pub fn is_in_long_call(&self) -> bool {
         self.progress.long_calls.now() > 0
     }

@@ -41,7 +41,7 @@ impl ChunkPlan {
                 return Err(bad());
             }
             if receipt.range.after != cursor {
-                // Its numbers were given to chunks that were not finished.
+                // The gap's numbers were given to chunks that were not finished.
                 if receipt.number == next || receipt.range.after.is_none() {
                     return Err(bad());
                 }

@@ -17,7 +17,7 @@ pub enum TableState {
     Running,
     /// All of its rows are at the destination.
     Finished,
-    /// It failed.
+    /// The table's copy failed.
     Failed,
 }
 
@@ -30,7 +30,7 @@ pub struct TableProgress {
     pub state: TableState,
     /// Rows that are at the destination, those of earlier runs included.
     pub rows: u64,
-    /// Their bytes.
+    /// The rows' size in bytes.
     pub bytes: u64,
     /// The source's estimate of its rows.
     pub estimated_rows: u64,

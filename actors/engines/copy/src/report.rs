@@ -20,9 +20,9 @@ pub struct TableReport {
     pub table: TableName,
     /// Rows read, those of earlier runs included.
     pub rows: u64,
-    /// Their bytes.
+    /// The rows' size in bytes.
     pub bytes: u64,
-    /// Of a table that was read in one snapshot (it has no key, or foreign keys change it): the position of that.
+    /// For a table that was read in one snapshot (it has no key, or foreign keys change it): the position of that.
     pub snapshot: Option<Position>,
     /// Rows that were not written because their keys were taken (counted in this run only).
     pub conflicts: u64,

@@ -239,7 +239,7 @@ fn commit(world: &MergeFixture, steps: &[KeyOperation]) {
                 after: None,
                 cascades: false,
             }),
-            // It moves to another table, or is replaced in its own.
+            // The row moves to another table, or is replaced in its own.
             (Some((table, before)), 1 | 2) => {
                 changes.push(RowChange {
                     table,

@@ -18,11 +18,11 @@ pub enum ColumnPlace {
 /// A column that a logged statement adds, and that is in no key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewColumn {
-    /// Its table.
+    /// The column's table.
     pub table: TableName,
-    /// Its name.
+    /// The column's name.
     pub name: String,
-    /// Its place.
+    /// The column's place.
     pub place: ColumnPlace,
 }
 

@@ -76,7 +76,7 @@ pub(crate) struct MarkedState {
     pub(crate) is_started: bool,
     pub(crate) is_restarted: bool,
     pub(crate) has_chunks: bool,
-    /// It has rows of one snapshot, or must get them.
+    /// The table has rows of one snapshot, or must get them.
     pub(crate) needs_snapshot: bool,
     pub(crate) refreshed: Option<Position>,
     pub(crate) complete: Option<Position>,

@@ -29,7 +29,7 @@ pub(crate) struct ParentReference {
 #[derive(Debug)]
 pub(crate) struct CascadeMember {
     pub(crate) key: RowLookup,
-    /// Its other unique keys, if actions delete its rows and cascade further.
+    /// The table's other unique keys, if actions delete its rows and cascade further.
     pub(crate) unique: Vec<RowLookup>,
     /// The tables whose chunks must all be copied before its own.
     pub(crate) follows: Vec<usize>,

@@ -10,7 +10,7 @@ use crate::{ExistingPolicy, ImportConfig, merged_receipts};
 /// Tables that are copied in one snapshot, all or none.
 #[derive(Clone, Debug)]
 pub(crate) struct SnapshotSet {
-    /// Their numbers, ascending.
+    /// The tables' numbers, ascending.
     pub(crate) tables: Vec<usize>,
     /// The tables whose logged changes may change them: themselves and their parents.
     pub(crate) watched: Vec<TableName>,

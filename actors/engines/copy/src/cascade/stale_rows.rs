@@ -16,7 +16,7 @@ const ENTRY_BYTES: usize = 64;
 /// A way to find rows that may be out of date.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum StaleRowLookup {
-    /// By their keys in this table.
+    /// Rows are found by their keys in this table.
     Key(usize),
     /// At the destination, as the children of this reference of the plan.
     CopiedChildren(usize),

@@ -116,7 +116,8 @@ impl ImportPass {
         std::future::pending().await
     }
 
-    /// Has the worker's shard copy a chunk. `None`: the chunk is not committed, no shard can commit it, and the caller copies it.
+    /// Makes the worker's shard copy a chunk. `None`: the chunk is not committed, no shard can commit it, and the
+    /// caller copies it.
     pub(crate) async fn copy_on_shard(
         &self,
         pair: &TablePair,

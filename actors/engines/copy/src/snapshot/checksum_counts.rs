@@ -19,7 +19,7 @@ type Page = [u8; PAGE_BYTES];
 
 /// A hash table of pages, which doubles when one is full. Its calls block.
 pub(super) struct ChecksumCounts {
-    /// It has no name, so it ends with the process.
+    /// The file has no name, so it ends with the process.
     file: File,
     /// A power of two.
     pages: u64,

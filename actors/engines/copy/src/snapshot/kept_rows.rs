@@ -137,7 +137,7 @@ impl KeptRows {
 
     /// Reads the next copied rows again, and collects the handles of the unmatched ones. Call it until none are left.
     ///
-    /// They are deleted only after the read, which may hold locks that a delete or its index would wait for.
+    /// Stale rows are deleted only after the read, which may hold locks that a delete or its index would wait for.
     pub(super) async fn collect_stale_batch(&mut self) -> Result<(), Failure> {
         let vanished = || {
             Failure::new(

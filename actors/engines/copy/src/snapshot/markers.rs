@@ -66,7 +66,7 @@ impl ImportPass {
         };
         let no_rows = RowBatch::default();
         Box::pin(self.write_batch(table, pair, &no_rows, &marker, connections)).await?;
-        // It could time out before the next write.
+        // The connection could time out before the next write.
         connections.drop_writer();
         Ok(())
     }

@@ -107,7 +107,7 @@ impl ImportPass {
             {
                 self.note_step();
             }
-            // They may be from before this copy, and then a consumer who began with it has not seen them.
+            // The rows may be from before this copy, and then a consumer who began with it has not seen them.
             if self.sink.announces() && kept.unmatched() > written.rows {
                 let reason = "its topic has more rows than its checkpoints count";
                 return Err(ResumeError::Unusable(Failure::new(

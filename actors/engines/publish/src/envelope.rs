@@ -62,7 +62,7 @@ impl MetadataTopic {
 /// The parts of Debezium's messages that are the same for all tables of a claim.
 #[derive(Debug)]
 pub(crate) struct DebeziumEnvelope {
-    /// Of every change event and tombstone.
+    /// The headers of every change event and tombstone.
     pub(crate) headers: [(&'static str, Bytes); 4],
     maria_db: bool,
     has_transactions: bool,

@@ -32,7 +32,7 @@ pub struct NoteRecords {
 }
 
 impl NoteRecords {
-    /// Of a component, from any node.
+    /// Opens a component's notes, from any node.
     pub fn new(queue: Arc<dyn MessageSink>, component: ComponentId) -> Self {
         Self {
             queue,

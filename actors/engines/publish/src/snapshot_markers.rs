@@ -18,7 +18,7 @@ pub(crate) struct SnapshotMarkers {
 struct TableProgress {
     is_begun: bool,
     is_complete: bool,
-    /// It had no rows when the import began, so the last row does not wait for it.
+    /// The table had no rows when the import began, so the last row does not wait for it.
     was_empty: bool,
     /// The chunks that are committed, or about to be.
     chunks: BTreeMap<u64, ChunkReceipt>,

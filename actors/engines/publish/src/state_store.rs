@@ -20,7 +20,7 @@ pub(crate) struct StateStore {
 }
 
 impl StateStore {
-    /// Of a claim that has this lane, which nobody else uses.
+    /// The claim's state store, on a lane that nobody else uses.
     pub(crate) fn new(claim: Arc<dyn MessageClaim>, lane: LaneId) -> Self {
         let notes = Arc::new(Mutex::new(claim.notes().clone()));
         Self {

@@ -201,7 +201,7 @@ async fn taken_over(
             continue;
         }
         let theirs = sink.queue.notes(forerunner).await?;
-        // One that has not written yet may do so later.
+        // A predecessor that has not written yet may do so later.
         if theirs.keys().any(|name| name.starts_with(PARTITION_NOTES)) {
             new.push((mark, Some(Bytes::from_static(b"1"))));
         }
@@ -236,7 +236,7 @@ async fn used(
 ) -> Result<(u32, bool), Failure> {
     let missing = |what: String| Failure::new(codes::message::TOPIC_MISSING, what);
     let plan = publication.follows.as_ref().and_then(|new| new.plan.as_ref());
-    // One that was written to and is gone is another matter.
+    // A topic that was written to and is gone is another matter.
     let creation = plan.filter(|_| note.is_none()).map(|plan| plan(topic));
     let there = existing_topic(queue, topic, creation, &format!("table {table}")).await?;
     let Some(note) = note else {

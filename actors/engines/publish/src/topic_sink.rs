@@ -17,7 +17,7 @@ pub type Clock = Arc<dyn Fn() -> i64 + Send + Sync>;
 
 /// A message queue as a destination. Cheap to share.
 ///
-/// It has no definitions of its own, since a message carries the row's columns. It never holds rows, and writes
+/// A topic has no definitions of its own, since a message carries the row's columns. It never holds rows, and writes
 /// cannot be undone: a change that is reapplied in safe mode becomes another message.
 #[derive(derive_more::Debug)]
 #[debug("TopicSink({:?})", self.queue)]
@@ -31,7 +31,7 @@ pub struct TopicSink {
     pub(crate) forerunners: Vec<ComponentId>,
     /// The component that writes to the same topics at the same time.
     pub(crate) peer: Option<ComponentId>,
-    /// It sends single tables again for its peer.
+    /// The sink sends single tables again for its peer.
     pub(crate) is_for_copies: bool,
     /// The notes of the latest claim.
     claimed: Mutex<Option<(ComponentId, Arc<StateStore>)>>,

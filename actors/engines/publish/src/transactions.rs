@@ -14,7 +14,7 @@ use crate::{
 /// are committed together.
 #[derive(Default)]
 pub(crate) struct TransactionTracker {
-    /// That of the last change.
+    /// The origin of the last change.
     origin: Option<Arc<TransactionOrigin>>,
     gtid: Option<String>,
     /// The last change's row in its event, or in its transaction where events are not known.

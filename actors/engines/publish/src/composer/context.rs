@@ -22,9 +22,9 @@ use crate::{
 /// A table's encoding plan, topic and partition count.
 #[derive(Debug)]
 pub(super) struct PreparedTable {
-    /// Its name in transaction messages.
+    /// The table's name in transaction messages.
     pub(super) collection: Arc<str>,
-    /// Its name at the source.
+    /// The table's name at the source.
     pub(super) source: TableName,
     pub(super) plan: TablePlan,
     key_columns: Vec<String>,

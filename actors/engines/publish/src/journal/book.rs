@@ -31,7 +31,7 @@ const MAX_CLAIM_ATTEMPTS: u32 = 8;
 pub struct JournalState {
     /// The claim that wrote last.
     pub by: ClaimStamp,
-    /// Its entries by name.
+    /// The journal's entries by name.
     pub entries: JournalEntries,
     /// Where the next record goes, and where the latest complete state begins.
     next: i64,

@@ -36,7 +36,7 @@ pub(super) struct JournalRecord {
     /// Where the latest complete state begins, this record included; `NO_BASE_OFFSET` if there is none.
     pub(super) base: i64,
     pub(super) by: ClaimStamp,
-    /// Of a complete state: which part, from 1, of how many. Else this is a change.
+    /// For a complete state: which part, from 1, of how many. Else this is a change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) part: Option<(u32, u32)>,
     /// Entries that are set, or removed.

@@ -29,7 +29,7 @@ pub(super) struct AvroSchema {
     named: HashMap<String, Value>,
     /// The fields of a row, in order.
     pub(super) columns: Vec<String>,
-    /// Their logical types, as a schema of Kafka Connect.
+    /// The columns' logical types, as a schema of Kafka Connect.
     connect: String,
 }
 

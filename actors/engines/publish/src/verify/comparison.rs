@@ -105,7 +105,7 @@ pub(super) struct ComparedTable {
 }
 
 impl ComparedTable {
-    /// Whether its messages were read with all of the topic's renames.
+    /// Whether the table's messages were read with all of the topic's renames.
     fn knows_renames(&self) -> bool {
         self.met == self.history || !(self.met.has_renames() || self.history.has_renames())
     }
@@ -435,7 +435,7 @@ impl TopicComparison {
             }
             (Some(_), Some(Some(_))) if !table.fingerprints.has_key() => Vec::new(),
             (_, Some(Some(new))) => vec![event(EventKind::Upsert, number, new)],
-            // It was sent before the table got a column of its key.
+            // The message was sent before the table got a column of its key.
             _ => {
                 table.unreadable.entry(partition).or_insert(message.offset);
                 Vec::new()

@@ -23,7 +23,7 @@ const TRANSACTION_LIMITS: (usize, usize) = (2_000, 4 << 20);
 /// The last message of a row that the source does not have.
 #[derive(Clone, Copy, Default)]
 pub(super) struct StaleMessage {
-    /// Its key is the row's own.
+    /// The message's key is the row's own.
     pub(super) has_own_key: bool,
     /// The equal rows to delete: more than one only in a table without a key.
     pub(super) rows: u64,

@@ -81,7 +81,7 @@ impl<'a> JsonObject<'a> {
         merged
     }
 
-    /// Its compact JSON text.
+    /// The object's compact JSON text.
     pub(super) fn text(&self) -> String {
         let members = self
             .0

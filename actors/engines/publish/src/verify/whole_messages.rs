@@ -68,7 +68,7 @@ impl WholeMessages {
     }
 
     pub(super) async fn extent(&mut self) -> Result<TopicExtent, Failure> {
-        // Its offsets must be read after these.
+        // The side topic's offsets must be read after the main topic's.
         self.aside_reader = None;
         self.reader.extent(&self.topic).await
     }

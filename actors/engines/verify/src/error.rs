@@ -54,7 +54,7 @@ pub enum VerifyError {
     /// A run, project or table that does not exist, or whose name cannot be used.
     #[error("{0}")]
     Unknown(String),
-    /// It was cancelled.
+    /// The verification was cancelled.
     #[error("cancelled")]
     Cancelled,
     /// An invariant of the engine was broken.

@@ -20,7 +20,7 @@ pub enum TableStage {
     Comparing = 1,
     /// Candidates are read again.
     Rechecking = 2,
-    /// It has ended; see the result.
+    /// The table's verification has ended; see the result.
     Ended = 3,
 }
 

@@ -263,7 +263,7 @@ impl ReconciledTable<'_> {
                         .await?
                 }
                 (false, source, Some(d)) => {
-                    // One that the destination finds under the key of another row is changed with that row.
+                    // A row that the destination finds under the key of another row is changed with that row.
                     let is_pair = match &source {
                         Some(s) => self.is_pair(key, s, &d, readers).await?,
                         None => false,

@@ -87,7 +87,7 @@ proptest! {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(40))]
 
-    /// Of chunks with many rows only the few are read that differ; their keys are looked for where they may be.
+    /// In large chunks only the differing rows are read; their keys are looked for where they may be.
     #[test]
     fn few_differences_of_long_chunks_are_found(seed in any::<u64>(), rows in 500usize..6_000, share in 0.0f64..0.01, chunk in 200u64..1_500) {
         let planted = plant(TableKind::Integer, 0, &mut rng(seed), rows, share);

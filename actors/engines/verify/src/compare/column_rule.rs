@@ -32,7 +32,7 @@ pub(crate) enum ComparisonForm {
 /// A pair of columns that is compared.
 #[derive(Clone, Debug)]
 pub(crate) struct ColumnRule {
-    /// Its name at the destination.
+    /// The column's name at the destination.
     pub(crate) name: String,
     /// Index at the source.
     pub(crate) source: usize,
@@ -46,7 +46,7 @@ pub(crate) struct ColumnRule {
 }
 
 impl ColumnRule {
-    /// Its type on a side.
+    /// The column's type on a side.
     pub(crate) fn ty(&self, side: Side) -> &ColumnType {
         match side {
             Side::Source => &self.source_type,
@@ -54,7 +54,7 @@ impl ColumnRule {
         }
     }
 
-    /// Its index on a side.
+    /// The column's index on a side.
     pub(crate) fn index(&self, side: Side) -> usize {
         match side {
             Side::Source => self.source,

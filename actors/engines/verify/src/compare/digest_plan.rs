@@ -83,7 +83,7 @@ fn form(rule: &ColumnRule) -> Option<DigestForm> {
         {
             DigestForm::Time
         }
-        // Its padding follows from the length of the definition.
+        // BINARY padding follows from the length of the definition.
         (ComparisonForm::Same, Binary { length: a }, Binary { length: b }) if a == b => DigestForm::Bytes,
         (ComparisonForm::Same, VarBinary { .. }, VarBinary { .. }) => DigestForm::Bytes,
         (ComparisonForm::Same, Blob { tier: a }, Blob { tier: b }) => long(*a.max(b)),

@@ -70,7 +70,7 @@ pub(super) fn push(
     };
     if !done {
         if form != ComparisonForm::Same {
-            // It has no meaning that the other side could share: equal only to itself.
+            // The value has no meaning that the other side could share: equal only to itself.
             out.extend_from_slice(&[RAW, side as u8]);
         }
         put_value(out, value);

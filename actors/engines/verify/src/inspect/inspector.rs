@@ -134,7 +134,7 @@ impl Inspector {
         Ok(result)
     }
 
-    /// Of a table without a key: the rows of which this side had more copies, each with that surplus.
+    /// For a table without a key: the rows of which this side had more copies, each with that surplus.
     pub async fn surplus_rows(
         &self,
         pair: &TablePair,

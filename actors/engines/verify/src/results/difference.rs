@@ -40,8 +40,8 @@ pub struct Difference {
     pub kind: DifferenceKind,
     /// Which row.
     pub key: DifferenceKey,
-    /// Whether it was proven. `false`: the source row changed in every round, so that the rounds
-    /// ended without a proof; verify the differences again when the row is quieter.
+    /// Whether the difference was proven. `false`: the source row changed in every round, so that the rounds ended
+    /// without a proof; verify the differences again when the row is quieter.
     pub settled: bool,
     /// The number of copies of the row at the source: 0 or 1 in tables with a key.
     pub source_count: u64,

@@ -129,7 +129,7 @@ impl TableJournal {
         let mut journal = Self::empty(writer, lists, fingerprint)?;
         let first: Option<JournalEntry> = packing::one(reader, &journal.entries, 0).await?;
         if !matches!(&first, Some(JournalEntry::Begin { fingerprint: other }) if other == fingerprint) {
-            // Its first entry goes first, so that an interrupted removal leaves what is removed again.
+            // The journal's first entry goes first, so that an interrupted removal leaves what is removed again.
             for list in [&journal.entries, &journal.candidates] {
                 remove_all(journal.writer.as_ref(), list).await?;
             }

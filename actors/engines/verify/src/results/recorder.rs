@@ -87,7 +87,7 @@ impl ResultRecorder {
             return Ok(Self::new(run, writer, true));
         }
         let names = list(number, "tables");
-        // Of a beginning that was interrupted.
+        // Remove the records of an interrupted start.
         remove_all(writer.as_ref(), &names).await?;
         let packed = pack(&tables)?;
         let record = |(n, content)| Record {
@@ -150,7 +150,7 @@ impl ResultRecorder {
     ) -> Result<(), VerifyError> {
         let (run, writer) = (self.run.number, self.writer.as_ref());
         let found = table_list(run, "differences", table);
-        // Of an end that was interrupted.
+        // Remove the records of an interrupted `end_table`.
         if self.is_resumed {
             remove_all(writer, &found).await?;
         }

@@ -120,7 +120,7 @@ pub struct RunResults {
 }
 
 impl RunResults {
-    /// Its number.
+    /// The run's number.
     pub fn number(&self) -> u32 {
         self.number
     }

@@ -9,13 +9,13 @@ use crate::RunScope;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum TableVerdict {
-    /// It has not ended.
+    /// The table's verification has not ended.
     Unfinished,
     /// Both sides are equal.
     Consistent,
     /// Both sides were compared completely, and differ (`OMS-VERIFY-0001`).
     Different,
-    /// It could not be compared, or not to its end.
+    /// The table could not be compared, or not to its end.
     Failed,
 }
 
@@ -40,7 +40,7 @@ pub struct TableResult {
     pub unsettled: u64,
     /// Code of the error.
     pub error_code: Option<String>,
-    /// Its text; never with row values.
+    /// The error's text; never with row values.
     pub error: Option<String>,
 }
 

@@ -33,7 +33,7 @@ pub(crate) struct ChunkOutcome {
 /// Whether a chunk was compared or its keys arrived in an unexpected order.
 #[derive(Debug)]
 pub(crate) enum ChunkScanResult {
-    /// It was compared.
+    /// The chunk was compared.
     Done(ChunkOutcome),
     /// A server does not order rows as we believed: the table must be compared by looking keys up.
     Disordered,

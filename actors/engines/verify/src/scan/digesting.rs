@@ -37,7 +37,7 @@ impl ChecksumHeuristic {
             .fetch_update(Ordering::Relaxed, Ordering::Relaxed, down);
     }
 
-    /// They did not, so that the rows had to be read as well.
+    /// Checksums did not spare reading a chunk's rows.
     pub(crate) fn record_miss(&self) {
         if self.missed.fetch_add(1, Ordering::Relaxed) + 1 >= MAX_MISSES {
             self.missed.store(-SUSPENDED_CHUNKS, Ordering::Relaxed);

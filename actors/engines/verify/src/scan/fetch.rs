@@ -16,7 +16,7 @@ use crate::{
 pub(crate) struct LookupKey {
     /// In the terms of the side that is read; `None`: that side cannot have such a key.
     key: Option<Row>,
-    /// Whether it comes from the other side.
+    /// Whether the key comes from the other side.
     foreign: bool,
     identity: Vec<u8>,
 }

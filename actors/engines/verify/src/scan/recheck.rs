@@ -115,7 +115,7 @@ impl CandidateRechecker<'_> {
             let settled = self.rounds.settle().await?;
             let mut left = Vec::new();
             let mut all = std::mem::take(&mut suspects).into_iter();
-            // What is beyond the limit need not be looked at: the table ends with what was found.
+            // Rows beyond the limit need no recheck: the table ends with what was found.
             while (real.len() as u64) < limit {
                 let batch: Vec<SuspectRow> = all.by_ref().take(options.lookup_keys.max(1)).collect();
                 if batch.is_empty() {

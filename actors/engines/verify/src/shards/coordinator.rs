@@ -44,7 +44,7 @@ pub struct VerifyShards {
 pub(crate) struct RunShards {
     settings: VerifyShards,
     pool: Arc<ShardPool>,
-    /// Of the tables that are compared by chunks.
+    /// The size of the tables that are compared by chunks.
     estimated_bytes: u64,
     progress: Arc<VerifyProgress>,
     /// When a node last refused a table.
@@ -120,7 +120,7 @@ impl WorkerShard {
             && self.run.pool.shards().are_possible()
     }
 
-    /// Has the worker's shard compare a chunk. `None`: nothing is known of the chunk, and the caller compares all of it.
+    /// Makes the worker's shard compare a chunk. `None`: nothing is known of the chunk, and the caller compares all of it.
     ///
     /// # Errors
     /// When the worker's own `readers` cannot be replaced.

@@ -26,7 +26,7 @@ pub struct VerifyShard {
     loader: Arc<dyn PairLoader>,
     charsets: Arc<dyn Charsets>,
     fingerprint: ReadFingerprint,
-    /// By their names at the source.
+    /// The tables, by source name.
     tables: Mutex<BTreeMap<TableName, Arc<LoadedTable>>>,
 }
 

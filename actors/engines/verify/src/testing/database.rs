@@ -25,7 +25,7 @@ impl MemoryTable {
         }
     }
 
-    /// Its definition.
+    /// The table's definition.
     pub fn schema(&self) -> &Arc<TableSchema> {
         &self.schema
     }

@@ -16,7 +16,7 @@ pub(super) struct MemoryReader {
     pub(super) world: MemoryDatabases,
     pub(super) side: Side,
     pub(super) rows: VecDeque<Row>,
-    /// Of a reader of tables that no longer change: the position at which they were copied.
+    /// For a reader of tables that no longer change: the position at which they were copied.
     pub(super) position: Option<Position>,
 }
 

@@ -29,9 +29,9 @@ pub struct BaselineTask(BaselineKind);
 
 #[derive(Clone, Copy, Debug)]
 enum BaselineKind {
-    /// Of the table at this place.
+    /// Sums the table at this place.
     Sum(usize),
-    /// Of the foreign key with this number.
+    /// Finds the orphans of the foreign key with this number.
     Orphans(usize),
 }
 

@@ -50,9 +50,9 @@ pub(super) struct ChildLookup {
 /// The tables that one action can change, through all levels.
 #[derive(Debug, Default)]
 struct AffectedTables {
-    /// Their changed rows cannot be found.
+    /// Tables whose changed rows cannot be found.
     untracked: Vec<usize>,
-    /// They may lose rows.
+    /// Tables that may lose rows.
     deleted_from: Vec<usize>,
 }
 
@@ -247,7 +247,7 @@ impl ForeignKeyCascades {
         keys.any(|key| key.child == table && key.on_delete == Some(CascadeAction::Cascade))
     }
 
-    /// Of an action that deletes the key's children, or else updates them.
+    /// The tables affected by an action that deletes the key's children, or else updates them.
     fn reach(&self, number: usize, deletes: bool) -> AffectedTables {
         let (mut reach, mut open) = (AffectedTables::default(), vec![(number, deletes)]);
         while let Some((number, deletes)) = open.pop() {

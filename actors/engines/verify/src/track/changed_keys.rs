@@ -24,7 +24,7 @@ pub(super) struct ChangedKey {
     pub(super) round: u64,
     /// How often it has differed since.
     pub(super) misses: u32,
-    /// It is not compared again before the changes of this round are applied.
+    /// The key is not compared again before the changes of this round are applied.
     pub(super) retry_after: u64,
 }
 

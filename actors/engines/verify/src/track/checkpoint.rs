@@ -19,7 +19,7 @@ const GROUP: &str = "tracking";
 pub(super) struct TrackedTable {
     pub(super) source: TableName,
     pub(super) destination: TableName,
-    /// Of both definitions.
+    /// The fingerprint of both definitions.
     pub(super) fingerprint: String,
 }
 
@@ -29,7 +29,7 @@ pub(super) struct TrackedTable {
 pub(super) struct Checkpoint {
     /// The first verification run that began after tracking did.
     pub(super) first_run: u32,
-    /// Of source and destination. `None`: a log could not be read on.
+    /// The log positions of source and destination. `None`: a log could not be read on.
     pub(super) positions: Option<[Position; 2]>,
     pub(super) entries: Vec<CheckpointEntry>,
 }

@@ -20,7 +20,7 @@ const DECODE_PART_BYTES: usize = 1 << 20;
 
 /// A table as the decoder numbers it.
 struct DecodedTable {
-    /// Its place among the tracked tables.
+    /// The table's place among the tracked tables.
     place: usize,
     schema: Arc<TableSchema>,
     /// The names by which DDL can mean it.
@@ -37,7 +37,7 @@ struct LogConnection {
 pub(super) struct LogReader {
     side: Side,
     log: Arc<dyn Source>,
-    /// Its changes are found by comparing snapshots, which begins with each connection.
+    /// The database's changes are found by comparing snapshots, which begins with each connection.
     polled: bool,
     tables: Vec<DecodedTable>,
     pub(super) cascades: ForeignKeyCascades,
@@ -146,7 +146,7 @@ impl LogReader {
         round: u64,
     ) -> Result<(), Failure> {
         let end = self.log.current_position().await?;
-        // What was compared are the rows of one server. A promoted replica may have others.
+        // The compared rows were one server's. A promoted replica may have others.
         if let (Position::Binlog(read), Position::Binlog(now)) = (&self.position, &end)
             && read.server != now.server
         {
@@ -213,7 +213,7 @@ impl LogReader {
                 }
             };
             if let Some(ddl) = ddl {
-                // Its transaction is read again by a decoder that does not know these tables.
+                // The statement's transaction is read again by a decoder that does not know these tables.
                 (cycle, self.open) = (None, None);
                 self.give_up(&ddl, keys);
             } else if let Some(position) = record.position {

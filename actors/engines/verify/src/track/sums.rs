@@ -10,7 +10,7 @@ use crate::{Side, scan::RowSum};
 #[derive(Clone, Debug)]
 struct RunningSum {
     difference: RowSum,
-    /// Of source and destination: transactions up to here are in the snapshot, or were added.
+    /// For source and destination: transactions up to here are in the snapshot, or were added.
     through: [Position; 2],
     /// The rows of the snapshots are in it, not only the changes since.
     is_complete: bool,

@@ -12,7 +12,7 @@ use crate::{VerifyPlan, compare::TableRule};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum UntrackedReason {
-    /// It was changed, no key finds its rows, and it has no running sum.
+    /// The table was changed, no key finds its rows, and it has no running sum.
     NoKey,
     /// DDL may have changed it.
     Ddl,
@@ -28,7 +28,7 @@ pub enum UntrackedReason {
     ChangesLeftOut,
     /// A log cannot be read; why.
     Log(String),
-    /// Its changed rows cannot be compared; why.
+    /// The table's changed rows cannot be compared; why.
     NotCompared(String),
 }
 
@@ -56,7 +56,7 @@ pub struct TrackedTableTraits {
     pub filtered: bool,
     /// Some kinds of changes are left out.
     pub leaves_out_changes: bool,
-    /// Its rows hold the contents of large objects, which change without a change in the log.
+    /// The table's rows hold the contents of large objects, which change without a change in the log.
     pub has_large_objects: bool,
 }
 

@@ -51,7 +51,7 @@ pub struct ChangeLogs {
     pub indirect: IndirectTracking,
     /// The destination's log has names in lower case.
     pub folds_names: bool,
-    /// Of the tables that do not move as they are, by their names at the source.
+    /// The traits of the tables that do not move as they are, by their names at the source.
     pub traits: BTreeMap<TableName, TrackedTableTraits>,
 }
 
@@ -84,7 +84,7 @@ pub struct ChangeTracker {
     pub(super) sums: RunningSums,
     /// The source's foreign keys.
     pub(super) cascades: ForeignKeyCascades,
-    /// Of source and destination; none when a log could not be read on.
+    /// For source and destination; none when a log could not be read on.
     pub(super) logs: Vec<LogReader>,
     lost: Option<String>,
     pub(super) readers: Option<ReaderPair>,
@@ -239,7 +239,7 @@ impl ChangeTracker {
         self.rules.get(place)?.as_ref()
     }
 
-    /// Of the present round, in which the logs are read to these positions.
+    /// The mark of the present round, in which the logs are read to these positions.
     fn mark(&self, positions: [Position; 2]) -> RoundMark {
         RoundMark {
             round: self.round,
@@ -437,7 +437,7 @@ impl ChangeTracker {
                     .clone()
                     .map(|why| CheckpointEntry::Untracked(place, why)),
             );
-            // Those of later rounds are found in the logs again.
+            // Keys of later rounds are found in the logs again.
             let left = table.keys.values().filter(|changed| changed.round <= round);
             keys.extend(left.map(|changed| CheckpointEntry::Key(place, changed.difference_key())));
             for ((number, values), _) in table.parents.iter().filter(|(_, noted)| **noted <= round) {
@@ -517,8 +517,8 @@ impl ChangeTracker {
         counted.filter(|(_, rows)| *rows > 0).collect()
     }
 
-    /// Of the plan's tables that are tracked and defined as they were: the keys that are left. A table whose running sums differ is
-    /// not among them, because only reading it identifies the rows.
+    /// The remaining keys of the plan's tracked tables whose definitions are unchanged. A table whose running sums
+    /// differ is not among them, because only reading it identifies the rows.
     pub fn left(&self, plan: &VerifyPlan) -> BTreeMap<TableName, Vec<DifferenceKey>> {
         let sums = self.positions().map(|at| self.sums.at(&at)).unwrap_or_default();
         let agrees =

@@ -39,7 +39,7 @@ struct TableQueue {
 enum FinishedTable {
     /// All of its chunks are compared.
     Scanned(Arc<TableRun>),
-    /// It cannot be compared.
+    /// The table cannot be compared.
     Refused(Arc<TableInput>, VerifyError),
 }
 
@@ -49,7 +49,7 @@ struct TableSlot {
     run: Arc<OnceCell<Arc<TableRun>>>,
     workers: usize,
     exhausted: bool,
-    /// It was passed on as one that cannot be compared.
+    /// The table was passed on as one that cannot be compared.
     refused: bool,
 }
 
@@ -110,7 +110,7 @@ impl TableQueue {
         }
     }
 
-    /// Has journals written that wait, so that who takes the run up repeats nothing that was finished.
+    /// Flushes pending journals, so that a resumed run repeats no finished work.
     async fn note(&self, recorder: &ResultRecorder) {
         let open: Vec<_> = {
             let tables = self.tables.lock();
@@ -339,7 +339,7 @@ impl VerifyWorker {
                 Ok(TableStepOutcome::Exhausted) => true,
                 Err(error) if error.ends_run() => return Err(error),
                 Err(error) => {
-                    // What was being read when it failed is in an unknown state.
+                    // After a failure the readers are in an unknown state.
                     readers = None;
                     run.fail(error);
                     true
@@ -466,8 +466,8 @@ async fn begin(plan: &VerifyPlan) -> Result<(ResultRecorder, Vec<SelectedTable>)
     let names = chosen.iter().map(SelectedTable::names).collect();
     let recorder =
         ResultRecorder::begin(&plan.results, plan.recorder.clone(), plan.run, plan.scope, names).await?;
-    // What could be paired when the run was begun may not be now, or the other way round: a statement may have changed the
-    // table at one side only. It has its place all the same.
+    // A table that could be paired when the run was begun may not be now, or the other way round: a statement may have
+    // changed the table at one side only. It has its place all the same.
     let places = recorder.results().places();
     chosen.sort_by_key(|table| places.get(&table.names().0).copied());
     drop(places);

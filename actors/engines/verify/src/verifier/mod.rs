@@ -102,7 +102,7 @@ impl VerifyPlan {
 pub enum VerifyOutcome {
     /// All tables have ended; differences are a result, not an error.
     Completed(RunSummary),
-    /// It was cancelled; starting the same run again continues it.
+    /// The verification was cancelled; starting the same run again continues it.
     Cancelled,
 }
 

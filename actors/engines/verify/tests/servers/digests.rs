@@ -525,7 +525,7 @@ async fn the_corpus_gives_the_same(kind: ServerKind) {
     );
     assert_eq!(equal.tables, read.tables, "{kind}");
     let different = equal.tables.iter().filter(|(_, d)| !d.is_empty());
-    // It holds the times of its making.
+    // `commented` holds its creation times.
     assert!(different.into_iter().all(|(t, _)| t.source.table == "commented"));
     assert!(equal.digested > 0 && equal.read < read.read);
     for statement in &twin.mutate {
@@ -554,7 +554,7 @@ async fn the_corpus_gives_the_same_on_mysql97() {
     the_corpus_gives_the_same(ServerKind::Mysql97).await;
 }
 
-/// Of chunks of a thousand rows only those are read that differ, and their neighbours.
+/// In chunks of a thousand rows only the differing rows are read, and their neighbours.
 async fn only_what_differs_is_read(kind: ServerKind) {
     let from = Server::start(ServerKind::MariaDb, ServerOptions::source())
         .await
@@ -566,7 +566,7 @@ async fn only_what_differs_is_read(kind: ServerKind) {
             format!("CREATE DATABASE {database} DEFAULT CHARACTER SET utf8mb4"),
             format!("CREATE TABLE {database}.t (id BIGINT NOT NULL PRIMARY KEY, v VARCHAR(20))"),
             format!("INSERT INTO {database}.t VALUES {}", rows.join(", ")),
-            // Its rows are not read in key order.
+            // A partitioned table's rows are not read in key order.
             format!(
                 "CREATE TABLE {database}.parted (id BIGINT NOT NULL PRIMARY KEY, v VARCHAR(20)) PARTITION BY HASH(id) PARTITIONS 3"
             ),
@@ -589,7 +589,7 @@ async fn only_what_differs_is_read(kind: ServerKind) {
     let expected = BTreeSet::from([2, 2000, 3000, 4501, 7000, 7002, 10001]);
     assert_eq!(found.ids(0), expected, "{kind}");
     assert_eq!(found.ids(1), expected, "{kind}");
-    // Of both tables and sides, and once more when the differences are proven.
+    // Rows are read for both tables and sides, and once more when the differences are proven.
     assert!(found.read < 120, "{kind}: {} rows read", found.read);
 }
 

@@ -8,22 +8,23 @@
 pub struct Capabilities {
     /// The product's name in messages.
     pub product: &'static str,
-    /// It holds messages, not rows; this section of a spec describes them.
+    /// The database holds messages, not rows; this section of a spec describes them.
     pub messages: Option<MessageSection>,
-    /// It has no log: its changes are the net differences between snapshots, table by table. They are applied in strict order.
+    /// The database has no log: its changes are the net differences between snapshots, table by table. They are applied
+    /// in strict order.
     pub net_changes: bool,
-    /// Its tables have no DDL and hold cells, which the section `hbase` of a spec describes.
+    /// The tables have no DDL and hold cells, which the section `hbase` of a spec describes.
     pub cells: bool,
-    /// It has values that other products lack, which the section `values` of a spec converts.
+    /// The database has values that other products lack, which the section `values` of a spec converts.
     pub converts_values: bool,
     /// A change is the present content of a range of keys: a range delete, then the rows. They are applied in safe mode.
     pub range_changes: bool,
-    /// It sends changes until they are acknowledged as applied, and those that were lost with a node come again with
-    /// other positions. So no position determines what a table holds.
+    /// The database sends changes until they are acknowledged as applied, and those that were lost with a node come
+    /// again with other positions. So no position determines what a table holds.
     pub awaits_apply: bool,
-    /// Its log may give an update as an insert, and a deleted row by its key alone: changes are always applied in safe mode.
+    /// The log may give an update as an insert, and a deleted row by its key alone: changes are always applied in safe mode.
     pub upserts: bool,
-    /// Its log can be searched by time (`incremental.start_at`).
+    /// The log can be searched by time (`incremental.start_at`).
     pub seek_by_time: bool,
     /// Capture can begin at a position that a user names (`start_position`).
     pub seek_by_position: bool,
@@ -31,23 +32,23 @@ pub struct Capabilities {
     pub shared_log: bool,
     /// Rows can be read as of an earlier position (`incremental.lost_changes: reconcile`).
     pub as_of_reads: bool,
-    /// Its DDL can be replicated (`incremental.ddl: follow`).
+    /// DDL can be replicated (`incremental.ddl: follow`).
     pub ddl_replication: bool,
     /// As a destination it executes replicated DDL.
     pub executes_ddl: bool,
-    /// Its log has DDL as it was sent, with leading comments.
+    /// The log has DDL as it was sent, with leading comments.
     pub logs_ddl_comments: bool,
-    /// Its log has no DDL, and schema changes are found by comparing its catalog (`incremental.ddl: columns` or `follow`).
+    /// The log has no DDL, and schema changes are found by comparing the catalog (`incremental.ddl: columns` or `follow`).
     pub column_changes: bool,
     /// TRUNCATE is the only statement in its log, and is applied like a change of rows.
     pub logs_truncate: bool,
-    /// Its log may leave out large values that an update did not change. They are read from the table where they are needed.
+    /// The log may leave out large values that an update did not change. They are read from the table where they are needed.
     pub omits_unchanged: bool,
-    /// It keeps changes only for a reader that exists already, so no project can begin at an earlier position.
+    /// The database keeps changes only for a reader that exists already, so no project can begin at an earlier position.
     pub needs_slot: bool,
     /// How omsnode's own writes are distinguished from those of applications.
     pub loop_prevention: LoopPrevention,
-    /// It lists its replicas with their lag (`full.max_replica_lag_seconds`).
+    /// The database lists its replicas with their lag (`full.max_replica_lag_seconds`).
     pub replica_lag: bool,
     /// A switchover can set it read-only.
     pub write_freeze: bool,
@@ -96,10 +97,10 @@ pub enum MessageSection {
 /// How omsnode's own writes to a database are distinguished from those of applications.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LoopPrevention {
-    /// They are not: changes come back only after a switchover.
+    /// Writes are not distinguished: changes come back only after a switchover.
     None,
-    /// Each of its transactions carries a marker in the log.
+    /// Each of omsnode's transactions carries a marker in the log.
     LogMarker,
-    /// Its writes are recorded in a journal table, if the project has `incremental.both_ways`.
+    /// Writes are recorded in a journal table, if the project has `incremental.both_ways`.
     Journal,
 }

@@ -91,7 +91,7 @@ impl Failure {
         self
     }
 
-    /// Its table, column, position and server error, as far as they are known.
+    /// The failure's table, column, position and server error, as far as they are known.
     pub fn fields(&self) -> ErrorFields {
         let subject = self.subject.as_ref();
         subject.map(|subject| subject.fields.clone()).unwrap_or_default()
@@ -154,7 +154,7 @@ impl Failure {
         self
     }
 
-    /// Its public code.
+    /// The failure's public code.
     pub fn code(&self) -> ErrorCode {
         self.code
     }
@@ -187,7 +187,8 @@ impl Failure {
         self
     }
 
-    /// Whether it is a server's error that is known neither as transient nor as permanent. It is retried for about a minute.
+    /// Whether the failure is a server's error that is known neither as transient nor as permanent. It is retried for
+    /// about a minute.
     pub fn is_unclassified(&self) -> bool {
         self.subject
             .as_ref()

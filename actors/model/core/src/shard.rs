@@ -39,8 +39,8 @@ pub trait Shards: Send + Sync + Debug {
 
 /// One end of an ordered exchange of messages between a coordinator's worker and a shard.
 ///
-/// It closes when either end is dropped, or when the other node is silent for a few seconds. A message that is sent just before
-/// may be lost.
+/// The session closes when either end is dropped, or when the other node is silent for a few seconds. A message that is
+/// sent just before may be lost.
 #[derive(Debug)]
 pub struct ShardSession {
     outgoing: mpsc::Sender<Bytes>,
@@ -67,7 +67,7 @@ impl ShardSession {
         (first, second)
     }
 
-    /// Its channels, for the transport. No message is empty.
+    /// The session's channels, for the transport. No message is empty.
     pub fn into_channels(self) -> (mpsc::Sender<Bytes>, mpsc::Receiver<Bytes>) {
         (self.outgoing, self.incoming)
     }

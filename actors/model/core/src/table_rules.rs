@@ -8,9 +8,9 @@ use crate::{Column, ColumnType, TableName, TableSchema};
 /// A problem with looking up destination rows by a row key column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeyProblem {
-    /// It is generated, and the destination computes its own values.
+    /// The column is generated, and the destination computes its own values.
     Generated,
-    /// It holds floating point numbers. This is no obstacle: their literals are exact.
+    /// The column holds floating point numbers. This is no obstacle: their literals are exact.
     Float,
 }
 

@@ -10,11 +10,11 @@ use crate::{TableName, TablePair, TableSchema};
 pub struct CascadeEdge {
     /// The referring table.
     pub child: u32,
-    /// Its columns.
+    /// The child table's columns.
     pub columns: Vec<usize>,
     /// The table referred to.
     pub parent: u32,
-    /// Its columns, in the order of `columns`.
+    /// The parent table's columns, in the order of `columns`.
     pub parent_columns: Vec<usize>,
     /// As [`super::Cascade::on_delete`].
     pub on_delete: Option<CascadeAction>,
@@ -25,7 +25,7 @@ pub struct CascadeEdge {
 /// A delete or update of rows that foreign keys may reference.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ParentChange<'c> {
-    /// They are deleted.
+    /// The parent rows are deleted.
     Delete,
     /// These columns get other values.
     Update(&'c [usize]),

@@ -25,8 +25,8 @@ pub struct Cascade {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum CascadeAction {
-    /// They are deleted with it, or get its new key.
+    /// Child rows are deleted with the parent, or get its new key.
     Cascade,
-    /// Their columns of the key become NULL.
+    /// The child rows' foreign key columns become NULL.
     SetNull,
 }

@@ -70,7 +70,7 @@ impl KeyColumnModel {
         }
     }
 
-    /// These are the least and the greatest value.
+    /// Records the least and the greatest value.
     pub(super) fn learn_ends(&mut self, least: Value<'_>, greatest: Value<'_>) {
         if let (OpaqueTextKind::Uuid, Value::Text(a), Value::Text(b)) = (self.kind, least, greatest)
             && let (Some(a), Some(b)) = (uuid(a), uuid(b))

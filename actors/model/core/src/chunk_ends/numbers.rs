@@ -39,8 +39,8 @@ impl IntegerKeyModel {
         }
     }
 
-    /// So many keys have to be there for an estimate that calls so many numbers one chunk to be wrong. `None`: it is
-    /// believed. Of an estimate that is near the greatest that the server can give nothing is believed.
+    /// The number of keys that disproves an estimate of `taken` key values for one chunk. `None`: it is trusted. An
+    /// estimate near the server's maximum never is.
     pub(super) fn keys_to_disprove(&self, rows: u64, taken: i128, greatest: bool) -> Option<u64> {
         let told = taken > i128::from(rows) * i128::from(MAX_OVERSIZE_FACTOR);
         let proven = self.proofs >= CONFIRMATIONS_TO_TRUST && !greatest;
@@ -88,7 +88,7 @@ impl IntegerKeyModel {
             _ => ratio(rows, through - after),
         };
         self.density = Some(match self.density {
-            // Of numbers that are more and more used it may be true of those to come, too.
+            // A rising density may persist in the keys that follow.
             Some(density) if seen > density => (density + seen) / 2.0,
             Some(density) => (density * seen).sqrt(),
             None => seen,
@@ -151,7 +151,7 @@ impl ChunkWidthSearch {
                 return true;
             }
         }
-        // So many numbers hold no more rows than that.
+        // A range of this width holds at most `rows` rows.
         self.width = self.width.max(rows.into());
         false
     }

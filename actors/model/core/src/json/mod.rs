@@ -48,7 +48,7 @@ pub fn marked(text: &str, offsets: impl IntoIterator<Item = usize>) -> String {
 /// A value of a printed document that may be of an SQL type.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JsonTypeCandidate {
-    /// Where it begins in the text.
+    /// Where the value begins in the text.
     pub offset: usize,
     /// The JSON path at which the server can be asked for its type. `None`: its digits show that it is a DECIMAL.
     pub path: Option<String>,

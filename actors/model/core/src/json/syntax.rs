@@ -163,13 +163,13 @@ impl<'t> JsonNumber<'t> {
         })
     }
 
-    /// Its digits from the first that is not zero.
+    /// The number's digits from the first that is not zero.
     pub(super) fn digits(&self) -> impl Iterator<Item = u8> {
         let all = self.whole.bytes().chain(self.fraction.bytes());
         all.skip_while(|digit| *digit == b'0')
     }
 
-    /// Whether it is written as neither an integer of 64 bits nor a double is printed.
+    /// Whether the number is written as neither an integer of 64 bits nor a double is printed.
     pub(super) fn is_decimal(&self) -> bool {
         if self.exponent.is_some() {
             return false;

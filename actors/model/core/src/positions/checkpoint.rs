@@ -83,7 +83,7 @@ impl AppliedSet {
         &self.ranges
     }
 
-    /// Whether it is empty.
+    /// Whether the set is empty.
     pub fn is_empty(&self) -> bool {
         self.ranges.is_empty()
     }
@@ -148,7 +148,7 @@ impl ApplyCheckpoint {
         })
     }
 
-    /// Whether it has everything that another checkpoint of the same component has.
+    /// Whether this checkpoint has everything that another checkpoint of the same component has.
     pub fn covers(&self, other: &Self) -> bool {
         let (own, theirs) = (&self.watermark, &other.watermark);
         let is_older =

@@ -7,9 +7,9 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct EventCoordinates {
-    /// Its start in the binlog file, or its LSN.
+    /// The event's start in the binlog file, or its LSN.
     pub offset: u64,
-    /// Its time, in microseconds since the epoch.
+    /// The event's time, in microseconds since the epoch.
     pub time_us: i64,
     /// All events of the transaction have this time. Otherwise each has the start of its statement.
     pub has_commit_time: bool,

@@ -17,7 +17,7 @@ pub enum Gtid {
         server: Uuid,
         /// Empty for untagged ones.
         tag: Box<str>,
-        /// Its number among those of the server and the tag.
+        /// The transaction's number among those of the server and the tag.
         number: u64,
     },
     /// MariaDB's.
@@ -26,7 +26,7 @@ pub enum Gtid {
         domain: u32,
         /// The server that committed it first.
         server: u32,
-        /// Its number in the domain.
+        /// The transaction's number in the domain.
         sequence: u64,
     },
 }
@@ -64,7 +64,7 @@ pub struct MysqlGtidSet {
 }
 
 impl MysqlGtidSet {
-    /// Whether it holds no transaction.
+    /// Whether the set holds no transaction.
     pub fn is_empty(&self) -> bool {
         self.members.is_empty()
     }
@@ -252,7 +252,7 @@ pub struct MariaDbGtidPosition {
 }
 
 impl MariaDbGtidPosition {
-    /// Whether it names no domain.
+    /// Whether the position names no domain.
     pub fn is_empty(&self) -> bool {
         self.domains.is_empty()
     }

@@ -19,8 +19,8 @@ use crate::{
 pub enum Position {
     /// In the binary log of a server of the MySQL family. Shared: each transaction hands its position to several owners.
     Binlog(Arc<BinlogPosition>),
-    /// Between two rounds of a source that is read by comparing its states. Boxed: it is rare, and would make each event of a
-    /// log larger.
+    /// A point between two polling cycles of a source that is read by comparing its states. Boxed: it is rare, and
+    /// would make each event of a log larger.
     Scn(Box<ScnPosition>),
     /// In PostgreSQL's write-ahead log. Boxed, so that positions of other sources stay small.
     Lsn(Box<LsnPosition>),
@@ -98,7 +98,8 @@ pub struct LsnPosition {
     pub system: u64,
     /// The log sequence number.
     pub lsn: u64,
-    /// So many parts of the transaction whose commit record begins at `lsn` are before it, too. TRUNCATE divides a transaction.
+    /// This many parts of the transaction whose commit record begins at `lsn` are before it, too. TRUNCATE divides a
+    /// transaction.
     #[serde(default)]
     pub part: u32,
     /// Evidence of its history.
@@ -145,7 +146,7 @@ pub struct ScnPosition {
 pub struct ScnStatement {
     /// The number of its commit.
     pub scn: u64,
-    /// Its place among the statements of one commit.
+    /// The statement's place among the statements of one commit.
     pub place: u64,
 }
 

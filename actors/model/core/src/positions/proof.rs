@@ -77,9 +77,9 @@ pub struct WalProof {
 /// The proof of a position in a topic: the last message that was read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MessageProof {
-    /// Its partition.
+    /// The message's partition.
     pub partition: usize,
-    /// Its offset.
+    /// The message's offset.
     pub offset: i64,
     /// CRC-32 of its key and value.
     pub crc: u32,

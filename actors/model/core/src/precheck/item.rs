@@ -16,7 +16,7 @@ pub enum PrecheckSide {
 }
 
 impl PrecheckSide {
-    /// Its name for people and messages.
+    /// The side's name for people and messages.
     pub fn name(self) -> &'static str {
         match self {
             Self::Source => "Source",
@@ -139,7 +139,7 @@ impl PrecheckItem {
         }
     }
 
-    /// Whether it holds up the start when the items named in `skipped` are skipped.
+    /// Whether the item holds up the start when the items named in `skipped` are skipped.
     pub fn blocks(&self, skipped: &[String]) -> bool {
         self.status == PrecheckStatus::Failed
             && !(self.skippable && skipped.iter().any(|s| s.eq_ignore_ascii_case(self.key)))

@@ -19,9 +19,9 @@ pub struct TopicExtent {
 /// A committed message of a partition.
 #[derive(Clone, Debug, Default)]
 pub struct StoredMessage {
-    /// Its offset.
+    /// The message's offset.
     pub offset: u64,
-    /// Its timestamp in milliseconds; 0 if it has none.
+    /// The message's timestamp in milliseconds; 0 if it has none.
     pub time_ms: i64,
     /// The key; empty if there is none.
     pub key: Bytes,

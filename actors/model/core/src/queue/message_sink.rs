@@ -69,7 +69,7 @@ pub const PARTITION_NOTES: &str = "partitions/";
 /// The settings with which a topic is created.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicPlan {
-    /// Its name.
+    /// The topic's name.
     pub name: String,
     /// Number of partitions, at least 1.
     pub partitions: u32,

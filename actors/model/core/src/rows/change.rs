@@ -18,7 +18,8 @@ pub enum LogEvent {
     },
     /// The log event that the following rows of this transaction are from. Only from a source that was asked for it.
     Coordinates(Box<EventCoordinates>),
-    /// What a link has published with this transaction ([`crate::SiteWriter::publish`]). Readers that have no use for it ignore it.
+    /// The note that a link has published with this transaction ([`crate::SiteWriter::publish`]). Readers that have no
+    /// use for it ignore it.
     Note(bytes::Bytes),
     /// One row changed.
     Row(RowChange),
@@ -48,9 +49,9 @@ pub enum LogEvent {
 /// A DDL statement that may create, alter or drop tables, as it was logged.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LoggedDdl {
-    /// Its default database.
+    /// The statement's default database.
     pub database: String,
-    /// Its text.
+    /// The statement's text.
     pub statement: String,
     /// The position after it; of a statement that is the first of a transaction ([`DdlContext::in_transaction`]) the one
     /// before it.
@@ -82,9 +83,10 @@ pub struct DdlContext {
     pub in_transaction: bool,
     /// The tables that it empties, from a source with [`crate::Capabilities::logs_truncate`].
     pub truncated: Vec<TableName>,
-    /// It changes none of the decoder's tables, and is given only because of [`TableMap::following_definitions`].
+    /// The statement changes none of the decoder's tables, and is given only because of
+    /// [`TableMap::following_definitions`].
     pub unrelated: bool,
-    /// Its log event. Only from a source that was asked for it.
+    /// The statement's log event. Only from a source that was asked for it.
     pub coordinates: Option<Box<EventCoordinates>>,
 }
 

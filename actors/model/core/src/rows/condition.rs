@@ -10,7 +10,7 @@ pub enum RowCondition {
     Compare {
         /// The column's name.
         column: String,
-        /// How it is compared.
+        /// The comparison operator.
         operator: RowOperator,
         /// With what.
         value: ConditionValue,
@@ -21,7 +21,7 @@ pub enum RowCondition {
     And(Vec<RowCondition>),
     /// Whether one holds. At least one.
     Or(Vec<RowCondition>),
-    /// Whether it does not hold.
+    /// The negation of a condition.
     Not(Box<RowCondition>),
 }
 

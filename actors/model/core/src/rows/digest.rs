@@ -25,7 +25,7 @@ pub enum DigestForm {
 pub struct DigestColumn {
     /// Index into [`crate::TableSchema::columns`].
     pub column: usize,
-    /// How its value enters.
+    /// The form in which the column's value enters the checksum.
     pub form: DigestForm,
     /// Whether NULL is encoded distinctly. The same on both sides, whatever the definitions say.
     pub nullable: bool,

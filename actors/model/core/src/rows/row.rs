@@ -76,7 +76,7 @@ impl Row {
         self.checked_len().unwrap_or_default()
     }
 
-    /// Whether it has no columns.
+    /// Whether the row has no columns.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
@@ -328,7 +328,7 @@ impl RowBuilder {
             *count = (columns as u16).to_le_bytes();
         }
         let bytes = if size > MAX_BLOCK_BYTES {
-            // What is left of its block would keep all of it from being freed with the row.
+            // The rest of the block would keep all of it from being freed with the row.
             let mut all = std::mem::take(&mut self.room);
             all.truncate(size);
             all

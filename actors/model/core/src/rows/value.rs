@@ -135,7 +135,7 @@ impl Value<'_> {
         }
     }
 
-    /// Whether it is SQL NULL.
+    /// Whether the value is SQL NULL.
     #[inline]
     pub fn is_null(&self) -> bool {
         matches!(self, Self::Null)

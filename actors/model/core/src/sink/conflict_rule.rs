@@ -9,7 +9,7 @@ use crate::{LaneId, TableName};
 /// Chooses between concurrent writes of a row. The losing version is recorded in the same transaction ([`CONFLICTS`]).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ConflictRule {
-    /// It is an error.
+    /// A conflict is an error.
     Stop,
     /// The row becomes what the change makes of it.
     Source,
@@ -107,9 +107,9 @@ pub enum ConflictCause {
     Row,
     /// Another row has its value of a unique key.
     UniqueKey,
-    /// Its parent row is gone.
+    /// The parent row is gone.
     Orphan,
-    /// It differed, and the known writes do not explain why.
+    /// The row differed, and the known writes do not explain why.
     Divergence,
 }
 
@@ -149,10 +149,10 @@ impl RowConflict {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ChangeKind {
-    /// It comes.
+    /// A row is inserted.
     Insert,
-    /// It changes.
+    /// A row is updated.
     Update,
-    /// It goes.
+    /// A row is deleted.
     Delete,
 }

@@ -32,7 +32,7 @@ pub struct LostRow {
     pub lost: Option<Row>,
     /// The row that stayed instead.
     pub kept: Option<Row>,
-    /// Why it was given up.
+    /// Why the row was given up.
     pub cause: ConflictCause,
     /// As [`RowConflict::losing_site`](crate::RowConflict::losing_site).
     pub losing_site: Option<u64>,

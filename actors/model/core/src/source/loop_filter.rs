@@ -48,7 +48,7 @@ impl LoopFilter {
         }
     }
 
-    /// Whether it is [`LoopFilter::guessing`].
+    /// Whether the filter is [`LoopFilter::guessing`].
     pub fn guesses(&self) -> bool {
         self.guesses
     }
@@ -62,7 +62,7 @@ impl LoopFilter {
         }
     }
 
-    /// Whether it is [`LoopFilter::with_notes`].
+    /// Whether the filter is [`LoopFilter::with_notes`].
     pub fn reads_notes(&self) -> bool {
         self.reads_notes
     }

@@ -32,11 +32,12 @@ pub trait KeyEstimator: Send {
     ) -> Result<Option<Row>, Failure>;
 }
 
-/// Has the server compute checksums, so that equal rows need not be transferred.
+/// Makes the server compute checksums, so that equal rows need not be transferred.
 #[async_trait]
 pub trait ChunkDigester: Send {
-    /// Has the server compute a checksum of the currently committed rows of a chunk, in key order. `None` if the server
-    /// cannot do so, at all or for this chunk, or if its result is not reliable; nothing is then known about the chunk.
+    /// Makes the server compute a checksum of the currently committed rows of a chunk, in key order. `None` if the
+    /// server cannot do so, at all or for this chunk, or if its result is not reliable; nothing is then known about the
+    /// chunk.
     async fn digest_chunk(
         &mut self,
         table: &TableSchema,

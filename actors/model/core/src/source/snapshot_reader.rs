@@ -24,7 +24,7 @@ pub struct ChunkRange {
 pub struct RowBatch {
     /// The rows: all columns of the table, in its order, generated ones included.
     pub rows: Vec<Row>,
-    /// Their bytes.
+    /// The rows' size in bytes.
     pub bytes: u64,
     /// Room that a large row takes of what readers share ([`SnapshotReader::share_room`]), given back when the last
     /// copy of the batch is dropped and its reader has no more. Whoever holds one must not wait for another reader's.

@@ -12,7 +12,7 @@ pub type TablePredicate = Arc<dyn Fn(&TableName) -> bool + Send + Sync>;
 pub enum CapturedTables {
     /// These. DDL on one of them may end the capture.
     These(Arc<[TableName]>),
-    /// Of some databases those that are there at the time and selected; the log has the DDL statements, too.
+    /// The selected tables that exist in some databases at the time; the log has the DDL statements, too.
     Selected {
         /// The databases.
         databases: Arc<[String]>,

@@ -16,7 +16,7 @@ pub enum ObjectType {
 /// A table, view or similar.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CatalogObject {
-    /// Its name.
+    /// The object's name.
     pub name: TableName,
     /// The kind of object.
     pub object_type: ObjectType,

@@ -22,7 +22,7 @@ pub struct ColumnDeclaration {
 }
 
 impl ColumnDeclaration {
-    /// Whether it states nothing.
+    /// Whether the declaration states nothing.
     pub fn is_empty(&self) -> bool {
         self.default.is_none() && !self.scaled_float && self.postgres.is_none()
     }

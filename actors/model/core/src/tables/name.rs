@@ -58,7 +58,7 @@ pub enum ObjectKind {
 /// An object of a schema migration.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ObjectName {
-    /// Its kind.
+    /// The object's kind.
     pub kind: ObjectKind,
     /// The database.
     pub database: String,

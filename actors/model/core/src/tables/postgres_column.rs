@@ -6,19 +6,20 @@ use crate::TableSchema;
 
 /// The declaration of a PostgreSQL column. Persistent: add fields with defaults, and change none.
 ///
-/// Its values are those of its [`crate::ColumnType`] where that loses nothing but padding, and else the server's text.
+/// The column's values are those of its [`crate::ColumnType`] where that loses nothing but padding, and else the
+/// server's text.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct PostgresColumn {
-    /// Its type.
+    /// The column's type.
     pub ty: PostgresType,
     /// The expression of its default, with qualified names.
     pub default: Option<String>,
-    /// Its place in a primary key that is not among [`TableSchema::keys`], and the number of that key's columns.
+    /// The column's place in a primary key that is not among [`TableSchema::keys`], and the number of that key's columns.
     pub key_part: Option<(usize, usize)>,
-    /// Whether its table has REPLICA IDENTITY FULL.
+    /// Whether the column's table has REPLICA IDENTITY FULL.
     pub logs_old_row: bool,
-    /// Whether its table is partitioned.
+    /// Whether the column's table is partitioned.
     pub is_partitioned: bool,
 }
 
@@ -32,7 +33,7 @@ pub struct PostgresType {
     pub name: String,
     /// `atttypmod`; of `money`, the digits after its point.
     pub modifier: i32,
-    /// Whether it is an array.
+    /// Whether the type is an array.
     pub is_array: bool,
     /// Whether the column is declared with a domain.
     pub is_domain: bool,

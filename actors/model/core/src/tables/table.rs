@@ -7,7 +7,7 @@ use crate::{Cascade, ColumnDeclaration, TableName};
 /// The schema of a table at one point in time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TableSchema {
-    /// Its name.
+    /// The table's name.
     pub name: TableName,
     /// Storage engine as the server names it.
     pub engine: String,
@@ -19,7 +19,7 @@ pub struct TableSchema {
     pub estimated_rows: u64,
     /// The server's estimate of the bytes of data, for progress only.
     pub estimated_bytes: u64,
-    /// Its foreign keys that change its rows when a parent row changes.
+    /// The table's foreign keys that change its rows when a parent row changes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub cascades: Vec<Cascade>,
 }
@@ -27,17 +27,17 @@ pub struct TableSchema {
 /// A column.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Column {
-    /// Its name.
+    /// The column's name.
     pub name: String,
-    /// Its type.
+    /// The column's type.
     pub ty: ColumnType,
-    /// Whether it may hold NULL.
+    /// Whether the column may hold NULL.
     pub nullable: bool,
     /// Set when the server computes the value; such a column is never written.
     pub generated: Option<GeneratedKind>,
     /// Whether `SELECT *` leaves it out.
     pub invisible: bool,
-    /// Its default and other details, for the schemas of messages.
+    /// The column's default and other details, for the schemas of messages.
     #[serde(default, skip_serializing_if = "ColumnDeclaration::is_empty")]
     pub declared: ColumnDeclaration,
 }
@@ -60,7 +60,7 @@ pub enum ColumnType {
     Integer {
         /// 1, 2, 3, 4 or 8.
         bytes: u8,
-        /// Whether it is unsigned.
+        /// Whether the type is unsigned.
         unsigned: bool,
     },
     /// DECIMAL.
@@ -223,9 +223,9 @@ impl ColumnType {
 pub struct Key {
     /// The server's name of it; `PRIMARY` for the primary key.
     pub name: String,
-    /// Whether it is the primary key.
+    /// Whether this is the primary key.
     pub primary: bool,
-    /// Its columns in order.
+    /// The key's columns in order.
     pub parts: Vec<KeyPart>,
 }
 
@@ -259,7 +259,8 @@ impl TableSchema {
             .or_else(|| self.keys.iter().find(usable))
     }
 
-    /// Whether its columns have the defaults and PostgreSQL types of another definition of the table, which `==` ignores.
+    /// Whether the table's columns have the defaults and PostgreSQL types of another definition of the table, which
+    /// `==` ignores.
     pub fn has_defaults_of(&self, other: &Self) -> bool {
         let mut pairs = self.columns.iter().zip(&other.columns);
         pairs.all(|(a, b)| {

@@ -418,7 +418,7 @@ pub async fn definitions_are_kept_from_former_owners(bed: &dyn SinkFixture) {
     assert!(former.execute(&create("defined_5")).await.is_err());
     assert!(!exists("defined_5").await);
     latest.close().await;
-    // One that was dropped, as by a process that ended, is in nobody's way.
+    // A DDL session that was dropped, as by a process that ended, is in nobody's way.
     drop(second.definer(&[]).await.expect("a definer"));
     let mut again = second.definer(&[]).await.expect("a definer");
     again.settle(&[DATABASE]).await.expect("nothing is under way");

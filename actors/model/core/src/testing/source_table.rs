@@ -9,14 +9,14 @@ use crate::{Key, KeyPart, Row, TableName, TableSchema};
 /// them. Columns of the key are NOT NULL.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SourceTable {
-    /// Its name.
+    /// The table's name.
     pub name: TableName,
     /// The columns of the primary key in order; none: no key at all.
     pub key: &'static [&'static str],
 }
 
 impl SourceTable {
-    /// Its definition.
+    /// The table's definition.
     pub fn schema(&self) -> Arc<TableSchema> {
         let mut schema = TableShape::Keyless.schema(self.name.clone()).as_ref().clone();
         let mut parts = Vec::new();

@@ -7,7 +7,7 @@ use oms_proto::{meta::ProjectRecord, v1::LostChanges};
 
 use crate::{all_mappings, spec_of, support::ignores_existing_rows, table_name, transforms};
 
-/// Those tables, by their names at the source: archives, and tables whose earlier rows were kept.
+/// The tables with rows of their own, by their names at the source: archives, and tables whose earlier rows were kept.
 pub fn tables_with_own_rows(record: &ProjectRecord) -> BTreeSet<TableName> {
     let spec = spec_of(record);
     if spec.publishes() {

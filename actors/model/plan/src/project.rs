@@ -30,7 +30,7 @@ pub enum DestinationKind {
     Rocketmq,
 }
 
-/// What a schema change at the source leads to.
+/// The response to a schema change at the source.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum DdlPolicy {
     /// The project stops.
@@ -67,7 +67,7 @@ pub struct ProjectPlan {
     pub role: ProjectRole,
     /// The kind of its destination.
     pub destination: DestinationKind,
-    /// Its policy for schema changes.
+    /// The project's policy for schema changes.
     pub ddl: DdlPolicy,
     /// The project has the step `schema`.
     pub creates_tables: bool,

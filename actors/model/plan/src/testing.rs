@@ -17,7 +17,7 @@ pub(crate) const WITH_LOG: Capabilities = Capabilities {
     ..Capabilities::NONE
 };
 
-/// One that is compared between snapshots.
+/// A source that is compared between snapshots.
 pub(crate) const WITHOUT_LOG: Capabilities = Capabilities {
     product: "OceanBase",
     net_changes: true,

@@ -10,7 +10,7 @@ use oms_core::{Failure, SchemaRegistry, TableName, TopicPlan, codes};
 pub struct Publication {
     /// How messages are written.
     pub settings: MessageSettings,
-    /// How they are spread over partitions.
+    /// How the messages are spread over partitions.
     pub rule: PartitionRule,
     /// Whether an update that changes the key of its message becomes a delete and an insert.
     pub split_key_change: bool,
@@ -33,7 +33,7 @@ pub struct Publication {
 /// The policy for large payloads.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum OversizePolicy {
-    /// They are sent whole, whatever their size.
+    /// Messages are sent whole, whatever their size.
     Whole,
     /// Larger messages are sent in parts of at most so many.
     Split(NonZeroUsize),
@@ -49,11 +49,11 @@ pub enum OversizePolicy {
 /// A table whose rows become messages.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PublishedTable {
-    /// Its name at the source.
+    /// The table's name at the source.
     pub source: TableName,
-    /// Its name in messages.
+    /// The table's name in messages.
     pub published: TableName,
-    /// Its topic.
+    /// The table's topic.
     pub topic: String,
     /// The columns by whose values messages are keyed; empty: those of the table's key.
     pub key_columns: Vec<String>,

@@ -33,7 +33,8 @@ impl TopicNaming {
 
     /// The name itself if a topic can have it, else a substitute that ends with its hash.
     ///
-    /// It depends on no other table, so that a table keeps its topic when others come and go. Never change the result.
+    /// The name depends on no other table, so that a table keeps its topic when others come and go. Never change the
+    /// result.
     pub(super) fn usable(self, name: String) -> String {
         if self.problem(&name).is_none() {
             return name;
@@ -54,7 +55,7 @@ impl TopicNaming {
             whole.truncate(longest - suffix.len());
             whole + &suffix
         };
-        // What is left is a reserved prefix.
+        // The only remaining problem is a reserved prefix.
         Some(with(""))
             .filter(|topic| self.problem(topic).is_none())
             .unwrap_or_else(|| with("t_"))

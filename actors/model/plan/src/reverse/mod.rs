@@ -84,23 +84,24 @@ impl ReverseStart {
 /// The settings of a reverse project that are not derived from its forward project.
 #[derive(Clone, Debug)]
 pub struct ReverseProjectRequest {
-    /// Its name; empty: that of its project and ` (reverse)`.
+    /// The reverse project's name; empty: that of its project and ` (reverse)`.
     pub name: String,
-    /// Its labels.
+    /// The reverse project's labels.
     pub labels: Vec<String>,
     /// 1 to 7 lower-case letters and digits by which its id differs from those of other reverse projects of the same family.
     pub own: String,
     /// Absent: those of its project, but DDL is replicated only with `follows_ddl`.
     pub incremental: Option<IncrementalOptions>,
-    /// Its precheck options.
+    /// The reverse project's precheck options.
     pub precheck: Option<PrecheckOptions>,
     /// The start position of its capture.
     pub start: ReverseStart,
     /// The forward destination keeps names in lower case, whatever the project calls them (`lower_case_table_names` is 1).
     pub lower_case: bool,
-    /// It replicates DDL. Only after a switchover.
+    /// The reverse project replicates DDL. Only after a switchover.
     pub follows_ddl: bool,
-    /// It skips values that the old database cannot hold, and parks tables if its project does. Only after a switchover.
+    /// The reverse project skips values that the old database cannot hold, and parks tables if its project does. Only
+    /// after a switchover.
     pub outlasts_errors: bool,
     /// The tables that the forward destination has now. If they are given, whole databases and rules hold in the reverse project, too,
     /// except for those of these tables that the forward project does not write.
@@ -156,7 +157,7 @@ pub fn reverse_record(
             true => DdlSynchronization::Follow,
             false => DdlSynchronization::Unspecified,
         });
-        // What is said of the other log.
+        // These options refer to the forward project's log.
         options.start_at = 0;
         options.lost_changes = 0;
         if !wanted.outlasts_errors {

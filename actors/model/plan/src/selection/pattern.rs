@@ -93,7 +93,7 @@ impl Pattern {
             .collect()
     }
 
-    /// Whether it is `*`.
+    /// Whether the pattern is `*`.
     pub(crate) fn matches_all(&self) -> bool {
         self.0 == [PatternPart::Run]
     }

@@ -32,7 +32,7 @@ impl ColumnProjection {
             && !self.omitted.iter().any(|c| same_name(c, column))
     }
 
-    /// Its name at the destination.
+    /// A column's name at the destination.
     pub fn name<'n>(&'n self, column: &'n str) -> &'n str {
         let renamed = self.renamed.iter().find(|(from, _)| same_name(from, column));
         renamed.map_or(column, |(_, to)| to)
@@ -46,7 +46,7 @@ impl ColumnProjection {
         each.collect()
     }
 
-    /// Whether it says anything about columns, and not only reads them.
+    /// Whether the projection says anything about columns, and not only reads them.
     fn is_about_columns(&self) -> bool {
         !(self.only.is_empty() && self.omitted.is_empty() && self.renamed.is_empty() && self.added.is_empty())
     }

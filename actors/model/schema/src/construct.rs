@@ -59,7 +59,7 @@ impl Construct {
         Self::Partitioning,
     ];
 
-    /// Its name for people. Destinations record refusals under it, so it must not change.
+    /// The construct's name for people. Destinations record refusals under it, so it must not change.
     pub fn name(self) -> &'static str {
         match self {
             Self::FullTextIndex => "FULLTEXT index",

@@ -22,7 +22,7 @@ pub enum Flavor {
 /// Properties of the source server that its definitions leave implicit.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SourceTraits {
-    /// Its family.
+    /// The server's family.
     pub flavor: Flavor,
     /// The collation that a character set has when none is written
     /// (`information_schema.CHARACTER_SETS.DEFAULT_COLLATE_NAME`).
@@ -52,15 +52,14 @@ impl SourceTraits {
 /// ([`crate::Construct`]). Never derived from a version.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DestinationTraits {
-    /// Its family.
+    /// The server's family.
     pub flavor: Flavor,
-    /// Its character sets and the default collation of each
-    /// (`information_schema.CHARACTER_SETS`).
+    /// The server's character sets and the default collation of each (`information_schema.CHARACTER_SETS`).
     pub default_collations: BTreeMap<String, String>,
-    /// Its collations by full name: `information_schema.COLLATIONS.COLLATION_NAME`, on MariaDB
+    /// The server's collations by full name: `information_schema.COLLATIONS.COLLATION_NAME`, on MariaDB
     /// `COLLATION_CHARACTER_SET_APPLICABILITY.FULL_COLLATION_NAME`.
     pub collations: BTreeSet<String>,
-    /// Whether it creates names in lower case (`lower_case_table_names` is 1).
+    /// Whether the server creates names in lower case (`lower_case_table_names` is 1).
     pub lower_case_names: bool,
     /// Constructs it knows.
     pub supports: SupportedFeatures,

@@ -63,11 +63,11 @@ const VOLATILE_FUNCTIONS: &[&str] = &[
 /// A reason why the destination may evaluate an expression differently from the source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Divergence<'t> {
-    /// It reads the bytes of a column whose character set is converted.
+    /// The expression reads the bytes of a column whose character set is converted.
     Bytes(&'t ColumnDefinition),
-    /// It changes the case of a column whose collation is converted.
+    /// The expression changes the case of a column whose collation is converted.
     Case(&'t ColumnDefinition),
-    /// It compares such a column.
+    /// The expression compares such a column.
     Comparison(&'t ColumnDefinition),
     /// OceanBase rounds a JSON number to a DECIMAL by its binary value, MySQL by its digits: 1.005 is 1.00 or 1.01.
     JsonDecimal,

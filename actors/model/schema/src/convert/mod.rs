@@ -57,9 +57,9 @@ pub struct ConversionNote {
     pub object: String,
     /// The affected part, as shown to the user.
     pub what: String,
-    /// How it is at the source.
+    /// How the construct is at the source.
     pub from: String,
-    /// How it is at the destination; empty when it was left out.
+    /// How the construct is at the destination; empty when it was left out.
     pub to: String,
     /// Whether something that could matter is lost: a rule that is no longer enforced, a default
     /// that is no longer filled in, keys that may collide.
@@ -73,18 +73,18 @@ pub struct ConversionNote {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum NoteSeverity {
-    /// It stays as it is.
+    /// The construct stays as it is.
     Exact,
-    /// It becomes something else that serves the same purpose, or had no effect on contents.
+    /// The construct becomes something else that serves the same purpose, or had no effect on contents.
     Equivalent,
-    /// It becomes something else that is not quite the same.
+    /// The construct becomes something else that is not quite the same.
     Lossy,
-    /// It is left out, and it could matter.
+    /// The construct is left out, and it could matter.
     NotMoved,
 }
 
 impl NoteSeverity {
-    /// Its name for people.
+    /// The severity's name for people.
     pub fn name(self) -> &'static str {
         match self {
             Self::Exact => "exact",
@@ -106,7 +106,7 @@ impl ConversionNote {
         }
     }
 
-    /// Whether it reports a change rather than a remark.
+    /// Whether the note reports a change rather than a remark.
     pub fn is_change(&self) -> bool {
         self.lossy || self.from != self.to
     }
@@ -126,9 +126,9 @@ pub struct ConversionRefusal {
 pub enum ConversionOutcome {
     /// The destination's object means the same.
     Compatible,
-    /// It was changed; the notes say how.
+    /// The object was changed; the notes say how.
     Converted,
-    /// It cannot be created. There are no statements.
+    /// The object cannot be created. There are no statements.
     NotSupported(ConversionRefusal),
 }
 
@@ -149,7 +149,7 @@ pub struct ConvertedObject {
     pub zone_dependent: Vec<DestinationStatement>,
     /// The changes that the conversion made.
     pub notes: Vec<ConversionNote>,
-    /// How it ended.
+    /// How the conversion ended.
     pub outcome: ConversionOutcome,
     /// For a table: its converted definition, under its name at the destination.
     pub definition: Option<TableDefinition>,

@@ -284,7 +284,7 @@ impl DeferredTableParts {
                     assignments.join(", ")
                 );
                 if work.destination.flavor == Flavor::OceanBase {
-                    // It wants a default database, even with all names in full.
+                    // OceanBase wants a default database, even with all names in full.
                     let database = syntax::identifier(&name.database);
                     add(ObjectKind::Trigger, &trigger, format!("USE {database}"));
                 }

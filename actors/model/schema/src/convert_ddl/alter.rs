@@ -69,7 +69,7 @@ fn convert_in_sequence(r: &DdlRequest<'_>, first: AlterTable, second: &AlterTabl
         },
         &first,
     )?;
-    // They are about temporary names.
+    // The notes are about temporary names.
     result.notes.clear();
     result.and(table(
         &DdlRequest {
@@ -213,7 +213,7 @@ fn keys(
     let mut renamed_indexes = Vec::new();
     for clause in &alter.clauses {
         match clause {
-            // What was named after the table follows it.
+            // Names derived from the table's name change with it.
             AlterClause::Rename { to } if flavor != Flavor::OceanBase => {
                 track::generated_names(&mut before, &alter.table.table, &to.table);
             }

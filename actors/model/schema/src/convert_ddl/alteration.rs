@@ -82,7 +82,7 @@ impl<'a> TableAlteration<'a> {
 }
 
 impl AlteredColumn<'_> {
-    /// Whether its type or collation changes at the destination.
+    /// Whether the column's type or collation changes at the destination.
     pub(super) fn changes_type(&self) -> bool {
         self.old
             .is_some_and(|old| !same_type(&old.ty, &self.new.ty) || old.collation != self.new.collation)

@@ -40,9 +40,9 @@ pub(super) struct TableChange {
     pub(super) clause: String,
     /// The postconditions of the change; empty if it is idempotent.
     pub(super) facts: Vec<DdlPostcondition>,
-    /// It must have happened before anything else of the statement begins.
+    /// The change must have happened before anything else of the statement begins.
     pub(super) alone: bool,
-    /// It is a whole statement.
+    /// The change is a whole statement.
     is_statement: bool,
     /// Strict mode refuses it.
     pub(super) non_strict: bool,

@@ -90,13 +90,13 @@ pub struct DdlRequest<'a> {
 /// Whether a statement is out of scope, ignored, converted or unsupported.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DdlOutcome {
-    /// It is about nothing that is moved.
+    /// The statement is about nothing that is moved.
     Nothing(String),
-    /// It is about something that is moved and changes nothing that matters at the destination.
+    /// The statement is about something that is moved and changes nothing that matters at the destination.
     Ignored(String),
     /// The steps say the same at the destination; the notes say what they do not.
     Converted,
-    /// It cannot be replicated: the reader of the log stops before it.
+    /// The statement cannot be replicated: the reader of the log stops before it.
     Unsupported(ConversionRefusal),
 }
 

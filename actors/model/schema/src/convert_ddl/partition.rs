@@ -223,7 +223,7 @@ fn reorganize(
         return Ok(ConvertedDdl::ignored("no row changes"));
     }
     if r.destination.flavor == Flavor::OceanBase {
-        // It has no REORGANIZE PARTITION. Rows that fit no partition any more make this fail.
+        // OceanBase has no REORGANIZE PARTITION. Rows that fit no partition any more make this fail.
         return partition_by(to, new);
     }
     let Some(list) = definitions(new, into) else {

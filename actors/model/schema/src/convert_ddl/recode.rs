@@ -22,8 +22,8 @@ const STAGING_COLUMN: &str = "omsnode_recoded";
 pub(super) enum Recoding<'c> {
     /// The destination has both.
     Convert(&'c str, &'c str),
-    /// Between a single-byte set and UTF-8: each character's bytes before and after. They are percent-encoded in between, so that
-    /// no replacement matches the result of another.
+    /// Recodes between a single-byte set and UTF-8: each character's bytes before and after. They are percent-encoded
+    /// in between, so that no replacement matches the result of another.
     Replace(Vec<(u8, [Vec<u8>; 2])>),
 }
 
@@ -96,7 +96,7 @@ pub(super) fn affected(column: &ColumnDefinition, charsets: [&str; 2]) -> String
     }
     match column.ty.is_character() {
         true => format!("LENGTH(CONVERT({name} USING utf8mb4)) <> CHAR_LENGTH({name})"),
-        // What is no UTF-8 is cut off, replaced or NULL.
+        // Invalid UTF-8 is cut off, replaced or NULL.
         false => format!(
             "NOT (CONVERT(CONVERT({name} USING utf8mb4) USING binary) <=> {name} AND CHAR_LENGTH(CONVERT({name} USING utf8mb4)) <=> LENGTH({name}))"
         ),

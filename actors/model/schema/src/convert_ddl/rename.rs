@@ -17,7 +17,7 @@ pub(super) fn tables(r: &DdlRequest<'_>, pairs: &[(TableName, TableName)]) -> Pa
         }
         return online(r, &shadow, &base, &change, pairs);
     }
-    // What each table is called at last.
+    // Each table's final name.
     let mut net: Vec<(TableName, TableName)> = Vec::new();
     for (from, to) in pairs {
         match net.iter_mut().find(|(_, now)| now == from) {
@@ -72,7 +72,7 @@ pub(super) fn tables(r: &DdlRequest<'_>, pairs: &[(TableName, TableName)]) -> Pa
         let new = destination(r, to);
         let after = table::converted(r, r.after, to, &new)?;
         if r.destination.flavor == Flavor::OceanBase {
-            // It does not rename what was named after the table.
+            // OceanBase does not rename what was named after the table.
             let old = table::converted(r, r.before, from, &new)?;
             result.and(diff::constraints(r, &new, &old, &after));
         }

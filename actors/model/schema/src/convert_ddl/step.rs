@@ -142,7 +142,7 @@ pub struct DdlPostcondition {
     pub table: TableName,
     /// The part of it.
     pub part: DdlPart,
-    /// Whether it is there.
+    /// Whether the part is there.
     pub there: bool,
 }
 
@@ -179,7 +179,7 @@ impl DdlPostcondition {
         }
     }
 
-    /// Whether it holds for the destination's tables.
+    /// Whether the postcondition holds for the destination's tables.
     pub fn holds(&self, table: &dyn Fn(&TableName) -> Option<TableDefinition>) -> bool {
         let found = table(&self.table).is_some_and(|t| self.part.is_in(&t));
         found == self.there

@@ -8,15 +8,15 @@ use super::DataType;
 /// The definition of a column.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ColumnDefinition {
-    /// Its name.
+    /// The column's name.
     pub name: String,
-    /// Its type.
+    /// The column's type.
     pub ty: DataType,
     /// CHARACTER SET, if written.
     pub charset: Option<String>,
     /// COLLATE, if written.
     pub collation: Option<String>,
-    /// Whether it may hold NULL.
+    /// Whether the column may hold NULL.
     pub nullable: bool,
     /// DEFAULT, if written.
     pub default: Option<DefaultValue>,
@@ -103,7 +103,7 @@ pub enum DefaultValue {
 pub struct GeneratedColumn {
     /// The expression, without the parentheses around it.
     pub expression: String,
-    /// How it is kept.
+    /// How the column is kept.
     pub kept: GeneratedKind,
 }
 

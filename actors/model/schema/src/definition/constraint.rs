@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 /// A foreign key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ForeignKeyDefinition {
-    /// Its name.
+    /// The foreign key's name.
     pub name: String,
     /// Columns of this table.
     pub columns: Vec<String>,
@@ -53,7 +53,7 @@ impl ReferenceAction {
 /// A CHECK of the table.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CheckDefinition {
-    /// Its name, if it has one.
+    /// The check's name, if it has one.
     pub name: Option<String>,
     /// The condition, without the parentheses around it.
     pub expression: String,
@@ -64,7 +64,7 @@ pub struct CheckDefinition {
 /// PERIOD FOR (MariaDB).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PeriodDefinition {
-    /// Its name; `SYSTEM_TIME` for the period of system versioning.
+    /// The period's name; `SYSTEM_TIME` for the period of system versioning.
     pub name: String,
     /// Column of the start.
     pub start: String,
@@ -73,7 +73,7 @@ pub struct PeriodDefinition {
 }
 
 impl ForeignKeyDefinition {
-    /// Its actions on delete and on update; `None` for one that only refuses.
+    /// The foreign key's actions on delete and on update; `None` for one that only refuses.
     pub fn actions(&self) -> [Option<ReferenceAction>; 2] {
         [self.on_delete, self.on_update].map(|action| {
             action.filter(|a| !matches!(a, ReferenceAction::Restrict | ReferenceAction::NoAction))

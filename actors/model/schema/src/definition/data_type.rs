@@ -51,7 +51,7 @@ impl IntegerKind {
 pub enum DataType {
     /// TINYINT to BIGINT.
     Integer {
-        /// Its width.
+        /// The integer's width.
         kind: IntegerKind,
         /// Display width.
         width: Option<u32>,
@@ -73,7 +73,7 @@ pub enum DataType {
     },
     /// FLOAT or DOUBLE.
     Real {
-        /// Whether it is DOUBLE.
+        /// Whether the type is DOUBLE.
         double: bool,
         /// `(digits, digits after the point)`.
         digits: Option<(u32, u32)>,
@@ -142,12 +142,12 @@ impl DataType {
         )
     }
 
-    /// Whether it is a string of bytes.
+    /// Whether the type is a string of bytes.
     pub fn is_binary(&self) -> bool {
         matches!(self, Self::Binary(_) | Self::VarBinary(_) | Self::Blob(_))
     }
 
-    /// Whether it is stored outside of the row and refuses literal defaults on most servers.
+    /// Whether the type is stored outside of the row and refuses literal defaults on most servers.
     pub fn is_large(&self) -> bool {
         matches!(
             self,

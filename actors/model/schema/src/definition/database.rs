@@ -7,7 +7,7 @@ use crate::syntax;
 /// The definition of a database.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DatabaseDefinition {
-    /// Its name.
+    /// The database's name.
     pub name: String,
     /// DEFAULT CHARACTER SET, if written.
     pub charset: Option<String>,
@@ -15,7 +15,7 @@ pub struct DatabaseDefinition {
     pub collation: Option<String>,
     /// COMMENT (MariaDB); empty when there is none.
     pub comment: String,
-    /// Whether it is encrypted by default (MySQL).
+    /// Whether the database is encrypted by default (MySQL).
     pub encrypted: bool,
 }
 

@@ -5,9 +5,9 @@ use serde::{Deserialize, Serialize};
 /// The definition of an index.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IndexDefinition {
-    /// Its kind.
+    /// The index's kind.
     pub kind: IndexKind,
-    /// Its name; empty for the primary key.
+    /// The index's name; empty for the primary key.
     pub name: String,
     /// The key parts, in order.
     pub parts: Vec<IndexPart>,
@@ -38,7 +38,7 @@ impl IndexDefinition {
         }
     }
 
-    /// Whether it begins with these columns, as a foreign key needs.
+    /// Whether the index begins with these columns, as a foreign key needs.
     pub fn serves(&self, columns: &[String]) -> bool {
         let parts = self.whole_columns().unwrap_or_default();
         parts.len() >= columns.len()
@@ -59,7 +59,7 @@ impl IndexDefinition {
             .collect()
     }
 
-    /// Whether it is the primary key or a unique key.
+    /// Whether the index is the primary key or a unique key.
     pub fn is_unique(&self) -> bool {
         matches!(self.kind, IndexKind::Primary | IndexKind::Unique)
     }

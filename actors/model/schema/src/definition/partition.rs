@@ -55,22 +55,22 @@ pub struct SubPartitioning {
 /// One partition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartitionDefinition {
-    /// Its name.
+    /// The partition's name.
     pub name: String,
     /// Which rows it holds.
     pub values: PartitionValues,
-    /// Its options as (name, value), the value a number, a word or a text; ENGINE among them.
+    /// The partition's options as (name, value), the value a number, a word or a text; ENGINE among them.
     pub options: Vec<(String, String)>,
-    /// Its subpartitions, if they are listed.
+    /// The partition's subpartitions, if they are listed.
     pub subpartitions: Vec<SubpartitionDefinition>,
 }
 
 /// One subpartition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SubpartitionDefinition {
-    /// Its name.
+    /// The subpartition's name.
     pub name: String,
-    /// Its options, as of a partition.
+    /// The subpartition's options, as of a partition.
     pub options: Vec<(String, String)>,
 }
 

@@ -10,7 +10,7 @@ use super::{
 /// The definition of a table.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TableDefinition {
-    /// Its name.
+    /// The table's name.
     pub name: String,
     /// Columns in order.
     pub columns: Vec<ColumnDefinition>,

@@ -8,13 +8,13 @@ use serde::{Deserialize, Serialize};
 /// The definition of a view.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ViewDefinition {
-    /// Its name.
+    /// The view's name.
     pub name: String,
     /// ALGORITHM, upper case, if written.
     pub algorithm: Option<String>,
     /// DEFINER, as `user@host` without quotes, if written.
     pub definer: Option<String>,
-    /// Whether it runs with the rights of who asks (SQL SECURITY INVOKER).
+    /// Whether the view runs with the caller's rights (SQL SECURITY INVOKER).
     pub invoker: bool,
     /// Column names, if they are listed.
     pub columns: Vec<String>,

@@ -57,7 +57,7 @@ pub enum ChangeStage {
 pub struct PlannedChange {
     /// The element before and after.
     pub difference: Difference,
-    /// When it is made.
+    /// When the change is made.
     pub stage: ChangeStage,
     /// No rows may be applied between them.
     pub statements: Vec<String>,
@@ -326,7 +326,7 @@ impl ForeignKeyDefinition {
         TableName::new(self.database.as_deref().unwrap_or_default(), &self.table)
     }
 
-    /// Whether it refers to one of these columns.
+    /// Whether the foreign key refers to one of these columns.
     pub fn refers_to(&self, columns: &BTreeSet<(TableName, String)>) -> bool {
         self.referenced
             .iter()

@@ -54,7 +54,7 @@ impl From<&ColumnDefinition> for Element {
 }
 
 impl Element {
-    /// Its name; empty for a check without one.
+    /// The element's name; empty for a check without one.
     pub fn name(&self) -> &str {
         match self {
             Self::Column(column) => &column.name,
@@ -66,7 +66,7 @@ impl Element {
         }
     }
 
-    /// Its definition, if it is a column.
+    /// The element's definition, if it is a column.
     pub fn column(&self) -> Option<&ColumnDefinition> {
         match self {
             Self::Column(column) => Some(column),

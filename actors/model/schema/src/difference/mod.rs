@@ -150,7 +150,7 @@ impl fmt::Display for Difference {
 }
 
 impl ColumnDefinition {
-    /// Whether its type holds every value of the other's.
+    /// Whether the column's type holds every value of the other's.
     pub fn holds(&self, other: &Self) -> bool {
         let ty = |column: &Self| row_type(column, column.charset.as_deref().unwrap_or_default());
         ty(other)

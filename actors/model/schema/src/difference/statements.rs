@@ -150,7 +150,7 @@ impl Difference {
             .collect()
     }
 
-    /// Whether it concerns the primary key.
+    /// Whether the difference concerns the primary key.
     pub fn is_primary_key(&self) -> bool {
         self.wanted
             .iter()

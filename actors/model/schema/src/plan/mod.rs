@@ -23,7 +23,7 @@ use crate::{ConvertOptions, DestinationTraits, SourceTraits, TableDefinition};
 /// An object that the user selected, with the definition that the source returned for it.
 #[derive(Clone, Debug)]
 pub struct SourceObject {
-    /// Its name at the source: a database, table or view.
+    /// The object's name at the source: a database, table or view.
     pub name: ObjectName,
     /// The output of `SHOW CREATE`, or the reason why there is none.
     pub definition: Result<String, ObjectError>,
@@ -55,9 +55,9 @@ pub struct PlannedObject {
     /// Objects of the plan, by their names at the destination, that must be completed, skipped or
     /// removed first.
     pub after: Vec<ObjectName>,
-    /// Whether it waits until the rows are there.
+    /// Whether the object waits until the rows are there.
     pub after_data: bool,
-    /// Whether it waits until the project switches over.
+    /// Whether the object waits until the project switches over.
     pub at_switchover: bool,
     /// For a table: its definition at the destination.
     pub definition: Option<TableDefinition>,

@@ -34,11 +34,11 @@ impl From<&Failure> for ObjectError {
 /// A planned object.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ObjectRecord {
-    /// Its name at the source.
+    /// The object's name at the source.
     pub source: ObjectName,
-    /// Its name at the destination.
+    /// The object's name at the destination.
     pub name: ObjectName,
-    /// Its state.
+    /// The object's state.
     pub state: ObjectState,
     /// The definition as the source printed it.
     pub source_definition: String,
@@ -46,7 +46,7 @@ pub struct ObjectRecord {
     pub statements: Vec<String>,
     /// The changes that the conversion made.
     pub notes: Vec<ConversionNote>,
-    /// Why it failed.
+    /// Why the object failed.
     pub error: Option<ObjectError>,
 }
 
@@ -85,7 +85,7 @@ impl ObjectRecord {
         self.error = Some(error);
     }
 
-    /// It is at the destination.
+    /// Records that the object exists at the destination.
     pub fn succeeded(&mut self) {
         let changed = self.notes.iter().any(ConversionNote::is_change);
         self.state = if changed {
@@ -96,7 +96,7 @@ impl ObjectRecord {
         self.error = None;
     }
 
-    /// It cannot be created as things are.
+    /// Records that the object cannot be created.
     pub fn failed(&mut self, error: ObjectError) {
         self.state = ObjectState::Failed;
         self.error = Some(error);

@@ -30,7 +30,7 @@ pub struct DeferredParts {
 /// A check or an index that is created after the rows.
 #[derive(Clone, Debug)]
 pub struct DeferredPart {
-    /// Its kind and name, for people.
+    /// The part's kind and name, for people.
     pub label: String,
     /// The SQL that follows `ALTER TABLE … ADD`.
     pub clause: String,

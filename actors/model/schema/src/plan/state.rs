@@ -6,15 +6,15 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ObjectState {
-    /// Its statement is known.
+    /// The object's statement is known.
     Ready,
-    /// It is at the destination as it is at the source.
+    /// The object is at the destination as it is at the source.
     Completed,
-    /// It is at the destination with changes.
+    /// The object is at the destination with changes.
     CompletedWithConversion,
-    /// It differs from the destination's, or needs an object that cannot be created.
+    /// The object differs from the destination's, or needs an object that cannot be created.
     Failed,
-    /// Its definition could not be read.
+    /// The object's definition could not be read.
     FailedToObtain,
     /// The destination has nothing like it.
     NotSupported,

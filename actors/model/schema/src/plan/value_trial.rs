@@ -56,7 +56,7 @@ impl ValueTrial {
         trials.filter(|trial| !trial.literals().is_empty()).collect()
     }
 
-    /// Whether it tries a default.
+    /// Whether the trial tests a default.
     pub fn is_default(&self) -> bool {
         self.column.default.is_some()
     }
@@ -88,7 +88,7 @@ impl ValueTrial {
         }
     }
 
-    /// Its column in a scratch table.
+    /// The trial's column in a scratch table.
     pub fn column(&self, name: &str) -> ColumnDefinition {
         ColumnDefinition {
             name: name.to_owned(),

@@ -27,7 +27,7 @@ pub enum AlterClause {
     AddColumn {
         /// The column.
         spec: ColumnSpec,
-        /// Where it goes.
+        /// Where the column goes.
         position: ColumnPosition,
         /// IF NOT EXISTS (MariaDB).
         if_not_exists: bool,
@@ -43,27 +43,27 @@ pub enum AlterClause {
     ModifyColumn {
         /// The column.
         spec: ColumnSpec,
-        /// Where it goes.
+        /// Where the column goes.
         position: ColumnPosition,
         /// IF EXISTS (MariaDB).
         if_exists: bool,
     },
     /// CHANGE COLUMN.
     ChangeColumn {
-        /// Its old name.
+        /// The column's old name.
         old: String,
         /// The column.
         spec: ColumnSpec,
-        /// Where it goes.
+        /// Where the column goes.
         position: ColumnPosition,
         /// IF EXISTS (MariaDB).
         if_exists: bool,
     },
     /// RENAME COLUMN.
     RenameColumn {
-        /// Its old name.
+        /// The column's old name.
         old: String,
-        /// Its new name.
+        /// The column's new name.
         new: String,
         /// IF EXISTS (MariaDB).
         if_exists: bool,
@@ -81,7 +81,7 @@ pub enum AlterClause {
     ColumnVisibility {
         /// The column.
         column: String,
-        /// Whether it is visible.
+        /// Whether the column is visible.
         visible: bool,
     },
     /// ADD a key. Its name is empty if there is none.
@@ -110,12 +110,12 @@ pub enum AlterClause {
     },
     /// DROP PERIOD (MariaDB).
     DropPeriod {
-        /// Its name.
+        /// The period's name.
         name: String,
     },
     /// ADD and DROP SYSTEM VERSIONING (MariaDB).
     SystemVersioning {
-        /// Whether it is added.
+        /// Whether system versioning is added.
         on: bool,
     },
     /// DROP INDEX.
@@ -155,9 +155,9 @@ pub enum AlterClause {
     },
     /// RENAME INDEX.
     RenameIndex {
-        /// Its old name.
+        /// The index's old name.
         old: String,
-        /// Its new name.
+        /// The index's new name.
         new: String,
         /// IF EXISTS (MariaDB).
         if_exists: bool,
@@ -166,7 +166,7 @@ pub enum AlterClause {
     IndexVisibility {
         /// The index.
         name: String,
-        /// Whether it is used.
+        /// Whether the index is used.
         visible: bool,
     },
     /// RENAME TO.
@@ -189,12 +189,12 @@ pub enum AlterClause {
     Force,
     /// ENABLE KEYS and DISABLE KEYS.
     Keys {
-        /// Whether they are enabled.
+        /// Whether the keys are enabled.
         enable: bool,
     },
     /// DISCARD TABLESPACE and IMPORT TABLESPACE, of the table or of partitions.
     Tablespace {
-        /// Whether it is IMPORT.
+        /// Whether the clause is IMPORT.
         import: bool,
         /// Partitions, if it is about some of them.
         partitions: Option<PartitionNames>,

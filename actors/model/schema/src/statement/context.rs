@@ -11,8 +11,8 @@ use crate::Flavor;
 pub struct StatementContext {
     /// The family of the server that wrote the log.
     pub flavor: Flavor,
-    /// Its version as versioned comments say it (50651, 80036, 101106), from the server version
-    /// in the head of the log.
+    /// The server's version as versioned comments say it (50651, 80036, 101106), from the server version in the head of
+    /// the log.
     pub version: u32,
     /// The default database, if there was one.
     pub database: Option<String>,

@@ -104,7 +104,7 @@ pub struct CreateView {
     pub or_replace: bool,
     /// IF NOT EXISTS.
     pub if_not_exists: bool,
-    /// Whether it is ALTER VIEW.
+    /// Whether the statement is ALTER VIEW.
     pub alter: bool,
     /// The view. Its query is as the user wrote it, with names that need not be complete.
     pub definition: ViewDefinition,

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 pub struct OtherStatement {
     /// The kind of statement.
     pub kind: OtherStatementKind,
-    /// Its first words, upper case: `CREATE TRIGGER`, `GRANT`.
+    /// The statement's first words, upper case: `CREATE TRIGGER`, `GRANT`.
     pub words: String,
     /// A summary of the trigger that it creates, if any.
     pub trigger: Option<TriggerSummary>,

@@ -7,11 +7,11 @@ use super::{expression::tokens, token::TokenKind};
 /// The result of comparing two expressions or definitions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Equivalence {
-    /// They have the same effect.
+    /// Both have the same effect.
     Equal,
     /// A server may have rewritten one as the other.
     Unknown,
-    /// They have different effects.
+    /// The effects differ.
     Different,
 }
 

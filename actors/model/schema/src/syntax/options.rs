@@ -73,7 +73,7 @@ pub(super) const OCEANBASE_USER_OPTIONS: &[&str] = &[
     "WITH COLUMN GROUP",
 ];
 
-/// Its compressions, which no other server knows, begin so.
+/// OceanBase's compressions, which no other server knows, begin so.
 pub(super) const OCEANBASE_COMPRESSIONS: [&str; 3] = ["'zstd_", "'lz4_", "'snappy_"];
 
 /// Options of InnoDB in MariaDB, which are printed in backticks.
@@ -84,7 +84,7 @@ const ENGINE_DEFINED: &[&str] = &[
     "page_compression_level",
 ];
 
-/// Whether it is an option of InnoDB in MariaDB.
+/// Whether the name is an option of InnoDB in MariaDB.
 pub(super) fn is_engine_defined(name: &str) -> bool {
     ENGINE_DEFINED.contains(&name.to_ascii_lowercase().as_str())
 }

@@ -273,7 +273,8 @@ impl SchemaTracker {
                 {
                     continue;
                 }
-                // It moves. So does one that MariaDB adds and changes in one statement: to the end, if no place is given.
+                // The column moves. So does one that MariaDB adds and changes in one statement: to the end, if no place
+                // is given.
                 Some(_) => definition.columns.retain(|other| !same_name(&other.name, column)),
             }
             insert(name, definition, self.rules.column(spec, charset), position)?;

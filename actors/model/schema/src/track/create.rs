@@ -80,7 +80,7 @@ impl SchemaTracker {
         let definition = &mut table.definition;
         definition.foreign_keys.clear();
         definition.options.auto_increment = None;
-        // Its indexes are copied as if they had been written.
+        // The original's indexes are copied as if they had been written.
         table.generated.clear();
         super::rename::generated_names(definition, &like.table, &name.table);
         super::rename::renumber_checks(definition, &name.table);

@@ -32,8 +32,9 @@ type Result<T> = std::result::Result<T, SchemaError>;
 
 /// The source's databases and tables at one log position.
 ///
-/// It is loaded once from the source ([`SchemaTracker::load_database`], [`SchemaTracker::load_table`]) and then applies
-/// the log's statements in order, without querying the source. Only databases that were loaded or created are tracked.
+/// The tracker is loaded once from the source ([`SchemaTracker::load_database`], [`SchemaTracker::load_table`]) and
+/// then applies the log's statements in order, without querying the source. Only databases that were loaded or created
+/// are tracked.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SchemaTracker {
     rules: TrackerRules,

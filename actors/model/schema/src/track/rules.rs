@@ -12,7 +12,7 @@ use crate::{
 /// The DDL defaults and behaviour of the server that wrote the log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TrackerRules {
-    /// Its family.
+    /// The server's family.
     pub flavor: Flavor,
     /// The collation that a character set has when none is written.
     pub default_collations: BTreeMap<String, String>,

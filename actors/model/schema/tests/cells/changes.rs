@@ -364,7 +364,7 @@ pub(crate) const CELLS: &[(&str, &[&str])] = &[
         &["CREATE TABLESPACE ts ADD DATAFILE 'ts.ibd'"],
     ),
     ("programs and accounts", &["ALTER TABLESPACE ts RENAME TO ts2"]),
-    // Of `s` the columns `secret` and `note` do not move, `total` becomes `amount`, and a filter reads `state`.
+    // In `s` the columns `secret` and `note` do not move, `total` becomes `amount`, and a filter reads `state`.
     (
         "rows and columns are chosen",
         &["ALTER TABLE s ADD n int AFTER total, ADD INDEX kn (n, total)"],

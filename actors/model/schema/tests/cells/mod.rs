@@ -579,7 +579,7 @@ pub(crate) fn convert_cell(
     }
     let statement = DdlStatement::parse(last, &context).unwrap_or_else(|e| panic!("{last}\n{e}"));
     let mut after = before.clone();
-    // Where it cannot be followed the conversion refuses it too.
+    // Where the statement cannot be followed the conversion refuses it too.
     let _ = after.apply(&statement, &context);
     let converted = convert_ddl(&DdlRequest {
         statement: &statement,

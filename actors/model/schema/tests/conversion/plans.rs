@@ -348,7 +348,7 @@ fn constraints_wait_for_the_switchover_with_their_statements() {
         !created.contains("CHECK") && !created.contains("FOREIGN"),
         "{created}"
     );
-    // They come last.
+    // The deferred constraints come last.
     let first = plan.objects.iter().position(|o| o.at_switchover).unwrap();
     assert!(plan.objects[first..].iter().all(|o| o.at_switchover));
     let worst = get(&plan, ObjectKind::Table, "c")

@@ -23,7 +23,7 @@ const MIN_CASES: usize = 60;
 /// The number of cells per project. After each statement it inspects all of its tables.
 const CELLS_PER_PROJECT: usize = 20;
 
-/// Are refused as statements. The log has the rows instead, and the table.
+/// These are refused as statements. The log has the rows instead, and the table.
 const LOGGED_AS_ROWS: &[&str] = &["CREATE TABLE n AS SELECT 1 AS a", "UPDATE t SET a = 1"];
 
 /// MariaDB does not look whether the rows that are there pass such a check; the destination does.
@@ -32,7 +32,7 @@ const UNCHECKED: &str = "ALTER TABLE t MODIFY a int CHECK (a < c)";
 /// Keys that the precheck refuses.
 const KEYS: &[&str] = &["f float NOT NULL PRIMARY KEY", "PRIMARY KEY (c))"];
 
-/// Is converted, and stops because of the table's rows: without a key their order is not known.
+/// This statement is converted, and stops because of the table's rows: without a key their order is not known.
 const UNORDERED: &str = "ALTER TABLE k ADD n int AUTO_INCREMENT PRIMARY KEY";
 
 /// A cell with databases of its own.
@@ -157,7 +157,7 @@ async fn tables(client: &mut Client, database: &str) -> Vec<String> {
 /// Puts rows into all tables of a database, where they take them.
 async fn fill(client: &mut Client, database: &str, rows: &[u64]) {
     let mut names = tables(client, database).await;
-    // Its rows are referred to.
+    // Fill the parent table `p` first.
     names.sort_by_key(|name| name != "p");
     for table in names {
         let columns = client

@@ -180,7 +180,7 @@ impl DdlParser<'_> {
                 self.c.accept_symbol("=");
                 self.c.integer::<u64>()?;
             } else if of_oceanbase && (self.c.accept("LOCAL") || self.c.accept("GLOBAL")) {
-                // How it is partitioned has no effect on what it holds.
+                // How the index is partitioned has no effect on what it holds.
             } else if self.c.accept("COMMENT") {
                 index.comment = self.c.text()?;
             } else if self.c.accept("INVISIBLE") || self.c.accept("IGNORED") {

@@ -83,7 +83,7 @@ pub(crate) fn without_modes(text: &str, context: &StatementContext) -> Option<St
 }
 
 fn rewrite(expression: &str, context: &StatementContext) -> Option<String> {
-    // What is open around the current place: `(` or CASE, and the pieces before it.
+    // The enclosing constructs: `(` or CASE, and the pieces before it.
     let mut outer: Vec<(ExpressionFragment, Vec<ExpressionFragment>)> = Vec::new();
     let mut pieces: Vec<ExpressionFragment> = Vec::new();
     let mut end = 0;

@@ -11,9 +11,9 @@ pub enum CommentSyntax {
     Executed,
     /// As `Executed`, for the versioned comments that this server executes.
     ExecutedBy {
-        /// Whether it is MariaDB.
+        /// Whether the server is MariaDB.
         mariadb: bool,
-        /// Its version as in versioned comments: 50651, 80036, 101106.
+        /// The server's version as in versioned comments: 50651, 80036, 101106.
         version: u32,
     },
     /// Output of `SHOW CREATE`: versioned comments are statement text, and any other `/*` is an error.

@@ -9,7 +9,7 @@ pub fn leading_tokens(text: &str, dialect: Dialect) -> Vec<Token<'_>> {
 }
 
 impl Token<'_> {
-    /// Whether it is a string or a part of a number.
+    /// Whether the token is a string or a part of a number.
     pub fn is_literal(&self) -> bool {
         self.is_string()
             || self.kind == TokenKind::Word && self.text.starts_with(|c: char| c.is_ascii_digit())

@@ -24,7 +24,7 @@ pub struct Token<'t> {
     pub kind: TokenKind,
     /// As it is written.
     pub text: &'t str,
-    /// Its first byte in the statement.
+    /// The token's first byte in the statement.
     pub start: usize,
 }
 
@@ -34,12 +34,12 @@ impl Token<'_> {
         self.start + self.text.len()
     }
 
-    /// Whether it is this keyword or symbol.
+    /// Whether the token is this keyword or symbol.
     pub fn is(&self, word: &str) -> bool {
         matches!(self.kind, TokenKind::Word | TokenKind::Symbol(_)) && self.text.eq_ignore_ascii_case(word)
     }
 
-    /// Whether it is a string.
+    /// Whether the token is a string.
     pub fn is_string(&self) -> bool {
         matches!(self.kind, TokenKind::String(_))
     }
@@ -109,7 +109,7 @@ impl<'t> Lexer<'t> {
         self.text.get(self.at..).unwrap_or_default()
     }
 
-    /// Whether it stands inside a versioned comment.
+    /// Whether the lexer stands inside a versioned comment.
     pub fn in_versioned_comment(&self) -> bool {
         !self.open.is_empty()
     }

@@ -19,7 +19,7 @@ pub struct LoggedStatement {
     pub database: String,
     /// With literals.
     pub text: String,
-    /// Of all statements with its fingerprint.
+    /// Executions of all statements with this fingerprint.
     pub executions: u64,
 }
 

@@ -5,9 +5,9 @@
 pub enum EscapeMode {
     /// Itself.
     None,
-    /// It escapes the next character; `\%` and `\_` keep it, for LIKE.
+    /// A backslash escapes the next character; `\%` and `\_` keep it, for LIKE.
     Server,
-    /// It escapes the next character, and is never kept.
+    /// A backslash escapes the next character, and is never kept.
     Always,
 }
 

@@ -64,9 +64,8 @@ pub(super) enum ExpressionKind {
 pub(super) struct ColumnRead {
     /// Index into the row.
     pub(super) index: usize,
-    /// Its name.
     pub(super) name: String,
-    /// Its characters.
+    /// The encoding of the column's text.
     pub(super) text: TextForm,
     /// Digits of its fraction of seconds.
     pub(super) fraction: Option<u8>,
@@ -77,7 +76,7 @@ pub(super) struct ColumnRead {
 /// The decoding of a column's bytes to characters.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum TextForm {
-    /// They are UTF-8.
+    /// The bytes are UTF-8.
     Utf8,
     /// Bytes below 128 are ASCII, others need a table.
     AsciiAndMore(String),
@@ -153,12 +152,12 @@ impl Expression {
         }
     }
 
-    /// Whether it is true for a row.
+    /// Whether the expression is true for a row.
     pub(super) fn is_true<'v>(&'v self, reading: &EvaluationContext<'v>) -> Result<bool, EvaluationError> {
         Ok(self.value(reading)?.is_true())
     }
 
-    /// Its value for a row.
+    /// The expression's value for a row.
     pub(super) fn value<'v>(&'v self, r: &EvaluationContext<'v>) -> Result<ScalarValue<'v>, EvaluationError> {
         Ok(match &self.op {
             ExpressionKind::Constant(value) => value.borrowed(),

@@ -74,7 +74,7 @@ impl Condition {
         }
     }
 
-    /// Whether it is true for a row of the table.
+    /// Whether the condition is true for a row of the table.
     pub(crate) fn holds(&self, row: &Row) -> Result<bool, EvaluationError> {
         let reading = EvaluationContext {
             row,
@@ -196,7 +196,7 @@ impl ComputedColumn {
             texts,
         };
         if let ExpressionKind::Constant(value) = &computed.root.op {
-            // What is wrong with a constant is wrong with every row.
+            // An invalid constant would fail for every row.
             let mut builder = RowBuilder::new();
             builder.begin(1);
             let put = computed.store(value.borrowed(), &mut builder);
@@ -327,7 +327,7 @@ impl ComputedColumn {
             ColumnType::Timestamp { fraction } => match convert(Conversion::ToInstant, value)? {
                 ScalarValue::Instant(micros) => {
                     whole(micros.rem_euclid(1_000_000) as u32, *fraction)?;
-                    // What the type holds: up to 2038-01-19 03:14:07 UTC.
+                    // The range of TIMESTAMP: up to 2038-01-19 03:14:07 UTC.
                     if !(0..=2_147_483_647_999_999).contains(&micros) {
                         return Err(TOO_LARGE);
                     }

@@ -112,7 +112,7 @@ impl ScalarValue<'_> {
         })
     }
 
-    /// Whether it is true: NULL is not, numbers are if they are not zero.
+    /// Whether the value is true: NULL is not, numbers are if they are not zero.
     pub(super) fn is_true(&self) -> bool {
         match self {
             ScalarValue::Truth(truth) => *truth,

@@ -5,7 +5,7 @@ use oms_core::{Failure, Row, RowBuilder, TableSchema, codes};
 /// For a table whose columns are not exactly those of its group.
 #[derive(Clone)]
 pub(super) struct RowLayout {
-    /// Its place of each of the group's columns.
+    /// The index of each of the group's columns in this layout.
     places: Vec<Option<usize>>,
     /// A row of the group with the values of the columns that it lacks.
     defaults: Row,

@@ -280,7 +280,7 @@ impl SnapshotReader for MergedReader {
         self.reading = None;
         match self.known.find(&table)? {
             None => self.inner.read_all(table).await,
-            // They have a key.
+            // Merged tables have a key.
             Some(_) => Err(self.not_merged(&table.name)),
         }
     }

@@ -55,8 +55,8 @@ impl MergedTables {
 
 /// Why these tables cannot be one, all reasons at once; the first is what the others are compared with.
 ///
-/// They must have the same columns in the same order and the same unique keys, whatever the keys' names, and a key whose
-/// equality the bytes of its values decide: else a key that is in several of them could not be found.
+/// Merged tables must have the same columns in the same order and the same unique keys, whatever the keys' names, and a
+/// key whose equality the bytes of its values decide: else a key that is in several of them could not be found.
 pub fn merge_problems(tables: &[TableSchema]) -> Vec<String> {
     let mut problems = Vec::new();
     let Some((first, others)) = tables.split_first() else {

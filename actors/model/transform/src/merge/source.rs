@@ -20,9 +20,9 @@ use super::{
 
 /// A source that presents each group of merged tables as its first table, with the rows and changes of the whole group.
 ///
-/// It remembers the schemas that it returned ([`Source::load_tables`]) and recognizes them when they are passed back.
-/// It checks whether a key that it reads occurs in several of the tables (`OMS-SRC-0018`). Rows of merged tables are
-/// unordered.
+/// The source remembers the schemas that it returned ([`Source::load_tables`]) and recognizes them when they are passed
+/// back. It checks whether a key that it reads occurs in several of the tables (`OMS-SRC-0018`). Rows of merged tables
+/// are unordered.
 #[derive(Clone, derive_more::Debug)]
 #[debug("MergedSource(inner: {inner:?}, tables: {:?})", self.tables())]
 pub struct MergedSource {
@@ -155,8 +155,9 @@ impl MergedSource {
         *self.known.tables.lock() = Arc::new(tables);
     }
 
-    /// Has later decoders take tables of these definitions as one, whatever the source has now. Gives that table: the first, with
-    /// the columns that only others have at its end. A row gets the `default`, a row of one value, of a column that its own table lacks.
+    /// Makes later decoders take tables of these definitions as one, whatever the source has now. Gives that table: the
+    /// first, with the columns that only others have at its end. A row gets the `default`, a row of one value, of a
+    /// column that its own table lacks.
     ///
     /// # Errors
     /// `OMS-SCHEMA-0005` if a column has different types or no default, or the keys differ.

@@ -14,7 +14,7 @@ pub(super) struct TransformedDecoder {
     shapes: Vec<Option<Arc<CompiledTransform>>>,
     any_shaped: bool,
     builder: RowBuilder,
-    /// Its blocks hold only rows that are seen.
+    /// This builder's blocks hold only rows that are seen.
     kept: RowBuilder,
     left_out: Arc<FilterCounters>,
 }

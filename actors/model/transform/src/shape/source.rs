@@ -19,8 +19,8 @@ const MAX_SCHEMA_VERSIONS: usize = 64;
 
 /// A source that exposes only the selected rows, columns and changes.
 ///
-/// It remembers the schemas that it returned ([`Source::load_tables`], [`Source::seen`]) and recognizes them when they
-/// are passed back. For a table with a transform, it rejects any other schema.
+/// The source remembers the schemas that it returned ([`Source::load_tables`], [`Source::seen`]) and recognizes them
+/// when they are passed back. For a table with a transform, it rejects any other schema.
 #[derive(Clone, derive_more::Debug)]
 #[debug("TransformedSource(inner: {inner:?}, choice: {:?})", self.seen.choice)]
 pub struct TransformedSource {

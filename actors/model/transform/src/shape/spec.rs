@@ -24,9 +24,9 @@ pub struct TableTransform {
 /// A column that only the destination has.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AddedColumn {
-    /// Its name.
+    /// The column's name.
     pub name: String,
-    /// Its type as SQL.
+    /// The column's type as SQL.
     pub ty: String,
     /// The expression that computes its value.
     pub value: String,
@@ -61,7 +61,7 @@ impl ChangeKinds {
 }
 
 impl TableTransform {
-    /// Whether it chooses columns or changes their names.
+    /// Whether the transform chooses columns or changes their names.
     pub fn changes_columns(&self) -> bool {
         !(self.columns.is_empty()
             && self.omitted.is_empty()

@@ -18,9 +18,9 @@ pub struct Context {
     pub cancel: CancellationToken,
     /// Records the component's facts durably.
     pub reporter: Arc<dyn Reporter>,
-    /// Its log, which users read.
+    /// The component's log, which users read.
     pub log: Arc<ComponentLog>,
-    /// Its progress, which users watch.
+    /// The component's progress, which users watch.
     pub progress: Arc<ProgressCell>,
     /// The time of day.
     pub clock: Arc<dyn Clock>,

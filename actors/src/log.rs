@@ -26,7 +26,7 @@ pub enum LogLevel {
 }
 
 impl LogLevel {
-    /// Its name.
+    /// The level's name.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Info => "INFO",

@@ -57,7 +57,7 @@ pub struct Progress {
     pub holds_log: bool,
     /// A copy pauses under back pressure.
     pub held_back: bool,
-    /// Of anti-entropy.
+    /// The progress of anti-entropy.
     pub anti_entropy: Option<Box<AntiEntropyProgress>>,
     /// A description of the current work.
     pub detail: String,
@@ -71,11 +71,11 @@ pub struct Progress {
 /// An error that a component is retrying.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RetriedError {
-    /// Its code.
+    /// The error's code.
     pub code: ErrorCode,
-    /// Its text, without the code.
+    /// The error's text, without the code.
     pub message: String,
-    /// Its fields.
+    /// The error's fields.
     pub fields: Box<ErrorFields>,
 }
 
@@ -152,13 +152,13 @@ impl ProgressCell {
 /// The lifecycle state of a component on this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RunState {
-    /// Its worker runs, or waits to run again.
+    /// The component's worker runs, or waits to run again.
     Running,
-    /// It was stopped.
+    /// The component was stopped.
     Stopped,
-    /// It ended with this error.
+    /// The component ended with this error.
     Failed(ErrorCode, String, Box<ErrorFields>),
-    /// It has done all its work.
+    /// The component has done all its work.
     Completed,
 }
 
@@ -180,9 +180,9 @@ pub struct ErrorStreakSummary {
 /// A snapshot of a component's state, progress and errors.
 #[derive(Clone, Debug)]
 pub struct ComponentObservation {
-    /// Its state.
+    /// The component's state.
     pub state: RunState,
-    /// Its progress.
+    /// The component's progress.
     pub progress: Progress,
     /// Rows per second.
     pub rows_per_second: u64,
@@ -194,6 +194,6 @@ pub struct ComponentObservation {
     pub last_retry: Option<String>,
     /// The number of runs that each error has ended, by its code.
     pub errors: BTreeMap<&'static str, u64>,
-    /// It runs and gets nowhere.
+    /// Set while the component runs without progress.
     pub trouble: Option<ErrorStreakSummary>,
 }

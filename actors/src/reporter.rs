@@ -43,7 +43,7 @@ pub enum ReportedFact {
     VerificationExpired(String),
     /// A verification run has ended.
     Verified {
-        /// Its result.
+        /// The verification's result.
         summary: RunSummary,
         /// The results of its tables.
         tables: Vec<TableResult>,
@@ -56,7 +56,7 @@ pub enum ReportedFact {
 pub enum SyncBlocker {
     /// The destination refuses a change of this transaction.
     Transaction {
-        /// Its number in the component.
+        /// The transaction's number in the component.
         number: u64,
         /// The source table of the change.
         table: TableName,

@@ -102,7 +102,7 @@ pub(crate) async fn guard_link(
 #[derive(Default)]
 struct LastCopy {
     copies: ProgramCopies,
-    /// Of both catalogs, with the number of tables; and until when they need no comparison.
+    /// The checksums of both catalogs, with the number of tables; and until when they need no comparison.
     checksums: Option<((u32, u32, usize), Instant)>,
     problems: Vec<ProgramProblem>,
 }

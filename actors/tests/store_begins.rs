@@ -142,14 +142,14 @@ async fn a_log_of_an_earlier_life_is_resumed_or_discarded() {
     captured(&other, &source).await;
     stop(&other).await;
 
-    // It holds what follows what is applied.
+    // The log holds what follows what is applied.
     note_applied(&node, covered);
     node.run_store(&source, 3).await;
     assert_eq!(node.log_id().await, first);
     captured(&node, &source).await;
     stop(&node).await;
 
-    // It ends before what is applied: what lies between would be captured for nobody.
+    // The log ends before what is applied: what lies between would be captured for nobody.
     other.run_store(&source, 4).await;
     commit(&source, 15, 20);
     captured(&other, &source).await;

@@ -20,7 +20,7 @@ use super::{
 pub struct OpenLog {
     /// The log.
     pub log: Arc<dyn ChangeLog>,
-    /// Its identity: another one each time a log is recreated.
+    /// The log's identity: another one each time a log is recreated.
     pub log_id: LogId,
     pub(crate) preview: LogPreview,
     /// Cancelled when a reader stands inside one of its polling cycles. The Store then begins a log at the applied position.

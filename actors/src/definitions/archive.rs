@@ -236,7 +236,7 @@ pub struct SchemaHistoryReader {
 }
 
 impl SchemaHistoryReader {
-    /// Of the component's records.
+    /// Reads from the component's records.
     pub fn new(reader: Arc<dyn RecordReader>) -> Self {
         Self { reader }
     }

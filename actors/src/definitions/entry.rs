@@ -12,11 +12,11 @@ use super::{applied::AppliedDefinition, followed::without_phase, parsed_ddl::Par
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum EntryState {
-    /// It stopped the project: it cannot be carried over, or the destination refused a step of it.
+    /// The statement stopped the project: it cannot be carried over, or the destination refused a step of it.
     Waiting,
-    /// Its steps are being executed.
+    /// The statement's steps are being executed.
     Running,
-    /// Its steps were executed.
+    /// The statement's steps were executed.
     Done,
     /// The user left it out.
     Skipped,
@@ -36,7 +36,7 @@ impl EntryState {
 pub struct DdlDecision {
     /// Number of the entry.
     pub number: u64,
-    /// When it was decided; a later decision replaces an earlier one.
+    /// When the decision was made; a later decision replaces an earlier one.
     pub decided_at_ms: i64,
     /// The statements to execute instead; if empty, the statement is skipped.
     pub statements: Vec<String>,
@@ -49,17 +49,17 @@ pub struct DdlEntry {
     pub number: u64,
     /// The position after the statement; before it, if the statement begins a transaction.
     pub position: Position,
-    /// It begins a transaction.
+    /// The statement begins a transaction.
     pub in_transaction: bool,
     /// When the source executed it, in microseconds since the epoch.
     pub source_time_us: i64,
-    /// Its default database.
+    /// The statement's default database.
     pub database: String,
-    /// Its text.
+    /// The statement's text.
     pub statement: String,
     /// The session settings under which it ran.
     pub context: StatementContext,
-    /// Its processing state.
+    /// The statement's processing state.
     pub state: EntryState,
     /// The explanation of the state: why nothing was done, or why it stopped.
     pub outcome: String,
@@ -79,9 +79,9 @@ pub struct DdlEntry {
     pub left_out: Vec<(TableName, Vec<String>)>,
     /// The decision that was followed, by its time; 0: none.
     pub decided_at_ms: i64,
-    /// When it was met first.
+    /// When the statement was met first.
     pub started_at_ms: i64,
-    /// When it was closed; 0: it is not.
+    /// When the statement was closed; 0: it is not.
     pub ended_at_ms: i64,
     /// The checkpoint before it.
     #[serde(default)]
@@ -95,7 +95,7 @@ pub struct DdlEntry {
     /// The destination's tables after its steps, until those have run.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) after: Vec<AppliedDefinition>,
-    /// Its log event, where messages name it.
+    /// The statement's log event, where messages name it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) coordinates: Option<Box<EventCoordinates>>,
 }
@@ -170,7 +170,7 @@ impl DdlEntry {
         DdlStatement::parse(without_phase(&self.statement), &self.context)
     }
 
-    /// Whether it has stopped DDL replication, so that the user may skip or edit it.
+    /// Whether the statement has stopped DDL replication, so that the user may skip or edit it.
     pub fn awaits_decision(&self) -> bool {
         self.state == EntryState::Waiting && !self.is_early
     }

@@ -33,11 +33,11 @@ pub(super) struct HistoryState {
 /// The position of a logged statement relative to the entries of the schema history.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum HistoryPlacement {
-    /// It is in the history, and closed.
+    /// The statement is in the history, and closed.
     Closed,
-    /// It is the last of the history, and open.
+    /// The statement is the last of the history, and open.
     Open,
-    /// It comes after all entries.
+    /// The statement comes after all entries.
     New,
 }
 

@@ -323,7 +323,7 @@ impl DdlReplicator {
     fn forget_changed(&self, before: &HistoryState, concerned: &BTreeSet<TableName>) {
         let state = self.history.state.lock();
         if state.last.as_ref().is_none_or(|last| last.decided_at_ms != 0) {
-            // What the user wrote may be about any table.
+            // The user's own statements may be about any table.
             self.found.forget_all();
             return;
         }
@@ -391,7 +391,7 @@ impl DdlReplicator {
             {
                 return Box::pin(self.skip_at_other_site(entry)).await;
             }
-            // Their rows would go into another table.
+            // The colliding tables' rows would go into another table.
             let colliding = self.judge.colliding(&self.history.state.lock(), &entry);
             entry.left_out = colliding.into_iter().map(|name| (name, Vec::new())).collect();
             if decision.statements.is_empty() {
@@ -567,7 +567,7 @@ impl DdlReplicator {
     /// As [`oms_apply::DdlHandler::concerns`].
     pub(crate) fn concerns(&self, ddl: &LoggedDdl) -> bool {
         let state = self.history.state.lock();
-        // It may have stopped the project before DDL replication was turned on.
+        // The statement may have stopped the project before DDL replication was turned on.
         matches!(
             state.place(&ddl.position, ddl.context.in_transaction),
             Ok(HistoryPlacement::Open)

@@ -13,7 +13,7 @@ use crate::{ReportedFact, Reporter, SyncBlocker};
 pub struct DdlPosition {
     /// As [`LoggedDdl::position`].
     pub position: Position,
-    /// It begins a transaction, so it lies after the position.
+    /// The statement begins a transaction, so it lies after the position.
     pub in_transaction: bool,
 }
 

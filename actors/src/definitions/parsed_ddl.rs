@@ -54,7 +54,7 @@ impl ParsedDdl {
         }
     }
 
-    /// Whether it creates a table whose name is not known.
+    /// Whether the statement creates a table whose name is not known.
     pub(super) fn is_unparsed_create(&self) -> bool {
         let has = |word: &str| {
             self.logged
@@ -66,7 +66,7 @@ impl ParsedDdl {
         self.statement.is_none() && has("CREATE") && has("TABLE")
     }
 
-    /// Whether it may be about something in this database.
+    /// Whether the statement may be about something in this database.
     pub(super) fn may_name_database(&self, name: &str) -> bool {
         self.logged.database.to_lowercase() == name.to_lowercase() || mentions(&self.logged.statement, name)
     }
@@ -98,13 +98,13 @@ impl ParsedDdl {
         }
     }
 
-    /// Whether it may change the table's definition or rows, or create it.
+    /// Whether the statement may change the table's definition or rows, or create it.
     pub(crate) fn may_change(&self, table: &TableName) -> bool {
         let names_it = |statement: &DdlStatement| statement.objects().contains(&table);
         self.may_redefine(table) || self.statement.as_ref().is_some_and(names_it)
     }
 
-    /// If it creates, alters or drops a stored program: whether it drops it.
+    /// If the statement creates, alters or drops a stored program: whether it drops it.
     pub(crate) fn drops_program(&self) -> Option<bool> {
         use oms_schema::OtherStatementKind as K;
         match self.statement.as_ref()? {
@@ -115,13 +115,13 @@ impl ParsedDdl {
         }
     }
 
-    /// Whether it may be about this stored program, whose name would precede any parameters or body.
+    /// Whether the statement may be about this stored program, whose name would precede any parameters or body.
     pub(crate) fn may_name_program(&self, database: &str, name: &str) -> bool {
         self.may_name_database(database)
             && mentions(self.logged.statement.split('(').next().unwrap_or_default(), name)
     }
 
-    /// Whether it drops a database.
+    /// Whether the statement drops a database.
     pub(crate) fn drops_database(&self) -> bool {
         matches!(self.statement, Some(DdlStatement::DropDatabase { .. }))
     }
@@ -161,7 +161,7 @@ impl ParsedDdl {
         heads.find_map(table).filter(|_| self.logged.context.exact)
     }
 
-    /// Whether it drops tables.
+    /// Whether the statement drops tables.
     pub(crate) fn drops_tables(&self) -> bool {
         matches!(self.statement, Some(DdlStatement::DropTable { .. }))
     }

@@ -94,7 +94,7 @@ pub(super) struct TakenNames {
 }
 
 impl TakenNames {
-    /// Of objects by their names at the source and at a destination that `folds` case or not.
+    /// Indexes objects by their names at the source and at a destination that `folds` case or not.
     pub(super) fn new<'a>(pairs: impl Iterator<Item = (&'a TableName, &'a TableName)>, folds: bool) -> Self {
         let owners = pairs.map(|(from, to)| (folded(to, folds), from.clone()));
         Self {

@@ -111,7 +111,7 @@ impl StopPolicy {
         }
         let mut state = self.history.state.lock().clone();
         if stored.logs_cascades && !facts.logs_cascades {
-            // They were read without their foreign keys.
+            // The stored tables were read without their foreign keys.
             state.snapshot.catalog.clear();
         }
         state.snapshot.facts = Some(facts);

@@ -49,7 +49,7 @@ impl TableList {
     pub(crate) async fn report(&self) -> Result<(), Failure> {
         let mut known = self.reported.lock().await;
         let mut now = self.follower.tables();
-        // Those that join later are the project's all the same.
+        // Tables that join later are the project's all the same.
         for name in self.follower.waiting() {
             if let Some(to) = known.get(&name) {
                 now.insert(name, to.clone());

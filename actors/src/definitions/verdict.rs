@@ -58,7 +58,7 @@ pub(super) enum DdlAction {
         /// The destination's tables after the steps.
         after: Vec<AppliedDefinition>,
     },
-    /// It cannot be carried over.
+    /// The statement cannot be carried over.
     Refuse { code: String, reason: String },
 }
 
@@ -318,7 +318,7 @@ impl DdlPlanner {
         }
     }
 
-    /// Why what is chosen of a table does not fit it any more.
+    /// Why a table's row filter or column projection no longer fits its definition.
     fn transform_mismatch(&self, after: &SchemaTracker, concerned: &BTreeSet<TableName>) -> Option<String> {
         let choices = &self.selection.choices;
         let collation = |charset: &str| self.facts.traits.default_collation(charset);

@@ -20,7 +20,7 @@ use super::{
 };
 use crate::{Behavior, Context, Metadata, ReportedFact, RunCompletion};
 
-/// Between two checks during a run; longer where a check takes more than this share of the time.
+/// The interval between checks during a run; longer where a check takes more than this share of the time.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 const CHECK_PAUSE_FACTOR: u32 = 20;
 /// Before a loss is checked a second time: the hidden tables may be loading, or a partition's new leader catching up.

@@ -16,7 +16,7 @@ use super::{
 };
 use crate::Metadata;
 
-/// Between two attempts, at first and at most: the destination may be gone for good.
+/// The interval between attempts, at first and at most: the destination may be gone for good.
 const FIRST_PAUSE: Duration = Duration::from_secs(30);
 const MAX_PAUSE: Duration = Duration::from_secs(3_600);
 

@@ -16,7 +16,8 @@ pub(super) struct BrokerCompaction {
     destination: DataSource,
     /// The answer for a topic whose policy the brokers do not show.
     compacts_new_topics: bool,
-    /// These are not asked for again. The others are, because the user may have changed their policy after a stop.
+    /// Topics known not to be compacted are not queried again. The others are, because the user may have changed their
+    /// policy after a stop.
     uncompacted: Mutex<BTreeSet<String>>,
 }
 

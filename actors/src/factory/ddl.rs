@@ -57,7 +57,7 @@ pub(super) fn follow_settings(
     let mut databases: BTreeMap<String, String> = new.databases(&[]);
     let (new, is_system) = (Arc::new(new), source.capabilities().is_system_database);
     let patterns = new.clone();
-    // What is created later is for the project that the objects are added to.
+    // Tables created later belong to the project that the objects are added to.
     let is_sub_project = plan.role == ProjectRole::Addition;
     for (from, to) in &named {
         databases.insert(from.database.clone(), to.database.clone());

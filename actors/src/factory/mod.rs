@@ -84,7 +84,7 @@ impl ComponentFactory {
         match id.kind() {
             ComponentKind::Precheck => Ok(assignment.precheck()),
             ComponentKind::SchemaMigration => assignment.guarded(|a, _| a.schema_migration()),
-            // It is only removed then. Capture must not depend on the destination.
+            // The Store is only removed then. Capture must not depend on the destination.
             ComponentKind::Store if direction_ended(project) => assignment.guarded(|a, _| a.store()),
             ComponentKind::Store => assignment.store(),
             ComponentKind::FullImport => assignment.guarded(|a, guard| Ok(Arc::new(a.full_import(guard)?))),
@@ -92,12 +92,13 @@ impl ComponentFactory {
                 assignment.guarded(|a, guard| Ok(a.with_trigger_watch(a.incr_sync(guard)?)))
             }
             ComponentKind::FullVerification => assignment.guarded(|a, _| a.verification()),
-            // It checks before each piece of work, since cancelling must not depend on the destination.
+            // The switchover checks the destination before each piece of work, since cancelling must not depend on the
+            // destination.
             ComponentKind::Switchover => Ok(Arc::new(Switchover::new(
                 self.metadata.clone(),
                 [assignment.source, assignment.destination],
             ))),
-            // It follows its topology while it runs, and checks every link's destination.
+            // Anti-entropy follows its topology while it runs, and checks every link's destination.
             ComponentKind::AntiEntropy => Ok(Arc::new(AntiEntropyComponent::new(self.metadata.clone()))),
         }
     }

@@ -108,7 +108,7 @@ impl AssignedComponent<'_> {
 
 impl VerificationInputs {
     fn verification(&self, state: &MetaState, project: &ProjectRecord) -> Result<FullVerification, Failure> {
-        // What has settled for a switchover applies nothing: nothing is to be waited for.
+        // A project that has settled for a switchover applies nothing: nothing is to be waited for.
         let at_rest = self.switches && project.settle;
         let stopped = at_rest || verifies_failed(project);
         let synchronized = steps_include(project, StepKind::IncrTransfer) && !stopped;

@@ -21,7 +21,7 @@ pub(super) struct KeyCollisions {
 struct KeyColumn {
     /// Index into the source's columns.
     column: usize,
-    /// Of a string: its character set at the source, and its collation at the destination.
+    /// For a string: its character set at the source, and its collation at the destination.
     text: Option<(String, String)>,
     prefix: usize,
 }

@@ -16,9 +16,9 @@ use crate::trigger_watch::{TRIGGER_KEY, site_of, skips_triggers};
 
 /// A site as the prechecks see it.
 pub struct CheckedSite {
-    /// Its data source.
+    /// The site's data source.
     pub data_source: DataSource,
-    /// It has the group's tables and rows. Otherwise it gets a copy.
+    /// The site has the group's tables and rows. Otherwise it gets a copy.
     pub has_tables: bool,
 }
 

@@ -66,7 +66,7 @@ fn large_snapshots(tables: Vec<TableSchema>, is_same_product: bool, resumes_rang
         let members = || group.iter().filter_map(|number| pairs.get(*number));
         let bytes: u64 = members().map(|pair| pair.source.estimated_bytes).sum();
         if bytes >= LARGE_BYTES {
-            // Of a group that is copied by chunks, only the tables without a key need one snapshot.
+            // In a group that is copied by chunks, only the tables without a key need one snapshot.
             let (is_whole, reason) = match snapshot_reason(&pairs, &group, is_same_product) {
                 Some(reason) => (true, format!("foreign keys cascade, and {reason}")),
                 None => (false, "no key, and foreign keys cascade".to_owned()),

@@ -65,7 +65,7 @@ pub fn shared_topics_item(
             .map(|p| p.parent.as_str());
         p.id == own || (!own.is_empty() && p.parent == own) || parent == Some(p.id.as_str())
     };
-    // Of two projects the later one is warned: the earlier may have sent messages already.
+    // The later of two projects is warned: the earlier may have sent messages already.
     let place = |p: &Project| (p.created_at_ms, p.id.clone());
     let own_place = state.project(own).and_then(|r| r.public.as_ref()).map(place);
     let is_later = |p: &Project| own_place.as_ref().is_some_and(|own| place(p) > *own);

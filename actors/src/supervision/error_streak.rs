@@ -19,7 +19,7 @@ pub(super) struct ErrorStreak {
     retrying: Option<RetriedError>,
     /// The wall-clock times of the first and the last of the errors without a recovery between them.
     times_ms: (i64, i64),
-    /// Of the errors without progress between them: when they began, when the newest came, and which it was.
+    /// For the errors without progress between them: when they began, when the newest came, and which it was.
     lasting: Option<(Instant, Instant, ErrorCode)>,
     /// When the present run began, and from where; none between two runs.
     run: Option<(Instant, Progress)>,

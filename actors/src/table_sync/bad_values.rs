@@ -18,9 +18,9 @@ use super::{TableStates, failed_change::FailedChange, state::ParkCause};
 /// A change that was skipped. It is kept at the destination, because keys belong in no log and no metadata.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct SkippedChange {
-    /// By its name at the source.
+    /// The table's source name.
     pub table: TableName,
-    /// Its kind and key.
+    /// The change's kind and key.
     pub change: FailedChange,
     /// The destination's error.
     pub cause: String,
@@ -164,7 +164,7 @@ impl SkipPolicy {
         op: &RowOp,
         mut refusal: Failure,
     ) -> Result<(), Failure> {
-        // What the action of a foreign key changes has no single key to record.
+        // A foreign key action has no single key to record.
         let Some(pair) = self.pairs.get(op.table as usize).filter(|_| !op.cascades) else {
             return Err(refusal);
         };

@@ -53,7 +53,7 @@ impl TableStates {
             Err(lost) if !follows && lost.code() == codes::src::LOG_PURGED => return Ok(false),
             captured => captured?,
         };
-        // Of a name that was dropped and created again, the new table counts.
+        // For a name that was dropped and created again, the new table counts.
         captured.sort_by_key(|table| !table.is_gone);
         let (views, captured): (BTreeMap<_, _>, BTreeMap<_, _>) = captured
             .into_iter()
@@ -90,7 +90,7 @@ impl TableStates {
         Ok(has_news || before.tables != self.record().tables)
     }
 
-    /// Has a changed view replaced. Gives the position of its last change that was acted on.
+    /// Schedules the replacement of a changed view. Returns the position of its last change that was acted on.
     async fn follow_view(
         &self,
         view: &CapturedTable,
@@ -121,7 +121,7 @@ impl TableStates {
         Ok(change.position.clone())
     }
 
-    /// Has the rows of a changed table sent to a queue again, while its changes continue. Returns whether that is allowed.
+    /// Schedules resending a changed table's rows to a queue, while its changes continue. Returns whether that is allowed.
     async fn resend(&self, change: &SchemaChange, name: &TableName, mode: CopyMode) -> Result<bool, Failure> {
         let destination = self.settings.selection()?.destination(name);
         let Some(destination) = destination.filter(|_| self.settings.publishes()) else {

@@ -18,7 +18,7 @@ use super::{
 };
 use crate::{Context, Progress, plural::counted, supervision::TaskSupervisor};
 
-/// Between two looks at requests and at the worker.
+/// The interval between polls of requests and of the worker.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// For the source to say where its log ends.
 const SOURCE_QUERY_TIMEOUT: Duration = Duration::from_secs(10);

@@ -176,8 +176,8 @@ impl TableStates {
         Ok(has_changed)
     }
 
-    /// Has a table compared whose refused row precedes its last change. The row may belong to a definition that is gone again, as
-    /// after DROP NOT NULL and SET NOT NULL. Gives any other failure back.
+    /// Schedules the comparison of a table whose refused row precedes its last change. The row may belong to a
+    /// definition that is gone again, as after DROP NOT NULL and SET NOT NULL. Gives any other failure back.
     pub(crate) async fn pass_refused_row(&self, failure: Failure, applied: &Position) -> Result<(), Failure> {
         let record = self.record();
         let has_changed = |name: &&TableName| {

@@ -1,4 +1,4 @@
-//! Has tables repaired whose changes the log lacks.
+//! Schedules the repair of tables whose changes the log lacks.
 
 use oms_core::{Failure, TableName};
 

@@ -82,7 +82,7 @@ fn backfills(
     Ok(partial)
 }
 
-/// Has a change that several merged tables have made executed once, and restricts their destination only when all are equal.
+/// Plans a change that several merged tables share only once, and restricts their destination only when all are equal.
 pub(super) fn alter_merged_once(plan: &mut Vec<TableAlteration>) {
     let mut firsts: BTreeMap<TableName, TableAlteration> = BTreeMap::new();
     for mut table in plan.drain(..) {
@@ -222,7 +222,8 @@ impl TableStates {
                 .iter()
                 .all(|shard| self.customization(project, &edited, shard).is_none())
         };
-        // It takes part in a copy that is agreed on. A repair deletes rows, so a new one needs what a rebuild needs, but for the size.
+        // The table takes part in a copy that is agreed on. A repair deletes rows, so a new one needs what a
+        // rebuild needs, but for the size.
         let mode = match states.first() {
             _ if refusal.obstacle.is_some() => None,
             Some(table) => (!table.is_parked()).then_some(table.mode),

@@ -78,7 +78,7 @@ impl StreamingTables {
 /// The tables and views that the user has created or edited at the destination.
 pub(crate) fn edited_objects(project: &ProjectRecord) -> BTreeSet<TableName> {
     let destination = |o: &SchemaObject| TableName::new(&o.destination_database, &o.destination_table);
-    // Of merged tables only the first is created.
+    // Only the first of the merged tables is created.
     let created = project
         .objects
         .iter()

@@ -55,7 +55,7 @@ pub(crate) struct TableStateRecord {
     /// The streaming tables that are altered once the main stream is at a position.
     #[serde(default, with = "pairs")]
     pub(super) altering: BTreeMap<TableName, Position>,
-    /// Likewise, each view's last change that was acted on.
+    /// Each view's last change that was acted on.
     #[serde(default, with = "pairs")]
     pub(crate) seen_views: BTreeMap<TableName, Position>,
     /// Tables of which changes were skipped, with the first cause and its time. They stay in the main stream.

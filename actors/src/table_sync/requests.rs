@@ -83,7 +83,7 @@ impl TableStates {
             }
             streamed.extend(request.streamed.iter().map(table_name));
         }
-        // One that has a state may have missed changes already.
+        // A table that has a state may have missed changes already.
         let record = self.record();
         streamed.retain(|name| !record.tables.contains_key(name));
         for name in &streamed {

@@ -58,7 +58,7 @@ pub(crate) struct TableSyncSettings {
     /// Rows may be read from a standby.
     pub(crate) may_lag: bool,
     pub(crate) apply: SyncConfig,
-    /// Of the workers that catch up, one after the other.
+    /// Shared by successive catch-up workers.
     pub(crate) failure_memory: FailureMemory,
     pub(crate) cascades: CascadeScope,
     /// The source and the destination are the same database product.
@@ -198,7 +198,7 @@ pub enum SafeModeTables {
 }
 
 impl SafeModeTables {
-    /// Their indexes in the map.
+    /// The tables' indexes in the map.
     pub(crate) fn among(&self, tables: &TableMap) -> BTreeSet<u32> {
         match self {
             Self::All => (0..).zip(tables.iter()).map(|(index, _)| index).collect(),

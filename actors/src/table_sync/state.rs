@@ -99,7 +99,7 @@ pub(crate) struct DetachedTable {
     pub(crate) is_view: bool,
     pub(crate) mode: CopyMode,
     pub(crate) phase: TablePhase,
-    /// Why it left, for people.
+    /// Why the table left the main stream, for people.
     pub(crate) reason: String,
     pub(crate) since_ms: i64,
     pub(crate) origin: TableOrigin,
@@ -109,7 +109,7 @@ pub(crate) struct DetachedTable {
     pub(crate) requested_at: Option<Position>,
     /// To a queue: it has changed in its batch. That only sends its changes, and it then waits for this copy.
     pub(crate) next_copy: Option<CopyMode>,
-    /// It may hold what a filter hid under another name, so only a request copies it.
+    /// The table may hold what a filter hid under another name, so only a request copies it.
     pub(crate) may_expose: bool,
     /// An earlier batch has copied the rows while the parents streamed, so the rows lack only the actions of foreign keys.
     pub(crate) is_prefilled: bool,

@@ -23,7 +23,7 @@ const MAX_SNAPSHOT_EXPIRIES: u32 = 3;
 const NUMBER_BITS: u32 = 40;
 /// The list of the worker's records. Each names the last batch that has passed a step.
 const STEP_LIST: &str = "prepared";
-/// Their numbers.
+/// The records' numbers in [`STEP_LIST`].
 const PREPARED: u64 = 0;
 const COMPARED: u64 = 1;
 

@@ -5,9 +5,9 @@ use oms_meta::MetaState;
 use oms_plan::spec_of;
 use oms_proto::{Feature, v1::VerifyOptions};
 
-/// Between two verifications of a group, unless its spec says otherwise.
+/// The interval between verifications of a group, unless its spec says otherwise.
 const INTERVAL_SECONDS: u32 = 86_400;
-/// Of a verification, unless the spec says otherwise.
+/// The read rate of a verification, unless the spec says otherwise.
 const ROWS_PER_SECOND: u64 = 20_000;
 
 /// All that a run depends on. A run ends when its plan changes.

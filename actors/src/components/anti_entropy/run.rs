@@ -21,9 +21,8 @@ use super::{
 };
 use crate::{Context, ProjectDestination, ReportedFact, plural::counted};
 
-/// Between two barriers.
 const BARRIER_PAUSE: Duration = Duration::from_millis(250);
-/// Between two reads of the conflict records, and two questions whether a server has restarted.
+/// The interval between reads of the conflict records, and between checks for a server restart.
 const COUNT_INTERVAL: Duration = Duration::from_secs(5);
 /// A table that is not proven equal is verified again after this time, or after [`RETRY_FACTOR`] times what that took.
 const RETRY_PAUSE: Duration = Duration::from_secs(60);

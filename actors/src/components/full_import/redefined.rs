@@ -75,7 +75,7 @@ impl FullImport {
             .await
     }
 
-    /// Those of the tables that may be rebuilt and have changed since schema migration.
+    /// The tables that may be rebuilt and have changed since schema migration.
     async fn redefined(
         &self,
         fill: &BatchFill,

@@ -20,11 +20,11 @@ use crate::{
     components::full_verification::FullVerification, plural::counted, switchover_ends::SwitchoverDatabases,
 };
 
-/// Between two rounds at least. They also pause twice as long as the logs took to read, which matters where these are polled.
+/// The shortest pause between rounds. They also pause twice as long as the logs took to read, which matters where these
+/// are polled.
 const MIN_PAUSE: Duration = Duration::from_millis(250);
-/// Between two rounds at most.
 const MAX_PAUSE: Duration = Duration::from_secs(60);
-/// Between two reports of what is not tracked.
+/// The interval between reports of what is not tracked.
 const REPORT_PAUSE: Duration = Duration::from_secs(1);
 
 /// Builds the verification that a project's record specifies.
@@ -171,7 +171,7 @@ impl TrackingSession<'_> {
             if table.verdict != TableVerdict::Different || table.differences() > table.unsettled {
                 return Ok(Some(RunCompletion::Done(verified.line)));
             }
-            // They changed all the time.
+            // The unsettled rows changed all the time.
             let mut unsettled = results.run(run).await?.differences(&table.source).await?;
             let keys = unsettled.take(usize::MAX).await?.into_iter().map(|d| d.key);
             self.tracker.suspect(&table.source, keys.collect());
@@ -333,7 +333,7 @@ impl ContinuousVerification {
 
     async fn work(&self, context: &Context) -> Result<RunCompletion, Failure> {
         let Some(asked) = self.current_order(context).await? else {
-            // It is about to be stopped.
+            // The component is about to be stopped.
             return std::future::pending().await;
         };
         let preparing = asked.order.work == VerificationWork::Prepare;

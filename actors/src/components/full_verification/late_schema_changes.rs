@@ -29,7 +29,7 @@ impl LateSchemaChanges {
         })
     }
 
-    /// Whether it has changed the destination. What it cannot apply is left to the verification.
+    /// Returns whether the destination was changed. Changes that cannot be applied are left to the verification.
     pub(crate) async fn apply(&self, context: &Context) -> Result<bool, Failure> {
         let drift = crate::switchover_ends::schema_drift(
             &self.source,

@@ -20,7 +20,7 @@ use crate::{
 
 const START_LIST: &str = "history/start";
 const DEFINITIONS_LIST: &str = "history/definitions";
-/// Between two stored starts, with writes between them and without.
+/// The interval between stored starts, with writes between them and without.
 const SAVE_INTERVAL: Duration = Duration::from_secs(10);
 const IDLE_SAVE_INTERVAL: Duration = Duration::from_secs(300);
 /// Bytes of rows that are decoded together.

@@ -26,7 +26,7 @@ const WRITE_STOP_PAUSE: Duration = Duration::from_secs(1);
 /// Reads the source's counters, routines and postponed constraints, beside incremental synchronization.
 pub(crate) struct ObjectKeeper {
     metadata: Metadata,
-    /// It outlasts the runs of the component, so that restarts do not add readings.
+    /// The deadline outlasts the runs of the component, so that restarts do not add readings.
     due: Mutex<Instant>,
 }
 
@@ -126,7 +126,7 @@ fn is_constraint(object: &SchemaObject) -> bool {
 pub(crate) async fn create(ends: &SwitchoverDatabases, now_ms: i64) -> Result<ObjectsReport, Failure> {
     let record = &ends.scope.record;
     let mut kept = record.kept_objects.clone().unwrap_or_default();
-    // What the precheck of this switchover has created may be newer than what was kept.
+    // Routines that the precheck of this switchover has created may be newer than what was kept.
     let started_at_ms = ends.scope.switchover().map_or(0, |s| s.started_at_ms);
     if started_at_ms > kept.read_at_ms {
         let before = ends.scope.items();

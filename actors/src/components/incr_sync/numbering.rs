@@ -12,7 +12,7 @@ use crate::{Context, ReportedFact, table_sync::repair::lane_state};
 
 /// Bytes of rows that are read at a time.
 const BATCH_BYTES: usize = 1 << 20;
-/// Between two questions to the source while the change log ends before the checkpoint.
+/// The interval between queries to the source while the change log ends before the checkpoint.
 const SOURCE_POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Moves the watermark of a polled source to the end of the last applied cycle, and reports it to the Store. A new change log has other
@@ -94,8 +94,8 @@ pub(super) async fn check(
     Ok(())
 }
 
-/// Has the change log compare the proof of the latest applied transaction. A source that went back may never get there, so it
-/// is asked meanwhile. Other errors are left to the run.
+/// Makes the change log compare the proof of the latest applied transaction. A source that went back may never get
+/// there, so it is asked meanwhile. Other errors are left to the run.
 async fn check_newest(end: &Position, source: &dyn Source, log: &dyn EventSource) -> Result<(), Failure> {
     let has_diverged = |failure: &Failure| failure.code() == codes::src::LOG_DIVERGED;
     let asking = async {

@@ -24,7 +24,7 @@ use crate::{
     },
 };
 
-/// Between two looks at the end of the source's log while settling.
+/// The interval between polls of the end of the source's log while settling.
 const SETTLE_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The state that outlives single runs of the apply engine, even one that a table's error ended.

@@ -21,7 +21,7 @@ pub struct IncrSyncSettings {
     pub snapshots: Vec<(TableName, Position)>,
     /// Lanes, commit order and sizes.
     pub config: SyncConfig,
-    /// It has caught up when the lag is below this.
+    /// Replication has caught up when the lag is below this.
     pub caught_up: Duration,
     /// Tables of which not all kinds of changes are applied: always in safe mode, because the rows that a change
     /// expects may not be there, and others may be.

@@ -29,7 +29,7 @@ pub(crate) struct ProjectTopology {
     pub(crate) metadata: Metadata,
     pub(crate) project: ProjectId,
     pub(crate) destination: DataSource,
-    /// Those of [`oms_core::site_component`] at the source.
+    /// The records of [`oms_core::site_component`] at the source.
     pub(crate) source_records: Arc<dyn RecordReader>,
     pub(crate) logs_dir: PathBuf,
 }
@@ -65,7 +65,7 @@ impl ProjectTopology {
             .topology(own)
             .filter(|topology| state.anti_entropy_obstacle(topology).is_none())?;
         let opposite = state.project(topology.links.iter().find(|id| *id != self.project.as_str())?)?;
-        // Its precheck has then shown that the destination's log can be read.
+        // The opposite project's precheck has then shown that the destination's log can be read.
         state
             .component(id_of(opposite), ComponentKind::Store)
             .map(|_| opposite)

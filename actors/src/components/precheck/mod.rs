@@ -71,7 +71,7 @@ impl Precheck {
         Ok(passed.then_some(items))
     }
 
-    /// Whether it is a link of a group whose tables exist at both ends. Every site is an end of such a link.
+    /// Whether the project is a link of a group whose tables exist at both ends. Every site is an end of such a link.
     fn is_link_without_copy(&self, context: &Context) -> Result<bool, Failure> {
         let state = self.metadata.state()?;
         let record = state.project(context.id.project().as_str());

@@ -20,13 +20,13 @@ pub(super) fn is(object: &SchemaObject, code: &str) -> bool {
     object.error.as_ref().is_some_and(|e| e.code == code)
 }
 
-/// Whether it is a table that the destination has.
+/// Whether the object is a table that the destination has.
 pub(super) fn exists_at_destination(object: &SchemaObject, tables: &BTreeSet<TableName>) -> bool {
     let name = TableName::new(&object.destination_database, &object.destination_table);
     object.kind() == v1::ObjectKind::Table && tables.contains(&name)
 }
 
-/// Whether it belongs to this run.
+/// Whether the object belongs to this run.
 pub(super) fn is_due(object: &SchemaObject, phase: SchemaPhase) -> bool {
     match phase {
         SchemaPhase::First => !object.at_switchover && !object.postponed,
@@ -40,7 +40,7 @@ pub(super) fn is_due(object: &SchemaObject, phase: SchemaPhase) -> bool {
     }
 }
 
-/// Whether it is a refused trigger for defaults, and an item of the switchover has said that it may be.
+/// Whether the object is a refused trigger for defaults, and an item of the switchover has said that it may be.
 pub(super) fn is_announced_loss(object: &SchemaObject, items: &[v1::SwitchoverItem]) -> bool {
     let kind = oms_plan::items::DEFAULT_TRIGGER;
     let names = [

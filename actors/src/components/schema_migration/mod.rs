@@ -206,7 +206,7 @@ impl SchemaMigration {
                 changed.push(object.clone());
             }
             if object.state() == ObjectState::Ready {
-                // Of several statements it would not be known how many ran: those are all tried again.
+                // With several statements it would not be known how many ran: those are all tried again.
                 if object.edited && object.statements.len() == 1 && !exists_at_destination(object, tables) {
                     let begun = begun(object, context.clock.now_ms());
                     self.record(context, vec![begun], false).await?;
@@ -214,7 +214,7 @@ impl SchemaMigration {
                 object.started_at_ms = context.clock.now_ms();
                 object.ended_at_ms = 0;
                 if self.phase != SchemaPhase::First {
-                    // It may take hours, and somebody may want to know which one it is.
+                    // A statement may take hours, and somebody may want to know which one it is.
                     self.record(context, std::mem::take(&mut changed), false).await?;
                     self.record(context, vec![object.clone()], false).await?;
                 }
@@ -228,7 +228,7 @@ impl SchemaMigration {
                     executed = if self.was_created_meanwhile(object).await? {
                         Ok(())
                     } else {
-                        // What was in the way may have been taken back.
+                        // The obstacle may have been taken back.
                         self.await_statement(context, session.create(object)).await
                     };
                 }
@@ -280,7 +280,7 @@ impl Behavior for SchemaMigration {
     }
 
     async fn remove(&self, _: &Context) -> Result<(), Failure> {
-        // What was created stays: it is the user's.
+        // Created objects stay: they are the user's.
         Ok(())
     }
 }

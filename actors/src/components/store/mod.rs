@@ -74,7 +74,7 @@ pub struct StoreSettings {
     /// The position that incremental synchronization has recorded as applied, if any: a recreated log
     /// begins here.
     pub applied: Option<Position>,
-    /// Of a log that several projects read: who they are, instead of `applied`. `None`: the project's own log.
+    /// For a log that several projects read: who they are, instead of `applied`. `None`: the project's own log.
     pub readers: Option<LiveOption<LogReaders>>,
 }
 
@@ -460,7 +460,7 @@ impl Store {
                         );
                         return Err(Failure::new(codes::src::TRANSIENT, what));
                     }
-                    // It stops by itself, and the others continue.
+                    // That reader stops by itself, and the others continue.
                     Err(failure) if store_log::is_gone(&failure) => {}
                     Err(failure) => return Err(failure),
                 }

@@ -20,7 +20,7 @@ pub struct PrimaryWatch {
 }
 
 impl PrimaryWatch {
-    /// Between two looks.
+    /// The interval between polls.
     pub const PAUSE: Duration = Duration::from_secs(2);
 
     /// Looks at the servers once, and changes the address if the primary has been replaced.

@@ -42,7 +42,7 @@ use source_watch::SourceWatcher;
 pub(crate) use source_watch::unwatched_writes;
 pub use timings::DatabaseTimings;
 
-/// Between two looks at what is to be done, where nothing changes.
+/// The interval between polls for work while nothing changes.
 const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Before trying again what the metadata refused because it had moved on.
 const STALE_RETRY_PAUSE: Duration = Duration::from_millis(200);
@@ -162,7 +162,7 @@ impl Switchover {
         let is_emergency = ends.scope.switchover().is_some_and(|s| s.emergency);
         let report = match &order.work {
             SwitchoverWork::Precheck => {
-                // If they are hidden, the user hears of it before writes stop.
+                // If open transactions are hidden, the user hears of it before writes stop.
                 self.open_transactions(context, ends, order).await?;
                 self.require_reverse_ready(context, ends).await?;
                 if let Some(detail) = ends.unwatched_writes() {

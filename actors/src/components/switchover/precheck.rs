@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use super::SubStepReport;
 use crate::switchover_ends::SwitchoverDatabases;
 
-/// Between two looks at what has arrived.
+/// The interval between polls of the applied position.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Waits for what the source's log holds now, for as long as the allowed lag.

@@ -79,7 +79,7 @@ async fn failed_checks(
         spec_of(record),
     );
     if record.precheck_items.is_empty() {
-        // What it reads is this project's destination.
+        // The reverse project reads this project's destination.
         match precheck_items(&spec, &ends.destination, &ends.source, &record.selection, now_us).await {
             Ok(items) => record.precheck_items = items,
             Err(failure) => return vec![failure.text()],
@@ -221,7 +221,8 @@ async fn build_record(
         )
         .is_ok()
     {
-        // What fails without DDL, too, is no reason against it: the switchover may have set the source read-only.
+        // A check that also fails without DDL replication is no reason against that: the switchover may have set the
+        // source read-only.
         let failed = Box::pin(failed_checks(state, ends, &mut record, now_us)).await;
         let mut without = checked_record(ends, wanted.clone())?;
         if failed.is_empty() || failed == Box::pin(failed_checks(state, ends, &mut without, now_us)).await {
@@ -247,7 +248,7 @@ fn checked_record(
     Ok(record)
 }
 
-/// Of `shop` it is `shop (reverse)`, of that `shop (forward)`, then `shop (reverse 2)`, and so on.
+/// Names a reverse project: `shop` gives `shop (reverse)`, then `shop (forward)`, then `shop (reverse 2)`, and so on.
 fn free_name(of: &str, is_taken: impl Fn(&str) -> bool) -> String {
     let (base, direction) = match of.strip_suffix(')').and_then(|name| name.rsplit_once(" (")) {
         Some((base, word)) if word.starts_with("reverse") => (base, "forward"),
@@ -368,7 +369,7 @@ pub(super) fn starting(state: &MetaState, project: &Project) -> Option<ProjectSt
     is_starting.then(|| back.state())
 }
 
-/// Whether it follows: its precheck has passed, the loop test with it, and it has caught up.
+/// Whether the reverse project replicates: its precheck has passed, the loop test with it, and it has caught up.
 fn is_passed(project: &Project) -> bool {
     let follows = |s: &Step| s.kind() == StepKind::IncrTransfer && s.state() == StepState::Monitoring;
     project.steps.iter().any(follows)

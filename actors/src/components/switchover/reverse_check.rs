@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use super::{Switchover, reverse};
 use crate::{Context, switchover_ends::SwitchoverDatabases};
 
-/// Between two checks while the switchover waits.
+/// The interval between checks while the switchover waits.
 const REPEAT_AFTER: Duration = Duration::from_secs(300);
 /// An older check does not count.
 const VALID_FOR: Duration = Duration::from_secs(600);

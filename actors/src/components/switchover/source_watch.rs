@@ -21,7 +21,7 @@ use super::{
 };
 use crate::{Context, Metadata, table_sync::present_tables};
 
-/// Between two reports of the position, and between two of written tables.
+/// The intervals between reports of the position, and of written tables.
 const REPORT_POSITION: Duration = Duration::from_secs(5);
 const REPORT_WRITES: Duration = Duration::from_secs(1);
 /// The pause between two polls of a source without a log is so many times as long as a poll, within these limits.

@@ -85,7 +85,7 @@ impl DdlReplicator {
         ];
         let mut after = state.tracker().clone();
         if let Some(statement) = &parsed.statement {
-            // If it does not apply, no table becomes a tool's.
+            // If the statement does not apply, no table becomes a tool's.
             let _ = after.apply(statement, &entry.context);
         }
         let is_tools = |name: &TableName| {
@@ -107,7 +107,7 @@ impl DdlReplicator {
         })
     }
 
-    /// Has the statement's tables rebuilt or parked, and closes it. Otherwise stops the project before it.
+    /// Schedules a rebuild of the statement's tables or parks them, and closes it. Otherwise stops the project before it.
     pub(super) async fn refuse(
         &self,
         mut entry: DdlEntry,

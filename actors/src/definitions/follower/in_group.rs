@@ -335,7 +335,7 @@ impl DdlReplicator {
         Ok(fitting_pairs(tables.to_vec(), pending, &catalog))
     }
 
-    /// Has inserts fill the added columns that need a value.
+    /// Makes inserts fill the added columns that need a value.
     async fn with_filled_columns(&self, mut pairs: Vec<TablePair>) -> Result<Vec<TablePair>, Failure> {
         for pair in &mut pairs {
             let mut filled = Vec::new();

@@ -68,8 +68,8 @@ impl EarlyDdl {
         Ok(())
     }
 
-    /// Has the objects rebuilt or parked, and gives them. The tables that were `born` meanwhile go with them, since one statement may
-    /// name both kinds.
+    /// Schedules a rebuild of the objects or parks them, and returns them. The tables that were `born` meanwhile go
+    /// with them, since one statement may name both kinds.
     async fn hand_over(
         mut self,
         parts: &DdlReplicatorDeps,

@@ -14,7 +14,7 @@ pub(crate) struct GroupMark {
     pub(crate) group: String,
     /// The id of the data source at which the user ran it.
     pub(crate) site: String,
-    /// Its place in that site's log, as in [`oms_core::LoggedDdl`].
+    /// The statement's place in that site's log, as in [`oms_core::LoggedDdl`].
     pub(crate) position: Position,
     pub(crate) in_transaction: bool,
 }

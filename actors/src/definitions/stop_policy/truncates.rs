@@ -34,7 +34,7 @@ impl StopPolicy {
             };
             claim.announce(&announcement).await?;
         }
-        // It changes no definition.
+        // The statement changes no definition.
         let unchanged = DdlEntry {
             forgotten: Vec::new(),
             manual: entry.manual.clone().map(|manual| ManualEntry {

@@ -103,7 +103,7 @@ async fn the_scan_pauses_as_long_as_it_reads_and_ends_in_time() {
     let seconds: Vec<u64> = asked.lock().iter().map(|at| (*at - began).as_secs()).collect();
     assert_eq!(seconds, [0, 2, 4]);
 
-    // Its one query could not be paused.
+    // A keyless table's one query could not be paused.
     let refused = scanner
         .scan(&mut large(TableShape::Keyless), began + READ * 60)
         .await;

@@ -205,7 +205,7 @@ async fn migrates_a_schema(d: &Deployment, new: u8, old: u8, level: u32, when: &
     for statement in &statements {
         source.query_drop(statement).await.unwrap();
     }
-    // It has nowhere else to go.
+    // The project has nowhere else to go.
     let (member, cluster) = (d.cluster.node(new), &d.cluster);
     let mut others = Vec::new();
     for other in cluster.numbers() {

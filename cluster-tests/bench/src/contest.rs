@@ -92,8 +92,7 @@ impl Measurements {
         SampleSummary::from_figures(self.ratios(name, other)).map(|spread| spread.median)
     }
 
-    /// Between what the true median of these ratios lies with 95 % certainty, whatever they are distributed like. `None`: six
-    /// rounds are needed for that.
+    /// The distribution-free 95 % confidence interval of the median ratio. `None` with fewer than six rounds.
     pub fn ratio_bounds(&self, name: &str, other: &str) -> Option<(f64, f64)> {
         median_bounds(self.ratios(name, other))
     }

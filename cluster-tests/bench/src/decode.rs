@@ -56,7 +56,7 @@ pub async fn decode(
         };
         let path = load.write(&server, rows.max(8)).await?.path;
         let tables = tables(&server, load).await?;
-        // It would clean up after the load meanwhile.
+        // The server would clean up after the load meanwhile.
         server.stop().await?;
         results.extend(contest(options, load, &path, &tables, progress).await?);
         server.restart().await?;

@@ -27,7 +27,7 @@ const WRITERS: u64 = 4;
 const WARM_UP_TRANSACTIONS: u64 = RATE;
 const ACCOUNTS: u64 = 10_000;
 const TIMEOUT: Duration = Duration::from_secs(120);
-/// Between two looks at the destination; bounds how well a time is known.
+/// The interval between polls of the destination; bounds how well a time is known.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
 const GOALS: [(&str, usize, f64); 2] = [("p50", 50, 20.0), ("p99", 99, 150.0)];
 

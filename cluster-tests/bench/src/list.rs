@@ -11,7 +11,7 @@ pub type BenchFuture<'a> = Pin<Box<dyn Future<Output = anyhow::Result<Vec<BenchR
 /// One bench.
 #[derive(Debug, Clone, Copy)]
 pub struct Bench {
-    /// Its name on the command line.
+    /// The benchmark's name on the command line.
     pub name: &'static str,
     /// The servers that `deploy/servers` installs for it.
     pub needs: &'static str,

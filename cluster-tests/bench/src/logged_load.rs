@@ -19,7 +19,7 @@ pub(super) enum LoggedLoad {
 
 /// The database that [`LoggedLoad::write`] uses.
 pub(super) const DATABASE: &str = "logged";
-/// Its tables of [`LoggedLoad::Sysbench`]: so many with so many rows each.
+/// The number of tables of [`LoggedLoad::Sysbench`], and the rows in each.
 const TABLES: (u32, u32) = (4, 10_000);
 const WIDE_ROWS: u64 = 1_000;
 const WIDE_COLUMNS: [&str; 6] = [
@@ -34,11 +34,10 @@ const WIDE_COLUMNS: [&str; 6] = [
 /// A finished log file.
 #[derive(Debug, Clone)]
 pub(super) struct LoggedFile {
-    /// Where it lies.
     pub(super) path: PathBuf,
-    /// Its name at the server.
+    /// The file's name at the server.
     pub(super) name: String,
-    /// Where its last transaction ends; after that it only names the next file.
+    /// Where the file's last transaction ends; after that it only names the next file.
     pub(super) end: u64,
 }
 
@@ -46,7 +45,7 @@ impl LoggedLoad {
     /// Both.
     pub(super) const ALL: [Self; 2] = [Self::Sysbench, Self::Wide];
 
-    /// Its name in results.
+    /// The load's name in results.
     pub(super) fn case(self) -> &'static str {
         match self {
             Self::Sysbench => "sysbench oltp_write_only",

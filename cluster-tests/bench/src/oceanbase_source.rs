@@ -28,7 +28,7 @@ const POLLING_CASES: [(ServerKind, &str); 2] = [
     (ServerKind::SeekDb, "comparison"),
     (ServerKind::SeekDb12, "delta scan"),
 ];
-/// Of how many rows one is changed.
+/// One row in this many is changed.
 const SHARES: [(&str, u64); 3] = [
     ("0.1 % changed", 1_000),
     ("1 % changed", 100),

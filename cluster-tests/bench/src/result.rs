@@ -12,7 +12,7 @@ pub struct BenchResult {
     pub bench: String,
     /// The measured case.
     pub case: String,
-    /// Of the figures.
+    /// The unit of the figures.
     pub unit: String,
     /// Ours.
     pub ours: f64,

@@ -49,7 +49,7 @@ pub async fn switchover(
     for (name, kind, at_rest) in cases.into_iter().filter(|(name, ..)| options.wants(name)) {
         let settings = match kind {
             ServerKind::SeekDb => BenchServer::options_of(kind, Role::Destination, options.rows),
-            // It needs a log, which the reverse project reads.
+            // The destination needs a log, which the reverse project reads.
             _ => BenchServer::options(Role::Source, options.rows).durable(true),
         };
         let destination = BenchServer::start_with(kind, settings, progress).await?;

@@ -28,7 +28,7 @@ pub struct ToolRun {
     pub seconds: f64,
     /// Processor time with that of its children, and the peak of its memory.
     pub used: ProcessUse,
-    /// Its standard output, if that was captured.
+    /// The tool's standard output, if that was captured.
     pub output: String,
 }
 

@@ -52,7 +52,7 @@ impl StatementHistory {
         Ok(history)
     }
 
-    /// So many changes of rows and transactions.
+    /// Runs `steps` row changes and transactions.
     pub(super) async fn change_rows(&mut self, steps: u32) -> Result<()> {
         for _ in 0..steps {
             self.maybe_setting().await?;

@@ -44,7 +44,7 @@ pub enum ColumnClass {
 pub struct ColumnShape {
     /// Name in the server's spelling.
     pub name: String,
-    /// How it is compared.
+    /// How the column is compared.
     pub class: ColumnClass,
 }
 

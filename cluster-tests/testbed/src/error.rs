@@ -10,7 +10,7 @@ pub enum TestbedError {
     NotInstalled {
         /// The server's name.
         kind: &'static str,
-        /// Where it was looked for.
+        /// Where the program was looked for.
         path: String,
         /// The name by which `deploy/servers` knows it.
         argument: &'static str,

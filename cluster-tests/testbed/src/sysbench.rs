@@ -121,7 +121,7 @@ impl Sysbench {
         Ok(Self { process, folder })
     }
 
-    /// Whether it still writes; an error with its output when it ended by itself.
+    /// Whether sysbench still writes; an error with its output when it ended by itself.
     pub fn check(&mut self) -> Result<()> {
         match self.process.exited()? {
             None => Ok(()),

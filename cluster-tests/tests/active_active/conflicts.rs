@@ -52,7 +52,7 @@ async fn write(mut client: Client, side: u64, deletes: bool, stop: Arc<AtomicBoo
             ));
         }
         for statement in statements {
-            // Whoever else writes here may be in the way of a lock.
+            // Another writer may hold a lock.
             while let Err(error) = client.query_drop(&statement).await {
                 assert!(matches!(error.server_code(), Some(1205 | 1213)), "{error}");
             }

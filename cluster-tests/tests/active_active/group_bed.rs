@@ -99,7 +99,7 @@ pub(crate) struct GroupBed {
     pub(crate) shop: GroupClient,
     pub(crate) node: OmsNode,
     pub(crate) servers: Vec<Server>,
-    /// Between the node and the last site.
+    /// The link between the node and the last site.
     pub(crate) network: SlowLink,
     _folder: TempDir,
 }

@@ -113,7 +113,7 @@ async fn three_sites_converge_after_kills_smoke() {
     bed.node.restart().await.unwrap();
     replicates(&bed.servers[0], &bed.servers[1]).await;
 
-    // Its application stops first, so that the outcome of every commit is known.
+    // The site's application stops first, so that the outcome of every commit is known.
     let mut history = CommittedWrites::default();
     history.stop(b).await;
     bed.servers[1].kill().unwrap();

@@ -120,7 +120,7 @@ async fn write(mut client: Client, side: u64, pause: Duration, stop: Arc<AtomicB
             statements.push(format!("INSERT INTO shop.journal VALUES ({}, 'again')", n % 7));
         }
         statements.push("COMMIT".to_owned());
-        // Whoever else writes here may be in the way of a lock.
+        // Another writer may hold a lock.
         while let Err(error) = client.run_all(&statements).await {
             assert!(matches!(error.server_code(), Some(1205 | 1213)), "{error}");
             client.query_drop("ROLLBACK").await.unwrap();
@@ -346,7 +346,7 @@ async fn both_directions_run_at_once(left: ServerKind, right: ServerKind) {
     Box::pin(crossed_updates_converge(&scenario, &reverse)).await;
     scenario.assert_equal("shop", &TABLES).await.unwrap();
 
-    // It belongs to its project, and is not listed beside it.
+    // The reverse project belongs to its project, and is not listed beside it.
     let mut projects = scenario.node.projects().await.unwrap();
     let plain = projects
         .list_projects(ListProjectsRequest::default())
@@ -689,7 +689,7 @@ async fn confirmed_switchover(scenario: &Scenario, options: &[&str]) {
     let early = start_of_reverse(scenario).await.unwrap_err();
     let why = match scenario.destination.kind() {
         ServerKind::SeekDb => BIDIRECTIONAL_REFUSED,
-        // Of a project that has a way back there is none to be made.
+        // A project cannot get a second reverse project.
         _ if options.is_empty() => "exists",
         _ => SWITCHING_OVER,
     };

@@ -399,13 +399,13 @@ fn the_units_of_systemd_are_in_order() {
             .arg(&path)
             .output()
             .unwrap();
-        // Of other units of the machine nothing is to be judged.
+        // Ignore the machine's other units.
         let text = String::from_utf8_lossy(&output.stderr).into_owned();
         let mine = text.lines().filter(|l| l.contains("omsnode"));
         mine.map(str::to_owned).collect::<Vec<_>>()
     };
     assert_eq!(verify(&unit, &drop_in), [""; 0]);
-    // It would have said so.
+    // The check does detect mistakes.
     assert_ne!(
         verify(&unit.replace("LimitNOFILE", "LimitNOFILES"), &drop_in),
         [""; 0]

@@ -338,7 +338,8 @@ async fn the_destination_refuses_a_former_owner() {
     for round in 0..10 {
         let (former, next) = (followers[round % 2], followers[(round + 1) % 2]);
         d.cluster.node_mut(former).freeze().unwrap();
-        // It wakes with changes to apply, and without news of its successor, which would stop it before it writes.
+        // The former owner wakes with changes to apply, and without news of its successor, which would stop it before
+        // it writes.
         bank.wait_for_commits(50).await;
         d.cluster.lan().cut_from_peers(former).unwrap();
         give(&d, "incr-sync", leader, next).await;

@@ -110,7 +110,7 @@ async fn who_has_no_right_to_join_stays_outside() {
     let good = cluster.token(1, 0, 1).await.unwrap();
     let stranger = cluster.settle(NodeLocation::new("here", "x")).await.unwrap();
 
-    // Of another cluster, and of nobody.
+    // Tokens of another cluster, and of nobody.
     let foreign = cluster.token(other, 0, 1).await.unwrap();
     let log = cluster.refused(stranger, Some(&with(&foreign))).await.unwrap();
     assert!(log.contains("OMS-CLUSTER-0013"), "{log}");
@@ -173,7 +173,7 @@ async fn who_has_no_right_to_join_stays_outside() {
     );
 
     cluster.node_mut(stranger).stop().unwrap();
-    // Its disk is all that it needs to come back.
+    // The node's disk is all that it needs to come back.
     cluster.start(stranger, None).await.unwrap();
     assert_eq!(cluster.nodes(1).await.unwrap().len(), 2);
 }

@@ -13,13 +13,13 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 /// The links that are cut from the node that applies.
 #[derive(Debug, Clone, Copy)]
 enum PartitionKind {
-    /// It can still write, and must not.
+    /// The node can still write, and must not.
     Peers,
-    /// It is alive, and cannot write.
+    /// The node is alive, and cannot write.
     Databases,
     /// The others do not hear it; it hears them.
     Mute,
-    /// It does not hear the others; they hear it.
+    /// The node does not hear the others; they hear it.
     Deaf,
     /// Only the destination cannot be reached.
     Destination,

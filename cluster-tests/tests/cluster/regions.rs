@@ -44,7 +44,7 @@ fn places() -> Vec<NodeLocation> {
     ]
 }
 
-/// Between two regions: 80 ms each way, 2 MB/s.
+/// Shapes the links between regions: 80 ms each way, 2 MB/s.
 fn far(d: &Deployment) {
     let numbers = d.cluster.numbers();
     let region = |n: u8| d.cluster.node(n).place().0.to_owned();

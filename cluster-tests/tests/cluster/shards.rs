@@ -8,7 +8,7 @@ use oms_testbed::{Client, Deployment, DeploymentOptions, NodeLocation};
 
 use crate::wording::{SHARD_COMPARES, SHARD_WORKS, TAKEN_BACK};
 
-/// Of about 1 KiB each: enough for shards.
+/// Rows of about 1 KiB each: enough for shards.
 const ROWS: u64 = 40_000;
 const ROWS_PER_SECOND: u64 = 100;
 /// Verification then needs more than two minutes, and reaches the planted differences last.
@@ -105,7 +105,7 @@ async fn nodes_join_an_import_and_lost_ones_cost_only_their_chunks_long() {
     d.cluster.start(2, None).await.unwrap();
     d.cluster.settled().await.unwrap();
 
-    // Its session keeps the lock on its fence row, and must be killed.
+    // The frozen node's session keeps the lock on its fence row, and must be killed.
     let lock = block_writers(&d).await;
     let revoked = count(&d, REVOKED).await.unwrap();
     d.cluster.node_mut(3).freeze().unwrap();

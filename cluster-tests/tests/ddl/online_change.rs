@@ -8,7 +8,7 @@ use oms_testbed::{Bank, BankOptions, Client, Scenario, ServerKind, ServerOptions
 
 /// A project that follows a bank whose money moves.
 async fn banking(source: ServerKind) -> (Scenario, Bank) {
-    // It shows who waits for which lock.
+    // `performance_schema` shows who waits for which lock.
     let from = ServerOptions::source().gtid(true).set("performance_schema", "ON");
     let to = ServerOptions::destination();
     let scenario = Scenario::start_with(source, from, ServerKind::SeekDb, to)

@@ -233,7 +233,7 @@ async fn objects_are_found_again_after_an_interruption_long() {
     let mut root = scenario.source.client().await.unwrap();
     root.query_drop("CREATE DATABASE shop").await.unwrap();
     root.query_drop("USE shop").await.unwrap();
-    // It fails, is edited, and is the first to be created by then.
+    // The table fails, is edited, and is the first to be created by then.
     root.query_drop("INSTALL SONAME 'ha_archive'").await.unwrap();
     let table = "CREATE TABLE a_edited (id INT AUTO_INCREMENT PRIMARY KEY, v INT) ENGINE=ARCHIVE";
     root.query_drop(table).await.unwrap();
@@ -280,7 +280,7 @@ async fn objects_are_found_again_after_an_interruption_long() {
     let failed = open(node).await;
     assert!(failed.len() == 1 && failed[0].0 == "a_edited", "{failed:?}");
 
-    // Its statement is not repeatable: run twice, the second would fail.
+    // The edited statement is not repeatable: run twice, the second would fail.
     let edit = ["CREATE TABLE shop.a_edited (id BIGINT PRIMARY KEY, v BIGINT, w INT DEFAULT 7)"];
     project
         .decide_table(node, "shop", "a_edited", ObjectDecision::Edit, &edit)
@@ -340,7 +340,7 @@ async fn tables_that_come_meanwhile_are_compared_long() {
     let first = "SELECT table_name FROM information_schema.tables WHERE table_schema = 'shop'";
     let first = there.query_one(first).await.unwrap().unwrap();
     let show = format!("SHOW CREATE TABLE {first}");
-    // It may be listed shortly before it can be used.
+    // The table may be listed shortly before it can be used.
     let deadline = Instant::now() + TIMEOUT;
     let shown = loop {
         match there.query_strings(&show).await {

@@ -67,7 +67,7 @@ async fn trial(destination: ServerKind) {
     let rows = "INSERT INTO d.t VALUES (1), (2), (3)";
     source.run_all(&["CREATE DATABASE d", table, rows]).await.unwrap();
 
-    // It continues by itself when the destination is there again.
+    // The release continues by itself when the destination is there again.
     let waiting = begin_release(&mut scenario).await;
     let request = ListComponentsRequest {
         project: waiting.id.clone(),

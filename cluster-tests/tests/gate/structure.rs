@@ -222,7 +222,7 @@ fn others_ask_for_capabilities_and_never_for_kinds() {
         "raft/meta/src",
         "cli/src",
     ];
-    // It has the capabilities of records that earlier releases wrote.
+    // The excluded file has the capabilities of records that earlier releases wrote.
     let files = directories
         .into_iter()
         .flat_map(sources)

@@ -189,7 +189,7 @@ async fn stops_when_the_peer_is_removed(bed: &mut HbaseFixture) {
         .project
         .wait_step(&bed.node, StepKind::IncrTransfer, &[StepState::Monitoring]);
     monitoring.await.unwrap();
-    // It arrives without a barrier, too.
+    // A put arrives without a barrier, too.
     bed.run("put shop:orders last a q 1 v").await;
     let count = "SELECT COUNT(*) FROM shop.`shop:orders$a`";
     until("the last put", async || {

@@ -285,7 +285,7 @@ fn tool_mistake(place: (&str, &str), full: bool, value: &mut Value) {
     /// The first second of the year 100.
     const YEAR_100: i64 = -59_011_459_200;
     match place {
-        // It reads rows that exist as text, which has six digits of a FLOAT.
+        // Debezium reads rows that exist as text, which has six digits of a FLOAT.
         ("types_float", _) if full => {
             if let Some(number) = value.as_f64() {
                 let number = if (number as f32).is_finite() {
@@ -314,7 +314,7 @@ fn tool_mistake(place: (&str, &str), full: bool, value: &mut Value) {
                 *value = Value::Null;
             }
         }
-        // Of rows that exist the zero timestamp is missing, and so is a fraction of zero.
+        // In snapshot rows the zero timestamp is missing, and so is a fraction of zero.
         ("types_timestamp", _) if full => {
             let text = value.as_str().map(|text| match text.split_once('.') {
                 Some((seconds, fraction)) if fraction.trim_matches('0') == "Z" => format!("{seconds}Z"),
@@ -350,7 +350,7 @@ async fn debeziums_dialect_is_debeziums_long() {
         ("key.converter.schemas.enable", "true"),
         ("value.converter", json),
         ("value.converter.schemas.enable", "true"),
-        // Its driver cannot read the year 0 otherwise, and it would take years below 100 for others.
+        // Debezium's driver cannot read the year 0 otherwise, and it would take years below 100 for others.
         ("driver.yearIsDateType", "false"),
         ("enable.time.adjuster", "false"),
         ("include.schema.changes", "false"),
@@ -389,7 +389,7 @@ async fn debeziums_dialect_is_debeziums_long() {
             }
         }
     };
-    // It follows the log once it has sent all rows that exist.
+    // Debezium follows the log once it has sent all rows that exist.
     all_there(&mut debezium).await;
     bed.run(&corpus.mutate).await;
     project.wait_caught_up(&bed.node).await.unwrap();

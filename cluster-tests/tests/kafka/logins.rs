@@ -160,7 +160,7 @@ async fn a_client_certificate_and_a_registry_login_are_used_and_kept_sealed() {
         registry,
         ..Default::default()
     };
-    // It would take the login, which is not meant for it.
+    // This other registry would take the login, which is not meant for it.
     let other = registry
         .behind_login(authority, "writer:password-of-the-registry")
         .await

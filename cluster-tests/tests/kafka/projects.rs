@@ -255,7 +255,7 @@ async fn objects_come_and_go_and_logs_are_shared_long() {
         updates(&bootstrap, &topic(alone, "come")),
         bed.counted("come").await
     );
-    // Of what left, and of the project that ended, a beginning without a gap.
+    // Removed tables and the ended project have a prefix of the updates, without a gap.
     for (project, table) in [(alone, "left"), (first, "left"), (first, "kept"), (first, "come")] {
         let seen = updates(&bootstrap, &topic(project, table));
         assert!(!seen.is_empty(), "{} {table}", project.name);

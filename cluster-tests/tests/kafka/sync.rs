@@ -601,7 +601,7 @@ async fn statements_come_in_their_place() {
         }
     };
     let project = bed.launch(following("told", MessageFormat::Default)).await;
-    // Has no messages about statements, and continues after them.
+    // Debezium's format has no DDL messages; the project continues after them.
     let silent = bed.launch(following("silent", MessageFormat::Debezium)).await;
     bed.following(&project).await;
     bed.following(&silent).await;

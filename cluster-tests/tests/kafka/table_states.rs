@@ -130,7 +130,7 @@ async fn await_state(
 async fn ddl_during_the_import_and_a_recopy_is_sent_and_its_tables_follow_long() {
     const DURING_IMPORT: [&str; 7] = [
         "ALTER TABLE shop.big ADD w INT DEFAULT 4, DROP v",
-        // It cannot be parsed.
+        // This statement cannot be parsed.
         "ALTER TABLE shop.big ADD b INT DEFAULT {d '2020-01-01'}",
         "RENAME TABLE shop.former TO shop.renamed",
         "DROP TABLE `shop`.`gone`",

@@ -46,7 +46,7 @@ async fn every_channel_hears_of_an_alert_and_of_its_end() {
         WebhookReceiver::start(Ipv4Addr::LOCALHOST).await,
         WebhookReceiver::start(Ipv4Addr::LOCALHOST).await,
     );
-    // It takes connections, and never answers.
+    // This listener takes connections, and never answers.
     let dead = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let shell = Shell::at(&scenario.node).with("KEY", "SECkey");
     for (name, options) in [

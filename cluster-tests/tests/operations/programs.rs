@@ -57,7 +57,7 @@ impl ExternalServer {
         self.dir.path().join(name)
     }
 
-    /// Its output so far.
+    /// The server's output so far.
     pub(crate) fn log(&self) -> String {
         fs::read_to_string(self.path("log")).unwrap()
     }
@@ -113,7 +113,7 @@ impl ExternalServer {
             .await
     }
 
-    /// It keeps mail in `mail/new`.
+    /// An SMTP server that keeps mail in `mail/new`.
     pub(crate) async fn smtp() -> Self {
         Self::start("", |address| {
             command(

@@ -136,7 +136,7 @@ async fn one_trace_crosses_two_nodes() {
             "OMSNODE_TELEMETRY__OTLP_ENDPOINT",
             format!("https://127.0.0.1:{tls_port}"),
         );
-        // It traces nothing of its own accord.
+        // The node traces nothing of its own accord.
         node.env("OMSNODE_TELEMETRY__TRACE_PERCENT", "0")
             .env("SSL_CERT_FILE", dir.path().join("cert.pem"));
         node.env_remove("OMSNODE_TESTBED_DIR")

@@ -40,7 +40,7 @@ async fn a_deployment_stops_nothing_smoke() {
     ] {
         bed.run(statements).await;
     }
-    // It is not published, because the application could then no longer update it.
+    // The parked table is not published, because the application could then no longer update it.
     let is_alone =
         |p: &oms_proto::v1::Project| matches!(&*p.table_states, [only] if only.state() == TableState::Parked);
     bed.project

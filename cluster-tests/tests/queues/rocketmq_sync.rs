@@ -481,7 +481,7 @@ async fn statements_come_in_their_place() {
     let queues = read("Topic_told_counters".to_owned()).await;
     assert_eq!(queues.len(), 2);
     for queue in queues {
-        // Those that were seen before may come again.
+        // Statements that were seen before may come again.
         let mut statements = Vec::new();
         for message in queue {
             if message["recordType"] == "DDL" {

@@ -45,7 +45,7 @@ pub(crate) async fn new_databases_join(s: &Scenario) {
     ends(0, s, "project verify p --wait --timeout 2m");
 }
 
-/// Its tables stay at the destination until the user agrees, and the other databases flow.
+/// A dropped database's tables stay at the destination until the user agrees, and the other databases flow.
 async fn a_dropped_database_is_parked(s: &Scenario) {
     ends(0, s, "project pause p");
     ends(0, s, "project set p incremental.on_table_error=park");

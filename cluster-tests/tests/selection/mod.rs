@@ -41,7 +41,7 @@ async fn rules_and_lists_select_what_the_preview_says() {
             "INSERT INTO `shop.eu`.`{name}` VALUES (1, {i}), (2, {i})"
         ));
     }
-    // Without it the account does not see triggers.
+    // Without TRIGGER the account does not see triggers.
     statements.push(format!(
         "GRANT TRIGGER ON *.* TO '{}'@'%'",
         scenario.source.oms_user()

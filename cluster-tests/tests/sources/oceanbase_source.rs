@@ -604,7 +604,7 @@ async fn to_oceanbase_long() {
     moves_under_load(ServerKind::SeekDb, ServerKind::SeekDb).await;
 }
 
-/// Its kernel reports what changed, instead of comparing all rows.
+/// The earlier release's kernel reports what changed, instead of comparing all rows.
 #[tokio::test(flavor = "multi_thread")]
 async fn from_the_earlier_release_to_mariadb_long() {
     moves_under_load(ServerKind::SeekDb12, ServerKind::MariaDb).await;

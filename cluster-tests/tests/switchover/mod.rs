@@ -277,7 +277,7 @@ async fn switches_over_under_load(destination: ServerKind) {
         .query_drop("INSERT INTO shop.orders VALUES (3, 1, 1)")
         .await
         .unwrap();
-    // It is at the old source soon, and that is all that comes back.
+    // The new row is at the old source soon, and that is all that comes back.
     let back = ProjectClient {
         name: "test (reverse)".to_owned(),
     };

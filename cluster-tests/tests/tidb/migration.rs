@@ -175,7 +175,7 @@ async fn switch_over_and_write(bed: &TidbFixture) {
     back.wait_caught_up(&bed.node).await.unwrap();
     assert_equal(&bed.tidb, &bed.destination, &TABLES).await;
 
-    // Of two writes at TiDB, the one without the reverse project's marker raises the alert.
+    // At TiDB, only the write without the reverse project's marker raises the alert.
     let component = format!("{}.incr-sync", back.get(&bed.node).await.unwrap().id);
     let order = vec![Some(b"1".to_vec()), None];
     bed.tidb.send_marked_delete(&component, "orders", order).await;

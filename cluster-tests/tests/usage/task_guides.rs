@@ -294,7 +294,7 @@ async fn repair_by_hand_and_skip(user: GuideUser<'_>) {
     user.run("omsnode project verify shop").await;
     let skip = user.commands(VERIFY, "Skip a verification", 0);
     user.confirm(&skip).await;
-    // It runs again on request: only a running one can be skipped.
+    // The verification runs again on request: only a running one can be skipped.
     user.run("omsnode project verify shop").await;
     user.confirm(&skip).await;
 }

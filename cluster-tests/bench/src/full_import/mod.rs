@@ -118,7 +118,7 @@ pub async fn full_import(
 
 /// The durations of a project.
 struct ProjectSeconds {
-    /// Its step of full import.
+    /// The full import step.
     import: f64,
     /// From its creation to its end.
     whole: f64,

@@ -102,7 +102,7 @@ const DESTINATIONS: [Destination; 3] = [
         limit: "ready statements to OceanBase",
         rows_per_update: 96,
     },
-    // Its memstore holds the backlog, as the peer's cache does.
+    // This server's memstore holds the backlog, as the peer's cache does.
     Destination {
         name: "a larger OceanBase",
         kind: ServerKind::SeekDb,

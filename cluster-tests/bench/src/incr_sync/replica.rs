@@ -28,7 +28,7 @@ const TRIAL: Duration = Duration::from_secs(12);
 /// A replica that applies only when asked to.
 #[derive(Debug)]
 pub(super) struct Replica {
-    /// Its resource usage in each turn.
+    /// The replica's resource usage in each turn.
     pub(super) used: Vec<ProcessUse>,
     server: Server,
     workload: Workload,
@@ -41,7 +41,7 @@ impl Replica {
         rows: u64,
         progress: &mut dyn FnMut(String),
     ) -> anyhow::Result<Self> {
-        // Its relay log stays when it is restarted.
+        // The replica's relay log stays when it is restarted.
         let options = workload
             .settings(BenchServer::options(Role::Destination, rows))
             .set("relay_log", "relay")

@@ -27,13 +27,13 @@ const RESTORE_WARNING: &str = "the destination went back";
 /// The node's idle time before that warning (`RECHECK_DELAY` of its destination guard). Only the reset between turns causes it.
 const RESTORE_WAIT: Duration = Duration::from_secs(2);
 
-/// Between turns its project is paused and its server has ended, so that it takes nothing from the others.
+/// Between turns the target's project is paused and its server has ended, so that it takes nothing from the others.
 #[derive(Debug)]
 pub(super) struct ApplyTarget {
     pub(super) destination: Destination,
     /// The resource usage of node and server in each turn of omsnode.
     pub(super) used: Vec<ProcessUse>,
-    /// Of an application's last turn: the seconds from `resume` until the first change was visible.
+    /// For an application's last turn: the seconds from `resume` until the first change was visible.
     pub(super) start_seconds: f64,
     server: Server,
     link: Option<DelayedLink>,
@@ -101,7 +101,8 @@ impl ApplyTarget {
         project.wait_caught_up(&node).await?;
         pause(&project, &node).await?;
         if destination.kind == ServerKind::MariaDb {
-            // It is stopped before it has counted the imported rows, and would begin each turn by scanning tables that it takes for tiny.
+            // MariaDB is stopped before it has counted the imported rows, and would begin each turn by scanning tables
+            // that it takes for tiny.
             let mut client = server.client().await?;
             for table in workload.tables() {
                 client

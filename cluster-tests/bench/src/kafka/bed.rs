@@ -27,7 +27,7 @@ use oms_testbed::{Sysbench, SysbenchLoad};
 
 pub(super) const DATABASE: &str = "drained";
 const TABLES: u32 = 4;
-/// Of a table; fewer where the backlog is small.
+/// Rows in a table; fewer where the backlog is small.
 const TABLE_ROWS: u32 = 50_000;
 /// Row changes in one transaction of `oltp_write_only`.
 const CHANGES: u64 = 4;
@@ -47,7 +47,7 @@ pub(super) struct KafkaFixture {
     pub(super) early: u64,
     /// Where librdkafka's own tool is.
     pub(super) performance_tool: String,
-    /// Of key and content of a message of omsnode on average.
+    /// The average size of an omsnode message, key and value.
     pub(super) message_bytes: u64,
     /// As many messages of omsnode as the log has changes, to be sent again to other topics.
     pub(super) ready: Vec<Message>,
@@ -285,7 +285,7 @@ impl KafkaFixture {
         }
         let mut debezium = Debezium::new(&self.source, &self.bootstrap(), DATABASE, &settings)?;
         debezium.start()?;
-        // It stores nothing before its first message, and that must come after its start.
+        // Debezium stores nothing before its first message, and that must come after its start.
         let topics = self.watch(&self.theirs()).await?;
         let mut client = self.source.client().await?;
         let deadline = Instant::now() + TIMEOUT;

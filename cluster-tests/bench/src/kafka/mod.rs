@@ -92,7 +92,7 @@ async fn contest(
     };
     let (mut figures, mut memory) = (Measurements::new(), Measurements::new());
     let mut used: Vec<ProcessUse> = Vec::new();
-    // What a broker does for the first time it does slowly.
+    // A cold broker is slow.
     for turn in RoundRobin::new(warming, WARM_UP).turns() {
         let rate = take(turn.name, &mut bed, &mut Vec::new(), progress).await?;
         progress(format!("not counted: {} {rate:.0} messages/s", turn.name));

@@ -55,7 +55,7 @@ pub(super) struct LifeCycleRun<'s> {
     pub(super) source: &'s mut Source,
     pub(super) destination: &'s mut Destination,
     pub(super) node: OmsNode,
-    /// Of the source and the destination, if the plan moves one.
+    /// The addresses of the source and the destination, if the plan moves one.
     pub(super) addresses: Vec<MovableAddress>,
     pub(super) ddl: DdlMode,
     /// [`LifeCyclePlan::no_restores`].

@@ -56,7 +56,7 @@ pub(super) enum StopCause {
     SourceWentBack,
     DestinationWentBack,
     MetadataWentBack,
-    /// It has moved back since.
+    /// The address has moved back since.
     AddressMoved,
     /// Metadata from the middle of a copy was restored, so DDL since then has run during that copy.
     DdlDuringCopy,

@@ -292,7 +292,7 @@ impl Deployment {
 /// A server that listens on every address, so that namespaces reach it.
 fn reachable(kind: ServerKind, options: ServerOptions) -> ServerOptions {
     match kind {
-        // It does so always.
+        // seekdb always listens on all addresses.
         ServerKind::SeekDb => options,
         _ => options.set("bind_address", "0.0.0.0"),
     }

@@ -38,9 +38,9 @@ pub struct Lan {
 /// A node's network namespace and addresses.
 #[derive(Debug, Clone)]
 pub struct NodeAddresses {
-    /// Its namespace; `None`: the machine's own.
+    /// The node's namespace; `None`: the machine's own.
     pub namespace: Option<String>,
-    /// Where its API listens.
+    /// Where the node's API listens.
     pub listen: String,
     /// Where others reach it.
     pub advertise: String,

@@ -55,7 +55,7 @@ pub(super) fn sweep(prefix: &str) -> anyhow::Result<()> {
         let processes = run("ip", &["netns", "pids", name])?;
         for pid in processes.split_whitespace().filter_map(|pid| pid.parse().ok()) {
             if let Some(pid) = Pid::from_raw(pid) {
-                // It may have ended meanwhile.
+                // The process may have ended meanwhile.
                 let _ = kill_process(pid, Signal::KILL);
             }
         }
@@ -67,7 +67,7 @@ pub(super) fn sweep(prefix: &str) -> anyhow::Result<()> {
         .lines()
         .filter_map(|line| line.split(": ").nth(1)?.split('@').next());
     for link in links.filter(|link| link.starts_with(prefix)) {
-        // It goes with its other end, which may be just now.
+        // A link is deleted with its other end, possibly just now.
         let _ = run("ip", &["link", "del", link]);
     }
     Ok(())

@@ -93,7 +93,7 @@ async fn pass(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, mut way: Directio
         let _ = to.shutdown().await;
     };
     tokio::select! {
-        // Whoever cannot be written to any more is not read from either.
+        // A peer that cannot be written to any more is not read from either.
         () = write => {}
         () = async { read.await; std::future::pending().await } => {}
     }

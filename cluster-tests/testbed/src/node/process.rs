@@ -134,12 +134,12 @@ impl OmsNode {
         self.home.advertise = address.to_owned();
     }
 
-    /// Where it lives.
+    /// Where the node lives.
     pub fn home(&self) -> &NodeAddresses {
         &self.home
     }
 
-    /// Its region and zone.
+    /// The node's region and zone.
     pub fn place(&self) -> (&str, &str) {
         (&self.region, &self.zone)
     }

@@ -29,7 +29,7 @@ impl Authority {
             .map_err(failed)
     }
 
-    /// Its certificate as PEM.
+    /// The authority's certificate as PEM.
     pub fn pem(&self) -> String {
         self.0.pem()
     }

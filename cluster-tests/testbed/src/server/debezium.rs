@@ -26,7 +26,7 @@ pub struct Debezium {
     worker: PathBuf,
     connector: PathBuf,
     further: Vec<PathBuf>,
-    // Its REST interface, which nobody uses.
+    // The port of the unused REST interface.
     _port: PortLease,
 }
 
@@ -218,7 +218,7 @@ impl Debezium {
         process.ok_or(TestbedError::NotRunning)?.stop(STOP_BOUND).await
     }
 
-    /// Where its offsets and definitions lie.
+    /// Where Debezium's offsets and definitions lie.
     pub fn state_folder(&self) -> PathBuf {
         self.folder.path().join("state")
     }

@@ -14,7 +14,7 @@ const PROGRAM: &str = include_str!("HbaseCommands.java");
 const WHAT: &str = "HBase's client";
 const ANSWER_BOUND: Duration = Duration::from_secs(600);
 
-/// It ends when it is dropped. `HbaseCommands.java` lists the commands.
+/// The client ends when it is dropped. `HbaseCommands.java` lists the commands.
 #[derive(Debug)]
 pub struct HbaseClient {
     _child: Child,

@@ -46,7 +46,7 @@ impl HttpsServer {
         })
     }
 
-    /// Its address, without a path.
+    /// The server's address, without a path.
     pub fn address(&self) -> String {
         format!("https://127.0.0.1:{}", self.port)
     }

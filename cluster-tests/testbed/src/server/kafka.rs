@@ -402,7 +402,7 @@ impl KafkaCluster {
         self.brokers.len() + usize::from(self.shared.is_some())
     }
 
-    /// Whether it has none, which never is.
+    /// Whether the cluster has no brokers, which never happens.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
@@ -539,7 +539,7 @@ impl KafkaCluster {
         loop {
             self.spawn(number)?;
             match self.wait_ready(number).await {
-                // It ends while ZooKeeper still has the session of its former process.
+                // The broker exits while ZooKeeper still has the session of its former process.
                 Err(_) if self.zookeeper.is_some() && Instant::now() < end => {}
                 ready => return ready,
             }

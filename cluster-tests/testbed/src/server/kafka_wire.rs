@@ -43,7 +43,7 @@ pub(super) async fn known_brokers(
 ) -> WireResult<Option<usize>> {
     let mut stream = TcpStream::connect(address).await?;
     if release == KafkaRelease::V0_9 {
-        // It names no controller.
+        // Kafka 0.9 names no controller.
         let answer = ask(&mut stream, (METADATA.0, 0), &0i32.to_be_bytes()).await?;
         return Ok(Some(usize::try_from(answer.as_slice().read_i32().await?)?));
     }

@@ -79,7 +79,7 @@ pub struct Server {
     port: PortLease,
     password: String,
     server_id: u32,
-    /// Of a seekdb whose data directory began as a copy.
+    /// Set for a seekdb whose data directory began as a copy.
     template: Option<seekdb_template::TemplateLease>,
 }
 

@@ -216,17 +216,17 @@ impl Postgres {
         self.folder.path().join("data")
     }
 
-    /// Its major release.
+    /// The server's major release.
     pub fn release(&self) -> u32 {
         self.release
     }
 
-    /// Its release's `psql`.
+    /// The server's release's `psql`.
     pub fn psql(&self) -> PathBuf {
         self.programs.join("psql")
     }
 
-    /// Its port at `127.0.0.1`.
+    /// The server's port at `127.0.0.1`.
     pub fn port(&self) -> u16 {
         self.port.port()
     }

@@ -23,7 +23,7 @@ const FREEZE_BOUND: Duration = Duration::from_secs(20);
 
 /// A running server. Dropping it kills it; so does the end of this process, however it comes, `SIGKILL` included.
 ///
-/// It has its own process group, so a Ctrl-C at the terminal reaches the owner and not the server.
+/// The server has its own process group, so a Ctrl-C at the terminal reaches the owner and not the server.
 #[derive(Debug)]
 pub(crate) struct ServerProcess {
     child: Child,

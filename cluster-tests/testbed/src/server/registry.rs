@@ -19,7 +19,7 @@ use crate::port::PortLease;
 const NAME: &str = "registry";
 /// Where `deploy/servers registry` puts it, below the directory of all servers.
 const HOME: &str = "registry-2.3.1.Final";
-/// Where it answers as Confluent's registry does.
+/// The path of the Confluent-compatible API.
 const API: &str = "/apis/ccompat/v6";
 
 /// Apicurio's schema registry, asked as Confluent's is. Dropping it ends it.
@@ -61,7 +61,7 @@ impl SchemaRegistry {
         Ok(registry)
     }
 
-    /// Its address, as `kafka.registry` takes it.
+    /// The registry's address, as `kafka.registry` takes it.
     pub fn address(&self) -> String {
         format!("http://127.0.0.1:{}{API}", self.port.port())
     }
@@ -89,7 +89,7 @@ impl SchemaRegistry {
         HttpsServer::start(authority, Router::new().fallback(answer)).await
     }
 
-    /// Its response to a GET of a path such as `/subjects`.
+    /// The registry's response to a GET of a path such as `/subjects`.
     pub async fn get(&self, path: &str) -> Result<String> {
         let request = format!("GET {API}{path} HTTP/1.0\r\nHost: localhost\r\n\r\n");
         exchange(self.port.port(), &request).await

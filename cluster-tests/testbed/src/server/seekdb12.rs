@@ -31,7 +31,7 @@ pub(crate) fn command(launch: &LaunchSettings<'_>) -> Command {
 pub(crate) fn parameter_statements(launch: &super::ServerOptions) -> Vec<String> {
     let own = launch.variables.iter();
     let own = own.map(|(name, value)| (name.as_str(), value.as_deref().unwrap_or("true")));
-    // It takes 1 GB unless told otherwise, too little for a source that is written to.
+    // The server takes 1 GB unless told otherwise, too little for a source that is written to.
     let all = std::iter::once(("memory_limit", "2G"))
         .chain(seekdb::WITHOUT_DIAGNOSTICS)
         .chain(["enable_sql_audit", "enable_record_trace_log", "_ob_ash_enable"].map(|name| (name, "false")))

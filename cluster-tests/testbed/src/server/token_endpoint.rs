@@ -69,7 +69,7 @@ impl TokenEndpoint {
         Ok(Self { server, state })
     }
 
-    /// Its address.
+    /// The endpoint's address.
     pub fn url(&self) -> String {
         format!("{}/token", self.server.address())
     }

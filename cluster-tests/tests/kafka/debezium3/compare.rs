@@ -22,7 +22,7 @@ const POLL: Duration = Duration::from_millis(100);
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct TopicRecord {
     pub(super) partition: i32,
-    /// Its bytes, which are compared as they are.
+    /// The key's bytes, which are compared as they are.
     pub(super) key: Option<String>,
     /// `Null` in a tombstone.
     pub(super) value: Value,

@@ -1,9 +1,9 @@
 //! A stand-in for the Binlog Service, of which no build can be installed: a MySQL 5.7 that repeats the tenant's writes.
 //!
-//! Its log is given the differences that the service's source code shows: it appears late, its listed end may be within a
-//! transaction, heartbeats follow all events and name a path, a description keeps its end, and statements have a made-up session.
-//! A statement's text between `/*OB` and `OB*/` is a comment to MySQL, and a part of it at the tenant and in the log.
-//! Such a statement counts as one that cannot be converted.
+//! The stand-in's log is given the differences that the service's source code shows: it appears late, its listed end
+//! may be within a transaction, heartbeats follow all events and name a path, a description keeps its end, and
+//! statements have a made-up session. A statement's text between `/*OB` and `OB*/` is a comment to MySQL, and a part of
+//! it at the tenant and in the log. Such a statement counts as one that cannot be converted.
 
 use std::{
     io,

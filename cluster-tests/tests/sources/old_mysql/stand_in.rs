@@ -1,7 +1,7 @@
 //! A forwarder that makes a MySQL 5.7 look like 5.5 or 5.6, or a MariaDB like 10.4, of which no build can be installed.
 //!
-//! It misspells the names that the older server lacks, so that the real one answers with its own errors 1054, 1193 and 1064. As
-//! 5.5 it also sends the log in that release's form. Everything else is 5.7's.
+//! The stand-in misspells the names that the older server lacks, so that the real one answers with its own errors 1054,
+//! 1193 and 1064. As 5.5 it also sends the log in that release's form. Everything else is 5.7's.
 
 use std::io;
 

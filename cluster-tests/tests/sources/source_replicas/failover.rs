@@ -122,7 +122,7 @@ async fn goes_on_only_where_nothing_is_lost(kind: ServerKind) {
     assert!(refusal.contains("OMS-SRC-0030"), "{refusal}");
     set.scenario.source.kill().unwrap();
 
-    // It has gone further than the lost primary ever came, by another way.
+    // The late replica has gone further than the lost primary ever came, by another way.
     let writing = load(&late, 2).await;
     more(&writing, 150).await;
     writing.stop().await.unwrap();

@@ -77,7 +77,7 @@ async fn the_source_does_not_log_as_it_must() {
     root.query_drop("GRANT PROCESS ON *.* TO 'oms'@'%'")
         .await
         .unwrap();
-    // Its copy does not mind that the table is written to meanwhile.
+    // The copy does not mind that the table is written to meanwhile.
     let load = Load::start(&scenario.source, &LoadOptions::default())
         .await
         .unwrap();
@@ -128,7 +128,7 @@ async fn a_statement_in_the_middle_of_the_log() {
             !message.contains("7654321"),
             "a value is in the message: {message}"
         );
-        // It stays stopped there when somebody only resumes.
+        // The project stays stopped there when somebody only resumes.
         project.resume(node).await.unwrap().unwrap();
     }
     project.wait_failed(node).await.unwrap();

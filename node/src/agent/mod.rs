@@ -47,7 +47,7 @@ struct DesiredComponent {
     component: ComponentRecord,
 }
 
-/// What the connections to a data source are opened with: its settings and its sealed secrets.
+/// A data source's login: its settings and its sealed secrets.
 type Login = (Option<Connection>, [Vec<u8>; 3]);
 
 fn login(record: &DataSourceRecord) -> Login {
@@ -91,7 +91,7 @@ impl Agent {
             if permission.is_given() {
                 match self.metadata.state() {
                     Ok(state) if !is_supported(&state, &mut has_warned) => {}
-                    // What was interrupted may have completed meanwhile, which only a later state shows.
+                    // A component that was interrupted may have completed meanwhile, which only a later state shows.
                     Ok(state) if self.interrupt_moved(&state, &mut sources).await => continue,
                     Ok(state) => {
                         ends.update(&self.factory.metadata, &state);

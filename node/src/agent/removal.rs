@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 
 use crate::metadata::Metadata;
 
-/// Between two attempts to remove what one component keeps.
+/// The interval between attempts to remove what one component keeps.
 const RETRY_DELAY: Duration = Duration::from_secs(2);
 
 /// Runs removals in the background, so that an unresponsive database blocks no other work of this node.

@@ -83,7 +83,7 @@ impl MetaReporter {
                 .collect(),
             gone: gone.iter().map(name).collect(),
         };
-        // What is gone first: a new table may take its place at the destination.
+        // Removed tables come first: a new table may take its place at the destination.
         let commands = gone
             .chunks(TABLES_PER_COMMAND)
             .map(|gone| command(&[], gone))

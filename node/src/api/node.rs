@@ -84,7 +84,7 @@ pub(super) fn components(state: &MetaState) -> BTreeMap<u64, u64> {
 impl NodeApi {
     /// Takes a snapshot that includes all committed changes, unless no majority is reachable.
     async fn cluster_snapshot(&self) -> Result<ClusterSnapshot, Failure> {
-        // What this node holds may be late, but a cluster in trouble must show its nodes.
+        // This node's state may be stale, but a cluster in trouble must show its nodes.
         let state = match self.0.metadata.leader() {
             Some(_) => match tokio::time::timeout(READ_BARRIER_TIMEOUT, self.0.metadata.latest()).await {
                 Ok(Ok(state)) => state,

@@ -140,7 +140,7 @@ async fn ask_one(
         let message = format!("its answer has version {}", response.version);
         return Err(Failure::new(codes::cluster::VERSION_MISMATCH, message));
     }
-    // Whoever cannot prove the secret is not of the cluster that made the token.
+    // A node that cannot prove the secret is not of the cluster that made the token.
     if !secret.verify_response(request, &response) || response.node_id == 0 || response.cluster_id.is_empty()
     {
         return Err(Failure::new(

@@ -43,7 +43,7 @@ impl LeadershipTransfer {
         handed
     }
 
-    /// Has a majority confirm this leader, and with it the leases that it may grant; returns the time from which that
+    /// Makes a majority confirm this leader, and with it the leases that it may grant; returns the time from which that
     /// counts.
     async fn confirm(&self) -> Result<Instant, Failure> {
         let length = self.liveness.lease();
@@ -80,7 +80,7 @@ impl LeadershipTransfer {
         // Ending the call early, as when the time is over, calls the election off.
         let asked = async {
             match client.stand_for_election(request).await {
-                // It asks for votes: the rest is waiting.
+                // The candidate asks for votes: the rest is waiting.
                 Ok(_) => std::future::pending::<Failure>().await,
                 Err(status) => failed(&format!("node {to} does not stand: {}", status.message())),
             }

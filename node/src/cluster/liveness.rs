@@ -11,15 +11,14 @@ use tokio::time::Instant;
 /// The last heartbeat received from a node.
 #[derive(Clone, Debug)]
 pub(crate) struct ReceivedHeartbeat {
-    /// When it arrived.
     pub(crate) at: Instant,
     pub(crate) generation: u64,
     pub(crate) applied_index: u64,
     pub(crate) load: Option<NodeLoad>,
     pub(crate) troubles: Vec<Trouble>,
-    /// It is about to stop: as good as lost.
+    /// The node is about to stop: as good as lost.
     pub(crate) leaving: bool,
-    /// It holds no lease: our answers do not reach it.
+    /// The node holds no lease: our answers do not reach it.
     pub(crate) without_lease: bool,
 }
 
@@ -285,7 +284,7 @@ mod tests {
         table.record_heartbeat(2, beat(at(t, 1_000)));
         assert_eq!(table.liveness(2, at(t, 4_000)), Liveness::Alive);
         assert_eq!(table.liveness(2, at(t, 4_001)), Liveness::Lost { for_ms: 3_001 });
-        // One that was heard by an earlier process of the node must not hide a newer one.
+        // A heartbeat that was heard by an earlier process of the node must not hide a newer one.
         table.record_heartbeat(
             2,
             ReceivedHeartbeat {

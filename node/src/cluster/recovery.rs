@@ -86,7 +86,7 @@ fn recover_folder(config: &NodeConfig) -> Result<RecoverySummary, Failure> {
     };
     let mut state = MetaState::clone(&machine.view());
     let known = state.node(node_id).cloned().unwrap_or_default();
-    // What the node says at its next start replaces it.
+    // The node replaces this address at its next start.
     let address = if config.advertise.is_empty() {
         known.address
     } else {

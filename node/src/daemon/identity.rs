@@ -37,7 +37,7 @@ pub(crate) struct Identity {
     pub(crate) folder: String,
     /// Whether the cluster was there before the directory.
     pub(crate) joined: bool,
-    /// Whether it only votes, as was said when it joined.
+    /// Whether the node only votes, as was said when it joined.
     #[serde(default)]
     pub(crate) witness: bool,
     /// Whether all nodes can prove who they are, as far as it was seen. Older versions know no such field, and

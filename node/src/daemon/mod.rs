@@ -76,7 +76,7 @@ impl From<Failure> for DaemonError {
 /// The reason why a node stopped.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StopReason {
-    /// It was asked to.
+    /// A stop was requested.
     Asked,
     /// A fatal error occurred.
     Failed {
@@ -199,7 +199,7 @@ impl Daemon {
                 identity
             }
             begun => {
-                // What was said last counts, also when the join was begun otherwise.
+                // The latest options win, even over those of an interrupted join.
                 let mut identity = begun.unwrap_or_else(|| Identity::newcomer(options.witness));
                 identity.witness = options.witness;
                 // The join handshake authenticates and encrypts its own messages.
@@ -251,7 +251,7 @@ impl Daemon {
         self.shutdown_notifier.notify().await;
         // The loops end first, so that stopping components is not taken for something to fix.
         self.cancel.cancel();
-        // What a component reports last may have nowhere to go. It is as safe as a crash to leave then.
+        // A component's last report may have nowhere to go. It is as safe as a crash to leave then.
         let writable = self.raft.watch().borrow().role != RaftRole::Stopped;
         let is_degraded = !(writable && self.lease.held(tokio::time::Instant::now()));
         let grace = if is_degraded {

@@ -75,7 +75,7 @@ impl OcpClient {
         Ok(Self { http, ocp, password })
     }
 
-    /// Its release.
+    /// OCP's release.
     pub(crate) async fn version(&self) -> Result<String, Failure> {
         Ok(self.get::<InfoResponse>("info").await?.build_version)
     }

@@ -79,6 +79,6 @@ pub fn traceparent() -> Option<String> {
 /// Makes a span that has not been entered the child of a caller's.
 pub fn continue_trace(span: &Span, traceparent: &str) {
     let headers = HashMap::from([(TRACEPARENT.to_owned(), traceparent.to_owned())]);
-    // It fails where nothing is traced.
+    // This call fails where nothing is traced.
     let _ = span.set_parent(TraceContextPropagator::new().extract(&headers));
 }

@@ -57,7 +57,7 @@ async fn only_a_good_token_lets_a_node_in() {
         "another cluster"
     );
 
-    // Its address is in use by the first node.
+    // The joining node's address is in use by the first node.
     let dir = tempfile::tempdir().unwrap();
     let mut same = config(dir.path());
     same.advertise = seed.to_owned();

@@ -83,7 +83,7 @@ async fn the_leader_goes_where_it_is_wanted_and_comes_back() {
         .await;
     assert!(seen.iter().all(|n| n.health() == NodeHealth::Online), "{seen:?}");
 
-    // It dies, somebody leads; it is back, and leads again.
+    // The preferred leader dies and is replaced; once back, it leads again.
     nodes[1].crash();
     until(&nodes[2], "another leader", |c| c.leader == 1 || c.leader == 3).await;
     nodes[1].restart_in_place().await;

@@ -48,7 +48,7 @@ async fn three_nodes_vote_and_go_on_without_the_leader() {
         "{seen:?}"
     );
 
-    // It comes back with its disk, at another address.
+    // The former leader comes back with its disk, at another address.
     let old = nodes[0].address().to_owned();
     nodes[0].restart().await;
     assert_ne!(old, nodes[0].address());
@@ -118,7 +118,7 @@ async fn a_removed_node_is_told_and_never_comes_back() {
         })
         .await;
 
-    // One that was down when it was removed hears it when it starts.
+    // A node that was down when it was removed hears it when it starts.
     let mut fourth = nodes[0].another().await;
     nodes[0]
         .until_nodes("it is online", |nodes| {
@@ -137,7 +137,7 @@ async fn a_removed_node_is_told_and_never_comes_back() {
         },
     };
     assert_eq!(code, codes::cluster::NODE_REMOVED);
-    // Its id is not used again.
+    // The removed node's id is not used again.
     let fifth = nodes[0].another().await;
     assert_eq!(fifth.id(), 5);
 }

@@ -93,7 +93,7 @@ async fn the_folder_of_an_older_version_is_started() {
         .list_tokens(ListTokensRequest {})
         .await;
     assert_eq!(tokens.unwrap().into_inner().tokens.len(), 1);
-    // Its own writes come after that.
+    // The node's own writes come after that.
     node.stop().await;
     node.restart().await;
     knows_everything(&node, |epoch| epoch < 100).await;

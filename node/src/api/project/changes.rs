@@ -44,7 +44,7 @@ impl ProjectApi {
         spec.databases = with_destination_names(&spec, request.databases)?;
         check_spec(&spec, &capabilities(&state, &record.source_id))?;
         let (mut names, ids) = (spec.clone(), record);
-        // By their ids: data sources may have got other names since.
+        // Use ids: the data sources may have been renamed.
         spec.source.clone_from(&ids.source_id);
         spec.destination.clone_from(&ids.destination_id);
         let (source, _) = self.ends(&state, &spec)?;

@@ -143,7 +143,7 @@ pub(super) fn known_tables(record: &ProjectRecord) -> BTreeSet<TableName> {
         .collect()
 }
 
-/// Those of the tables that a request may name. A rebuild also creates the selected tables of a statement that stopped the project.
+/// The tables that a request may name. A rebuild also creates the selected tables of a statement that stopped the project.
 pub(crate) fn copyable(
     record: &ProjectRecord,
     mode: RecopyMode,

@@ -213,7 +213,7 @@ impl ProjectApi {
         offline: bool,
     ) -> Result<CompletedSpec, Failure> {
         if !spec.reverse_of.is_empty() {
-            // What cannot be replicated back is said without asking a server.
+            // Obstacles to reverse replication are reported without asking a server.
             let mut reverse = self.reverse(state, spec.clone(), false)?;
             if !offline
                 && self
@@ -288,7 +288,7 @@ impl ProjectApi {
         };
         match reverse_record(forward, kinds, wanted) {
             Ok(mut record) if problems.is_empty() => {
-                // By their ids: data sources may have got other names since.
+                // Use ids: the data sources may have been renamed.
                 if let Some(spec) = record.public.as_mut().and_then(|p| p.spec.as_mut()) {
                     if asked.alert_level != 0 {
                         spec.alert_level = asked.alert_level;
@@ -328,7 +328,7 @@ const REVERSE_SUFFIX_CHARACTERS: usize = 7;
 /// A spec with everything that its data sources or its forward project imply filled in.
 pub(super) struct CompletedSpec {
     pub(super) spec: ProjectSpec,
-    /// Of a reverse project: its id, whose reverse project it is, and where it begins.
+    /// For a reverse project: its id, whose reverse project it is, and where it begins.
     pub(super) reverse: Option<ProjectRecord>,
 }
 

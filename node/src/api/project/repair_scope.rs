@@ -16,7 +16,7 @@ pub(super) struct RepairScope {
     pub(super) ties: Vec<(TableName, TableName)>,
     /// The tables with a key.
     pub(super) keyed: Tables,
-    /// Of the tables that are not streaming.
+    /// The states of the tables that are not streaming.
     pub(super) states: BTreeMap<TableName, TableState>,
     /// The tables that were to receive only their changes during an earlier, unfinished repair.
     pub(super) followers: Tables,
@@ -30,7 +30,7 @@ impl RepairScope {
         let is_applied = |name: &TableName| matches!(state(name), None | Some(TableState::Incomplete));
         let mut written = self.tied.clone();
         written.retain(|name| named.contains(name) || state(name) == Some(TableState::Incomplete));
-        // Their batch begins again, so all its tables miss changes.
+        // The named tables' batch begins again, so all its tables miss changes.
         let is_in_batch =
             |name: &TableName| matches!(state(name), Some(TableState::Copying | TableState::CatchingUp));
         if named.iter().any(is_in_batch) {
@@ -39,7 +39,7 @@ impl RepairScope {
         // Safe mode gets past the damage only in a table with a key.
         let mut left_out = written.clone();
         left_out.retain(|name| !is_applied(name) || !self.keyed.contains(name));
-        // Their descendants miss actions meanwhile. One that has a copy under way is left to that.
+        // Descendants of the tables left out miss actions meanwhile. One that has a copy under way is left to that.
         while let Some((child, _)) = self
             .ties
             .iter()

@@ -256,7 +256,7 @@ impl ProjectApi {
         }
         let spec = ProjectSpec {
             name: r.name,
-            // Their names may have changed since.
+            // The data sources' names may have changed since.
             source: record.source_id.clone(),
             destination: record.destination_id.clone(),
             ..spec_of(&project)

@@ -448,7 +448,7 @@ async fn a_log_that_was_begun_anew_is_read_behind_the_position() {
     log.close().await.unwrap();
     while stream.next_batch(1 << 20).await.is_ok() {}
 
-    // It begins at 2, where the reader had three and a half transactions.
+    // The new log begins at 2, where the reader had three and a half transactions.
     let second = bed.log(2, 2).await;
     let mut writer = second.writer().await.unwrap();
     write(&mut *writer, 3..9, 4, 100).await;
@@ -473,12 +473,12 @@ async fn a_log_that_was_begun_anew_is_read_behind_the_position() {
     );
     assert_eq!(records[0].payload, payload(4, 100));
 
-    // One that began after the reader's position cannot serve it.
+    // A log that began after the reader's position cannot serve it.
     bed.log(3, 7).await;
     let purged = bed.open(&from).await.err().unwrap();
     assert_eq!(purged.code(), codes::store::POSITION_PURGED, "{purged}");
 
-    // One that has not come there yet is waited for.
+    // A log that has not come there yet is waited for.
     let fourth = bed.log(4, 0).await;
     let mut writer = fourth.writer().await.unwrap();
     write(&mut *writer, 1..3, 4, 100).await;

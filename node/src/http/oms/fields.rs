@@ -21,7 +21,7 @@ pub(super) struct RequestFields<'v>(pub(super) &'v JsonValue<'v>);
 impl<'v> RequestFields<'v> {
     /// Keys are found whatever their case, and with blanks around them.
     pub(super) fn get(self, key: &str) -> Self {
-        // Of a repeated key the last one counts.
+        // The last of repeated keys wins.
         let found = self
             .entries()
             .rfind(|(name, _)| name.trim().eq_ignore_ascii_case(key));
@@ -41,7 +41,7 @@ impl<'v> RequestFields<'v> {
         matches!(self.0, JsonValue::Object(_))
     }
 
-    /// Whether it holds no value at any depth.
+    /// Whether the field holds no value at any depth.
     pub(super) fn is_empty(self) -> bool {
         match self.0 {
             JsonValue::Null => true,
@@ -141,7 +141,7 @@ impl<'v> RequestFields<'v> {
 /// The response data of an OMS API action.
 pub(super) struct ActionReply {
     pub(super) data: Value,
-    /// Of a list: number and size of the page, and the items on all pages.
+    /// For a list: number and size of the page, and the items on all pages.
     pub(super) page: Option<(u64, u64, u64)>,
 }
 

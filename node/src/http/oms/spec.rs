@@ -215,7 +215,7 @@ fn changes(config: RequestFields<'_>, to_queue: bool) -> Result<Value, Status> {
     }))
 }
 
-/// Its `mappedName`, unless that is its name.
+/// The object's `mappedName`, unless that is its name.
 fn renamed(object: RequestFields<'_>) -> Option<String> {
     Some(object.text("mappedName")).filter(|to| !to.is_empty() && *to != object.text("name"))
 }

@@ -134,7 +134,7 @@ impl Action {
         }
     }
 
-    /// Whether it deletes or overwrites rows, or leaves changes out permanently.
+    /// Whether the action deletes or overwrites rows, or leaves changes out permanently.
     pub(super) fn destroys_data(&self) -> bool {
         match self {
             Self::SafeMode

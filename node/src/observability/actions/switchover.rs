@@ -79,7 +79,7 @@ fn failed(switchover: &Switchover, step: &SwitchStep) -> Vec<Action> {
         }
         // The write stays in the log, so another attempt finds it again.
         _ if switchover.forward_stopped && code == codes::switchover::SOURCE_WRITTEN.as_str() => vec![skip],
-        // It can no longer be cancelled.
+        // The switchover can no longer be cancelled.
         _ if switchover.forward_stopped => vec![Action::RetrySwitchover, skip],
         _ => vec![Action::RetrySwitchover],
     }

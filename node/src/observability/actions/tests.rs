@@ -94,7 +94,7 @@ fn safe_mode_is_not_offered_for_a_table_without_a_key() {
 
 #[test]
 fn a_project_that_admits_nothing_else_can_be_released() {
-    // It has no step that could copy.
+    // The project has no step that could copy.
     assert_eq!(after("OMS-SRC-0008", "", None), ["release"]);
     assert_eq!(after("OMS-APPLY-0017", "", None), ["force-release"]);
 }

@@ -188,7 +188,7 @@ impl NotificationChannel {
             request.json(&json!({ "msgtype": "text", "text": { "content": text } }))
         })
         .await?;
-        // It refuses with the status 200.
+        // DingTalk refuses with the status 200.
         let answer: Value = serde_json::from_slice(&answer).unwrap_or_default();
         match answer["errcode"].as_i64() {
             Some(0) => Ok(()),

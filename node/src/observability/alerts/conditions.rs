@@ -23,7 +23,7 @@ pub(super) struct AlertCondition {
     pub(super) alert: Alert,
     /// For how long it must last.
     pub(super) after_ms: u64,
-    /// When it began, if that is known.
+    /// When the condition began, if that is known.
     pub(super) since_ms: Option<i64>,
 }
 
@@ -319,7 +319,7 @@ impl AlertConditions {
                     format!("{summary} `omsnode project conflicts` has the rows that were replaced.");
                 self.add("oms_sites_diverged", subject, AT_ONCE, message);
             }
-            // What a restart has lost alerts when it is found.
+            // Data lost in a restart raises an alert once it is found.
             FindingCause::SiteRestarted => {}
             // A release has its ticket, and a node its own alert.
             FindingCause::ReleaseRetries | FindingCause::Unobserved | FindingCause::Behind { .. } => {}

@@ -14,7 +14,7 @@ use super::NotificationChannel;
 use crate::api::Backend;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// Between two messages to one channel: DingTalk blocks a robot that sends more than 20 a minute.
+/// The interval between messages to one channel: DingTalk blocks a robot that sends more than 20 a minute.
 const MIN_SEND_INTERVAL: Duration = Duration::from_secs(4);
 /// The pause after a message that was not delivered.
 const RETRY_DELAY: Duration = Duration::from_secs(20);

@@ -14,7 +14,7 @@ use super::{conditions::AlertConditions, retained_logs::RetainedLogs};
 use crate::{api::Backend, observability::health};
 
 const EVALUATION_INTERVAL: Duration = Duration::from_secs(2);
-/// Between two updates of the messages of firing alerts: each is a write to the metadata.
+/// The interval between updates of the messages of firing alerts: each is a write to the metadata.
 const MESSAGE_UPDATE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Runs until cancelled. A new leader keeps the alerts that fire, and restarts the timers of the other conditions.

@@ -12,7 +12,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::api::Backend;
 
-/// Between two questions to a source, and how long each may take.
+/// The interval between queries to a source, and how long each may take.
 const QUERY_INTERVAL: Duration = Duration::from_secs(30);
 const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
 

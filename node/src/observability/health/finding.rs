@@ -357,7 +357,7 @@ fn components(
     retrying
 }
 
-/// Whether it is neither paused nor failed, and has begun and not ended.
+/// Whether the project is neither paused nor failed, and has begun and not ended.
 pub(super) fn is_running(project: &Project) -> bool {
     matches!(
         project.state(),

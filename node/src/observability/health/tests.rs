@@ -27,7 +27,7 @@ struct Case {
 }
 
 impl Case {
-    /// One that is verified and keeps up, after a change.
+    /// A project that is verified and keeps up, after a change.
     fn new(id: &str, change: impl FnOnce(&mut Self)) -> Self {
         let mut case = Self {
             project: Project {

@@ -33,7 +33,7 @@ pub(crate) struct DiagnosisInput {
     pub(crate) length: Duration,
     /// Full import or incremental synchronization.
     pub(crate) worker: ProgressInterval,
-    /// Of incremental synchronization, if its Store runs and was seen.
+    /// For incremental synchronization: the progress of its Store, if that runs and was seen.
     pub(crate) store: Option<ProgressInterval>,
     pub(crate) store_is_remote: bool,
     /// The spec limits the rate of full import.

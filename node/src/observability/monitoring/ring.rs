@@ -44,7 +44,7 @@ impl Ring {
 
     /// Mean and count of each series.
     fn read(self, file: &File, step: i64) -> io::Result<[(f32, u32); SERIES]> {
-        // What lies beyond the end of the file stays zero.
+        // Bytes beyond the end of the file stay zero.
         let mut bytes = [0; SLOT_BYTES];
         file.read_at(&mut bytes, self.offset(step))?;
         let mut means = [(0.0, 0); SERIES];

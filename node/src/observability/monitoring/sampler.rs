@@ -35,7 +35,7 @@ pub(crate) struct MetricsSampler {
     influxdb: Option<InfluxDb>,
     /// The write to InfluxDB that may be under way.
     exporting: Option<JoinHandle<()>>,
-    /// Of the last round, by component: its time, the epoch and the progress.
+    /// The last sample, by component: its time, the epoch and the progress.
     last: BTreeMap<String, (i64, u64, StepProgress)>,
     last_tables: Vec<ComponentTables>,
     has_failed: bool,

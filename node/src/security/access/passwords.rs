@@ -44,7 +44,7 @@ pub(crate) async fn hash_password(password: String) -> Result<String, Failure> {
     hashed.await?.map_err(internal)
 }
 
-/// Whether it is the password of the hash. Without a hash it is not, after as long a time.
+/// Whether the password matches the hash. Without a hash it takes as long, and fails.
 pub(super) async fn verify(password: &str, hash: Option<String>) -> Result<bool, Failure> {
     let Some(hash) = hash else {
         return hash_password("nobody's password".to_owned()).await.map(|_| false);

@@ -6,7 +6,7 @@ use oms_proto::v1::Role;
 /// The roles that may call an API method.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum AllowedRoles {
-    /// It checks a password itself.
+    /// The call checks a password itself.
     Anybody,
     AllRoles,
     Writers,
@@ -34,7 +34,7 @@ pub(super) enum CallEffect {
     Reads,
     /// Reads only, and is answered even while there is no leader.
     ReadsLocally,
-    /// It changes something, or gives secrets away: it is audited.
+    /// The call changes something, or gives secrets away: it is audited.
     Changes,
 }
 
@@ -96,7 +96,7 @@ const TABLE: &[(AllowedRoles, CallEffect, &[&str])] = &[
             "WaitGroup",
         ],
     ),
-    // Of others only for who administers them.
+    // Calling these for another user requires administering that user.
     (
         AllowedRoles::AllRoles,
         CallEffect::Changes,
@@ -127,7 +127,7 @@ const TABLE: &[(AllowedRoles, CallEffect, &[&str])] = &[
             "CopyDataSource",
             "DeleteDataSource",
             "CreateProject",
-            // It runs statements at both ends, and may show their literals.
+            // An assessment runs statements at both ends, and may show their literals.
             "AssessProject",
             "StartProject",
             "PauseProject",

@@ -77,7 +77,7 @@ impl Principal {
         matches!(self.user.role(), Role::Root | Role::Admin)
     }
 
-    /// Whether it may create, change and act as such a user.
+    /// Whether the principal may create, change and act as such a user.
     pub(crate) fn administers(&self, other: &User) -> bool {
         match self.user.role() {
             Role::Root => true,

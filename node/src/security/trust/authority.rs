@@ -29,8 +29,8 @@ const HTTP2: &[u8] = b"h2";
 
 /// The certificate authority that signs the certificates of one cluster's nodes and clients.
 ///
-/// Its key is derived from the cluster's key and id, so every member has the same authority without coordination, and a
-/// cluster restored under another id has a different one.
+/// The authority's key is derived from the cluster's key and id, so every member has the same authority without
+/// coordination, and a cluster restored under another id has a different one.
 pub(crate) struct ClusterAuthority {
     issuer: Issuer<'static, KeyPair>,
     certificate: Certificate,

@@ -51,17 +51,17 @@ pub(crate) struct ConnectionOrigin {
 }
 
 impl ConnectionOrigin {
-    /// Whether it is a node of this cluster.
+    /// Whether the caller is a node of this cluster.
     pub(crate) fn is_node(&self) -> bool {
         self.by == Caller::Node
     }
 
-    /// Whether it needs a login also while the cluster has no users.
+    /// Whether the caller needs a login also while the cluster has no users.
     pub(crate) fn needs_login(&self) -> bool {
         self.by == Caller::Web
     }
 
-    /// Whether it is on this machine, whatever it has shown.
+    /// Whether the caller is on this machine, whatever it has shown.
     pub(crate) fn is_local(&self) -> bool {
         Caller::uncertified(self.local, self.from, true) == Caller::Local
     }

@@ -4,7 +4,7 @@ use oms_core::{Failure, codes};
 use oms_proto::v1::{ApplicationStatement, AssessProjectRequest};
 use oms_sql::LoggedStatements;
 
-/// It leaves room in a message for the spec. The console has the same limit.
+/// The limit leaves room in a message for the spec. The console has the same limit.
 const MAX_BYTES: usize = 48 << 20;
 
 /// Replaces the request's log by its statements.

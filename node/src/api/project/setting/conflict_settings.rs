@@ -49,7 +49,7 @@ pub(crate) fn check(
 impl ProjectApi {
     /// Gives the project's reverse project, if it has one, the rules that match `new`.
     ///
-    /// It precedes the project's own change, so that a call that fails between the two can be repeated.
+    /// This call precedes the project's own change, so that a call that fails between the two can be repeated.
     pub(super) async fn set_reverse_rules(
         &self,
         state: &MetaState,

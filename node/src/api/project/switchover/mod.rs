@@ -144,7 +144,8 @@ impl ProjectApi {
             let mut timings = None;
             if can_begin {
                 let ends = SwitchoverDatabases::of(&*self.0.wiring, &state, record)?;
-                // An estimate holds nothing up, and says that it lacks them.
+                // A failure to read the timings must not block the switchover; the estimate then says that they are
+                // missing.
                 timings = Box::pin(ends.timings()).await.ok();
             }
             let lag_ms = self.0.observer.applied(&project).await.map(|(_, lag)| lag);
@@ -244,7 +245,7 @@ impl ProjectApi {
             request: Some(request),
         });
         self.0.metadata.propose(body).await?;
-        // What is skipped is never only in the records.
+        // Decisions such as a skip are logged as well as recorded.
         tracing::info!(project = %id, decision = decision.name(), sub_step = sub_step(step), "switchover decided");
         self.get(&id).await
     }

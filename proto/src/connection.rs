@@ -66,7 +66,7 @@ impl DataSourceKind {
 }
 
 impl crate::v1::Connection {
-    /// Whether it has failover hosts or a standby, which need feature level 7.
+    /// Whether the connection has failover hosts or a standby, which need feature level 7.
     pub fn names_replicas(&self) -> bool {
         !self.failover_hosts.is_empty() || !self.standby_host.is_empty()
     }

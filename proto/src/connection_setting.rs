@@ -20,7 +20,7 @@ pub(crate) struct Accessor<M> {
 /// A setting of data sources. Flags, validation, updates and the console's form derive from it.
 #[derive(Debug)]
 pub struct ConnectionSetting {
-    /// Its field in [`Connection`]; of a secret, its field in requests.
+    /// The setting's field in [`Connection`]; of a secret, its field in requests.
     pub name: &'static str,
     /// The type of its value.
     pub value_type: SettingType,
@@ -32,20 +32,20 @@ pub struct ConnectionSetting {
     pub kinds: &'static [DataSourceKind],
     /// The kinds for which forms insist on a value, where the setting applies.
     pub required_for: &'static [DataSourceKind],
-    /// It applies only while this other setting has one of the values. Without values it applies while the other is not
-    /// empty, and is removed with it.
+    /// The setting applies only while this other setting has one of the values. Without values it applies while the
+    /// other is not empty, and is removed with it.
     pub depends_on: Option<(&'static str, &'static [&'static str])>,
     /// The kinds for which it applies whatever `depends_on` says.
     pub independent_for: &'static [DataSourceKind],
-    /// Its value names a data source of this kind.
+    /// The setting's value names a data source of this kind.
     pub refers_to: Option<DataSourceKind>,
     /// The default, where that differs by kind.
     pub kind_default: Option<fn(DataSourceKind) -> String>,
-    /// Its name in forms and tables, in English and Chinese.
+    /// The setting's name in forms and tables, in English and Chinese.
     pub label: [&'static str; 2],
-    /// Its help in English and Chinese.
+    /// The setting's help in English and Chinese.
     pub help: [&'static str; 2],
-    /// Its long flag and the name of the flag's value; `None` for the password, which has several flags.
+    /// The setting's long flag and the name of the flag's value; `None` for the password, which has several flags.
     pub flag: Option<(&'static str, &'static str)>,
     /// The heading under which `--help` lists the flag.
     pub heading: Option<&'static str>,
@@ -65,12 +65,12 @@ impl ConnectionSetting {
         CONNECTION_SETTINGS.iter().find(|setting| setting.name == name)
     }
 
-    /// Whether it is sealed and travels beside the connection.
+    /// Whether the setting is sealed and travels beside the connection.
     pub fn is_secret(&self) -> bool {
         self.field.is_none()
     }
 
-    /// Whether it can be changed in a stored data source.
+    /// Whether the setting can be changed in a stored data source.
     pub fn is_changeable(&self) -> bool {
         self.update.is_some()
     }
@@ -88,7 +88,7 @@ impl ConnectionSetting {
         self.kind_default.map(|of| of(kind)).unwrap_or_default()
     }
 
-    /// Its value in a connection; empty if it is not set, and of a secret.
+    /// The setting's value in a connection; empty if it is not set, and of a secret.
     pub fn get(&self, connection: &Connection) -> String {
         let field = self.field.as_ref();
         field.and_then(|f| (f.get)(connection)).unwrap_or_default()
@@ -198,7 +198,7 @@ impl Connection {
             if !text.is_empty() {
                 continue;
             }
-            // They are declared later, so a value that the update gives them is set afterwards.
+            // Dependent settings are declared later, so a value that the update gives them is set afterwards.
             for dependent in CONNECTION_SETTINGS {
                 if matches!(dependent.depends_on, Some((name, [])) if name == setting.name) {
                     dependent.set(self, "");

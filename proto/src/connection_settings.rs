@@ -193,7 +193,7 @@ pub static CONNECTION_SETTINGS: &[ConnectionSetting] = &[
     ConnectionSetting {
         value_type: SettingType::Pem,
         depends_on: Some(("tls", &["verify"])),
-        // They also sign the certificates of the schema registry and the token endpoint.
+        // These roots also sign the certificates of the schema registry and the token endpoint.
         independent_for: &[Kafka],
         label: ["TLS roots", "CA 证书"],
         help: [

@@ -10,7 +10,7 @@ use crate::v1::{
 pub const SHAREPLEX_ZONE: &str = "+08:00";
 
 impl DatabaseSelection {
-    /// Whether it selects every table that is not excluded, including tables that are created later.
+    /// Whether the selection selects every table that is not excluded, including tables that are created later.
     pub fn is_whole(&self) -> bool {
         self.all_tables || self.tables.is_empty()
     }

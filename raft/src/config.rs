@@ -11,9 +11,9 @@ use crate::error::{RaftError, RaftResult};
 pub struct NodeInfo {
     /// `host:port` of its gRPC endpoint, as other nodes reach it.
     pub address: String,
-    /// Its region.
+    /// The node's region.
     pub region: String,
-    /// Its zone inside the region.
+    /// The node's zone inside the region.
     pub zone: String,
 }
 

@@ -46,7 +46,7 @@ pub enum RaftError {
     /// The command is larger than the cluster replicates. Nothing was proposed.
     #[error("a command of {size} bytes is over the limit of {limit} bytes")]
     TooLarge {
-        /// Its size.
+        /// The actual size.
         size: usize,
         /// The limit.
         limit: usize,

@@ -133,7 +133,7 @@ impl<S: StateMachine> RaftHandle<S> {
     /// # Cancellation
     /// Dropping the future leaves it open whether the command is applied.
     pub async fn propose(&self, command: Vec<u8>) -> RaftResult<AppliedCommand> {
-        // It may travel twice: to the leader, and from there.
+        // The command may travel twice: to the leader, and from there.
         let timeout = self.config.timings.operation + 2 * RaftTimings::on_slowest_link(command.len());
         self.submit(LeaderOperation::Propose(command), timeout).await
     }
@@ -312,7 +312,7 @@ impl<S: StateMachine> RaftHandle<S> {
     async fn submit(&self, operation: LeaderOperation, timeout: Duration) -> RaftResult<AppliedCommand> {
         let deadline = Instant::now() + timeout;
         let applied = self.submitter.submit(operation, timeout).await?;
-        // It is done, whether or not this node gets to see it in time.
+        // The operation is done, whether or not this node gets to see it in time.
         let _ = self
             .wait_until(deadline, |status| status.applied >= applied.index)
             .await;

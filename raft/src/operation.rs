@@ -24,7 +24,7 @@ const MAX_HOPS: u32 = 3;
 /// A committed and applied command.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AppliedCommand {
-    /// Its index in the log.
+    /// The command's index in the log.
     pub index: u64,
     /// The state machine's reply.
     pub reply: Vec<u8>,
@@ -77,8 +77,8 @@ impl OperationSubmitter {
 
     /// Does an operation wherever the leader is, waiting for one until the deadline.
     ///
-    /// It is tried again only while it is certain that nothing was proposed. For a read index the
-    /// returned reply is empty.
+    /// The operation is tried again only while it is certain that nothing was proposed. For a read index the returned
+    /// reply is empty.
     pub(crate) async fn submit(
         &self,
         operation: LeaderOperation,

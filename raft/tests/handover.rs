@@ -60,7 +60,7 @@ async fn the_chosen_voter_leads_and_nothing_is_lost() {
         };
         let (leader, next) = (&nodes[from].raft, &nodes[to].raft);
         assert_eq!(silence.term(), before);
-        // It does not confirm itself meanwhile, which would keep the voters with it.
+        // The leader does not confirm itself meanwhile, which would keep the voters with it.
         assert!(!leader.confirm_leadership(SECOND).await);
         let wait = silence.remaining();
         next.stand(leader.node_id(), silence.term(), silence.last_log(), wait)

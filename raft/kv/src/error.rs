@@ -54,7 +54,7 @@ pub enum KvError {
         what: &'static str,
         /// The number of the key space.
         space: u8,
-        /// Its size.
+        /// The actual size.
         size: usize,
         /// The limit.
         limit: usize,

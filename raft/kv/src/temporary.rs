@@ -4,7 +4,7 @@ use std::{io, ops::RangeBounds, path::Path};
 
 use crate::Record;
 
-/// Its files are removed when it is dropped. Calls may block on the disk.
+/// The map's files are removed when it is dropped. Calls may block on the disk.
 pub struct TemporaryMap(sled::Db);
 
 impl TemporaryMap {

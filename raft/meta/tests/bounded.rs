@@ -120,7 +120,7 @@ fn what_is_gone_takes_no_room() {
         }
     }
     println!("bytes at most, day by day: {largest:?}");
-    // Of removed nodes a number is remembered, which is reached after 32 days.
+    // The number of remembered removed nodes reaches its limit after 32 days.
     let (early, late) = (largest[34], *largest.last().unwrap());
     assert!(late <= early + early / 20, "{largest:?}");
     assert!(late < 64 << 10, "{largest:?}");

@@ -1848,7 +1848,7 @@ fn a_snapshot_from_before_there_were_clusters_reads_too() {
     let restored = MetaState::restore(&bytes).unwrap();
     assert_eq!(State::decode(bytes.as_slice()).unwrap(), state);
     assert_eq!((restored.last_node_id(), restored.feature_level()), (1, 1));
-    // It differs from then on only by what was added: ids are counted.
+    // The snapshot differs from then on only by what was added: ids are counted.
     let again = State::decode(restored.snapshot().as_slice()).unwrap();
     assert_eq!(
         again,

@@ -173,7 +173,7 @@ fn objects_join_by_hold_drain_and_join() {
     );
     let before = c.component("p.incr-sync").epoch;
     c.settle();
-    // It has caught up: the project's own incremental synchronization is to settle first.
+    // The addition has caught up: the project's own incremental synchronization is to settle first.
     assert_eq!(
         (c.project_state("p"), last(&c)),
         (P::RunningMerging, (C::Integrating, JoinPhase::Hold))
@@ -287,7 +287,7 @@ fn an_addition_follows_the_states_of_its_tables() {
     let record = c.state.project("p").unwrap();
     assert_eq!(record.table_requests.last().unwrap().added, [name("c")]);
 
-    // It also continues when something else has let the table wait again.
+    // The addition also continues when something else has let the table wait again.
     reports(&mut c, &[("c", TableState::Parked)]);
     assert_eq!(last(&c).0, C::Failed);
     reports(&mut c, &[("c", TableState::CatchingUp)]);
@@ -809,7 +809,7 @@ impl ObjectChangeModel {
                     self.report(&id, &k, ComponentState::Completed, none());
                 }
                 (Desired::Stop, ComponentState::Assigned | ComponentState::Running) => {
-                    // Its owner may keep running anyway: frozen, it hears of it later.
+                    // The component's owner may keep running anyway: frozen, it hears of it later.
                     self.report(&id, &k, ComponentState::Stopped, none());
                 }
                 (Desired::Remove, _) if !k.removed => self.report(&id, &k, ComponentState::Stopped, none()),

@@ -150,7 +150,7 @@ fn a_leader_that_cannot_tell_neither_takes_nor_gives() {
     }
     c.settle();
     assert_eq!(c.placed(), before);
-    // What starts now waits for a node of its region rather than going to a wrong one.
+    // A component that starts now waits for a node of its region rather than going to a wrong one.
     c.project("q", "s", "d");
     c.settle();
     assert!(
@@ -236,7 +236,7 @@ fn witnesses_take_nothing_and_quotas_hold() {
     assert_eq!(c.component("q.precheck").epoch, 0, "it never ran");
     let refused = move_by_hand(&mut c, "p.store", w).unwrap_err();
     assert!(refused.starts_with("OMS-CLUSTER-0019"), "{refused}");
-    // What never ran does not hold up a release.
+    // A component that never ran does not hold up a release.
     c.change("q", ProjectChange::Pause).unwrap();
     c.change("q", ProjectChange::Release).unwrap();
     c.settle();
@@ -508,7 +508,7 @@ fn trouble_with_a_database_moves_a_component_only_where_it_may_help() {
     // A report about the former epoch moves nothing.
     c.settle();
     assert_eq!(c.component("p.incr-sync").epoch, second.epoch);
-    // It is the database: every node has been tried, the last one keeps it.
+    // The database is at fault: every node has been tried, the last one keeps it.
     c.trouble("p.incr-sync", 5_000);
     c.settle();
     let third = c.component("p.incr-sync");
@@ -564,7 +564,7 @@ fn a_crash_moves_a_component_a_bounded_number_of_times() {
     c.settle();
     assert_eq!(c.project_state("p"), ProjectState::Failed);
     assert_eq!(c.component("p.incr-sync").node, again.node);
-    // What ran well for long begins anew with its tries.
+    // A component that ran well for long begins anew with its tries.
     c.change("p", ProjectChange::Resume).unwrap();
     c.settle();
     for _ in 0..3 {

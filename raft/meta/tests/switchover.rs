@@ -48,7 +48,7 @@ fn begin(c: &mut Cluster, set_read_only: bool) -> Result<u64, String> {
     }))
 }
 
-/// One that verifies before writes stop.
+/// Starts a switchover that verifies before writes stop.
 fn begin_prepared(c: &mut Cluster, wanted: StartSwitchover) -> Result<u64, String> {
     c.propose(Body::StartSwitchover(StartSwitchover {
         project: "p".into(),
@@ -76,7 +76,7 @@ fn work_of_verification(c: &Cluster) -> Option<VerificationWork> {
     verification_order(&record(c)).map(|order| order.work)
 }
 
-/// One that makes the way back, or leaves it out for this reason.
+/// Starts a switchover that makes the way back, or leaves it out for this reason.
 fn begin_with_way_back(c: &mut Cluster, project: &str, left_out: &str) -> Result<u64, String> {
     c.propose(Body::StartSwitchover(StartSwitchover {
         project: project.into(),
@@ -366,7 +366,7 @@ fn a_switchover_goes_through_its_sub_steps_in_order() {
         (StepKind::TransferAppSwitch, StepState::Finished)
     );
     assert_eq!(last(&c).write_stop_ms, 1_000);
-    // Of the last look alone.
+    // The position comes from the last check alone.
     assert_eq!(last(&c).reverse_from, "objects ends");
     assert_eq!(oms_meta::switched_over(&project), project.switchovers.last());
     assert!(begin(&mut c, false).unwrap_err().contains("has switched over"));
@@ -680,7 +680,7 @@ fn the_way_back_is_made_before_a_switchover_is_done() {
         SwitchoverWork::WayBack
     );
     assert_eq!(last(&c).state(), SwitchoverState::Running);
-    // It fails, is tried again, and has its own attempt then.
+    // The sub-step fails, is tried again, and has its own attempt then.
     report_outcome(&mut c, ReportOutcome::Failed(error("OMS-SWITCH-0005"))).unwrap();
     assert_eq!(at(&c), (K::WayBack, S::Failed));
     assert!(decide(&mut c, D::Cancel, K::Unspecified, "").is_err());

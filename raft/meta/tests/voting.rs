@@ -137,7 +137,7 @@ fn drained_and_removed_nodes_lose_their_vote_and_removed_ones_their_place() {
     assert_eq!(voters(&c, &members(&[1], &[])), None);
 }
 
-/// It could have been lost since it was last heard; the leader was not.
+/// Another voter could have been lost since it was last heard; the leader was not.
 #[test]
 fn of_several_voters_only_the_leader_is_made_the_only_one() {
     let mut c = cluster(&["r", "r", "r"]);

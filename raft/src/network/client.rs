@@ -83,9 +83,9 @@ impl PeerNetwork {
 
     /// Sends entries that may not arrive within openraft's deadline, which is the heartbeat interval whatever their size.
     ///
-    /// They travel in an [`AppendTransfer`]. Until it is over, each call is a heartbeat that reports no progress, and
-    /// openraft calls again. openraft takes an answer as proof that the follower followed when the call began, so what
-    /// a transfer has stored is confirmed by a heartbeat after its last entry.
+    /// The entries travel in an [`AppendTransfer`]. Until it is over, each call is a heartbeat that reports no
+    /// progress, and openraft calls again. openraft takes an answer as proof that the follower followed when the call
+    /// began, so what a transfer has stored is confirmed by a heartbeat after its last entry.
     async fn append_large(&mut self, request: pb::AppendRequest, option: &RPCOption) -> RpcResult<Appended> {
         let mut heartbeat = pb::AppendRequest {
             ballot: request.ballot,

@@ -34,7 +34,8 @@ impl AppendTransfer {
         }
     }
 
-    /// Whether it carries the first entries of the request. The same ballot means the same leader, whose log only grows.
+    /// Whether the transfer carries the first entries of the request. The same ballot means the same leader, whose log
+    /// only grows.
     pub(super) fn begins(&self, request: &pb::AppendRequest) -> bool {
         (self.ballot, self.previous) == (request.ballot, request.previous)
             && request.entries.iter().any(|entry| entry.log_id == self.last)

@@ -68,7 +68,7 @@ impl MetaState {
                 component.epoch = component.epoch.max(lowest_epoch);
             }
         }
-        // It only refuses to raise by zero.
+        // `raise_epochs` only refuses to raise by zero.
         let _ = self.raise_epochs(
             now_ms,
             &RaiseEpochs {

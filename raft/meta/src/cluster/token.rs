@@ -41,7 +41,7 @@ impl MetaState {
         if self.tokens.contains_key(&public.id) {
             return refuse(codes::api::ALREADY_EXISTS, format!("token {} exists", public.id));
         }
-        // Those that let nobody in any more only serve to explain themselves.
+        // Spent tokens are kept only to explain refusals.
         let spent = |t: &TokenRecord| {
             t.public
                 .as_ref()

@@ -7,9 +7,9 @@ use oms_proto::{peer::Trouble, v1::NodeLoad};
 /// Whether a node is alive, as the leader sees it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Liveness {
-    /// Its heartbeats arrive.
+    /// The node's heartbeats arrive.
     Alive,
-    /// Its lease has certainly run out.
+    /// The node's lease has certainly run out.
     Lost {
         /// Since when, in milliseconds of the leader's monotonic clock.
         for_ms: u64,
@@ -22,7 +22,7 @@ pub enum Liveness {
 /// A node as the leader sees it.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct NodeView {
-    /// Whether it is there.
+    /// Whether the node is alive.
     pub liveness: Liveness,
     /// The node's reported load, if any.
     pub load: Option<NodeLoad>,

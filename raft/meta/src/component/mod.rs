@@ -78,7 +78,7 @@ impl MetaState {
         component.updated_at_ms = now;
         if c.raise_epoch {
             let moves = component.epoch != 0 && component.node != c.node;
-            // What is to be removed may go anywhere: it does not run there.
+            // A component that is to be removed may go anywhere: it does not run there.
             if moves && !component.frozen_reason.is_empty() && c.desired() != Desired::Remove {
                 return refuse(
                     codes::cluster::COMPONENT_FROZEN,
@@ -284,7 +284,7 @@ pub(crate) fn elapsed(now_ms: i64, at_ms: i64, limit: i64) -> bool {
     now_ms.saturating_sub(at_ms).saturating_abs() >= limit
 }
 
-/// Whether its owner runs it or is about to.
+/// Whether the component's owner runs it or is about to.
 pub(crate) fn is_live(component: &ComponentRecord) -> bool {
     matches!(
         component.state(),

@@ -111,7 +111,7 @@ impl MetaState {
         link: &ProjectRecord,
     ) -> CommandResult {
         let id = project_id(link);
-        // Its writes would otherwise be replicated again.
+        // The link's writes would otherwise be replicated again.
         let is_of_family = id
             .parse::<ProjectId>()
             .is_ok_and(|parsed| parsed.family() == group_id(group));

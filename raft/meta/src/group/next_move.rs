@@ -15,7 +15,7 @@ pub struct LinkEnds {
     pub source: String,
     /// The id of the data source that is written.
     pub destination: String,
-    /// It creates the tables and copies their rows.
+    /// The link creates the tables and copies their rows.
     pub copies: bool,
 }
 

@@ -145,7 +145,7 @@ impl MetaState {
             .enumerate()
             .filter(|(_, site)| !stays(&site.data_source))
         {
-            // Its link may hold changes that the joining sites get from nowhere else.
+            // The site's link may hold changes that the joining sites get from nowhere else.
             if site.state() == SiteState::Active && group.join.is_some() {
                 return wrong(format!(
                     "site {:?} cannot leave while others join; wait for them, or remove them, too",

@@ -64,7 +64,7 @@ pub struct AlertThresholds {
     pub delay_ms: u64,
     /// The length of a failure.
     pub failed_ms: u64,
-    /// Between two messages about one alert.
+    /// The interval between messages about one alert.
     pub repeat_ms: u64,
 }
 

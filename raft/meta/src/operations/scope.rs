@@ -17,7 +17,7 @@ pub enum VisibilityScope {
 }
 
 impl VisibilityScope {
-    /// Whether it has what belongs to this user in this department; an empty one is the default department.
+    /// Whether the scope has what belongs to this user in this department; an empty one is the default department.
     pub fn covers(&self, owner: &str, department: &str) -> bool {
         match self {
             Self::All => true,

@@ -9,8 +9,9 @@ use crate::{MetaState, VERSION};
 impl MetaState {
     /// Whether these commands on the project of this id would all be accepted now, one after the other.
     ///
-    /// They are applied to a copy that has only this project, without its results, and the projects that are tied to it. The
-    /// cost therefore does not grow with the cluster, and an overlap with an unrelated project is not seen.
+    /// The commands are applied to a copy that has only this project, without its results, and the projects that are
+    /// tied to it. The cost therefore does not grow with the cluster, and an overlap with an unrelated project is not
+    /// seen.
     pub fn accepts(&self, id: &str, commands: Vec<Body>) -> bool {
         let Some((record, project)) = self.projects.get(id).and_then(|r| Some((r, r.public.as_ref()?)))
         else {

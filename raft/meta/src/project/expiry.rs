@@ -104,7 +104,7 @@ fn expire(record: &mut ProjectRecord, now: i64, reason: &str) {
         requeue(record);
     }
     expire_proof(record, now, reason);
-    // It only refuses an empty record.
+    // `bump` only refuses an empty record.
     let _ = bump(record, now);
 }
 

@@ -52,7 +52,7 @@ impl MetaState {
                 .as_ref()
                 .is_some_and(|p| p.state() == ProjectState::Released)
         };
-        // What has switched over writes nothing any more.
+        // A project that has switched over writes nothing any more.
         let ended = |r: &ProjectRecord| r.public.as_ref().is_some_and(forward_stopped);
         let id = |r: &ProjectRecord| r.public.as_ref().map(|p| p.id.clone());
         let own = id(wanted);

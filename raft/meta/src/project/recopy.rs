@@ -351,7 +351,7 @@ fn rewind(record: &mut ProjectRecord, recopy: &Recopy) {
     record.verified_tables.clear();
     stops::forget_blocker(record);
     if recopy.capture_only {
-        // Its positions are of the old log.
+        // The import's positions are of the old log.
         let is_import = |c: &&mut ComponentRecord| c.kind == ComponentKind::FullImport.as_str();
         if let Some(facts) = record
             .components

@@ -119,7 +119,7 @@ impl MetaState {
                 project_name(forward)
             ));
         }
-        // Its own reverse project begins after everything that it has written.
+        // The switchover's own reverse project begins after everything that the switchover has written.
         if under_way(of).is_some_and(|s| !creates_reverse_project(s, &record.log_start)) {
             return wrong(format!(
                 "project {:?} is switching over; wait for that",
@@ -170,7 +170,7 @@ impl MetaState {
     }
 }
 
-/// Whether it is one of the tables with its names exchanged.
+/// Whether the object is one of the tables with its names exchanged.
 fn is_reversed_table(object: &SelectedObject, tables: &[SelectedObject], may_fold: bool) -> bool {
     // A destination that folds case has the tables under their names in lower case.
     let folded = |name: &QualifiedName| QualifiedName {

@@ -78,7 +78,7 @@ impl MetaState {
         let log = ProjectRecord {
             public: Some(project),
             source_id: record.source_id.clone(),
-            // It writes nowhere; every record names two ends.
+            // A shared log writes nowhere; every record names two ends.
             destination_id: record.source_id.clone(),
             keeps_log: true,
             ..Default::default()

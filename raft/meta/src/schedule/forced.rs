@@ -58,7 +58,7 @@ impl SchedulerPass<'_> {
             };
             let why = PlacementReason::CannotRun(format!("node {} {what} ({code})", c.node));
             let moved = self.assign(record, project, kind, c.step(), Some(c), &why);
-            // It is retried where it is: nothing waits.
+            // The component is retried where it is: nothing waits.
             self.waiting
                 .retain(|(p, k), _| moved.is_some() || *p != project.id || *k != c.kind);
             return moved;

@@ -1,7 +1,7 @@
 //! The scheduler: advances projects and assigns their components to nodes.
 //!
-//! It is a function of the replicated state, the leader's view and the time. It keeps no state of its own: what it
-//! needs to know about earlier moves is in the components' records.
+//! The scheduler is a function of the replicated state, the leader's view and the time. It keeps no state of its own:
+//! what it needs to know about earlier moves is in the components' records.
 
 mod forced;
 mod placement;

@@ -23,13 +23,13 @@ const MAX_NAMED_NODES: usize = 8;
 /// The reason why a component is assigned to a node.
 #[derive(Clone, Debug)]
 pub(super) enum PlacementReason {
-    /// It runs nowhere.
+    /// The component runs nowhere.
     Start,
-    /// Its node is gone.
+    /// The component's node is gone.
     Lost(String),
-    /// Its node could not run it.
+    /// The component's node could not run it.
     CannotRun(String),
-    /// Its node gives its components away.
+    /// The component's node gives its components away.
     Drain(String),
 }
 
@@ -40,7 +40,7 @@ pub(super) enum PlacementDecision {
     Node(u64, String),
     /// None, and why.
     None(String),
-    /// It cannot be said yet.
+    /// No decision is possible yet.
     Later,
 }
 
@@ -243,7 +243,7 @@ impl<'a> SchedulerPass<'a> {
             because
                 .extend(region.map(|(r, side)| format!("no node of region {r} of the {side} can take it")));
         }
-        // What it kept on its disk is still there.
+        // What the component kept on its disk is still there.
         let stays = current.filter(|c| leaves.is_none() && pool.iter().any(|n| n.id == c.node));
         if let Some(c) = stays {
             because.push("it was there before".to_owned());

@@ -5,7 +5,7 @@
 pub struct SchedulePolicy {
     /// A component that could stay is not moved before it was with its node for this long.
     pub residence_ms: i64,
-    /// Between two moves of components that could stay, in the whole cluster.
+    /// The interval between moves of components that could stay, in the whole cluster.
     pub rebalance_every_ms: i64,
     /// How many more components than another a node must have before one of them is moved.
     pub imbalance: usize,

@@ -146,7 +146,7 @@ impl<'a> SchedulerPass<'a> {
     ) -> Option<(&'m MovableComponent<'a>, u64, String)> {
         let gains = movable.iter().filter_map(|m| {
             let belongs = |n: &NodeRecord| match self.region(m.record, m.kind) {
-                // Where it belongs is left for load only by those that are not there anyway.
+                // Load never moves a component out of its preferred region.
                 Some((region, _)) => n.region == region || m.owner.region != region,
                 None => true,
             };

@@ -46,7 +46,7 @@ impl SchedulerPass<'_> {
             ProjectState::Releasing => record
                 .components
                 .iter()
-                // What was never assigned has left nothing anywhere.
+                // A component that was never assigned has left nothing anywhere.
                 .all(|c| c.removed || c.epoch == 0)
                 .then(|| project_to(project, ProjectState::Released, None)),
             // A sub-project is of no use to anybody once it is released, and neither is a log that nobody reads.
@@ -123,7 +123,7 @@ fn running(plan: &mut SchedulerPass<'_>, record: &ProjectRecord, project: &Proje
     if let Some(command) = long_running(plan, record, project, false) {
         return Some(command);
     }
-    // That of a switchover goes its own way.
+    // The switchover step is scheduled separately.
     let mut steps = project
         .steps
         .iter()
@@ -298,7 +298,7 @@ fn next_switchover_command(
             return plan.start(record, project, kind, step, component);
         };
         match plan.state_of_component(present) {
-            // Those of the other kinds are failures of their sub-step.
+            // Failures of the other kinds are failures of their sub-step.
             ComponentState::Failed if kind == ComponentKind::Switchover => {
                 return plan.failed(record, project, step, present);
             }

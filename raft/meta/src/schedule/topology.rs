@@ -60,7 +60,7 @@ impl SchedulerPass<'_> {
         current: Option<&ComponentRecord>,
     ) -> Option<MetaCommand> {
         let (state, project) = (self.state, record.public.as_ref()?);
-        // It would not fence the component of an earlier host.
+        // A new component would not fence that of an earlier host.
         if !project.group.is_empty() && state.links(&project.group).any(|link| self.may_correct(link)) {
             return None;
         }

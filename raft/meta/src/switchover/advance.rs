@@ -34,13 +34,13 @@ use crate::{
 enum SwitchoverTransition {
     /// The sub-step begins.
     Begin,
-    /// It is done; one line about it.
+    /// The sub-step is done; one line about it.
     Done(String),
-    /// It has failed.
+    /// The sub-step has failed.
     Fail(ErrorInfo),
     /// The user has items to complete.
     AwaitItems,
-    /// They are complete.
+    /// The items are complete.
     ItemsComplete,
     /// Capture and application end permanently.
     StopForward,
@@ -293,7 +293,8 @@ fn stop_forward(record: &mut ProjectRecord, now: i64) {
     }
     for component in &mut record.components {
         if component.kind == ComponentKind::IncrSync.as_str() {
-            // Its state at the destination keeps fencing its former owners until the project is released.
+            // Incremental synchronization's state at the destination keeps fencing its former owners until the project
+            // is released.
             component.set_desired(Desired::Stop);
         } else if component.kind == ComponentKind::Store.as_str() {
             component.set_desired(Desired::Remove);

@@ -160,7 +160,7 @@ fn confirm(switchover: &mut Switchover, now: i64, kind: SwitchStepKind) -> Comma
         );
         return Ok(0);
     }
-    // Whoever confirms has stopped the writers in another way.
+    // A user who confirms has stopped the writers in another way.
     switchover.set_read_only = false;
     note(
         switchover,
@@ -174,7 +174,7 @@ fn retry(record: &mut ProjectRecord, now: i64) -> CommandResult {
     let Some(switchover) = under_way_mut(record) else {
         return refuse_wrong_state("no switchover is under way");
     };
-    // What a server has refused may work now, for example after a GRANT.
+    // A statement that a server has refused may work now, for example after a GRANT.
     let refused = |s: &SwitchStep| {
         s.kind() == SwitchStepKind::Objects
             && s.state() == SwitchStepState::NeedsUser
@@ -259,7 +259,7 @@ fn skip(
             .error
             .as_ref()
             .is_some_and(|e| e.code == codes::switchover::OPEN_TRANSACTIONS.as_str());
-    // Of these only the look at the source's log, or the wait for its transactions, can be left out.
+    // In these sub-steps only the check of the source's log, or the wait for its transactions, can be skipped.
     let unchecked = match kind {
         SwitchStepKind::ForwardStopped if switchover.forward_stopped => {
             return refuse_wrong_state(

@@ -88,7 +88,7 @@ impl MetaState {
         leave_source(switchover, now);
         resume_without_source(record, now);
         end_workers(record);
-        // It may be waiting for the source.
+        // The switchover component may be waiting for the source.
         restart_components(record, ComponentKind::Switchover, now);
         if drains {
             serve_log(record, log_node, now);
@@ -109,7 +109,7 @@ fn leave_source(switchover: &mut Switchover, now: i64) {
     use SwitchStepKind as K;
     switchover.set_state(SwitchoverState::Running);
     (switchover.emergency, switchover.moves_programs) = (true, true);
-    // Their passwords are at the source.
+    // The accounts' passwords are at the source.
     switchover.move_accounts &= switchover.programs_created;
     (switchover.watches_source, switchover.compares_schemas) = (false, false);
     super::open_items::undo_hold(switchover);
@@ -153,7 +153,7 @@ pub(super) fn resume_without_source(record: &mut ProjectRecord, now: i64) {
     end_steps(record, now);
 }
 
-/// Has a component built again, for what the record now says.
+/// Restarts components, so that they are built from the current record.
 pub(super) fn restart_components(record: &mut ProjectRecord, kind: ComponentKind, now: i64) {
     for component in record.components.iter_mut().filter(|c| c.kind == kind.as_str()) {
         restart_component(component, now);

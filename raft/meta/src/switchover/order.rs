@@ -51,7 +51,7 @@ pub struct SwitchoverOrder {
     pub number: u32,
     /// The sub-step.
     pub step: SwitchStepKind,
-    /// Its attempt.
+    /// The sub-step's attempt.
     pub attempt: u32,
     /// The task.
     pub work: SwitchoverWork,

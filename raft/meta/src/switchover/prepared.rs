@@ -74,7 +74,7 @@ pub fn prepares_constraints(record: &ProjectRecord) -> bool {
     step.is_some_and(|s| s.kind() == SwitchStepKind::Prepared)
 }
 
-/// Whether it has the sub-step, and the user has not skipped it.
+/// Whether the switchover has the sub-step, and the user has not skipped it.
 pub(super) fn verifies_changes(switchover: &Switchover) -> bool {
     let mut steps = switchover.steps.iter();
     steps.any(|s| s.kind() == SwitchStepKind::Prepared && s.state() != SwitchStepState::Skipped)

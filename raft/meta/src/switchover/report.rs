@@ -267,7 +267,7 @@ fn undo_write_stop(record: &mut ProjectRecord, now: i64, error: &ErrorInfo) {
     let follows = verifies_changes(switchover);
     end_workers(record);
     if follows {
-        // It may have ended; it resumes from its checkpoint.
+        // The verification may have ended; it resumes from its checkpoint.
         renew(record, ComponentKind::FullVerification, now);
     }
     if record.settle {

@@ -9,7 +9,7 @@ pub(crate) enum DisabledRule {
     FenceUnwatched,
     /// A claim raises the rows of the lanes that it will use, not those of all that there ever were.
     OldLanes,
-    /// Of the lanes' rows only the watermark is read, not what lies above it.
+    /// Only the lanes' watermark is read, not what lies above it.
     WatermarkAlone,
     /// A lane begins without what others applied above the watermark, and overwrites a row that named it.
     ForgetfulLane,

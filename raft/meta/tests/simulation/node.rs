@@ -14,7 +14,7 @@ const FAILURE_TIMEOUT_US: i64 = LEASE_US * 6 / 5;
 /// The state of a node that leads, or believes that it does.
 #[derive(Clone, Debug)]
 pub(crate) struct LeaderState {
-    /// When it was elected, in ticks.
+    /// When the leader was elected, in ticks.
     pub(crate) elected: u64,
     since: i64,
     confirmed: i64,
@@ -44,9 +44,9 @@ pub(crate) struct Node {
     pub(crate) last: usize,
     pub(crate) commit: usize,
     pub(crate) term: u64,
-    /// Whether it gave its vote of this term away.
+    /// Whether the node gave its vote of this term away.
     pub(crate) voted: bool,
-    /// When it last heard a leader, in ticks, and how long it waits for one.
+    /// When the node last heard a leader, in ticks, and how long it waits for one.
     pub(crate) heard_at: u64,
     pub(crate) patience: u64,
     pub(crate) leader: Option<usize>,
@@ -86,7 +86,7 @@ impl Node {
         }
     }
 
-    /// Whether it does anything at this tick.
+    /// Whether the node does anything at this tick.
     pub(crate) fn acts(&self, tick: u64) -> bool {
         self.up && self.frozen_until <= tick
     }
@@ -129,7 +129,7 @@ impl Node {
         self.skew_ms = skew_ms;
     }
 
-    /// It hears of a later term.
+    /// The node hears of a later term.
     pub(crate) fn enter(&mut self, term: u64) {
         if term > self.term {
             self.term = term;

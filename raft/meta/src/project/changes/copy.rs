@@ -141,7 +141,7 @@ fn begin(record: &mut ProjectRecord, sub: &ProjectRecord, now: i64) {
             restart_component(component, now);
         }
     }
-    // What was skipped is the verification of the other tables.
+    // The skip applied to the verification of the other tables.
     let is_skipped = |s: &Step| s.kind() == StepKind::FullVerifier && s.state() == StepState::Skipped;
     if record.public.iter().flat_map(|p| &p.steps).any(is_skipped) {
         verification::reset(record);

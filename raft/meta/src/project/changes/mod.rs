@@ -34,7 +34,7 @@ const MAX_KEPT_CHANGES: usize = 100;
 /// Names in a message.
 const MAX_NAMES: usize = 5;
 
-/// Whether it has begun and not ended.
+/// Whether the change has begun and not ended.
 pub(crate) fn is_under_way(c: &ObjectChange) -> bool {
     matches!(
         c.state(),
@@ -42,7 +42,7 @@ pub(crate) fn is_under_way(c: &ObjectChange) -> bool {
     )
 }
 
-/// Whether it has not ended.
+/// Whether the change has not ended.
 pub(crate) fn is_open(c: &ObjectChange) -> bool {
     is_under_way(c) || c.state() == ObjectChangeState::Pending
 }

@@ -75,7 +75,7 @@ pub(crate) struct Worker {
     trouble_since: Option<i64>,
     report: (ComponentState, ComponentFacts),
     pub(crate) failed: bool,
-    /// It was refused by a newer claim, and when by its node's clock.
+    /// The worker was refused by a newer claim, and when by its node's clock.
     pub(crate) fenced: Option<i64>,
     /// A chunk that was just compared, and in which run. For the rules alone.
     pub(crate) compared: Option<(u64, u64)>,

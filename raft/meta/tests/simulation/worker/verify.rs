@@ -26,9 +26,9 @@ enum Stage {
     Rest(Note),
     /// A round waits for the destination to reach the source.
     Barrier { end: u64 },
-    /// It has, and the candidates are being read.
+    /// The destination has caught up, and the candidates are being read.
     Round { end: u64 },
-    /// They were read; what the source holds now decides.
+    /// The candidates were read; what the source holds now decides.
     Decide { end: u64, rows: BTreeMap<u64, u64> },
 }
 

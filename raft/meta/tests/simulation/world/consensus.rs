@@ -22,10 +22,10 @@ const LEADER_STICKINESS_TICKS: u64 = 5;
 /// The outcome of a proposed command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum ProposalOutcome {
-    /// It is committed; the version or id that it gave.
+    /// The proposal is committed; the version or id that it gave.
     Done(u64),
     Refused(String),
-    /// It may be committed later, or never.
+    /// The proposal may be committed later, or never.
     Unknown,
 }
 
@@ -288,7 +288,7 @@ impl Simulation {
         self.nodes[l].commit = last;
         let config = &self.end(l).config;
         if config.sets.len() == 1 && !config.votes(self.nodes[l].id) {
-            // It has no vote any more: the others elect one of theirs.
+            // The leader has no vote any more: the others elect one of theirs.
             let node = &mut self.nodes[l];
             node.leading = None;
             node.leader = None;

@@ -34,7 +34,7 @@ impl Simulation {
         let config = self.end(l).config.clone();
         let changing = self.nodes[l].leading.as_mut().and_then(|l| l.changing.take());
         if let Some(goal) = changing {
-            // Its call may end early, and then nobody remembers.
+            // The leader's call may end early, and then nobody remembers.
             if config.sets.last() == Some(&goal) && config.sets.len() > 1 && !self.random.percent(10) {
                 return self.change(l, &config, vec![goal]);
             }
@@ -171,7 +171,7 @@ impl Simulation {
 
     /// Whether a node may be lost for good: never so many that the metadata would be lost with them.
     pub(crate) fn may_lose(&self, n: usize) -> bool {
-        // One that was removed ends by itself.
+        // A node that was removed ends by itself.
         let left = |id: u64| {
             let stays = self
                 .state()

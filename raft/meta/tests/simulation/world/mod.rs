@@ -156,7 +156,7 @@ impl Simulation {
         let Some(leading) = &node.leading else {
             return Ok(());
         };
-        // It waits for the answer to what it proposed last.
+        // The leader waits for the answer to what it proposed last.
         if node.last != node.commit {
             return Ok(());
         }

@@ -209,7 +209,7 @@ impl Simulation {
         let delay = match (cut, self.random.percent(50)) {
             (false, _) => self.delay(),
             (true, true) => return,
-            // It is sent again and again, and arrives when nobody expects it any more.
+            // The request is sent again and again, and arrives when nobody expects it any more.
             (true, false) => self.random.within(10, 200),
         };
         self.send(delay, Message::Request { caller, op });

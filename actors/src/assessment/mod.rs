@@ -255,6 +255,8 @@ impl Assessor<'_> {
         }
         let workload = Workload {
             statements: &self.request.statements,
+            spec: &self.spec,
+            selection: &self.selection,
             names: &names,
             rehearsed,
             awaits_indexes: self.record.objects.iter().any(is_awaited_index),

@@ -75,7 +75,7 @@ async fn urls_are_assessed_before_anything_exists() {
         "CREATE TABLE pages (id INT PRIMARY KEY, title TEXT, FULLTEXT KEY by_title (title))",
         "SELECT id FROM pages WHERE MATCH (title) AGAINST ('hunter*' IN BOOLEAN MODE)",
         "SELECT title FROM pages WHERE MATCH (title) AGAINST ('hunter' IN BOOLEAN MODE)",
-        "SELECT id FROM tags WHERE tag = 'hunter2'",
+        "SELECT id FROM tags WHERE tag = 'hunter2'", "DELETE a, b FROM tags a, tags b WHERE a.id = b.id + 100",
         "SELECT ps_current_thread_id() FROM tags WHERE tag = 'hunter2'",
         "SELECT ps_current_thread_id() FROM tags WHERE tag = 'hunter3'",
     ])
@@ -99,12 +99,17 @@ async fn urls_are_assessed_before_anything_exists() {
     // seekdb prepares a search for a prefix, and refuses it when it plans it.
     expect(&report, Blocker, "STATEMENTS", "SELECT id FROM pages");
     expect(&report, Warning, "STATEMENTS", "SELECT title FROM pages");
-    expect(
-        &report,
-        NotChecked,
-        "STATEMENTS",
-        "SELECT id FROM tags WHERE tag = ?",
+    expect(&report, Blocker, "STATEMENTS", "DELETE a");
+    assert!(
+        !format!("{report:?}").contains("SELECT id FROM tags"),
+        "{report:#?}"
     );
+    let mut there = scenario.destination.client().await.unwrap();
+    let left = there
+        .query_strings("SHOW TABLES FROM omsnode_meta LIKE 'rehearsal%'")
+        .await
+        .unwrap();
+    assert!(left.is_empty(), "{left:?}");
     let collision = expect(&report, Blocker, "VALUES", "key `by_tag`");
     assert_eq!(collision.subjects[0].detail, "rows: 1", "{report:#?}");
     expect(&report, Warning, "OBJECTS", "`<b>`");
@@ -146,7 +151,7 @@ async fn urls_are_assessed_before_anything_exists() {
         &scenario.node,
         &["src", "dst", "--database", "shop", "--show-literals"],
     );
-    expect(&shown, NotChecked, "STATEMENTS", "hunter2");
+    expect(&shown, Blocker, "STATEMENTS", "hunter");
     let collision = expect(&shown, Blocker, "VALUES", "key `by_tag`");
     assert!(collision.subjects[0].detail.contains("`id` = "), "{shown:#?}");
     assert_eq!(

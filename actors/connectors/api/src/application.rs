@@ -5,7 +5,10 @@ use std::{collections::BTreeMap, time::Duration};
 use async_trait::async_trait;
 use oms_core::Failure;
 use oms_plan::Findings;
-use oms_proto::v1::ApplicationStatement;
+use oms_proto::{
+    meta::SelectedObject,
+    v1::{ApplicationStatement, ProjectSpec},
+};
 use oms_schema::NameMapping;
 
 /// The results of the switchover's rehearsal by item name: the destination accepts the object, or why it does not. An
@@ -17,6 +20,10 @@ pub type RehearsedObjects = BTreeMap<String, Result<(), String>>;
 pub struct Workload<'a> {
     /// Empty: the source is asked for those that it has recorded.
     pub statements: &'a [ApplicationStatement],
+    /// The project's spec.
+    pub spec: &'a ProjectSpec,
+    /// The selected objects.
+    pub selection: &'a [SelectedObject],
     /// The selected tables and views, with their names at the destination.
     pub names: &'a NameMapping,
     /// The stored routines that the switchover would create.

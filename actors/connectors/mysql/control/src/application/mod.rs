@@ -8,8 +8,10 @@ mod prepare;
 mod proven_read;
 mod recorded;
 mod replay;
+mod scratch;
 mod session;
 mod statement;
+mod table_names;
 
 use async_trait::async_trait;
 use oms_connector::{ApplicationCheck, Workload};
@@ -18,7 +20,7 @@ use oms_mysql::connection::{Flavor, Side};
 use oms_plan::Findings;
 use oms_proto::v1::FindingSeverity;
 
-use self::{planning::PlanCheck, prepare::PrepareCheck, session::ApplicationSession};
+use self::{planning::PlanCheck, prepare::PrepareCheck, scratch::ScratchSchema, session::ApplicationSession};
 use crate::route::MysqlFamilyRoute;
 
 /// The key of findings about preparing statements.
@@ -55,8 +57,9 @@ impl ApplicationCheck for MysqlFamilyRoute {
             ))
             .await;
         }
+        let mut scratch = ScratchSchema::new(self, workload);
         let mut preparation = Box::pin(PrepareCheck::new(&mut source, &mut destination, workload)).await?;
-        let prepared = Box::pin(preparation.run(&statements, findings)).await?;
+        let prepared = Box::pin(preparation.run(&statements, &mut scratch, findings)).await?;
         let routines = preparation.into_routines();
         let mut planning = PlanCheck {
             source: &mut source,
@@ -64,13 +67,19 @@ impl ApplicationCheck for MysqlFamilyRoute {
             workload,
             routines: &routines,
         };
-        let accepted = Box::pin(planning.run(prepared, findings)).await?;
+        let mut accepted = Box::pin(planning.run(prepared, findings)).await?;
+        Box::pin(scratch.close(findings)).await;
         let title = format!(
             "the destination accepts {} of the application's {distinct} distinct statements",
             accepted.len()
         );
         findings.entry(FindingSeverity::Note, STATEMENTS, &title);
         if let Some(lag) = workload.replay_lag {
+            for one in accepted.extract_if(.., |one| one.database == oms_core::META_DATABASE) {
+                let title = "statements that are not replayed, because the destination lacks their tables";
+                one.statement
+                    .report(findings.entry(FindingSeverity::NotChecked, STATEMENTS, title), "");
+            }
             let mut replay = replay::QueryReplay {
                 source,
                 destination,

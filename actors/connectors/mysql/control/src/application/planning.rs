@@ -11,15 +11,17 @@ use tokio::time::Instant;
 
 use super::{
     MORE_TIME, STATEMENTS,
-    prepare::{ACCESS_DENIED_ERRORS, AcceptedStatement, NO_FEATURE, SYNTAX_ERRORS, describe},
+    prepare::{ACCESS_DENIED_ERRORS, AcceptedStatement, NO_DEFAULT, NO_FEATURE, SYNTAX_ERRORS, describe},
     proven_read::without_comments,
     session::ApplicationSession,
     statement::Statement,
 };
 
-/// Errors that say nothing about the statement: a lock or a time limit, a view's hidden tables, or that the server plans no write
+/// Errors that say nothing about the statement: a lock or a time limit, a view's hidden tables, a lost scratch table, a default that comes later, or that the server plans no write
 /// while it is read-only.
-const INCONCLUSIVE_ERRORS: [u16; 9] = [1205, 1213, 1290, 1317, 1345, 1792, 1969, 3024, 4012];
+const INCONCLUSIVE_ERRORS: [u16; 11] = [
+    NO_DEFAULT, 1146, 1205, 1213, 1290, 1317, 1345, 1792, 1969, 3024, 4012,
+];
 /// The first tokens of what can be explained.
 const VERBS: [&str; 7] = ["SELECT", "WITH", "(", "INSERT", "REPLACE", "UPDATE", "DELETE"];
 /// A planner may evaluate constant expressions, and a read-only transaction does not prevent the effects of these.
@@ -70,8 +72,15 @@ impl PlanCheck<'_> {
                 accepted.push(one);
                 continue;
             }
-            let at = (one.database.as_str(), one.text.as_str());
-            match plan(self.destination, at, self.routines, self.workload.with_literals).await? {
+            match plan(
+                self.destination,
+                &one.database,
+                &one.text,
+                self.routines,
+                self.workload.with_literals,
+            )
+            .await?
+            {
                 PlanOutcome::Refused(code, error) => {
                     Box::pin(self.report(one.statement, code, &error, findings)).await?;
                     continue;
@@ -107,8 +116,15 @@ impl PlanCheck<'_> {
         error: &str,
         findings: &mut Findings,
     ) -> Result<(), Failure> {
-        let at = (statement.database.as_str(), statement.text.as_str());
-        let counts = match plan(self.source, at, self.routines, false).await? {
+        let counts = match plan(
+            self.source,
+            &statement.database,
+            &statement.text,
+            self.routines,
+            false,
+        )
+        .await?
+        {
             PlanOutcome::Planned => true,
             PlanOutcome::Refused(..) => false,
             PlanOutcome::Unknown => SYNTAX_ERRORS.contains(&code) || NO_FEATURE.contains(&code),
@@ -131,7 +147,8 @@ impl PlanCheck<'_> {
 
 async fn plan(
     session: &mut ApplicationSession,
-    (database, statement): (&str, &str),
+    database: &str,
+    statement: &str,
     routines: &BTreeSet<String>,
     with_literals: bool,
 ) -> Result<PlanOutcome, Failure> {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use oms_connector::Workload;
-use oms_core::{Failure, codes};
+use oms_core::{Failure, META_DATABASE, codes};
 use oms_mysql::connection::ServerInfo;
 use oms_plan::Findings;
 use oms_proto::v1::FindingSeverity;
@@ -14,6 +14,7 @@ use tokio::time::{Instant, sleep};
 use super::{
     MORE_TIME, OUT_OF_TIME, STATEMENTS,
     calls::{CallOutcome, RoutineCalls},
+    scratch::ScratchSchema,
     session::ApplicationSession,
     statement::{Statement, names},
 };
@@ -32,7 +33,11 @@ pub(super) const NO_FEATURE: [u16; 4] = [1115, 1193, 1235, 1273];
 /// An index that a hint names, or a FULLTEXT index, is missing.
 const NO_INDEX: [u16; 2] = [1176, 1191];
 /// Further errors whose messages quote only names.
-const OF_NAMES: [u16; 7] = [1052, 1054, 1055, 1093, 1176, 1191, 1582];
+const OF_NAMES: [u16; 12] = [
+    1052, 1054, 1055, 1067, 1093, 1101, 1176, 1191, 1229, 1238, NO_DEFAULT, 1582,
+];
+/// An omitted column has no default. The switchover may give it one by a trigger.
+pub(super) const NO_DEFAULT: u16 = 1364;
 /// The statement may work without being prepared.
 const NOT_PREPARABLE: [u16; 3] = [1295, 1390, 1461];
 
@@ -121,6 +126,7 @@ impl<'a> PrepareCheck<'a> {
     pub(super) async fn run<'s>(
         &mut self,
         statements: &'s [Statement],
+        scratch: &mut ScratchSchema<'_>,
         findings: &mut Findings,
     ) -> Result<Vec<AcceptedStatement<'s>>, Failure> {
         let deadline = Instant::now() + self.workload.budget;
@@ -139,7 +145,7 @@ impl<'a> PrepareCheck<'a> {
                 true => rename_in(&callable, &statement.database, self.source.dialect, &self.target),
                 false => Ok(callable),
             };
-            let text = match renamed {
+            let mut text = match renamed {
                 Ok(text) => text,
                 Err(why) => {
                     let title = "statements in which the project's new names cannot be put";
@@ -150,9 +156,22 @@ impl<'a> PrepareCheck<'a> {
                     continue;
                 }
             };
-            let database = self.target.database(&statement.database);
+            let mut database = self.target.database(&statement.database);
             self.destination.enter(&database).await?;
-            let Err(refusal) = self.destination.prepare(&text).await? else {
+            // The original text goes first: a table's name may be a reserved word there.
+            let mut answer = self.destination.prepare(&text).await?;
+            let dialect = self.source.dialect;
+            if answer
+                .as_ref()
+                .is_err_and(|refusal| !SYNTAX_ERRORS.contains(&refusal.code))
+                && !names(&leading_tokens(&statement.text, dialect)).is_disjoint(&self.absent)
+                && let Some(redirected) = Box::pin(scratch.redirect(&database, &text, dialect)).await?
+            {
+                (database, text) = (META_DATABASE.to_owned(), redirected);
+                self.destination.enter(&database).await?;
+                answer = self.destination.prepare(&text).await?;
+            }
+            let Err(refusal) = answer else {
                 accepted.push(AcceptedStatement {
                     statement,
                     database,
@@ -161,17 +180,21 @@ impl<'a> PrepareCheck<'a> {
                 continue;
             };
             let began = Instant::now();
-            let error = describe(&refusal, &text, self.source.dialect, self.workload.with_literals);
+            let error =
+                scratch.restore_names(describe(&refusal, &text, dialect, self.workload.with_literals));
             match self.classify_error(statement, refusal.code, &error).await? {
-                PrepareFailure::Refused(cause) => {
-                    let title = format!("statements that the destination refuses: {cause}");
-                    let finding = findings.entry(FindingSeverity::Blocker, STATEMENTS, &title);
-                    let code = codes::precheck::STATEMENT_REFUSED;
-                    statement.report(finding.code(code).action(code.action()), "");
-                }
+                PrepareFailure::Refused(cause) => statement.report_refusal(&cause, findings),
                 PrepareFailure::Unknown(title, action) => {
                     let finding = findings.entry(FindingSeverity::NotChecked, STATEMENTS, title);
-                    statement.report(finding.action(action), &error);
+                    // The message of a missing table names the database that stood in.
+                    statement.report(
+                        finding.action(action),
+                        if NO_TABLE.contains(&refusal.code) {
+                            ""
+                        } else {
+                            &error
+                        },
+                    );
                 }
             }
             sleep(began.elapsed()).await;
@@ -238,8 +261,13 @@ impl<'a> PrepareCheck<'a> {
         let is_hidden = NO_TABLE.contains(&code) || ACCESS_DENIED_ERRORS.contains(&code);
         Ok(if is_hidden && !names.is_disjoint(&self.absent) {
             PrepareFailure::Unknown(
-                "statements on tables that the destination does not have yet, apart from their syntax and functions",
+                "statements on views or tables that the destination does not have yet",
                 "Assess again after the schema migration.",
+            )
+        } else if code == NO_DEFAULT {
+            PrepareFailure::Unknown(
+                "statements that omit a column which has no default at the destination now",
+                "See this report's findings about that column: the switchover restores some defaults by triggers.",
             )
         } else if NO_INDEX.contains(&code) && self.workload.awaits_indexes {
             PrepareFailure::Unknown(

@@ -6,6 +6,7 @@ use std::{
 };
 
 use oms_connector::Workload;
+use oms_core::codes;
 use oms_plan::{FindingEntry, Findings};
 use oms_proto::v1::{ApplicationStatement, FindingSeverity};
 use oms_sql::{Dialect, Token, fingerprint, leading_tokens};
@@ -40,6 +41,14 @@ impl Statement {
     /// Adds it to a finding.
     pub(super) fn report(&self, finding: FindingEntry<'_>, detail: &str) {
         finding.statement(&self.shown, detail, self.executions);
+    }
+
+    /// Adds the statement to the blocker with this cause.
+    pub(super) fn report_refusal(&self, cause: &str, findings: &mut Findings) {
+        let title = format!("statements that the destination refuses: {cause}");
+        let finding = findings.entry(FindingSeverity::Blocker, STATEMENTS, &title);
+        let code = codes::precheck::STATEMENT_REFUSED;
+        self.report(finding.code(code).action(code.action()), "");
     }
 }
 

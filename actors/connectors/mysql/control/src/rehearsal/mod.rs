@@ -1,6 +1,7 @@
 //! Tests whether the destination supports the constructs of a schema plan. The design is in
 //! `node/docs/design/schema-conversion.md`.
 
+mod copies;
 mod findings;
 mod refusals;
 mod scratch;
@@ -12,7 +13,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use oms_core::{Failure, META_DATABASE, PrecheckItem, TableName};
+use oms_core::{Failure, META_DATABASE, PrecheckItem, TableName, codes};
 use oms_mysql::{
     connection::{Endpoint, Side, failure},
     precheck::{Grants, account_name},
@@ -23,6 +24,7 @@ use crate::{
     server::{ServerSession, StatementRefusal},
     traits::dialect,
 };
+pub(crate) use copies::ScratchCopies;
 use findings::RehearsalFindings;
 pub(crate) use refusals::recorded as recorded_refusals;
 use scratch::{ScratchTable, fatal_failure};
@@ -193,7 +195,17 @@ async fn missing_grant(server: &mut ServerSession) -> Result<Option<String>, Fai
     )))
 }
 
-fn is_not_supported(refusal: &StatementRefusal) -> bool {
+/// Opens a session whose account may create and drop scratch tables.
+async fn scratch_session(destination: &Endpoint) -> Result<ServerSession, Failure> {
+    let mut server = Box::pin(ServerSession::open(destination, Side::Destination)).await?;
+    if let Some(grant) = missing_grant(&mut server).await? {
+        let message = format!("the account may not create and drop a scratch table; run {grant}");
+        return Err(Failure::new(codes::dst::PRIVILEGE_MISSING, message));
+    }
+    Ok(server)
+}
+
+pub(crate) fn is_not_supported(refusal: &StatementRefusal) -> bool {
     // MariaDB gives this the number of a read-only server.
     NOT_SUPPORTED.contains(&refusal.code) || refusal.message.contains("--skip-partition")
 }

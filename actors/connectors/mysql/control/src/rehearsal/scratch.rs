@@ -39,6 +39,11 @@ impl ScratchTable {
         Ok(Self { name })
     }
 
+    /// The name of a further table of the same rehearsal. All have one length, so none begins with another.
+    pub(super) fn numbered(&self, number: usize) -> TableName {
+        TableName::new(META_DATABASE, format!("{}_{number:06x}", self.name.table))
+    }
+
     pub(super) async fn remove(&self, server: &mut ServerSession) -> Result<(), Failure> {
         let statement = format!("DROP TABLE IF EXISTS {}", self.name);
         let dropped = server.execute(&statement).await?;
@@ -65,7 +70,9 @@ fn is_abandoned(table: &str, project: u32, now: u64) -> bool {
     };
     let numbers: Option<Vec<u64>> = rest.split('_').map(|n| u64::from_str_radix(n, 16).ok()).collect();
     match numbers.as_deref() {
-        Some(&[owner, time, _]) => owner == u64::from(project) || now.saturating_sub(time) >= ABANDONED_AFTER,
+        Some(&[owner, time, _] | &[owner, time, _, _]) => {
+            owner == u64::from(project) || now.saturating_sub(time) >= ABANDONED_AFTER
+        }
         _ => false,
     }
 }
@@ -81,6 +88,7 @@ mod tests {
             ("rehearsal_b_10000_1", false),
             ("rehearsal_b_20000_1", false),
             ("rehearsal_b_1_1", true),
+            ("rehearsal_b_1_1_00000f", true),
             ("rehearsal_a_1", false),
             ("rehearsal_a_1_notes", false),
             ("fence_v1", false),

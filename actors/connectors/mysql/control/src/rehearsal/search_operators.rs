@@ -2,12 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use oms_core::{Failure, TableName, codes};
-use oms_mysql::connection::{Endpoint, Side};
+use oms_core::{Failure, TableName};
+use oms_mysql::connection::Endpoint;
 
 use super::{
-    is_not_supported, missing_grant,
+    is_not_supported,
     scratch::{ScratchTable, fatal_failure},
+    scratch_session,
 };
 use crate::server::ServerSession;
 
@@ -26,11 +27,7 @@ const SEARCHES: [(char, &str); 9] = [
 
 /// The operators that a destination refuses. None if it has no FULLTEXT index, which the schema plan reports.
 pub(crate) async fn unsupported_operators(destination: &Endpoint) -> Result<BTreeSet<char>, Failure> {
-    let mut server = Box::pin(ServerSession::open(destination, Side::Destination)).await?;
-    if let Some(grant) = missing_grant(&mut server).await? {
-        let message = format!("the account may not create and drop a scratch table; run {grant}");
-        return Err(Failure::new(codes::dst::PRIVILEGE_MISSING, message));
-    }
+    let mut server = scratch_session(destination).await?;
     let scratch = ScratchTable::reserve(&mut server, oms_plan::server_id("search operators")).await?;
     let tried = try_all(&mut server, &scratch.name).await;
     scratch.remove(&mut server).await?;

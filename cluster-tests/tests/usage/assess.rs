@@ -75,7 +75,7 @@ async fn urls_are_assessed_before_anything_exists() {
         "CREATE TABLE pages (id INT PRIMARY KEY, title TEXT, FULLTEXT KEY by_title (title))",
         "SELECT id FROM pages WHERE MATCH (title) AGAINST ('hunter*' IN BOOLEAN MODE)",
         "SELECT title FROM pages WHERE MATCH (title) AGAINST ('hunter' IN BOOLEAN MODE)",
-        "SELECT id FROM tags WHERE tag = 'hunter2'", "DELETE a, b FROM tags a, tags b WHERE a.id = b.id + 100",
+        "SELECT id FROM tags WHERE tag = 'hunter2'", "SET NAMES utf8mb4 COLLATE utf8mb4_unicode_520_ci", "ALTER TABLE items ADD note VARCHAR(9) COLLATE utf8mb4_unicode_520_ci", "ALTER TABLE items ADD amount INT", "DELETE a, b FROM tags a, tags b WHERE a.id = b.id + 100",
         "SELECT ps_current_thread_id() FROM tags WHERE tag = 'hunter2'",
         "SELECT ps_current_thread_id() FROM tags WHERE tag = 'hunter3'",
     ])
@@ -99,11 +99,12 @@ async fn urls_are_assessed_before_anything_exists() {
     // seekdb prepares a search for a prefix, and refuses it when it plans it.
     expect(&report, Blocker, "STATEMENTS", "SELECT id FROM pages");
     expect(&report, Warning, "STATEMENTS", "SELECT title FROM pages");
-    expect(&report, Blocker, "STATEMENTS", "DELETE a");
-    assert!(
-        !format!("{report:?}").contains("SELECT id FROM tags"),
-        "{report:#?}"
-    );
+    for refused in ["DELETE a", "SET NAMES", "ADD note", "CREATE TABLE `<b>`"] {
+        expect(&report, Blocker, "STATEMENTS", refused);
+    }
+    for accepted in ["SELECT id FROM tags", "ADD amount", "CREATE TABLE items"] {
+        assert!(!format!("{report:?}").contains(accepted), "{report:#?}");
+    }
     let mut there = scenario.destination.client().await.unwrap();
     let left = there
         .query_strings("SHOW TABLES FROM omsnode_meta LIKE 'rehearsal%'")
@@ -196,8 +197,8 @@ async fn a_project_replays_only_reads_under_its_new_names() {
          GLOBAL slow_query_log = 1"
     );
     sql.run_all(&[
-        logging.as_str(),
         "SET SESSION long_query_time = 0, slow_query_log = 1",
+        logging.as_str(),
         "USE shop",
         "SELECT n FROM shop.t WHERE id = 1",
         "SELECT id, n FROM t ORDER BY c LIMIT 2",

@@ -1,7 +1,9 @@
 //! Checks an application's statements against the destination. `node/docs/design/assessment.md` has the argument.
 
 mod calls;
+mod confined;
 mod digest;
+mod execution;
 mod full_text;
 mod planning;
 mod prepare;
@@ -20,7 +22,10 @@ use oms_mysql::connection::{Flavor, Side};
 use oms_plan::Findings;
 use oms_proto::v1::FindingSeverity;
 
-use self::{planning::PlanCheck, prepare::PrepareCheck, scratch::ScratchSchema, session::ApplicationSession};
+use self::{
+    execution::ExecutionCheck, planning::PlanCheck, prepare::PrepareCheck, scratch::ScratchSchema,
+    session::ApplicationSession, statement::StatementKind,
+};
 use crate::route::MysqlFamilyRoute;
 
 /// The key of findings about preparing statements.
@@ -46,6 +51,9 @@ impl ApplicationCheck for MysqlFamilyRoute {
         let opening = ApplicationSession::open(&self.destination.endpoint, Side::Destination);
         let mut destination = Box::pin(opening).await?;
         let distinct = statements.len();
+        let executed: Vec<_> = statements
+            .extract_if(.., |s| s.kind != StatementKind::Prepared)
+            .collect();
         // MySQL and MariaDB have all operators.
         if destination.server.info.flavor == Flavor::OceanBase {
             let endpoint = &self.destination.endpoint;
@@ -68,10 +76,16 @@ impl ApplicationCheck for MysqlFamilyRoute {
             routines: &routines,
         };
         let mut accepted = Box::pin(planning.run(prepared, findings)).await?;
+        let mut execution = ExecutionCheck {
+            route: self,
+            source: &mut source,
+            workload,
+        };
+        let executed = Box::pin(execution.run(&executed, &mut scratch, findings)).await?;
         Box::pin(scratch.close(findings)).await;
         let title = format!(
             "the destination accepts {} of the application's {distinct} distinct statements",
-            accepted.len()
+            accepted.len() + executed
         );
         findings.entry(FindingSeverity::Note, STATEMENTS, &title);
         if let Some(lag) = workload.replay_lag {

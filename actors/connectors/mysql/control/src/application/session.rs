@@ -128,6 +128,11 @@ impl ApplicationSession {
         statement_result(preparing, side).await
     }
 
+    /// Executes a statement that [`super::confined`] has admitted.
+    pub(super) async fn execute(&mut self, text: &str) -> StatementResult<()> {
+        statement_result(self.server.conn.query_drop(text), self.server.side).await
+    }
+
     /// Has a statement planned, in a read-only transaction of its own. `None`: the server has no such transactions.
     pub(super) async fn explain(
         &mut self,

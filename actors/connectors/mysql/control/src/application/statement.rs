@@ -25,9 +25,41 @@ const CATALOGS: [&str; 3] = [
     oms_core::META_DATABASE,
 ];
 
+/// The settings that drivers make before they choose a database.
+const LOGIN_SETTINGS: [&str; 3] = ["names", "sql_mode", "time_zone"];
+
+/// The kinds of statements that are checked.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum StatementKind {
+    /// A query, DML or CALL.
+    Prepared,
+    Set,
+    /// CREATE and ALTER of tables and indexes.
+    Ddl,
+}
+
+impl StatementKind {
+    fn of(tokens: &[Token<'_>]) -> Option<Self> {
+        let has = |places: usize, words: &[&str]| {
+            tokens
+                .iter()
+                .take(places)
+                .any(|t| words.iter().any(|word| t.is(word)))
+        };
+        if has(1, &VERBS) {
+            Some(Self::Prepared)
+        } else if has(1, &["SET"]) && !has(4, &["GLOBAL", "PERSIST", "PASSWORD"]) {
+            Some(Self::Set)
+        } else {
+            (has(1, &["CREATE", "ALTER"]) && has(4, &["TABLE", "INDEX"])).then_some(Self::Ddl)
+        }
+    }
+}
+
 /// A statement that stands for all of its fingerprint.
 #[derive(Debug)]
 pub(super) struct Statement {
+    pub(super) kind: StatementKind,
     /// The default database at the source.
     pub(super) database: String,
     /// With literals: not for a report.
@@ -58,7 +90,7 @@ pub(super) fn names(tokens: &[Token<'_>]) -> BTreeSet<String> {
     names.map(|name| name.to_lowercase()).collect()
 }
 
-/// The queries and DML statements that run in a selected database or name a selected table, the most frequent first.
+/// The statements that run in a selected database or name a selected table, the most frequent first.
 pub(super) fn select(
     given: &[ApplicationStatement],
     workload: &Workload<'_>,
@@ -76,7 +108,12 @@ pub(super) fn select(
         let names = names(&tokens);
         let mut named = names.iter().filter_map(|name| databases_of.get(name)).flatten();
         let mut selected = workload.names.databases.keys();
-        let database = if statement.database.is_empty() {
+        let kind = StatementKind::of(&tokens);
+        let database = if statement.database.is_empty() && kind == Some(StatementKind::Set) {
+            // omsnode's own sessions set several variables at once.
+            let is_single = !tokens.iter().any(|token| token.is(","));
+            (is_single && LOGIN_SETTINGS.iter().any(|name| names.contains(*name))).then(String::new)
+        } else if statement.database.is_empty() {
             // A log does not show the database of a session that began before it.
             let is_ours = !CATALOGS.iter().any(|catalog| names.contains(*catalog));
             named
@@ -88,10 +125,7 @@ pub(super) fn select(
                 || named.any(|database| names.contains(&database.to_lowercase()));
             is_ours.then(|| statement.database.clone())
         };
-        let has_verb = tokens
-            .first()
-            .is_some_and(|t| VERBS.iter().any(|verb| t.is(verb)));
-        let Some(database) = database.filter(|_| has_verb) else {
+        let (Some(database), Some(kind)) = (database, kind) else {
             others = others.saturating_add(statement.executions);
             continue;
         };
@@ -99,6 +133,7 @@ pub(super) fn select(
         let masked = fingerprint(text, dialect);
         let group = groups.entry((database.clone(), masked.clone()));
         let group = group.or_insert_with(|| Statement {
+            kind,
             database,
             text: text.to_owned(),
             shown: if workload.with_literals {
@@ -112,9 +147,12 @@ pub(super) fn select(
     }
     if others > 0 {
         let title = format!(
-            "executions that are no query, DML or CALL, or concern other databases, and are left out: {others}"
+            "executions that are no query, DML, CALL, SET or table definition, or concern other databases, and are left out: {others}"
         );
-        let severity = match groups.is_empty() {
+        let severity = match groups
+            .values()
+            .all(|statement| statement.kind == StatementKind::Set)
+        {
             true => FindingSeverity::NotChecked,
             false => FindingSeverity::Note,
         };

@@ -173,6 +173,10 @@ impl Assessor<'_> {
         }
         Box::pin(self.application(lag, &rehearsed, &mut findings)).await;
         report.findings = findings.into_sorted();
+        if report.findings.iter().any(|f| f.key == "DB_TIMEZONE") {
+            // The precheck's warning names both zones as well.
+            report.findings.retain(|f| f.key != "TIME_ZONE");
+        }
         let all = report.findings.iter();
         report.blockers = all.filter(|f| f.severity() == FindingSeverity::Blocker).count() as u64;
         Ok(report)

@@ -126,7 +126,7 @@ async fn urls_are_assessed_before_anything_exists() {
         );
     }
     assert!(
-        report.findings.iter().any(|f| f.key == "TIME_ZONE"),
+        report.findings.iter().filter(|f| f.key.ends_with("ZONE")).count() == 1,
         "{report:#?}"
     );
     // Reverse replication writes at the source, too.

@@ -31,7 +31,13 @@ pub(super) fn text(report: &Assessment) -> String {
             .iter()
             .filter(|f| f.severity() == severity)
             .collect();
-        lines.push(format!("\n{heading}: {}", findings.len()));
+        let is_partial = severity == FindingSeverity::Blocker
+            && report
+                .findings
+                .iter()
+                .any(|f| f.severity() == FindingSeverity::NotChecked);
+        let scope = if is_partial { " in what was checked" } else { "" };
+        lines.push(format!("\n{heading}: {}{scope}", findings.len()));
         for finding in findings {
             add(finding, &mut lines);
         }

@@ -58,7 +58,13 @@ pub(super) fn render(report: &Assessment) -> String {
             .iter()
             .filter(|f| f.severity() == severity)
             .collect();
-        page += &element("h2", &format!("{heading}: {}", findings.len()));
+        let is_partial = severity == FindingSeverity::Blocker
+            && report
+                .findings
+                .iter()
+                .any(|f| f.severity() == FindingSeverity::NotChecked);
+        let scope = if is_partial { " in what was checked" } else { "" };
+        page += &element("h2", &format!("{heading}: {}{scope}", findings.len()));
         page.extend(findings.into_iter().map(section));
     }
     for (end, grants) in [

@@ -92,6 +92,15 @@ pub(super) async fn read(
         );
         let prepared = server.rows(&query).await?.unwrap_or_default();
         statements.extend(prepared.into_iter().filter_map(statement));
+        let closed = server
+            .value("SHOW GLOBAL STATUS LIKE 'Com_stmt_execute'", 1)
+            .await?;
+        if !statements.is_empty() && !closed.is_ok_and(|count| count == "0") {
+            unseen(
+                "prepared statements that were closed again, which the source's statistics may lack",
+                "Check that the application prepares none",
+            );
+        }
     }
     Ok(statements)
 }

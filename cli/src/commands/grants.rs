@@ -58,6 +58,12 @@ pub(crate) struct GrantsArgs {
         default_value = "schema,full,incremental,verification"
     )]
     steps: Vec<GrantedStep>,
+    /// Include a switchover with --set-read-only
+    #[arg(long)]
+    set_read_only: bool,
+    /// Include a switchover with --move-accounts. The account may then grant every privilege on the databases
+    #[arg(long)]
+    move_accounts: bool,
 }
 
 pub(crate) fn run(arguments: GrantsArgs, out: &Output) -> Result<Exit, CliError> {
@@ -75,7 +81,10 @@ pub(crate) fn run(arguments: GrantsArgs, out: &Output) -> Result<Exit, CliError>
             verification: has(GrantedStep::Verification),
         },
         replicates_ddl: has(GrantedStep::Ddl),
-        switches_over: has(GrantedStep::Switchover) && !matches!(arguments.role, Role::Site),
+        sets_read_only: arguments.set_read_only,
+        moves_accounts: arguments.move_accounts,
+        switches_over: (has(GrantedStep::Switchover) || arguments.set_read_only || arguments.move_accounts)
+            && !matches!(arguments.role, Role::Site),
         account: arguments.user,
         databases: arguments.database,
     };

@@ -30,6 +30,8 @@ pub(super) fn statements(r: GetGrantsRequest) -> Result<GetGrantsResponse, Failu
         }),
         replicates_ddl: r.replicates_ddl,
         switches_over: r.switches_over && role != AccountRole::Site,
+        sets_read_only: false,
+        moves_accounts: false,
     };
     CONNECTORS
         .grants(kind, &request)

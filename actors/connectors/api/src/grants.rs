@@ -29,4 +29,8 @@ pub struct GrantRequest {
     /// Whether the project switches over. The account then gets all that its end needs for a switchover without options, for
     /// reverse replication and for switching back, whatever `steps` says.
     pub switches_over: bool,
+    /// Whether the switchover sets the source read-only.
+    pub sets_read_only: bool,
+    /// Whether the switchover moves the applications' accounts.
+    pub moves_accounts: bool,
 }

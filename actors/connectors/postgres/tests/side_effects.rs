@@ -29,6 +29,8 @@ async fn commits_wait_for_a_real_standby_and_keys_can_be_replaced() {
         steps: Default::default(),
         replicates_ddl: false,
         switches_over: true,
+        sets_read_only: false,
+        moves_accounts: false,
     };
     let grants = PostgresConnector.grants(&request).unwrap().join("\n");
     // The second time as on RDS.

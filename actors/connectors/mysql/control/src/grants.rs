@@ -34,6 +34,9 @@ pub fn grants(flavor: Flavor, request: &GrantRequest) -> Vec<String> {
     if moves_programs {
         statements.extend(for_stored_programs(flavor, &account));
     }
+    if request.switches_over {
+        statements.extend(for_options(flavor, request, &account, &scopes));
+    }
     // A managed service refuses it, and has a parameter instead.
     if moves_programs && flavor != Flavor::OceanBase {
         statements.push("SET GLOBAL log_bin_trust_function_creators = ON;".to_owned());
@@ -52,9 +55,7 @@ pub fn grants(flavor: Flavor, request: &GrantRequest) -> Vec<String> {
             statements.push(format!("{statement} /* from {first} and {second}{except} */;"));
         }
     }
-    if request.switches_over {
-        statements.extend(for_options(flavor, &account, &scopes));
-    }
+
     statements
 }
 
@@ -101,6 +102,13 @@ fn privileges(
     // PROCESS shows open transactions. Without GTIDs, MySQL's snapshots are placed in the log by them.
     if switches || (is_captured && flavor == Flavor::Mysql) {
         others.push(("PROCESS", "*.*"));
+    }
+    // An assessment reads the application's statements there.
+    if request.switches_over
+        && request.role == AccountRole::Source
+        && matches!(flavor, Flavor::Mysql | Flavor::MariaDb)
+    {
+        others.push(("SELECT", "`performance_schema`.*"));
     }
     // Servers hide triggers, events and routines from accounts without these.
     own.push("TRIGGER");
@@ -160,26 +168,42 @@ fn for_stored_programs(flavor: Flavor, account: &str) -> Vec<String> {
     lines
 }
 
-/// The grants that a switchover's options need, as comments.
-fn for_options(flavor: Flavor, account: &str, scopes: &[String]) -> Vec<String> {
+/// The grants that a switchover's options need; as comments for an option that is not requested.
+fn for_options(flavor: Flavor, request: &GrantRequest, account: &str, scopes: &[String]) -> Vec<String> {
     let read_only = match flavor {
         Flavor::OceanBase => None,
-        Flavor::MariaDb => Some(("READ_ONLY ADMIN", "10.11")),
-        Flavor::Mysql | Flavor::TiDb => Some(("SYSTEM_VARIABLES_ADMIN, CONNECTION_ADMIN", "8.0")),
+        Flavor::MariaDb => Some(("READ_ONLY ADMIN", "100502", "10.5.2")),
+        Flavor::Mysql | Flavor::TiDb => Some(("SYSTEM_VARIABLES_ADMIN, CONNECTION_ADMIN", "80000", "8.0")),
+    };
+    let line = |is_requested: bool, statement: String| {
+        if is_requested {
+            statement
+        } else {
+            comment(&statement)
+        }
     };
     let mut lines = Vec::new();
-    if let Some((privileges, since)) = read_only {
-        lines.push(format!(
-            "Only for --set-read-only (before {since}, grant SUPER instead):"
+    if let Some((privileges, version, since)) = read_only {
+        lines.push(comment(&format!(
+            "Only for --set-read-only (before {since} it needs SUPER):"
+        )));
+        lines.push(line(
+            request.sets_read_only,
+            format!("GRANT /*!{version} {privileges}, */ SHOW DATABASES ON *.* TO {account};"),
         ));
-        lines.push(format!("GRANT SHOW DATABASES, {privileges} ON *.* TO {account};"));
     }
-    lines.push("Only for --move-accounts, with every privilege that the moved accounts have:".to_owned());
-    lines.push(format!("GRANT CREATE USER ON *.* TO {account};"));
+    lines.push(comment("Only for --move-accounts:"));
+    lines.push(line(
+        request.moves_accounts,
+        format!("GRANT CREATE USER ON *.* TO {account};"),
+    ));
     for scope in scopes {
-        lines.push(format!("GRANT SELECT ON {scope} TO {account} WITH GRANT OPTION;"));
+        lines.push(line(
+            request.moves_accounts,
+            format!("GRANT ALL PRIVILEGES ON {scope} TO {account} WITH GRANT OPTION;"),
+        ));
     }
-    lines.iter().map(|line| comment(line)).collect()
+    lines
 }
 
 /// A line break in a name must not end the comment.
@@ -204,6 +228,8 @@ mod tests {
             },
             replicates_ddl: false,
             switches_over: false,
+            sets_read_only: false,
+            moves_accounts: false,
         }
     }
 

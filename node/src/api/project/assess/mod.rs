@@ -99,6 +99,8 @@ fn grants(end: &DataSource, role: AccountRole, record: &ProjectRecord) -> Vec<St
         },
         replicates_ddl: spec.replicates_ddl() || spec.follows_columns(),
         switches_over: incremental,
+        sets_read_only: false,
+        moves_accounts: false,
     };
     CONNECTORS.grants(connection.kind(), &request).unwrap_or_default()
 }

@@ -32,6 +32,9 @@ use crate::{
     server::ServerSession,
 };
 
+/// The error of a program that the user has taken over and not created.
+const LACKING: &str = "the destination lacks it";
+
 /// How far objects are moved.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum CreationStage {
@@ -50,7 +53,7 @@ impl CreationStage {
             Self::Final => items::done(name, what),
             Self::Rehearsal | Self::Early => SwitchoverItem {
                 name,
-                what: format!("{what}; omsnode sees to it, unless you complete this item before"),
+                what: format!("{what}; automatic, unless you complete it yourself"),
                 ..Default::default()
             },
         }
@@ -77,11 +80,22 @@ pub(super) async fn create(ends: &SwitchoverServers) -> Result<ObjectsReport, Fa
     items.extend(listing::hidden_item(ends).await?);
     settle_former(ends, &mut items);
     let is_left = |i: &&SwitchoverItem| !i.automatic && !items::is_done_by_user(ends.items(), &i.name);
-    let said = format!(
+    let mut said = format!(
         "{raised} AUTO_INCREMENT counters were raised; {} items are done and {} left to the user",
         items.iter().filter(|i| i.automatic).count(),
         items.iter().filter(is_left).count(),
     );
+    let lacking: Vec<String> = items
+        .iter()
+        .filter(|i| i.error == LACKING)
+        .map(|i| i.name.clone())
+        .collect();
+    if !lacking.is_empty() {
+        said.push_str(&format!(
+            "; you have completed {}, which the destination lacks",
+            oms_core::listed(&lacking)
+        ));
+    }
     Ok(ObjectsReport {
         items: items::bounded(items)?,
         accounts: listed.to_api_accounts(),
@@ -276,7 +290,10 @@ impl ProgramCreator<'_> {
             None => behaviour::missing_callee(program, programs, &self.missing),
         };
         let outcome = match (&planned.rendered, lacking) {
-            _ if is_users => Err(String::new()),
+            _ if is_users => Err(match self.existing_program(planned).await? {
+                Some(_) => String::new(),
+                None => LACKING.to_owned(),
+            }),
             (Err(why), _) => Err(why.clone()),
             (Ok(_), _) if group.as_ref().is_some_and(|g| self.incomplete.contains(g)) => Err(
                 "it fires after a trigger that is left to the user, and is to be created after that one"

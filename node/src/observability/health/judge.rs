@@ -203,6 +203,8 @@ fn verdict(record: &ProjectRecord, project: &Project, found: &[Finding]) -> Verd
         Some(result) if !result.consistent => Verdict::Different,
         _ if project.verification_expiry.is_some() => Verdict::Expired,
         Some(_) if has_diverged => Verdict::Expired,
+        // An emergency cut-over may have lost the source's last commits.
+        Some(_) if oms_meta::switched_over(project).is_some_and(|s| s.emergency) => Verdict::Expired,
         Some(_) => Verdict::Equal,
         // A repair or a copy has voided the result.
         None if !project.interventions.is_empty() && !record.verified_tables.is_empty() => Verdict::Expired,

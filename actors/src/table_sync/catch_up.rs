@@ -224,6 +224,7 @@ impl CatchUp {
             checkpoint: run.checkpoint,
             log: &*log,
             key_format: None,
+            parks: true,
         };
         Err(Box::pin(search.run(&self.context)).await?.unwrap_or(failure))
     }

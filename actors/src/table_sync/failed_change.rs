@@ -26,6 +26,9 @@ pub struct FailedChange {
     pub change: ChangeKind,
     /// The SQL condition that finds its row at the destination.
     pub condition: String,
+    /// Its transaction's GTID or position, as in the error of a parked table. Since feature level 9.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub position: String,
 }
 
 impl FailedChange {
@@ -39,6 +42,7 @@ impl FailedChange {
         let row = op.before.as_ref().or(op.after.as_ref());
         Self {
             transaction: 0,
+            position: String::new(),
             change: kind_of(op),
             condition: row.map_or_else(String::new, |row| {
                 condition(pair, row, op.cascades, dialect, charsets)
@@ -87,8 +91,10 @@ pub(crate) struct FailedChangeSearch<'a> {
     pub(crate) log: &'a dyn EventSource,
     /// The run that failed had begun no later transaction.
     pub(crate) last_number: u64,
-    /// The dialect and character sets that format the key. `None`: only its table is wanted, and the user is offered no skip.
+    /// The dialect and character sets that format the key. `None`: only its table is wanted.
     pub(crate) key_format: Option<(&'a dyn SqlDialect, &'a dyn Charsets)>,
+    /// The table will be parked, so the user is offered no skip.
+    pub(crate) parks: bool,
 }
 
 impl FailedChangeSearch<'_> {
@@ -138,19 +144,23 @@ impl FailedChangeSearch<'_> {
         let description = format!("transaction {} ({place} {position})", origin.number);
         let failure = failure
             .context(&description)
-            .at_position(position)
+            .at_position(position.clone())
             .of_table(&pair.source.name);
         let Some((dialect, charsets)) = self.key_format else {
             return Ok(Some(failure));
         };
         let change = FailedChange {
             transaction: origin.number,
+            position,
             ..FailedChange::describe(&op, pair, dialect, charsets)
         };
         if has_row && let Err(why) = keep(&*self.claim, &change).await {
             context
                 .log
                 .warn(format!("the key of the failed change is not kept: {why}"));
+        }
+        if self.parks {
+            return Ok(Some(failure));
         }
         let blocker = SyncBlocker::Transaction {
             number: origin.number,

@@ -197,7 +197,8 @@ impl IncrSync {
                 checkpoint: round.checkpoint,
                 log: &*log,
                 last_number: reached.saturating_add(self.settings.config.window as u64),
-                key_format: (!parks).then_some((dialect, &*charsets)),
+                key_format: Some((dialect, &*charsets)),
+                parks,
             };
             diagnosis.run(context).await
         };

@@ -7,7 +7,7 @@ use oms_core::{ChangeKind, ComponentId, ComponentKind, Failure, RecordReader, Ta
 use oms_meta::MetaState;
 use oms_proto::{
     meta::ProjectRecord,
-    v1::{FailedChange, ListSkippedChangesResponse, ObjectName, ProjectState, RowChange},
+    v1::{FailedChange, ListSkippedChangesResponse, ObjectName, Project, ProjectState, RowChange},
 };
 use oms_types::ProjectId;
 
@@ -21,19 +21,26 @@ impl ProjectApi {
         let state = self.0.visible().await?;
         let record = find(&state, name)?;
         let project = public(record)?;
+        let kept = async {
+            match self.sync_records(&state, record)? {
+                Some(records) => oms_actors::FailedChange::read(&*records).await,
+                None => Ok(None),
+            }
+        };
         let blocker = record.stops.as_ref().and_then(|stops| stops.blocker.clone());
         let Some(blocker) = blocker.filter(|b| b.transaction != 0 && project.state() == ProjectState::Failed)
         else {
+            if project.table_states.iter().any(|table| table.error.is_some())
+                && let Some(change) = kept.await?.and_then(|kept| of_parked_table(&project, kept))
+            {
+                return Ok(change);
+            }
             let message = format!(
                 "no single change is known to stop project {name:?}; `omsnode project show` has its state"
             );
             return Err(Failure::new(codes::api::WRONG_STATE, message));
         };
-        let kept = match self.sync_records(&state, record)? {
-            Some(records) => oms_actors::FailedChange::read(&*records).await?,
-            None => None,
-        };
-        let Some(kept) = kept.filter(|kept| kept.transaction == blocker.transaction) else {
+        let Some(kept) = kept.await?.filter(|kept| kept.transaction == blocker.transaction) else {
             let message = format!(
                 "the destination has not kept the key of {}; see `omsnode project logs`",
                 blocker.description
@@ -96,6 +103,21 @@ impl ProjectApi {
         let sink = self.0.data_source(state, &record.destination_id)?.sink()?;
         Ok(sink.records(&ComponentId::new(id, ComponentKind::IncrSync)))
     }
+}
+
+/// The last refused change, if its table is still parked for it.
+fn of_parked_table(project: &Project, kept: oms_actors::FailedChange) -> Option<FailedChange> {
+    let parked = project.table_states.iter().find(|table| {
+        let fields = table.error.as_ref().and_then(|error| error.fields.as_ref());
+        !kept.position.is_empty() && fields.is_some_and(|fields| fields.position == kept.position)
+    })?;
+    Some(FailedChange {
+        transaction: kept.transaction,
+        description: format!("transaction {} ({})", kept.transaction, kept.position),
+        table: parked.table.clone(),
+        change: row_change(kept.change) as i32,
+        condition: kept.condition,
+    })
 }
 
 fn row_change(kind: ChangeKind) -> RowChange {

@@ -24,7 +24,7 @@ area! {
         "Nothing: the component retries.";
     VALUE_NOT_REPRESENTABLE = "OMS-DST-0008", StopAndAsk, "a value does not fit the destination column",
         "The destination's type or character set cannot hold the value exactly.",
-        "Change the destination column's type, then resume. The message names table, column and key. From PostgreSQL, `omsnode project set PROJECT values.rules=…` can clamp such values or make them NULL.";
+        "Change the destination column's type; `omsnode project failed-change PROJECT` shows the row's key. Then resume, or repair the table if it is parked. From PostgreSQL, `omsnode project set PROJECT values.rules=…` can clamp such values or make them NULL.";
     TABLE_MISSING = "OMS-DST-0009", StopAndAsk, "the destination table is missing",
         "The table does not exist at the destination.",
         "Have it created and filled with `omsnode project recopy PROJECT --table DB.TABLE`, or take it out with `omsnode project objects remove PROJECT --table DB.TABLE` and resume.";

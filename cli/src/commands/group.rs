@@ -341,6 +341,36 @@ async fn delete(context: &Context, name: &str) -> Result<(), CliError> {
     context.out.done(&deleted, &format!("group {name} is deleted"))
 }
 
+/// The groups with this health and this text in their names, for the list of projects.
+pub(crate) async fn matching(
+    context: &Context,
+    health: Option<HealthState>,
+    name: &str,
+) -> Result<Vec<String>, CliError> {
+    let listed = match context.groups().await?.list_groups(ListGroupsRequest {}).await {
+        // A node before feature level 8 has no groups.
+        Err(status) if status.code() == tonic::Code::Unimplemented => return Ok(Vec::new()),
+        answer => answer.map_err(context.failed())?.into_inner(),
+    };
+    let lines = listed
+        .groups
+        .iter()
+        .filter(|group| name_of(group).contains(name))
+        .filter_map(|group| {
+            let own = group
+                .health
+                .as_ref()
+                .filter(|own| health.is_none_or(|wanted| own.state() == wanted))?;
+            Some(format!(
+                "group {}: {}. {}",
+                name_of(group),
+                own.state().name(),
+                summary(own)
+            ))
+        });
+    Ok(lines.collect())
+}
+
 async fn list(context: &Context) -> Result<(), CliError> {
     let mut client = context.groups().await?;
     let answer = client.list_groups(ListGroupsRequest {}).await;

@@ -10,6 +10,7 @@ use oms_proto::v1::{
 use super::{lifecycle::name_of, state_parser, tune::full_import_text};
 use crate::{
     client::Context,
+    commands::group,
     error::CliError,
     exit::Exit,
     named::one_of,
@@ -57,6 +58,12 @@ pub(super) async fn list(context: &Context, arguments: ListArgs) -> Result<Exit,
         page_size: arguments.page_size,
         page: arguments.page,
         health: arguments.health.unwrap_or_default() as i32,
+    };
+    // Groups have no labels and no state, and JSON output keeps its form.
+    let has_groups = !context.out.is_json() && request.labels.is_empty() && arguments.state.is_none();
+    let groups = match has_groups {
+        true => group::matching(context, arguments.health, &request.name_contains).await?,
+        false => Vec::new(),
     };
     let list = client
         .list_projects(request)
@@ -116,6 +123,9 @@ pub(super) async fn list(context: &Context, arguments: ListArgs) -> Result<Exit,
         if shown < u64::from(list.total) {
             context.out.note(&format!("{shown} of {} projects", list.total))?;
         }
+    }
+    for line in groups {
+        context.out.line(&line)?;
     }
     Ok(Exit::Ok)
 }

@@ -16,6 +16,9 @@ const JAVA_MAP_FIELDS: usize = 52;
 const JAVA_ARRAY_CLASS: usize = 17;
 const JAVA_REFERENCE: usize = 4;
 
+/// The longest answer of the REST API, which has one offset. A parsed document takes ten times its size.
+const MAX_ANSWER_BYTES: usize = 8 << 20;
+
 /// An offset with its key. `Value::Null` is a deleted offset.
 struct OffsetRecord {
     connector: Option<String>,
@@ -37,12 +40,19 @@ impl OffsetRecord {
 
 /// The latest offset of the connector with this name and topic prefix.
 pub(super) fn find(bytes: &[u8], name: Option<&str>, prefix: &str) -> Result<StoredOffset, TakeoverError> {
-    let mut records = records(bytes).map_err(|message| TakeoverError(format!("the offsets: {message}")))?;
-    records.retain(|record| {
-        record.partition.get("server").and_then(Value::as_str) == Some(prefix)
+    let (mut last, mut is_ambiguous) = (None::<OffsetRecord>, false);
+    let keep_last = |record: OffsetRecord| {
+        if record.partition.get("server").and_then(Value::as_str) == Some(prefix)
             && name.zip(record.connector.as_deref()).is_none_or(|(a, b)| a == b)
-    });
-    let Some(last) = records.pop() else {
+        {
+            is_ambiguous |= last
+                .as_ref()
+                .is_some_and(|last| last.connector != record.connector);
+            last = Some(record);
+        }
+    };
+    read_records(bytes, keep_last).map_err(|message| TakeoverError(format!("the offsets: {message}")))?;
+    let Some(last) = last else {
         return Err(TakeoverError(format!(
             "the offsets have none of {} with the topic prefix {prefix:?}",
             name.map_or_else(
@@ -51,7 +61,7 @@ pub(super) fn find(bytes: &[u8], name: Option<&str>, prefix: &str) -> Result<Sto
             )
         )));
     };
-    if records.iter().any(|record| record.connector != last.connector) {
+    if is_ambiguous {
         return Err(TakeoverError(format!(
             "several connectors have offsets with the topic prefix {prefix:?}; add `name` to the configuration"
         )));
@@ -62,12 +72,13 @@ pub(super) fn find(bytes: &[u8], name: Option<&str>, prefix: &str) -> Result<Sto
     }
 }
 
-fn records(bytes: &[u8]) -> Result<Vec<OffsetRecord>, String> {
+fn read_records(bytes: &[u8], mut visit: impl FnMut(OffsetRecord)) -> Result<(), String> {
     if let Some(rest) = bytes.strip_prefix(JAVA_MAP) {
-        return of_offset_file(rest).ok_or_else(|| "the worker's offset file is damaged".to_owned());
+        return of_offset_file(rest, visit).ok_or_else(|| "the worker's offset file is damaged".to_owned());
     }
     let text = text_file::decode(bytes).map_err(|at| format!("line {} is not UTF-8 text", at.line))?;
-    if let Ok(document) = serde_json::from_str::<Value>(&text)
+    if text.len() <= MAX_ANSWER_BYTES
+        && let Ok(document) = serde_json::from_str::<Value>(&text)
         && let Some(offsets) = document.get("offsets").and_then(Value::as_array)
     {
         let record = |entry: &Value| OffsetRecord {
@@ -75,27 +86,29 @@ fn records(bytes: &[u8]) -> Result<Vec<OffsetRecord>, String> {
             partition: entry["partition"].clone(),
             offset: entry["offset"].clone(),
         };
-        return Ok(offsets.iter().map(record).collect());
+        offsets.iter().map(record).for_each(visit);
+        return Ok(());
     }
-    let mut records = Vec::new();
     for (number, line) in text.lines().map(str::trim).enumerate() {
         // The console consumer and kcat end with such lines.
         if line.is_empty() || line.starts_with("Processed a total of") || line.starts_with("% Reached end") {
             continue;
         }
-        records.push(of_dump_line(line).ok_or_else(|| {
+        visit(of_dump_line(line).ok_or_else(|| {
             format!(
                 "line {} is not a key and a value of the offsets topic, and the file is not the answer to GET /connectors/NAME/offsets",
                 number + 1
             )
         })?);
     }
-    Ok(records)
+    Ok(())
 }
 
 /// Parses a key, a separator and a value, or a line of `kcat -J`.
 fn of_dump_line(line: &str) -> Option<OffsetRecord> {
-    let line = line.get(line.find(['[', '{'])?..)?;
+    let line = line
+        .get(line.find(['[', '{'])?..)
+        .filter(|line| line.len() <= MAX_ANSWER_BYTES)?;
     let mut values = serde_json::Deserializer::from_str(line).into_iter::<Value>();
     let first = values.next()?.ok()?;
     let (key, value) = match first.get("key").and_then(Value::as_str) {
@@ -113,14 +126,13 @@ fn of_dump_line(line: &str) -> Option<OffsetRecord> {
     OffsetRecord::keyed(&key, &offset)
 }
 
-fn of_offset_file(mut rest: &[u8]) -> Option<Vec<OffsetRecord>> {
+fn of_offset_file(mut rest: &[u8], mut visit: impl FnMut(OffsetRecord)) -> Option<()> {
     advance(&mut rest, JAVA_MAP_FIELDS)?;
-    let mut records = Vec::new();
     for _ in 0..java_length(&mut rest)? {
         let (key, offset) = (java_json(&mut rest)?, java_json(&mut rest)?);
-        records.push(OffsetRecord::keyed(&key, &offset)?);
+        visit(OffsetRecord::keyed(&key, &offset)?);
     }
-    (rest == b"x").then_some(records)
+    (rest == b"x").then_some(())
 }
 
 /// Reads a `byte[]` that holds JSON, or a null.

@@ -1,6 +1,10 @@
 //! `omsnode project from-debezium`: writes a project spec from a Debezium connector's configuration and offset.
 
-use std::path::{Path, PathBuf};
+use std::{
+    fs::File,
+    io::Read as _,
+    path::{Path, PathBuf},
+};
 
 use clap::Args;
 use oms_proto::v1::ListCatalogRequest;
@@ -44,7 +48,6 @@ pub(crate) struct FromDebeziumArgs {
 }
 
 pub(super) async fn run(context: &Context, arguments: FromDebeziumArgs) -> Result<Exit, CliError> {
-    let read = |file: &Path| std::fs::read(file).map_err(CliError::io(file.display().to_string()));
     let settings = |file: &Path| -> Result<ConnectorSettings, CliError> {
         Ok(ConnectorSettings::parse(
             &read(file)?,
@@ -134,4 +137,16 @@ async fn read_catalog(context: &Context, takeover: &Takeover) -> Result<SourceCa
         catalog.insert(database, entries);
     }
     Ok(catalog)
+}
+
+fn read(file: &Path) -> Result<Vec<u8>, CliError> {
+    const MAX_MIB: u64 = 256;
+    let (mut bytes, name) = (Vec::new(), file.display().to_string());
+    let reading = File::open(file).and_then(|file| file.take((MAX_MIB << 20) + 1).read_to_end(&mut bytes));
+    if reading.map_err(CliError::io(name.clone()))? as u64 > MAX_MIB << 20 {
+        return Err(CliError::Usage(format!(
+            "{name} has more than {MAX_MIB} MiB; of a dump of offsets, keep the connector's last line"
+        )));
+    }
+    Ok(bytes)
 }

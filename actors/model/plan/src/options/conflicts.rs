@@ -1,5 +1,7 @@
 //! The conflict resolution rule for rows that were changed at both the source and the destination.
 
+use std::collections::HashSet;
+
 use oms_core::{ConflictRule, ConflictRules, Failure, TableResolution, codes};
 use oms_meta::has_step;
 use oms_proto::{
@@ -54,6 +56,9 @@ fn with_inherited(options: &ConflictOptions, table: &TableConflictRule) -> Table
     }
     rule
 }
+
+/// The most tables with rules of their own. Each table's rule is searched among them.
+const MAX_TABLE_RULES: usize = 20_000;
 
 /// Case is ignored, because the sites may store names in different cases.
 fn is_same(a: &str, b: &str) -> bool {
@@ -174,19 +179,15 @@ fn check_rules(options: &ConflictOptions, problem: &mut impl FnMut(&str)) {
             ": one end has priority in all tables: the source, unless `winner` or `ties` is `destination`",
         );
     }
-    for (at, own) in options.tables.iter().enumerate() {
+    let mut tables = HashSet::new();
+    for own in &options.tables {
         let mut problem = |message: &str| problem(&format!(".tables: {:?}: {message}", own.table));
         let rule = with_inherited(options, own);
         let parts = own.table.split_once('.');
         if parts.is_none_or(|(database, table)| database.is_empty() || table.is_empty()) {
             problem("name the table as `database.table`");
         }
-        if options
-            .tables
-            .iter()
-            .take(at)
-            .any(|t| is_same(&t.table, &own.table))
-        {
+        if !tables.insert(own.table.to_lowercase()) {
             problem("named twice");
         }
         if W::try_from(own.winner).is_err() {
@@ -196,8 +197,9 @@ fn check_rules(options: &ConflictOptions, problem: &mut impl FnMut(&str)) {
         } else if rule.winner() != W::Newest && !own.column.is_empty() {
             problem("`column` has a meaning with `newest` only");
         }
-        for (place, counter) in own.counters.iter().enumerate() {
-            if counter.is_empty() || own.counters.iter().take(place).any(|c| is_same(c, counter)) {
+        let mut counters = HashSet::new();
+        for counter in &own.counters {
+            if counter.is_empty() || !counters.insert(counter.to_lowercase()) {
                 problem("counters: name each column once");
             } else if is_same(counter, &rule.column) {
                 problem("the column that decides cannot be a counter");
@@ -209,17 +211,26 @@ fn check_rules(options: &ConflictOptions, problem: &mut impl FnMut(&str)) {
 /// Whether a column that a table's rule names has another name at the destination.
 fn renames_rule_column(spec: &ProjectSpec, options: &ConflictOptions) -> bool {
     spec.databases.iter().any(|database| {
-        database.tables.iter().any(|table| {
-            let rule = table_conflict_rule(options, &database.name, &table.name);
-            let mut columns = rule.counters.iter().chain([&rule.column]);
-            columns.any(|column| table.rename_columns.iter().any(|r| is_same(&r.from, column)))
-        })
+        database
+            .tables
+            .iter()
+            .filter(|table| !table.rename_columns.is_empty())
+            .any(|table| {
+                let rule = table_conflict_rule(options, &database.name, &table.name);
+                let mut columns = rule.counters.iter().chain([&rule.column]);
+                columns.any(|column| table.rename_columns.iter().any(|r| is_same(&r.from, column)))
+            })
     })
 }
 
 /// Checks the rules and what does not go together with any.
 pub(crate) fn check_conflicts(spec: &ProjectSpec, rule: &ConflictOptions, problems: &mut Vec<String>) {
     let mut problem = |message: &str| problems.push(format!("conflicts{message}"));
+    if rule.tables.len() > MAX_TABLE_RULES {
+        return problem(&format!(
+            ".tables: at most {MAX_TABLE_RULES} rules; tables without one have the general rule"
+        ));
+    }
     check_rules(rule, &mut problem);
     if spec.publishes() {
         problem(": messages meet no other changes");

@@ -24,7 +24,7 @@ use oms_transform::CompiledTransform;
 
 use super::{
     cascades, conflict_rules, direct_load, existing_rows, formats, long_snapshots, merged_tables,
-    retry::PrecheckRetries, topic_rows,
+    retry::PrecheckRetries, takeover::TakeoverCheck, topic_rows,
 };
 
 /// Begins the message of an item that was not checked.
@@ -91,6 +91,16 @@ async fn check_once(
                 items.extend(
                     Box::pin(topic_rows::items(spec, &options, &*reader, queue, &plan, &tables)).await,
                 );
+                if options.dialect() == v1::MessageDialect::Debezium3 && spec.kafka.is_some() {
+                    let check = TakeoverCheck {
+                        spec,
+                        options: &options,
+                        source,
+                        destination,
+                        plan: &plan,
+                    };
+                    items.extend(Box::pin(check.item(&*reader, &tables)).await);
+                }
             }
             items
         }

@@ -14,5 +14,6 @@ mod long_snapshots;
 mod merged_tables;
 pub(crate) mod retry;
 pub(crate) mod shared_topics;
+mod takeover;
 pub(crate) mod topic_rows;
 pub(super) mod value_scan;

@@ -1,7 +1,7 @@
 //! The keys of all precheck items.
 
 /// Keys of all items, sorted. A project's list of items to skip may name only these.
-pub const PRECHECK_KEYS: [&str; 68] = [
+pub const PRECHECK_KEYS: [&str; 69] = [
     "DB_ACCOUNT_CREATE_PRIVILEGE",
     "DB_ACCOUNT_DDL_PRIVILEGE",
     "DB_ACCOUNT_FULL_READ_PRIVILEGE",
@@ -62,6 +62,7 @@ pub const PRECHECK_KEYS: [&str; 68] = [
     "MQ_FORMAT",
     "MQ_MESSAGE_SIZE",
     "MQ_REBUILD",
+    "MQ_TAKEOVER",
     "MQ_REGISTRY",
     "MQ_TOPIC_EXIST",
     "MQ_TOPIC_SHARED",

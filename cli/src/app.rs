@@ -2,7 +2,7 @@
 
 use std::{ffi::OsString, path::PathBuf, process::ExitCode};
 
-use clap::{Args, CommandFactory as _, Parser, Subcommand, error::ErrorKind};
+use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand, error::ErrorKind};
 
 use crate::{
     client::Context,
@@ -225,7 +225,7 @@ pub(crate) fn address(text: &str) -> Result<String, String> {
 
 /// The command line's definition, for completions and tests.
 pub fn command_line() -> clap::Command {
-    Cli::command()
+    crate::help::arrange(Cli::command())
 }
 
 /// Runs the command that the arguments name and answers how it ended. The first argument is the
@@ -236,7 +236,8 @@ where
     T: Into<OsString> + Clone,
 {
     let arguments: Vec<OsString> = arguments.into_iter().map(Into::into).collect();
-    let cli = match Cli::try_parse_from(&arguments) {
+    let matches = command_line().try_get_matches_from(&arguments);
+    let cli = match matches.and_then(|matches| Cli::from_arg_matches(&matches)) {
         Ok(cli) => cli,
         Err(error) => {
             // A closed output leaves nothing to be said.
@@ -280,7 +281,7 @@ where
 
 /// The project that a `project` command names.
 fn named_project(arguments: &[OsString]) -> Option<String> {
-    let all = Cli::command().try_get_matches_from(arguments).ok()?;
+    let all = command_line().try_get_matches_from(arguments).ok()?;
     let mut matches = all.subcommand_matches("project")?;
     while let Some((command, inner)) = matches.subcommand() {
         if command == "template" {

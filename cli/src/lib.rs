@@ -18,6 +18,7 @@ mod credentials;
 mod debezium;
 mod error;
 mod exit;
+mod help;
 mod login;
 mod named;
 mod object_list;

@@ -21,7 +21,7 @@ enum Role {
 enum GrantedStep {
     /// Schema migration
     Schema,
-    /// Full migration
+    /// Full import
     Full,
     /// Incremental synchronization
     Incremental,

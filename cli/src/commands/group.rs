@@ -58,7 +58,7 @@ pub(crate) enum GroupCommand {
     },
     /// Give all sites one site's rows where they differ; replaced rows are listed as conflicts
     Repair {
-        /// Name or id of a group, or of a two-way project
+        /// Name or id of a group, or of a bidirectional project
         name: String,
         /// The site whose rows are right
         #[arg(long, value_name = "SITE")]

@@ -192,7 +192,11 @@ fn templates(action: &Action, to_queue: bool) -> (Template, Template) {
             ),
         ),
         A::Recopy(_) | A::Rebuild(_) if to_queue => (
-            ("Send the rows again", "重新发送数据"),
+            if matches!(action, A::Recopy(_)) {
+                ("Recopy", "重新复制")
+            } else {
+                ("Rebuild", "重建")
+            },
             (
                 "All rows of {0} are sent again. Stale rows get deletes where that is possible, and a TRUNCATE message may precede the rows. Changes of these rows that were not sent yet are skipped.",
                 "重新发送 {0} 的所有行。过期的行会尽可能收到删除消息，发送各行之前可能先发送 TRUNCATE 消息。这些行尚未发送的变更将被跳过。",
@@ -206,7 +210,7 @@ fn templates(action: &Action, to_queue: bool) -> (Template, Template) {
             ),
         ),
         A::Recopy(_) => (
-            ("Copy again", "重新复制"),
+            ("Recopy", "重新复制"),
             (
                 "The destination's rows of {0} are deleted and copied again, with those of merged tables and of cascading children. A missing table is created. An existing one keeps its definition, so correct that first if it is the cause.",
                 "删除目标端 {0} 的数据并重新复制，合并的表和级联外键的子表一并处理。缺失的表会被创建；已有的表保留其定义，如果原因在于表定义，请先修改。",
@@ -220,7 +224,7 @@ fn templates(action: &Action, to_queue: bool) -> (Template, Template) {
             ),
         ),
         A::RecopyAll => (
-            ("Copy everything again", "全部重新复制"),
+            ("Recopy everything", "全部重新复制"),
             (
                 "All tables of the project are emptied at the destination and copied again. Rows that the source no longer has are lost. If a table's definition has changed, alter or drop it at the destination first.",
                 "清空项目在目标端的所有表并重新复制，源端已不存在的行将丢失。如果表定义已变化，请先在目标端修改或删除该表。",
@@ -311,7 +315,7 @@ fn templates(action: &Action, to_queue: bool) -> (Template, Template) {
             ),
         ),
         A::Verify => (
-            ("Compare again", "重新比较"),
+            ("Verify again", "重新校验"),
             (
                 "All rows are verified again, which also lists those that only the destination has. Nothing is written.",
                 "重新校验所有行，并列出仅目标端才有的行。不写入任何数据。",

@@ -134,7 +134,7 @@ pub(super) fn step_name(kind: StepKind) -> (&'static str, &'static str) {
     match kind {
         StepKind::TransferPrecheck => ("The precheck", "预检查"),
         StepKind::StructTransfer => ("Schema migration", "结构迁移"),
-        StepKind::TransferIncrLogPull => ("Log capture", "增量日志拉取"),
+        StepKind::TransferIncrLogPull => ("Change capture", "增量日志拉取"),
         StepKind::FullTransfer => ("Full import", "全量迁移"),
         StepKind::IndexTransfer => ("Index creation", "索引创建"),
         StepKind::IncrTransfer => ("Incremental synchronization", "增量同步"),

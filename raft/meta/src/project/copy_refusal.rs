@@ -24,7 +24,7 @@ pub enum CopyRefusal {
     #[error("capture is being restarted; wait until it runs")]
     CaptureRestarting,
     #[error(
-        "the project has no full migration; to get one, release it and create it again (`omsnode project export` prints its spec); {RESTART}"
+        "the project has no full import; to get one, release it and create it again (`omsnode project export` prints its spec); {RESTART}"
     )]
     NoImport,
     #[error("the project has not passed its precheck, so it has copied nothing")]
@@ -38,7 +38,7 @@ pub enum CopyRefusal {
     #[error("only a project with incremental synchronization that has failed may leave out changes")]
     NotFailed,
     #[error(
-        "the full migration has not finished; start it again with `omsnode project recopy PROJECT --all`, or to a queue with --resend"
+        "the full import has not finished; start it again with `omsnode project recopy PROJECT --all`, or to a queue with --resend"
     )]
     ImportUnfinished,
     #[error(

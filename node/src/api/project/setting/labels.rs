@@ -8,7 +8,7 @@ pub(super) const LABELS: &[(&str, &str, &str)] = &[
     ("source", "Source", "源端"),
     ("destination", "Destination", "目标端"),
     ("steps.schema", "Schema migration", "结构迁移"),
-    ("steps.full", "Full migration", "全量迁移"),
+    ("steps.full", "Full import", "全量迁移"),
     ("steps.incremental", "Incremental synchronization", "增量同步"),
     ("steps.verification", "Verification", "校验"),
     ("rules.include", "Patterns to include", "包含的匹配规则"),

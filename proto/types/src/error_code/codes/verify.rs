@@ -48,5 +48,5 @@ area! {
         "No action is needed. The next run uses all nodes for the table again.";
     SITES_DIVERGED = "OMS-VERIFY-0017", StopAndAsk, "the sites hold different rows",
         "No replicated write explains the difference. A site was restored, lost commits in a crash, or was written without logging. Replication goes on, and nothing is repaired on a guess.",
-        "`omsnode project verify LINK` finds the rows. Then run `omsnode group repair NAME --from SITE` with the site that is right; NAME is the group or the two-way project.";
+        "`omsnode project verify LINK` finds the rows. Then run `omsnode group repair NAME --from SITE` with the site that is right; NAME is the group or the bidirectional project.";
 }

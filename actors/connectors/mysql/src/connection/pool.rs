@@ -13,7 +13,7 @@ use async_trait::async_trait;
 use deadpool::managed::{Manager, Metrics, Object, Pool, PoolError, QueueMode, RecycleError, RecycleResult};
 use oms_core::{Failure, codes};
 use parking_lot::Mutex;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 /// A session that was used, and a server that was checked, this recently is not checked again.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -22,6 +22,8 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 /// The idle sessions that stay open for each purpose, and how long further ones do.
 const MAX_IDLE: usize = 4;
 const SURPLUS_IDLE_TIME: Duration = Duration::from_secs(5);
+/// A pool that nobody has used for this long keeps no session, such as that of a finished step or a former account.
+const UNUSED_TIME: Duration = Duration::from_secs(45);
 /// Callers hold several sessions at once, so they must never wait for the pool. Their concurrency is the real limit.
 const MAX_SESSIONS: usize = 16_384;
 /// After a demotion the address may move to the successor. New logins look for that, this often and this long.
@@ -130,13 +132,20 @@ impl<F: SessionFactory> AddressPools<F> {
             logged_in: None,
             writable: None,
         });
-        Arc::new(Self {
+        let address = Arc::new(Self {
             server: Arc::new(Server {
                 state,
                 checking: tokio::sync::Mutex::default(),
             }),
             pools: Mutex::default(),
-        })
+        });
+        let weak = Arc::downgrade(&address);
+        tokio::spawn(async move {
+            while weak.upgrade().inspect(|address| address.evict()).is_some() {
+                sleep(SURPLUS_IDLE_TIME).await;
+            }
+        });
+        address
     }
 
     fn pool(&self, purpose: F::Purpose, factory: F) -> Result<Pool<Recycler<F>>, Failure> {
@@ -156,12 +165,16 @@ impl<F: SessionFactory> AddressPools<F> {
 
     /// Closes the idle sessions that are invalid or surplus.
     fn evict(&self) {
+        let kept = if self.server.state.lock().checked.elapsed() < UNUSED_TIME {
+            MAX_IDLE
+        } else {
+            0
+        };
         for pool in self.pools.lock().values() {
             let mut newer = pool.status().available;
             pool.retain(|entry, _| {
                 newer = newer.saturating_sub(1);
-                self.server.accepts(entry)
-                    && (newer < MAX_IDLE || entry.returned.elapsed() < SURPLUS_IDLE_TIME)
+                self.server.accepts(entry) && (newer < kept || entry.returned.elapsed() < SURPLUS_IDLE_TIME)
             });
         }
     }

@@ -22,7 +22,6 @@ mod log_file;
 mod metadata;
 mod observation;
 pub(crate) mod pairs;
-mod plural;
 mod prechecks;
 mod project_ends;
 mod reporter;

@@ -15,7 +15,7 @@ use std::{
 use oms_apply::{AfterDdl, EventSource};
 use oms_connector::{DdlPorts, SchemaEffect};
 use oms_core::{
-    Column, Failure, LoggedDdl, Position, Sink, TableName, TablePair, TableSchema, Watermark, codes,
+    Column, Failure, LoggedDdl, Position, Sink, TableName, TablePair, TableSchema, Watermark, codes, counted,
 };
 use oms_plan::DdlPolicy;
 use oms_schema::{DdlStatement, DdlStep, StatementContext, constant_default};
@@ -34,7 +34,7 @@ use super::{
     settings::StartRows,
     verdict::{DdlAction, DdlPlanner, DdlVerdict, is_about, shortened, unusable_key},
 };
-use crate::{ComponentLog, pairs::as_published, plural::counted, table_sync::TableStates};
+use crate::{ComponentLog, pairs::as_published, table_sync::TableStates};
 
 /// Converts a schema derived from DDL to the form in which the source reports that table.
 pub(crate) type SchemaNormalizer = Arc<dyn Fn(TableSchema) -> Result<TableSchema, Failure> + Send + Sync>;

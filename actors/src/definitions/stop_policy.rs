@@ -11,7 +11,7 @@ use std::{
 use oms_apply::EventSource;
 use oms_core::{
     ComponentId, ComponentKind, Failure, Position, Sink, TableName, TableNameMapping, TableSchema, Watermark,
-    codes,
+    codes, counted,
 };
 use parking_lot::Mutex;
 
@@ -25,7 +25,7 @@ use super::{
     manual_ddl::ManualDdl,
     settings::DdlReplicationSettings,
 };
-use crate::{Context, plural::counted};
+use crate::Context;
 
 /// The inputs of a project's schema history.
 pub(crate) struct HistorySettings {

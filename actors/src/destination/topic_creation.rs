@@ -3,11 +3,11 @@
 use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use oms_core::{Failure, MessageSink, TableNameMapping, codes};
+use oms_core::{Failure, MessageSink, TableNameMapping, codes, counted};
 use oms_plan::{PublishedTable, project_topics, topic_plan, topics};
 use oms_proto::v1::{KafkaOptions, ProjectSpec};
 
-use crate::{Behavior, Context, RunCompletion, plural::counted};
+use crate::{Behavior, Context, RunCompletion};
 
 /// How long brokers may take to learn of a topic, and how often they are asked.
 const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(30);

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use oms_apply::ApplyProgress;
-use oms_core::{ApplyCheckpoint, Failure, Position, TableName, TablePair, codes};
+use oms_core::{ApplyCheckpoint, Failure, Position, TableName, TablePair, codes, counted};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
@@ -16,7 +16,7 @@ use super::{
     state::CopyMode,
     worker::{BatchMembers, TableWorker, is_outdated},
 };
-use crate::{Context, Progress, plural::counted, supervision::TaskSupervisor};
+use crate::{Context, Progress, supervision::TaskSupervisor};
 
 /// The interval between polls of requests and of the worker.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);

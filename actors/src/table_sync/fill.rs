@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use oms_copy::{ImportConfig, ImportEnd, ImportReport, ImportShards, Importer, TableState};
-use oms_core::{Claim, Failure, Position, Source, TableName, TableNameMapping, TablePair};
+use oms_core::{Claim, Failure, Position, Source, TableName, TableNameMapping, TablePair, counted};
 use oms_transform::{FilterCounters, MergedSource, MergedTables};
 
 use super::{
@@ -16,7 +16,6 @@ use super::{
 use crate::{
     Context,
     pairs::{load_pairs, with_reproduced_keys},
-    plural::counted,
     shards::logged_shards,
 };
 

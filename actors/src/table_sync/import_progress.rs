@@ -3,11 +3,11 @@
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
 use oms_copy::{ImportReport, ImportTuning, ImportWorkers, Importer, TableState};
-use oms_core::Failure;
+use oms_core::{Failure, counted};
 use oms_proto::v1::{StepState, TableCounts};
 use oms_transform::FilterCounters;
 
-use crate::{Context, LiveOption, RetriedError, plural::counted};
+use crate::{Context, LiveOption, RetriedError};
 
 /// Failed tables that are named in the component's error.
 const MAX_NAMED_TABLES: usize = 5;

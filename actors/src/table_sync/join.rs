@@ -3,14 +3,14 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use oms_connector::RebuiltTable;
-use oms_core::{Claim, DdlExecutor, Epoch, Failure, TableName};
+use oms_core::{Claim, DdlExecutor, Epoch, Failure, TableName, counted};
 
 use super::{
     TableStates,
     record::{TableStateRecord, rebuilt_table},
     state::CopyMode,
 };
-use crate::{Context, ReportedFact, definitions::applied::save_applied, plural::counted};
+use crate::{Context, ReportedFact, definitions::applied::save_applied};
 
 impl TableStates {
     /// A DDL session. With `settles` it waits until no interrupted statement on these tables is running.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use oms_core::{
     AppliedSet, ApplyMode, Claim, ColumnPair, ContinuityProof, Failure, LaneId, LaneState, Position, RowOp,
-    SnapshotReader, TableName, TableNameMapping, TablePair, TableSchema, Watermark, codes,
+    SnapshotReader, TableName, TableNameMapping, TablePair, TableSchema, Watermark, codes, counted,
 };
 use oms_plan::server_charsets;
 use oms_verify::{Reconciler, RowCorrection, SourceAndSink};
@@ -12,7 +12,7 @@ use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{fill::BatchFill, pace::Pace};
-use crate::{pairs::load_pairs, plural::counted};
+use crate::pairs::load_pairs;
 
 /// Changes on their way from the comparison, and in one transaction of a repair.
 const REPAIR_ROWS: usize = 64;

@@ -3,12 +3,11 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use oms_connector::RebuiltTable;
-use oms_core::{Claim, DdlAnnouncement, DdlStatementKind, Failure, TableName, TablePair, codes};
+use oms_core::{Claim, DdlAnnouncement, DdlStatementKind, Failure, TableName, TablePair, codes, counted};
 use oms_plan::DestinationKind;
 use oms_publish::{RepairOutcome, TopicRepair};
 
 use super::{fill::BatchFill, pace::Pace, state::CopyMode, worker::TableWorker};
-use crate::plural::counted;
 
 impl BatchFill {
     /// Sends the rows that differ. The main stream has sent the table's changes up to the batch's start and no others, and the

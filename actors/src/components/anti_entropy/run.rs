@@ -7,7 +7,7 @@ use std::{
 };
 
 use oms_bidirectional::SiteState;
-use oms_core::Failure;
+use oms_core::{Failure, counted};
 use oms_meta::MetaCommand;
 use oms_proto::{
     meta::{SetSiteRepair, SiteRepair},
@@ -19,7 +19,7 @@ use super::{
     AntiEntropyComponent, plan::AntiEntropyPlan, sites::Sites, state::ReportedState,
     verification::TableFinding,
 };
-use crate::{Context, ProjectDestination, ReportedFact, plural::counted};
+use crate::{Context, ProjectDestination, ReportedFact};
 
 const BARRIER_PAUSE: Duration = Duration::from_millis(250);
 /// The interval between reads of the conflict records, and between checks for a server restart.

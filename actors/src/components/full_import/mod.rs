@@ -9,7 +9,7 @@ use std::{
 
 use async_trait::async_trait;
 use oms_copy::ImportReport;
-use oms_core::{Claim, Failure, Source, TableName, codes};
+use oms_core::{Claim, Failure, Source, TableName, codes, counted};
 use oms_meta::MetaCommand;
 use oms_plan::{mappings, qualified_name, requested_tables};
 use oms_proto::meta::{ProjectRecord, ReportRecopy, RequestTableCopy, TableRequest};
@@ -20,7 +20,6 @@ use crate::{
     change_log::continuity::find_reset,
     definitions::{Baseline, BaselineReader, forget_definitions},
     destination::{DestinationGuard, continuity::tables_of_topic},
-    plural::counted,
     table_sync::{
         TableSyncSettings,
         fill::{BatchFill, BatchTables, ImportOutcome},

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, convert::Infallible, sync::Arc, time::Duration}
 
 use async_trait::async_trait;
 use oms_connector::SchemaFindings;
-use oms_core::{Failure, Sink, TableName, codes};
+use oms_core::{Failure, Sink, TableName, codes, counted};
 use oms_meta::{MetaCommand, MetaState, VerificationOrder, VerificationWork, verification_order};
 use oms_proto::{
     meta::{ProjectRecord, ReportSwitchover, report_switchover::Outcome as ReportOutcome},
@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use super::tracked_logs;
 use crate::{
     Behavior, Context, Metadata, ReportedFact, RunCompletion,
-    components::full_verification::FullVerification, plural::counted, switchover_ends::SwitchoverDatabases,
+    components::full_verification::FullVerification, switchover_ends::SwitchoverDatabases,
 };
 
 /// The shortest pause between rounds. They also pause twice as long as the logs took to read, which matters where these

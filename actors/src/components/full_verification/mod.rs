@@ -13,6 +13,7 @@ use async_trait::async_trait;
 use oms_connector::{SchemaCheck, SchemaFindings};
 use oms_core::{
     Backoff, ClaimToken, Failure, Sink, SinkOptions, Source, TableName, TableNameMapping, TablePair, codes,
+    counted,
 };
 use oms_proto::v1::TableStatus;
 use oms_types::{ComponentId, ComponentKind};
@@ -27,7 +28,6 @@ use self::{
 };
 use crate::{
     Behavior, Context, LiveOption, ProgressCell, ReportedFact, RunCompletion, pairs::load_pairs_each,
-    plural::counted,
 };
 
 /// How often progress is published.

@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use oms_apply::{ApplyProgress, ApplyStatistics};
-use oms_core::{Failure, LoopFilter, Position, ProgressCounters};
+use oms_core::{Failure, LoopFilter, Position, ProgressCounters, counted};
 use oms_proto::v1::TableCounts;
 use tokio::sync::watch;
 
@@ -12,7 +12,6 @@ use crate::{
     Context, ReportedFact,
     change_log::{followed_log::CurrentLogHandle, log_feed::PositionIndex},
     definitions::TableList,
-    plural::counted,
     table_sync::{TableCoordinator, import_progress::left_out_summary},
 };
 

@@ -16,7 +16,7 @@ use decisions::{
 use futures::{StreamExt as _, stream};
 
 use oms_connector::{CreateError, DataSource, DdlWait, Route, SchemaPlan};
-use oms_core::{Failure, TableName, codes};
+use oms_core::{Failure, TableName, codes, counted};
 use oms_meta::MetaCommand;
 use oms_plan::{label, options::schema::stops_at_losses, table_name};
 use oms_proto::{
@@ -24,7 +24,7 @@ use oms_proto::{
     v1::{self, ErrorInfo, ObjectState, ProjectSpec, SchemaObject},
 };
 
-use crate::{Behavior, Context, Metadata, RunCompletion, plural::counted};
+use crate::{Behavior, Context, Metadata, RunCompletion};
 
 /// A session that was killed is looked for when a statement takes this long, and again whenever as much time has passed.
 const SESSION_CHECK_INTERVAL: Duration = Duration::from_secs(15);

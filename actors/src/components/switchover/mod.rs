@@ -19,7 +19,7 @@ use std::{sync::atomic::AtomicU32, time::Duration};
 
 use async_trait::async_trait;
 use oms_connector::{DataSource, DriftAction, ObjectsReport, PreparedTransactions};
-use oms_core::{ComponentId, Failure, Position, codes};
+use oms_core::{ComponentId, Failure, Position, codes, counted};
 use oms_meta::{MetaCommand, SwitchoverOrder, SwitchoverWork, switchover_order};
 use oms_plan::position;
 use oms_proto::{
@@ -31,8 +31,7 @@ use oms_proto::{
 };
 
 use crate::{
-    Behavior, Context, Metadata, ProjectDestination, RunCompletion, plural::counted,
-    switchover_ends::SwitchoverDatabases,
+    Behavior, Context, Metadata, ProjectDestination, RunCompletion, switchover_ends::SwitchoverDatabases,
 };
 pub use read_only::other_databases_item;
 use reverse::ReverseStep;

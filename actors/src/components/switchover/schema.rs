@@ -1,7 +1,7 @@
 //! Compares the schemas of both ends for a switchover, and applies the source's changes.
 
 use oms_connector::{DriftAction, DriftReport};
-use oms_core::Failure;
+use oms_core::{Failure, counted};
 use oms_plan::items;
 use oms_proto::{
     meta::report_switchover::Outcome as ReportOutcome,
@@ -9,7 +9,7 @@ use oms_proto::{
 };
 
 use super::{SubStepReport, unwatched_writes};
-use crate::{plural::counted, switchover_ends::SwitchoverDatabases};
+use crate::switchover_ends::SwitchoverDatabases;
 
 impl SwitchoverDatabases {
     async fn schema_drift(&self, action: DriftAction) -> Result<DriftReport, Failure> {

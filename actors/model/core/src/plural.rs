@@ -3,7 +3,7 @@
 use std::fmt::Display;
 
 /// `1 table`, `2 tables`.
-pub(super) fn counted(number: impl Display, singular: &str) -> String {
+pub fn counted(number: impl Display, singular: &str) -> String {
     match number.to_string().as_str() {
         "1" => format!("1 {singular}"),
         number => format!("{number} {singular}s"),

@@ -91,7 +91,7 @@ fn a_preview_shows_what_moves_and_what_stays() {
     assert!(
         shown
             .err
-            .contains("2 tables with about 2,400 rows; 1 object stay"),
+            .contains("2 tables with about 2,400 rows; 1 object left at the source"),
         "{shown:?}"
     );
     let statements = daemon.run(&["project", "preview", "-f", &spec, "--statements"]);
@@ -135,9 +135,8 @@ fn changes_are_listed_with_how_much_they_matter() {
         assert!(line.contains(part), "{part}: {line}");
     }
     assert!(
-        ran.err
-            .contains("objects: 1 as they are, 0 with equivalent changes, 2 that lose something")
-            && ran.err.contains("3 that wait for the switchover"),
+        ran.err.contains("objects: 1 unchanged, 2 with losses")
+            && ran.err.contains("3 deferred to the switchover"),
         "{ran:?}"
     );
 }

@@ -199,7 +199,8 @@ phrases! {
         CHECKED_BEFORE_STOP = "was checked before writes stopped",
     }
     "actors/src/components/full_verification/continuous.rs" {
-        ALL_ROWS_OF = "all rows of",
+        IN_WRITE_STOP = "; in the write stop:",
+        READ_COMPLETELY = "read completely",
         CHANGED_ROW = "changed row",
     }
     "actors/src/components/full_verification/shard.rs" {

@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use oms_core::{Failure, MessageSink, TableNameMapping, codes, counted};
+use oms_core::{Failure, MessageSink, TableNameMapping, codes, summary_of_counts};
 use oms_plan::{PublishedTable, project_topics, topic_plan, topics};
 use oms_proto::v1::{KafkaOptions, ProjectSpec};
 
@@ -84,10 +84,10 @@ impl Behavior for TopicCreation {
             context.log.info(format!("created topic {topic}"));
             created += 1;
         }
-        Ok(RunCompletion::Done(format!(
-            "{} created, {there} existed",
-            counted(created, "topic")
-        )))
+        Ok(RunCompletion::Done(summary_of_counts(&[
+            (created, "topic", "created"),
+            (there, "topic", "existed"),
+        ])))
     }
 
     async fn remove(&self, _: &Context) -> Result<(), Failure> {

@@ -135,9 +135,12 @@ impl ValueScan<'_> {
                     .subject(&format!("{name}, {part}"), &format!("rows: {count}{first}"));
             }
         }
-        let title = format!(
-            "tables whose values may not fit: {total}; read to their end: {whole}; rows read: {rows}"
-        );
+        let title = match total {
+            0 => "no column needs a scan of its values".to_owned(),
+            _ => format!(
+                "tables whose values may not fit: {total}; read to their end: {whole}; rows read: {rows}"
+            ),
+        };
         findings.entry(Note, KEY, &title);
         Ok(())
     }

@@ -118,7 +118,7 @@ pub(crate) async fn diagnose(context: &Context, project: String) -> Result<Exit,
     context.out.done(
         &found,
         &format!(
-            "The bottleneck of {}: {}\n{findings}{}",
+            "The bottleneck of {}: {}\n{findings}what to do: {}",
             step_name(found.step()),
             found.bottleneck().name(),
             found.advice

@@ -9,7 +9,7 @@ pub(crate) fn step_name(kind: StepKind) -> &'static str {
     match kind {
         StepKind::TransferPrecheck => "precheck",
         StepKind::StructTransfer => "schema",
-        StepKind::TransferIncrLogPull => "store",
+        StepKind::TransferIncrLogPull => "capture start",
         StepKind::FullTransfer => "full import",
         StepKind::IndexTransfer => "indexes",
         StepKind::IncrTransfer => "incr-sync",

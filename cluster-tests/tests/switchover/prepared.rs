@@ -12,7 +12,7 @@ use crate::{
     switchover::{
         confirmation, decide, decision, last, present, read_only, start, wait, wait_at, wait_state,
     },
-    wording::{ALL_ROWS_OF, BINLOG_FORMAT_IS, CHANGED_ROW, CHECKED_BEFORE_STOP},
+    wording::{BINLOG_FORMAT_IS, CHANGED_ROW, CHECKED_BEFORE_STOP, IN_WRITE_STOP, READ_COMPLETELY},
 };
 
 /// Tables of the same shape, each for one thing that can happen to it.
@@ -260,7 +260,7 @@ async fn whatever_happens_after_the_verification_is_found_in_the_write_stop() {
     // After DDL, and after the action of a foreign key at the destination.
     assert_eq!(untracked(known(&project)), names(["emptied", "children"]));
     assert!(
-        verified.ends_with(&format!("{ALL_ROWS_OF} 2 tables")),
+        verified.ends_with(&format!("2 tables {READ_COMPLETELY}")),
         "{verified}"
     );
     assert!(project.verification.unwrap().rows > 500, "{verified}");
@@ -317,7 +317,7 @@ async fn writes_of_others_at_oceanbase_are_found_long() {
 fn assert_no_table_was_read(project: &Project) {
     let verified = summary(project, K::Verified);
     assert!(
-        verified.ends_with(&format!("{ALL_ROWS_OF} 0 tables")),
+        verified.contains(IN_WRITE_STOP) && !verified.contains(READ_COMPLETELY),
         "{verified}: {:?}",
         known(project)
     );
@@ -427,7 +427,9 @@ async fn only_a_comparison_at_rest_finds_a_write_that_is_not_logged() {
     decide(&scenario.node, confirmation()).await.unwrap();
     let verified = summary(&wait_state(&scenario, SwitchoverState::Done).await, K::Verified);
     assert!(
-        verified.ends_with(&format!("0 {CHANGED_ROW}s, and {ALL_ROWS_OF} 0 tables")),
+        verified.contains(IN_WRITE_STOP)
+            && !verified.contains(CHANGED_ROW)
+            && !verified.contains(READ_COMPLETELY),
         "{verified}"
     );
 }

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, convert::Infallible, sync::Arc, time::Duration}
 
 use async_trait::async_trait;
 use oms_connector::SchemaFindings;
-use oms_core::{Failure, Sink, TableName, codes, counted};
+use oms_core::{Failure, Sink, TableName, codes, counted, summary_of_counts};
 use oms_meta::{MetaCommand, MetaState, VerificationOrder, VerificationWork, verification_order};
 use oms_proto::{
     meta::{ProjectRecord, ReportSwitchover, report_switchover::Outcome as ReportOutcome},
@@ -405,10 +405,10 @@ impl ContinuousVerification {
                 let rows = rows.get(&table).copied().unwrap_or_default();
                 plan.narrowed.insert(table, RemainingRows { keys, rows });
             }
+            let whole = plan.tables.len().saturating_sub(plan.narrowed.len());
             message = format!(
-                "; read in the write stop: {}, and all rows of {}",
-                counted(keys, "changed row"),
-                counted(plan.tables.len().saturating_sub(plan.narrowed.len()), "table")
+                "; in the write stop: {}",
+                summary_of_counts(&[(keys, "changed row", "read"), (whole, "table", "read completely")])
             );
         }
         let verified = verification.verify(context, plan, &found).await?;

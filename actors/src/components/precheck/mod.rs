@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use oms_connector::DataSource;
-use oms_core::{ClaimToken, Failure, PrecheckSide, TableName, codes};
+use oms_core::{ClaimToken, Failure, PrecheckSide, TableName, codes, counted};
 use oms_meta::{MetaCommand, MetaState};
 use oms_plan::table_name;
 use oms_proto::{
@@ -189,7 +189,7 @@ impl Behavior for Precheck {
             .propose(MetaCommand::SetPrecheckItems(command))
             .await?;
         if failed.is_empty() {
-            return Ok(RunCompletion::Done(format!("{passed} items")));
+            return Ok(RunCompletion::Done(counted(passed, "check")));
         }
         let named: Vec<_> = failed
             .iter()

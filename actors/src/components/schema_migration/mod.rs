@@ -16,7 +16,7 @@ use decisions::{
 use futures::{StreamExt as _, stream};
 
 use oms_connector::{CreateError, DataSource, DdlWait, Route, SchemaPlan};
-use oms_core::{Failure, TableName, codes, counted};
+use oms_core::{Failure, TableName, codes, counted, summary_of_counts};
 use oms_meta::MetaCommand;
 use oms_plan::{label, options::schema::stops_at_losses, table_name};
 use oms_proto::{
@@ -415,13 +415,12 @@ fn finish(objects: &[SchemaObject], phase: SchemaPhase) -> Result<RunCompletion,
         .collect();
     if open.is_empty() {
         let count = |s: ObjectState| mine().filter(|o| o.state() == s).count();
-        return Ok(RunCompletion::Done(format!(
-            "objects: {} as they were, {} with conversion, {} skipped, {} removed",
-            count(ObjectState::Completed),
-            count(ObjectState::Converted),
-            count(ObjectState::Skipped),
-            count(ObjectState::Removed)
-        )));
+        return Ok(RunCompletion::Done(summary_of_counts(&[
+            (count(ObjectState::Completed), "object", "created"),
+            (count(ObjectState::Converted), "object", "converted"),
+            (count(ObjectState::Skipped), "object", "skipped"),
+            (count(ObjectState::Removed), "object", "removed"),
+        ])));
     }
     let named: Vec<_> = open
         .iter()

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use oms_connector::ObjectsReport;
-use oms_core::{Failure, codes};
+use oms_core::{Failure, codes, counted};
 use oms_plan::{deferred, items};
 use oms_proto::meta::report_switchover::Outcome as ReportOutcome;
 use tokio::time::Instant;
@@ -46,10 +46,13 @@ pub(super) async fn look(ends: &SwitchoverDatabases) -> Result<SubStepReport, Fa
     }
     let lag = began.elapsed();
     let deferred = deferred(&ends.scope.record.objects);
-    let said = format!(
-        "the destination had what the source's log held after {} ms; {deferred} foreign keys and checks wait",
-        lag.as_millis()
-    );
+    let mut said = format!("the destination caught up in {} ms", lag.as_millis());
+    if deferred > 0 {
+        said.push_str(&format!(
+            "; {} to create",
+            counted(deferred, "deferred constraint")
+        ));
+    }
     let other_databases = ends.check_read_only().await?;
     let objects = ends.server_objects()?;
     let hidden = objects.hidden().await?;

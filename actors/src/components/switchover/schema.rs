@@ -1,7 +1,7 @@
 //! Compares the schemas of both ends for a switchover, and applies the source's changes.
 
 use oms_connector::{DriftAction, DriftReport};
-use oms_core::{Failure, counted};
+use oms_core::{Failure, summary_of_counts};
 use oms_plan::items;
 use oms_proto::{
     meta::report_switchover::Outcome as ReportOutcome,
@@ -65,11 +65,15 @@ pub(super) async fn add_to(
         let is_open =
             |i: &&SwitchoverItem| i.needs_user() && !items::is_done_by_user(ends.scope.items(), &i.name);
         let remaining = drift.items.iter().filter(is_open).count();
-        message.push_str(&format!(
-            "; {} {verb}, {} remaining",
-            counted(drift.changes.len(), "schema change"),
-            counted(remaining, "difference")
-        ));
+        if remaining > 0 || !drift.changes.is_empty() {
+            message.push_str(&format!(
+                "; {}",
+                summary_of_counts(&[
+                    (drift.changes.len(), "schema change", verb),
+                    (remaining, "difference", "remaining")
+                ])
+            ));
+        }
     }
     if action == DriftAction::BeforeWriteStop && !drift.changes.is_empty() {
         Box::pin(rehearse_again(&mut report, ends)).await?;

@@ -227,19 +227,23 @@ pub(super) fn print_change_counts(
     summary: Option<&ConversionSummary>,
 ) -> Result<(), CliError> {
     let Some(s) = summary else { return Ok(()) };
-    let mut parts = vec![
-        format!("objects: {} as they are", s.exact),
-        format!("{} with equivalent changes", s.equivalent),
-        format!("{} that lose something", s.lossy),
-        format!("{} of which something is left out", s.not_moved),
+    let counts = [
+        (s.exact, "unchanged"),
+        (s.equivalent, "with equivalent changes"),
+        (s.lossy, "with losses"),
+        (s.not_moved, "with parts left out"),
+        (s.refused, "that cannot be created as planned"),
+        (s.at_switchover, "deferred to the switchover"),
     ];
-    if s.refused > 0 {
-        parts.push(format!("{} that cannot be created as planned", s.refused));
+    let parts: Vec<String> = counts
+        .iter()
+        .filter(|(number, _)| *number > 0)
+        .map(|(number, kind)| format!("{number} {kind}"))
+        .collect();
+    if parts.is_empty() {
+        return Ok(());
     }
-    if s.at_switchover > 0 {
-        parts.push(format!("{} that wait for the switchover", s.at_switchover));
-    }
-    context.out.note(&parts.join(", "))
+    context.out.note(&format!("objects: {}", parts.join(", ")))
 }
 
 /// How long it took, or since when it runs.

@@ -109,11 +109,14 @@ pub(super) async fn preview(context: &Context, arguments: &PreviewArgs) -> Resul
             .iter()
             .filter(|i| i.object.as_ref().is_some_and(|o| o.kind() == ObjectKind::Table));
         let rows: u64 = tables.clone().map(|i| i.estimated_rows).sum();
+        let left = match unselected.len() as u64 {
+            0 => String::new(),
+            n => format!("; {} left at the source", amount(n, "object")),
+        };
         context.out.note(&format!(
-            "{} with about {}; {} stay at the source",
+            "{} with about {}{left}",
             amount(tables.count() as u64, "table"),
             amount(rows, "row"),
-            amount(unselected.len() as u64, "object")
         ))?;
         print_change_counts(context, summary.as_ref())?;
         context.out.note(

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use async_trait::async_trait;
 use oms_connector::{ObjectsReport, ServerObjects};
-use oms_core::{Failure, TableName};
+use oms_core::{Failure, TableName, summary_of_counts};
 use oms_mysql_control::MysqlFamilyDestination;
 use oms_plan::{SwitchoverScope, items, kept};
 use oms_proto::{meta::KeptObjects, v1::SwitchoverItem};
@@ -111,7 +111,7 @@ impl ServerObjects for FromPostgresObjects {
             .raise_counters(&self.scope, wanted, &mut left)
             .await?;
         report(
-            &format!("AUTO_INCREMENT counters that were raised: {raised}"),
+            &summary_of_counts(&[(raised, "AUTO_INCREMENT counter", "raised")]),
             left,
         )
     }

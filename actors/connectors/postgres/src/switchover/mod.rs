@@ -8,7 +8,7 @@ mod to_postgres;
 mod write_freeze;
 
 use oms_connector::{ObjectsReport, Routine};
-use oms_core::Failure;
+use oms_core::{Failure, counted};
 use oms_plan::{SwitchoverScope, items};
 use oms_proto::v1::SwitchoverItem;
 
@@ -54,7 +54,11 @@ fn report(said: &str, mut all: Vec<SwitchoverItem>) -> Result<ObjectsReport, Fai
     all.sort_by(|a, b| a.name.cmp(&b.name));
     let left = all.iter().filter(|item| !item.automatic).count();
     Ok(ObjectsReport {
-        summary: format!("{said}; items left to the user: {left}"),
+        summary: if left == 0 {
+            said.to_owned()
+        } else {
+            format!("{said}; {} left to you", counted(left, "item"))
+        },
         items: items::bounded(all)?,
         accounts: Vec::new(),
     })

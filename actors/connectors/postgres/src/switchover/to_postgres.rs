@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use async_trait::async_trait;
 use oms_connector::{DataSource, ObjectsReport, ServerObjects};
-use oms_core::{Failure, TableName};
+use oms_core::{Failure, TableName, summary_of_counts};
 use oms_mysql_control::MysqlFamilyDestination;
 use oms_plan::{SwitchoverScope, items, kept};
 use oms_proto::{meta::KeptObjects, v1::SwitchoverItem};
@@ -141,7 +141,7 @@ impl ServerObjects for ToPostgresObjects {
     async fn create(&self) -> Result<ObjectsReport, Failure> {
         let mut left = self.routines().await?;
         let advanced = self.advance_sequences(&self.counters().await?, &mut left).await?;
-        report(&format!("sequences that were advanced: {advanced}"), left)
+        report(&summary_of_counts(&[(advanced, "sequence", "advanced")]), left)
     }
 
     async fn activate(&self) -> Result<ObjectsReport, Failure> {

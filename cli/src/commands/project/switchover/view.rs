@@ -46,10 +46,15 @@ pub(crate) fn print_plan(context: &Context, plan: &SwitchoverPlan) -> Result<(),
             false => format!("note: {}: {}", item.name, item.what),
         })?;
     }
+    if plan.deferred_objects > 0 {
+        context.out.line(&format!(
+            "{} would be created",
+            amount(plan.deferred_objects, "constraint")
+        ))?;
+    }
     context.out.line(&format!(
-        "writes would be stopped for about {}, and for the time that people take; {} would be created",
-        duration_ms(plan.write_stop_ms),
-        amount(plan.deferred_objects, "constraint"),
+        "writes would be stopped for about {}, and for the time that people take",
+        duration_ms(plan.write_stop_ms)
     ))?;
     if plan.missing.is_empty() {
         context.out.line("nothing is missing; nothing was begun")

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use oms_core::{Failure, META_DATABASE, TableName};
+use oms_core::{Failure, META_DATABASE, TableName, counted};
 use oms_mysql::{
     connection::Flavor,
     precheck::{GrantLine, GrantScope, account_name},
@@ -96,7 +96,11 @@ impl AccountList {
 
     pub(super) fn summary(&self) -> String {
         match &self.0 {
-            Ok(all) => format!("{} accounts have privileges on what moves", all.len()),
+            Ok(all) if all.is_empty() => "no account has privileges on the databases".to_owned(),
+            Ok(all) => format!(
+                "{} with privileges on the databases",
+                counted(all.len(), "account")
+            ),
             Err(why) => why.clone(),
         }
     }

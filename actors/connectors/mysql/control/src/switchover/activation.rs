@@ -2,7 +2,7 @@
 //! or disabled, and every step is idempotent.
 
 use oms_connector::ObjectsReport;
-use oms_core::{Failure, TableName};
+use oms_core::{Failure, TableName, summary_of_counts};
 use oms_mysql::{connection::Side, precheck::account_name};
 use oms_plan::items;
 use oms_proto::v1::{SavedProgram, SwitchoverItem};
@@ -136,10 +136,15 @@ pub(super) async fn activate(ends: &SwitchoverServers) -> Result<ObjectsReport, 
     if enabled > 0 {
         left.extend(scheduler_item(&mut source, &mut destination).await?);
     }
-    let said = format!(
-        "at the source {guarded} triggers ignore rows that come back and {dropped} were dropped; at the destination {enabled} events \
-         were enabled"
-    );
+    let said = summary_of_counts(&[
+        (
+            guarded,
+            "trigger",
+            "guarded against replicated rows at the source",
+        ),
+        (dropped, "trigger", "dropped at the source"),
+        (enabled, "event", "enabled at the destination"),
+    ]);
     Ok(ObjectsReport {
         items: left,
         summary: said,

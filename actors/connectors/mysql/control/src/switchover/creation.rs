@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use oms_connector::ObjectsReport;
-use oms_core::{Failure, TableName};
+use oms_core::{Failure, TableName, summary_of_counts};
 use oms_mysql::{
     catalog::{ProgramDefinition, TRIGGER_GUARD},
     connection::Side,
@@ -80,11 +80,11 @@ pub(super) async fn create(ends: &SwitchoverServers) -> Result<ObjectsReport, Fa
     items.extend(listing::hidden_item(ends).await?);
     settle_former(ends, &mut items);
     let is_left = |i: &&SwitchoverItem| !i.automatic && !items::is_done_by_user(ends.items(), &i.name);
-    let mut said = format!(
-        "{raised} AUTO_INCREMENT counters were raised; {} items are done and {} left to the user",
-        items.iter().filter(|i| i.automatic).count(),
-        items.iter().filter(is_left).count(),
-    );
+    let mut said = summary_of_counts(&[
+        (raised, "AUTO_INCREMENT counter", "raised"),
+        (items.iter().filter(|i| i.automatic).count(), "item", "done"),
+        (items.iter().filter(is_left).count(), "item", "left to you"),
+    ]);
     let lacking: Vec<String> = items
         .iter()
         .filter(|i| i.error == LACKING)

@@ -1,7 +1,7 @@
 //! Saves counters and routines while the source is reachable, and creates them at the destination in an emergency cut-over.
 
 use oms_connector::ObjectsReport;
-use oms_core::{Failure, TableName};
+use oms_core::{Failure, TableName, summary_of_counts};
 use oms_mysql::connection::Side;
 use oms_plan::{SwitchoverScope, items, kept};
 use oms_proto::{
@@ -154,9 +154,10 @@ pub(super) async fn create(
     );
     let created = all.iter().filter(|item| item.automatic).count();
     Ok(ObjectsReport {
-        summary: format!(
-            "{raised} AUTO_INCREMENT counters were raised; {created} triggers, routines and events were created"
-        ),
+        summary: summary_of_counts(&[
+            (raised, "AUTO_INCREMENT counter", "raised"),
+            (created, "stored program", "created"),
+        ]),
         items: all,
         accounts: objects.accounts.clone(),
     })
@@ -190,7 +191,7 @@ pub(super) async fn activate(ends: &SwitchoverServers) -> Result<ObjectsReport, 
         ));
     }
     Ok(ObjectsReport {
-        summary: format!("at the destination {enabled} events were enabled"),
+        summary: summary_of_counts(&[(enabled, "event", "enabled at the destination")]),
         items: left,
         accounts: Vec::new(),
     })

@@ -39,11 +39,11 @@ pub(super) async fn list(ends: &SwitchoverServers, stage: CreationStage) -> Resu
         .map(|i| i.name.clone())
         .collect();
     let left = match left.is_empty() {
-        true => "none left to you".to_owned(),
+        true => "nothing is left to you".to_owned(),
         false => format!("left to you: {}", listed(&left)),
     };
     Ok(ObjectsReport {
-        summary: format!("{}; {} items, {left}", accounts.summary(), all.len()),
+        summary: format!("{}; {left}", accounts.summary()),
         items: items::bounded(all)?,
         accounts: accounts.to_api_accounts(),
     })

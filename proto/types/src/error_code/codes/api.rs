@@ -12,7 +12,7 @@ area! {
         "Choose another name, or update the existing object.";
     WRONG_STATE = "OMS-API-0004", StopAndAsk, "not possible in this state",
         "The operation is not allowed in the object's present state.",
-        "The message names the present state and the states that allow the operation.";
+        "Check the state with the `show` command, which also lists the actions that a project allows now.";
     MALFORMED_SPEC = "OMS-API-0005", StopAndAsk, "malformed spec file",
         "The file is not valid YAML or JSON, or holds a field that does not exist or has the wrong type.",
         "Correct the line and field that the message names; `deploy/examples/` holds commented files.";

@@ -22,7 +22,7 @@ area! {
     CANNOT_STOP_WRITES = "OMS-SWITCH-0004", StopAndAsk, "the source could not be set read-only",
         "The account may not change `read_only`, or a transaction or lock at the source kept it from being set. At a replica or one of several primaries, it would not stop all writers.",
         "Grant READ_ONLY ADMIN (MariaDB), SYSTEM_VARIABLES_ADMIN (MySQL) or SUPER, end what blocks, and `omsnode project switchover retry`; or \
-         cancel, begin without `--set-read-only` and stop the writers yourself.";
+         cancel, begin without `--set-read-only` and stop the writers yourself. If your own `read_only` blocks omsnode, lift it and lock the applications' accounts.";
     NO_REVERSE = "OMS-SWITCH-0005", StopAndAsk, "changes of the destination cannot come back",
         "The project that brings changes of the destination back to the source cannot be made, or does not run. The message says what \
          keeps it.",

@@ -31,7 +31,7 @@ pub(super) async fn run_migration(
     let mut client = context.projects().await?;
     let listed = client.list_projects(ListProjectsRequest::default()).await;
     let all = listed.map_err(context.failed())?.into_inner().projects;
-    let (mut stored, reverse): (Vec<_>, Vec<_>) = all.into_iter().partition(|p| p.reverse_of.is_empty());
+    let (mut stored, mut reverse): (Vec<_>, Vec<_>) = all.into_iter().partition(|p| p.reverse_of.is_empty());
     let is_ours = |project: &Project| project.spec.as_ref().is_some_and(|spec| spec.name == PROJECT);
     if !stored.iter().all(is_ours) {
         return Err(migration_conflict_error("other projects"));
@@ -40,6 +40,11 @@ pub(super) async fn run_migration(
     if arguments.release && stored.is_none() {
         return Err(CliError::Usage(
             "the data directory holds no migration to release".to_owned(),
+        ));
+    }
+    if arguments.switchover.switch_back && reverse.is_empty() {
+        return Err(CliError::Usage(
+            "the data directory holds no switchover with reverse replication".to_owned(),
         ));
     }
     // Nothing has been written before the precheck has passed, so the arguments may still change.
@@ -65,7 +70,8 @@ pub(super) async fn run_migration(
                 PROJECT,
             )
             .await?;
-            for reverse in &reverse {
+            reverse.sort_by_key(|project| project.created_at_ms);
+            for reverse in reverse.iter().rev() {
                 release(context, reverse).await?;
             }
             return release(context, &project).await;
@@ -111,7 +117,7 @@ pub(super) async fn run_migration(
         print_warnings(context, &project.id).await?;
     }
     if exit == Exit::Ok && arguments.switchover.switch_over {
-        return match Box::pin(switch_over(context, &arguments.switchover)).await? {
+        return match Box::pin(switch_over(context, PROJECT, &arguments.switchover)).await? {
             Exit::Ok => run_reverse_replication(context, &project.id, arguments).await,
             other => Ok(other),
         };
@@ -140,24 +146,60 @@ pub(super) async fn get_project(context: &Context, name: &str) -> Result<Project
     Ok(found.map_err(context.failed())?.into_inner())
 }
 
-/// Prints the report and runs reverse replication after the switchover.
-async fn run_reverse_replication(
-    context: &Context,
-    id: &str,
-    arguments: &MigrateArgs,
-) -> Result<Exit, CliError> {
-    print_report(context, id).await?;
+/// Resumes the project that has taken over from this one through all switchovers, and says whether it writes to the first source.
+async fn replicating_project(context: &Context, id: &str) -> Result<Option<(Project, bool)>, CliError> {
     let listed = context
         .projects()
         .await?
         .list_projects(ListProjectsRequest::default())
         .await;
     let all = listed.map_err(context.failed())?.into_inner().projects;
-    let Some(mut reverse) = all.into_iter().find(|project| project.reverse_of == id) else {
+    let reverse_of = |id: &str| all.iter().find(|project| project.reverse_of == id);
+    let mut chain = std::iter::successors(reverse_of(id), |project| reverse_of(&project.id)).enumerate();
+    let Some((place, project)) =
+        chain.find(|(_, p)| switchover_of(p).is_none_or(|s| s.state() != SwitchoverState::Done))
+    else {
+        return Ok(None);
+    };
+    let project = match project.state() {
+        ProjectState::Suspend | ProjectState::Failed => {
+            resume_confirmed(context, project.id.clone(), ResumeDecisionArgs::default()).await?
+        }
+        _ => project.clone(),
+    };
+    Ok(Some((project, place % 2 == 0)))
+}
+
+/// After the first switchover: prints the report, switches again if that is asked for, and runs reverse replication.
+async fn run_reverse_replication(
+    context: &Context,
+    id: &str,
+    arguments: &MigrateArgs,
+) -> Result<Exit, CliError> {
+    if !arguments.switchover.switch_back {
+        print_report(context, id).await?;
+    }
+    let Some((mut reverse, is_backward)) = replicating_project(context, id).await? else {
         return Ok(Exit::Ok);
     };
-    if matches!(reverse.state(), ProjectState::Suspend | ProjectState::Failed) {
-        reverse = resume_confirmed(context, reverse.id, ResumeDecisionArgs::default()).await?;
+    let wanted = &arguments.switchover;
+    let switches = if is_backward {
+        wanted.switch_back
+    } else {
+        wanted.switch_over
+    };
+    if switches {
+        let mut exit = Exit::Ok;
+        if switchover_of(&reverse).is_none() {
+            exit = follow_resumed(context, &reverse, &follow_args(WatchCondition::Monitoring)).await?;
+        }
+        if exit == Exit::Ok {
+            exit = Box::pin(switch_over(context, &reverse.id, wanted)).await?;
+        }
+        match replicating_project(context, id).await? {
+            Some((next, _)) if exit == Exit::Ok => reverse = next,
+            _ => return Ok(exit),
+        }
     }
     if arguments.keep_running {
         return follow(

@@ -18,19 +18,22 @@ use crate::{
 #[derive(Args, Debug)]
 pub(super) struct SwitchoverArgs {
     /// After the verdict "equal", switch over. It asks whether writes have stopped; --yes says that they have
-    #[arg(long, conflicts_with_all = ["no_incremental", "release"])]
+    #[arg(long, group = "switch", conflicts_with_all = ["no_incremental", "release"])]
     pub(super) switch_over: bool,
+    /// After a switchover, switch back. The URLs stay as they are; the options below then take the new database as the source
+    #[arg(long, group = "switch", conflicts_with_all = ["no_incremental", "release"])]
+    pub(super) switch_back: bool,
     /// Set the source's whole server read-only instead of asking
-    #[arg(long, requires = "switch_over")]
+    #[arg(long, requires = "switch")]
     set_read_only: bool,
     /// Create the applications' accounts at the destination
-    #[arg(long, requires = "switch_over")]
+    #[arg(long, requires = "switch")]
     move_accounts: bool,
     /// Replicate nothing back to the source afterwards. The reason is recorded
-    #[arg(long, requires = "switch_over", value_name = "REASON", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    #[arg(long, requires = "switch", value_name = "REASON", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     no_reverse: Option<String>,
     /// An item of the switchover that you have done, or whose difference you accept; may be repeated
-    #[arg(long, requires = "switch_over", value_name = "ITEM")]
+    #[arg(long, requires = "switch", value_name = "ITEM")]
     accept: Vec<String>,
 }
 
@@ -42,13 +45,18 @@ pub(super) fn switchover_of(project: &Project) -> Option<&Switchover> {
         .filter(|s| s.state() != SwitchoverState::Canceled)
 }
 
-async fn decide(context: &Context, decision: SwitchoverDecision, item: &str) -> Result<(), CliError> {
+async fn decide(
+    context: &Context,
+    id: &str,
+    decision: SwitchoverDecision,
+    item: &str,
+) -> Result<(), CliError> {
     let step = match decision {
         SwitchoverDecision::Confirm => SwitchStepKind::WritesStopped,
         _ => SwitchStepKind::Unspecified,
     };
     let request = DecideSwitchoverRequest {
-        project: PROJECT.to_owned(),
+        project: id.to_owned(),
         decision: decision as i32,
         step: step as i32,
         item: item.to_owned(),
@@ -59,9 +67,9 @@ async fn decide(context: &Context, decision: SwitchoverDecision, item: &str) -> 
 }
 
 /// Begins the switchover if its dry run finds nothing missing, and says whether it has.
-async fn begin(context: &Context, arguments: &SwitchoverArgs) -> Result<bool, CliError> {
+async fn begin(context: &Context, id: &str, arguments: &SwitchoverArgs) -> Result<bool, CliError> {
     let request = |dry_run: bool| StartSwitchoverRequest {
-        project: PROJECT.to_owned(),
+        project: id.to_owned(),
         set_read_only: arguments.set_read_only,
         without_way_back: arguments.no_reverse.clone().unwrap_or_default(),
         move_accounts: arguments.move_accounts,
@@ -87,13 +95,14 @@ async fn begin(context: &Context, arguments: &SwitchoverArgs) -> Result<bool, Cl
 /// Completes the items that the arguments accept, and says whether there were any. Otherwise names the open ones.
 async fn accept_items(
     context: &Context,
+    id: &str,
     accepted: &[String],
     switchover: &Switchover,
 ) -> Result<bool, CliError> {
     let open = switchover.items.iter().filter(|item| item.needs_user());
     let (accepted, open): (Vec<_>, Vec<_>) = open.partition(|item| accepted.contains(&item.name));
     for item in &accepted {
-        decide(context, SwitchoverDecision::Complete, &item.name).await?;
+        decide(context, id, SwitchoverDecision::Complete, &item.name).await?;
     }
     if !accepted.is_empty() {
         return Ok(true);
@@ -134,23 +143,27 @@ fn refuse_new_options(arguments: &SwitchoverArgs, switchover: &Switchover) -> Re
 }
 
 /// Begins or resumes the switchover. `Exit::Ok` only when it is done.
-pub(super) async fn switch_over(context: &Context, arguments: &SwitchoverArgs) -> Result<Exit, CliError> {
-    let project = get_project(context, PROJECT).await?;
+pub(super) async fn switch_over(
+    context: &Context,
+    id: &str,
+    arguments: &SwitchoverArgs,
+) -> Result<Exit, CliError> {
+    let project = get_project(context, id).await?;
     if let Some(switchover) = switchover_of(&project) {
         refuse_new_options(arguments, switchover)?;
     }
     match switchover_of(&project).map(current_step) {
-        None if !begin(context, arguments).await? => return Ok(Exit::Failure),
+        None if !begin(context, id, arguments).await? => return Ok(Exit::Failure),
         // Its cause may have been removed.
         Some(Some(step)) if step.state() == SwitchStepState::Failed => {
-            decide(context, SwitchoverDecision::Retry, "").await?;
+            decide(context, id, SwitchoverDecision::Retry, "").await?;
         }
         _ => {}
     }
     let mut has_confirmed = false;
     loop {
-        let exit = follow_switchover(context, PROJECT.to_owned(), Some(SwitchoverGoal::Done)).await?;
-        let project = get_project(context, PROJECT).await?;
+        let exit = follow_switchover(context, id.to_owned(), Some(SwitchoverGoal::Done)).await?;
+        let project = get_project(context, id).await?;
         let Some(switchover) = switchover_of(&project).filter(|_| exit == Exit::NeedsUser) else {
             return Ok(exit);
         };
@@ -159,16 +172,22 @@ pub(super) async fn switch_over(context: &Context, arguments: &SwitchoverArgs) -
             continue;
         };
         if step.kind() != SwitchStepKind::WritesStopped || switchover.awaits_items {
-            if !accept_items(context, &arguments.accept, switchover).await? {
+            if !accept_items(context, id, &arguments.accept, switchover).await? {
                 return Ok(exit);
             }
         } else if std::mem::replace(&mut has_confirmed, true) {
             // The source was written again. Confirming until it is briefly idle would strand that writer.
             return Ok(exit);
         } else {
-            let message = "Stop everything that writes to the source; later writes there are not replicated";
-            confirm(context, message, PROJECT).await?;
-            decide(context, SwitchoverDecision::Confirm, "").await?;
+            let end = if arguments.switch_back {
+                "new database"
+            } else {
+                "source"
+            };
+            let message =
+                format!("Stop everything that writes to the {end}; later writes there are not replicated");
+            confirm(context, &message, PROJECT).await?;
+            decide(context, id, SwitchoverDecision::Confirm, "").await?;
         }
     }
 }

@@ -118,6 +118,66 @@ async fn shop(source: (ServerKind, &str), destination: (ServerKind, &str)) -> Sc
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_tutorial_works_as_written() {
+    let text = page_text("tutorial.md");
+    assert!(text.split_whitespace().count() <= 1_200 && text.matches("\nomsnode ").count() <= 8);
+    let commands: Vec<&str> = code_blocks(&text)
+        .filter(|block| block.0 != "text")
+        .map(|block| block.1)
+        .collect();
+    let [account, grants, variables, assess, migrate, over, back, release] = commands[..] else {
+        panic!("{commands:?}");
+    };
+    let scenario = Scenario::start(ServerKind::MariaDb, ServerKind::SeekDb)
+        .await
+        .unwrap();
+    let (old, new, directory) = (
+        &scenario.source,
+        &scenario.destination,
+        tempfile::tempdir().unwrap(),
+    );
+    run(old, &SHOP).await;
+    run(old, &["GRANT ALL ON shop.* TO clerk IDENTIFIED BY 'till'"]).await;
+    let step = |command: &str| {
+        ended(
+            shell(
+                &scenario,
+                directory.path(),
+                &format!("{variables}{} --yes", command.trim_end()),
+            ),
+            0,
+        )
+    };
+    step(grants);
+    for (server, file, refused) in [(old, "source.sql", 0), (new, "destination.sql", 1)] {
+        let script = account.to_owned() + &std::fs::read_to_string(directory.path().join(file)).unwrap();
+        let statements: Vec<&str> = script.lines().filter(|line| !line.starts_with("--")).collect();
+        run(server, &statements[..statements.len() - refused]).await;
+    }
+    step(assess);
+    step(migrate);
+    run(
+        old,
+        &[
+            "ALTER TABLE shop.orders ADD note INT",
+            "INSERT INTO shop.orders VALUES (3, 1, 3)",
+        ],
+    )
+    .await;
+    step(over);
+    assert_eq!(
+        value(new, "SELECT insert_priv FROM mysql.db WHERE user = 'clerk'").await,
+        "Y"
+    );
+    run(new, &["INSERT INTO shop.orders VALUES (4, 1, 4)"]).await;
+    step(back);
+    run(old, &["INSERT INTO shop.orders VALUES (5, 1, 5)"]).await;
+    step(over);
+    assert_eq!(step(release).matches(": RELEASED").count(), 4);
+    assert_eq!(scenario.assert_equal("shop", &TABLES).await.unwrap(), 7);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_migration_guide_works_as_written() {
     let scenario = shop(
         (ServerKind::MariaDb, "MariaDB"),

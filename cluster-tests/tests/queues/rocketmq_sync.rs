@@ -649,3 +649,42 @@ async fn objects_and_queues_come_and_go_long() {
         assert_eq!(rebuilt(&queues), rows_of(&mut client, table).await, "{table}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn oceanbase_streams_its_rows_and_changes() {
+    let cluster = RocketmqCluster::start(RocketmqRelease::V5, 1).await.unwrap();
+    let bed = RocketmqFixture::start().await;
+    let source = Server::start(ServerKind::SeekDb, ServerOptions::source())
+        .await
+        .unwrap();
+    bed.node.register("polled", &source).await.unwrap();
+    bed.register("dst", connection(&cluster, ""), "").await.unwrap();
+    let mut client = source.client().await.unwrap();
+    client
+        .run_all(&[
+            "CREATE DATABASE shop",
+            "CREATE TABLE shop.counters (id INT PRIMARY KEY, n INT NOT NULL)",
+            "INSERT INTO shop.counters VALUES (1, 0), (2, 0), (3, 0)",
+        ])
+        .await
+        .unwrap();
+    let project = bed
+        .launch_spec(ProjectSpec {
+            source: "polled".to_owned(),
+            ..spec("polled", None)
+        })
+        .await;
+    bed.following(&project).await;
+    client
+        .run_all(&[
+            "UPDATE shop.counters SET n = 1 WHERE id = 1",
+            "DELETE FROM shop.counters WHERE id = 2",
+            "INSERT INTO shop.counters VALUES (4, 4)",
+        ])
+        .await
+        .unwrap();
+    project.wait_caught_up(&bed.node).await.unwrap();
+    let sink = RocketmqSink::new(&RocketmqSettings::new(vec![cluster.name_server_address()]));
+    let queues = sink.read("Topic_polled_counters").await.unwrap();
+    assert_eq!(rebuilt(&queues), BTreeMap::from([(1, 1), (3, 0), (4, 4)]));
+}

@@ -4,6 +4,7 @@ import { ConflictWinner } from "@api/spec_pb";
 import { useState, type ReactNode } from "react";
 import { Button } from "react-aria-components";
 import { projects } from "../../api/clients";
+import { finalDecisions } from "../../api/conflicts";
 import { usePolled } from "../../api/queries";
 import { duration, objectName, time } from "../../text/format";
 import { label } from "../../text/labels";
@@ -85,7 +86,7 @@ export function Conflicts({ id, isGroup }: { id: string; isGroup?: boolean }): R
       <Loaded from={listed}>
         {({ conflicts }) => (
           <Table
-            rows={conflicts}
+            rows={finalDecisions(conflicts)}
             id={(conflict) => conflict.id}
             empty={from ? t("No more conflicts.") : t("No conflicts in this time.")}
             columns={[

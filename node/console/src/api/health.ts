@@ -1,5 +1,7 @@
 /** Reads progress and throughput from a project's snapshot. Health is computed by the node: see `Project.health`. */
+import type { Group } from "@api/group_pb";
 import {
+  ProjectSchema,
   ProjectState,
   StepKind,
   StepState,
@@ -7,6 +9,7 @@ import {
   type ProjectSnapshot,
   type StepProgress,
 } from "@api/project_pb";
+import { create } from "@bufbuild/protobuf";
 
 export function progressOf(snapshot: ProjectSnapshot, kind: StepKind): StepProgress | undefined {
   return snapshot.progress.find((progress) => progress.kind === kind);
@@ -31,4 +34,10 @@ export function rowsPerSecond(snapshot: ProjectSnapshot): bigint | undefined {
     [StepKind.FULL_TRANSFER, StepKind.INCR_TRANSFER].includes(progress.kind),
   );
   return writing.length ? writing.reduce((sum, progress) => sum + progress.rowsPerSecond, 0n) : undefined;
+}
+
+/** A group in the shape of a project, for the views that show the health of both. Its `group` is its own id. */
+export function asProject({ id, spec, sites, health, createdAtMs }: Group): Project {
+  const source = sites.map(({ name }) => name).join(" ⇄ ");
+  return create(ProjectSchema, { id, group: id, spec: { name: spec?.name, source }, health, createdAtMs });
 }

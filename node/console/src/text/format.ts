@@ -49,6 +49,10 @@ export function objectName(object: { database: string; table: string; part?: str
   return [object.database, object.table, object.part].filter(Boolean).join(".");
 }
 
+export function destinationName(object: { destinationDatabase: string; destinationTable: string }): string {
+  return objectName({ database: object.destinationDatabase, table: object.destinationTable });
+}
+
 /** Tells objects apart also where their names hold dots. */
 export function objectKey({ database, table }: { database: string; table: string }): string {
   return JSON.stringify([database, table]);

@@ -16,7 +16,7 @@ interface Props<T> {
   /** Who lacks it does not see the button. */
   needs?: Right;
   primary?: boolean;
-  /** For what cannot be undone: the name that must be typed. */
+  /** For what cannot be undone: the name that must be typed. The button is then red, unless it is `primary`. */
   confirm?: string;
   /** Shown in the dialog afterwards. */
   result?: (answer: T) => ReactNode;
@@ -83,7 +83,11 @@ export function Action<T>({
   };
   return (
     <>
-      <Button className={primary ? "primary" : ""} data-busy={call.isPending} onPress={press}>
+      <Button
+        className={primary ? "primary" : confirm === undefined ? "" : "destructive"}
+        data-busy={call.isPending}
+        onPress={press}
+      >
         {label}
       </Button>
       <ModalOverlay className="overlay" isOpen={isOpen} onOpenChange={setOpen}>

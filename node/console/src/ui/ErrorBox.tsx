@@ -21,10 +21,13 @@ const COMMAND = /`(omsnode |project |switchover |--)/;
 export function ErrorBox({
   problem: { code, message, fields },
   report: given,
+  hasActions,
   children,
 }: {
   problem: Problem & { fields?: FailureFields | undefined };
   report?: FailureReport | undefined;
+  /** The node has computed actions, which replace the code's fixed advice. */
+  hasActions?: boolean;
   children?: ReactNode;
 }): ReactNode {
   const { language } = usePreferences();
@@ -38,13 +41,13 @@ export function ErrorBox({
   });
   const report = given ?? data?.report;
   const fallback = code === UNAUTHENTICATED && language === "zh" ? `${t("Authentication failed:")}${message}` : message;
-  const action = (language === "zh" && data?.actionZh) || data?.action || "";
+  const action = hasActions ? "" : (language === "zh" && data?.actionZh) || data?.action || "";
   const sentences = action.split(/(?<=\. |。)/);
   const advice = sentences.filter((sentence) => !COMMAND.test(sentence)).join("");
   const hasCommands = !children && advice !== action;
   const cause = language === "en" ? data?.cause : "";
   return (
-    <div className="notice bad failure" role="alert">
+    <div className="notice failure" role="alert">
       <p className="lines">
         <strong>{report?.sentence?.[language] || fallback}</strong>
       </p>

@@ -1,5 +1,5 @@
 /** Labelled form controls, and a reader of a form's values. */
-import { useId, type ComponentProps, type ReactNode, type SelectHTMLAttributes } from "react";
+import { useEffect, useId, type ComponentProps, type ReactNode, type SelectHTMLAttributes } from "react";
 import { Input, Label, Text, TextArea, TextField, type TextFieldProps } from "react-aria-components";
 
 export function Field({
@@ -44,6 +44,37 @@ export function Check({ label, ...rest }: ComponentProps<"input"> & { label: str
       <input type="checkbox" {...rest} />
       {label}
     </label>
+  );
+}
+
+/** `onChange` must keep its identity. It gets no file when the field goes, as with a closed dialog. */
+export function FileField({
+  label,
+  hint,
+  required,
+  onChange,
+}: {
+  label: string;
+  hint: string;
+  required?: boolean;
+  onChange: (file: File | undefined) => void;
+}): ReactNode {
+  const id = useId();
+  useEffect(() => () => onChange(undefined), [onChange]);
+  return (
+    <div className="field">
+      <label htmlFor={id}>{label}</label>
+      <input
+        id={id}
+        type="file"
+        required={required}
+        aria-describedby={`${id}-hint`}
+        onChange={({ target }) => onChange(target.files?.[0])}
+      />
+      <span id={`${id}-hint`} slot="description">
+        {hint}
+      </span>
+    </div>
   );
 }
 

@@ -1,5 +1,5 @@
 /** Layout components: page, card, tabs, key figures and empty state. */
-import { useEffect, type ReactNode } from "react";
+import { useEffect, useState, type ReactNode } from "react";
 import { Link, useLocation } from "wouter";
 
 interface Section {
@@ -36,13 +36,21 @@ export function Card({ title, actions, children }: Section): ReactNode {
   );
 }
 
-/** Links to the views of one page, as path and name. */
-export function Tabs({ label, tabs }: { label: string; tabs: [string, string][] }): ReactNode {
+/** Links to the views of one page, as path and name. `current` is the path to mark, by default the location. */
+export function Tabs({
+  label,
+  tabs,
+  current,
+}: {
+  label: string;
+  current?: string;
+  tabs: [string, string][];
+}): ReactNode {
   const [location] = useLocation();
   return (
     <nav className="tabs" aria-label={label}>
       {tabs.map(([path, name]) => (
-        <Link key={path} href={path} aria-current={location === path ? "page" : undefined}>
+        <Link key={path} href={path} aria-current={(current ?? location) === path ? "page" : undefined}>
           {name}
         </Link>
       ))}
@@ -66,4 +74,23 @@ export function Figures({ figures }: { figures: [string, ReactNode][] }): ReactN
 
 export function Empty({ children }: { children: ReactNode }): ReactNode {
   return <p className="empty">{children}</p>;
+}
+
+/** Content behind its title. It is rendered only while it is open. */
+export function Fold({
+  title,
+  open = false,
+  children,
+}: {
+  title: string;
+  open?: boolean;
+  children: ReactNode;
+}): ReactNode {
+  const [isOpen, setOpen] = useState(open);
+  return (
+    <details className="fold" open={open} onToggle={({ currentTarget }) => setOpen(currentTarget.open)}>
+      <summary>{title}</summary>
+      {isOpen && children}
+    </details>
+  );
 }

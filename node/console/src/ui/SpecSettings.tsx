@@ -10,7 +10,7 @@ import { Table, type Column } from "./Table";
 const SECTIONS: Record<string, Text> = {
   precheck: "Precheck",
   schema: "Schema migration",
-  full: "Full migration",
+  full: "Full import",
   incremental: "Incremental synchronization",
   verify: "Verification",
   conflicts: "Conflicting changes",

@@ -1,6 +1,7 @@
 /** The page that lists, creates, tests, edits and deletes data sources. */
 import { CaptureMethod, CreateDataSourceRequestSchema, DataSourceKind } from "@api/datasource_pb";
 import type { ReactNode } from "react";
+import { Link, useSearchParams } from "wouter";
 import { dataSources } from "../../api/clients";
 import { connectionOf, filled, updateOf } from "../../api/connectionSettings";
 import { usePolled } from "../../api/queries";
@@ -37,6 +38,7 @@ export function AddDataSource({ primary }: { primary?: boolean }): ReactNode {
 }
 
 export function DataSources(): ReactNode {
+  const only = useSearchParams()[0].get("name");
   const listed = usePolled(["data sources"], () => dataSources.listDataSources({}));
   return (
     <Page
@@ -48,12 +50,15 @@ export function DataSources(): ReactNode {
         </>
       }
     >
-      <Card title={t("Databases and message queues")}>
+      <Card
+        title={t("Databases and message queues")}
+        actions={only && <Link href="/data-sources">{t("Show all")}</Link>}
+      >
         <Loaded from={listed}>
           {(data) => (
             <Table
               searchable
-              rows={data.dataSources}
+              rows={data.dataSources.filter(({ id, name }) => !only || only === name || only === id)}
               id={(source) => source.name}
               empty={t("No data sources yet. Add the database that you move from, and the one that you move to.")}
               columns={[

@@ -1,11 +1,10 @@
 /** The page of one replication group: its sites, links and actions. */
 import type { Group } from "@api/group_pb";
 import { HealthState } from "@api/health_pb";
-import { ProjectSchema } from "@api/project_pb";
-import { create } from "@bufbuild/protobuf";
 import type { ReactNode } from "react";
 import { Link, useLocation } from "wouter";
 import { groups } from "../../api/clients";
+import { asProject } from "../../api/health";
 import { usePolled } from "../../api/queries";
 import { groupYaml } from "../../api/specYaml";
 import { duration } from "../../text/format";
@@ -17,7 +16,7 @@ import { Loaded } from "../../ui/Loaded";
 import { Status } from "../../ui/Status";
 import { Table } from "../../ui/Table";
 import { Conflicts } from "../project/Conflicts";
-import { Failure } from "../project/Failure";
+import { Failure, hasPanel } from "../project/Failure";
 import { GroupDiagram } from "./GroupDiagram";
 import { GroupEditor } from "./GroupEditor";
 
@@ -60,7 +59,7 @@ function GroupActions({ group, name }: { group: Group; name: string }): ReactNod
 function Links({ group }: { group: Group }): ReactNode {
   return (
     <Card title={t("Sites and the lag of each direction")}>
-      <p>{localized(group.health?.summary)}</p>
+      {!hasPanel(asProject(group)) && <p>{localized(group.health?.summary)}</p>}
       <GroupDiagram group={group} />
       <Table
         rows={group.links}
@@ -100,7 +99,6 @@ export default function GroupPage({ id, view }: { id: string; view: string }): R
             status={<Status of={HealthState} value={health?.state ?? HealthState.INACTIVE} />}
             actions={<GroupActions group={group} name={name} />}
           >
-            <Failure project={create(ProjectSchema, { id: group.id, spec: { name }, health })} />
             <Tabs
               label={name}
               tabs={[
@@ -109,6 +107,7 @@ export default function GroupPage({ id, view }: { id: string; view: string }): R
                 [`/groups/${id}/settings`, t("Settings")],
               ]}
             />
+            <Failure project={asProject(group)} />
             {view === "conflicts" ? (
               <Conflicts id={group.id} isGroup />
             ) : view === "settings" && group.spec ? (

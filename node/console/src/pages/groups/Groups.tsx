@@ -11,9 +11,7 @@ import { Card, Page } from "../../ui/Layout";
 import { Loaded } from "../../ui/Loaded";
 import { Status } from "../../ui/Status";
 import { Table } from "../../ui/Table";
-import { GroupEditor } from "./GroupEditor";
-
-const EXAMPLE = "name: shop\nsites: [east, west]\ndatabases: [shop]\n";
+import { NewGroup } from "./NewGroup";
 
 export default function Groups(): ReactNode {
   const listed = usePolled(["groups"], () => groups.listGroups({}));
@@ -46,7 +44,7 @@ export default function Groups(): ReactNode {
           )}
         </Loaded>
       </Card>
-      {writes && <GroupEditor title={t("New group")} yaml={EXAMPLE} />}
+      {writes && <NewGroup />}
     </Page>
   );
 }

@@ -16,7 +16,7 @@ import type { Draft } from "./draft";
 
 const STEPS: ["schema" | "full" | "incremental" | "verification", Text][] = [
   ["schema", "Schema migration: create the tables and views"],
-  ["full", "Full migration: copy the rows"],
+  ["full", "Full import: copy the rows"],
   ["incremental", "Incremental synchronization: keep applying the source's changes"],
   ["verification", "Verification: compare every row"],
 ];
@@ -38,7 +38,7 @@ export function Ends({ spec, edit }: Draft): ReactNode {
   const setSource = (name: string): void =>
     edit((spec) => {
       const hbase = kindOf(named(name)).cells ? (spec.hbase ?? create(HbaseOptionsSchema)) : undefined;
-      Object.assign(spec, { source: name, databases: [], hbase });
+      Object.assign(spec, { source: name, databases: [], rules: undefined, hbase });
     });
   const setDestination = (name: string): void =>
     edit((spec) => {

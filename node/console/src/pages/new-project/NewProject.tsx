@@ -5,23 +5,24 @@ import { t } from "../../text/translate";
 import { Empty, Page, Tabs } from "../../ui/Layout";
 import { useDraft } from "./draft";
 import { Ends } from "./Ends";
-import { ObjectTree } from "./ObjectTree";
 import { Options } from "./Options";
 import { Review } from "./Review";
+import { hasSelection } from "./selection";
+import { SelectObjects } from "./SelectObjects";
 
 export default function NewProject({ step }: { step: string }): ReactNode {
   const draft = useDraft();
-  const { name, source, destination, steps, databases } = draft.spec;
+  const { name, source, destination, steps } = draft.spec;
   // To the API no step means all of them, which is not what unticking them all says.
   const hasSteps = steps?.schema || steps?.full || steps?.incremental || steps?.verification;
   const forEnds =
     name && source && destination && hasSteps
       ? ""
       : t("First give a name, a source, a destination and at least one step.");
-  const forObjects = forEnds || (databases.length ? "" : t("First select at least one table."));
+  const forObjects = forEnds || (hasSelection(draft.spec) ? "" : t("First select at least one table."));
   const pages = [
     { path: "ends", name: t("Source and destination"), missing: "", content: <Ends {...draft} /> },
-    { path: "objects", name: t("Objects"), missing: forEnds, content: <ObjectTree {...draft} /> },
+    { path: "objects", name: t("Objects"), missing: forEnds, content: <SelectObjects {...draft} /> },
     { path: "options", name: t("Options"), missing: forObjects, content: <Options {...draft} /> },
     { path: "review", name: t("Review"), missing: forObjects, content: <Review {...draft} /> },
   ];

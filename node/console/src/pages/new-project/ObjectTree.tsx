@@ -7,6 +7,7 @@ import { Button } from "react-aria-components";
 import { dataSources } from "../../api/clients";
 import { problemOf } from "../../api/errors";
 import { useOnce } from "../../api/queries";
+import { writeMapping } from "../../object-list/cells";
 import { bytes, count, items, objectKey } from "../../text/format";
 import { t } from "../../text/translate";
 import { Action } from "../../ui/Action";
@@ -40,7 +41,7 @@ function TableRow({
   const choices = [
     chosen?.renameTo && `→ ${chosen.renameTo}`,
     chosen?.filter && `WHERE ${chosen.filter}`,
-    ...(chosen?.omitColumns.map((column) => `−${column}`) ?? []),
+    chosen && writeMapping(chosen),
   ];
   return (
     <div className="leaf">

@@ -107,7 +107,7 @@ export function Options({ spec, edit }: Draft): ReactNode {
         </Card>
       )}
       {spec.steps?.full && (
-        <Card title={t("Full migration")}>
+        <Card title={t("Full import")}>
           <div className="columns">
             {choice(
               t("Speed"),

@@ -1,4 +1,4 @@
-/** The project wizard's last step: runs the precheck and the preview, then creates and starts the project. */
+/** The project wizard's last step: shows the report, then creates and starts the project. */
 import { PrecheckStatus } from "@api/project_pb";
 import { PrecheckOptionsSchema } from "@api/spec_pb";
 import { create } from "@bufbuild/protobuf";
@@ -8,17 +8,12 @@ import { useLocation } from "wouter";
 import { projects } from "../../api/clients";
 import { collect, useOnce } from "../../api/queries";
 import { specYaml } from "../../api/specYaml";
-import { count } from "../../text/format";
 import { t } from "../../text/translate";
 import { Action } from "../../ui/Action";
 import { Code } from "../../ui/Code";
-import { Card } from "../../ui/Layout";
-import { Loaded } from "../../ui/Loaded";
-import { Assessment } from "../project/Assessment";
-import { ConversionTotals } from "../project/Conversions";
-import { PrecheckTable } from "../project/Prechecks";
+import { Fold } from "../../ui/Layout";
+import { Report } from "../report/Report";
 import { forgetDraft, type Draft } from "./draft";
-import { Preview } from "./Preview";
 
 export function Review({ spec, edit }: Draft): ReactNode {
   const [, go] = useLocation();
@@ -36,8 +31,13 @@ export function Review({ spec, edit }: Draft): ReactNode {
     edit((spec) => (spec.precheck ??= create(PrecheckOptionsSchema)).skip.push(key));
   return (
     <>
-      <Card
-        title={t("Precheck")}
+      {/* A new precheck discards the assessment, which is older. */}
+      <Report
+        key={checked.dataUpdatedAt}
+        spec={spec}
+        precheck={checked}
+        preview={preview}
+        skip={skip}
         actions={
           <Button
             data-busy={checked.isFetching}
@@ -46,39 +46,14 @@ export function Review({ spec, edit }: Draft): ReactNode {
             {t("Check again")}
           </Button>
         }
-      >
-        <Loaded from={checked}>
-          {({ items, tables, views }) => {
-            const passed = items.filter((item) => item.status === PrecheckStatus.PASSED);
-            return (
-              <>
-                <p className={passes ? "notice good" : "notice bad"}>
-                  {passes
-                    ? t("Ready to start. Tables: {0}, views: {1}.", count(tables), count(views))
-                    : t("Fix what has failed, then check again.")}
-                </p>
-                {passed.length < items.length && (
-                  <PrecheckTable items={items.filter((item) => !passed.includes(item))} skip={skip} />
-                )}
-                <details>
-                  <summary>
-                    {t("Passed")}: {passed.length}
-                  </summary>
-                  <PrecheckTable items={passed} skip={skip} />
-                </details>
-              </>
-            );
-          }}
-        </Loaded>
-      </Card>
-      <Card title={t("Preview")} actions={<ConversionTotals summary={preview.data?.at(-1)?.summary} />}>
-        <Loaded from={preview}>{(items) => <Preview items={items} />}</Loaded>
-      </Card>
-      {!spec.kafka && !spec.rocketmq && <Assessment key={yaml} spec={spec} />}
-      <Card title={t("The project as YAML")}>
-        <Code text={yaml} />
-      </Card>
+      />
+      <section className="card" aria-label={t("The project as YAML")}>
+        <Fold title={t("The project as YAML")}>
+          <Code text={yaml} />
+        </Fold>
+      </section>
       <div className="actions">
+        {checked.isSuccess && !passes && <span className="muted">{t("Fix what has failed, then check again.")}</span>}
         <Action label={t("Save without starting")} run={() => store(false)} />
         {passes && <Action primary label={t("Create and start")} run={() => store(true)} />}
       </div>

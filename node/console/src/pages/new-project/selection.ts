@@ -7,6 +7,9 @@ import {
   type TableSelection,
 } from "@api/spec_pb";
 import { create } from "@bufbuild/protobuf";
+import { writeMapping } from "../../object-list/cells";
+
+export const hasSelection = ({ databases, rules }: ProjectSpec): boolean => (rules?.include ?? databases).length > 0;
 
 export function selectionOf(spec: ProjectSpec, database: string): DatabaseSelection | undefined {
   return spec.databases.find((selection) => selection.name === database);
@@ -41,7 +44,7 @@ function store(
   const tables = [...selected].map(([name, table]) => table ?? create(TableSelectionSchema, { name }));
   const isWhole =
     all.every((name) => selected.has(name)) &&
-    tables.every((table) => !table.renameTo && !table.filter && !table.omitColumns.length);
+    tables.every((table) => !table.renameTo && !table.filter && !writeMapping(table));
   selectDatabase(spec, database, tables.length > 0, isWhole ? [] : tables);
 }
 
@@ -66,10 +69,7 @@ export function setTable(
   all: string[],
   table: Pick<TableSelection, "name" | "renameTo" | "filter" | "omitColumns">,
 ): void {
-  store(
-    spec,
-    database,
-    all,
-    selectedTables(selectionOf(spec, database), all).set(table.name, create(TableSelectionSchema, table)),
-  );
+  const selected = selectedTables(selectionOf(spec, database), all);
+  selected.set(table.name, { ...(selected.get(table.name) ?? create(TableSelectionSchema)), ...table });
+  store(spec, database, all, selected);
 }

@@ -14,7 +14,7 @@ interface Props {
   change: ViewChange;
 }
 
-/** The number of projects in each state. Choosing one filters the list. */
+/** The number of projects and groups in each state. Choosing one filters the list. */
 export function HealthCounts({ all, view, change }: Props): ReactNode {
   const choice = (key: string, name: string, projects: number, colour = ""): ReactNode => (
     <label key={key} className={projects > 0 ? colour : ""}>
@@ -24,7 +24,7 @@ export function HealthCounts({ all, view, change }: Props): ReactNode {
   );
   return (
     <div className="counts" role="radiogroup" aria-label={t("Health")}>
-      {choice("", t("All projects"), all.length)}
+      {choice("", t("All"), all.length)}
       {HEALTH_STATES.map((state) =>
         choice(
           healthKey(state),

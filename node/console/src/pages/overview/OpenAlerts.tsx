@@ -4,16 +4,14 @@ import type { ReactNode } from "react";
 import { Link } from "wouter";
 import { monitoring } from "../../api/clients";
 import { usePolled } from "../../api/queries";
+import { alertTitle } from "../../text/alerts";
 import { count } from "../../text/format";
-import { alertTitle } from "../../text/results";
 import { t } from "../../text/translate";
 import { Card } from "../../ui/Layout";
 import { Loaded } from "../../ui/Loaded";
 import { Status } from "../../ui/Status";
 
 const MOST = 3;
-/** The last sentence of a message is for the terminal; here the subject is a link. */
-const COMMAND = / `omsnode [^`]*` has the details\.$/;
 const LEVELS = [AlertLevel.LOW, AlertLevel.MEDIUM, AlertLevel.HIGH];
 
 /** The gravest open alerts that are not silenced, one line each; nothing if there is none. */
@@ -36,7 +34,7 @@ export function OpenAlerts(): ReactNode {
                 <li key={alert.id}>
                   <Status of={AlertLevel} value={alert.level} />
                   <Link href={alert.project ? `/projects/${alert.project}` : "/cluster"}>{alert.subject}</Link>
-                  <span title={alert.message}>{alertTitle(alert) + alert.message.replace(COMMAND, "")}</span>
+                  <span title={alert.message}>{alertTitle(alert) + alert.message}</span>
                 </li>
               ))}
           </ul>

@@ -3,7 +3,8 @@ import { NodeHealth } from "@api/cluster_pb";
 import type { ProjectSnapshots } from "@api/project_pb";
 import type { ReactNode } from "react";
 import { Link } from "wouter";
-import { nodes, projects } from "../../api/clients";
+import { groups, nodes, projects } from "../../api/clients";
+import { asProject } from "../../api/health";
 import { useMay } from "../../api/identity";
 import { usePolled } from "../../api/queries";
 import { useStream } from "../../api/streams";
@@ -39,9 +40,14 @@ function ClusterSummary(): ReactNode {
 
 export function Overview(): ReactNode {
   const watched = useStream(watch);
+  const grouped = usePolled(["groups"], () => groups.listGroups({}));
   const mayWrite = useMay("write");
-  const all = watched.data?.snapshots.flatMap((snapshot) => snapshot.project ?? []) ?? [];
-  const nowMs = watched.data?.snapshots[0]?.atMs ?? 0n;
+  const all = [
+    // A group stands for its links.
+    ...(watched.data?.snapshots.flatMap(({ project }) => (project && !project.group ? project : [])) ?? []),
+    ...(grouped.data?.groups.map(asProject) ?? []),
+  ];
+  const nowMs = watched.data?.snapshots[0]?.atMs ?? BigInt(grouped.dataUpdatedAt);
   // A reverse project's write stop also shows on its parent, and needs one banner only.
   const stopped = all
     .filter(({ health }) => health?.writesStoppedAtMs)
@@ -62,7 +68,9 @@ export function Overview(): ReactNode {
         <WriteStop key={project.id} project={project} nowMs={nowMs} named />
       ))}
       <OpenAlerts />
-      <Loaded from={watched}>{() => <ProjectList all={all} nowMs={nowMs} />}</Loaded>
+      <Loaded from={{ data: grouped.isFetched ? watched.data : undefined, error: watched.error ?? grouped.error }}>
+        {() => <ProjectList all={all} nowMs={nowMs} />}
+      </Loaded>
     </Page>
   );
 }

@@ -1,4 +1,4 @@
-/** The overview page's table of projects. */
+/** The overview page's table of projects and groups. */
 import { HealthState } from "@api/health_pb";
 import type { Project } from "@api/project_pb";
 import { useState, type ReactNode } from "react";
@@ -46,28 +46,32 @@ export function ProjectList({ all, nowMs }: { all: Project[]; nowMs: bigint }): 
   const mayWrite = useMay("write");
   const rows = listed(all, view);
   // A project that the filters hide is never acted on.
-  const selected = rows.filter(({ id }) => ticked.includes(id));
-  const areAllSelected = rows.length > 0 && selected.length === rows.length;
+  const selectable = rows.filter(({ group }) => !group);
+  const selected = selectable.filter(({ id }) => ticked.includes(id));
+  const areAllSelected = selectable.length > 0 && selected.length === selectable.length;
   const selection: Column<Project> = [
     t("Selection"),
-    ({ id, spec }) => (
-      <input
-        type="checkbox"
-        aria-label={t("Select {0}", spec?.name ?? id)}
-        checked={ticked.includes(id)}
-        onChange={(event) => setTicked(event.target.checked ? [...ticked, id] : ticked.filter((other) => other !== id))}
-      />
-    ),
+    ({ id, spec, group }) =>
+      !group && (
+        <input
+          type="checkbox"
+          aria-label={t("Select {0}", spec?.name ?? id)}
+          checked={ticked.includes(id)}
+          onChange={(event) =>
+            setTicked(event.target.checked ? [...ticked, id] : ticked.filter((other) => other !== id))
+          }
+        />
+      ),
     "selection",
   ];
   const columns: Column<Project>[] = [
     [
       t("Project"),
-      ({ id, spec }) => (
+      ({ id, spec, group }) => (
         <div>
-          <Link href={`/projects/${id}`}>{spec?.name}</Link>
+          <Link href={`/${group ? "groups" : "projects"}/${id}`}>{spec?.name}</Link>
           <small>
-            {spec?.source} → {spec?.destination}
+            {spec?.source} {!group && `→ ${spec?.destination}`}
           </small>
         </div>
       ),
@@ -91,12 +95,12 @@ export function ProjectList({ all, nowMs }: { all: Project[]; nowMs: bigint }): 
       {all.length > 0 && <HealthCounts all={all} view={view} change={change} />}
       {report && <BatchReport report={report} close={() => setReport(undefined)} />}
       <Card title={t("Projects")} actions={all.length > 0 && <Filters all={all} view={view} change={change} />}>
-        {mayWrite && rows.length > 0 && (
+        {mayWrite && selectable.length > 0 && (
           <div className="row batch">
             <Check
-              label={t("Select all {0}", count(rows.length))}
+              label={t("Select all {0}", count(selectable.length))}
               checked={areAllSelected}
-              onChange={() => setTicked(areAllSelected ? [] : rows.map(({ id }) => id))}
+              onChange={() => setTicked(areAllSelected ? [] : selectable.map(({ id }) => id))}
             />
             {selected.length > 0 && (
               <>

@@ -4,6 +4,7 @@ import { ProjectSpecSchema, type ProjectSpec } from "@api/spec_pb";
 import { clone, create } from "@bufbuild/protobuf";
 import { useState, type ReactNode } from "react";
 import { Button } from "react-aria-components";
+import { isInPanel } from "../../api/actions";
 import { projects } from "../../api/clients";
 import { objectKey, objectName } from "../../text/format";
 import { t } from "../../text/translate";
@@ -61,7 +62,9 @@ export function NewTables({ project, canAdd }: { project: Project; canAdd: boole
     <Card
       title={t("New tables that are not replicated")}
       actions={
-        canAdd && project.newTables.length > 1 && <Action label={t("Add all")} run={() => add(project.newTables)} />
+        canAdd &&
+        !isInPanel(project, "add-table") &&
+        project.newTables.length > 1 && <Action label={t("Add all")} run={() => add(project.newTables)} />
       }
     >
       <Table

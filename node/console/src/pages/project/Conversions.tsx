@@ -1,33 +1,9 @@
-/** Shows how schema conversion changes each object, and the totals by severity. */
-import { ConversionSeverity, type ConversionSummary, type SchemaObject } from "@api/project_pb";
+/** Shows how schema conversion changes each object. */
+import { ConversionSeverity, type SchemaObject } from "@api/project_pb";
 import type { ReactNode } from "react";
-import { count } from "../../text/format";
 import { t } from "../../text/translate";
 import { Code, script } from "../../ui/Code";
-import { Badge, Status } from "../../ui/Status";
-
-export function ConversionTotals({ summary }: { summary?: ConversionSummary }): ReactNode {
-  if (!summary) return null;
-  return (
-    <div className="row">
-      <Badge tone="good">
-        {t("Exact")} {count(summary.exact)}
-      </Badge>
-      <Badge tone="plain">
-        {t("Equivalent")} {count(summary.equivalent)}
-      </Badge>
-      <Badge tone={summary.lossy ? "warn" : "plain"}>
-        {t("Lossy")} {count(summary.lossy)}
-      </Badge>
-      <Badge tone={summary.notMoved ? "warn" : "plain"}>
-        {t("Not moved")} {count(summary.notMoved)}
-      </Badge>
-      <Badge tone={summary.refused ? "bad" : "plain"}>
-        {t("Refused")} {count(summary.refused)}
-      </Badge>
-    </div>
-  );
-}
+import { Status } from "../../ui/Status";
 
 /** Errors first, then losses. */
 export function byLoss(a: SchemaObject, b: SchemaObject): number {

@@ -1,6 +1,7 @@
 /** Lists the source's DDL statements and takes the user's decisions about them. */
 import { DdlDecision, DdlState, ProjectState, type DdlStatement, type Project } from "@api/project_pb";
 import type { ReactNode } from "react";
+import { isInPanel } from "../../api/actions";
 import { projects } from "../../api/clients";
 import { usePolled } from "../../api/queries";
 import { time } from "../../text/format";
@@ -74,17 +75,19 @@ function Statements({ project }: { project: Project }): ReactNode {
                       statements={ddl.steps}
                       save={(statements) => decide(ddl.number, DdlDecision.EDIT, statements)}
                     />
-                    <Action
-                      label={t("Skip")}
-                      confirm={project.spec?.name}
-                      run={() => decide(ddl.number, DdlDecision.SKIP)}
-                    >
-                      <p>
-                        {t(
-                          "Nothing is executed, and the project goes on. What the destination then lacks is left out of synchronization.",
-                        )}
-                      </p>
-                    </Action>
+                    {!isInPanel(project, "skip-ddl") && (
+                      <Action
+                        label={t("Skip")}
+                        confirm={project.spec?.name}
+                        run={() => decide(ddl.number, DdlDecision.SKIP)}
+                      >
+                        <p>
+                          {t(
+                            "Nothing is executed, and the project goes on. What the destination then lacks is left out of synchronization.",
+                          )}
+                        </p>
+                      </Action>
+                    )}
                   </>
                 ),
               "tools",

@@ -2,7 +2,7 @@
 import { HealthState } from "@api/health_pb";
 import { ProjectState, StepKind, StepState, type Project } from "@api/project_pb";
 import type { ReactNode } from "react";
-import { Link, useLocation } from "wouter";
+import { Link } from "wouter";
 import { duration, time, UNKNOWN } from "../../text/format";
 import { label } from "../../text/labels";
 import { localized, t } from "../../text/translate";
@@ -18,7 +18,7 @@ interface Props {
 /** An inactive project shows its state, which tells paused from finished. */
 export function HealthBadge({ project }: { project: Project }): ReactNode {
   const state = project.health?.state;
-  return state && state !== HealthState.INACTIVE ? (
+  return state && (state !== HealthState.INACTIVE || !project.state) ? (
     <Status of={HealthState} value={state} />
   ) : (
     <Status of={ProjectState} value={project.state} />
@@ -58,8 +58,12 @@ export function StepAdvance({ project }: { project: Project }): ReactNode {
 }
 
 /** The banner of a project whose switchover has stopped the source's writes. `named`: among other projects. */
-export function WriteStop({ project, nowMs, named }: Props & { named?: boolean }): ReactNode {
-  const [path] = useLocation();
+export function WriteStop({
+  project,
+  nowMs,
+  named,
+  isAtChecklist,
+}: Props & { named?: boolean; isAtChecklist?: boolean }): ReactNode {
   const health = project.health;
   if (!health?.writesStoppedAtMs) return null;
   const checklist = `/projects/${health.causedBy || project.id}/switchover`;
@@ -75,7 +79,7 @@ export function WriteStop({ project, nowMs, named }: Props & { named?: boolean }
           </>
         )}
       </span>
-      {path !== checklist && (
+      {(!isAtChecklist || health.causedBy) && (
         <Link className="button" href={checklist}>
           {t("Open the checklist")}
         </Link>

@@ -9,6 +9,7 @@ import {
 } from "@api/project_pb";
 import type { ReactNode } from "react";
 import { Link } from "wouter";
+import { isInPanel } from "../../api/actions";
 import { projects } from "../../api/clients";
 import { objectName, time } from "../../text/format";
 import { label } from "../../text/labels";
@@ -33,7 +34,7 @@ function Decisions({ project, change }: { project: Project; change: ObjectChange
       {change.state === PENDING && (
         <Action label={t("Cancel the addition")} run={() => decide(ObjectChangeDecision.CANCEL)} />
       )}
-      {change.state === FAILED && (
+      {change.state === FAILED && !isInPanel(project, "retry-addition") && (
         <Action label={t("Retry")} confirm={name} run={() => decide(ObjectChangeDecision.RETRY)}>
           <p className="notice warn">
             {t(
@@ -42,11 +43,13 @@ function Decisions({ project, change }: { project: Project; change: ObjectChange
           </p>
         </Action>
       )}
-      {[RUNNING, FAILED].includes(change.state) && change.phase === JoinPhase.UNSPECIFIED && (
-        <Action label={t("Abort the addition")} confirm={name} run={() => decide(ObjectChangeDecision.ABORT)}>
-          <p>{t("The added tables leave the project. What was written stays at the destination.")}</p>
-        </Action>
-      )}
+      {[RUNNING, FAILED].includes(change.state) &&
+        change.phase === JoinPhase.UNSPECIFIED &&
+        !isInPanel(project, "abort-addition") && (
+          <Action label={t("Abort the addition")} confirm={name} run={() => decide(ObjectChangeDecision.ABORT)}>
+            <p>{t("The added tables leave the project. What was written stays at the destination.")}</p>
+          </Action>
+        )}
     </>
   );
 }
@@ -57,7 +60,9 @@ export function ObjectChanges({ project }: { project: Project }): ReactNode {
   if (!last) return null;
   return (
     <Card title={t("Additions and removals")} actions={<Decisions project={project} change={last} />}>
-      {last.state === FAILED && last.error && <ErrorBox problem={last.error} />}
+      {last.state === FAILED && last.error && last.error.code !== project.health?.failure?.code && (
+        <ErrorBox problem={last.error} hasActions />
+      )}
       <Table
         rows={project.changes.toReversed()}
         id={({ number }) => String(number)}

@@ -1,6 +1,14 @@
 /** Lists the objects of a schema migration, and retries, skips, edits or removes them. */
-import { ObjectDecision, ObjectKind, ObjectState, type Project, type SchemaObject } from "@api/project_pb";
+import {
+  ConversionSeverity,
+  ObjectDecision,
+  ObjectKind,
+  ObjectState,
+  type Project,
+  type SchemaObject,
+} from "@api/project_pb";
 import type { ReactNode } from "react";
+import { Link, useSearchParams } from "wouter";
 import { projects } from "../../api/clients";
 import { usePolled } from "../../api/queries";
 import { objectName } from "../../text/format";
@@ -11,7 +19,7 @@ import { Card } from "../../ui/Layout";
 import { Loaded } from "../../ui/Loaded";
 import { Status } from "../../ui/Status";
 import { Table } from "../../ui/Table";
-import { byLoss, Conversions, ConversionTotals } from "./Conversions";
+import { byLoss, Conversions } from "./Conversions";
 import { EditStatements } from "./EditStatements";
 
 function Decisions({ project, object }: { project: Project; object: SchemaObject }): ReactNode {
@@ -36,19 +44,44 @@ function Decisions({ project, object }: { project: Project; object: SchemaObject
   );
 }
 
+/** The state of a table's worst schema object, as a link to all of them. */
+export function SchemaLink({ project, object }: { project: Project; object?: SchemaObject }): ReactNode {
+  if (!object) return null;
+  const { database, table, state, error, conversions } = object;
+  const isLossy = !error && conversions.some(({ severity }) => severity >= ConversionSeverity.LOSSY);
+  return (
+    <Link href={`/projects/${project.id}/objects?${new URLSearchParams({ database, table })}`}>
+      {isLossy ? t("Lossy") : label(ObjectState, state)}
+    </Link>
+  );
+}
+
 export function Objects({ project }: { project: Project }): ReactNode {
+  const [search] = useSearchParams();
+  const isShown = ({ database, table }: SchemaObject): boolean =>
+    !search.has("table") || (database === search.get("database") && table === search.get("table"));
   const listed = usePolled(
     ["objects", project.id],
     () => projects.listObjects({ project: project.id, withStatements: true }),
     10_000,
   );
   return (
-    <Card title={t("Objects of the schema migration")} actions={<ConversionTotals summary={listed.data?.summary} />}>
+    <Card
+      title={t("Objects of the schema migration")}
+      actions={
+        <>
+          {search.has("table") && <Link href={`/projects/${project.id}/objects`}>{t("Show all")}</Link>}
+          <Link className="button" href={`/projects/${project.id}/tables`}>
+            {t("Close")}
+          </Link>
+        </>
+      }
+    >
       <Loaded from={listed}>
         {({ objects }) => (
           <Table
             searchable
-            rows={objects.toSorted(byLoss)}
+            rows={objects.filter(isShown).sort(byLoss)}
             id={(object) => `${objectName(object)} ${object.kind}`}
             empty={t("The schema migration has not run yet.")}
             columns={[

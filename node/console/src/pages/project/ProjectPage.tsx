@@ -8,39 +8,55 @@ import { t } from "../../text/translate";
 import { Empty, Page, Tabs } from "../../ui/Layout";
 import { Loaded } from "../../ui/Loaded";
 import { Badge } from "../../ui/Status";
-import { Assessment } from "./Assessment";
 import { Conflicts } from "./Conflicts";
-import { Ddl } from "./Ddl";
 import { Failure } from "./Failure";
 import { HealthBadge, HealthSince, WriteStop } from "./Health";
 import { EditLabels } from "./Labels";
 import { LifeCycle } from "./LifeCycle";
 import { Logs } from "./Logs";
 import { Objects } from "./Objects";
-import { Prechecks } from "./Prechecks";
+import { ProjectReport } from "./ProjectReport";
 import { Reuse } from "./Reuse";
 import { Settings } from "./Settings";
 import { Summary } from "./Summary";
 import { SwitchoverView } from "./switchover/SwitchoverView";
 import { Tables } from "./Tables";
-import { TableStates } from "./TableStates";
 import { Verification } from "./Verification";
 
-/** The views that a project's steps give it, as path, name and content. */
-function views(project: Project, snapshot: ProjectSnapshot): [string, string, ReactNode][] {
+/** The tab of each path that is not a tab itself: detail views, and the tabs of earlier releases. */
+const PARENT_TABS = new Map([
+  ["logs", ""],
+  ["objects", "tables"],
+  ["ddl", "tables"],
+  ["precheck", "report"],
+  ["assessment", "report"],
+  ["conflicts", "verification"],
+]);
+
+/** The tabs that a project's steps give it, as path, name and content. */
+function tabs(project: Project, snapshot: ProjectSnapshot, view: string): [string, string, ReactNode][] {
   const has = (kind: StepKind): boolean => project.steps.some((step) => step.kind === kind);
   const writesRows = !project.spec?.kafka && !project.spec?.rocketmq;
   // A project to Kafka gets the step with its first verification.
   const isVerifiable = has(StepKind.FULL_VERIFIER) || Boolean(project.spec?.kafka);
   const all: [string, string, ReactNode][] = [
-    ["", t("Summary"), <Summary project={project} snapshot={snapshot} />],
-    ["tables", t("Tables"), <Tables project={project} />],
-    ["precheck", t("Precheck"), <Prechecks project={project} />],
-    ["assessment", t("Assessment"), writesRows && <Assessment project={project.id} />],
-    ["objects", t("Objects"), has(StepKind.STRUCT_TRANSFER) && writesRows && <Objects project={project} />],
-    ["ddl", "DDL", has(StepKind.INCR_TRANSFER) && <Ddl project={project} />],
-    ["conflicts", t("Conflicts"), project.spec?.conflicts && <Conflicts id={project.id} />],
-    ["verification", t("Verification"), isVerifiable && <Verification project={project} />],
+    [
+      "",
+      t("Summary"),
+      view === "logs" ? <Logs project={project} /> : <Summary project={project} snapshot={snapshot} />,
+    ],
+    ["report", t("Report"), <ProjectReport project={project} />],
+    ["tables", t("Tables"), view === "objects" ? <Objects project={project} /> : <Tables project={project} />],
+    [
+      "verification",
+      t("Verification"),
+      (isVerifiable || project.spec?.conflicts) && (
+        <>
+          {project.spec?.conflicts && <Conflicts id={project.id} />}
+          {isVerifiable && <Verification project={project} />}
+        </>
+      ),
+    ],
     [
       "switchover",
       t("Switchover"),
@@ -48,7 +64,6 @@ function views(project: Project, snapshot: ProjectSnapshot): [string, string, Re
         <SwitchoverView project={project} nowMs={snapshot.atMs} />
       ),
     ],
-    ["logs", t("Logs"), <Logs project={project} />],
     ["settings", t("Settings"), <Settings project={project} />],
   ];
   return all.filter(([, , content]) => content);
@@ -63,7 +78,9 @@ export default function ProjectPage({ id, view }: { id: string; view: string }):
       {(snapshot) => {
         const project = snapshot.project;
         if (!project) return null;
-        const offered = views(project, snapshot);
+        const offered = tabs(project, snapshot, view);
+        const tab = PARENT_TABS.get(view) ?? view;
+        const href = (path: string): string => `/projects/${id}${path && "/"}${path}`;
         return (
           <Page
             title={project.spec?.name ?? id}
@@ -91,14 +108,10 @@ export default function ProjectPage({ id, view }: { id: string; view: string }):
               </>
             }
           >
-            <WriteStop project={project} nowMs={snapshot.atMs} />
-            <Failure project={project} />
-            <TableStates project={project} />
-            <Tabs
-              label={t("Project")}
-              tabs={offered.map(([path, name]) => [`/projects/${id}${path && "/"}${path}`, name])}
-            />
-            {offered.find(([path]) => path === view)?.[2] ?? (
+            <Tabs label={t("Project")} tabs={offered.map(([path, name]) => [href(path), name])} current={href(tab)} />
+            <WriteStop project={project} nowMs={snapshot.atMs} isAtChecklist={tab === "switchover"} />
+            <Failure project={project} view={view === "objects" ? view : tab} />
+            {offered.find(([path]) => path === tab)?.[2] ?? (
               <Empty>{t("The console has no page at this address.")}</Empty>
             )}
           </Page>

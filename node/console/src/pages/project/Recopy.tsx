@@ -17,7 +17,7 @@ interface Request {
 const LABELS: Partial<Record<RecopyMode, Text>> = {
   [RecopyMode.REPAIR]: "Repair",
   [RecopyMode.REBUILD]: "Rebuild",
-  [RecopyMode.ALL]: "Copy everything again",
+  [RecopyMode.ALL]: "Recopy everything",
 };
 
 function DryRun({ request }: { request: Request }): ReactNode {
@@ -36,10 +36,7 @@ function DryRun({ request }: { request: Request }): ReactNode {
           )}
           {emptied.length > 0 && (
             <p className="notice warn">
-              {t(
-                "These tables are emptied at the destination and copied again: {0}",
-                emptied.map(objectName).join(", "),
-              )}
+              {t("These tables are emptied at the destination and recopied: {0}", emptied.map(objectName).join(", "))}
             </p>
           )}
           {rebuilt.length > 0 && (
@@ -76,8 +73,7 @@ export function Recopy({
   const request = { project: project.id, mode, tables };
   return (
     <Action
-      primary={mode === RecopyMode.REPAIR}
-      label={t(LABELS[mode] ?? "Copy again")}
+      label={t(LABELS[mode] ?? "Recopy")}
       confirm={project.spec?.name}
       run={() => projects.recopyTables(request).then(done)}
     >

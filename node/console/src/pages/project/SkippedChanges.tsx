@@ -14,7 +14,6 @@ export function SkippedChanges({ project }: { project: Project }): ReactNode {
   const listed = usePolled(["skipped", project.id], () => projects.listSkippedChanges({ project: project.id }), 10_000);
   return (
     <Card title={t("Skipped changes")}>
-      <p className="muted">{t("The destination refused these changes. Remove the cause, then repair the table.")}</p>
       <Loaded from={listed}>
         {({ changes, truncated }) => (
           <>

@@ -1,20 +1,24 @@
 /** A project's summary tab: steps, progress and bottleneck diagnosis. */
-import { HealthState } from "@api/health_pb";
+import { ComponentState } from "@api/component_pb";
+import { HealthState, Verdict as Verdicts } from "@api/health_pb";
 import { Bottleneck } from "@api/monitoring_pb";
-import { StepKind, StepState, type Project, type ProjectSnapshot, type Step, type StepProgress } from "@api/project_pb";
+import { ProjectState, StepKind, StepState, type Project, type ProjectSnapshot, type Step } from "@api/project_pb";
 import type { ReactNode } from "react";
-import { monitoring } from "../../api/clients";
+import { Link } from "wouter";
+import { components, monitoring } from "../../api/clients";
 import { isRunning, progressOf, rowsPerSecond } from "../../api/health";
+import { usePolled } from "../../api/queries";
 import { count, duration, UNKNOWN } from "../../text/format";
 import { label } from "../../text/labels";
-import { stepResult } from "../../text/results";
 import { localized, t } from "../../text/translate";
 import { Action } from "../../ui/Action";
 import { Card, Figures } from "../../ui/Layout";
-import { Badge, Progress, Status } from "../../ui/Status";
+import { Badge, Status } from "../../ui/Status";
 import { Table } from "../../ui/Table";
 import { Charts } from "./Charts";
+import { hasPanel } from "./Failure";
 import { StepAdvance } from "./Health";
+import { StepResult } from "./StepResult";
 import { Verdict } from "./Verdict";
 
 /** A step keeps its state while the project stands still or its component retries. */
@@ -23,32 +27,38 @@ function StepStatus({ step, snapshot }: { step: Step; snapshot: ProjectSnapshot 
     if (!isRunning(snapshot.project)) return <Badge tone="plain">{t("Stopped")}</Badge>;
     if (progressOf(snapshot, step.kind)?.retrying) return <Status of={HealthState} value={HealthState.RETRYING} />;
   }
+  const isUnproven = step.kind === StepKind.FULL_VERIFIER && snapshot.project?.health?.verdict !== Verdicts.EQUAL;
+  if (isUnproven && step.state === StepState.FINISHED) return <Badge tone="warn">{t("Finished")}</Badge>;
   return <Status of={StepState} value={step.state} />;
 }
 
-function Advance({ step, progress }: { step: Step; progress?: StepProgress }): ReactNode {
-  if (!progress || ![StepState.RUNNING, StepState.MONITORING].includes(step.state))
-    return step.error ? <code>{step.error.code}</code> : stepResult(step.summary);
-  const [done, total] = progress.totalRows
-    ? [progress.rows, progress.totalRows]
-    : [progress.objects, progress.totalObjects];
+/** The step of change capture finishes once capture has begun. Capture goes on until incremental synchronization ends. */
+function isCapturing({ state, steps }: Project, step: Step): boolean {
   return (
-    <>
-      {total > 0n ? (
-        <>
-          <Progress name={label(StepKind, step.kind)} done={done} total={total} /> {count(done)} / {count(total)}
-        </>
-      ) : (
-        progress.rows > 0n && t("Rows: {0}", count(progress.rows))
-      )}
-      {progress.etaSeconds > 0n && ` · ${t("{0} left", duration(progress.etaSeconds * 1000n))}`}
-      <small className="clipped">{progress.detail || stepResult(step.summary)}</small>
-    </>
+    step.kind === StepKind.TRANSFER_INCR_LOG_PULL &&
+    step.state === StepState.FINISHED &&
+    ![ProjectState.FINISHED, ProjectState.RELEASING, ProjectState.RELEASED].includes(state) &&
+    steps.some(({ kind, state }) => kind === StepKind.INCR_TRANSFER && state !== StepState.FINISHED)
   );
 }
 
+function CaptureStatus({ project }: { project: Project }): ReactNode {
+  const placed = usePolled(["components", project.id], () => components.listComponents({ project: project.id }));
+  const store = placed.data?.components.find(({ kind }) => kind === "store");
+  if (store?.progress?.retrying) return <Status of={HealthState} value={HealthState.RETRYING} />;
+  const state = store?.state ?? (isRunning(project) && ComponentState.RUNNING);
+  return state ? <Status of={ComponentState} value={state} /> : UNKNOWN;
+}
+
 export function Summary({ project, snapshot }: { project: Project; snapshot: ProjectSnapshot }): ReactNode {
-  const position = (kind: StepKind): ReactNode => <code>{progressOf(snapshot, kind)?.position || UNKNOWN}</code>;
+  const result = (step: Step): ReactNode => {
+    const progress = progressOf(snapshot, step.kind);
+    return (
+      <div title={step.summary || progress?.detail}>
+        <StepResult project={project} step={step} progress={progress} />
+      </div>
+    );
+  };
   const diagnosis = isRunning(project) && (
     <Action
       needs="read"
@@ -71,9 +81,7 @@ export function Summary({ project, snapshot }: { project: Project; snapshot: Pro
   );
   return (
     <>
-      {!project.health?.failure && !project.health?.actions.length && (
-        <p className="muted">{localized(project.health?.summary)}</p>
-      )}
+      {!hasPanel(project) && <p className="muted">{localized(project.health?.summary)}</p>}
       <Figures
         figures={[
           [t("Lag"), duration(project.health?.lagMs)],
@@ -88,18 +96,39 @@ export function Summary({ project, snapshot }: { project: Project; snapshot: Pro
         ]}
       />
       <Charts project={project} snapshot={snapshot} />
-      <Card title={t("Steps")} actions={diagnosis}>
+      <Card
+        title={t("Steps")}
+        actions={
+          <>
+            <Link className="button" href={`/projects/${project.id}/logs`}>
+              {t("Show the log")}
+            </Link>
+            {diagnosis}
+          </>
+        }
+      >
         <Table
           rows={project.steps}
           id={(step) => String(step.kind)}
           empty={t("None")}
           columns={[
             [t("Step"), (step) => label(StepKind, step.kind), "nowrap"],
-            [t("State"), (step) => <StepStatus step={step} snapshot={snapshot} />],
-            [t("Progress"), (step) => <Advance step={step} progress={progressOf(snapshot, step.kind)} />],
+            [
+              t("State"),
+              (step) =>
+                isCapturing(project, step) ? (
+                  <CaptureStatus project={project} />
+                ) : (
+                  <StepStatus step={step} snapshot={snapshot} />
+                ),
+            ],
+            [t("Result"), result, "wide"],
             [
               t("Duration"),
-              (step) => (step.finishedAtMs && step.startedAtMs ? duration(step.finishedAtMs - step.startedAtMs) : ""),
+              (step) =>
+                step.finishedAtMs && step.startedAtMs && step.kind !== StepKind.TRANSFER_INCR_LOG_PULL
+                  ? duration(step.finishedAtMs - step.startedAtMs)
+                  : "",
               "number",
             ],
           ]}
@@ -110,12 +139,6 @@ export function Summary({ project, snapshot }: { project: Project; snapshot: Pro
           </p>
         ))}
       </Card>
-      <Figures
-        figures={[
-          [t("Source position"), position(StepKind.TRANSFER_INCR_LOG_PULL)],
-          [t("Applied position"), position(StepKind.INCR_TRANSFER)],
-        ]}
-      />
     </>
   );
 }

@@ -1,4 +1,4 @@
-/** Lists a project's tables with their progress, and removes tables. */
+/** Lists a project's tables with their state, schema and progress, and removes tables. */
 import { ComponentState } from "@api/component_pb";
 import type { TableCounts } from "@api/monitoring_pb";
 import {
@@ -14,20 +14,26 @@ import {
 import { useState, type ReactNode } from "react";
 import { Button } from "react-aria-components";
 import { useSearchParams } from "wouter";
+import { isInPanel } from "../../api/actions";
 import { components, monitoring, projects } from "../../api/clients";
 import { isRunning } from "../../api/health";
 import { useMay } from "../../api/identity";
 import { usePolled } from "../../api/queries";
-import { count, objectKey, objectName, UNKNOWN } from "../../text/format";
+import { DownloadList } from "../../object-list/DownloadList";
+import { count, destinationName, objectKey, objectName, time, UNKNOWN } from "../../text/format";
 import { t } from "../../text/translate";
 import { Action } from "../../ui/Action";
+import { ErrorBox } from "../../ui/ErrorBox";
 import { Check } from "../../ui/Fields";
-import { Card } from "../../ui/Layout";
+import { Card, Fold } from "../../ui/Layout";
 import { Loaded } from "../../ui/Loaded";
 import { Badge, Progress, Status } from "../../ui/Status";
-import { Table } from "../../ui/Table";
+import { Table, type Column } from "../../ui/Table";
 import { AddTables, NewTables } from "./AddTables";
+import { byLoss } from "./Conversions";
+import { Ddl } from "./Ddl";
 import { isOpen, ObjectChanges } from "./ObjectChanges";
+import { SchemaLink } from "./Objects";
 import { Recopy } from "./Recopy";
 import { SkippedChanges } from "./SkippedChanges";
 
@@ -72,7 +78,18 @@ const isIn = (project: Project, kind: StepKind, ...states: StepState[]): boolean
   project.steps.some((step) => step.kind === kind && states.includes(step.state));
 
 function State({ project, row: { object, status } }: { project: Project; row: Row }): ReactNode {
-  if (status) return <Status of={TableState} value={status.state} />;
+  if (status)
+    return (
+      <>
+        <Status of={TableState} value={status.state} />
+        <small>{time(status.sinceMs)}</small>
+        {(status.error || status.reason) && (
+          <Fold title={t("Reason")}>
+            {status.error ? <ErrorBox problem={status.error} hasActions /> : status.reason}
+          </Fold>
+        )}
+      </>
+    );
   if (object.view) return <span className="muted">{t("View")}</span>;
   const streams = isRunning(project) && isIn(project, StepKind.INCR_TRANSFER, StepState.RUNNING, StepState.MONITORING);
   // Where the list of states is cut off, a table that is not in it may be parked.
@@ -138,13 +155,25 @@ function List({ project, objects, add }: { project: Project; objects: ChangedObj
     () => monitoring.getHistory({ project: id, fromMs: BigInt(Date.now() - WEEK_MS) }),
     30_000,
   );
+  const schema = usePolled(["schema", id], () => projects.listObjects({ project: id }), 10_000).data?.objects ?? [];
+  const worst = new Map(
+    schema
+      .filter(({ atSwitchover }) => !atSwitchover)
+      .sort(byLoss)
+      .reverse()
+      .map((object) => [objectKey(object), object]),
+  );
+  const schemaColumn: Column<Row> = [
+    t("Schema"),
+    ({ object }) => <SchemaLink project={project} object={worst.get(objectKey(object))} />,
+  ];
   const [copies = [], changes = []] = counts.data ?? [];
   const [keys, setKeys] = useState<string[]>([]);
   const selected = objects.filter((object) => keys.includes(objectKey(object)));
   const selects = useMay("write") && ![ProjectState.RELEASING, ProjectState.RELEASED].includes(project.state);
   const name = ({ object }: Row): ReactNode => {
     const [key, source] = [objectKey(object), objectName(object)];
-    const destination = objectName({ database: object.destinationDatabase, table: object.destinationTable });
+    const destination = destinationName(object);
     const toggle = (): void => setKeys(keys.includes(key) ? keys.filter((other) => other !== key) : [...keys, key]);
     return (
       <div className="table-name">
@@ -154,7 +183,15 @@ function List({ project, objects, add }: { project: Project; objects: ChangedObj
     );
   };
   return (
-    <Card title={t("Tables")} actions={add}>
+    <Card
+      title={t("Tables")}
+      actions={
+        <>
+          <DownloadList spec={project.spec} load={async () => objects} />
+          {add}
+        </>
+      }
+    >
       {selects && (
         <div className="row table-tools">
           {selected.length ? (
@@ -163,9 +200,14 @@ function List({ project, objects, add }: { project: Project; objects: ChangedObj
               <Tools project={project} objects={selected} done={() => setKeys([])} />
             </>
           ) : (
-            <span className="muted">{t("Select tables to repair, copy again, rebuild or remove them.")}</span>
+            <span className="muted">{t("Select tables to repair, recopy, rebuild or remove them.")}</span>
           )}
         </div>
+      )}
+      {project.unlistedTableStates > 0 && (
+        <p className="notice warn">
+          {t("Only {0} of the tables that are not streaming are marked.", count(project.tableStates.length))}
+        </p>
       )}
       {counts.isError && <Loaded from={counts}>{() => null}</Loaded>}
       <Table
@@ -176,7 +218,8 @@ function List({ project, objects, add }: { project: Project; objects: ChangedObj
         columns={[
           [t("Table"), name],
           [t("State"), (row) => <State project={project} row={row} />],
-          [t("Full migration"), (row) => <Copied {...row} />],
+          ...(worst.size > 0 ? [schemaColumn] : []),
+          [t("Full import"), (row) => <Copied {...row} />],
           [t("Copied rows"), (row) => count(row.copy?.imported), "number"],
           [t("Inserts"), (row) => count(row.changes?.inserts), "number"],
           [t("Updates"), (row) => count(row.changes?.updates), "number"],
@@ -195,9 +238,12 @@ export function Tables({ project }: { project: Project }): ReactNode {
   const canAdd =
     useMay("write") &&
     ![...ENDED, ProjectState.FAILED].includes(project.state) &&
+    !project.spec?.rules &&
     !project.parent &&
     !project.reverseOf &&
     !isChanging;
+  const awaitsDdl = isInPanel(project, "skip-ddl");
+  const ddl = project.steps.some(({ kind }) => kind === StepKind.INCR_TRANSFER) && <Ddl project={project} />;
   const add = canAdd && <Button onPress={() => setSearch({ add: "" })}>{t("Add tables")}</Button>;
   return (
     <Loaded from={listed}>
@@ -206,12 +252,14 @@ export function Tables({ project }: { project: Project }): ReactNode {
           <AddTables project={project} moved={tables} close={() => setSearch({})} />
         ) : (
           <>
+            {awaitsDdl && ddl}
             {isChanging && <ObjectChanges project={project} />}
             <NewTables project={project} canAdd={canAdd} />
             {project.tableStates.some(({ state }) => state === TableState.INCOMPLETE) && (
               <SkippedChanges project={project} />
             )}
             <List project={project} objects={tables} add={add} />
+            {!awaitsDdl && ddl}
             {!isChanging && <ObjectChanges project={project} />}
           </>
         )

@@ -2,6 +2,7 @@
 import { DifferenceKind, RecopyMode, StepKind, StepState, type Difference, type Project } from "@api/project_pb";
 import type { ReactNode } from "react";
 import { Link, useSearchParams } from "wouter";
+import { isInPanel } from "../../api/actions";
 import { projects } from "../../api/clients";
 import { collect, useOnce, usePolled } from "../../api/queries";
 import { count, objectName } from "../../text/format";
@@ -11,6 +12,7 @@ import { Card } from "../../ui/Layout";
 import { Loaded } from "../../ui/Loaded";
 import { Status } from "../../ui/Status";
 import { Table } from "../../ui/Table";
+import { CorrectionSql } from "./CorrectionSql";
 import { Recopy } from "./Recopy";
 import { Verdict } from "./Verdict";
 
@@ -57,7 +59,14 @@ function Differences({ project }: { project: Project }): ReactNode {
   return (
     <Card
       title={only.table ? t("Differences in {0}", objectName(only)) : t("Differences")}
-      actions={<Recopy project={project} mode={RecopyMode.REPAIR} tables={only.table ? [only] : []} />}
+      actions={
+        <>
+          {!project.spec?.kafka && <CorrectionSql project={project.id} {...only} />}
+          {(only.table || !isInPanel(project, "repair-table")) && (
+            <Recopy project={project} mode={RecopyMode.REPAIR} tables={only.table ? [only] : []} />
+          )}
+        </>
+      }
     >
       <Loaded from={listed}>
         {(differences) => (
@@ -102,9 +111,11 @@ export function Verification({ project }: { project: Project }): ReactNode {
   const actions = (
     <>
       <Verdict project={project} />
-      {!isWorking && (step?.state !== StepState.INIT || project.verificationExpiry) && (
-        <Action label={step ? t("Verify again") : t("Verify")} run={() => projects.verifyProject(request)} />
-      )}
+      {!isWorking &&
+        !isInPanel(project, "verify") &&
+        (step?.state !== StepState.INIT || project.verificationExpiry) && (
+          <Action label={step ? t("Verify again") : t("Verify")} run={() => projects.verifyProject(request)} />
+        )}
       {(isWorking || step?.state === StepState.FAILED) && (
         <Action
           label={t("Skip verification")}

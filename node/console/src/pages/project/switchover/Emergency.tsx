@@ -21,7 +21,7 @@ export function Emergency({ project }: { project: Project }): ReactNode {
         </Action>
       }
     >
-      <p>{t("Applies what was captured and ends the project, without verification or reverse synchronization.")}</p>
+      <p>{t("Applies what was captured and ends the project, without verification or reverse replication.")}</p>
     </Card>
   );
 }

@@ -1,6 +1,7 @@
 /** Lists the writes detected at the old source after a switchover, and clears their alert. */
 import { SwitchoverDecision, type Project, type SourceWatch } from "@api/project_pb";
 import type { ReactNode } from "react";
+import { isInPanel } from "../../../api/actions";
 import { projects } from "../../../api/clients";
 import { time } from "../../../text/format";
 import { t } from "../../../text/translate";
@@ -17,13 +18,17 @@ export function OldDatabase({ project, watch }: { project: Project; watch: Sourc
     <Card
       title={t("Writes of others at the old database")}
       actions={
-        <Action
-          label={t("Clear the alert")}
-          run={() => projects.decideSwitchover({ project: project.id, decision: SwitchoverDecision.CLEAR_ALERT })}
-        />
+        !isInPanel(project, "clear-alert") && (
+          <Action
+            label={t("Clear the alert")}
+            run={() => projects.decideSwitchover({ project: project.id, decision: SwitchoverDecision.CLEAR_ALERT })}
+          />
+        )
       }
     >
-      {problem && <ErrorBox problem={problem} />}
+      {problem && problem.code !== project.health?.failure?.code && (
+        <ErrorBox problem={problem} hasActions={isInPanel(project, "clear-alert")} />
+      )}
       <Table
         rows={watch.written}
         id={(written) => written.table}

@@ -4,7 +4,8 @@ import { keepPreviousData, useQuery } from "@tanstack/react-query";
 import { useState, type ReactNode } from "react";
 import { Button } from "react-aria-components";
 import { projects } from "../../../api/clients";
-import { count, duration } from "../../../text/format";
+import { sentence } from "../../../text/counts";
+import { duration } from "../../../text/format";
 import { label } from "../../../text/labels";
 import { t } from "../../../text/translate";
 import { Action } from "../../../ui/Action";
@@ -13,6 +14,7 @@ import { Card, Figures } from "../../../ui/Layout";
 import { Loaded } from "../../../ui/Loaded";
 import { Table } from "../../../ui/Table";
 import { rememberExpected } from "./expected";
+import { ItemResult } from "./Items";
 import { Untracked } from "./Untracked";
 
 /** The options of a switchover and its dry run. */
@@ -60,7 +62,7 @@ export function Plan({ project }: { project: Project }): ReactNode {
         onChange={() => setVerifyAtRest(!verifyAtRest)}
       />
       <Check
-        label={t("Synchronize changes back to the source afterwards")}
+        label={t("Start reverse replication afterwards")}
         checked={isReversed}
         onChange={() => setReversed(!isReversed)}
       />
@@ -77,12 +79,7 @@ export function Plan({ project }: { project: Project }): ReactNode {
                 {line}
               </p>
             ))}
-            <Figures
-              figures={[
-                [t("Expected write stop"), duration(estimates.length ? writeStopMs : undefined)],
-                [t("Deferred constraints"), count(deferredObjects)],
-              ]}
-            />
+            <Figures figures={[[t("Expected write stop"), duration(estimates.length ? writeStopMs : undefined)]]} />
             <Table
               rows={estimates}
               id={(_, at) => String(at)}
@@ -95,6 +92,14 @@ export function Plan({ project }: { project: Project }): ReactNode {
             />
             <Untracked known={changeVerification} />
             <ul>
+              {deferredObjects > 0n && (
+                <li>
+                  {sentence([
+                    deferredObjects,
+                    "{0} deferred constraint is created|{0} deferred constraints are created",
+                  ])}
+                </li>
+              )}
               {changes.destinationChanges.map((change) => (
                 <li key={change}>{t("At the destination: {0}", change)}</li>
               ))}
@@ -103,7 +108,8 @@ export function Plan({ project }: { project: Project }): ReactNode {
               ))}
               {switchover?.items.map((item) => (
                 <li key={item.name}>
-                  <code>{item.name}</code> {item.error || item.what}
+                  <code>{item.name}</code>
+                  <ItemResult switchover={switchover} item={item} />
                 </li>
               ))}
             </ul>
@@ -126,9 +132,7 @@ export function Plan({ project }: { project: Project }): ReactNode {
                   .map((item) => (
                     <p key={item.name}>{item.error}</p>
                   ))}
-                {!isReversed && (
-                  <Field name="reason" label={t("Why is no reverse synchronization needed?")} isRequired />
-                )}
+                {!isReversed && <Field name="reason" label={t("Why is no reverse replication needed?")} isRequired />}
               </Action>
             )}
           </>

@@ -1,0 +1,111 @@
+/** Reads and writes object lists in the format of `cli/src/object_list.rs`. */
+import type { ChangedObject } from "@api/project_pb";
+import {
+  DatabaseSelectionSchema,
+  MatchRulesSchema,
+  TableSelectionSchema,
+  type DatabaseSelection,
+  type ProjectSpec,
+  type TableSelection,
+} from "@api/spec_pb";
+import { create } from "@bufbuild/protobuf";
+import { problemOf } from "../api/errors";
+import { objectKey, objectName } from "../text/format";
+import { t } from "../text/translate";
+import { quoted, readMapping, readName, writeFilter, writeMapping, writeName } from "./cells";
+import { readCsv, writeCsv } from "./csv";
+
+const COLUMNS = [
+  "source_database",
+  "source_table",
+  "destination_database",
+  "destination_table",
+  "column_mapping",
+  "filter",
+];
+const MOST_ERRORS = 10;
+
+export type ListedObject = Pick<ChangedObject, "database" | "table" | "destinationDatabase" | "destinationTable">;
+type Entry = ListedObject & { selection: TableSelection };
+type Selection = Pick<ProjectSpec, "databases" | "rules">;
+
+function readEntry(header: string[], cells: string[]): Entry {
+  if (cells.length !== header.length || cells.some((cell, at) => cell && !header[at]))
+    throw new Error(t("The fields do not match the first line."));
+  const ordered = COLUMNS.map((name) => cells[header.indexOf(name)] ?? "");
+  const [database, table, toDatabase, toTable] = ordered.map(readName);
+  const [mapping = "", filter] = ordered.slice(4);
+  if (!database || !table)
+    throw new Error(t("{0}: the value is missing or not allowed.", database ? "source_table" : "source_database"));
+  const renameTo = toTable === table ? "" : toTable;
+  const selection = create(TableSelectionSchema, { name: table, renameTo, filter, ...readMapping(mapping) });
+  return {
+    database,
+    table,
+    destinationDatabase: toDatabase || database,
+    destinationTable: toTable || table,
+    selection,
+  };
+}
+
+/** Only rules can send the tables of one database to several, and they have no filters or column mappings. */
+function asRules(entries: Entry[]): Selection {
+  if (entries.some(({ selection }) => selection.filter || writeMapping(selection)))
+    throw new Error(t("With filters or column mappings, all tables of a database must go to one database."));
+  const include = entries.map(
+    ({ database, table, destinationDatabase, destinationTable }) =>
+      `${quoted(database)}.${quoted(table)}=${quoted(destinationDatabase)}.${quoted(destinationTable)}`,
+  );
+  return { databases: [], rules: create(MatchRulesSchema, { include }) };
+}
+
+function asSelection(entries: Entry[]): Selection {
+  const databases = new Map<string, DatabaseSelection>();
+  for (const { database: name, destinationDatabase, selection } of entries) {
+    const renameTo = destinationDatabase === name ? "" : destinationDatabase;
+    const database = databases.get(name) ?? create(DatabaseSelectionSchema, { name, renameTo });
+    if (database.renameTo !== renameTo) return asRules(entries);
+    database.tables.push(selection);
+    databases.set(name, database);
+  }
+  return { databases: [...databases.values()], rules: undefined };
+}
+
+/** Throws an error that names the first faulty lines. */
+export function readObjectList(text: string): Selection {
+  // Decoding has put this character in the place of invalid bytes.
+  if (text.includes("\uFFFD")) throw new Error(t("Save the list as CSV in UTF-8."));
+  const [first, ...records] = readCsv(text);
+  const header = first?.cells.map((name) => name.toLowerCase()) ?? [];
+  if (header.some((name, at) => name && (!COLUMNS.includes(name) || header.indexOf(name) < at)))
+    throw new Error(t("The first line names the columns, each once: {0}", COLUMNS.join(", ")));
+  if (records.length === 0) throw new Error(t("The list names no objects."));
+  const entries = new Map<string, Entry>();
+  const errors: string[] = [];
+  for (const { line, cells } of records) {
+    try {
+      const entry = readEntry(header, cells);
+      if (entries.has(objectKey(entry))) throw new Error(t("{0} is listed twice.", objectName(entry)));
+      entries.set(objectKey(entry), entry);
+    } catch (error) {
+      if (errors.push(t("Line {0}: {1}", line, problemOf(error).message)) === MOST_ERRORS) break;
+    }
+  }
+  if (errors.length > 0) throw new Error(errors.join("\n"));
+  return asSelection([...entries.values()]);
+}
+
+/** `databases` supplies the filters and column mappings. */
+export function writeObjectList(objects: ListedObject[], databases: DatabaseSelection[]): string {
+  const selections = new Map(
+    databases.flatMap(({ name, tables }) =>
+      tables.map((table) => [objectKey({ database: name, table: table.name }), table]),
+    ),
+  );
+  const records = objects.map((object) => {
+    const selection = selections.get(objectKey(object)) ?? create(TableSelectionSchema);
+    const names = [object.database, object.table, object.destinationDatabase, object.destinationTable];
+    return [...names.map(writeName), writeMapping(selection), writeFilter(selection.filter)];
+  });
+  return writeCsv([COLUMNS, ...records]);
+}

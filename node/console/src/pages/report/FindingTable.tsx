@@ -1,0 +1,80 @@
+/** Lists findings with their fixes, the most severe first. */
+import { FindingSeverity } from "@api/assessment_pb";
+import { PrecheckStatus, Side } from "@api/project_pb";
+import type { ReactNode } from "react";
+import { count } from "../../text/format";
+import { label } from "../../text/labels";
+import { t } from "../../text/translate";
+import { Code } from "../../ui/Code";
+import { Fold } from "../../ui/Layout";
+import { Status } from "../../ui/Status";
+import { Table } from "../../ui/Table";
+import type { ReportRow } from "./findings";
+
+/** Statements at the end of the advice stand apart, to be copied without it. */
+function Fix({ action }: { action: string }): ReactNode {
+  const [, advice = action, statements] =
+    /^(.*?)(?:^|: |\n)\s*((?:GRANT|ALTER|CREATE|SET|CALL|DROP) .*;)\s*$/s.exec(action) ?? [];
+  return (
+    <>
+      <small className="lines">{advice}</small>
+      {statements && <Code text={statements} />}
+    </>
+  );
+}
+
+function Details({ row }: { row: ReportRow }): ReactNode {
+  return (
+    <>
+      <span className="lines">{row.title}</span>
+      {row.action && <Fix action={row.action} />}
+      {row.subjects.length > 0 && (
+        <Fold title={t("Affected: {0}", count(row.count))} open={row.subjects.length <= 5}>
+          <ul>
+            {row.subjects.map((subject, at) => (
+              <li key={at}>
+                {subject.executions > 0n && `${count(subject.executions)} × `}
+                <code className="lines">{subject.name}</code> {subject.detail}
+              </li>
+            ))}
+          </ul>
+        </Fold>
+      )}
+    </>
+  );
+}
+
+function Result({ row: { severity, precheck } }: { row: ReportRow }): ReactNode {
+  return precheck && (!severity || precheck.status === PrecheckStatus.SKIPPED) ? (
+    <Status of={PrecheckStatus} value={precheck.status} />
+  ) : (
+    <Status of={FindingSeverity} value={severity} />
+  );
+}
+
+export function FindingTable({ rows, tools }: { rows: ReportRow[]; tools?: (row: ReportRow) => ReactNode }): ReactNode {
+  if (rows.length === 0) return null;
+  return (
+    <Table
+      searchable
+      rows={rows.toSorted((a, b) => a.severity - b.severity)}
+      id={({ key, title }, at) => `${key} ${title} ${at}`}
+      empty={null}
+      columns={[
+        [t("Result"), (row) => <Result row={row} />, "nowrap"],
+        [
+          t("Item"),
+          ({ key, code, precheck }) => (
+            <>
+              <code>{key}</code>
+              <small>{precheck?.side ? label(Side, precheck.side) : code}</small>
+            </>
+          ),
+          "nowrap",
+        ],
+        [t("Message"), (row) => <Details row={row} />],
+        [t("Actions"), (row) => tools?.(row), "tools"],
+      ]}
+    />
+  );
+}

@@ -2,6 +2,7 @@
 import AxeBuilder from "@axe-core/playwright";
 import { test as base, expect, type Locator, type Page } from "@playwright/test";
 import { execFileSync } from "node:child_process";
+import { readFileSync } from "node:fs";
 
 export const env = process.env as Record<string, string>;
 
@@ -34,6 +35,33 @@ export const region = (page: Page, name: string) => page.getByRole("region", { n
 export const row = (within: Page | Locator, text: string) => within.getByRole("row").filter({ hasText: text });
 export const open = (page: Page, name: string) =>
   page.getByRole("navigation").getByRole("link", { name, exact: true }).click();
+
+export const unfold = (within: Page | Locator, title: string | RegExp) =>
+  within.locator("summary", { hasText: title }).click();
+export const textFile = (name: string, text: string) => ({ name, mimeType: "text/plain", buffer: Buffer.from(text) });
+
+/** Presses a button, and returns the text of the file that it saves. */
+export async function downloaded(control: Locator) {
+  const download = control.page().waitForEvent("download");
+  await control.click();
+  return readFileSync(await (await download).path(), "utf8");
+}
+
+/** The button of an action that the node offers, by the kind in its id. */
+export const remedy = (page: Page, kind: string) => page.locator(`[data-action="${kind}"]`).getByRole("button");
+
+export async function take(page: Page, kind: string, confirm?: string) {
+  await act(page.getByRole("main"), await remedy(page, kind).innerText(), confirm ? { confirm } : {});
+}
+
+/** Runs `check` on the Chinese page, and returns to English. */
+export async function inChinese(page: Page, name: string, check: () => Promise<void>) {
+  await button(page, "中文").click();
+  await check();
+  if (env.OMSNODE_SCREENSHOTS)
+    await page.screenshot({ path: `${env.OMSNODE_SCREENSHOTS}/${name}-zh.png`, fullPage: true });
+  await button(page, "English").click();
+}
 
 export async function fill(within: Page | Locator, fields: Record<string, string>) {
   for (const [label, value] of Object.entries(fields)) {

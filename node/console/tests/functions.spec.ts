@@ -3,7 +3,7 @@
 import { expect, type Page } from "@playwright/test";
 import { execFileSync } from "node:child_process";
 import { readFileSync, writeFileSync } from "node:fs";
-import { act, button, env, fill, inspect, logIn, open, region, row, sql, test } from "./browser";
+import { act, button, env, fill, inspect, logIn, open, region, row, sql, take, test } from "./browser";
 
 const confirm = "depot";
 
@@ -79,7 +79,7 @@ test("tables are repaired, copied, rebuilt, added and removed", async ({ page })
   await arrives("SELECT v FROM depot.items WHERE id = 2", "much too long");
   settled();
 
-  for (const action of ["Repair", "Copy again"]) {
+  for (const action of ["Repair", "Recopy"]) {
     sql("DESTINATION", "UPDATE depot.bins SET v = 'planted'");
     await use("bins", action);
     await arrives("SELECT v FROM depot.bins", "one");
@@ -101,9 +101,10 @@ test("tables are repaired, copied, rebuilt, added and removed", async ({ page })
 
   sql("DESTINATION", table("taken").replace("'one'", "'foreign'"));
   await add("taken");
-  await expect(changes).toContainText("OMS-IMPORT-0001");
+  await expect(page.getByRole("alert").filter({ hasText: "OMS-IMPORT-0001" })).toHaveCount(1);
+  await expect(row(changes, "depot.taken")).toContainText("Failed");
   await inspectNarrow(page, "tables-addition-failed");
-  await act(changes, "Abort the addition", { confirm });
+  await take(page, "abort-addition", confirm);
   await expect(row(changes, "depot.taken")).toContainText("Aborted");
   expect(sql("DESTINATION", "SELECT v FROM depot.taken")).toBe("foreign");
 
@@ -197,7 +198,7 @@ test("the cluster is tuned and backed up, and an API key is made and revoked", a
 test("a viewer is offered none of it", async ({ page }) => {
   await enter(page, "/projects/depot/tables", "vera");
   await expect(row(region(page, "Tables"), "depot.bins")).toBeVisible();
-  await expect(main(page).getByRole("button").or(main(page).getByRole("checkbox"))).toHaveCount(0);
+  await expect(main(page).getByRole("button").or(main(page).getByRole("checkbox"))).toHaveText(["Download the list"]);
 });
 
 test("a released project is copied", async ({ page }) => {
@@ -224,7 +225,9 @@ test("a conflict is shown, and an alert is silenced", async ({ page }) => {
   sql("SOURCE", "UPDATE ledger.sums SET v = 'ours'");
   await arrives("SELECT v FROM ledger.sums", "ours");
   await enter(page, "/projects/ledger/conflicts");
-  await expect(row(page, "ledger.sums")).toContainText(/id = 1.*Kept.*Given up.*theirs/s);
+  await expect(row(region(page, "Rows that were changed at both ends"), "ledger.sums")).toContainText(
+    /id = 1.*Kept.*Given up.*theirs/s,
+  );
   await inspectNarrow(page, "conflicts");
 
   sql("DESTINATION", "DROP TABLE ledger.sums");

@@ -1,6 +1,6 @@
 /** Tests creating a project that publishes to Kafka. */
 import { expect } from "@playwright/test";
-import { act, button, env, fill, inspect, open, region, row, test } from "./browser";
+import { act, button, env, fill, inspect, open, region, row, test, unfold } from "./browser";
 
 test("a project to Kafka is made", async ({ page }) => {
   await page.goto("/new");
@@ -24,16 +24,18 @@ test("a project to Kafka is made", async ({ page }) => {
   expect(await page.evaluate(() => sessionStorage.getItem("draft"))).toContain('"sendTruncates":true');
   await fill(page, { Format: "canal", Topic: "changes", Compression: "lz4" });
   await page.getByRole("link", { name: "Continue" }).click();
-  await expect(row(region(page, "Preview"), "shop.items")).toContainText("changes");
+  await unfold(page, "What moves");
+  await unfold(page, "The project as YAML");
+  await expect(row(region(page, "Report").locator("details"), "shop.items")).toContainText("changes");
   await expect(region(page, "The project as YAML")).toContainText(/kafka:\s+format: canal\s+topic: changes/);
   await expect(region(page, "The project as YAML")).toContainText("compression: lz4");
   await expect(region(page, "The project as YAML")).toContainText("split_key_change: true");
   await expect(region(page, "The project as YAML")).not.toContainText("debezium");
   await inspect(page, "new-review-kafka");
   await button(page, "Create and start").click();
-  await expect(row(page, "Full migration")).toContainText("Finished");
+  await expect(row(page, "Full import")).toContainText("Finished");
   await expect(page.getByText("Healthy", { exact: true })).toBeVisible();
-  await expect(row(page, "Full migration")).toContainText("100");
+  await expect(row(page, "Full import")).toContainText("100");
   await open(page, "Settings");
   await expect(region(page, "The project as YAML")).toContainText("destination: brokers");
 });

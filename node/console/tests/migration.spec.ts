@@ -1,9 +1,26 @@
 /** Tests a whole migration in the console, beginning with the first user. */
 import { expect, type Page } from "@playwright/test";
 import { execFileSync } from "node:child_process";
-import { copyFileSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { copyFileSync, rmSync, writeFileSync } from "node:fs";
 import { extname } from "node:path";
-import { act, button, env, fill, inspect, logIn, open, region, row, sql, test } from "./browser";
+import {
+  act,
+  button,
+  downloaded,
+  env,
+  fill,
+  inspect,
+  logIn,
+  open,
+  region,
+  remedy,
+  row,
+  sql,
+  take,
+  test,
+  textFile,
+  unfold,
+} from "./browser";
 
 const TAG = "<script>alert(1)</script>";
 const VALUE = "<img src=x onerror=alert(2)>";
@@ -147,30 +164,32 @@ test("a project is made, and is verified", async ({ page }) => {
   await inspect(page, "new-options");
   await page.getByRole("link", { name: "Continue" }).click();
   await page.reload();
-  await expect(region(page, "Precheck")).toContainText("Ready to start. Tables: 3");
-  await expect(row(region(page, "Preview"), "shop.customers").first()).toContainText("shop.no");
-  await expect(row(region(page, "Preview"), "shop.scratch")).toBeVisible();
-  await expect(row(region(page, "Precheck"), "DB_TABLE_EMPTY")).toContainText("`shop`.`orders`");
+  const report = region(page, "Report");
+  await expect(row(report, "DB_TABLE_EMPTY")).toContainText("`shop`.`orders`");
+  await expect(row(report, "ASSESSMENT")).toContainText("Not checked");
   await inspect(page, "new-review");
+  await unfold(report, "What moves: 3 tables.");
+  await expect(row(report.locator("details"), "shop.customers").first()).toContainText("shop.no");
+  await unfold(report, "Stays at the source");
+  await expect(row(report, "shop.scratch")).toBeVisible();
 
-  const assessment = region(page, "Assessment");
-  await fill(assessment, { "Expected copy rate in MB/s": "25" });
-  await assessment.getByLabel("Slow or general log").setInputFiles({
-    name: "general.log",
-    mimeType: "text/plain",
-    buffer: Buffer.from("\t\t 9 Init DB\tshop\n\t\t 9 Query\tCALL from_the_log()\n"),
-  });
-  await button(assessment, "Assess").click();
-  await expect(row(assessment, "LOG_RETENTION")).toContainText("25000 kB/s", { timeout: 120_000 });
-  await expect(row(assessment, "DB_TABLE_EMPTY")).toContainText("`shop`.`orders`");
-  await expect(assessment).toContainText("CALL from_the_log()");
-  const download = page.waitForEvent("download");
-  await button(assessment, "Download the report").click();
-  expect(readFileSync(await (await download).path(), "utf8")).toContain("LOG_RETENTION");
+  const dialog = page.getByRole("dialog");
+  await button(report, "Assess").click();
+  await fill(dialog, { "Expected copy rate in MB/s": "25" });
+  await dialog
+    .getByLabel("Slow or general log")
+    .setInputFiles(textFile("general.log", "\t\t 9 Init DB\tshop\n\t\t 9 Query\tCALL from_the_log()\n"));
+  await button(dialog, "Assess").click();
+  await unfold(report, /^\d+ notes?$/);
+  await expect(row(report, "LOG_RETENTION")).toContainText(/25(,?000 k| M)B\/s/);
+  await expect(row(report, "DB_TABLE_EMPTY")).toHaveText([/`shop`\.`orders`/]);
+  await expect(report).toContainText("CALL from_the_log()");
+  expect(await downloaded(button(report, "Download the report"))).toContain("LOG_RETENTION");
   await inspect(page, "new-assessment");
 
   // The command line reads the YAML as the same project.
   const file = test.info().outputPath("spec.yaml");
+  await unfold(page, "The project as YAML");
   writeFileSync(file, await region(page, "The project as YAML").locator("pre").innerText());
   const omsnode = (...words: string[]) =>
     execFileSync(
@@ -194,11 +213,14 @@ test("a project is made, and is verified", async ({ page }) => {
   expect(fromYaml.databases[0].tables).toHaveLength(3);
 
   await expect(failure(page)).toContainText("OMS-IMPORT-0001");
-  await button(failure(page), "Keep the rows").click();
-  await expect(page.getByRole("dialog")).toContainText("Tables without a key are emptied");
+  await remedy(page, "keep-rows").click();
+  const { actions } = JSON.parse(omsnode("project", "show", NAME)).health;
+  await expect(dialog.locator(".warn")).toHaveText(
+    actions.find(({ id }: { id: string }) => id === "keep-rows").consequence.en,
+  );
   await button(page.getByRole("dialog"), "Close").click();
   expect(sql("DESTINATION", "SELECT note FROM shop.orders")).toBe("foreign");
-  await act(failure(page), "Keep the rows", { confirm });
+  await take(page, "keep-rows", confirm);
 
   await expect(row(page, "shop.orders")).toContainText(/Finished\s*3,000/);
   sql("SOURCE", "UPDATE shop.orders SET note = 'second' WHERE id <= 77");
@@ -212,19 +234,24 @@ test("a project is made, and is verified", async ({ page }) => {
   await expect(page.locator("canvas")).toHaveCount(2);
   await inspect(page, "project-summary");
   expect(sql("DESTINATION", "SELECT count(*) FROM shop.no")).toBe("10");
-  for (const [view, shows] of [
-    ["Precheck", "DB_INCR_LOG"],
-    ["Objects", TAG],
-    ["Logs", "INFO"],
-    ["Settings", "max_rows_per_second: 500"],
-  ]) {
-    await open(page, view);
-    await expect(main(page)).toContainText(shows, { ignoreCase: true });
-    await inspect(page, `project-${view.toLowerCase()}`);
-  }
+  const shows = async (view: string, text: string) => {
+    await expect(main(page)).toContainText(text, { ignoreCase: true });
+    await inspect(page, `project-${view}`);
+  };
+  await page.getByRole("link", { name: "Show the log" }).click();
+  await shows("logs", "INFO");
+  await open(page, "Report");
+  await unfold(page, "Passed checks");
+  await shows("report", "DB_INCR_LOG");
+  await open(page, "Tables");
+  await row(page, TAG).getByRole("link").click();
+  await expect(row(region(page, "Objects of the schema migration"), "shop")).toHaveCount(1);
+  await page.getByRole("link", { name: "Show all" }).click();
+  await shows("objects", TAG);
+  await open(page, "Settings");
+  await shows("settings", "max_rows_per_second: 500");
   const setting = (key: string) => row(region(page, "Options"), key);
   const yaml = region(page, "The project as YAML");
-  const dialog = page.getByRole("dialog");
   await expect(yaml).toContainText("retention_hours: 36");
   await act(setting("full.max_rows_per_second"), "Edit", { "Limit in rows/s": "" }, "full.max_rows_per_second");
   await expect(yaml).not.toContainText("max_rows_per_second");
@@ -254,7 +281,8 @@ test("a difference is shown and repaired", async ({ page }) => {
   await expect(row(differences, TAG)).toContainText(new RegExp(`onerror=alert.*planted`));
   await expect(page.getByText("Equal", { exact: true })).toBeHidden();
   await inspect(page, "project-verification");
-  await act(differences, "Repair", { confirm });
+  await row(region(page, "Last verification"), TAG).getByRole("link").click();
+  await act(region(page, `Differences in shop.${TAG}`), "Repair", { confirm });
   await expect(page.getByText("Equal", { exact: true })).toBeVisible();
   expect(sql("DESTINATION", `SELECT v FROM shop.\`${TAG}\``)).toBe(VALUE);
 });
@@ -270,7 +298,7 @@ test("a failure shows its cause and its way out", async ({ page }) => {
   await region(page, "Projects").getByRole("link", { name: NAME }).click();
   await expect(failure(page)).toContainText("9000");
   await inspect(page, "project-failed");
-  await act(failure(page), "Resume in safe mode", { confirm });
+  await take(page, "safe-mode", confirm);
   await arrives("SELECT note FROM shop.orders WHERE id = 9000", "new");
   await expect(page.getByText("Equal", { exact: true })).toBeVisible();
 
@@ -320,7 +348,7 @@ test("a viewer can change nothing", async ({ page }) => {
     await expect(page.locator(".loading")).toHaveCount(0);
     const offered = await main(page).getByRole("button").allInnerTexts();
     expect(
-      offered.filter((name) => !["Copy", "Diagnose", "Show grants"].includes(name)),
+      offered.filter((name) => !["Copy", "Diagnose", "Download the list", "Show grants"].includes(name)),
       path,
     ).toEqual([]);
   }
@@ -340,7 +368,7 @@ test("a viewer can change nothing", async ({ page }) => {
 
 test("the applications switch over", async ({ page }) => {
   await enter(page, "ann", "Switchover");
-  await page.getByLabel("Synchronize changes back").uncheck();
+  await page.getByLabel("Start reverse replication").uncheck();
   await expect(async () => {
     await button(page, "Check again").click();
     await expect(button(page, "Start switchover")).toBeVisible({ timeout: 5000 });
@@ -348,16 +376,16 @@ test("the applications switch over", async ({ page }) => {
   await expect(main(page)).toContainText(/Expected write stop\s*\d/);
   await inspect(page, "switchover-plan");
   await act(main(page), "Start switchover", {
-    "Why is no reverse synchronization needed?": "rows are filtered",
+    "Why is no reverse replication needed?": "rows are filtered",
   });
   await expect(row(page, "Stop writes at the source")).toContainText("Needs you");
   await inspect(page, "switchover-checklist");
   await expect(async () => {
     const defer = button(page, "Do it after writes stop");
     if (await defer.count()) await defer.first().click();
-    await expect(button(page, "Writes have stopped")).toBeVisible({ timeout: 2000 });
+    await expect(remedy(page, "confirm-writes-stopped")).toBeVisible({ timeout: 2000 });
   }).toPass({ timeout: 60_000 });
-  await act(main(page), "Writes have stopped", { confirm });
+  await take(page, "confirm-writes-stopped", confirm);
   // seekdb has no events.
   await expect(row(page, "Create the remaining objects")).toContainText("Needs you");
   await expect(page.locator(".write-stop").getByRole("timer")).toHaveText(/^\d+:\d\d$/);

@@ -49,7 +49,7 @@ test("a batch reports each result, and leaves hidden projects alone", async ({ p
   await fill(page, { "With label": "wave-1" });
   await act(list(page), "Delete", { confirm: "2" });
   await expect(report).toContainText("Delete: 2 of 2 done");
-  await expect(page.getByRole("radio", { name: "All projects 198" })).toBeVisible();
+  await expect(page.getByRole("radio", { name: "All 198" })).toBeVisible();
   await open(page, "Audit");
   await expect(row(page, "LabelProject").filter({ hasText: 'project="tenant-190"' })).toHaveCount(2);
 });

@@ -41,6 +41,9 @@ pub(super) const NO_DEFAULT: u16 = 1364;
 /// The statement may work without being prepared.
 const NOT_PREPARABLE: [u16; 3] = [1295, 1390, 1461];
 
+/// A log's statement below this length was not cut off.
+const SURELY_WHOLE_BYTES: usize = 512 << 10;
+
 /// A statement that the destination prepares.
 pub(super) struct AcceptedStatement<'s> {
     pub(super) statement: &'s Statement,
@@ -232,7 +235,7 @@ impl<'a> PrepareCheck<'a> {
         Ok(None)
     }
 
-    /// A refusal counts only if the source does not refuse the same text for a like reason.
+    /// A refusal counts only if the source does not refuse the same text for a like reason, or if it is a syntax error in a log.
     async fn classify_error(
         &mut self,
         statement: &Statement,
@@ -241,10 +244,24 @@ impl<'a> PrepareCheck<'a> {
     ) -> Result<PrepareFailure, Failure> {
         self.source.enter(&statement.database).await?;
         let at_source = self.source.prepare(&statement.text).await?.err();
+        let tokens = leading_tokens(&statement.text, self.source.dialect);
         if at_source
             .as_ref()
             .is_some_and(|refusal| !ACCESS_DENIED_ERRORS.contains(&refusal.code))
         {
+            // A log has the text that the application sent, unlike a digest. No server prepares several statements at once.
+            let is_whole = !self.workload.statements.is_empty()
+                && statement.text.len() < SURELY_WHOLE_BYTES
+                && !tokens.iter().any(|token| token.is(";"));
+            // MariaDB also logs the statements of stored programs, whose variables the source refuses with other errors.
+            if is_whole
+                && SYNTAX_ERRORS.contains(&code)
+                && at_source.is_some_and(|refusal| SYNTAX_ERRORS.contains(&refusal.code))
+            {
+                return Ok(PrepareFailure::Refused(format!(
+                    "{error}; the source does not prepare them either"
+                )));
+            }
             return Ok(PrepareFailure::Unknown(
                 "statements that the source does not prepare either: they are cut off or wrong, or use temporary tables",
                 "A slow or general log has whole statements: give it with --log.",
@@ -253,7 +270,6 @@ impl<'a> PrepareCheck<'a> {
         if SYNTAX_ERRORS.contains(&code) {
             return Ok(PrepareFailure::Refused(error.to_owned()));
         }
-        let tokens = leading_tokens(&statement.text, self.source.dialect);
         if let Some(function) = self.missing_function(&tokens).await? {
             return Ok(PrepareFailure::Refused(format!("it has no function {function}")));
         }

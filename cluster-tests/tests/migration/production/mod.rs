@@ -1,6 +1,7 @@
 //! Tests that omsnode does no harm to the databases that applications use. `life` covers moved addresses, locks and leftovers.
 
 mod galera;
+mod health;
 mod rows;
 mod switchover;
 

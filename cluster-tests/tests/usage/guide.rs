@@ -137,7 +137,17 @@ async fn the_tutorial_works_as_written() {
         tempfile::tempdir().unwrap(),
     );
     run(old, &SHOP).await;
-    run(old, &["GRANT ALL ON shop.* TO clerk IDENTIFIED BY 'till'"]).await;
+    // OceanBase prints only the beginning of so long a mode.
+    let trigger = "CREATE TRIGGER shop.named BEFORE INSERT ON shop.customers FOR EACH ROW SET NEW.name = UPPER(NEW.name)";
+    run(
+        old,
+        &[
+            "GRANT ALL ON shop.* TO clerk IDENTIFIED BY 'till'",
+            "SET sql_mode = 'TRADITIONAL'",
+            trigger,
+        ],
+    )
+    .await;
     let step = |command: &str| {
         ended(
             shell(

@@ -92,7 +92,7 @@ impl Catalog<'_> {
         let (keyword, details) = match kind {
             "trigger" => (
                 "TRIGGER",
-                "SELECT trigger_name AS a, definer AS b, event_object_table AS c, action_order AS d \
+                "SELECT trigger_name AS a, definer AS b, event_object_table AS c, action_order AS d, sql_mode AS e \
                  FROM information_schema.triggers WHERE trigger_schema = ? AND trigger_name = ?",
             ),
             "event" => (
@@ -102,12 +102,12 @@ impl Catalog<'_> {
             ),
             "function" => (
                 "FUNCTION",
-                "SELECT routine_name AS a, definer AS b FROM information_schema.routines \
+                "SELECT routine_name AS a, definer AS b, '' AS c, '' AS d, sql_mode AS e FROM information_schema.routines \
                  WHERE routine_schema = ? AND routine_name = ? AND routine_type = 'FUNCTION'",
             ),
             "procedure" => (
                 "PROCEDURE",
-                "SELECT routine_name AS a, definer AS b FROM information_schema.routines \
+                "SELECT routine_name AS a, definer AS b, '' AS c, '' AS d, sql_mode AS e FROM information_schema.routines \
                  WHERE routine_schema = ? AND routine_name = ? AND routine_type = 'PROCEDURE'",
             ),
             _ => {
@@ -146,7 +146,10 @@ impl Catalog<'_> {
             name: name.to_owned(),
             table: detail(2),
             statement,
-            sql_mode: part(1),
+            // OceanBase's SHOW CREATE cuts it off after 128 characters.
+            sql_mode: Some(detail(4))
+                .filter(|whole| part(1).len() == 128 && whole.starts_with(&part(1)))
+                .unwrap_or_else(|| part(1)),
             collation: part(4 + shift),
             time_zone: if kind == "event" { part(2) } else { String::new() },
             // OceanBase quotes both parts.

@@ -120,9 +120,10 @@ impl ClosingReport {
                 format!("{how}: {what}: {}", examples(&places))
             }));
 
-        let missing = objects
-            .iter()
-            .filter(|o| !is_created(o) && o.state() != ObjectState::Removed);
+        // A database is skipped where it exists.
+        let missing = objects.iter().filter(|o| {
+            o.kind() != ObjectKind::Database && !is_created(o) && o.state() != ObjectState::Removed
+        });
         let (deferred, missing): (Vec<_>, Vec<_>) =
             missing.partition(|o| o.at_switchover || o.kind() == ObjectKind::Trigger);
         report

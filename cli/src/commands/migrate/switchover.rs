@@ -9,7 +9,9 @@ use oms_proto::v1::{
 use super::{plan::PROJECT, project::get_project};
 use crate::{
     client::Context,
-    commands::project::{SwitchoverGoal, current_step, follow_switchover, print_switchover_plan},
+    commands::project::{
+        SwitchoverGoal, SwitchoverWatch, current_step, follow_switchover, print_switchover_plan,
+    },
     confirm::confirm,
     error::CliError,
     exit::Exit,
@@ -160,9 +162,9 @@ pub(super) async fn switch_over(
         }
         _ => {}
     }
-    let mut has_confirmed = false;
+    let (mut has_confirmed, mut watch) = (false, SwitchoverWatch::asking_user());
     loop {
-        let exit = follow_switchover(context, id.to_owned(), Some(SwitchoverGoal::Done)).await?;
+        let exit = follow_switchover(context, id.to_owned(), Some(SwitchoverGoal::Done), &mut watch).await?;
         let project = get_project(context, id).await?;
         let Some(switchover) = switchover_of(&project).filter(|_| exit == Exit::NeedsUser) else {
             return Ok(exit);
@@ -177,6 +179,9 @@ pub(super) async fn switch_over(
             }
         } else if std::mem::replace(&mut has_confirmed, true) {
             // The source was written again. Confirming until it is briefly idle would strand that writer.
+            context
+                .out
+                .warning("writes have not stopped; stop that writer, and repeat the command")?;
             return Ok(exit);
         } else {
             let end = if arguments.switch_back {

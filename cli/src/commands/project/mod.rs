@@ -43,7 +43,7 @@ pub(crate) use {
     lifecycle::{ResumeDecisionArgs, resume_confirmed},
     switchover::{
         view::{current_step, print_plan as print_switchover_plan},
-        watch::{SwitchoverGoal, follow as follow_switchover},
+        watch::{SwitchoverGoal, SwitchoverWatch, follow as follow_switchover},
     },
 };
 

@@ -202,7 +202,17 @@ pub(super) async fn run(context: &Context, command: SwitchoverCommand) -> Result
             timeout,
             ..
         } if watch || until.is_some() => {
-            return timeout.limit(&name, follow(context, name.clone(), until)).await;
+            return timeout
+                .limit(
+                    &name,
+                    follow(
+                        context,
+                        name.clone(),
+                        until,
+                        &mut watch::SwitchoverWatch::default(),
+                    ),
+                )
+                .await;
         }
         C::Show { name, all, .. } => return show(context, name, all).await,
         C::Confirm { name, step } => DecideSwitchoverRequest {
@@ -290,7 +300,17 @@ pub(super) async fn start(
         .map_err(context.failed())?
         .into_inner();
     if let Some(timeout) = watch {
-        return timeout.limit(&name, follow(context, name.clone(), None)).await;
+        return timeout
+            .limit(
+                &name,
+                follow(
+                    context,
+                    name.clone(),
+                    None,
+                    &mut watch::SwitchoverWatch::default(),
+                ),
+            )
+            .await;
     }
     if context.out.is_json() {
         context.out.json(&plan)?;

@@ -15,11 +15,32 @@ pub(crate) enum SwitchoverGoal {
     Done,
 }
 
-/// Follows until it has ended, failed or waits for the user.
+/// The state of a command that may follow one switchover several times.
+#[derive(Debug, Default)]
+pub(crate) struct SwitchoverWatch {
+    /// The time of the last printed log line, and the number of lines with that time.
+    logged: i64,
+    at_that: usize,
+    /// The command asks the user itself, so the daemon's commands are not advised.
+    asks_user: bool,
+}
+
+impl SwitchoverWatch {
+    #[cfg(feature = "daemon")]
+    pub(crate) fn asking_user() -> Self {
+        Self {
+            asks_user: true,
+            ..Self::default()
+        }
+    }
+}
+
+/// Follows the switchover until it has ended, failed or waits for the user.
 pub(crate) async fn follow(
     context: &Context,
     name: String,
     goal: Option<SwitchoverGoal>,
+    watch: &mut SwitchoverWatch,
 ) -> Result<Exit, CliError> {
     let mut client = context.projects().await?;
     let request = ProjectRequest { project: name };
@@ -28,8 +49,7 @@ pub(crate) async fn follow(
         .await
         .map_err(context.failed())?
         .into_inner();
-    let mut logged = 0i64;
-    let mut at_that = 0usize;
+
     while let Some(snapshot) = stream.next().await {
         let Some(project) = snapshot.map_err(context.failed())?.project else {
             continue;
@@ -41,8 +61,12 @@ pub(crate) async fn follow(
             )));
         };
         // Lines with one timestamp come in order, and the oldest may be dropped.
-        let new = switchover.log.iter().filter(|l| l.at_ms > logged);
-        let same = switchover.log.iter().filter(|l| l.at_ms == logged).skip(at_that);
+        let new = switchover.log.iter().filter(|l| l.at_ms > watch.logged);
+        let same = switchover
+            .log
+            .iter()
+            .filter(|l| l.at_ms == watch.logged)
+            .skip(watch.at_that);
         for line in same.chain(new) {
             if context.out.is_json() {
                 context.out.json_line(line)?;
@@ -52,9 +76,17 @@ pub(crate) async fn follow(
                     .line(&format!("{} {}", timestamp(line.at_ms), line.text))?;
             }
         }
-        logged = switchover.log.iter().map(|l| l.at_ms).max().unwrap_or(logged);
-        at_that = switchover.log.iter().filter(|l| l.at_ms == logged).count();
+        watch.logged = switchover
+            .log
+            .iter()
+            .map(|l| l.at_ms)
+            .max()
+            .unwrap_or(watch.logged);
+        watch.at_that = switchover.log.iter().filter(|l| l.at_ms == watch.logged).count();
         if let Some(exit) = exit_if_ended(&project, switchover, goal) {
+            if watch.asks_user && exit == Exit::NeedsUser && !context.out.is_json() {
+                return Ok(exit);
+            }
             context
                 .out
                 .done(switchover, &status_line(name_of(&project), switchover))?;

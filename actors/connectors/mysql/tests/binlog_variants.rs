@@ -369,6 +369,7 @@ async fn hidden_columns_are_left_out() {
     let shown = bed.tables("d", &["t"]).await;
     bed.run(&["SET GLOBAL show_gipk_in_create_table_and_information_schema = OFF"])
         .await;
+    bed.endpoint.pool.recheck();
     let hidden = bed.tables("d", &["t"]).await;
     let start = bed.position().await;
     bed.run(&[

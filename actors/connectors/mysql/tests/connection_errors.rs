@@ -134,6 +134,7 @@ async fn servers_without_encryption_and_frozen_servers() {
     connect(&prefer, Side::Source).await.unwrap();
     assert_eq!(code(&require).await, codes::src::TLS_REQUIRED);
     server.freeze().unwrap();
+    prefer.pool.recheck();
     let frozen = tokio::time::timeout(Duration::from_secs(40), code(&prefer))
         .await
         .unwrap();

@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use super::{Flavor, identity, query_batch, server_info::variables_query};
 
 /// The variables of [`super::ServerInfo`], those that show a demotion, and the defaults that sessions inherit.
-const VARIABLES: [&str; 17] = [
+const VARIABLES: [&str; 18] = [
     "server_uuid",
     "server_id",
     "hostname",
@@ -30,6 +30,7 @@ const VARIABLES: [&str; 17] = [
     "explicit_defaults_for_timestamp",
     "sql_require_primary_key",
     "sql_generate_invisible_primary_key",
+    "show_gipk_in_create_table_and_information_schema",
 ];
 
 /// A server's identity and settings, with the account's grants.

@@ -95,6 +95,13 @@ impl<F: SessionFactory> SessionPool<F> {
         }
     }
 
+    /// Makes the next checkout at each address read the facts again, however recent they are.
+    pub fn recheck(&self) {
+        for address in self.0.lock().values() {
+            address.server.state.lock().needs_check = true;
+        }
+    }
+
     /// Lends an idle session, or else a new one.
     ///
     /// # Errors
@@ -129,6 +136,7 @@ impl<F: SessionFactory> AddressPools<F> {
         let state = Mutex::new(ServerState {
             facts: None,
             checked: Instant::now(),
+            needs_check: false,
             logged_in: None,
             writable: None,
         });
@@ -190,6 +198,7 @@ struct Server<F: SessionFactory> {
 struct ServerState<T> {
     facts: Option<Arc<T>>,
     checked: Instant,
+    needs_check: bool,
     /// `None` while a login is requested.
     logged_in: Option<Instant>,
     /// When the server was last seen writable.
@@ -200,7 +209,7 @@ impl<F: SessionFactory> Server<F> {
     /// Records the present facts. If they have changed, all earlier sessions become invalid.
     fn observe(&self, facts: F::Facts) -> Arc<F::Facts> {
         let mut state = self.state.lock();
-        state.checked = Instant::now();
+        (state.checked, state.needs_check) = (Instant::now(), false);
         if !F::is_read_only(&facts) {
             state.writable = Some(state.checked);
         }
@@ -220,6 +229,11 @@ impl<F: SessionFactory> Server<F> {
                 .facts
                 .as_ref()
                 .is_some_and(|facts| Arc::ptr_eq(facts, &entry.facts))
+    }
+
+    fn needs_check(&self) -> bool {
+        let state = self.state.lock();
+        state.needs_check || state.checked.elapsed() >= CHECK_INTERVAL
     }
 
     fn needs_login(&self) -> bool {
@@ -282,8 +296,7 @@ impl<F: SessionFactory> Manager for Recycler<F> {
             *entry = login.await.ok_or_else(invalid)?;
             return Ok(());
         }
-        let checked = server.state.lock().checked;
-        let is_valid = if checked.elapsed() >= CHECK_INTERVAL {
+        let is_valid = if server.needs_check() {
             server.observe(
                 server
                     .in_time(F::read_facts(&mut entry.session))

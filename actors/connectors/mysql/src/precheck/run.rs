@@ -113,6 +113,7 @@ async fn open(
         Side::Source => PrecheckSide::Source,
         Side::Destination => PrecheckSide::Destination,
     };
+    endpoint.pool.recheck();
     let opened = async {
         let mut conn = connect(endpoint, side).await?;
         let info = ServerInfo::probe(&mut conn, side).await?;

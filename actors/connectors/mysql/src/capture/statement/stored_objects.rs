@@ -74,6 +74,8 @@ impl StoredObjects {
         let session = match self.session.take() {
             Some(session) => session,
             None => {
+                // The grants decide whether an object is absent or hidden.
+                endpoint.pool.recheck();
                 let mut conn = connect(endpoint, Side::Source).await?;
                 let grants = await_answer(endpoint, Grants::query(&mut conn)).await?;
                 (conn, grants)

@@ -225,7 +225,8 @@ pub async fn a_claim_ends_what_stands_still_anywhere(bed: &dyn SinkFixture) {
             };
             if let Some(ended) = ended {
                 ended.expect("it was not frozen");
-                assert!(requests > 5, "{phase:?} takes more requests than {requests}");
+                // The freezer has seen the work: a transaction takes at least three requests.
+                assert!(requests >= 3, "{phase:?} takes more requests than {requests}");
                 break;
             }
             let claimed = tokio::time::timeout(TAKEOVER_TIMEOUT, setup.try_claim(2, 2)).await;

@@ -14,8 +14,8 @@ const MAX_CYCLE_TIME: Duration = Duration::from_secs(15);
 /// The measured durations of operations on a project's databases, in milliseconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DatabaseTimings {
-    /// To connect and ask one question: the mean of both ends.
-    pub session_ms: u64,
+    /// One question on a pooled session: the mean of both ends.
+    pub round_trip_ms: u64,
     /// To read the definitions of all tables at both ends.
     pub definitions_ms: u64,
     /// One polling cycle at the source; 0 if it has a log.
@@ -49,14 +49,14 @@ impl SwitchoverDatabases {
     /// Those of reading them.
     pub async fn timings(&self) -> Result<DatabaseTimings, Failure> {
         let (source, sink, component) = (self.reads()?, self.destination.sink()?, self.incr_sync());
-        let mut sessions = [0u64; 3];
-        for ms in &mut sessions {
+        let mut round_trips = [0u64; 3];
+        for ms in &mut round_trips {
             let began = Instant::now();
             self.source.as_source()?.catalog().databases().await?;
             sink.applied(&component).await?;
-            *ms = ms_since(began).div_ceil(2);
+            *ms = ms_since(began) / 2;
         }
-        sessions.sort_unstable();
+        round_trips.sort_unstable();
         let (tables, began) = (mappings(&self.scope.record), Instant::now());
         Box::pin(load_pairs_each(&*source, &*sink, &tables)).await?;
         let definitions_ms = ms_since(began);
@@ -69,7 +69,7 @@ impl SwitchoverDatabases {
             at_destination = cycle(&*log).await?;
         }
         Ok(DatabaseTimings {
-            session_ms: sessions[1],
+            round_trip_ms: round_trips[1],
             definitions_ms,
             source_cycle_ms: at_source.0,
             destination_cycle_ms: at_destination.0,

@@ -9,16 +9,22 @@ use oms_proto::{
 
 /// The time for a sub-step's metadata commands and the start of its components.
 const SUB_STEP_MS: u64 = 50;
-/// Stands in for a session that could not be measured.
-const DEFAULT_SESSION_MS: u64 = 20;
-/// If the project has executed no DDL, a statement is estimated to take as long as this many sessions.
-const SESSIONS_PER_DDL: u64 = 5;
+/// The lag of a project that has applied everything: the age of its last heartbeat.
+const IDLE_LAG_MS: u64 = 1_000;
+/// The shortest pause between two cycles at a polled source.
+const POLLING_PAUSE_MS: u64 = 500;
+/// Most counters have followed the rows, and need no statement.
+const COUNTERS_PER_STATEMENT: u64 = 10;
+/// Stands in for a round trip that could not be measured.
+const DEFAULT_ROUND_TRIP_MS: u64 = 5;
+/// If the project has executed no DDL, a statement is estimated to take as long as this many round trips.
+const ROUND_TRIPS_PER_DDL: u64 = 5;
 /// A trigger or event is created at the destination, and for reverse replication tried and replaced at the source.
 const STATEMENTS_PER_REPLACED_PROGRAM: u64 = 5;
 
 /// The sequential database work of one sub-step.
 struct SubStepWork {
-    sessions: u64,
+    round_trips: u64,
     /// Readings of all tables' definitions.
     definitions: u64,
     source_cycles: u64,
@@ -40,28 +46,31 @@ pub(super) struct WriteStop<'a> {
 impl WriteStop<'_> {
     /// One for each sub-step after the stop position.
     pub(super) fn estimates(&self) -> Vec<SwitchoverEstimate> {
-        let work = |sessions, definitions, source_cycles, destination_cycles| SubStepWork {
-            sessions,
+        let work = |round_trips, definitions, source_cycles, destination_cycles| SubStepWork {
+            round_trips,
             definitions,
             source_cycles,
             destination_cycles,
         };
         let lag = match self.lag_ms {
-            Some(ms) => (ms, format!("the present lag of {ms} ms")),
+            Some(ms) => (
+                ms.saturating_sub(IDLE_LAG_MS),
+                format!("the present lag of {ms} ms"),
+            ),
             None => (0, "a lag that is not known now".to_owned()),
         };
         // Continuous verification reads the changes of both ends to their end.
         let cycles = u64::from(self.untracked.is_some());
         let check = (0, "a check of the source's changes".to_owned());
         let mut all = vec![
-            self.estimate(SwitchStepKind::Drained, lag, &work(25, 2, 2, 0)),
+            self.estimate(SwitchStepKind::Drained, lag, &work(70, 2, 2, 0)),
             self.estimate(
                 SwitchStepKind::Verified,
                 self.comparison(),
-                &work(15, 3, cycles, cycles),
+                &work(80, 3, cycles, cycles),
             ),
-            self.estimate(SwitchStepKind::ForwardStopped, check, &work(6, 0, 1, 0)),
-            self.estimate(SwitchStepKind::Objects, self.statements(), &work(20, 3, 1, 0)),
+            self.estimate(SwitchStepKind::ForwardStopped, check, &work(15, 0, 1, 0)),
+            self.estimate(SwitchStepKind::Objects, self.statements(), &work(45, 3, 1, 0)),
         ];
         if self.has_reverse() {
             let start = (0, "the start of the reverse project".to_owned());
@@ -77,8 +86,8 @@ impl WriteStop<'_> {
             .is_some_and(|w| w.left_out.is_empty())
     }
 
-    fn session_ms(&self) -> u64 {
-        self.timings.map_or(DEFAULT_SESSION_MS, |t| t.session_ms)
+    fn round_trip_ms(&self) -> u64 {
+        self.timings.map_or(DEFAULT_ROUND_TRIP_MS, |t| t.round_trip_ms)
     }
 
     /// Adds the work to what is particular to the sub-step.
@@ -89,8 +98,13 @@ impl WriteStop<'_> {
         work: &SubStepWork,
     ) -> SwitchoverEstimate {
         let timings = self.timings.unwrap_or_default();
-        let requests = work.sessions * self.session_ms() + work.definitions * timings.definitions_ms;
-        let polling = work.source_cycles * timings.source_cycle_ms
+        let requests = work.round_trips * self.round_trip_ms() + work.definitions * timings.definitions_ms;
+        let pause = if timings.source_cycle_ms > 0 {
+            POLLING_PAUSE_MS
+        } else {
+            0
+        };
+        let polling = work.source_cycles * (timings.source_cycle_ms + pause)
             + work.destination_cycles * timings.destination_cycle_ms;
         basis.push_str(&match self.timings {
             Some(_) => format!("; {requests} ms of requests to the databases"),
@@ -133,7 +147,7 @@ impl WriteStop<'_> {
         (ms, basis.to_owned())
     }
 
-    /// The DDL of `objects`. A counter may need none, and a check takes longer the more rows its table has.
+    /// The DDL of `objects`. A check takes longer the more rows its table has.
     fn statements(&self) -> (u64, String) {
         let objects = &self.record.objects;
         let prepares = self.wanted.prepares && self.wanted.prepares_constraints;
@@ -148,12 +162,13 @@ impl WriteStop<'_> {
         } else {
             1
         };
-        let statements = constraints + counters + self.programs * per_program;
+        let statements =
+            constraints + counters.div_ceil(COUNTERS_PER_STATEMENT) + self.programs * per_program;
         let mut times: Vec<u64> = tables().filter_map(creation_ms).collect();
         times.sort_unstable();
         let (each, origin) = match times.get(times.len() / 2) {
             Some(ms) => (*ms, "as in schema migration"),
-            None => (SESSIONS_PER_DDL * self.session_ms(), "assumed"),
+            None => (ROUND_TRIPS_PER_DDL * self.round_trip_ms(), "assumed"),
         };
         let basis = format!(
             "constraints ({constraints}), counters ({counters}), triggers and events ({}) at {each} ms a statement, {origin}",
@@ -208,11 +223,11 @@ mod tests {
             let write_stop = WriteStop {
                 record: &record,
                 wanted: &wanted,
-                lag_ms: Some(400),
+                lag_ms: Some(1_400),
                 untracked: Some(&tracked),
                 programs: 2,
                 timings: Some(DatabaseTimings {
-                    session_ms: 10,
+                    round_trip_ms: 10,
                     destination_cycle_ms,
                     ..Default::default()
                 }),
@@ -220,8 +235,8 @@ mod tests {
             write_stop.estimates().iter().map(|e| e.ms).collect::<Vec<u64>>()
         };
         // Four statements of 300 ms, or twelve.
-        assert_eq!(estimates("not needed", 0), [700, 200, 110, 1_450]);
-        assert_eq!(estimates("", 0), [700, 200, 110, 3_850, 500]);
-        assert_eq!(estimates("", 2_000), [700, 2_200, 110, 3_850, 4_500]);
+        assert_eq!(estimates("not needed", 0), [1_150, 850, 200, 1_700]);
+        assert_eq!(estimates("", 0), [1_150, 850, 200, 4_100, 500]);
+        assert_eq!(estimates("", 2_000), [1_150, 2_850, 200, 4_100, 4_500]);
     }
 }

@@ -94,7 +94,7 @@ fn recover_folder(config: &NodeConfig) -> Result<RecoverySummary, Failure> {
     };
     let next = new_cluster_identity(&identity, node_id);
     let record = record(config, &next, node_id, &address);
-    state.recover(SystemClock.now_ms(), record);
+    state.recover(await_next_second(), record);
 
     let fresh = unused_path(dir, "meta.recovery")?;
     build(&fresh, config, &next, &address, &state)?;
@@ -153,7 +153,7 @@ fn restore_folder(config: &NodeConfig, file: &[u8], key: Option<&[u8]>) -> Resul
     }
     let address = config.advertised().to_owned();
     let draft = Identity::founder();
-    let node_id = state.recover(SystemClock.now_ms(), record(config, &draft, 0, &address));
+    let node_id = state.recover(await_next_second(), record(config, &draft, 0, &address));
     let next = new_cluster_identity(&draft, node_id);
     let fresh = unused_path(dir, "meta.recovery")?;
     build(&fresh, config, &next, &address, &state)?;
@@ -264,4 +264,12 @@ fn io(path: &Path, e: &std::io::Error) -> Failure {
 
 fn consensus(e: RaftError) -> Failure {
     Failure::new(e.code(), e.to_string())
+}
+
+/// Blocks until a new second begins, and gives the time. Epochs order restores by their seconds, so no two may share one.
+fn await_next_second() -> i64 {
+    let now_ms = SystemClock.now_ms();
+    let rest_ms = 1_000 - now_ms.rem_euclid(1_000);
+    std::thread::sleep(std::time::Duration::from_millis(rest_ms.unsigned_abs()));
+    now_ms + rest_ms
 }

@@ -50,6 +50,10 @@ async fn only_unchanged_sessions_of_an_unchanged_server_are_lent_again() {
     drop(unread);
     assert_ne!(next_id(&at).await, id);
 
+    let id = next_id(&at).await;
+    root.query_drop("KILL USER pooled").await.unwrap();
+    assert_ne!(next_id(&at).await, id, "a session that has just ended");
+
     for change in [
         "DO 0",
         "GRANT TRIGGER ON *.* TO pooled",

@@ -239,23 +239,20 @@ async fn a_start_takes_few_requests_and_short_reads_share_a_connection() {
     // The lane has taken the claim's session from the pool.
     assert!(of_lane.0 + of_reads <= 2 + slack, "{of_reads}");
 
-    // A connection that has ended since the last check fails no read.
-    let check_interval = || tokio::time::sleep(Duration::from_millis(600));
+    // A connection that has ended fails no read.
     let idle = "SELECT id FROM information_schema.processlist WHERE command = 'Sleep'";
     for row in client.query_strings(idle).await.unwrap() {
         // The session may have ended by itself.
         let _ = client.query_drop(&format!("KILL {}", row[0])).await;
     }
-    check_interval().await;
     sink.applied(&token.component).await.unwrap();
     source.current_position().await.unwrap();
 
     // The address of a former primary may lead to its successor. Both sessions are replaced, and a later login looks again.
     client.query_drop("SET GLOBAL read_only = ON").await.unwrap();
     counts.take();
-    for pause in [Duration::ZERO, Duration::from_secs(5)] {
+    for pause in [600, 5_600].map(Duration::from_millis) {
         tokio::time::sleep(pause).await;
-        check_interval().await;
         sink.applied(&token.component).await.unwrap();
         source.current_position().await.unwrap();
     }

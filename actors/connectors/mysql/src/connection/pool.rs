@@ -15,7 +15,7 @@ use oms_core::{Failure, codes};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 
-/// A session that was used, and a server that was checked, this recently is not checked again.
+/// A checkout reads the server's facts again if they are older. Otherwise it pings, because a session may end at any time.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// A session that answers a check later is replaced, and the new login reports what is wrong.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(1);
@@ -306,7 +306,7 @@ impl<F: SessionFactory> Manager for Recycler<F> {
             server.accepts(entry)
         } else {
             drop(checking);
-            entry.returned.elapsed() < CHECK_INTERVAL || server.in_time(F::ping(&mut entry.session)).await
+            server.in_time(F::ping(&mut entry.session)).await
         };
         is_valid.then_some(()).ok_or_else(invalid)
     }

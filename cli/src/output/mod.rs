@@ -155,6 +155,11 @@ impl Output {
 
     /// Like [`Output::error`], with the name of the command's project in the advice.
     pub(crate) fn project_error(&self, error: &CliError, project: &str) {
+        self.error_with_advice(error, error.action(project));
+    }
+
+    /// Like [`Output::error`], with this advice in place of the code's.
+    pub(crate) fn error_with_advice(&self, error: &CliError, advice: Option<String>) {
         let text = if self.is_json() {
             let mut body = serde_json::Map::new();
             if let Some(code) = error.code() {
@@ -164,7 +169,7 @@ impl Output {
             if let Some(fields) = error.info().and_then(|info| info.fields.as_deref()) {
                 body.insert("fields".to_owned(), serde_json::json!(fields));
             }
-            if let Some(action) = error.action(project) {
+            if let Some(action) = advice {
                 body.insert("action".to_owned(), action.into());
             }
             serde_json::json!({ "error": body }).to_string()
@@ -182,7 +187,7 @@ impl Output {
             if !detail.is_empty() {
                 text += &format!("\n  detail: {}", printable(&detail));
             }
-            if let Some(action) = error.action(project) {
+            if let Some(action) = advice {
                 text += &format!("\n  what to do: {}", printable(&action));
             }
             if let CliError::ProjectFailed { error, .. } = error

@@ -34,9 +34,11 @@ fn failure_fields(scenario: &Scenario) -> serde_json::Value {
     serde_json::from_str::<serde_json::Value>(&shown).unwrap()["error"]["fields"].take()
 }
 
-/// The first command that the advice of a failure names, for the project `p` and a table of the database `d`.
-fn advised(said: &str, table: &str) -> String {
-    let (_, advice) = said.rsplit_once(ADVICE).unwrap();
+/// The first command that the code's advice names, for the failed project `p` and a table of the database `d`.
+fn advised(scenario: &Scenario, table: &str) -> String {
+    let output = ends(1, scenario, "--output json project watch p");
+    let error: serde_json::Value = serde_json::from_str(output.lines().last().unwrap()).unwrap();
+    let advice = error["error"]["action"].as_str().unwrap();
     assert!(!advice.contains("PROJECT"), "{advice}");
     let command = advice
         .split('`')
@@ -52,7 +54,13 @@ fn advised(said: &str, table: &str) -> String {
 }
 
 pub(crate) fn follow_advice(scenario: &Scenario, code: &str, table: &str) {
-    let said = ends(0, scenario, &advised(&stop(scenario, code), table));
+    let output = stop(scenario, code);
+    let (advice, _actions) = output.rsplit_once(ADVICE).unwrap().1.split_once("\n1. ").unwrap();
+    assert!(
+        !advice.contains("omsnode project"),
+        "commands beside the actions: {output}"
+    );
+    let said = ends(0, scenario, &advised(scenario, table));
     assert!(said.contains(ARE_EQUAL), "{said}");
 }
 
@@ -251,7 +259,7 @@ async fn ddl_is_applied_by_hand_and_then_replicated() {
     launch(&scenario, "databases: [d]");
     let add = "ALTER TABLE d.orders ADD a INT DEFAULT 7, ADD b INT";
     sql(source, &[add, "INSERT INTO d.orders VALUES (5, 'late', 8, 9)"]).await;
-    let said = stop(&scenario, "OMS-APPLY-0003");
+    stop(&scenario, "OMS-APPLY-0003");
     let fields = failure_fields(&scenario);
     assert_eq!([&fields["end"], &fields["table"]], ["source", "orders"]);
     assert_ne!(fields["position"], "");
@@ -262,7 +270,7 @@ async fn ddl_is_applied_by_hand_and_then_replicated() {
     );
     assert!(ends(1, &scenario, "project resume p --until monitoring").contains("OMS-APPLY-0003"));
     sql(destination, &[add]).await;
-    assert!(ends(0, &scenario, &advised(&said, "")).contains(&all_equal("4 rows", "1 table")));
+    assert!(ends(0, &scenario, &advised(&scenario, "")).contains(&all_equal("4 rows", "1 table")));
 
     // The row between the two must not be read with `a` and `b` exchanged.
     let (index, exchange) = (

@@ -2,9 +2,9 @@
 
 use clap::Args;
 use oms_proto::v1::{
-    ErrorInfo, GetProjectRequest, HealthState, InterventionKind, ListComponentsRequest, ListProjectsRequest,
-    PrecheckItem, PrecheckStatus, Project, ProjectRequest, ProjectState, StepKind, StepProgress, StepState,
-    TableState,
+    ErrorInfo, GetProjectRequest, Health, HealthState, InterventionKind, ListComponentsRequest,
+    ListProjectsRequest, PrecheckItem, PrecheckStatus, Project, ProjectRequest, ProjectState, StepKind,
+    StepProgress, StepState, TableState,
 };
 
 use super::{lifecycle::name_of, state_parser, tune::full_import_text};
@@ -224,28 +224,32 @@ fn error_text(project: &Project, error: &ErrorInfo) -> String {
     }
 }
 
-/// Passes on how `project watch` ended. A failure of the project is followed by its actions.
+/// Passes on how a command ended. A failure of the project is followed by its actions, which replace the code's advice.
 pub(super) async fn offer_actions(
     context: &Context,
-    name: &str,
     ended: Result<Exit, CliError>,
 ) -> Result<Exit, CliError> {
-    let error = match ended {
-        Err(error @ CliError::ProjectFailed { .. }) if !context.out.is_json() => error,
-        other => return other,
-    };
-    context.out.error(&error);
-    let request = GetProjectRequest {
-        project: name.to_owned(),
+    let (error, project) = match &ended {
+        Err(error @ CliError::ProjectFailed { name, .. }) if !context.out.is_json() => (error, name.clone()),
+        _ => return ended,
     };
     // The failure is what must be reported, also when the actions cannot be had.
+    let mut health = Health::default();
     if let Ok(mut client) = context.projects().await
-        && let Ok(answer) = client.get_project(request).await
+        && let Ok(answer) = client.get_project(GetProjectRequest { project }).await
     {
-        for line in health::offered(&answer.into_inner().health.unwrap_or_default()) {
-            context.out.note(&line)?;
-        }
+        health = answer.into_inner().health.unwrap_or_default();
     }
+    let lines = health::offered(&health);
+    // Resuming needs the cause removed, and only the code's advice says how.
+    if lines.is_empty() || health.actions.first().is_some_and(|action| action.id == "resume") {
+        context.out.error(error);
+    } else {
+        context
+            .out
+            .error_with_advice(error, Some("Take one of the actions below.".to_owned()));
+    }
+    lines.iter().try_for_each(|line| context.out.note(line))?;
     Ok(error.exit())
 }
 

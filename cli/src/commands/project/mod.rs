@@ -310,6 +310,11 @@ fn scope_parser() -> impl clap::builder::TypedValueParser<Value = VerifyScope> {
 }
 
 pub(crate) async fn run(command: ProjectCommand, context: &Context) -> Result<Exit, CliError> {
+    let ended = Box::pin(dispatch(command, context)).await;
+    Box::pin(inspect::offer_actions(context, ended)).await
+}
+
+async fn dispatch(command: ProjectCommand, context: &Context) -> Result<Exit, CliError> {
     use ProjectCommand as C;
     match command {
         C::Validate { file, offline } => lifecycle::validate(context, &file, offline).await,
@@ -352,10 +357,9 @@ pub(crate) async fn run(command: ProjectCommand, context: &Context) -> Result<Ex
             follow,
             timeout,
         } => {
-            let ended = timeout
+            timeout
                 .limit(&name, watch::follow(context, &name, 0, &follow))
-                .await;
-            Box::pin(inspect::offer_actions(context, &name, ended)).await
+                .await
         }
         C::Wait {
             name,

@@ -102,6 +102,8 @@ export function Failure({ project, view }: Props): ReactNode {
   const { failure, state, summary } = project.health;
   const actions = panelActions(project);
   const skip = actions.find((action) => actionKind(action) === "skip-transaction");
+  // Resuming needs the cause removed, and only the code's advice says how.
+  const needsFix = project.health.actions[0]?.id === "resume";
   const link = detailLink({ project, view });
   const remedies = (
     <>
@@ -121,7 +123,7 @@ export function Failure({ project, view }: Props): ReactNode {
     <ErrorBox
       problem={{ code: failure.code, message: localized(failure.sentence) }}
       report={failure}
-      hasActions={actions.length > 0}
+      hasActions={actions.length > 0 && !needsFix}
     >
       {remedies}
     </ErrorBox>

@@ -81,6 +81,26 @@ fn is_awaited_index(object: &SchemaObject) -> bool {
     object.kind() == ObjectKind::Index && object.state() == ObjectState::Ready && !object.at_switchover
 }
 
+/// Makes one item of the same result at both ends.
+fn merge_sides(items: Vec<PrecheckItem>) -> Vec<PrecheckItem> {
+    let mut merged: Vec<PrecheckItem> = Vec::new();
+    for item in items {
+        let is_at_other_end = |earlier: &&mut PrecheckItem| {
+            earlier.side != item.side
+                && **earlier
+                    == PrecheckItem {
+                        side: earlier.side,
+                        ..item.clone()
+                    }
+        };
+        match merged.iter_mut().find(is_at_other_end) {
+            Some(earlier) => earlier.set_side(Side::Both),
+            None => merged.push(item),
+        }
+    }
+    merged
+}
+
 /// The input of all parts of an assessment.
 struct Assessor<'a> {
     metadata: &'a dyn MetadataStore,
@@ -132,7 +152,7 @@ impl Assessor<'_> {
             &self.selection,
             now_us,
         );
-        for item in Box::pin(checking).await? {
+        for item in merge_sides(Box::pin(checking).await?) {
             self.add_precheck(&item, &mut findings);
         }
         let planned = self.planned_objects().await.unwrap_or_else(|failure| {
@@ -271,5 +291,28 @@ impl Assessor<'_> {
         if let Err(failure) = check.statements(&workload, findings).await {
             findings.failed(KEY, "the application's remaining statements", &failure);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_same_result_at_both_ends_is_merged() {
+        let item = |side: Side, message: &str| PrecheckItem {
+            side: side.into(),
+            message: message.to_owned(),
+            ..Default::default()
+        };
+        let items = vec![
+            item(Side::Source, "a"),
+            item(Side::Source, "b"),
+            item(Side::Destination, "a"),
+        ];
+        assert_eq!(
+            merge_sides(items),
+            [item(Side::Both, "a"), item(Side::Source, "b")]
+        );
     }
 }

@@ -93,10 +93,10 @@ impl Assessor<'_> {
                             .action(
                                 "Assess again after the schema migration, with the grants of this report.",
                             )
-                            .subject(&item.name, "");
-                    } else {
-                        rehearsed.insert(item.name.clone(), Ok(()));
+                            .subject(&item.name, &item.what);
+                        continue;
                     }
+                    rehearsed.insert(item.name.clone(), Ok(()));
                     findings
                         .entry(
                             Note,

@@ -115,8 +115,8 @@ async fn urls_are_assessed_before_anything_exists() {
     assert_eq!(collision.subjects[0].detail, "rows: 1", "{report:#?}");
     expect(&report, Warning, "OBJECTS", "`<b>`");
     expect(&report, Warning, "SOURCE_CHANGES", "`counted`");
-    expect(&report, NotChecked, "SWITCHOVER", "trigger/shop.counted");
-    let moved = expect(&report, Note, "SWITCHOVER", "trigger/shop.counted");
+    let moved = expect(&report, NotChecked, "SWITCHOVER", "trigger/shop.counted");
+    assert_eq!(about(&report, Note, "SWITCHOVER", "trigger/shop.counted"), None);
     assert!(moved.subjects[0].detail.contains("`items_ibfk_1`"), "{report:#?}");
     for key in ["VERSION", "LOG_RETENTION"] {
         let mut findings = report.findings.iter();

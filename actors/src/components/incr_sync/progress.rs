@@ -113,9 +113,12 @@ impl IncrSync {
                 p.writing_ms +=
                     now.busy_lanes.max(now.streaming.into()) as u64 * PROGRESS_INTERVAL.as_millis() as u64;
                 p.position = watermark.position.to_string();
+                let activity = match now.transactions_in_flight {
+                    0 => String::new(),
+                    number => format!("{} in flight, ", counted(number, "transaction")),
+                };
                 p.detail = format!(
-                    "{} in flight, lanes: {}, {}{}{}{}",
-                    counted(now.transactions_in_flight, "transaction"),
+                    "{activity}lanes: {}, {}{}{}{}",
                     now.lanes,
                     link.place(),
                     left_out_summary(self.counters.left_out.as_deref()),

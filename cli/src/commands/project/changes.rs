@@ -328,8 +328,7 @@ fn remarks(change: &ObjectChange) -> String {
             format!("sub-project {}", change.sub_project)
         }
         ObjectChangeState::Aborted => "what was written stays at the destination".to_owned(),
-        _ if change.position.is_empty() => String::new(),
-        _ => format!("at {}", change.position),
+        _ => String::new(),
     }
 }
 

@@ -151,6 +151,9 @@ impl Takeover {
 }
 
 fn connector_kind(settings: &mut ConnectorSettings) -> Result<ConnectorKind, TakeoverError> {
+    if settings.take("debezium.source.connector.class")?.is_some() {
+        return Err(TakeoverError("the configuration is Debezium Server's, and only Kafka Connect's is read; write a connector's from the `debezium.source.` settings, without that prefix".to_owned()));
+    }
     let class = settings.take("connector.class")?.ok_or_else(|| {
         TakeoverError("the configuration has no `connector.class`, so it is not a connector's".to_owned())
     })?;

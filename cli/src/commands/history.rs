@@ -43,7 +43,8 @@ fn chart(series: &Series, (from_ms, to_ms): (i64, i64), highest: f64) -> String 
 /// Of a project, or else of a node.
 pub(crate) async fn history(
     context: &Context,
-    (project, node): (String, u64),
+    project: String,
+    node: u64,
     since: SinceArgs,
 ) -> Result<Exit, CliError> {
     let range = (

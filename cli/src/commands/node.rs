@@ -111,7 +111,7 @@ pub(crate) async fn run(command: NodeCommand, context: &Context) -> Result<Exit,
     match command {
         NodeCommand::List { all } => list(context, all).await,
         NodeCommand::History { id, since } => {
-            super::history::history(context, (String::new(), id), since).await
+            super::history::history(context, String::new(), id, since).await
         }
         NodeCommand::Show { id } => show(context, id).await,
         NodeCommand::Cordon { id, reason } => {
@@ -276,7 +276,7 @@ fn is_past(until: Option<Instant>) -> bool {
 /// Waits until a node has no components. Says how many are left whenever that changes.
 async fn wait_until_drained(context: &Context, id: u64, until: Option<Instant>) -> Result<Node, CliError> {
     let mut client = context.nodes().await?;
-    let mut said = None;
+    let mut reported = None;
     loop {
         let asked = client
             .get_node(GetNodeRequest { id })
@@ -295,9 +295,9 @@ async fn wait_until_drained(context: &Context, id: u64, until: Option<Instant>) 
                     );
                     return Err(CliError::TimedOut(message));
                 }
-                if said != Some(node.components) {
+                if reported != Some(node.components) {
                     context.out.note(&drain_message(&node))?;
-                    said = Some(node.components);
+                    reported = Some(node.components);
                 }
             }
             // The leader may be changing.
@@ -307,7 +307,7 @@ async fn wait_until_drained(context: &Context, id: u64, until: Option<Instant>) 
         if is_past(until) {
             let message = format!(
                 "node {id} still has {}; it goes on draining",
-                amount(said.unwrap_or_default(), "component")
+                amount(reported.unwrap_or_default(), "component")
             );
             return Err(CliError::TimedOut(message));
         }

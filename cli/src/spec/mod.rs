@@ -177,8 +177,8 @@ fn parse_yaml(text: &str, name: &str, shape: ExpectedValue) -> Result<Value, Spe
 
 fn yaml_mistake(text: &str, name: &str, field: String, error: &yaml_serde::Error) -> SpecError {
     let mut place = error.location().map(|at| (at.line(), at.column()));
-    let said = error.to_string();
-    let mut message = said.as_str();
+    let rendered = error.to_string();
+    let mut message = rendered.as_str();
     if let Some((line, column)) = place {
         let suffix = format!(" at line {line} column {column}");
         message = message.strip_suffix(&suffix).unwrap_or(message);

@@ -116,11 +116,11 @@ impl ForwardTarget {
     /// The caller's error for the peer's: what the peer said is handed on as it is; that it said nothing
     /// becomes `OMS-API-0009` and names the node.
     pub(crate) fn failed(&self, status: &Status) -> Status {
-        let said = error_of(status);
+        let refusal = error_of(status);
         // A status of another omsnode has come over the wire; one that the transport made has a source.
         let lost = std::error::Error::source(status).is_some() || status.metadata().get("oms-code").is_none();
-        match ErrorCode::find(&said.code) {
-            Some(code) if !lost => status_of(code, said.message),
+        match ErrorCode::find(&refusal.code) {
+            Some(code) if !lost => status_of(code, refusal.message),
             _ => {
                 self.peers.forget(&self.address);
                 status_of(
@@ -201,9 +201,9 @@ mod tests {
     #[tokio::test]
     async fn what_a_node_says_is_handed_on() {
         let peer = peer(&state(2, "127.0.0.1:1"), 2).unwrap();
-        let said = status_of(codes::api::WRONG_STATE, "words");
-        let shown = peer.failed(&said);
-        assert_eq!((shown.code(), shown.message()), (said.code(), "words"));
+        let refusal = status_of(codes::api::WRONG_STATE, "words");
+        let shown = peer.failed(&refusal);
+        assert_eq!((shown.code(), shown.message()), (refusal.code(), "words"));
         assert_eq!(error_of(&shown).code, codes::api::WRONG_STATE.as_str());
     }
 

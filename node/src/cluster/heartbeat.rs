@@ -371,13 +371,13 @@ impl HeartbeatSender {
                 Ok(())
             }
             Ok(Err(status)) => {
-                let said = error_of(&status);
+                let refusal = error_of(&status);
                 let fatal = [codes::cluster::NODE_REMOVED, codes::cluster::SUPERSEDED];
-                match fatal.into_iter().find(|code| code.as_str() == said.code) {
-                    Some(code) => Err(Failure::new(code, said.message)),
+                match fatal.into_iter().find(|code| code.as_str() == refusal.code) {
+                    Some(code) => Err(Failure::new(code, refusal.message)),
                     None => {
                         // This node has slept while the others learned to prove who they are.
-                        if said.code == codes::cluster::NOT_A_NODE.as_str() {
+                        if refusal.code == codes::cluster::NOT_A_NODE.as_str() {
                             self.connect.secure();
                             self.peers.forget_all();
                         }

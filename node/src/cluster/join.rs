@@ -127,9 +127,9 @@ async fn ask_one(
     let response = match asked {
         Ok(Ok(response)) => response.into_inner(),
         Ok(Err(status)) => {
-            let said = error_of(&status);
-            let code = ErrorCode::find(&said.code).unwrap_or(codes::api::INTERNAL);
-            return Err(Failure::new(code, said.message));
+            let refusal = error_of(&status);
+            let code = ErrorCode::find(&refusal.code).unwrap_or(codes::api::INTERNAL);
+            return Err(Failure::new(code, refusal.message));
         }
         Err(_) => {
             peers.forget(seed);
@@ -173,7 +173,7 @@ pub(crate) async fn check_cluster(
             ..HeartbeatRequest::default()
         });
         request.set_timeout(PROBE_TIMEOUT);
-        let said = match tokio::time::timeout(PROBE_TIMEOUT, client.heartbeat(request)).await {
+        let refusal = match tokio::time::timeout(PROBE_TIMEOUT, client.heartbeat(request)).await {
             Ok(Err(status)) if is_foreign(&status) => {
                 let message = format!("whoever answers at {seed} is no node of this directory's cluster");
                 return Err(Failure::new(codes::cluster::WRONG_CLUSTER, message));
@@ -182,8 +182,8 @@ pub(crate) async fn check_cluster(
             Ok(Ok(_)) | Err(_) => return Ok(()),
         };
         let fatal = [codes::cluster::WRONG_CLUSTER, codes::cluster::NODE_REMOVED];
-        match fatal.into_iter().find(|code| code.as_str() == said.code) {
-            Some(code) => Err(Failure::new(code, format!("{} (said {seed})", said.message))),
+        match fatal.into_iter().find(|code| code.as_str() == refusal.code) {
+            Some(code) => Err(Failure::new(code, format!("{} (said {seed})", refusal.message))),
             None => Ok(()),
         }
     });

@@ -122,8 +122,8 @@ impl TrackingSession<'_> {
     async fn report(&mut self) -> Result<(), Failure> {
         let known = self.known();
         if self.reported.as_ref().is_none_or(|(before, _)| *before != known) {
-            let said = ReportOutcome::ChangeVerification(known.clone());
-            self.owner.report(self.context, self.asked.order, said).await?;
+            let outcome = ReportOutcome::ChangeVerification(known.clone());
+            self.owner.report(self.context, self.asked.order, outcome).await?;
         }
         self.reported = Some((known, Instant::now()));
         Ok(())
@@ -262,7 +262,7 @@ impl ContinuousVerification {
         &self,
         context: &Context,
         order: VerificationOrder,
-        said: ReportOutcome,
+        outcome: ReportOutcome,
     ) -> Result<(), Failure> {
         let body = MetaCommand::ReportSwitchover(ReportSwitchover {
             project: context.id.project().to_string(),
@@ -270,7 +270,7 @@ impl ContinuousVerification {
             number: order.number,
             step: SwitchStepKind::Prepared as i32,
             attempt: order.attempt,
-            outcome: Some(said),
+            outcome: Some(outcome),
             ..Default::default()
         });
         match self.metadata.propose(body).await {

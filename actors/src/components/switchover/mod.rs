@@ -58,7 +58,7 @@ pub(crate) struct Switchover {
 
 /// The outcome of a sub-step, to be reported to the metadata.
 struct SubStepReport {
-    said: ReportOutcome,
+    outcome: ReportOutcome,
     items: Vec<SwitchoverItem>,
     accounts: Vec<SwitchoverAccount>,
     /// The end of the destination's log; empty: nobody asked, or it cannot be read.
@@ -77,9 +77,9 @@ impl SubStepReport {
 }
 
 impl From<ReportOutcome> for SubStepReport {
-    fn from(said: ReportOutcome) -> Self {
+    fn from(outcome: ReportOutcome) -> Self {
         Self {
-            said,
+            outcome,
             items: Vec::new(),
             accounts: Vec::new(),
             destination_end: String::new(),
@@ -353,7 +353,7 @@ impl Switchover {
             number: order.number,
             step: order.step as i32,
             attempt: order.attempt,
-            outcome: Some(report.said),
+            outcome: Some(report.outcome),
             items: report.items,
             accounts: report.accounts,
             destination_end: report.destination_end,

@@ -46,9 +46,9 @@ pub(super) async fn look(ends: &SwitchoverDatabases) -> Result<SubStepReport, Fa
     }
     let lag = began.elapsed();
     let deferred = deferred(&ends.scope.record.objects);
-    let mut said = format!("the destination caught up in {} ms", lag.as_millis());
+    let mut lag_summary = format!("the destination caught up in {} ms", lag.as_millis());
     if deferred > 0 {
-        said.push_str(&format!(
+        lag_summary.push_str(&format!(
             "; {} to create",
             counted(deferred, "deferred constraint")
         ));
@@ -68,7 +68,7 @@ pub(super) async fn look(ends: &SwitchoverDatabases) -> Result<SubStepReport, Fa
     let mut listed = objects.prepare().await?;
     listed.items.extend(other_databases);
     items::close_unlisted(ends.scope.items(), &mut listed.items);
-    let summary = format!("{said}; {}", listed.summary);
+    let summary = format!("{lag_summary}; {}", listed.summary);
     Ok(SubStepReport::with_objects(
         ReportOutcome::Done,
         ObjectsReport { summary, ..listed },

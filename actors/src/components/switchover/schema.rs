@@ -55,7 +55,7 @@ pub(super) async fn add_to(
     let drift = ends.schema_drift(action).await?;
     if let ReportOutcome::Done(message)
     | ReportOutcome::SchemaApplied(message)
-    | ReportOutcome::ProgramsCreated(message) = &mut report.said
+    | ReportOutcome::ProgramsCreated(message) = &mut report.outcome
     {
         let verb = if action == DriftAction::List {
             "to apply"

@@ -386,7 +386,7 @@ async fn dispatch(command: ProjectCommand, context: &Context) -> Result<Exit, Cl
         C::Copy { name, new_name } => several::copy(context, name, new_name).await,
         C::Batch(arguments) => several::batch(context, arguments).await,
         C::Template { command } => several::template(context, command).await,
-        C::History { name, since } => super::history::history(context, (name, 0), since).await,
+        C::History { name, since } => super::history::history(context, name, 0, since).await,
         C::Diagnose { name } => super::history::diagnose(context, name).await,
         C::Labels => several::labels(context).await,
         C::Ddl { command } => ddl::run(context, command).await,

@@ -272,15 +272,15 @@ fn malformed(what: &str) -> Failure {
 
 /// Passes on the other node's change log error; any other status is a transient connection failure.
 fn failure_of(status: &Status) -> Failure {
-    let said = error_of(status);
-    let of_the_log = ErrorCode::find(&said.code)
+    let error = error_of(status);
+    let of_the_log = ErrorCode::find(&error.code)
         .filter(|_| status.metadata().contains_key("oms-code"))
         .filter(|code| code.as_str().starts_with("OMS-STORE-"));
     match of_the_log {
-        Some(code) => Failure::new(code, said.message),
+        Some(code) => Failure::new(code, error.message),
         None => Failure::new(
             codes::api::UNAVAILABLE,
-            format!("{:?}: {}", status.code(), said.message),
+            format!("{:?}: {}", status.code(), error.message),
         ),
     }
 }

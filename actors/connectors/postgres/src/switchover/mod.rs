@@ -50,14 +50,14 @@ fn untranslated(scope: &SwitchoverScope, routines: Vec<Routine>) -> Vec<Switchov
     all
 }
 
-fn report(said: &str, mut all: Vec<SwitchoverItem>) -> Result<ObjectsReport, Failure> {
+fn report(summary: &str, mut all: Vec<SwitchoverItem>) -> Result<ObjectsReport, Failure> {
     all.sort_by(|a, b| a.name.cmp(&b.name));
     let left = all.iter().filter(|item| !item.automatic).count();
     Ok(ObjectsReport {
         summary: if left == 0 {
-            said.to_owned()
+            summary.to_owned()
         } else {
-            format!("{said}; {} left to you", counted(left, "item"))
+            format!("{summary}; {} left to you", counted(left, "item"))
         },
         items: items::bounded(all)?,
         accounts: Vec::new(),

@@ -24,7 +24,7 @@ pub(crate) async fn wait_for_ddl(
     }
     let name = |database: &str, table: &str| TableName::new(database.to_lowercase(), table.to_lowercase());
     let own: BTreeSet<TableName> = tables.iter().map(|d| name(&d.database, &d.table)).collect();
-    let mut said = false;
+    let mut is_logged = false;
     loop {
         let under_tasks: Vec<(String, String)> = match conn.query(TABLES_UNDER_TASKS).await {
             Ok(rows) => rows,
@@ -43,7 +43,7 @@ pub(crate) async fn wait_for_ddl(
         let Some(table) = names.find(|table| own.contains(table)) else {
             break;
         };
-        if !std::mem::replace(&mut said, true) {
+        if !std::mem::replace(&mut is_logged, true) {
             tell(DdlWait::Running(table));
         }
         tokio::time::sleep(POLL_INTERVAL).await;

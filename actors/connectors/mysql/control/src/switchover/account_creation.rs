@@ -551,10 +551,10 @@ impl<'a> AccountMover<'a> {
         let name = account.item();
         if items::is_done_by_user(self.ends.items(), &name) {
             // The user has answered for what the item said, and for no more.
-            let said = self.ends.items().iter().find(|i| i.name == name)?;
+            let item = self.ends.items().iter().find(|i| i.name == name)?;
             progress
                 .problems
-                .retain(|problem| !said.error.contains(&problem.reason));
+                .retain(|problem| !item.error.contains(&problem.reason));
             return (!progress.problems.is_empty())
                 .then(|| manual_item(format!("changed-{name}"), &progress.problems));
         }

@@ -136,7 +136,7 @@ pub(super) async fn activate(ends: &SwitchoverServers) -> Result<ObjectsReport, 
     if enabled > 0 {
         left.extend(scheduler_item(&mut source, &mut destination).await?);
     }
-    let said = summary_of_counts(&[
+    let summary = summary_of_counts(&[
         (
             guarded,
             "trigger",
@@ -147,7 +147,7 @@ pub(super) async fn activate(ends: &SwitchoverServers) -> Result<ObjectsReport, 
     ]);
     Ok(ObjectsReport {
         items: left,
-        summary: said,
+        summary,
         accounts: Vec::new(),
     })
 }

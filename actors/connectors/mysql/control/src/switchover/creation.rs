@@ -80,7 +80,7 @@ pub(super) async fn create(ends: &SwitchoverServers) -> Result<ObjectsReport, Fa
     items.extend(listing::hidden_item(ends).await?);
     settle_former(ends, &mut items);
     let is_left = |i: &&SwitchoverItem| !i.automatic && !items::is_done_by_user(ends.items(), &i.name);
-    let mut said = summary_of_counts(&[
+    let mut summary = summary_of_counts(&[
         (raised, "AUTO_INCREMENT counter", "raised"),
         (items.iter().filter(|i| i.automatic).count(), "item", "done"),
         (items.iter().filter(is_left).count(), "item", "left to you"),
@@ -91,7 +91,7 @@ pub(super) async fn create(ends: &SwitchoverServers) -> Result<ObjectsReport, Fa
         .map(|i| i.name.clone())
         .collect();
     if !lacking.is_empty() {
-        said.push_str(&format!(
+        summary.push_str(&format!(
             "; you have completed {}, which the destination lacks",
             oms_core::listed(&lacking)
         ));
@@ -99,7 +99,7 @@ pub(super) async fn create(ends: &SwitchoverServers) -> Result<ObjectsReport, Fa
     Ok(ObjectsReport {
         items: items::bounded(items)?,
         accounts: listed.to_api_accounts(),
-        summary: said,
+        summary,
     })
 }
 

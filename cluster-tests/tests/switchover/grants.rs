@@ -1,7 +1,7 @@
 //! Accounts with nothing but what `omsnode grants --steps switchover` prints migrate, switch over and switch back.
 
 use oms_proto::v1::{ProjectState, StepKind, StepState};
-use oms_testbed::{OmsNode, ProjectClient, Scenario, Server, ServerKind};
+use oms_testbed::{OmsNode, ProjectClient, Scenario, Server, ServerKind, ServerOptions};
 
 use crate::{
     ddl::table_states::value,
@@ -67,12 +67,11 @@ async fn switch_over(node: &OmsNode, name: &str) {
     );
 }
 
-async fn there_and_back(source: (ServerKind, &str), destination: ServerKind) {
-    let scenario = Scenario::start(source.0, destination).await.unwrap();
+async fn migrate(scenario: &Scenario, source_kind: &str, destination_kind: &str) {
     let node = &scenario.node;
     sql(&scenario.source, &SHOP).await;
-    register(node, &scenario.source, "source", source.1).await;
-    register(node, &scenario.destination, "destination", "oceanbase").await;
+    register(node, &scenario.source, "source", source_kind).await;
+    register(node, &scenario.destination, "destination", destination_kind).await;
     let mut spec = scenario.spec(&["shop"]);
     (spec.source, spec.destination) = ("source".to_owned(), "destination".to_owned());
     scenario.launch(spec).await.unwrap();
@@ -80,6 +79,12 @@ async fn there_and_back(source: (ServerKind, &str), destination: ServerKind) {
         .project
         .wait_step(node, StepKind::FullVerifier, &[StepState::Finished]);
     verified.await.unwrap();
+}
+
+async fn there_and_back(source: ServerKind, source_kind: &str, destination: ServerKind) {
+    let scenario = Scenario::start(source, destination).await.unwrap();
+    let node = &scenario.node;
+    migrate(&scenario, source_kind, "oceanbase").await;
 
     for (name, next, written, values) in [
         ("test", "test (reverse)", &scenario.destination, "2,11"),
@@ -101,14 +106,40 @@ async fn there_and_back(source: (ServerKind, &str), destination: ServerKind) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn mysql80_to_seekdb_14_and_back_long() {
-    Box::pin(there_and_back((ServerKind::Mysql80, "mysql"), ServerKind::SeekDb)).await;
+    Box::pin(there_and_back(ServerKind::Mysql80, "mysql", ServerKind::SeekDb)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn mariadb_to_seekdb_12_and_back_long() {
     Box::pin(there_and_back(
-        (ServerKind::MariaDb, "mariadb"),
+        ServerKind::MariaDb,
+        "mariadb",
         ServerKind::SeekDb12,
     ))
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_printed_grants_set_the_source_read_only_long() {
+    for (server, kind) in [(ServerKind::MariaDb, "mariadb"), (ServerKind::Mysql80, "mysql")] {
+        let scenario = Scenario::start_with(server, ServerOptions::source(), server, ServerOptions::source())
+            .await
+            .unwrap();
+        migrate(&scenario, kind, kind).await;
+        grant_switchover(&scenario.node, &scenario.source, "source --set-read-only", kind).await;
+        Shell::at(&scenario.node)
+            .ok("project switchover start test --set-read-only --watch --yes --timeout 2m");
+        assert_eq!(value(&scenario.source, "SELECT @@read_only + 0").await, "1");
+
+        // Reverse replication writes to the read-only server.
+        sql(&scenario.destination, &["INSERT INTO shop.notes (n) VALUES (10)"]).await;
+        let reverse = ProjectClient {
+            name: "test (reverse)".to_owned(),
+        };
+        reverse.wait_caught_up(&scenario.node).await.unwrap();
+        assert_eq!(
+            value(&scenario.source, "SELECT MAX(n) FROM shop.notes").await,
+            "11"
+        );
+    }
 }

@@ -150,3 +150,15 @@ fn read(file: &Path) -> Result<Vec<u8>, CliError> {
     }
     Ok(bytes)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_above_the_limit_is_refused() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        file.as_file().set_len((256 << 20) + 1).unwrap();
+        assert!(matches!(read(file.path()), Err(CliError::Usage(_))));
+    }
+}

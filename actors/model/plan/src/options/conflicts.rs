@@ -268,6 +268,15 @@ mod tests {
     }
 
     #[test]
+    fn too_many_rules_are_refused_before_any_is_checked() {
+        let options = ConflictOptions {
+            tables: vec![Default::default(); MAX_TABLE_RULES + 1],
+            ..Default::default()
+        };
+        assert_eq!(told(options, ProjectSpec::default()).len(), 1);
+    }
+
+    #[test]
     fn what_cannot_be_decided_is_refused() {
         let newest = ConflictOptions {
             winner: ConflictWinner::Newest as i32,

@@ -72,10 +72,36 @@ async fn send(queue: Connection, formats: &[&str]) {
             .unwrap();
     }
     sql.execute("INSERT INTO items (id, name) VALUES (2, 'inserted'); UPDATE items SET name = 'updated' WHERE id = 1; DELETE FROM items WHERE id = 2").await.unwrap();
-    sql.execute("TRUNCATE items; ALTER TABLE items ADD stock text; INSERT INTO items (id, stock) VALUES (3, 'widened')").await.unwrap();
-    for project in &projects {
-        project.wait_caught_up(&node).await.unwrap();
+    for statements in [
+        "TRUNCATE items",
+        "ALTER TABLE items ADD stock text; INSERT INTO items (id, stock) VALUES (3, 'widened')",
+    ] {
+        sql.execute(statements).await.unwrap();
+        for project in &projects {
+            project.wait_caught_up(&node).await.unwrap();
+        }
     }
+
+    // Together they look like a volatile default that was dropped again.
+    sql.execute("CREATE SCHEMA emptied; CREATE TABLE emptied.t (id int PRIMARY KEY)")
+        .await
+        .unwrap();
+    let more = format!("databases: [{{name: emptied}}], {section}: {{topic: emptied, {one}: 1}}");
+    node.launch(ProjectSpec {
+        name: "emptied".to_owned(),
+        ..super::spec(&more)
+    })
+    .await
+    .unwrap();
+    omsnode(&node, 0, "project watch emptied --until monitoring --timeout 2m");
+    sql.execute(
+        "TRUNCATE emptied.t; ALTER TABLE emptied.t ADD v text; INSERT INTO emptied.t VALUES (1, 'a')",
+    )
+    .await
+    .unwrap();
+    assert!(omsnode(&node, 1, "project watch emptied --timeout 2m").contains("OMS-APPLY-0003"));
+    omsnode(&node, 0, "project rebuild emptied --table emptied.t");
+    omsnode(&node, 0, "project wait emptied");
 
     sql.execute(
         "CREATE SCHEMA keyed; CREATE TABLE keyed.t (id int PRIMARY KEY, u int UNIQUE, body text); \

@@ -338,9 +338,13 @@ pub(super) fn compare(
                 if is_unlogged
                     && (followed != Followed::Columns || column.not_null || column.in_older_rows().is_none())
                 {
-                    return Some(format!(
-                        "has the new column `{name}` with a default whose values were not logged"
-                    ));
+                    let cause = match column.in_older_rows() {
+                        None => "with a default whose values were not logged",
+                        Some(_) => {
+                            "and was rewritten or truncated at the same time, so rows may have values that were not logged"
+                        }
+                    };
+                    return Some(format!("has the new column `{name}` {cause}"));
                 }
                 if namesake.is_some() || in_place && was_renamed {
                     unexplained = Some(format!("has its column `{name}` dropped and added again"));

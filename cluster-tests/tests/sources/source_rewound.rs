@@ -160,7 +160,8 @@ async fn binary_log(kind: ServerKind, options: ServerOptions, reset: &str) -> Sc
     eprintln!("a reset before anything was captured");
     scenario.node.kill().unwrap();
     std::fs::remove_dir_all(scenario.node.data().join("store")).unwrap();
-    sql(&scenario.source, &[reset]).await;
+    // A log file's creation time has whole seconds, and the first file may be younger than one.
+    sql(&scenario.source, &["DO SLEEP(1)", reset]).await;
     insert(&scenario.source, 100..200).await;
     stops_and_is_recopied(&mut scenario).await;
 

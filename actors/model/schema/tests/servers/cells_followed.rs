@@ -9,7 +9,7 @@ use crate::cells;
 use cells::Cell;
 use oms_proto::v1::{
     DdlDecision, DdlState, DdlStatement, DdlSynchronization, DecideDdlRequest, IncrementalOptions,
-    ListDdlRequest, ProjectState, StepKind, StepState, Steps,
+    ListDdlRequest, ProjectState, RebuildPolicy, StepKind, StepState, Steps,
 };
 use oms_schema::{DdlOutcome, Flavor};
 use oms_testbed::{Client, Scenario, ServerKind, columns, identifier};
@@ -28,9 +28,6 @@ const LOGGED_AS_ROWS: &[&str] = &["CREATE TABLE n AS SELECT 1 AS a", "UPDATE t S
 
 /// MariaDB does not look whether the rows that are there pass such a check; the destination does.
 const UNCHECKED: &str = "ALTER TABLE t MODIFY a int CHECK (a < c)";
-
-/// Keys that the precheck refuses.
-const KEYS: &[&str] = &["f float NOT NULL PRIMARY KEY", "PRIMARY KEY (c))"];
 
 /// This statement is converted, and stops because of the table's rows: without a key their order is not known.
 const UNORDERED: &str = "ALTER TABLE k ADD n int AUTO_INCREMENT PRIMARY KEY";
@@ -63,6 +60,7 @@ impl Case {
                 .any(|word| word.trim_start_matches("outside.") == name)
                 || name.contains('.') && text.contains(name)
                 || name == "p" && text.contains("child")
+                || name == "t" && text == "DROP DATABASE d"
                 || name == "q" && text.contains("q (")
         };
         let mut first: Vec<String> = cells::TABLES.iter().filter(is_named).map(renamed).collect();
@@ -89,13 +87,13 @@ impl Case {
         )
     }
 
-    /// Whether the conversion for OceanBase refuses it, or the table's rows cannot be found by its key.
+    /// Whether the conversion for OceanBase refuses it, or the order of the table's rows is not known.
     fn is_refused(&self) -> bool {
         let last = self.cell.statements.last();
         if matches!(last, Some(sql) if LOGGED_AS_ROWS.contains(sql)) {
             return false;
         }
-        if matches!(last, Some(sql) if *sql == UNORDERED || KEYS.iter().any(|key| sql.contains(key))) {
+        if last == Some(&UNORDERED) {
             return true;
         }
         let (converted, ..) = cells::convert_cell(&self.cell, &cells::destination(Flavor::OceanBase));
@@ -346,6 +344,8 @@ async fn group(scenario: &Scenario, cases: Vec<Case>, seen: &mut CaseFindings) {
     let mut spec = scenario.spec(&names);
     spec.incremental = Some(IncrementalOptions {
         ddl: DdlSynchronization::Follow as i32,
+        // A rebuild would hide a statement that is converted wrongly or not at all.
+        rebuild: RebuildPolicy::Ask as i32,
         ..Default::default()
     });
     // A verification would find tables that change; both sides are compared below.

@@ -166,6 +166,15 @@ async fn a_source_that_is_lost_before_its_log_begins() {
         ..CaptureOptions::default()
     };
     let mut capture = BinlogCapture::open(&endpoint, &options, &start).await.unwrap();
+    // The first heartbeat is the capture's own, so the log has still not begun after it.
+    let first = loop {
+        let record = capture.next().await.unwrap();
+        if !record.flags.has(RecordFlags::CONTEXT) {
+            break record;
+        }
+    };
+    assert!(first.flags.has(RecordFlags::HEARTBEAT), "{first:?}");
+    assert_eq!(first.position, Some(start));
     server.freeze().unwrap();
     let lost = async {
         loop {

@@ -255,11 +255,13 @@ async fn an_idle_source_beats_and_a_dead_one_is_noticed() {
     bed.run(&["CREATE TABLE t (a INT PRIMARY KEY)"]).await;
     let start = bed.position().await;
     let mut capture = bed.capture(&start).await.unwrap();
-    loop {
+    // The first heartbeat is the capture's own, and the second the server's.
+    let mut heartbeats = 0;
+    while heartbeats < 2 {
         let record = capture.next().await.unwrap();
         if record.flags.has(RecordFlags::HEARTBEAT) {
             assert_eq!(record.position.as_ref(), Some(&start));
-            break;
+            heartbeats += 1;
         }
     }
     bed.server.freeze().unwrap();

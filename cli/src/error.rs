@@ -157,9 +157,9 @@ impl CliError {
             Self::MigrationEnd { end, .. } => Some(format!(
                 "Check the {end}'s URL and password, and that the server runs. Then run the command again."
             )),
-            Self::ProjectFailed { name, error } => advice_of_cause(error, name),
+            Self::ProjectFailed { name, error } => error.cause_advice(name).map(|advice| advice.en),
             Self::Api(error) => match project_failure_of(error) {
-                Some(failure) => advice_of_cause(&failure, project),
+                Some(failure) => failure.cause_advice(project).map(|advice| advice.en),
                 None => error.advice(project).map(|advice| advice.en),
             },
             _ => self
@@ -193,22 +193,6 @@ fn project_failure_of(refusal: &ErrorInfo) -> Option<ErrorInfo> {
         message: refusal.message.clone(),
         ..ErrorInfo::default()
     })
-}
-
-/// The advice for a project's failure. Where a wrapped cause has advice, the wrapping code's is left to `omsnode explain`.
-fn advice_of_cause(error: &ErrorInfo, project: &str) -> Option<String> {
-    let whole = error.advice(project)?.en;
-    let wrapper = ErrorInfo {
-        message: String::new(),
-        ..error.clone()
-    };
-    let own = wrapper.advice(project)?.en;
-    let rest = whole.strip_suffix(own.as_str()).map(str::trim_end);
-    Some(
-        rest.filter(|rest| !rest.is_empty())
-            .unwrap_or(whole.as_str())
-            .to_owned(),
-    )
 }
 
 /// The innermost cause of an error: what the operating system or the protocol said.

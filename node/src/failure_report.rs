@@ -2,7 +2,7 @@
 //! uses it too.
 
 use oms_core::{ErrorCode, Failure, codes};
-use oms_proto::v1::{ErrorExplanation, ErrorInfo, FailureReport, GetErrorExplanationRequest, LocalizedText};
+use oms_proto::v1::{ErrorExplanation, ErrorInfo, FailureReport, GetErrorExplanationRequest};
 
 /// Renders an error as one sentence in English and in Chinese.
 pub(crate) fn render(error: &ErrorInfo) -> FailureReport {
@@ -20,7 +20,7 @@ pub(crate) fn explain(request: GetErrorExplanationRequest) -> Result<ErrorExplan
         code: code.as_str().to_owned(),
         ..request.error.unwrap_or_default()
     };
-    let advice = advice(&error, &request.project);
+    let advice = error.cause_advice(&request.project).unwrap_or_default();
     Ok(ErrorExplanation {
         title: code.title().to_owned(),
         cause: code.cause().to_owned(),
@@ -29,24 +29,6 @@ pub(crate) fn explain(request: GetErrorExplanationRequest) -> Result<ErrorExplan
         action_zh: advice.zh,
         report: has_error.then(|| render(&error)),
     })
-}
-
-/// The advice for an error. Where a wrapped cause has advice, the wrapping code's is left out: the actions replace it.
-fn advice(error: &ErrorInfo, project: &str) -> LocalizedText {
-    let whole = error.advice(project).unwrap_or_default();
-    let wrapper = ErrorInfo {
-        message: String::new(),
-        ..error.clone()
-    };
-    let own = wrapper.advice(project).unwrap_or_default();
-    let of_cause = |whole: &str, own: &str| {
-        let rest = whole.strip_suffix(own).map(str::trim_end);
-        rest.filter(|rest| !rest.is_empty()).unwrap_or(whole).to_owned()
-    };
-    LocalizedText {
-        en: of_cause(&whole.en, &own.en),
-        zh: of_cause(&whole.zh, &own.zh),
-    }
 }
 
 #[cfg(test)]
@@ -66,9 +48,14 @@ mod tests {
                 message: format!("{}: denied", cause.as_str()),
                 ..Default::default()
             };
-            let found = advice(&error, "");
-            assert_eq!(found.en, cause.action());
-            assert_eq!(found.zh, cause.action_zh());
+            let request = GetErrorExplanationRequest {
+                code: error.code.clone(),
+                error: Some(error),
+                ..Default::default()
+            };
+            let explanation = explain(request).unwrap();
+            assert_eq!(explanation.action, cause.action());
+            assert_eq!(explanation.action_zh, cause.action_zh());
         }
     }
 

@@ -30,18 +30,29 @@ impl ErrorInfo {
     pub fn advice(&self, project: &str) -> Option<LocalizedText> {
         let code = ErrorCode::find(&self.code)?;
         let chain: Vec<ErrorCode> = self.cause(code).into_iter().chain([code]).collect();
+        Some(self.advice_of(&chain, project))
+    }
+
+    /// Like [`ErrorInfo::advice`], but where a wrapped cause has advice, the wrapper's is left out. It is for places
+    /// that show the project's actions, which say how to continue.
+    pub fn cause_advice(&self, project: &str) -> Option<LocalizedText> {
+        let code = ErrorCode::find(&self.code)?;
+        Some(self.advice_of(&[self.cause(code).unwrap_or(code)], project))
+    }
+
+    fn advice_of(&self, chain: &[ErrorCode], project: &str) -> LocalizedText {
         let en: Vec<&str> = chain.iter().map(|code| code.action()).collect();
         let zh: String = chain.iter().map(|code| code.action_zh()).collect();
         // The advice of a cycle is about another project.
-        let project = if code == codes::api::REPLICATION_CYCLE {
+        let project = if chain == [codes::api::REPLICATION_CYCLE] {
             ""
         } else {
             project
         };
-        Some(LocalizedText {
+        LocalizedText {
             en: self.with_names(&en.join(" "), project),
             zh: self.with_names(&zh, project),
-        })
+        }
     }
 
     /// The wrapped code, if its advice removes the cause. Its commands for a stopped project would be refused here.

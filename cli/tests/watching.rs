@@ -186,6 +186,19 @@ fn a_verification_answers_by_exit_code() {
 }
 
 #[test]
+fn a_closed_standard_error_keeps_the_exit_code() {
+    for (mut result, code) in [(verified(false), 3), (failed(), 1)] {
+        result.project.as_mut().unwrap().version = 6;
+        let daemon = daemon(vec![vec![result]]);
+        let (reader, writer) = std::io::pipe().unwrap();
+        drop(reader);
+        let mut command = daemon.command(&["project", "verify", "shop", "--scope", "differences", "--wait"]);
+        let ran = fake::CommandOutput::from(command.stderr(writer).output().unwrap());
+        assert_eq!(ran.code, code, "{ran:?}");
+    }
+}
+
+#[test]
 fn a_lost_daemon_is_asked_again() {
     let daemon = daemon(vec![vec![running(1, 1)], vec![], vec![finished()]]);
     let ran = daemon.run(&["project", "watch", "shop"]);

@@ -128,7 +128,11 @@ impl Output {
 
     /// Prints an informational message that is not part of the command's data.
     pub(crate) fn note(&self, text: &str) -> Result<(), CliError> {
-        writeln!(io::stderr(), "{}", printable(text)).map_err(CliError::Output)
+        match writeln!(io::stderr(), "{}", printable(text)) {
+            // An unread note must neither end the command nor replace its exit code.
+            Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
+            written => written.map_err(CliError::Output),
+        }
     }
 
     /// Warns of something that does not stop the command.

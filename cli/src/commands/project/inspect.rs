@@ -249,8 +249,7 @@ pub(super) async fn offer_actions(
             .out
             .error_with_advice(error, Some("Take one of the actions below.".to_owned()));
     }
-    // A closed pipe must not replace the failure's exit code.
-    let _ = lines.iter().try_for_each(|line| context.out.note(line));
+    lines.iter().try_for_each(|line| context.out.note(line))?;
     Ok(error.exit())
 }
 

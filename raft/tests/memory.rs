@@ -3,14 +3,20 @@
 
 use crate::testbed;
 
+use std::alloc::System;
 use std::fs::File;
 use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
 
+use cap::Cap;
 use oms_kv::{FileSync, SledEngine, SledOptions};
 use oms_raft::{NodeInfo, RaftConfig, RaftHandle, TcpConnect};
 use testbed::Slots;
+
+/// Counts the bytes in use. Resident memory also holds freed blocks, which vary by more than the growth that is tested.
+#[global_allocator]
+static ALLOCATOR: Cap<System> = Cap::new(System, usize::MAX);
 
 /// Reports files as synced without syncing them. Nothing here is about what survives, and each real sync takes a
 /// millisecond.
@@ -47,6 +53,7 @@ async fn measured_process() {
     let engine = Arc::new(SledEngine::open_with(folder.path(), &options).unwrap());
     let config = RaftConfig::new("memory", 1, NodeInfo::default());
     let every = config.snapshot_every as usize;
+    let kept = config.keep_in_log;
     let raft = RaftHandle::open(config, engine, Slots::default(), Arc::new(TcpConnect))
         .await
         .unwrap();
@@ -68,7 +75,17 @@ async fn measured_process() {
         while let Some(written) = writers.join_next().await {
             written.unwrap();
         }
-        after.push(held("VmRSS"));
+        // A purge frees 3 MiB, so every sample is taken after one.
+        let limit = raft.metrics().last_log + 2 * every as u64;
+        loop {
+            let metrics = raft.metrics();
+            if metrics.last_log <= metrics.purged + 2 * kept {
+                break;
+            }
+            assert!(metrics.last_log < limit, "the log is not purged: {metrics:?}");
+            raft.propose(vec![0, 0]).await.unwrap();
+        }
+        after.push(ALLOCATOR.allocated() >> 10);
     }
     let metrics = raft.metrics();
     assert!(
@@ -76,7 +93,7 @@ async fn measured_process() {
         "{metrics:?}"
     );
     println!(
-        "KiB at first {begun}, after each {every} commands {after:?}, at most {}",
+        "KiB in use after each purge {after:?}; resident at first {begun}, at most {}",
         held("VmHWM")
     );
     let early = *after[..SNAPSHOTS / 2].iter().max().unwrap();
@@ -84,7 +101,7 @@ async fn measured_process() {
     late.sort_unstable();
     // The median, because what others do on the machine moves single values; what is kept raises all of them.
     let late = late[late.len() / 2];
-    assert!(late <= early + (2 << 10), "it still grows: {begun}, {after:?}");
+    assert!(late <= early + (2 << 10), "it still grows: {after:?}");
     let most = held("VmHWM") - begun;
     assert!(most <= 24 << 10, "{most} KiB more than at first: {after:?}");
 }

@@ -45,7 +45,8 @@ async fn is_source_and_destination(release: OldRelease) {
     client.run_all(&shop).await.unwrap();
     let options = BankOptions {
         connections: 1,
-        rate: 2,
+        // Too frequent for a snapshot that waits for InnoDB's list of transactions between its two positions.
+        rate: 10,
         ..BankOptions::default()
     };
     Bank::prepare(source, &options).await.unwrap();

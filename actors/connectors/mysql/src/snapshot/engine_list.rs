@@ -35,9 +35,10 @@ pub(super) async fn begin(
     gap: &LogGapReader<'_>,
 ) -> Result<Position, Failure> {
     let mut rounds = PollSchedule::begin(conn.id());
+    let mut looks = PollBackoff::seeded(u64::from(conn.id()));
     while rounds.next().is_some() {
-        let low = capture::current_position(conn, info).await?;
-        wait_for_engine(conn).await?;
+        looks.reset();
+        let low = visible_position(conn, info, &mut looks).await?;
         run(conn, "START TRANSACTION WITH CONSISTENT SNAPSHOT").await?;
         let high = capture::current_position(conn, info).await?;
         if let Some(position) = gap.untouched(&low, &high).await? {
@@ -52,12 +53,18 @@ pub(super) async fn begin(
     )))
 }
 
+/// Reads the end of the log, and waits until all transactions before it are visible.
+///
 /// Without GTIDs: a transaction that is in the log and not committed yet is among InnoDB's
 /// transactions. That list is served from a cache, so a transaction of our own in it proves that
 /// it is no older than this call. The server renews the cache only when nobody has read it for
 /// 100 ms (`CACHE_MIN_IDLE_TIME`), so several readers that look often would starve each other: each
 /// waits longer every time, and by an amount of its own.
-async fn wait_for_engine(conn: &mut Conn) -> Result<(), Failure> {
+async fn visible_position(
+    conn: &mut Conn,
+    info: &ServerInfo,
+    looks: &mut PollBackoff,
+) -> Result<Position, Failure> {
     let started = Instant::now();
     let late = |what: &str| {
         unknown(format!(
@@ -65,7 +72,6 @@ async fn wait_for_engine(conn: &mut Conn) -> Result<(), Failure> {
         ))
     };
     let me = u64::from(conn.id());
-    let mut looks = PollBackoff::seeded(me);
     loop {
         // Our transaction of an earlier attempt must not be taken for the new one.
         if !transactions(conn).await?.iter().any(|t| t.thread == me) {
@@ -76,6 +82,9 @@ async fn wait_for_engine(conn: &mut Conn) -> Result<(), Failure> {
         }
         tokio::time::sleep(looks.next_pause()).await;
     }
+    // The cache expires before the position is read, because any write to the tables after that fails the attempt.
+    tokio::time::sleep(looks.next_pause()).await;
+    let position = capture::current_position(conn, info).await?;
     run(conn, "START TRANSACTION WITH CONSISTENT SNAPSHOT").await?;
     let writers: BTreeSet<String> = loop {
         let all = transactions(conn).await?;
@@ -96,7 +105,7 @@ async fn wait_for_engine(conn: &mut Conn) -> Result<(), Failure> {
     loop {
         let all = transactions(conn).await?;
         if !all.iter().any(|t| writers.contains(&t.id)) {
-            return Ok(());
+            return Ok(position);
         }
         if started.elapsed() > VISIBILITY_TIMEOUT {
             return Err(late("a writing transaction stays open for a minute"));
@@ -117,6 +126,11 @@ impl PollBackoff {
             taken: 0,
             state: connection,
         }
+    }
+
+    /// Returns to short pauses, without repeating the earlier ones.
+    fn reset(&mut self) {
+        self.taken = 0;
     }
 
     /// From 120 ms up to three seconds; each a random part longer than half of its bound.

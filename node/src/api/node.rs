@@ -3,7 +3,11 @@
 //! Only the leader receives heartbeats from all nodes, so it answers every call of this service and the other nodes
 //! forward to it. While there is no leader, lists are served from the local state, without health.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use oms_core::{Failure, codes};
 use oms_meta::{Liveness, MetaCommand, MetaState};
@@ -223,10 +227,9 @@ impl NodeApi {
         };
         let down = m.voters.iter().copied().filter(gone).count();
         // Without a leader too many are lost already, or it is not known yet.
-        let spare = m
-            .status
-            .leader
-            .map_or(0, |_| m.voters.len().saturating_sub(1) / 2);
+        // While the voters change, the old and the new set each need a majority.
+        let fewest = m.voter_sets.iter().map(BTreeSet::len).min().unwrap_or_default();
+        let spare = m.status.leader.map_or(0, |_| fewest.saturating_sub(1) / 2);
         Ok(Cluster {
             id: self.0.cluster_id.clone(),
             leader: m.status.leader.unwrap_or_default(),

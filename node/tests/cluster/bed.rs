@@ -5,7 +5,7 @@ use std::{path::Path, time::Duration};
 use oms_config::NodeConfig;
 use oms_node::{Daemon, DaemonError, JoinOptions, StopReason};
 use oms_proto::v1::{
-    Cluster, CreateTokenRequest, GetClusterRequest, ListNodesRequest, Node as NodeInfo,
+    Cluster, CreateTokenRequest, GetClusterRequest, ListNodesRequest, ListTokensRequest, Node as NodeInfo,
     node_service_client::NodeServiceClient, token_service_client::TokenServiceClient,
 };
 use oms_types::codes;
@@ -273,13 +273,20 @@ fn is_busy(error: &DaemonError) -> bool {
     .contains(&code)
 }
 
-/// Three voters.
+/// Three voters, each of which knows it: the leader lists them before the others have heard of the change.
 pub(crate) async fn three() -> Vec<Node> {
     let first = Node::first().await;
     let second = first.another().await;
     let third = first.another().await;
     first
-        .until_cluster("three voters", |c| c.voters == [1, 2, 3] && c.leader == 1)
+        .until_cluster("three voters", |c| {
+            c.voters == [1, 2, 3] && c.leader == 1 && c.tolerates == 1
+        })
         .await;
+    for node in [&second, &third] {
+        // A node answers this read only when it has applied what is committed.
+        let mut client = TokenServiceClient::new(node.channel().await);
+        client.list_tokens(ListTokensRequest {}).await.unwrap();
+    }
     vec![first, second, third]
 }

@@ -277,6 +277,10 @@ impl NodeCluster {
             cluster.voters.len() >= voters(running.len()) && online >= running.len() && cluster.leader != 0,
             "{cluster:?}, {online} online"
         );
+        // New voters are listed while the old ones are still needed.
+        if cluster.voters.len() == online && cluster.learners.is_empty() {
+            ensure!(cluster.tolerates as usize == (online - 1) / 2, "{cluster:?}");
+        }
         Ok(())
     }
 

@@ -100,6 +100,7 @@ fn quotes_values(code: u16) -> Option<&'static str> {
         3140..=3158 => "invalid JSON text for a column",
         1690 => "a value is out of range",
         1525 => "incorrect value",
+        1300 | 3854 => "a text is not valid in the character set",
         _ => return None,
     })
 }
@@ -450,6 +451,8 @@ mod tests {
         let f = server(1062, "Duplicate entry 'secret for all' for key 't.PRIMARY'");
         assert!(!f.detail().contains("secret"), "{}", f.detail());
         assert!(f.detail().contains("t.PRIMARY"));
+        let f = server(3854, "Cannot convert string 'secret...' from utf8mb4 to utf8mb3");
+        assert!(!f.detail().contains("secret"), "{}", f.detail());
         let f = server(
             1366,
             "Incorrect string value: '\\xF0secret' for column `d`.`t`.`c` at row 1",

@@ -1,7 +1,7 @@
 //! Tests a switchover with transactions that are open when writes stop, and with later writes at the old database.
 
 use oms_proto::v1::{ProjectState, StartSwitchoverRequest, Switchover};
-use oms_testbed::{Client, ProjectClient, Scenario, ServerKind};
+use oms_testbed::{Client, ProjectClient, Scenario, ServerKind, ServerOptions};
 
 use crate::{
     ddl::table_states::{until, value},
@@ -197,4 +197,60 @@ async fn no_write_at_mariadb_or_oceanbase_is_left_behind_in_silence_long() {
     }
     switch(&s, "clear", BACK, &["--stop-watching"]);
     assert_ne!(last(&s, BACK).await.source_watch.unwrap().ended, "");
+}
+
+/// While such a statement runs, MySQL 9.7 fails queries of `information_schema.processlist` and `innodb_trx`.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_statement_with_an_emoji_stops_no_copy_and_hides_no_transaction() {
+    let options = ServerOptions::source().gtid(false);
+    let s = Scenario::start_with(
+        ServerKind::Mysql97,
+        options,
+        ServerKind::MariaDb,
+        ServerOptions::destination(),
+    )
+    .await
+    .unwrap();
+    let setup = [
+        "GRANT PROCESS ON *.* TO 'oms'@'%'",
+        "CREATE DATABASE d",
+        "CREATE TABLE d.t (id INT PRIMARY KEY, v INT)",
+        "INSERT INTO d.t VALUES (1, 0)",
+        "DO GET_LOCK('held', 0)",
+    ];
+    let mut holder = s.source.client().await.unwrap();
+    holder.run_all(&setup).await.unwrap();
+    let mut job = s.source.client().await.unwrap();
+    let statements = [
+        "BEGIN",
+        "UPDATE d.t SET v = 1",
+        "DO GET_LOCK('held', -1), '🙂'",
+        "COMMIT",
+    ];
+    let job = tokio::spawn(async move { job.run_all(&statements).await.unwrap() });
+    until("the statement", async || {
+        holder
+            .query_rows("SELECT id FROM information_schema.processlist")
+            .await
+            .is_err()
+    })
+    .await;
+
+    launch(&s, "databases: [d]");
+    let said = switch(&s, "start", "p", &["--no-reverse", "no log", "--watch"]);
+    assert!(!said.contains("GRANT PROCESS"), "{said}");
+    switch(&s, "confirm", "p", &["writes-stopped"]);
+    until("the server's error", async || {
+        let shown = ends(0, &s, "project show p");
+        assert_eq!(last(&s, "p").await.stop_position, "", "{shown}");
+        shown.contains("error 3854")
+    })
+    .await;
+
+    holder.close().await.unwrap();
+    job.await.unwrap();
+    let said = switch(&s, "show", "p", &["--watch", "--timeout", "2m"]);
+    let state = project("p").get(&s.node).await.unwrap().state();
+    assert_eq!(state, ProjectState::Finished, "{said}");
+    assert_eq!(value(&s.destination, "SELECT v FROM d.t").await, "1");
 }

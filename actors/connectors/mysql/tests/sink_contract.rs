@@ -11,6 +11,14 @@ fn mysql(endpoint: Endpoint) -> Arc<dyn Sink> {
     Arc::new(MysqlSink::new(endpoint))
 }
 
+/// While a statement with an emoji runs, MySQL 9.7 fails queries of `information_schema.processlist`.
+async fn mysql_97_without_process_table() -> MysqlSinkFixture {
+    let bed = MysqlSinkFixture::start(ServerKind::Mysql97, mysql).await;
+    let mut client = bed.server.client().await.unwrap();
+    tokio::spawn(async move { client.query_drop("DO SLEEP(3600), '🙂'").await });
+    bed
+}
+
 async fn hold(bed: MysqlSinkFixture) {
     sink::run_all(&bed).await;
     bed.finish().await;
@@ -28,7 +36,7 @@ async fn a_frozen_owner_of_mariadb() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_frozen_owner_of_mysql_97_long() {
-    hold_when_frozen(MysqlSinkFixture::start(ServerKind::Mysql97, mysql).await).await;
+    hold_when_frozen(mysql_97_without_process_table().await).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -38,7 +46,7 @@ async fn mariadb() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn mysql_97() {
-    hold(MysqlSinkFixture::start(ServerKind::Mysql97, mysql).await).await;
+    hold(mysql_97_without_process_table().await).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

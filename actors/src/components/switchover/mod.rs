@@ -161,8 +161,13 @@ impl Switchover {
         let is_emergency = ends.scope.switchover().is_some_and(|s| s.emergency);
         let report = match &order.work {
             SwitchoverWork::Precheck => {
-                // If open transactions are hidden, the user hears of it before writes stop.
-                self.open_transactions(context, ends, order).await?;
+                // If open transactions are hidden, the user hears of it before writes stop. A busy server may be
+                // unable to list them until then.
+                if let Err(failure) = self.open_transactions(context, ends, order).await
+                    && !failure.is_transient()
+                {
+                    return Err(failure);
+                }
                 self.require_reverse_ready(context, ends).await?;
                 if let Some(detail) = ends.unwatched_writes() {
                     self.note(context, order, detail).await?;

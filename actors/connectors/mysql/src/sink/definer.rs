@@ -8,7 +8,7 @@ use oms_core::{DDL_MARKER, DdlExecutor, Failure, codes};
 use super::{
     claim::WriterRow,
     meta::fence::{ClaimHolder, Fence, TransactionPrelude},
-    session::Session,
+    session::{Session, SqlError},
 };
 use crate::{catalog::TABLES_UNDER_TASKS, connection::Flavor};
 
@@ -122,14 +122,10 @@ async fn take(session: &mut Session, lock: &str, holder: &ClaimHolder) -> Result
         if got.first().is_some_and(|row| row.0 == Some(1)) {
             return Ok(());
         }
-        let idle = session
-            .sessions(&format!(
-                "SELECT id FROM information_schema.processlist WHERE id=IS_USED_LOCK('{lock}') \
-                 AND command='Sleep' AND id<>CONNECTION_ID()"
-            ))
+        let idle = idle_holder(session, lock)
             .await
             .map_err(|e| e.failure.context("looking for who holds the lock"))?;
-        for (connection,) in idle {
+        if let Some(connection) = idle {
             tracing::info!(
                 connection,
                 "ending an idle session of an earlier owner that holds the lock"
@@ -142,6 +138,14 @@ async fn take(session: &mut Session, lock: &str, holder: &ClaimHolder) -> Result
         }
     }
     Err(still_executed().context(&holder.component))
+}
+
+/// The session that holds the lock, if it runs no statement.
+async fn idle_holder(session: &mut Session, lock: &str) -> Result<Option<u64>, SqlError> {
+    let holder: Vec<(Option<u64>,)> = session.rows(format!("SELECT IS_USED_LOCK('{lock}')")).await?;
+    let processes = session.processes().await?;
+    let is_idle = |id: &u64| processes.iter().any(|p| p.id == *id && p.is_idle);
+    Ok(holder.first().and_then(|row| row.0).filter(is_idle))
 }
 
 fn still_executed() -> Failure {

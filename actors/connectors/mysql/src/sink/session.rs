@@ -17,7 +17,7 @@ use super::{
     meta::MetaTables,
 };
 use crate::{
-    connection::{self, Endpoint, Purpose, ServerInfo, Side},
+    connection::{self, Endpoint, Process, Purpose, ServerInfo, Side},
     wire::BulkParameters,
 };
 
@@ -83,12 +83,6 @@ impl From<SqlError> for Failure {
         error.failure
     }
 }
-
-/// `ER_CANNOT_CONVERT_STRING`.
-const ER_CANNOT_CONVERT_STRING: u16 = 3854;
-/// The number of retries of the session list after that error, and the pause between them.
-const UNCONVERTIBLE_TRIES: u32 = 300;
-const UNCONVERTIBLE_PAUSE: Duration = Duration::from_millis(20);
 
 /// A shorter round trip is little beside the work of a full batch.
 const DISTANT_ROUND_TRIP: Duration = Duration::from_millis(1);
@@ -458,20 +452,9 @@ impl Session {
         rows.map_err(|e| self.error(e, 0))
     }
 
-    /// Numbers of sessions, from a query of the server's list of them.
-    ///
-    /// MySQL 9.7 fails to show another session's statement that holds characters beyond U+FFFF, although it is not asked for: until
-    /// that statement is over.
-    pub(crate) async fn sessions(&mut self, sql: &str) -> Result<Vec<(u64,)>, SqlError> {
-        for _ in 0..UNCONVERTIBLE_TRIES {
-            match self.rows(sql).await {
-                Err(error) if error.number == Some(ER_CANNOT_CONVERT_STRING) => {
-                    tokio::time::sleep(UNCONVERTIBLE_PAUSE).await
-                }
-                other => return other,
-            }
-        }
-        self.rows(sql).await
+    /// The server's sessions that the account can see.
+    pub(crate) async fn processes(&mut self) -> Result<Vec<Process>, SqlError> {
+        self.rows(Process::query(self.server.flavor)).await
     }
 
     fn error(&self, error: Error, at: usize) -> SqlError {

@@ -18,7 +18,7 @@ use super::{
 };
 use crate::{
     capture,
-    connection::{Conn, ServerInfo},
+    connection::{Conn, ServerInfo, transaction_list_failure},
 };
 
 /// The time limit for logged transactions to become visible.
@@ -142,11 +142,6 @@ impl PollBackoff {
     }
 }
 
-/// `ER_CANNOT_CONVERT_STRING`.
-const ER_CANNOT_CONVERT_STRING: u16 = 3854;
-/// The number of times that the list is queried again after that error.
-const UNCONVERTIBLE_TRIES: u32 = 300;
-
 struct EngineTransaction {
     id: String,
     thread: u64,
@@ -155,28 +150,22 @@ struct EngineTransaction {
 
 async fn transactions(conn: &mut Conn) -> Result<Vec<EngineTransaction>, Failure> {
     let query = "SELECT CAST(trx_id AS CHAR), trx_mysql_thread_id, trx_rows_modified FROM information_schema.innodb_trx";
-    let mut tries = 0;
-    let rows: Vec<Row> = loop {
-        match conn.query(query).await {
-            Ok(rows) => break rows,
-            // MySQL 9.7 fails to show the statement of another session that holds characters beyond U+FFFF,
-            // although it is not asked for: until that statement is over.
-            Err(mysql_async::Error::Server(e))
-                if e.code == ER_CANNOT_CONVERT_STRING && tries < UNCONVERTIBLE_TRIES =>
-            {
-                tries += 1;
-                tokio::time::sleep(POLL_INTERVAL).await;
-            }
-            Err(e) => {
-                let e = at_source(e);
-                let message = format!(
-                    "the transactions of InnoDB must be listed (PROCESS privilege), or GTID mode enabled: {}",
-                    e.detail()
-                );
-                return Err(unknown(message).with_source(e));
-            }
+    let rows: Vec<Row> = conn.query(query).await.map_err(|e| {
+        if let mysql_async::Error::Server(server) = &e
+            && let Some(failure) = transaction_list_failure(server.code)
+        {
+            return failure;
         }
-    };
+        let e = at_source(e);
+        if e.is_transient() {
+            return e;
+        }
+        let message = format!(
+            "the transactions of InnoDB must be listed (PROCESS privilege), or GTID mode enabled: {}",
+            e.detail()
+        );
+        unknown(message).with_source(e)
+    })?;
     rows.into_iter()
         .map(|row| {
             let (id, thread, rows_modified) =

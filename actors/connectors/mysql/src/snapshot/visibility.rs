@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     capture,
-    connection::{Conn, Flavor, ServerInfo, Side},
+    connection::{Conn, Flavor, Process, ServerInfo, Side},
     replicas::GtidHistory,
 };
 
@@ -97,12 +97,15 @@ async fn committing(conn: &mut Conn) -> Result<BTreeSet<String>, Failure> {
             .collect());
     };
     // After XA PREPARE a transaction stays prepared while its session is idle or gone.
-    let query = "SELECT CAST(id AS CHAR) FROM information_schema.processlist WHERE command <> 'Sleep'";
-    let busy: Vec<String> = conn.query(query).await.map_err(at_source)?;
+    let processes: Vec<Process> = conn
+        .query(Process::query(Flavor::Mysql))
+        .await
+        .map_err(at_source)?;
+    let busy: BTreeSet<u64> = processes.iter().filter(|p| !p.is_idle).map(|p| p.id).collect();
     let id_if_committing = |entry: &str| {
         let (id, details) = entry.split_once(", ACTIVE (PREPARED)")?;
         let (session, _) = details.split_once("MySQL thread id ")?.1.split_once(',')?;
-        busy.iter().any(|id| id == session).then(|| id.to_owned())
+        busy.contains(&session.parse().ok()?).then(|| id.to_owned())
     };
     Ok(list
         .split("---TRANSACTION ")

@@ -4,7 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use oms_connector::{OpenTransaction, OpenTransactions};
 use oms_core::{Failure, TableName};
-use oms_mysql::{connection::Flavor, replicas::multi_primary_cluster};
+use oms_mysql::{
+    connection::{Flavor, transaction_list_failure},
+    replicas::multi_primary_cluster,
+};
 
 use crate::server::{ServerSession, StatementResult};
 
@@ -62,8 +65,12 @@ pub(crate) async fn list(
 
 async fn of_innodb(server: &mut ServerSession) -> StatementResult<TransactionRows> {
     let mut rows = match server.rows(INNODB_QUERY).await? {
-        Ok(rows) if !rows.is_empty() => rows,
-        other => return Ok(other),
+        Ok(rows) if rows.is_empty() => return Ok(Ok(rows)),
+        Ok(rows) => rows,
+        Err(refusal) => match transaction_list_failure(refusal.code) {
+            Some(failure) => return Err(failure),
+            None => return Ok(Err(refusal)),
+        },
     };
     // Prepared transactions that still have their session look like any other, so they are recognized by their number.
     if server

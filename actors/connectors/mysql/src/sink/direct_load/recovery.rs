@@ -51,7 +51,7 @@ async fn drop_staging(session: &mut Session, load: &LoadName) -> Result<(), Fail
         "SELECT id FROM information_schema.processlist WHERE INSTR(info,'LOAD DATA')=1 AND INSTR(info,'`{}`')>0",
         load.staging()
     );
-    for (connection,) in session.sessions(&loading).await? {
+    for (connection,) in session.rows::<(u64,)>(loading).await? {
         match session.run(format!("KILL {connection}").as_bytes()).await {
             // The session ended by itself.
             Err(error) if error.number == Some(1094) => {}

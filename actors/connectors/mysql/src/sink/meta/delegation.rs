@@ -25,14 +25,7 @@ pub(crate) async fn revoke(
     let lane = lane(slot);
     let (table, row) = (session.meta().fence().to_owned(), holder.row(lane));
     let update = format!("UPDATE {table} SET claim={REVOKED} WHERE {row}");
-    let writers = format!(
-        "SELECT id FROM information_schema.processlist WHERE db='{}' AND id IN (SELECT connection FROM {table} WHERE {row})",
-        session
-            .meta()
-            .database()
-            .replace('\\', "\\\\")
-            .replace('\'', "''")
-    );
+    let writers = format!("SELECT connection FROM {table} WHERE {row}");
     let set_lock_wait = session.dialect().lock_wait_statement(LOCK_WAIT_SECONDS);
     session.run(set_lock_wait.as_bytes()).await?;
     let mut attempt = 1;

@@ -67,12 +67,10 @@ impl LockAnnouncement {
         if registered.is_empty() {
             return Ok(());
         }
-        let alive = session
-            .sessions("SELECT id FROM information_schema.processlist")
-            .await?;
+        let alive = session.processes().await?;
         let ended: Vec<u64> = registered
             .iter()
-            .filter(|id| !alive.contains(id))
+            .filter(|id| !alive.iter().any(|process| process.id == id.0))
             .map(|id| id.0)
             .collect();
         if !ended.is_empty() {
@@ -104,29 +102,30 @@ impl LockAnnouncement {
     }
 
     /// Ends the sessions of the component that work under this epoch or a lower one: writers, and those that
-    /// said that they would lock the own row. Only connections that use the hidden database are ended, in
-    /// case a number was given to somebody else after the server restarted.
+    /// said that they would lock the own row.
     pub(crate) async fn end_others(&self, session: &mut Session, epoch: Epoch) -> Result<(), Failure> {
         let (fence, record) = (session.meta().fence(), session.meta().record());
         let (component, own) = (&self.component, self.connection);
         let sql = format!(
-            "SELECT id FROM information_schema.processlist WHERE db='{}' AND id<>{own} AND (id IN \
-             (SELECT connection FROM {fence} WHERE component={component} AND epoch<={epoch} AND connection<>0) \
-             OR id IN (SELECT item FROM {record} WHERE component={component} AND list_name={LIST} AND epoch<={epoch}))",
-            session
-                .meta()
-                .database()
-                .replace('\\', "\\\\")
-                .replace('\'', "''")
+            "SELECT connection FROM {fence} WHERE component={component} AND epoch<={epoch} AND connection NOT IN (0,{own}) \
+             UNION SELECT item FROM {record} WHERE component={component} AND list_name={LIST} AND epoch<={epoch} AND item<>{own}"
         );
         end_sessions(session, &sql).await
     }
 }
 
-/// Kills the sessions whose ids a query returns.
+/// The sessions whose ids a query returns and that use the hidden database: after a restart, the server gives the ids to others.
+async fn live_sessions(session: &mut Session, sql: &str) -> Result<Vec<u64>, SqlError> {
+    let ids: Vec<(u64,)> = session.rows(sql).await?;
+    let database = session.meta().database().to_lowercase();
+    let mut processes = session.processes().await?;
+    processes.retain(|p| ids.contains(&(p.id,)) && p.database.to_lowercase() == database);
+    Ok(processes.iter().map(|p| p.id).collect())
+}
+
+/// Kills the [`live_sessions`] of a query.
 pub(crate) async fn end_sessions(session: &mut Session, sql: &str) -> Result<(), Failure> {
-    let connections = session.sessions(sql).await?;
-    for (connection,) in connections {
+    for connection in live_sessions(session, sql).await? {
         tracing::info!(
             connection,
             "ending a session of an earlier owner that holds a lock"
@@ -134,7 +133,7 @@ pub(crate) async fn end_sessions(session: &mut Session, sql: &str) -> Result<(),
         match session.run(format!("KILL {connection}").as_bytes()).await {
             // The session ended by itself, or the answer is that of a proxy, which knows sessions by numbers of its own.
             Err(error) if error.number == Some(1094) => {
-                if session.sessions(sql).await?.contains(&(connection,)) {
+                if live_sessions(session, sql).await?.contains(&connection) {
                     tracing::warn!(
                         connection,
                         "a proxy does not pass KILL on; waiting until the server ends the earlier owner's transaction"

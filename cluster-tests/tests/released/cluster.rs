@@ -10,7 +10,7 @@ use oms_proto::v1::{CreateTokenRequest, Project, SwitchStepKind, SwitchStepState
 use oms_testbed::{Client, JoinArguments, OmsNode, Server, ServerKind, ServerOptions};
 
 use super::{
-    LEVEL_8, Release, command_line,
+    LEVEL_8, LEVEL_9, Release, command_line,
     databases::{ACCOUNT, FixedPorts},
     routes::{WAIT, change, create, id, rows},
     servers::{create_account, load_mysql, save_mysql},
@@ -301,4 +301,10 @@ pub(super) async fn open_folders(release: Release) -> BTreeSet<String> {
 async fn a_group_table_copies_shards_and_a_switchover_carry_on() {
     let lines = Box::pin(open_folders(LEVEL_8)).await;
     LEVEL_8.assert_kept("cluster.txt", &lines);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_cluster_of_level_9_carries_on_with_its_groups_history() {
+    let lines = Box::pin(open_folders(LEVEL_9)).await;
+    LEVEL_9.assert_kept("cluster.txt", &lines);
 }

@@ -7,6 +7,7 @@ mod cluster;
 mod command_line;
 mod databases;
 mod http;
+mod migrate;
 mod record;
 mod releases;
 mod routes;
@@ -14,4 +15,4 @@ mod servers;
 mod stored;
 mod topics;
 
-use releases::{LATEST, LEVEL_6, LEVEL_7, LEVEL_8, Release};
+use releases::{LATEST, LEVEL_6, LEVEL_7, LEVEL_8, LEVEL_9, Release};

@@ -20,7 +20,7 @@ use oms_testbed::{Client, OmsNode, Server};
 use super::databases::{ACCOUNT, FixtureDatabases, PROJECTS, dump};
 use super::servers::save_log;
 use super::stored::{self, WRITTEN, project, run};
-use super::{LATEST, cluster, routes};
+use super::{LATEST, cluster, migrate, routes};
 
 fn fixture(name: &str) -> PathBuf {
     LATEST.fixture(name)
@@ -68,6 +68,20 @@ async fn write_fixtures_of_a_cluster() {
         Box::pin(cluster::record(LATEST)).await;
     }
     LATEST.save("cluster.txt", Box::pin(cluster::open_folders(LATEST)).await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "writes the fixtures"]
+async fn write_fixtures_of_migrate() {
+    assert!(
+        !fixture("migrate.txt").exists(),
+        "the fixtures of a release are never changed"
+    );
+    fs::create_dir_all(fixture("")).unwrap();
+    if !fixture("migrate.tar.xz").exists() {
+        Box::pin(migrate::record(LATEST)).await;
+    }
+    LATEST.save("migrate.txt", Box::pin(migrate::open_directories(LATEST)).await);
 }
 
 fn spec(name: &str) -> ProjectSpec {

@@ -27,8 +27,13 @@ pub(super) const LEVEL_8: Release = Release {
     level: 8,
     first_port: 20_951,
 };
+pub(super) const LEVEL_9: Release = Release {
+    commit: "ea154d82",
+    level: 9,
+    first_port: 20_931,
+};
 /// The release whose fixtures the ignored tests write.
-pub(super) const LATEST: Release = LEVEL_8;
+pub(super) const LATEST: Release = LEVEL_9;
 
 impl Release {
     pub(super) fn fixture(self, name: &str) -> PathBuf {

@@ -16,10 +16,10 @@ use crate::{MetaCommand, capabilities_of, switchover::clears_alert};
 /// does, is added.
 ///
 /// Every node puts it into what it registers. `node/docs/design/upgrades.md` lists what each level brings.
-pub const FEATURE_LEVEL: u32 = 9;
+pub const FEATURE_LEVEL: u32 = 10;
 
 /// The lowest level of a cluster in which this binary runs components or changes specs. Their code has no paths for lower ones.
-pub const MIN_RUNNING_LEVEL: u32 = FEATURE_LEVEL - 1;
+pub const MIN_RUNNING_LEVEL: u32 = 8;
 
 const BASE: u32 = Feature::Base.level();
 

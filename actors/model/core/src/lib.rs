@@ -40,7 +40,7 @@ pub use chunk_ends::ChunkEnds;
 pub use dialect::SqlDialect;
 pub use error::Failure;
 pub use identity_check::IdentityCheck;
-pub use plural::{counted, summary_of_counts};
+pub use plural::{counted, summary_of_counts, summary_of_counts_or};
 pub use positions::checkpoint::{AppliedSet, ApplyCheckpoint, LaneState, Watermark};
 pub use positions::coordinates::EventCoordinates;
 pub use positions::gtid::{Gtid, GtidParseError, MariaDbGtidPosition, MysqlGtidSet};

@@ -12,13 +12,18 @@ pub fn counted(number: impl Display, singular: &str) -> String {
 
 /// Joins counts, each with its noun and outcome, and leaves out those that are zero: `2 counters raised, 1 event enabled`.
 pub fn summary_of_counts(counts: &[(usize, &str, &str)]) -> String {
+    summary_of_counts_or(counts, "nothing to do")
+}
+
+/// As [`summary_of_counts`], with this text if all are zero.
+pub fn summary_of_counts_or(counts: &[(usize, &str, &str)], none: &str) -> String {
     let parts: Vec<String> = counts
         .iter()
         .filter(|(number, ..)| *number > 0)
         .map(|(number, noun, outcome)| format!("{} {outcome}", counted(number, noun)))
         .collect();
     if parts.is_empty() {
-        "nothing to do".to_owned()
+        none.to_owned()
     } else {
         parts.join(", ")
     }

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, convert::Infallible, sync::Arc, time::Duration}
 
 use async_trait::async_trait;
 use oms_connector::SchemaFindings;
-use oms_core::{Failure, Sink, TableName, codes, counted, summary_of_counts};
+use oms_core::{Failure, Sink, TableName, codes, counted, summary_of_counts_or};
 use oms_meta::{MetaCommand, MetaState, VerificationOrder, VerificationWork, verification_order};
 use oms_proto::{
     meta::{ProjectRecord, ReportSwitchover, report_switchover::Outcome as ReportOutcome},
@@ -406,9 +406,10 @@ impl ContinuousVerification {
                 plan.narrowed.insert(table, RemainingRows { keys, rows });
             }
             let whole = plan.tables.len().saturating_sub(plan.narrowed.len());
+            let counts = [(keys, "changed row", "read"), (whole, "table", "read completely")];
             message = format!(
                 "; in the write stop: {}",
-                summary_of_counts(&[(keys, "changed row", "read"), (whole, "table", "read completely")])
+                summary_of_counts_or(&counts, "no row had to be read again")
             );
         }
         let verified = verification.verify(context, plan, &found).await?;

@@ -16,7 +16,7 @@ use decisions::{
 use futures::{StreamExt as _, stream};
 
 use oms_connector::{CreateError, DataSource, DdlWait, Route, SchemaPlan};
-use oms_core::{Failure, TableName, codes, counted, summary_of_counts};
+use oms_core::{Failure, TableName, codes, counted, summary_of_counts_or};
 use oms_meta::MetaCommand;
 use oms_plan::{label, options::schema::stops_at_losses, table_name};
 use oms_proto::{
@@ -415,12 +415,17 @@ fn finish(objects: &[SchemaObject], phase: SchemaPhase) -> Result<RunCompletion,
         .collect();
     if open.is_empty() {
         let count = |s: ObjectState| mine().filter(|o| o.state() == s).count();
-        return Ok(RunCompletion::Done(summary_of_counts(&[
+        let counts = [
             (count(ObjectState::Completed), "object", "created"),
             (count(ObjectState::Converted), "object", "converted"),
             (count(ObjectState::Skipped), "object", "skipped"),
             (count(ObjectState::Removed), "object", "removed"),
-        ])));
+        ];
+        let none = match phase {
+            SchemaPhase::Switchover => "no constraint is left to create",
+            _ => "nothing to do",
+        };
+        return Ok(RunCompletion::Done(summary_of_counts_or(&counts, none)));
     }
     let named: Vec<_> = open
         .iter()

@@ -2,7 +2,7 @@
 //! or disabled, and every step is idempotent.
 
 use oms_connector::ObjectsReport;
-use oms_core::{Failure, TableName, summary_of_counts};
+use oms_core::{Failure, TableName, summary_of_counts_or};
 use oms_mysql::{connection::Side, precheck::account_name};
 use oms_plan::items;
 use oms_proto::v1::{SavedProgram, SwitchoverItem};
@@ -136,7 +136,7 @@ pub(super) async fn activate(ends: &SwitchoverServers) -> Result<ObjectsReport, 
     if enabled > 0 {
         left.extend(scheduler_item(&mut source, &mut destination).await?);
     }
-    let summary = summary_of_counts(&[
+    let counts = [
         (
             guarded,
             "trigger",
@@ -144,7 +144,8 @@ pub(super) async fn activate(ends: &SwitchoverServers) -> Result<ObjectsReport, 
         ),
         (dropped, "trigger", "dropped at the source"),
         (enabled, "event", "enabled at the destination"),
-    ]);
+    ];
+    let summary = summary_of_counts_or(&counts, "no trigger or event changes sides");
     Ok(ObjectsReport {
         items: left,
         summary,

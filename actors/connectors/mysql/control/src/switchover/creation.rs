@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use oms_connector::ObjectsReport;
-use oms_core::{Failure, TableName, summary_of_counts};
+use oms_core::{Failure, TableName, summary_of_counts_or};
 use oms_mysql::{
     catalog::{ProgramDefinition, TRIGGER_GUARD},
     connection::Side,
@@ -80,11 +80,12 @@ pub(super) async fn create(ends: &SwitchoverServers) -> Result<ObjectsReport, Fa
     items.extend(listing::hidden_item(ends).await?);
     settle_former(ends, &mut items);
     let is_left = |i: &&SwitchoverItem| !i.automatic && !items::is_done_by_user(ends.items(), &i.name);
-    let mut summary = summary_of_counts(&[
+    let counts = [
         (raised, "AUTO_INCREMENT counter", "raised"),
         (items.iter().filter(|i| i.automatic).count(), "item", "done"),
         (items.iter().filter(is_left).count(), "item", "left to you"),
-    ]);
+    ];
+    let mut summary = summary_of_counts_or(&counts, "no counter or stored program has to change");
     let lacking: Vec<String> = items
         .iter()
         .filter(|i| i.error == LACKING)

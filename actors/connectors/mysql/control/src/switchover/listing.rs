@@ -39,7 +39,7 @@ pub(super) async fn list(ends: &SwitchoverServers, stage: CreationStage) -> Resu
         .map(|i| i.name.clone())
         .collect();
     let left = match left.is_empty() {
-        true => "nothing is left to you".to_owned(),
+        true => "no stored program or account is left to you".to_owned(),
         false => format!("left to you: {}", listed(&left)),
     };
     Ok(ObjectsReport {

@@ -91,7 +91,7 @@ impl Assessor<'_> {
                                 "stored programs that could not be tried at the destination",
                             )
                             .action(
-                                "Assess again after the schema migration, with the grants of this report.",
+                                "Assess again after the schema migration, with the privileges that `omsnode grants` prints.",
                             )
                             .subject(&item.name, &item.what);
                         continue;

@@ -165,7 +165,11 @@ async fn ask(
     let written = arguments.html.as_ref().map_or(Ok(()), |file| {
         std::fs::write(file, page).map_err(CliError::io(file.display().to_string()))
     });
-    context.out.done(&assessment, &report::text(&assessment))?;
+    // `omsnode grants` prints those of two URLs, but knows nothing of a spec's patterns and new names.
+    let lists_grants = !arguments.has_urls();
+    context
+        .out
+        .done(&assessment, &report::text(&assessment, lists_grants))?;
     written?;
     if assessment.blockers == 0 {
         return Ok(Exit::Ok);

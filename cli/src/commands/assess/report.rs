@@ -14,7 +14,7 @@ const SECTIONS: [(FindingSeverity, &str); 4] = [
 const MAX_SUBJECTS: usize = 10;
 const MAX_SUBJECT_CHARACTERS: usize = 200;
 
-pub(super) fn text(report: &Assessment) -> String {
+pub(super) fn text(report: &Assessment, lists_grants: bool) -> String {
     let mut lines = vec![
         format!("Source:       {}", report.source),
         format!("Destination:  {}", report.destination),
@@ -46,7 +46,7 @@ pub(super) fn text(report: &Assessment) -> String {
         ("source", &report.source_grants),
         ("destination", &report.destination_grants),
     ] {
-        if !grants.is_empty() {
+        if lists_grants && !grants.is_empty() {
             lines.push(format!("\nGrants at the {end}"));
             lines.extend(grants.iter().map(|statement| format!("  {statement}")));
         }

@@ -226,8 +226,8 @@ impl<'a> PrepareCheck<'a> {
             CallOutcome::Untried(routine) => {
                 let title = "statements that call a stored routine which the destination lacks, and which was not tried there";
                 let finding = findings.entry(FindingSeverity::NotChecked, STATEMENTS, title).action(
-                    "Assess again after the schema migration, with the grants of this report. Only a switchover moves \
-                     routines, and only those of the selected databases: create others at the destination.",
+                    "Assess again after the schema migration, with the privileges that `omsnode grants` prints. Only a \
+                     switchover moves routines, and only those of the selected databases: create others at the destination.",
                 );
                 statement.report(finding, &routine);
             }
@@ -386,9 +386,28 @@ pub(super) fn describe(
         harmless.concat().contains(&refusal.code) && !leading_tokens(text, dialect).iter().any(is_quoted);
     match with_literals || is_harmless {
         true => refusal.to_string(),
-        false => format!("error {}", refusal.code),
+        false => match VALUE_ERRORS.iter().find(|(code, _)| *code == refusal.code) {
+            Some((code, name)) => format!("error {code}: {name}"),
+            None => format!("error {} (--show-literals prints its message)", refusal.code),
+        },
     }
 }
+
+/// Errors whose messages quote a value, and what they mean.
+const VALUE_ERRORS: [(u16, &str); 9] = [
+    (1062, "a duplicate key"),
+    (1210, "a function has incorrect arguments"),
+    (1264, "a value is out of its column's range"),
+    (1265, "a value is truncated"),
+    (1292, "an incorrect value"),
+    (1366, "a value does not fit its column's type or character set"),
+    (1406, "a value is too long for its column"),
+    (
+        1690,
+        "a number is out of range, such as the sum of a huge LIMIT and an OFFSET",
+    ),
+    (3140, "invalid JSON"),
+];
 
 #[cfg(test)]
 mod tests {
@@ -409,8 +428,12 @@ mod tests {
                 "a syntax error near = ?",
             ),
             (1064, "alice", "a syntax error"),
-            (1292, "Incorrect value: 'alice'", "error 1292"),
-            (1054, "Unknown column 'alice'", "error 1054"),
+            (1292, "Incorrect value: 'alice'", "error 1292: an incorrect value"),
+            (
+                1054,
+                "Unknown column 'alice'",
+                "error 1054 (--show-literals prints its message)",
+            ),
             (1054, "Unknown column 'n'", "error 1054: Unknown column 'n'"),
         ] {
             let message = message.to_owned();

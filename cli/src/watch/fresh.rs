@@ -59,7 +59,11 @@ pub(crate) async fn follow_resumed(
             .await
             .map_err(context.failed())?
             .into_inner();
-        return follow(context, &project.id, project.version, arguments).await;
+
+        view.reopen();
+        let verified = follow_into(context, &project.id, project.version, arguments, &mut view).await;
+        view.finish();
+        (end, project) = verified?;
     }
     report(context, end, &project)
 }

@@ -37,6 +37,11 @@ impl<'a> WatchView<'a> {
         }
     }
 
+    /// Goes on after [`Self::finish`], without repeating the lines of steps that have not changed.
+    pub(crate) fn reopen(&mut self) {
+        self.bars = self.out.is_live().then(Bars::new);
+    }
+
     /// Shows a snapshot.
     pub(crate) fn show(&mut self, snapshot: &ProjectSnapshot) -> Result<(), CliError> {
         self.lost = false;

@@ -104,6 +104,31 @@ impl ParsedDdl {
         self.may_redefine(table) || self.statement.as_ref().is_some_and(names_it)
     }
 
+    /// Whether the statement may be about one of these tables and views, a new one that `is_selected`, or another object in their
+    /// databases. Errs towards yes.
+    pub(crate) fn may_concern(
+        &self,
+        objects: &[TableName],
+        is_selected: impl Fn(&TableName) -> bool,
+    ) -> bool {
+        let named = self
+            .statement
+            .as_ref()
+            .map(DdlStatement::objects)
+            .unwrap_or_default();
+        if !named.is_empty() && named.iter().all(|name| !name.database.is_empty()) {
+            return named.into_iter().any(is_selected)
+                || objects.iter().any(|object| self.may_change(object));
+        }
+
+        // Without a default database, an unqualified name may be in any.
+        let has_no_database = self.logged.database.is_empty();
+        objects.iter().any(|object| {
+            self.may_name_database(&object.database)
+                || has_no_database && mentions(&self.logged.statement, &object.table)
+        })
+    }
+
     /// If the statement creates, alters or drops a stored program: whether it drops it.
     pub(crate) fn drops_program(&self) -> Option<bool> {
         use oms_schema::OtherStatementKind as K;
@@ -341,6 +366,32 @@ mod tests {
             logged,
             StatementContext::new(Flavor::MariaDb, 101_106).in_database("d"),
         )
+    }
+
+    #[test]
+    fn ddl_without_a_default_database_concerns_only_what_it_may_name() {
+        let objects = [TableName::new("shop", "orders")];
+
+        for (statement, expected) in [
+            ("CREATE TABLE other.orders (id INT)", false),
+            ("CREATE TABLE other.shop (id INT)", false),
+            ("DROP TABLE shop.excluded", false),
+            ("CREATE DATABASE other", false),
+            ("ALTER TABLE shop.orders ADD n INT", true),
+            ("ALTER TABLE orders ADD n INT", true),
+            ("RENAME TABLE other.t TO shop.selected", true),
+            ("DROP DATABASE shop", true),
+            ("DROP TRIGGER shop.audit", true),
+        ] {
+            let logged = LoggedDdl {
+                database: String::new(),
+                ..parsed(statement).logged
+            };
+            let parsed = ParsedDdl::in_context(logged, StatementContext::new(Flavor::MySql, 80_000));
+
+            let concerns = parsed.may_concern(&objects, |name| name.table == "selected");
+            assert_eq!(concerns, expected, "{statement}");
+        }
     }
 
     fn table_after(statements: &[&str]) -> TableSchema {

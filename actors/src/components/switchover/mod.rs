@@ -324,7 +324,7 @@ impl Switchover {
         stop: &Position,
     ) -> Result<SubStepReport, Failure> {
         let source = ends.reads()?;
-        Ok(match quiet::look(&*source, &ends.scope.tables(), stop).await? {
+        Ok(match quiet::look(ends, source, stop).await? {
             quiet::SourceActivity::Quiet(until) => {
                 context.log.info(format!("the source was quiet until {until}"));
                 ReportOutcome::QuietUntil(until.encode()).into()

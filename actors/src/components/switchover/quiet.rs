@@ -4,8 +4,11 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use oms_core::{
     CapturedRecord, DecodeProgress, Failure, LogDecoder, LogEvent, LoggedDdl, Position, Source, TableMap,
-    TableName, TableSchema,
+    TableSchema,
 };
+
+use super::source_ddl::concerns_project;
+use crate::switchover_ends::SwitchoverDatabases;
 
 /// Writes that are named.
 const MAX_NAMED_WRITES: usize = 10;
@@ -92,23 +95,34 @@ impl WriteScan {
 /// # Errors
 /// Those of reading a source's log: also that it cannot be read from there any more.
 pub(super) async fn look(
-    source: &dyn Source,
-    names: &[TableName],
+    ends: &SwitchoverDatabases,
+    source: Arc<dyn Source>,
     stop: &Position,
 ) -> Result<SourceActivity, Failure> {
     let end = source.current_position().await?;
     if *stop >= end {
         return Ok(SourceActivity::Quiet(end));
     }
-    let mut scan = WriteScan::new(source, source.load_tables(names).await?, stop)?;
+
+    let schemas = source.load_tables(&ends.scope.tables()).await?;
+    let mut scan = WriteScan::new(&*source, schemas, stop)?;
     let mut capture = source.open_capture(stop).await?;
     let mut named = Vec::new();
     loop {
         let record = capture.next().await?;
-        named.extend(scan.take(&record)?.into_iter().map(|write| match write {
-            LoggedWrite::Rows { table, position } => format!("{table} at {position}"),
-            LoggedWrite::Ddl(ddl) => format!("DDL in database `{}` at {}", ddl.database, ddl.position),
-        }));
+        for write in scan.take(&record)? {
+            match write {
+                LoggedWrite::Rows { table, position } => named.push(format!("{table} at {position}")),
+                LoggedWrite::Ddl(ddl) if concerns_project(ends, &source, &ddl).await? => {
+                    named.push(match ddl.database.as_str() {
+                        "" => format!("DDL at {}", ddl.position),
+                        database => format!("DDL in database `{database}` at {}", ddl.position),
+                    });
+                }
+                LoggedWrite::Ddl(_) => {}
+            }
+        }
+
         let reached = record.position.is_some_and(|p| p >= end);
         if reached || named.len() >= MAX_NAMED_WRITES {
             break;

@@ -1,19 +1,43 @@
-//! Finds the tables that other clients' DDL has changed, emptied or dropped at the former source.
+//! Finds the tables that other clients' DDL has changed, emptied or dropped at the source since its writes were stopped.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use oms_connector::DataSource;
 use oms_core::{DDL_MARKER, Failure, LoggedDdl, Source, TableName};
-use oms_plan::all_mappings;
+use oms_plan::{NewTables, all_mappings, spec_of, table_name};
 use oms_proto::v1::{ProjectState, SourceWatch, WrittenTable};
 use tokio::time::{Instant, sleep};
 
 use super::source_watch::SourceWatcher;
-use crate::{definitions::ParsedDdl, table_sync::present_tables};
+use crate::{definitions::ParsedDdl, switchover_ends::SwitchoverDatabases, table_sync::present_tables};
 
 /// The pause between two listings of the tables is so many times as long as a listing, and at least this long.
 const LISTING_FACTOR: u32 = 100;
 const LISTING_PAUSE: Duration = Duration::from_secs(10);
+
+/// Whether a logged statement may be about an object of the project, or create one. Polling passes on the whole tenant's DDL,
+/// whereas the decoders of logs select it themselves.
+pub(super) async fn concerns_project(
+    ends: &SwitchoverDatabases,
+    log: &Arc<dyn Source>,
+    ddl: &LoggedDdl,
+) -> Result<bool, Failure> {
+    let reader = ends.source.as_source()?.schema_reader(log.clone());
+    let Some(reader) = reader.filter(|_| ends.source.capabilities().net_changes) else {
+        return Ok(true);
+    };
+    let parsed = ParsedDdl::new(ddl.clone(), Some(&reader.facts().await?));
+
+    let record = &ends.scope.record;
+    let objects = record
+        .selection
+        .iter()
+        .filter_map(|object| object.source.as_ref());
+    let objects: Vec<TableName> = objects.map(table_name).collect();
+    let new_tables = NewTables::of(&spec_of(record))?;
+
+    Ok(parsed.may_concern(&objects, |name| new_tables.destination(name).is_some()))
+}
 
 /// The tables that a logged statement may change, unless omsnode has executed it.
 pub(super) async fn changed_by_others(

@@ -60,7 +60,7 @@ pub use definitions::{
     DdlDecision, DdlEntry, EntryState, FollowedSelection, NewDatabases, NewTables, SchemaHistoryReader,
     manual_ddl::DdlPosition,
 };
-pub use destination::{PendingEnds, ProjectDestination};
+pub use destination::{PendingEnds, ProjectDestination, refuse_copy_over_production};
 pub use factory::ComponentFactory;
 pub use live::LiveOption;
 pub use log::{ComponentLog, LogLevel, LogLine};

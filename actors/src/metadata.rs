@@ -32,6 +32,9 @@ pub trait MetadataStore: Send + Sync {
     /// If it does not exist, or this node cannot open it.
     fn data_source(&self, state: &MetaState, id: &str) -> Result<DataSource, Failure>;
 
+    /// Where a person finds this node's state: its machine and its data directory.
+    fn location(&self) -> String;
+
     /// Milliseconds since the Unix epoch.
     fn now_ms(&self) -> i64;
 }

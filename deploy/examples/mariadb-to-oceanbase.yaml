@@ -56,6 +56,10 @@ databases:
 # refused.
 merge_tables: false
 
+# Empty and overwrite tables that another project has switched over to (node/docs/reference/switchover.md); otherwise they are
+# refused.
+overwrite_production: false
+
 precheck:
   # Items that may fail; `omsnode project prechecks NAME` shows which ones can be named here.
   skip: [DB_TIME_SYNC]

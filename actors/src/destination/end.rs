@@ -2,7 +2,9 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use oms_core::{ClaimToken, ComponentId, ComponentKind, Epoch, Failure, SinkOptions, TopicPlan, codes};
+use oms_core::{
+    Claim, ClaimToken, ComponentId, ComponentKind, Epoch, Failure, Sink, SinkOptions, TopicPlan, codes,
+};
 use oms_meta::{direction_ended, may_have_ended};
 use oms_proto::meta::ProjectRecord;
 
@@ -30,6 +32,24 @@ pub(super) fn parent(record: &ProjectRecord) -> Option<&str> {
 }
 
 impl ProjectDestination {
+    /// Claims under the epoch that nothing can follow.
+    pub(super) async fn claim_for_good(
+        &self,
+        sink: &dyn Sink,
+        kind: ComponentKind,
+    ) -> Result<Arc<dyn Claim>, Failure> {
+        let token = ClaimToken {
+            component: ComponentId::new(self.project.clone(), kind),
+            epoch: Epoch::ENDED,
+        };
+        let options = SinkOptions {
+            tables: Arc::default(),
+            lanes: 0,
+        };
+
+        sink.claim(token, options).await
+    }
+
     /// Fences these components for good. Idempotent.
     pub(super) async fn record_end(&self, kinds: &[ComponentKind]) -> Result<(), Failure> {
         let sink = match &self.target {
@@ -49,15 +69,7 @@ impl ProjectDestination {
             if epochs.get(kind) == Some(&Epoch::ENDED) {
                 continue;
             }
-            let token = ClaimToken {
-                component: ComponentId::new(self.project.clone(), *kind),
-                epoch: Epoch::ENDED,
-            };
-            let options = SinkOptions {
-                tables: Arc::default(),
-                lanes: 0,
-            };
-            sink.claim(token, options).await?;
+            self.claim_for_good(&**sink, *kind).await?;
         }
         Ok(())
     }

@@ -16,7 +16,7 @@ use super::{
     ProjectDestination,
     continuity::{is_lost, noted_position, precedes_manual_ddl, tables_of_topic},
     end::{parent, writers},
-    hidden_tables,
+    hidden_tables, production,
 };
 use crate::{Behavior, Context, Metadata, ReportedFact, RunCompletion};
 
@@ -214,6 +214,7 @@ impl DestinationGuard {
         let (state, destination) = (self.metadata.state()?, &self.destination);
         let record = record_of(&state, context)?;
         destination.refuse_ended(record).await?;
+        production::refuse_run(&*self.metadata, &state, record, context.id.kind()).await?;
         // A verification shows what a destination lacks.
         if context.id.kind() != ComponentKind::FullVerification && !self.restores_topics {
             destination.check_evidence(record).await?;
@@ -324,8 +325,16 @@ impl DestinationGuard {
         let (kind, mut kinds) = (context.id.kind(), writers(record));
         let recorded = match kind {
             // A switchover waits for the removal of the Store, and removes it once more when it is done.
+            ComponentKind::Store
+                if project.state() != ProjectState::Releasing && switched_over(project).is_none() =>
+            {
+                // The marks' own claim ends incremental synchronization. Writes are stopped, so both go at once.
+                kinds.retain(|kind| *kind != ComponentKind::IncrSync);
+                let marking = self.destination.mark_production(&*self.metadata, &state, record);
+                return tokio::try_join!(Box::pin(marking), self.destination.record_end(&kinds)).map(drop);
+            }
             ComponentKind::Store if project.state() != ProjectState::Releasing => {
-                kinds.extend(switched_over(project).map(|_| ComponentKind::Switchover));
+                kinds.push(ComponentKind::Switchover);
                 return self.destination.record_end(&kinds).await;
             }
             ComponentKind::IncrSync if direction_ended(record) => {

@@ -7,6 +7,7 @@ mod guard;
 mod hidden_tables;
 mod marker;
 mod pending_ends;
+pub(crate) mod production;
 pub(crate) mod topic_creation;
 
 use std::sync::Arc;
@@ -18,6 +19,7 @@ use oms_proto::meta::ProjectRecord;
 
 pub(crate) use guard::{DestinationGuard, GuardedBehavior};
 pub use pending_ends::PendingEnds;
+pub use production::refuse_copy_over_production;
 
 /// A project's destination, as any node reads it without a claim.
 pub struct ProjectDestination {

@@ -52,27 +52,35 @@ pub(crate) async fn item(
     }
 }
 
-async fn non_empty(
+/// Those of these destination tables that exist, by the names that the server gives them.
+pub(super) async fn existing(
     destination: &DataSource,
-    tables: &[(TableName, TableName)],
-) -> Result<Vec<String>, Failure> {
-    let (catalog, sink) = (destination.as_source()?.catalog(), destination.sink()?);
+    tables: &[TableName],
+) -> Result<Vec<TableName>, Failure> {
+    let catalog = destination.as_source()?.catalog();
     let folds = catalog.folds_names().await?;
     let stored = |name: &TableName| match folds {
         true => TableName::new(name.database.to_lowercase(), name.table.to_lowercase()),
         false => name.clone(),
     };
-    let wanted: BTreeSet<TableName> = tables.iter().map(|(_, to)| stored(to)).collect();
+    let wanted: BTreeSet<TableName> = tables.iter().map(stored).collect();
     let mut databases: Vec<String> = wanted.iter().map(|name| name.database.clone()).collect();
     databases.dedup();
     // One listing spares a connection for each table that does not exist yet.
     let objects = catalog.objects(&databases).await?;
-    let existing: Vec<TableName> = objects
-        .into_values()
-        .flatten()
-        .map(|o| o.name)
-        .filter(|name| wanted.contains(&stored(name)))
-        .collect();
+    let names = objects.into_values().flatten().map(|o| o.name);
+
+    Ok(names.filter(|name| wanted.contains(&stored(name))).collect())
+}
+
+async fn non_empty(
+    destination: &DataSource,
+    tables: &[(TableName, TableName)],
+) -> Result<Vec<String>, Failure> {
+    let sink = destination.sink()?;
+    let written: Vec<TableName> = tables.iter().map(|(_, to)| to.clone()).collect();
+    let existing = existing(destination, &written).await?;
+
     let mut names = Vec::new();
     for batch in existing.chunks(CONCURRENCY) {
         let answers = try_join_all(batch.iter().map(|name| sink.has_rows(name))).await?;

@@ -23,7 +23,7 @@ use oms_proto::{
 use oms_transform::CompiledTransform;
 
 use super::{
-    cascades, conflict_rules, direct_load, existing_rows, formats, long_snapshots, merged_tables,
+    cascades, conflict_rules, direct_load, existing_rows, formats, long_snapshots, merged_tables, production,
     retry::PrecheckRetries, takeover::TakeoverCheck, topic_rows,
 };
 
@@ -137,6 +137,7 @@ async fn check_once(
                 merged_tables::items(spec, reader, database.catalog(), selection, &plan.tables).await,
             );
         }
+        items.extend(Box::pin(production::item(spec, source, destination, &plan)).await);
         if route.is_some() && plan.steps.full {
             items.push(existing_rows::item(spec, destination, &plan.tables).await);
             items.extend(Box::pin(direct_load::item(spec, source, destination, &plan)).await);

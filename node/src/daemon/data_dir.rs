@@ -26,6 +26,16 @@ const NODE_ENTRIES: [&str; 11] = [
     HISTORY_DIR,
 ];
 
+/// Names the directory for a person on another machine.
+pub(crate) fn location(dir: &Path) -> String {
+    let path = fs::canonicalize(dir).unwrap_or_else(|_| dir.to_owned());
+
+    match fs::read_to_string("/proc/sys/kernel/hostname") {
+        Ok(host) => format!("{} on {}", path.display(), host.trim()),
+        Err(_) => path.display().to_string(),
+    }
+}
+
 /// Creates a directory that only its owner can enter, with those above it.
 pub(crate) fn create_private(dir: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(dir)

@@ -196,6 +196,7 @@ async fn backend(
         wiring: Arc::new(NodeMetadataStore {
             metadata: metadata.clone(),
             vault: vault.clone(),
+            location: data_dir::location(dir),
         }),
         observer: Arc::new(ComponentObserver {
             host: host.clone(),

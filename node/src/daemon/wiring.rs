@@ -16,6 +16,7 @@ use crate::{CONNECTORS, metadata::Metadata, security::secrets::Vault};
 pub(crate) struct NodeMetadataStore {
     pub(crate) metadata: Metadata,
     pub(crate) vault: Arc<Vault>,
+    pub(crate) location: String,
 }
 
 #[async_trait]
@@ -52,6 +53,10 @@ impl MetadataStore for NodeMetadataStore {
             credentials.changefeed = changefeed_login(state, &self.vault, connection)?;
         }
         CONNECTORS.open(public, credentials)
+    }
+
+    fn location(&self) -> String {
+        self.location.clone()
     }
 
     fn now_ms(&self) -> i64 {

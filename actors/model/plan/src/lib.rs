@@ -57,7 +57,7 @@ pub use reverse::{ReverseProjectRequest, ReverseStart, disallowed_reverse_keys, 
 pub use selection::{
     NewTables, ResolvedObjects, check_against, databases, resolve, table_transforms, transforms,
 };
-pub use support::{Operation, RouteRefusal, route_obstacle};
+pub use support::{Operation, RouteRefusal, ignores_existing_rows, route_obstacle};
 pub use switchover::{SwitchoverScope, items, kept};
 pub use tables::{
     all_mappings, captured_tables, filtered, mappings, merged, qualified_name, selected_table,

@@ -82,7 +82,8 @@ pub fn route_obstacle(
     }
 }
 
-pub(crate) fn ignores_existing_rows(spec: &ProjectSpec) -> bool {
+/// Whether the project keeps the rows that its destination tables had before.
+pub fn ignores_existing_rows(spec: &ProjectSpec) -> bool {
     spec.full
         .is_some_and(|full| full.on_existing_rows() == OnExistingRows::Ignore)
 }

@@ -334,6 +334,7 @@ fn fill_from_template(spec: ProjectSpec, template: ProjectSpec) -> ProjectSpec {
         databases: spec.databases,
         rules: spec.rules,
         merge_tables: spec.merge_tables,
+        overwrite_production: spec.overwrite_production,
         steps: spec.steps.or(template.steps),
         precheck: spec.precheck.or(template.precheck),
         schema: spec.schema.or(template.schema),

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use oms_actors::ProjectEnds;
+use oms_actors::{ProjectEnds, refuse_copy_over_production};
 use oms_connector::DataSource;
 use oms_core::{Failure, TableName, TableSchema, codes};
 use oms_meta::{MetaCommand, MetaState, combined_recopy};
@@ -74,6 +74,16 @@ impl ProjectApi {
                 })
             }
         };
+
+        let replaced: Tables = tables
+            .emptied
+            .iter()
+            .chain(&tables.rebuilt)
+            .map(table_name)
+            .collect();
+        let repaired: Tables = tables.repaired.iter().map(table_name).collect();
+        refuse_copy_over_production(&*self.0.wiring, &state, record, &replaced, &repaired).await?;
+
         if !request.dry_run {
             self.0.metadata.propose(command).await?;
         }

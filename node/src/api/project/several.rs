@@ -38,6 +38,7 @@ fn template_spec(spec: ProjectSpec) -> ProjectSpec {
         databases: Vec::new(),
         rules: None,
         merge_tables: false,
+        overwrite_production: false,
         share_log: false,
         reverse_of: String::new(),
         start_position: String::new(),
@@ -259,6 +260,8 @@ impl ProjectApi {
             // The data sources' names may have changed since.
             source: record.source_id.clone(),
             destination: record.destination_id.clone(),
+            // The consent was for the tables as they were then.
+            overwrite_production: false,
             ..spec_of(&project)
         };
         Box::pin(self.create(spec)).await

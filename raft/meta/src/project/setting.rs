@@ -110,6 +110,7 @@ pub const SETTINGS: &[(&str, SettingEffect)] = &[
         SettingEffect::Restarts(ComponentKind::IncrSync),
     ),
     ("precheck.skip", SettingEffect::AtRest),
+    ("overwrite_production", SettingEffect::AtRest),
     ("schema.omit_foreign_keys", SettingEffect::BeforeStart),
     ("schema.omit_views", SettingEffect::BeforeStart),
     ("schema.charsets", SettingEffect::AtRest),

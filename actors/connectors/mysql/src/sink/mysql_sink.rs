@@ -16,7 +16,10 @@ use super::{
     direct_load,
     encoding::literal,
     gauge::MysqlGauge,
-    meta::{MetaTables, fence, record::MysqlRecordReader},
+    meta::{
+        MetaTables, fence,
+        record::{self, MysqlRecordReader},
+    },
     restore,
     session::{Session, SinkContext},
 };
@@ -295,6 +298,10 @@ impl Sink for MysqlSink {
             self.shared.clone(),
             component.clone(),
         )))
+    }
+
+    async fn records_of_ended(&self, list: &str) -> Result<Vec<bytes::Bytes>, Failure> {
+        record::read_of_ended(&mut Session::open(&self.shared).await?, list).await
     }
 
     async fn restore(&self, conflict: &RowConflict, counters: &[String]) -> Result<(), Failure> {

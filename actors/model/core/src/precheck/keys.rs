@@ -1,7 +1,7 @@
 //! The keys of all precheck items.
 
 /// Keys of all items, sorted. A project's list of items to skip may name only these.
-pub const PRECHECK_KEYS: [&str; 69] = [
+pub const PRECHECK_KEYS: [&str; 70] = [
     "DB_ACCOUNT_CREATE_PRIVILEGE",
     "DB_ACCOUNT_DDL_PRIVILEGE",
     "DB_ACCOUNT_FULL_READ_PRIVILEGE",
@@ -46,6 +46,7 @@ pub const PRECHECK_KEYS: [&str; 69] = [
     "DB_TABLE_EMPTY",
     "DB_TABLE_LOB_SIZE",
     "DB_TABLE_NAME_UNIQUE",
+    "DB_TABLE_PRODUCTION",
     "DB_TABLE_TYPE",
     "DB_TIMEZONE",
     "DB_TIME_SYNC",

@@ -97,6 +97,12 @@ pub trait Sink: Send + Sync + std::fmt::Debug {
         None
     }
 
+    /// Returns the contents of a list's records, of all components that [`Epoch::ENDED`] has claimed, in any order. They may be
+    /// those of any cluster. The default is for destinations that only reverse projects write to, or that store no records.
+    async fn records_of_ended(&self, _list: &str) -> Result<Vec<bytes::Bytes>, Failure> {
+        Ok(Vec::new())
+    }
+
     /// Writes the losing row of a conflict, or deletes the row if a deletion lost, as an application would: without a claim, with
     /// triggers and foreign keys, and so that it is replicated. A row that exists keeps its `counters`. Idempotent.
     ///

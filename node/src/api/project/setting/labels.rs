@@ -14,6 +14,7 @@ pub(super) const LABELS: &[(&str, &str, &str)] = &[
     ("rules.include", "Patterns to include", "包含的匹配规则"),
     ("rules.exclude", "Patterns to exclude", "排除的匹配规则"),
     ("merge_tables", "Merge tables of one name", "合并同名表"),
+    ("overwrite_production", "Overwrite tables that another project has switched over to", "覆盖其他项目已切换到的表"),
     ("share_log", "Share the change log", "共享变更日志"),
     ("reverse_of", "Forward project", "正向项目"),
     ("alert_level", "Alert level", "告警级别"),

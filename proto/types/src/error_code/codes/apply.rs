@@ -67,6 +67,9 @@ area! {
     NOT_RESTORABLE = "OMS-APPLY-0020", StopAndAsk, "the losing row of a conflict cannot be restored",
         "Its record lacks a value that was too long, or the database refuses the row: another row has its unique value, its parent is gone, or the table has changed. Nothing was written.",
         "Remove the cause and repeat the command, or write the row yourself from the values that `omsnode project conflicts PROJECT -o json` shows.";
+    PRODUCTION_TABLES = "OMS-APPLY-0021", StopAndAsk, "the destination's tables are production",
+        "Another project has switched over to them and is not released, so applications may be using them. The message names that project and the place of its state. Nothing was written.",
+        "To go on with that migration, run the command where its state is (`omsnode migrate --data-dir DIR`). To merge rows of another source into these tables, set `full.on_existing_rows: ignore`. To give their rows up, set `overwrite_production: true` (`omsnode migrate --overwrite-production`).";
     CRASHED = "OMS-APPLY-0010", Bug, "the component crashed again and again",
         "Its worker ended abnormally several times in a row on this node.",
         "Another node takes the component over if there is one. Report it with the component's log.";

@@ -4,10 +4,10 @@ use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use oms_core::{ComponentId, Failure, Record, RecordReader, RecordWriter};
+use oms_core::{ComponentId, Epoch, Failure, Record, RecordReader, RecordWriter};
 use tokio::{sync::Mutex, time::Instant};
 
-use super::fence::{ClaimHolder, Fence, TransactionPrelude, component_literal};
+use super::fence::{COMPONENT_ROW, ClaimHolder, Fence, TransactionPrelude, component_literal};
 use crate::{
     connection::ServerInfo,
     sink::{
@@ -31,6 +31,25 @@ fn text(value: &str) -> String {
     literal::bytes(&mut out, value.as_bytes());
     // Names of lists and components are ASCII, so this never replaces anything.
     String::from_utf8_lossy(&out).into_owned()
+}
+
+/// As [`oms_core::Sink::records_of_ended`]. The small fence table gives the prefixes of the records' key.
+pub(crate) async fn read_of_ended(session: &mut Session, list: &str) -> Result<Vec<Bytes>, Failure> {
+    let sql = format!(
+        "SELECT STRAIGHT_JOIN r.content FROM {} f JOIN {} r ON r.component=f.component AND r.list_name={} \
+         WHERE f.lane={COMPONENT_ROW} AND f.epoch={}",
+        session.meta().fence(),
+        session.meta().record(),
+        text(list),
+        Epoch::ENDED,
+    );
+
+    match session.rows::<(Vec<u8>,)>(sql).await {
+        Ok(found) => Ok(found.into_iter().map(|(content,)| Bytes::from(content)).collect()),
+        // Nothing was ever written here.
+        Err(error) if matches!(error.number, Some(1146 | 1049)) => Ok(Vec::new()),
+        Err(error) => Err(error.failure.context("reading records")),
+    }
 }
 
 /// Reads the records of a component.

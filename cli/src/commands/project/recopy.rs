@@ -42,6 +42,9 @@ pub(crate) struct RepairArgs {
     /// last verification
     #[arg(long, value_name = "NAME")]
     table: Vec<String>,
+    /// All tables: after `restart-capture`
+    #[arg(long, conflicts_with = "table")]
+    all: bool,
     #[command(flatten)]
     watching: WatchArgs,
 }
@@ -96,10 +99,14 @@ pub(super) async fn recopy(context: &Context, arguments: RecopyArgs) -> Result<E
 }
 
 pub(super) async fn repair(context: &Context, arguments: RepairArgs) -> Result<Exit, CliError> {
+    let mode = match arguments.all {
+        true => RecopyMode::RepairAll,
+        false => RecopyMode::Repair,
+    };
     run(
         context,
         arguments.name,
-        RecopyMode::Repair,
+        mode,
         &arguments.table,
         &arguments.watching,
     )

@@ -29,12 +29,17 @@ type Tables = BTreeSet<TableName>;
 impl ProjectApi {
     pub(super) async fn recopy(&self, request: RecopyTablesRequest) -> Result<RecopyTablesResponse, Failure> {
         let state = self.0.visible().await?;
-        let (record, mode) = (find(&state, &request.project)?, request.mode());
+        let record = find(&state, &request.project)?;
+        let mut mode = request.mode();
         let mut named: Tables = request
             .tables
             .iter()
             .map(|t| TableName::new(&t.database, &t.table))
             .collect();
+        if mode == RecopyMode::RepairAll {
+            mode = RecopyMode::Repair;
+            named.extend(listed(record));
+        }
         if mode == RecopyMode::Repair && named.is_empty() {
             copy_host(&state, record, mode)?;
             named = differing(record)?;

@@ -67,6 +67,7 @@ impl Call {
                 RecopyMode::Unspecified | RecopyMode::Tables => ("recopy".into(), tables(named)),
                 RecopyMode::All => ("recopy".into(), word("--all")),
                 RecopyMode::Repair => ("repair".into(), tables(named)),
+                RecopyMode::RepairAll => ("repair".into(), word("--all")),
                 RecopyMode::Rebuild => ("rebuild".into(), tables(named)),
                 RecopyMode::RestartCapture => ("restart-capture".into(), Vec::new()),
                 RecopyMode::Resend => ("restart-capture".into(), word("--resend")),

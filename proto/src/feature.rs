@@ -144,6 +144,8 @@ pub enum Feature {
     VersionVectors,
     /// Table states copy all added tables, take requests during the import, use shards, and leave a child's parents streaming.
     TablePipeline,
+    /// A write stop has a deadline, and a switchover records that traffic is held.
+    WriteStopDeadline,
 }
 
 impl Feature {
@@ -213,6 +215,7 @@ impl Feature {
             Self::NativeDefaults | Self::HiddenTablesDropped | Self::VersionVectors | Self::TablePipeline => {
                 9
             }
+            Self::WriteStopDeadline => 10,
         }
     }
 }

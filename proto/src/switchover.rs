@@ -1,11 +1,79 @@
 //! Methods on switchover messages that several crates use.
 
-use crate::v1::SwitchoverItem;
+use crate::v1::{
+    SwitchStep, SwitchStepKind, SwitchStepState, Switchover, SwitchoverItem, SwitchoverState, TrafficState,
+};
 
 impl SwitchoverItem {
     /// Whether the item is open and left to the user. An open item without an error or a statement is one that omsnode
     /// will do.
     pub fn needs_user(&self) -> bool {
         self.completed_at_ms == 0 && !self.automatic && !(self.error.is_empty() && self.statement.is_empty())
+    }
+}
+
+impl Switchover {
+    /// The first sub-step that is neither done nor skipped.
+    pub fn current_step(&self) -> Option<&SwitchStep> {
+        let is_over =
+            |step: &SwitchStep| matches!(step.state(), SwitchStepState::Done | SwitchStepState::Skipped);
+        self.steps.iter().find(|step| !is_over(step))
+    }
+
+    /// Whether it ends with a reverse project.
+    pub fn has_reverse(&self) -> bool {
+        self.steps
+            .iter()
+            .any(|step| step.kind() == SwitchStepKind::WayBack && step.state() != SwitchStepState::Skipped)
+    }
+
+    /// Whether applications may write to the destination: it has all rows and objects, and the position from which reverse
+    /// replication begins is durable. The reverse project need not run yet.
+    pub fn is_destination_ready(&self) -> bool {
+        let has_objects = self
+            .steps
+            .iter()
+            .any(|step| step.kind() == SwitchStepKind::Objects && step.state() == SwitchStepState::Done);
+        let loses_no_write = !self.reverse_from.is_empty() || !self.has_reverse();
+
+        match self.state() {
+            SwitchoverState::Done => true,
+            SwitchoverState::Running => has_objects && loses_no_write,
+            _ => false,
+        }
+    }
+
+    /// Whether it keeps applications from writing at both ends.
+    pub fn is_in_write_stop(&self) -> bool {
+        match self.state() {
+            SwitchoverState::Cancelling => true,
+            SwitchoverState::Running => self.has_begun_write_stop() && !self.is_destination_ready(),
+            _ => false,
+        }
+    }
+
+    fn has_begun_write_stop(&self) -> bool {
+        let is_confirmed_early = self.confirmed_at_ms != 0 && !self.set_read_only;
+        let is_past_question = self.current_step().is_none_or(|step| match step.kind() {
+            SwitchStepKind::Precheck | SwitchStepKind::Prepared => false,
+            SwitchStepKind::WritesStopped => step.state() == SwitchStepState::Running,
+            _ => true,
+        });
+
+        is_confirmed_early
+            || is_past_question
+            || self.source_writes.is_some()
+            || self.traffic() == TrafficState::Held
+    }
+
+    /// The time at which the node cancels it, while that is possible.
+    pub fn deadline_ms(&self) -> Option<i64> {
+        let can_cancel = self.state() == SwitchoverState::Running && !self.forward_stopped && !self.emergency;
+        let is_timed = self.max_write_stop_ms != 0 && self.write_stop_began_at_ms != 0;
+
+        (can_cancel && is_timed).then(|| {
+            self.write_stop_began_at_ms
+                .saturating_add_unsigned(self.max_write_stop_ms)
+        })
     }
 }

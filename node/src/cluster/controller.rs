@@ -31,12 +31,23 @@ pub(crate) async fn run(metadata: Metadata, liveness: Arc<LivenessTable>, cancel
         } else {
             IDLE_INTERVAL
         };
+        let pause = until_deadline(&metadata)
+            .filter(|_| leads)
+            .map_or(pause, |left| left.min(pause));
         tokio::select! {
             () = cancel.cancelled() => return,
             changed = status.changed() => if changed.is_err() { return },
             () = tokio::time::sleep(pause) => {}
         }
     }
+}
+
+/// The time until a switchover is to be cancelled. A cancellation that was refused is tried again after a pause.
+fn until_deadline(metadata: &Metadata) -> Option<Duration> {
+    let deadline_ms = metadata.state().ok()?.next_deadline_ms()?;
+    let left_ms = u64::try_from(deadline_ms.saturating_sub(metadata.now_ms())).ok();
+
+    Some(left_ms.map_or(POLL_INTERVAL, |ms| Duration::from_millis(ms.max(1))))
 }
 
 /// One round; true when something was changed.

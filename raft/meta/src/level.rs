@@ -10,7 +10,10 @@ use oms_proto::{
 };
 use oms_types::ComponentKind;
 
-use crate::{MetaCommand, capabilities_of, switchover::clears_alert};
+use crate::{
+    MetaCommand, capabilities_of,
+    switchover::{clears_alert, times_write_stop},
+};
 
 /// The highest feature level that this binary supports. Rises when a command, or a field that changes what a command
 /// does, is added.
@@ -142,6 +145,10 @@ pub fn level_of(body: &MetaCommand) -> u32 {
             .as_ref()
             .map_or(BASE, of_spec)
             .max(Feature::ProjectSettings.level()),
+        Body::StartSwitchover(c) if c.max_write_stop_ms != 0 => Feature::WriteStopDeadline.level(),
+        Body::DecideSwitchover(c) if c.request.as_ref().is_some_and(times_write_stop) => {
+            Feature::WriteStopDeadline.level()
+        }
         Body::KeepObjects(_)
         | Body::StartSwitchover(StartSwitchover { emergency: true, .. })
         | Body::ReportSwitchover(ReportSwitchover {

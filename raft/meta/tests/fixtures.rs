@@ -725,6 +725,7 @@ fn commands() -> Vec<(&'static str, command::Body)> {
                     step: v1::SwitchStepKind::Verified as i32,
                     reason: "known".into(),
                     item: "trigger/a.b".into(),
+                    max_write_stop_ms: 0,
                 }),
             }),
         ),

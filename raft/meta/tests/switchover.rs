@@ -1,6 +1,7 @@
 //! Tests switchovers: preconditions, and that no change is lost despite crashes and cancellations.
 #![allow(clippy::indexing_slicing)]
 
+mod deadline;
 mod emergency;
 mod interruptions;
 mod late_writes;
@@ -95,6 +96,7 @@ fn decide(c: &mut Cluster, decision: D, step: K, text: &str) -> Result<u64, Stri
             step: step as i32,
             reason: text.into(),
             item: text.into(),
+            ..Default::default()
         }),
     }))
 }

@@ -190,6 +190,7 @@ impl Action {
                 step: step as i32,
                 reason,
                 item: item.to_owned(),
+                max_write_stop_ms: 0,
             })]
         };
         let of_item =

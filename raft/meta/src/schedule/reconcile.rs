@@ -20,7 +20,10 @@ use crate::{
         verification::verifies_failed,
     },
     schedule::placement::{PlacementReason, SchedulerPass},
-    switchover::{failed_component, forward_stopped, is_cancelling, next_switch, running_watch, under_way},
+    switchover::{
+        cancellation_at_deadline, failed_component, forward_stopped, is_cancelling, next_switch,
+        running_watch, under_way,
+    },
 };
 
 impl SchedulerPass<'_> {
@@ -30,6 +33,10 @@ impl SchedulerPass<'_> {
     /// the version or epoch that it was computed from.
     pub(super) fn next_move(&mut self, record: &ProjectRecord) -> Option<MetaCommand> {
         let project = record.public.as_ref()?;
+        if let Some(cancellation) = cancellation_at_deadline(record, self.now_ms) {
+            return Some(cancellation);
+        }
+
         match project.state() {
             ProjectState::Running | ProjectState::RunningModifying | ProjectState::RunningMerging => {
                 next_join(self.state, record, project)

@@ -10,7 +10,8 @@ use oms_proto::{
 use oms_types::{ComponentKind, codes};
 
 use super::{
-    current_step, current_step_mut, end_switchover_component, fail_step, is_quiet, note, open_items,
+    current_step, current_step_mut, deadline, end_switchover_component, fail_step, is_quiet, note,
+    open_items,
     order::{activation_waits, constraints_are_created, has_schema, items_are_complete, programs_wait},
     prepared::{
         VerificationWork, constraints_wait, is_following, restarts_verification, schema_waits,
@@ -400,6 +401,12 @@ impl MetaState {
         let current = record.public.as_ref().is_some_and(|p| {
             p.version == c.expected_version && under_way(p).is_some_and(|s| s.number == c.number)
         });
+        // The deadline comes before any transition, so that a late one cannot pass the point of no return.
+        if current && deadline::has_passed(record, now) {
+            deadline::cancel(record, now)?;
+            return bump(record, now);
+        }
+
         let Some(next) = due_transition(record, now).filter(|_| current) else {
             return refuse(codes::api::CONFLICT, "the project has changed");
         };
@@ -440,6 +447,7 @@ impl MetaState {
             SwitchoverTransition::StopForward => stop_forward(record, now),
             SwitchoverTransition::Finish => finish(record, now),
         }
+        deadline::start(record, now);
         let version = bump(record, now);
         if differs {
             self.expire_by_differences(now, &c.project, has_results);

@@ -139,6 +139,7 @@ pub fn planned_switchover(wanted: &StartSwitchover) -> Switchover {
         ask_before_stop: wanted.ask_before_stop,
         compares_schemas: wanted.compares_schemas,
         watches_source: wanted.watches_source,
+        max_write_stop_ms: wanted.max_write_stop_ms,
         prepares_constraints: wanted.prepares && wanted.prepares_constraints,
         max_lag_seconds: match wanted.max_lag_seconds {
             0 => DEFAULT_MAX_LAG_SECONDS,

@@ -5,6 +5,7 @@ use oms_proto::{
     v1::{
         ComponentState, DecideSwitchoverRequest, ProjectState, StepKind, StepState, SwitchStep,
         SwitchStepKind, SwitchStepState, Switchover, SwitchoverDecision, SwitchoverSkip, SwitchoverState,
+        TrafficState,
     },
 };
 use oms_types::{ComponentKind, codes};
@@ -12,14 +13,16 @@ use oms_types::{ComponentKind, codes};
 use super::{
     MAX_SKIPS, MAX_TEXT,
     advance::{begin, renew},
-    clears_alert, current_step, current_step_mut, emergency, end_switchover_component, end_workers, note,
-    open_items, source_watch, step_label, under_way_mut, worker,
+    clears_alert, current_step, current_step_mut, deadline, emergency, end_switchover_component, end_workers,
+    note, open_items, source_watch, step_label, traffic, under_way_mut, worker,
 };
 use crate::{
     project::{bump, changes::restart, expiry::requeue},
     replay::OldRule,
     state::{CommandResult, MetaState, refuse},
 };
+
+const BY_USER: &str = "cancelled by the user";
 
 fn refuse_wrong_state(message: impl Into<String>) -> CommandResult {
     refuse(codes::api::WRONG_STATE, message)
@@ -41,6 +44,11 @@ impl MetaState {
             source_watch::clear(record, now, request.decision())?;
             return bump(record, now);
         }
+        if request.decision() == SwitchoverDecision::ReleaseTraffic {
+            traffic::release(record, now)?;
+            return bump(record, now);
+        }
+
         let state = record
             .public
             .as_ref()
@@ -54,8 +62,11 @@ impl MetaState {
         let Some(switchover) = under_way_mut(record).filter(|_| works) else {
             return refuse_wrong_state("no switchover is under way");
         };
+        deadline::admit(switchover, request)?;
+
         match request.decision() {
             SwitchoverDecision::Unspecified
+            | SwitchoverDecision::ReleaseTraffic
             | SwitchoverDecision::ClearAlert
             | SwitchoverDecision::StopWatching => {
                 return refuse(codes::api::INVALID_ARGUMENT, "the decision is not named");
@@ -64,13 +75,14 @@ impl MetaState {
             SwitchoverDecision::Defer => open_items::defer(switchover, now, &request.item)?,
             SwitchoverDecision::Skip => skip(record, now, request, level)?,
             SwitchoverDecision::Cancel if restarts => {
-                cancel(record, now)?;
+                cancel(record, now, BY_USER)?;
                 restart_failed(record, now);
                 0
             }
             _ if switchover.state() == SwitchoverState::Cancelling => {
                 return refuse_wrong_state("the switchover is being cancelled");
             }
+            SwitchoverDecision::HoldTraffic => traffic::hold(switchover, now),
             SwitchoverDecision::Confirm
                 if switchover.awaits_items && request.step() == SwitchStepKind::WritesStopped =>
             {
@@ -96,9 +108,11 @@ impl MetaState {
             }
             SwitchoverDecision::Confirm => confirm(switchover, now, request.step())?,
             SwitchoverDecision::Retry => retry(record, now)?,
-            SwitchoverDecision::Cancel => cancel(record, now)?,
+            SwitchoverDecision::Cancel => cancel(record, now, BY_USER)?,
         };
         open_items::release(record, now);
+        deadline::replace(record, request);
+        deadline::start(record, now);
         bump(record, now)
     }
 }
@@ -151,6 +165,11 @@ fn confirm(switchover: &mut Switchover, now: i64, kind: SwitchStepKind) -> Comma
             ));
         }
         None => return refuse_wrong_state("all sub-steps are over"),
+    }
+    if switchover.traffic() == TrafficState::Held {
+        switchover.set_read_only = was_asked;
+        note(switchover, now, "traffic is held");
+        return Ok(0);
     }
     if was_asked {
         note(
@@ -300,7 +319,8 @@ fn skip(
     Ok(0)
 }
 
-fn cancel(record: &mut ProjectRecord, now: i64) -> CommandResult {
+/// `reason` is the line for the switchover's log.
+pub(super) fn cancel(record: &mut ProjectRecord, now: i64, reason: &str) -> CommandResult {
     let settles = record.settle;
     let Some(switchover) = under_way_mut(record) else {
         return refuse_wrong_state("no switchover is under way");
@@ -312,7 +332,7 @@ fn cancel(record: &mut ProjectRecord, now: i64) -> CommandResult {
         );
     }
     open_items::undo_hold(switchover);
-    note(switchover, now, "cancelled by the user");
+    note(switchover, now, reason);
     if settles {
         note(switchover, now, "undone: incremental synchronization goes on");
     }
@@ -334,7 +354,7 @@ fn cancel(record: &mut ProjectRecord, now: i64) -> CommandResult {
 }
 
 /// Lets the switchover's failed component run again, without resuming the project.
-fn restart_failed(record: &mut ProjectRecord, now: i64) {
+pub(super) fn restart_failed(record: &mut ProjectRecord, now: i64) {
     renew(record, ComponentKind::Switchover, now);
     let steps = record.public.iter_mut().flat_map(|p| &mut p.steps);
     for step in steps.filter(|s| s.kind() == StepKind::TransferAppSwitch) {

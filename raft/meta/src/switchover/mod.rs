@@ -9,10 +9,11 @@
 //!
 //! Bracketed sub-steps are optional. Each must be done or skipped before the next begins. Once `forward_stopped` is set,
 //! the switchover can neither return to `WritesStopped` nor be cancelled. Until then an expired verification repeats
-//! `Prepared` or, during the write stop, `Drained`.
+//! `Prepared` or, during the write stop, `Drained`, and a deadline that passes cancels the switchover.
 
 mod advance;
 mod begin;
+mod deadline;
 mod decide;
 mod emergency;
 mod expiry;
@@ -21,6 +22,7 @@ mod order;
 mod prepared;
 mod report;
 mod source_watch;
+mod traffic;
 
 use oms_proto::{
     meta::{ComponentRecord, Desired, ProjectRecord},
@@ -41,6 +43,7 @@ pub use report::MAX_PROGRAM_ITEMS;
 pub use source_watch::running_watch;
 
 pub(crate) use advance::{failed_component, next_switch};
+pub(crate) use deadline::{cancellation_at_deadline, times_write_stop};
 pub(crate) use decide::abandon;
 pub(crate) use expiry::expire_proof;
 pub(crate) use source_watch::clears_alert;
@@ -113,7 +116,7 @@ fn is_over(step: &SwitchStep) -> bool {
 
 /// The first sub-step that is neither done nor skipped.
 pub(crate) fn current_step(switchover: &Switchover) -> Option<&SwitchStep> {
-    switchover.steps.iter().find(|s| !is_over(s))
+    switchover.current_step()
 }
 
 fn current_step_mut(switchover: &mut Switchover) -> Option<&mut SwitchStep> {

@@ -15,7 +15,7 @@ use crate::state::{CommandResult, refuse};
 /// Items that a line of the log names.
 const MAX_NAMED_ITEMS: usize = 10;
 
-fn name_list<'i>(items: impl Iterator<Item = &'i SwitchoverItem>) -> String {
+pub(super) fn name_list<'i>(items: impl Iterator<Item = &'i SwitchoverItem>) -> String {
     let names: Vec<&str> = items.map(|i| i.name.as_str()).collect();
     let first: Vec<&str> = names.iter().take(MAX_NAMED_ITEMS).copied().collect();
     match names.len().saturating_sub(MAX_NAMED_ITEMS) {

@@ -9,7 +9,7 @@ use oms_core::TableName;
 use oms_meta::{MetaState, switched_over};
 use oms_proto::{
     meta::ProjectRecord,
-    v1::{SwitchStep, SwitchStepKind, SwitchStepState, Switchover, SwitchoverAccount, SwitchoverItem},
+    v1::{Switchover, SwitchoverAccount, SwitchoverItem},
 };
 use oms_schema::TableDefinition;
 
@@ -51,9 +51,7 @@ impl SwitchoverScope {
 
     /// Whether changes of the destination are to be replicated back afterwards.
     pub fn has_reverse(&self) -> bool {
-        let made =
-            |s: &SwitchStep| s.kind() == SwitchStepKind::WayBack && s.state() != SwitchStepState::Skipped;
-        self.switchover().is_some_and(|s| s.steps.iter().any(made))
+        self.switchover().is_some_and(Switchover::has_reverse)
     }
 
     /// The tables at the source; of those that are merged, the first.

@@ -192,6 +192,7 @@ pub(super) async fn run(context: &Context, command: SwitchoverCommand) -> Result
                 verify_at_rest,
                 ask_before_stop,
                 emergency: false,
+                max_write_stop_ms: 0,
             };
             return start(context, request, watch.then_some(timeout)).await;
         }

@@ -1,5 +1,6 @@
 //! Plans and starts a switchover, and records the user's decisions about it.
 
+mod deadline;
 pub(super) mod positions;
 mod write_stop;
 
@@ -56,6 +57,7 @@ impl ProjectApi {
             compares_schemas: true,
             watches_source: true,
             emergency: false,
+            max_write_stop_ms: request.max_write_stop_ms,
         };
         if request.dry_run {
             let mut missing = switchover_missing(&state, record, &wanted);
@@ -158,6 +160,7 @@ impl ProjectApi {
                 timings,
             };
             let estimates = write_stop.estimates();
+            missing.extend(deadline::excess(&estimates, wanted.max_write_stop_ms));
             let mut switchover = planned_switchover(&wanted);
             switchover.items = other_databases.into_iter().chain(items).collect();
             return Ok(SwitchoverPlan {
@@ -170,6 +173,9 @@ impl ProjectApi {
                 source_changes,
                 destination_changes,
             });
+        }
+        if switchover_missing(&state, record, &wanted).is_empty() {
+            Box::pin(self.refuse_long_write_stop(&state, record, &wanted)).await?;
         }
         self.0
             .metadata
@@ -241,6 +247,8 @@ impl ProjectApi {
             false => named.id,
         };
         request.project.clone_from(&id);
+        Box::pin(self.check_estimate_before_stop(&request)).await?;
+
         let body = MetaCommand::DecideSwitchover(DecideSwitchover {
             request: Some(request),
         });

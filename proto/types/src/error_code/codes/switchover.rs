@@ -70,4 +70,13 @@ area! {
          had more deletes than it could trace. They may all be the reverse project's. The watch and the reverse project go on.",
         "Revoke the applications' write privileges at the old database, verify the reverse project, and run `omsnode project switchover \
          clear PROJECT`. If it comes back, add `--stop-watching`.";
+    DEADLINE_PASSED = "OMS-SWITCH-0016", StopAndAsk, "the write stop has outlasted its deadline",
+        "Forward replication had not ended within `--max-write-stop`, so the node cancelled the switchover and gave the source its writes back. Nothing is lost.",
+        "`omsnode project switchover show PROJECT` has the time of each sub-step, and names open transactions. Remove the cause or allow more time, and switch over again.";
+    ESTIMATE_TOO_LONG = "OMS-SWITCH-0017", StopAndAsk, "the write stop would outlast its deadline",
+        "Its estimate is longer than `--max-write-stop`. Writes have not been stopped.",
+        "Wait until the lag has fallen, or allow more time. The dry run shows the parts of the estimate.";
+    TRAFFIC_COMMAND_FAILED = "OMS-SWITCH-0018", StopAndAsk, "the traffic command has failed",
+        "It could not be started, exited with an error, or was killed at its time limit. After a failed `hold` the switchover is cancelled. After `source` or `destination`, traffic may still be held.",
+        "Fix the cause and repeat the omsnode command, which first releases the traffic. If that cannot wait, send the traffic by hand to the database that the output names.";
 }

@@ -158,11 +158,11 @@ pub trait WriteFreeze: Send + Sync {
     async fn current(&self) -> Result<SourceWrites, Failure>;
 
     /// Stops writes. On return, every committed write is in the log and no application can commit another. With
-    /// `reverse`, this account can still write.
+    /// `reverse`, this account can still write. Other sessions are waited for about as long as `max_wait`, or less.
     ///
     /// # Errors
     /// `OMS-SWITCH-0004` if the account lacks the privilege, or locks held by other sessions prevent the freeze.
-    async fn freeze(&self, reverse: bool) -> Result<(), Failure>;
+    async fn freeze(&self, reverse: bool, max_wait: std::time::Duration) -> Result<(), Failure>;
 
     /// Restores the write settings `before`, and returns a description of what was done.
     async fn restore(&self, before: &SourceWrites) -> Result<String, Failure>;

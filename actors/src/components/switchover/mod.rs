@@ -145,11 +145,46 @@ impl Switchover {
                 }
                 work.await
             }
+            SwitchoverWork::StopWrites { .. } => {
+                tokio::select! {
+                    checked = check => checked?,
+                    () = self.until_cancelled(context) => return Ok(None),
+                }
+                work.await
+            }
             _ => {
                 check.await?;
                 work.await
             }
         }
+    }
+
+    /// Returns when the source is to get its writes back. That must not wait for work whose result nobody needs.
+    async fn until_cancelled(&self, context: &Context) {
+        loop {
+            let changed = self.metadata.next_change();
+            let order = self.metadata.state().ok().and_then(|state| {
+                state
+                    .project(context.id.project().as_str())
+                    .and_then(switchover_order)
+            });
+            if order.is_some_and(|order| matches!(order.work, SwitchoverWork::Undo { .. })) {
+                return;
+            }
+            if !changed.await {
+                std::future::pending::<()>().await;
+            }
+        }
+    }
+
+    /// The time that is left of the write stop.
+    fn time_left(&self, ends: &SwitchoverDatabases) -> Duration {
+        let Some(deadline_ms) = ends.scope.switchover().and_then(|s| s.deadline_ms()) else {
+            return Duration::MAX;
+        };
+        let left_ms = deadline_ms.saturating_sub(self.metadata.now_ms());
+
+        Duration::from_millis(u64::try_from(left_ms).unwrap_or_default())
     }
 
     async fn work(
@@ -194,7 +229,7 @@ impl Switchover {
                     ends.server_objects()?.pause_events().await?;
                     ends.source
                         .write_freeze()?
-                        .freeze(ends.scope.has_reverse())
+                        .freeze(ends.scope.has_reverse(), self.time_left(ends))
                         .await?;
                     context.log.info("the source is read-only");
                 } else if let Ok(freeze) = ends.source.write_freeze()
@@ -264,9 +299,8 @@ impl Switchover {
                     true => ends.server_objects()?.activate_kept().await?,
                     false => ends.server_objects()?.activate().await?,
                 };
-                // Elsewhere the sub-step `reverse` does it, which neither an emergency nor such a destination has.
-                if (is_emergency || ends.destination.capabilities().needs_slot)
-                    && let Some(project) = &ends.scope.record.public
+                // The reverse position is durable by now, so applications may write as soon as this sub-step is done.
+                if let Some(project) = &ends.scope.record.public
                     && let Some(before) = reverse::writes_before(&*self.metadata.latest().await?, project)
                 {
                     let set = ends.destination.write_freeze()?.restore(&before).await?;
@@ -390,7 +424,13 @@ impl Switchover {
             return Ok(Some(IDLE_POLL_INTERVAL));
         };
         let undoes = matches!(order.work, SwitchoverWork::Undo { .. });
-        let report = match self.execute_order(context, &ends, &order).await {
+        // A statement that sets the source read-only could take effect after the undo if it were abandoned.
+        let must_end = undoes || matches!(order.work, SwitchoverWork::StopWrites { .. });
+        let executed = tokio::select! {
+            executed = self.execute_order(context, &ends, &order) => executed,
+            () = self.until_cancelled(context), if !must_end => return Ok(None),
+        };
+        let report = match executed {
             Ok(Some(report)) => report,
             Ok(None) => return Ok(Some(IDLE_POLL_INTERVAL)),
             // Undoing has no sub-step that could fail: the step fails with it, until it is cancelled again or resumed.

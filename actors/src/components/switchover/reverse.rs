@@ -285,7 +285,7 @@ impl ReverseStep<'_> {
         let own = self.ends.scope.record.public.clone().unwrap_or_default();
         let before = writes_before(&state, &own);
         let Some(back) = state.opposite_project(&own).and_then(|r| r.public.as_ref()) else {
-            // Where the reverse project begins is noted: what applications write from here on comes after it.
+            // `objects` has done this, unless it was skipped or ran on an older node.
             if let Some(before) = &before {
                 self.ends.destination.write_freeze()?.restore(before).await?;
             }

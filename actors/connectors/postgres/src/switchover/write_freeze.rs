@@ -121,11 +121,17 @@ impl WriteFreeze for PostgresDatabase {
     }
 
     // omsnode's own sessions ask for writing, so the reverse project needs nothing.
-    async fn freeze(&self, _reverse: bool) -> Result<(), Failure> {
+    async fn freeze(&self, _reverse: bool, max_wait: Duration) -> Result<(), Failure> {
         let session = self.session().await?;
         self.set_read_only(&session, "SET default_transaction_read_only = on")
             .await?;
-        self.end_sessions(&session).await
+
+        // Only the wait is given up: the setting is committed, so a cancellation finds it.
+        let ending = tokio::time::timeout(max_wait, self.end_sessions(&session));
+        ending.await.unwrap_or_else(|_| {
+            let detail = "the applications' sessions have not ended before the deadline";
+            Err(Failure::new(codes::switchover::CANNOT_STOP_WRITES, detail))
+        })
     }
 
     async fn restore(&self, before: &SourceWrites) -> Result<String, Failure> {

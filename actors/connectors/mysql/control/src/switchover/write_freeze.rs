@@ -49,18 +49,19 @@ impl WriteFreeze for MysqlFamilyDatabase {
         read(&mut connect(&self.endpoint, Side::Source).await?).await
     }
 
-    async fn freeze(&self, reverse: bool) -> Result<(), Failure> {
+    async fn freeze(&self, reverse: bool, max_wait: Duration) -> Result<(), Failure> {
         let mut conn = connect(&self.endpoint, Side::Source).await?;
         if let Some(refusal) = refusal(&mut conn).await? {
             return Err(Failure::new(codes::switchover::CANNOT_STOP_WRITES, refusal));
         }
         let has_super = read(&mut conn).await?.super_read_only.is_some();
-        set(&mut conn, "read_only", true).await?;
+        let lock_wait = max_wait.min(LOCK_WAIT_TIMEOUT);
+        set(&mut conn, "read_only", true, lock_wait).await?;
         if reverse {
             return may_write(&mut conn).await;
         }
         if has_super {
-            set(&mut conn, "super_read_only", true).await?;
+            set(&mut conn, "super_read_only", true, lock_wait).await?;
         }
         Ok(())
     }
@@ -70,11 +71,11 @@ impl WriteFreeze for MysqlFamilyDatabase {
         let mut descriptions = Vec::new();
         // Off in this order: the one switches the other on.
         if let Some(on) = before.super_read_only {
-            set(&mut conn, "super_read_only", on).await?;
+            set(&mut conn, "super_read_only", on, LOCK_WAIT_TIMEOUT).await?;
             descriptions.push(format!("super_read_only is {}", on_or_off(on)));
         }
         if !before.read_only {
-            set(&mut conn, "read_only", false).await?;
+            set(&mut conn, "read_only", false, LOCK_WAIT_TIMEOUT).await?;
         }
         descriptions.push(format!("read_only is {}", on_or_off(before.read_only)));
         Ok(descriptions.join(" and "))
@@ -147,8 +148,10 @@ fn on_or_off(on: bool) -> &'static str {
     if on { "ON" } else { "OFF" }
 }
 
-async fn set(conn: &mut Conn, name: &str, on: bool) -> Result<(), Failure> {
-    let wait = format!("SET SESSION lock_wait_timeout = {}", LOCK_WAIT_TIMEOUT.as_secs());
+async fn set(conn: &mut Conn, name: &str, on: bool, lock_wait: Duration) -> Result<(), Failure> {
+    // Servers count whole seconds, from one.
+    let seconds = lock_wait.as_millis().div_ceil(1_000).max(1);
+    let wait = format!("SET SESSION lock_wait_timeout = {seconds}");
     conn.query_drop(wait)
         .await
         .map_err(|e| failure(e, Side::Source))?;

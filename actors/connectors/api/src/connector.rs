@@ -50,6 +50,12 @@ pub trait Connector: Send + Sync {
     fn grants(&self, _request: &GrantRequest) -> Option<Vec<String>> {
         None
     }
+
+    /// Returns the SQL by which an administrator undoes [`WriteFreeze::freeze`]. Does not connect. `None` if this kind cannot be
+    /// frozen.
+    fn writable_statement(&self, _connection: &Connection) -> Option<String> {
+        None
+    }
 }
 
 /// One data source. It holds no connection: every call opens its own, so concurrent calls are safe. A project that

@@ -63,6 +63,13 @@ impl ConnectorRegistry {
         statements.ok_or_else(|| invalid(format!("{} has no GRANT statements", kind.name())))
     }
 
+    /// As [`Connector::writable_statement`].
+    pub fn writable_statement(self, connection: &Connection) -> Option<String> {
+        self.connector(connection.kind())
+            .ok()?
+            .writable_statement(connection)
+    }
+
     /// Checks the settings of a data source and opens it. Connects to nothing.
     ///
     /// # Errors

@@ -14,6 +14,7 @@ use crate::{
     connection::{Endpoint, TlsMode},
     database::PostgresDatabase,
     grants::grants,
+    sql,
 };
 
 const DESCRIPTOR: ConnectorDescriptor = ConnectorDescriptor {
@@ -86,5 +87,12 @@ impl Connector for PostgresConnector {
 
     fn grants(&self, request: &GrantRequest) -> Option<Vec<String>> {
         grants(request)
+    }
+
+    fn writable_statement(&self, connection: &Connection) -> Option<String> {
+        Some(format!(
+            "SET default_transaction_read_only = off; ALTER DATABASE {} RESET default_transaction_read_only;",
+            sql::identifier(&connection.database)
+        ))
     }
 }

@@ -69,6 +69,11 @@ impl Connector for MysqlConnector {
     fn grants(&self, request: &GrantRequest) -> Option<Vec<String>> {
         Some(grants(self.flavor, request))
     }
+
+    fn writable_statement(&self, _connection: &Connection) -> Option<String> {
+        // This also switches `super_read_only` off.
+        Some("SET GLOBAL read_only = OFF;".to_owned())
+    }
 }
 
 impl MysqlFamilyMember for MysqlConnector {

@@ -23,5 +23,4 @@ pub use cluster::recovery::{RecoverySummary, force_recover, restore_backup};
 pub use daemon::{Daemon, DaemonError, StopReason};
 pub use observability::monitoring::{MetricDescription, metric_descriptions};
 pub use registry::CONNECTORS;
-pub use security::access::LOCAL_TOKEN_FILE;
 pub use security::trust::issue_credentials;

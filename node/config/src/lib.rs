@@ -4,7 +4,9 @@
 //! effect: unknown keys of the file are refused, unknown variables are reported.
 
 mod load;
+mod running_node;
 mod settings;
 
 pub use load::{ConfigError, ConfigSources, load};
+pub use running_node::{ADDRESS_FILE, AddressFile, LOCAL_TOKEN_FILE, running_address};
 pub use settings::{ConsoleConfig, NodeConfig, TelemetryConfig};

@@ -7,13 +7,20 @@ use std::{
     path::Path,
 };
 
-use crate::{observability::monitoring::HISTORY_DIR, security::access::LOCAL_TOKEN_FILE};
+use oms_config::{ADDRESS_FILE, LOCAL_TOKEN_FILE};
+
+use crate::observability::monitoring::HISTORY_DIR;
 
 /// The logs of components.
 pub(crate) const LOGS_DIR: &str = "logs";
 /// The names of a node's own entries. Metadata that a recovery has put aside has `meta` and more.
-const NODE_ENTRIES: [&str; 11] = [
+const NODE_ENTRIES: [&str; 15] = [
     "lock",
+    ADDRESS_FILE,
+    // Of `omsnode migrate` and `omsnode assess`.
+    "migrate.lock",
+    "migrate.node",
+    "blockers.json",
     "identity",
     "identity.new",
     "secret.key",

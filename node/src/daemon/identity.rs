@@ -14,6 +14,7 @@ const VERSION: u32 = 2;
 /// The entries that a directory may already hold when a node joins with it.
 const ALLOWED_ENTRIES: &[&str] = &[
     "lock",
+    oms_config::ADDRESS_FILE,
     FILE,
     "identity.new",
     "secret.key",

@@ -14,7 +14,7 @@ pub(crate) mod wiring;
 use std::{net::SocketAddr, path::Path, sync::Arc, time::Duration};
 
 use oms_actors::ComponentHost;
-use oms_config::NodeConfig;
+use oms_config::{AddressFile, NodeConfig};
 use oms_core::{ErrorCode, Failure, codes};
 use oms_proto::Feature;
 use oms_raft::{RaftHandle, RaftRole, TcpConnect};
@@ -101,6 +101,8 @@ pub struct Daemon {
     leadership_transfer: LeadershipTransfer,
     // Held as long as the node lives: one process per data directory.
     _lock: std::fs::File,
+    // Dropped after that lock, so that a client which finds no address can start a node.
+    _address_file: AddressFile,
 }
 
 /// The locked data directory and the bound listener of a starting node.

@@ -7,7 +7,7 @@ use std::{
 };
 
 use oms_actors::{ComponentFactory, ComponentHost, LogRegistry, RestartPolicy, ShardRegistry, SystemClock};
-use oms_config::NodeConfig;
+use oms_config::{AddressFile, NodeConfig};
 use oms_core::codes;
 use oms_kv::{KvEngine, SledEngine};
 use oms_proto::{meta::NodeRecord, v1::NodeState};
@@ -80,6 +80,7 @@ pub(super) async fn run(
     }
 
     let backend = backend(config, &identity, metadata.clone(), vault, connect.clone()).await?;
+    let address_file = AddressFile::publish(dir, place.address).map_err(|e| io_error(dir, &e))?;
     let cancel = CancellationToken::new();
     let incoming = ConnectionAcceptor {
         tls: tls.server,
@@ -129,6 +130,7 @@ pub(super) async fn run(
         shutdown_notifier,
         leadership_transfer,
         _lock: place.lock,
+        _address_file: address_file,
     })
 }
 

@@ -38,7 +38,7 @@ pub(super) async fn start(
         })?;
     let node = Context {
         credentials: None,
-        token: ApiToken::find(Some(&data_dir.join(oms_node::LOCAL_TOKEN_FILE)), "")?,
+        token: ApiToken::find(Some(&data_dir.join(oms_config::LOCAL_TOKEN_FILE)), "")?,
         ..context.at(&daemon.address().to_string())
     };
     Ok((telemetry, daemon, node))

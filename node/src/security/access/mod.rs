@@ -13,5 +13,4 @@ pub(crate) use authentication::Authenticator;
 pub(crate) use layer::{USER_KEY, guard};
 pub(crate) use passwords::hash_password;
 pub(crate) use principal::Principal;
-pub use tokens::LOCAL_TOKEN_FILE;
 pub(crate) use tokens::{digest, new_token, random};

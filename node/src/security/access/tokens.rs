@@ -3,13 +3,11 @@
 use std::path::Path;
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
+use oms_config::LOCAL_TOKEN_FILE;
 use oms_core::{Failure, codes};
 use ring::rand::{SecureRandom as _, SystemRandom};
 
 use crate::daemon::durable_file;
-
-/// The file of the data directory with a token that has the role root at this node, from its machine. Who can read it has the cluster's key as well.
-pub const LOCAL_TOKEN_FILE: &str = "local.token";
 
 pub(crate) fn random<const N: usize>() -> Result<[u8; N], Failure> {
     let mut bytes = [0; N];

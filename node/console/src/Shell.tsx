@@ -107,7 +107,7 @@ export function Shell({ user, lostAt }: { user: User; lostAt?: number }): ReactN
             )}
           </p>
         )}
-        {isAnonymous && (
+        {user.name === "(anonymous)" && (
           <p className="notice warn">
             {t("The cluster has no users, so every account of this machine may do everything.")}{" "}
             <Link href="/users">{t("Create the first user")}</Link>

@@ -118,6 +118,14 @@ impl AccessApi {
     }
 
     async fn log_in(&self, r: LoginRequest) -> Result<CreateApiKeyResponse, Failure> {
+        // The token is its own session: it counts only on this machine, as it does without a login.
+        if r.name == "local" && self.0.authentication.is_local_token(&r.password) {
+            return Ok(CreateApiKeyResponse {
+                secret: r.password.trim().to_owned(),
+                ..CreateApiKeyResponse::default()
+            });
+        }
+
         let address = Principal::current()?.address;
         let user = self
             .0

@@ -34,6 +34,7 @@ export function Login(): ReactNode {
         </Form>
         <details>
           <summary>{t("No user yet, or the password is lost?")}</summary>
+          <p>{t("On the node's machine, log in as local, with the text of its file local.token as the password.")}</p>
           <p>{t("On a node's machine, with the file local.token of its data directory:")}</p>
           <pre>
             {

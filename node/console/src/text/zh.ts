@@ -265,6 +265,8 @@ export const zh = {
   "of about {0}": "共约 {0}",
   Off: "关闭",
   "omsnode keeps trying.": "omsnode 正在持续重试。",
+  "On the node's machine, log in as local, with the text of its file local.token as the password.":
+    "在节点所在的机器上，可以用 local 登录，密码是该节点 local.token 文件的内容。",
   "On a node's machine, with the file local.token of its data directory:":
     "在节点所在的机器上，使用其数据目录中的 local.token 文件：",
   Online: "在线",

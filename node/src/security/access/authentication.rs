@@ -58,6 +58,11 @@ impl Authenticator {
         })
     }
 
+    /// Whether this is the token in the node's data directory.
+    pub(crate) fn is_local_token(&self, token: &str) -> bool {
+        digest(token.trim().as_bytes()) == self.local_token
+    }
+
     /// Whether a call needs an identity.
     pub(crate) fn is_on(&self, state: &MetaState) -> bool {
         self.is_required || state.users().next().is_some()
@@ -117,7 +122,7 @@ impl Authenticator {
         let shown = shown.as_ref().map(|(scheme, rest)| (scheme.as_str(), *rest));
         if let Some(("bearer", token)) = shown
             && opened.is_some_and(ConnectionOrigin::is_local)
-            && digest(token.as_bytes()) == self.local_token
+            && self.is_local_token(token)
         {
             return Ok(Principal::named(Principal::LOCAL, Role::Root, address));
         }

@@ -24,6 +24,7 @@ mod named;
 mod object_list;
 mod output;
 mod password;
+mod signals;
 mod spec;
 mod statements;
 mod text_file;

@@ -7,10 +7,9 @@ use oms_config::NodeConfig;
 use oms_node::{Daemon, JoinOptions, StopReason};
 use oms_telemetry::{TelemetryGuard, TelemetryOptions};
 use oms_types::codes;
-use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::config::ConfigArgs;
-use crate::{error::CliError, exit::Exit, output::Output};
+use crate::{error::CliError, exit::Exit, output::Output, signals::ShutdownSignals};
 
 #[derive(Args, Debug)]
 #[command(
@@ -131,27 +130,4 @@ pub(super) fn message_of(error: &oms_node::DaemonError) -> String {
     text.strip_prefix(error.code().as_str())
         .map(|rest| rest.trim().to_owned())
         .unwrap_or(text)
-}
-
-/// Listeners for SIGINT and SIGTERM.
-pub(super) struct ShutdownSignals {
-    interrupt: Signal,
-    terminate: Signal,
-}
-
-impl ShutdownSignals {
-    pub(super) fn listen() -> Result<Self, CliError> {
-        let listen = |kind| signal(kind).map_err(CliError::io("signals"));
-        Ok(Self {
-            interrupt: listen(SignalKind::interrupt())?,
-            terminate: listen(SignalKind::terminate())?,
-        })
-    }
-
-    pub(super) async fn next(&mut self) {
-        tokio::select! {
-            _ = self.interrupt.recv() => {}
-            _ = self.terminate.recv() => {}
-        }
-    }
 }

@@ -10,10 +10,11 @@ use oms_telemetry::TelemetryGuard;
 use super::{plan::MigrationPlan, project::register_data_source};
 use crate::{
     client::Context,
-    commands::start::{ShutdownSignals, message_of, start_logging},
+    commands::start::{message_of, start_logging},
     error::CliError,
     exit::Exit,
     login::ApiToken,
+    signals::ShutdownSignals,
 };
 
 /// Starts it, and gives the context that talks to it. It logs to a file in its directory.

@@ -13,7 +13,8 @@ use oms_node::StopReason;
 
 pub(crate) use self::embedded::with_temporary_node;
 use self::{plan::MigrationPlan, switchover::SwitchoverArgs};
-use super::start::{ShutdownSignals, on_runtime};
+use super::start::on_runtime;
+use crate::signals::ShutdownSignals;
 use crate::{client::Context, error::CliError, exit::Exit, timeout::Timeout};
 
 #[derive(Args, Debug)]

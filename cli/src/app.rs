@@ -317,6 +317,9 @@ fn execute(command: Command, context: &Context) -> Result<Exit, CliError> {
         Command::Leave(arguments) => client(Box::pin(node::leave(arguments, context))),
         Command::Config { command } => config::run(&command, &context.out),
         Command::Datasource { command } => client(Box::pin(datasource::run(*command, context))),
+        Command::Project { command } if command.handles_signals() => {
+            block_on(Box::pin(project::run(command, context)))
+        }
         Command::Project { command } => client(Box::pin(project::run(command, context))),
         Command::Group { command } => client(Box::pin(group::run(command, context))),
         Command::Component { command } => client(Box::pin(component::run(command, context))),
@@ -362,11 +365,7 @@ fn execute(command: Command, context: &Context) -> Result<Exit, CliError> {
 fn client(
     work: std::pin::Pin<Box<dyn Future<Output = Result<Exit, CliError>> + '_>>,
 ) -> Result<Exit, CliError> {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .map_err(CliError::io("the runtime"))?;
-    let result = runtime.block_on(async {
+    block_on(Box::pin(async {
         tokio::select! {
             result = work => result,
             signal = tokio::signal::ctrl_c() => {
@@ -374,7 +373,17 @@ fn client(
                 Err(CliError::Interrupted)
             }
         }
-    });
+    }))
+}
+
+fn block_on(
+    work: std::pin::Pin<Box<dyn Future<Output = Result<Exit, CliError>> + '_>>,
+) -> Result<Exit, CliError> {
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .map_err(CliError::io("the runtime"))?;
+    let result = runtime.block_on(work);
     // A question may still be waiting for its answer on another thread.
     runtime.shutdown_background();
     result

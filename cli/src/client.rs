@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use oms_proto::v1::{
-    access_service_client::AccessServiceClient, admin_service_client::AdminServiceClient,
-    component_service_client::ComponentServiceClient, data_source_service_client::DataSourceServiceClient,
-    group_service_client::GroupServiceClient, monitoring_service_client::MonitoringServiceClient,
-    node_service_client::NodeServiceClient, ocp_service_client::OcpServiceClient,
-    operations_service_client::OperationsServiceClient, project_service_client::ProjectServiceClient,
-    token_service_client::TokenServiceClient,
+    GetProjectRequest, Project, access_service_client::AccessServiceClient,
+    admin_service_client::AdminServiceClient, component_service_client::ComponentServiceClient,
+    data_source_service_client::DataSourceServiceClient, group_service_client::GroupServiceClient,
+    monitoring_service_client::MonitoringServiceClient, node_service_client::NodeServiceClient,
+    ocp_service_client::OcpServiceClient, operations_service_client::OperationsServiceClient,
+    project_service_client::ProjectServiceClient, token_service_client::TokenServiceClient,
 };
 use tonic::{
     Status,
@@ -86,6 +86,16 @@ impl Context {
             out: self.out.clone(),
             yes: self.yes,
         }
+    }
+
+    /// Fetches a project by name or id.
+    pub(crate) async fn project(&self, name: &str) -> Result<Project, CliError> {
+        let request = GetProjectRequest {
+            project: name.to_owned(),
+        };
+        let found = self.projects().await?.get_project(request).await;
+
+        Ok(found.map_err(self.failed())?.into_inner())
     }
 
     async fn connect(&self) -> Result<Channel, CliError> {

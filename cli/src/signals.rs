@@ -29,3 +29,34 @@ impl ShutdownSignals {
         }
     }
 }
+
+/// A listener for SIGHUP, which a closed terminal sends. While it exists, that signal does not kill the process.
+pub(crate) struct Hangup(Option<Signal>);
+
+impl Hangup {
+    /// Under `nohup` the signal stays ignored.
+    pub(crate) fn listen() -> Result<Self, CliError> {
+        match is_hangup_ignored() {
+            true => Ok(Self(None)),
+            false => listen(SignalKind::hangup()).map(|listener| Self(Some(listener))),
+        }
+    }
+
+    pub(crate) async fn next(&mut self) {
+        match &mut self.0 {
+            Some(listener) => {
+                listener.recv().await;
+            }
+            None => std::future::pending().await,
+        }
+    }
+}
+
+/// SIGHUP is the lowest bit of the mask of ignored signals.
+fn is_hangup_ignored() -> bool {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+
+    mask.and_then(|mask| u128::from_str_radix(mask.trim(), 16).ok())
+        .is_some_and(|mask| mask & 1 == 1)
+}

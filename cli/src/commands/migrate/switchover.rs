@@ -10,7 +10,7 @@ use super::{plan::PROJECT, project::get_project};
 use crate::{
     client::Context,
     commands::project::{
-        SwitchoverGoal, SwitchoverWatch, current_step, follow_switchover, print_switchover_plan,
+        SwitchoverGoal, SwitchoverWatch, follow_switchover, print_switchover_plan,
     },
     confirm::confirm,
     error::CliError,
@@ -83,7 +83,7 @@ async fn begin(context: &Context, id: &str, arguments: &SwitchoverArgs) -> Resul
     let plan = plan.map_err(context.failed())?.into_inner();
     match context.out.is_json() {
         true => context.out.json_line(&plan)?,
-        false => print_switchover_plan(context, &plan)?,
+        false => print_switchover_plan(context, &plan, false)?,
     }
     if plan.missing.is_empty() {
         client
@@ -154,7 +154,7 @@ pub(super) async fn switch_over(
     if let Some(switchover) = switchover_of(&project) {
         refuse_new_options(arguments, switchover)?;
     }
-    match switchover_of(&project).map(current_step) {
+    match switchover_of(&project).map(|switchover| switchover.current_step()) {
         None if !begin(context, id, arguments).await? => return Ok(Exit::Failure),
         // Its cause may have been removed.
         Some(Some(step)) if step.state() == SwitchStepState::Failed => {
@@ -162,14 +162,14 @@ pub(super) async fn switch_over(
         }
         _ => {}
     }
-    let (mut has_confirmed, mut watch) = (false, SwitchoverWatch::asking_user());
+    let (mut has_confirmed, mut watch) = (false, SwitchoverWatch::default());
     loop {
         let exit = follow_switchover(context, id.to_owned(), Some(SwitchoverGoal::Done), &mut watch).await?;
         let project = get_project(context, id).await?;
         let Some(switchover) = switchover_of(&project).filter(|_| exit == Exit::NeedsUser) else {
             return Ok(exit);
         };
-        let Some(step) = current_step(switchover).filter(|step| step.state() == SwitchStepState::NeedsUser)
+        let Some(step) = switchover.current_step().filter(|step| step.state() == SwitchStepState::NeedsUser)
         else {
             continue;
         };

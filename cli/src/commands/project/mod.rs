@@ -42,7 +42,7 @@ pub(crate) use {
     inspect::explain_prechecks,
     lifecycle::{ResumeDecisionArgs, resume_confirmed},
     switchover::{
-        view::{current_step, print_plan as print_switchover_plan},
+        view::print_plan as print_switchover_plan,
         watch::{SwitchoverGoal, SwitchoverWatch, follow as follow_switchover},
     },
 };
@@ -309,6 +309,13 @@ fn scope_parser() -> impl clap::builder::TypedValueParser<Value = VerifyScope> {
         .map(|name| VerifyScope::from_name(&name).unwrap_or_default())
 }
 
+impl ProjectCommand {
+    /// Whether the command has work to finish or undo after Ctrl-C.
+    pub(crate) fn handles_signals(&self) -> bool {
+        matches!(self, Self::Switchover { command } if command.moves_traffic())
+    }
+}
+
 pub(crate) async fn run(command: ProjectCommand, context: &Context) -> Result<Exit, CliError> {
     let ended = Box::pin(dispatch(command, context)).await;
     Box::pin(inspect::offer_actions(context, ended)).await
@@ -390,7 +397,7 @@ async fn dispatch(command: ProjectCommand, context: &Context) -> Result<Exit, Cl
         C::Diagnose { name } => super::history::diagnose(context, name).await,
         C::Labels => several::labels(context).await,
         C::Ddl { command } => ddl::run(context, command).await,
-        C::Switchover { command } => switchover::run(context, command).await,
+        C::Switchover { command } => Box::pin(switchover::run(context, command)).await,
         C::Object { command } => objects::decide(context, command).await,
     }
 }

@@ -1,5 +1,8 @@
 //! `omsnode project switchover`: starts and controls the move of applications from the source to the destination.
 
+pub(super) mod direction;
+pub(super) mod driver;
+pub(super) mod traffic;
 pub(super) mod view;
 pub(super) mod watch;
 
@@ -11,11 +14,20 @@ use oms_proto::v1::{DecideSwitchoverRequest, StartSwitchoverRequest, SwitchStepK
 
 pub(super) use self::view::show;
 use self::{
+    driver::{DriverOptions, SwitchoverDriver},
+    traffic::WriteStopArgs,
     view::{print_plan, status_line},
     watch::{SwitchoverGoal, follow},
 };
 use super::{emergency, lifecycle::name_of};
-use crate::{client::Context, confirm::confirm, error::CliError, exit::Exit, timeout::Timeout};
+use crate::{
+    client::Context,
+    confirm::confirm,
+    error::CliError,
+    exit::Exit,
+    signals::{Hangup, ShutdownSignals},
+    timeout::Timeout,
+};
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum SwitchoverCommand {
@@ -44,6 +56,8 @@ pub(crate) enum SwitchoverCommand {
         /// Create the accounts that have privileges on what moves at the destination, with their passwords and these privileges
         #[arg(long)]
         move_accounts: bool,
+        #[command(flatten)]
+        write_stop: WriteStopArgs,
         /// Only show what would be done, what is missing, and how long writes would be stopped
         #[arg(long)]
         dry_run: bool,
@@ -135,6 +149,13 @@ pub(crate) enum SwitchoverCommand {
     },
 }
 
+impl SwitchoverCommand {
+    /// Whether the command takes the switchover to its end, and the applications' traffic with it.
+    pub(super) fn moves_traffic(&self) -> bool {
+        matches!(self, Self::Start { write_stop, dry_run: false, .. } if write_stop.traffic_command.is_some())
+    }
+}
+
 /// The sub-steps by their names on the command line, in their order.
 const SUB_STEPS: [&str; 8] = [
     "precheck",
@@ -178,6 +199,7 @@ pub(super) async fn run(context: &Context, command: SwitchoverCommand) -> Result
             max_lag,
             without_way_back,
             move_accounts,
+            write_stop,
             dry_run,
             watch,
             timeout,
@@ -192,8 +214,14 @@ pub(super) async fn run(context: &Context, command: SwitchoverCommand) -> Result
                 verify_at_rest,
                 ask_before_stop,
                 emergency: false,
-                max_write_stop_ms: 0,
+                max_write_stop_ms: write_stop.max_write_stop_ms(),
             };
+            if dry_run {
+                return preview(context, request, write_stop.traffic_command.is_some()).await;
+            }
+            if write_stop.traffic_command.is_some() {
+                return Box::pin(start_with_traffic(context, request, write_stop, timeout)).await;
+            }
             return start(context, request, watch.then_some(timeout)).await;
         }
         C::Show {
@@ -293,7 +321,7 @@ pub(super) async fn start(
     request: StartSwitchoverRequest,
     watch: Option<Timeout>,
 ) -> Result<Exit, CliError> {
-    let (name, dry_run) = (request.project.clone(), request.dry_run);
+    let name = request.project.clone();
     let mut client = context.projects().await?;
     let plan = client
         .start_switchover(request)
@@ -315,16 +343,65 @@ pub(super) async fn start(
     }
     if context.out.is_json() {
         context.out.json(&plan)?;
-    } else if dry_run {
-        print_plan(context, &plan)?;
     } else if let Some(switchover) = &plan.switchover {
         context.out.line(&status_line(&name, switchover))?;
     }
-    Ok(if dry_run && !plan.missing.is_empty() {
-        Exit::Failure
+    Ok(Exit::Ok)
+}
+
+/// Prints the plan of a dry run, and fails if something is missing.
+async fn preview(
+    context: &Context,
+    request: StartSwitchoverRequest,
+    holds_traffic: bool,
+) -> Result<Exit, CliError> {
+    let plan = context.projects().await?.start_switchover(request).await;
+    let plan = plan.map_err(context.failed())?.into_inner();
+
+    if context.out.is_json() {
+        context.out.json(&plan)?;
     } else {
+        print_plan(context, &plan, holds_traffic)?;
+        if plan.missing.is_empty() {
+            context.out.line("nothing is missing; nothing was begun")?;
+        }
+    }
+    Ok(if plan.missing.is_empty() {
         Exit::Ok
+    } else {
+        Exit::Failure
     })
+}
+
+/// Takes the switchover to its end. However that ends, one database takes writes afterwards, or the output says how to get there.
+async fn start_with_traffic(
+    context: &Context,
+    request: StartSwitchoverRequest,
+    write_stop: WriteStopArgs,
+    timeout: Timeout,
+) -> Result<Exit, CliError> {
+    let mut signals = ShutdownSignals::listen()?;
+    let mut hangup = Hangup::listen()?;
+    let name = request.project.clone();
+    let mut driver = SwitchoverDriver::new(DriverOptions {
+        request,
+        traffic: write_stop.traffic_command,
+        accepted: Vec::new(),
+        is_migrate: false,
+    });
+
+    let ended = tokio::select! {
+        ended = timeout.limit(&name, driver.run(context, &name)) => ended,
+        () = signals.next() => Err(CliError::Interrupted),
+        () = hangup.next() => Err(CliError::Interrupted),
+    };
+
+    let settled = tokio::select! {
+        settled = Box::pin(driver.settle(context)) => settled,
+        () = signals.next() => Err(CliError::Interrupted),
+    };
+    Box::pin(driver.report_writable(context, Some(&name))).await;
+    driver.outcome(context, ended, settled)
 }
 
 #[cfg(test)]

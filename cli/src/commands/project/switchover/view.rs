@@ -2,7 +2,7 @@
 
 use oms_proto::v1::{
     ChangeVerification, ErrorInfo, GetProjectRequest, Project, StepKind, SwitchStep, SwitchStepKind,
-    SwitchStepState, Switchover, SwitchoverPlan, SwitchoverState,
+    SwitchStepState, Switchover, SwitchoverPlan, SwitchoverState, TrafficState,
 };
 
 use super::step_label;
@@ -14,7 +14,17 @@ use crate::{
     output::{Table, TimeFormatter, amount, duration_ms, timestamp},
 };
 
-pub(crate) fn print_plan(context: &Context, plan: &SwitchoverPlan) -> Result<(), CliError> {
+pub(crate) fn print_plan(
+    context: &Context,
+    plan: &SwitchoverPlan,
+    holds_traffic: bool,
+) -> Result<(), CliError> {
+    let stops_writes = |step: SwitchStepKind| match step {
+        SwitchStepKind::Precheck | SwitchStepKind::Prepared => false,
+        SwitchStepKind::WayBack => !holds_traffic,
+        _ => true,
+    };
+
     let mut table = Table::new(&["SUB-STEP", "WRITES", "ESTIMATE", "FROM"]);
     let steps = plan.switchover.as_ref().map(|s| s.steps.as_slice());
     for step in steps.unwrap_or_default() {
@@ -22,11 +32,12 @@ pub(crate) fn print_plan(context: &Context, plan: &SwitchoverPlan) -> Result<(),
         let ms = estimate.map(|e| e.ms).filter(|ms| *ms > 0);
         table.row([
             step_label(step.kind()),
-            if matches!(step.kind(), SwitchStepKind::Precheck | SwitchStepKind::Prepared) {
-                "allowed".to_owned()
+            if stops_writes(step.kind()) {
+                "stopped"
             } else {
-                "stopped".to_owned()
-            },
+                "allowed"
+            }
+            .to_owned(),
             ms.map(duration_ms).unwrap_or_default(),
             estimate.map(|e| e.basis.clone()).unwrap_or_default(),
         ]);
@@ -52,18 +63,22 @@ pub(crate) fn print_plan(context: &Context, plan: &SwitchoverPlan) -> Result<(),
             amount(plan.deferred_objects, "constraint")
         ))?;
     }
-    context.out.line(&format!(
-        "writes would be stopped for about {}, and for the time that people take",
-        duration_ms(plan.write_stop_ms)
-    ))?;
-    if plan.missing.is_empty() {
-        context.out.line("nothing is missing; nothing was begun")
-    } else {
-        for missing in &plan.missing {
-            context.out.line(&format!("missing: {missing}"))?;
-        }
-        Ok(())
+
+    let held = plan.estimates.iter().filter(|e| stops_writes(e.step()));
+    context.out.line(&match holds_traffic {
+        true => format!(
+            "traffic would be held for about {}, and for the time that the traffic command takes",
+            duration_ms(held.map(|e| e.ms).sum())
+        ),
+        false => format!(
+            "writes would be stopped for about {}, and for the time that people take",
+            duration_ms(plan.write_stop_ms)
+        ),
+    })?;
+    for missing in &plan.missing {
+        context.out.line(&format!("missing: {missing}"))?;
     }
+    Ok(())
 }
 
 /// The tables that make the write stop longer, and rows that will fail it.
@@ -97,11 +112,6 @@ fn print_untracked(context: &Context, known: Option<&ChangeVerification>) -> Res
     Ok(())
 }
 
-pub(crate) fn current_step(switchover: &Switchover) -> Option<&SwitchStep> {
-    let over = |s: &&SwitchStep| matches!(s.state(), SwitchStepState::Done | SwitchStepState::Skipped);
-    switchover.steps.iter().find(|s| !over(s))
-}
-
 /// The switchover's state and what it waits for, in one line.
 pub(super) fn status_line(name: &str, switchover: &Switchover) -> String {
     let head = format!("switchover {} of project {name}", switchover.number);
@@ -109,6 +119,13 @@ pub(super) fn status_line(name: &str, switchover: &Switchover) -> String {
         SwitchoverState::Done if switchover.emergency => format!(
             "{head} is done without the source: {}",
             emergency::outcome(switchover)
+        ),
+        SwitchoverState::Done if switchover.traffic() == TrafficState::Held => {
+            format!("{head} is done, but its traffic may still be held")
+        }
+        SwitchoverState::Done if switchover.traffic_held_ms != 0 => format!(
+            "{head} is done: traffic was held for {}",
+            duration_ms(switchover.traffic_held_ms)
         ),
         SwitchoverState::Done => format!(
             "{head} is done: writes were stopped for {}{}",
@@ -118,9 +135,12 @@ pub(super) fn status_line(name: &str, switchover: &Switchover) -> String {
                 n => format!("; skipped by name: {}", amount(n as u64, "sub-step")),
             }
         ),
+        SwitchoverState::Canceled if switchover.cancel_cause.is_some() => {
+            format!("{head} was cancelled at its deadline")
+        }
         SwitchoverState::Canceled => format!("{head} was cancelled"),
         SwitchoverState::Cancelling => format!("{head} is being undone at the source"),
-        SwitchoverState::Running | SwitchoverState::Unspecified => match current_step(switchover) {
+        SwitchoverState::Running | SwitchoverState::Unspecified => match switchover.current_step() {
             Some(step) => format!(
                 "{head} is at {} ({}){}",
                 step_label(step.kind()),

@@ -1,9 +1,11 @@
 //! Watches a switchover until it has ended or waits for the user.
 
-use oms_proto::v1::{Project, ProjectRequest, ProjectState, SwitchStepState, Switchover, SwitchoverState};
+use oms_proto::v1::{
+    Project, ProjectRequest, ProjectState, SwitchStepState, Switchover, SwitchoverLogLine, SwitchoverState,
+};
 use tokio_stream::StreamExt as _;
 
-use super::view::{current_step, note_failures, note_open_items, status_line, step_error};
+use super::view::{note_failures, note_open_items, status_line, step_error};
 use crate::{
     client::Context, commands::project::lifecycle::name_of, error::CliError, exit::Exit, output::timestamp,
 };
@@ -21,17 +23,82 @@ pub(crate) struct SwitchoverWatch {
     /// The time of the last printed log line, and the number of lines with that time.
     logged: i64,
     at_that: usize,
-    /// The command asks the user itself, so the daemon's commands are not advised.
-    asks_user: bool,
+    /// The command drives the switchover, and so must go on when its output is closed.
+    is_driving: bool,
 }
 
 impl SwitchoverWatch {
-    #[cfg(feature = "daemon")]
-    pub(crate) fn asking_user() -> Self {
+    pub(super) fn driving() -> Self {
         Self {
-            asks_user: true,
+            is_driving: true,
             ..Self::default()
         }
+    }
+
+    /// Prints the switchover's log until `is_over`, and returns the project as it is then.
+    pub(super) async fn until(
+        &mut self,
+        context: &Context,
+        name: &str,
+        is_over: impl Fn(&Project, &Switchover) -> bool,
+    ) -> Result<(Project, Switchover), CliError> {
+        let request = ProjectRequest {
+            project: name.to_owned(),
+        };
+        let watching = context.projects().await?.watch_project(request).await;
+        let mut stream = watching.map_err(context.failed())?.into_inner();
+
+        while let Some(snapshot) = stream.next().await {
+            let Some(project) = snapshot.map_err(context.failed())?.project else {
+                continue;
+            };
+            let Some(switchover) = project.switchovers.last().cloned() else {
+                return Err(CliError::Usage(format!(
+                    "project {} has no switchover",
+                    name_of(&project)
+                )));
+            };
+
+            let printed = self.print_log(context, &switchover);
+            if !self.is_driving {
+                printed?;
+            }
+            if is_over(&project, &switchover) {
+                return Ok((project, switchover));
+            }
+        }
+        Err(CliError::Usage("the project is gone".to_owned()))
+    }
+
+    /// Prints the lines that are new. Lines with one timestamp come in order, and the oldest may be dropped.
+    fn print_log(&mut self, context: &Context, switchover: &Switchover) -> Result<(), CliError> {
+        let log = &switchover.log;
+        let same = log
+            .iter()
+            .filter(|line| line.at_ms == self.logged)
+            .skip(self.at_that);
+        let later = log.iter().filter(|line| line.at_ms > self.logged);
+        let new: Vec<&SwitchoverLogLine> = same.chain(later).collect();
+        self.logged = log.iter().map(|line| line.at_ms).max().unwrap_or(self.logged);
+        self.at_that = log.iter().filter(|line| line.at_ms == self.logged).count();
+
+        // The status line that ends the command says the same.
+        let closing_line = log
+            .iter()
+            .rfind(|line| line.at_ms == switchover.finished_at_ms)
+            .filter(|_| self.is_driving && switchover.state() == SwitchoverState::Done);
+        for line in new {
+            // A sub-step that ends without a summary logs only its name.
+            let is_blank = line.text.ends_with(": ");
+            if context.out.is_json() {
+                context.out.json_line(line)?;
+            } else if Some(line) != closing_line && !is_blank {
+                context
+                    .out
+                    .line(&format!("{} {}", timestamp(line.at_ms), line.text))?;
+            }
+        }
+        Ok(())
     }
 }
 
@@ -42,64 +109,33 @@ pub(crate) async fn follow(
     goal: Option<SwitchoverGoal>,
     watch: &mut SwitchoverWatch,
 ) -> Result<Exit, CliError> {
-    let mut client = context.projects().await?;
-    let request = ProjectRequest { project: name };
-    let mut stream = client
-        .watch_project(request)
-        .await
-        .map_err(context.failed())?
-        .into_inner();
+    let has_ended =
+        |project: &Project, switchover: &Switchover| exit_if_ended(project, switchover, goal).is_some();
+    let (project, switchover) = watch.until(context, &name, has_ended).await?;
 
-    while let Some(snapshot) = stream.next().await {
-        let Some(project) = snapshot.map_err(context.failed())?.project else {
-            continue;
-        };
-        let Some(switchover) = project.switchovers.last() else {
-            return Err(CliError::Usage(format!(
-                "project {} has no switchover",
-                name_of(&project)
-            )));
-        };
-        // Lines with one timestamp come in order, and the oldest may be dropped.
-        let new = switchover.log.iter().filter(|l| l.at_ms > watch.logged);
-        let same = switchover
-            .log
-            .iter()
-            .filter(|l| l.at_ms == watch.logged)
-            .skip(watch.at_that);
-        for line in same.chain(new) {
-            if context.out.is_json() {
-                context.out.json_line(line)?;
-            } else {
-                context
-                    .out
-                    .line(&format!("{} {}", timestamp(line.at_ms), line.text))?;
-            }
-        }
-        watch.logged = switchover
-            .log
-            .iter()
-            .map(|l| l.at_ms)
-            .max()
-            .unwrap_or(watch.logged);
-        watch.at_that = switchover.log.iter().filter(|l| l.at_ms == watch.logged).count();
-        if let Some(exit) = exit_if_ended(&project, switchover, goal) {
-            if watch.asks_user && exit == Exit::NeedsUser && !context.out.is_json() {
-                return Ok(exit);
-            }
-            context
-                .out
-                .done(switchover, &status_line(name_of(&project), switchover))?;
-            note_failures(context, &project)?;
-            note_open_items(context, switchover)?;
-            return Ok(exit);
-        }
-    }
-    Err(CliError::Usage("the project is gone".to_owned()))
+    print_end(context, &project, &switchover)?;
+    Ok(exit_if_ended(&project, &switchover, goal).unwrap_or(Exit::Failure))
+}
+
+/// Prints the state in which a watch ends.
+pub(super) fn print_end(
+    context: &Context,
+    project: &Project,
+    switchover: &Switchover,
+) -> Result<(), CliError> {
+    context
+        .out
+        .done(switchover, &status_line(name_of(project), switchover))?;
+    note_failures(context, project)?;
+    note_open_items(context, switchover)
 }
 
 /// The exit code of the watch, if it ends now.
-fn exit_if_ended(project: &Project, switchover: &Switchover, goal: Option<SwitchoverGoal>) -> Option<Exit> {
+pub(super) fn exit_if_ended(
+    project: &Project,
+    switchover: &Switchover,
+    goal: Option<SwitchoverGoal>,
+) -> Option<Exit> {
     if project.state() == ProjectState::Failed && switchover.state() != SwitchoverState::Cancelling {
         return Some(Exit::Failure);
     }
@@ -107,7 +143,7 @@ fn exit_if_ended(project: &Project, switchover: &Switchover, goal: Option<Switch
         SwitchoverState::Canceled if goal.is_some() => Some(Exit::Failure),
         SwitchoverState::Done | SwitchoverState::Canceled => Some(Exit::Ok),
         SwitchoverState::Cancelling => step_error(project).map(|_| Exit::Failure),
-        SwitchoverState::Running | SwitchoverState::Unspecified => match current_step(switchover)?.state() {
+        SwitchoverState::Running | SwitchoverState::Unspecified => match switchover.current_step()?.state() {
             SwitchStepState::Failed => Some(Exit::Failure),
             SwitchStepState::NeedsUser => Some(goal.map_or(Exit::Ok, |_| Exit::NeedsUser)),
             _ => None,

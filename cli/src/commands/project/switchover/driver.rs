@@ -1,0 +1,477 @@
+//! Takes a switchover to its end for one command, and undoes or finishes its write stop when that command ends.
+//!
+//! The driver keeps nothing that the next command needs: the node records whether traffic is held.
+
+use std::time::Duration;
+
+use oms_proto::v1::{
+    DecideSwitchoverRequest, Project, ProjectState, StartSwitchoverRequest, SwitchStepKind, SwitchStepState,
+    Switchover, SwitchoverDecision, SwitchoverState, TrafficState,
+};
+use oms_types::codes;
+
+use super::{
+    direction::Direction,
+    traffic::{TIME_LIMIT, TrafficCommand},
+    view::print_plan,
+    watch::{SwitchoverGoal, SwitchoverWatch, exit_if_ended, print_end},
+};
+use crate::{
+    client::Context, commands::project::lifecycle::name_of, confirm::confirm, error::CliError, exit::Exit,
+};
+
+/// How long a command that ends waits for a cancellation, or for the sub-steps after the point of no return.
+const SETTLE_LIMIT: Duration = Duration::from_secs(120);
+/// The node may be silent by the time that the closing line is due.
+const REPORT_LIMIT: Duration = Duration::from_secs(10);
+
+/// What the user has asked for.
+pub(crate) struct DriverOptions {
+    /// Its project is not used.
+    pub(crate) request: StartSwitchoverRequest,
+    pub(crate) traffic: Option<TrafficCommand>,
+    /// The items that the user has done or accepts.
+    pub(crate) accepted: Vec<String>,
+    /// `migrate` has its own options for items and for cancelling, and its own word to confirm.
+    pub(crate) is_migrate: bool,
+}
+
+/// The switchover that the command is working on.
+struct Driven {
+    id: String,
+    direction: Direction,
+    /// The question was asked, or a request that begins the write stop was sent. That may still arrive.
+    has_reached_stop: bool,
+    /// Traffic is to be sent to the writable database even if the node does not record it as held.
+    owes_traffic: bool,
+    /// Sending it has failed, and is left to the next command.
+    has_traffic_failed: bool,
+}
+
+/// Drives switchovers, one at a time. [`Self::run`] may be dropped at any point; [`Self::settle`] must follow it.
+pub(crate) struct SwitchoverDriver {
+    options: DriverOptions,
+    watch: SwitchoverWatch,
+    driven: Option<Driven>,
+}
+
+/// The project's switchover, unless it was cancelled.
+pub(crate) fn switchover_of(project: &Project) -> Option<&Switchover> {
+    project
+        .switchovers
+        .last()
+        .filter(|s| s.state() != SwitchoverState::Canceled)
+}
+
+fn has_failed_step(switchover: &Switchover) -> bool {
+    switchover
+        .current_step()
+        .is_some_and(|step| step.state() == SwitchStepState::Failed)
+}
+
+fn exit_of(project: &Project, switchover: &Switchover) -> Option<Exit> {
+    exit_if_ended(project, switchover, Some(SwitchoverGoal::Done))
+}
+
+async fn decide(context: &Context, request: DecideSwitchoverRequest) -> Result<(), CliError> {
+    let decided = context.projects().await?.decide_switchover(request).await;
+
+    decided.map(drop).map_err(context.failed())
+}
+
+fn decision(id: &str, decision: SwitchoverDecision) -> DecideSwitchoverRequest {
+    DecideSwitchoverRequest {
+        project: id.to_owned(),
+        decision: decision as i32,
+        ..DecideSwitchoverRequest::default()
+    }
+}
+
+impl SwitchoverDriver {
+    pub(crate) fn new(options: DriverOptions) -> Self {
+        Self {
+            options,
+            watch: SwitchoverWatch::driving(),
+            driven: None,
+        }
+    }
+
+    /// Begins or continues the project's switchover. `Exit::Ok` only when that is done, and traffic has moved.
+    pub(crate) async fn run(&mut self, context: &Context, name: &str) -> Result<Exit, CliError> {
+        let project = context.project(name).await?;
+        let state = switchover_of(&project).map(Switchover::state);
+        if let Some(switchover) = switchover_of(&project).filter(|s| s.state() == SwitchoverState::Running) {
+            self.refuse_new_options(&project, switchover)?;
+        }
+        let is_superseded = self.take(context, &project).await?;
+
+        match state {
+            Some(SwitchoverState::Running) if switchover_of(&project).is_some_and(has_failed_step) => {
+                // Its cause may have been removed.
+                decide(context, decision(&project.id, SwitchoverDecision::Retry)).await?;
+            }
+            Some(SwitchoverState::Running) => {}
+            Some(SwitchoverState::Done) if !is_superseded => {}
+            _ => {
+                // An interrupted command may have left the traffic of a cancelled switchover held.
+                Box::pin(self.settle(context)).await?;
+                if !Box::pin(self.begin(context, &project.id)).await? {
+                    return Ok(Exit::Failure);
+                }
+            }
+        }
+
+        Box::pin(self.follow(context, &project.id, state != Some(SwitchoverState::Done))).await
+    }
+
+    /// Makes the project's switchover the driven one, and says whether a later one has superseded it.
+    async fn take(&mut self, context: &Context, project: &Project) -> Result<bool, CliError> {
+        let direction = Direction::of(context, project).await?;
+        let is_superseded = direction.is_superseded;
+
+        self.driven = Some(Driven {
+            id: project.id.clone(),
+            direction,
+            has_reached_stop: switchover_of(project).is_some_and(Switchover::is_in_write_stop),
+            owes_traffic: false,
+            has_traffic_failed: false,
+        });
+        Ok(is_superseded)
+    }
+
+    /// Refuses an option that the switchover under way began without. With `--set-read-only --yes`, nobody would stop the writers.
+    fn refuse_new_options(&self, project: &Project, switchover: &Switchover) -> Result<(), CliError> {
+        let wanted = &self.options.request;
+        let stops_by_itself = switchover.set_read_only && !switchover.ask_before_stop;
+        let option = if wanted.set_read_only && !switchover.set_read_only {
+            "--set-read-only"
+        } else if wanted.move_accounts && !switchover.move_accounts {
+            "--move-accounts"
+        } else if !wanted.without_way_back.is_empty() && switchover.has_reverse() {
+            "--no-reverse"
+        } else if stops_by_itself && self.options.traffic.is_some() {
+            "--traffic-command"
+        } else if stops_by_itself && wanted.max_write_stop_ms != 0 && switchover.max_write_stop_ms == 0 {
+            "--max-write-stop"
+        } else {
+            return Ok(());
+        };
+
+        let cancel = match self.options.is_migrate {
+            true => "omsnode migrate --cancel-switchover".to_owned(),
+            false => format!("omsnode project switchover cancel {}", project.id),
+        };
+        Err(CliError::Usage(format!(
+            "the switchover under way began without {option}; leave that out, or first run `{cancel}`"
+        )))
+    }
+
+    /// Begins the switchover if its dry run finds nothing missing, and says whether it has.
+    async fn begin(&self, context: &Context, id: &str) -> Result<bool, CliError> {
+        let request = |dry_run: bool| StartSwitchoverRequest {
+            project: id.to_owned(),
+            // Otherwise a node would stop writes after this command has ended.
+            ask_before_stop: self.options.request.set_read_only,
+            dry_run,
+            ..self.options.request.clone()
+        };
+        let mut client = context.projects().await?;
+
+        let plan = client.start_switchover(request(true)).await;
+        let plan = plan.map_err(context.failed())?.into_inner();
+        match context.out.is_json() {
+            true => context.out.json_line(&plan)?,
+            false => print_plan(context, &plan, self.options.traffic.is_some())?,
+        }
+        if !plan.missing.is_empty() {
+            return Ok(false);
+        }
+
+        client
+            .start_switchover(request(false))
+            .await
+            .map_err(context.failed())?;
+        Ok(true)
+    }
+
+    /// Answers the switchover's questions until it ends. `is_unfinished`: it was not done when the command began.
+    async fn follow(&mut self, context: &Context, id: &str, is_unfinished: bool) -> Result<Exit, CliError> {
+        let mut awaits_destination = self.options.traffic.is_some();
+        let mut has_confirmed = false;
+
+        loop {
+            let needs_driver = |project: &Project, switchover: &Switchover| {
+                awaits_destination && switchover.is_destination_ready()
+                    || exit_of(project, switchover).is_some()
+            };
+            let (project, switchover) = self.watch.until(context, id, needs_driver).await?;
+
+            if awaits_destination && switchover.is_destination_ready() {
+                awaits_destination = false;
+                if let Some(driven) = &mut self.driven {
+                    driven.owes_traffic |= is_unfinished && switchover.traffic() != TrafficState::Released;
+                }
+                self.release_traffic(context, &switchover).await?;
+                continue;
+            }
+
+            let exit = exit_of(&project, &switchover).unwrap_or(Exit::Failure);
+            if exit != Exit::NeedsUser {
+                return end(context, &project, switchover, exit);
+            }
+
+            let is_asking = !switchover.awaits_items
+                && switchover
+                    .current_step()
+                    .is_some_and(|step| step.kind() == SwitchStepKind::WritesStopped);
+            if !is_asking {
+                if !self.accept_items(context, &project, &switchover).await? {
+                    return Ok(exit);
+                }
+            } else if std::mem::replace(&mut has_confirmed, true) {
+                // The source was written again. Confirming until it is briefly idle would strand that writer.
+                let text = "writes have not stopped; stop that writer, and repeat the command";
+                context.out.warning(text)?;
+                return Ok(exit);
+            } else {
+                Box::pin(self.stop_writes(context, &project, &switchover)).await?;
+            }
+        }
+    }
+
+    /// Completes the items that the user accepts, and says whether there were any. Otherwise names the open ones.
+    async fn accept_items(
+        &self,
+        context: &Context,
+        project: &Project,
+        switchover: &Switchover,
+    ) -> Result<bool, CliError> {
+        let open = switchover.items.iter().filter(|item| item.needs_user());
+        let (accepted, open): (Vec<_>, Vec<_>) =
+            open.partition(|item| self.options.accepted.contains(&item.name));
+        for item in &accepted {
+            let request = DecideSwitchoverRequest {
+                item: item.name.clone(),
+                ..decision(&project.id, SwitchoverDecision::Complete)
+            };
+            decide(context, request).await?;
+        }
+        if !accepted.is_empty() {
+            return Ok(true);
+        }
+
+        if context.out.is_json() || !self.options.is_migrate {
+            print_end(context, project, switchover)?;
+        }
+        if self.options.is_migrate {
+            for item in open {
+                let text = format!("{}: {}\n{}", item.name, item.error, item.statement);
+                context.out.warning(text.trim_end())?;
+            }
+            context
+                .out
+                .warning("do or accept each item, and repeat the command with --accept ITEM")?;
+        }
+        Ok(false)
+    }
+
+    /// Holds the traffic or asks the user, and confirms the write stop.
+    async fn stop_writes(
+        &mut self,
+        context: &Context,
+        project: &Project,
+        switchover: &Switchover,
+    ) -> Result<(), CliError> {
+        let Some(driven) = &mut self.driven else {
+            return Ok(());
+        };
+        let wanted = &self.options.request;
+        let request = |kind| DecideSwitchoverRequest {
+            step: SwitchStepKind::WritesStopped as i32,
+            max_write_stop_ms: wanted.max_write_stop_ms,
+            ..decision(&project.id, kind)
+        };
+        // A refusal has changed nothing, so the prepared switchover can stay for the next command.
+        let is_refusal =
+            |error: &CliError| matches!(error, CliError::Usage(_) | CliError::Api(_)) && !error.is_lost();
+        driven.has_reached_stop = true;
+
+        let role = driven.direction.from.role;
+        let question = if wanted.ask_before_stop {
+            Some(format!("Traffic will be held, and the {role} set read-only"))
+        } else if self.options.traffic.is_none() && !switchover.set_read_only {
+            Some(format!(
+                "Stop everything that writes to the {role}; later writes there are not replicated"
+            ))
+        } else if switchover.set_read_only && !wanted.set_read_only {
+            Some(format!(
+                "The switchover under way sets the {role}'s whole server read-only"
+            ))
+        } else {
+            None
+        };
+        if let Some(question) = question {
+            let word = if self.options.is_migrate {
+                "migration"
+            } else {
+                name_of(project)
+            };
+            let answer = confirm(context, &question, word).await;
+            answer.inspect_err(|error| driven.has_reached_stop = !is_refusal(error))?;
+        }
+
+        if let Some(traffic) = &self.options.traffic {
+            let recorded = decide(context, request(SwitchoverDecision::HoldTraffic)).await;
+            recorded.inspect_err(|error| driven.has_reached_stop = !is_refusal(error))?;
+            driven.owes_traffic = true;
+
+            let limit = TIME_LIMIT.max(Duration::from_millis(wanted.max_write_stop_ms));
+            let is_cancelled = |_: &Project, switchover: &Switchover| {
+                matches!(
+                    switchover.state(),
+                    SwitchoverState::Cancelling | SwitchoverState::Canceled
+                )
+            };
+            tokio::select! {
+                held = traffic.run("hold", &driven.direction.from.connection, limit, &context.out) => held?,
+                cancelled = self.watch.until(context, &project.id, is_cancelled) => return cancelled.map(drop),
+            }
+        }
+
+        let confirmed = decide(context, request(SwitchoverDecision::Confirm)).await;
+        // The deadline may have passed just before, which the next snapshot reports.
+        if confirmed.is_err() && switchover_of(&context.project(&project.id).await?).is_none() {
+            return Ok(());
+        }
+        confirmed.inspect_err(|error| driven.has_reached_stop = !is_refusal(error))
+    }
+
+    /// Sends the traffic to the database that takes writes, if it is held and there is one.
+    async fn release_traffic(&mut self, context: &Context, switchover: &Switchover) -> Result<(), CliError> {
+        let (Some(driven), Some(traffic)) = (&mut self.driven, &self.options.traffic) else {
+            return Ok(());
+        };
+        let is_held = switchover.traffic() == TrafficState::Held || driven.owes_traffic;
+        if !is_held || driven.has_traffic_failed || driven.direction.is_superseded {
+            return Ok(());
+        }
+        let database = if switchover.is_destination_ready() {
+            &driven.direction.to
+        } else if switchover.state() == SwitchoverState::Canceled {
+            &driven.direction.from
+        } else {
+            return Ok(());
+        };
+
+        let moved = traffic
+            .run(database.role, &database.connection, TIME_LIMIT, &context.out)
+            .await;
+        driven.has_traffic_failed = moved.is_err();
+        moved?;
+
+        driven.owes_traffic = false;
+        decide(context, decision(&driven.id, SwitchoverDecision::ReleaseTraffic)).await
+    }
+
+    /// Ends the write stop of the driven switchover: by cancelling it, or past the point of no return by waiting for it. Then
+    /// releases the traffic. A switchover that has not stopped writes stays prepared.
+    pub(crate) async fn settle(&mut self, context: &Context) -> Result<(), CliError> {
+        let Some(driven) = &self.driven else {
+            return Ok(());
+        };
+        let id = driven.id.clone();
+        let Some(mut switchover) = context.project(&id).await?.switchovers.pop() else {
+            return Ok(());
+        };
+
+        let may_stop_writes = driven.has_reached_stop && !has_failed_step(&switchover);
+        let is_under_way = matches!(
+            switchover.state(),
+            SwitchoverState::Running | SwitchoverState::Cancelling
+        );
+        let must_settle =
+            is_under_way && !switchover.emergency && (switchover.is_in_write_stop() || may_stop_writes);
+        if must_settle {
+            match decide(context, decision(&id, SwitchoverDecision::Cancel)).await {
+                // It is past the point of no return, or being cancelled already.
+                Err(error) if error.code() == Some(codes::api::WRONG_STATE.as_str()) => {}
+                cancelled => cancelled?,
+            }
+
+            let is_settled = |project: &Project, switchover: &Switchover| {
+                let is_paused = project.state() == ProjectState::Suspend && switchover.forward_stopped;
+                !switchover.is_in_write_stop() || is_paused || exit_of(project, switchover).is_some()
+            };
+            match tokio::time::timeout(SETTLE_LIMIT, self.watch.until(context, &id, is_settled)).await {
+                Ok(settled) => switchover = settled?.1,
+                Err(_) => return Ok(()),
+            }
+        }
+
+        self.release_traffic(context, &switchover).await
+    }
+
+    /// Says which database takes writes after the last switchover of the named project. Without a name, or an answer of the
+    /// node, only the driven switchover is known. Returns whether writes may be stopped.
+    pub(crate) async fn report_writable(&self, context: &Context, name: Option<&str>) -> bool {
+        let reading = async {
+            let project = context.project(name?).await.ok()?;
+            let direction = Direction::of(context, &project).await.ok()?;
+            Some((project, direction))
+        };
+
+        match tokio::time::timeout(REPORT_LIMIT, Box::pin(reading)).await {
+            Ok(Some((_, direction))) if direction.is_superseded => false,
+            Ok(Some((project, direction))) => {
+                direction.writable(project.switchovers.last()).print(&context.out);
+                project
+                    .switchovers
+                    .last()
+                    .is_some_and(Switchover::is_in_write_stop)
+            }
+            _ => {
+                let driven = self.driven.as_ref().filter(|driven| driven.has_reached_stop);
+                if let Some(driven) = driven {
+                    driven
+                        .direction
+                        .unknown(self.options.request.set_read_only)
+                        .print(&context.out);
+                }
+                driven.is_some()
+            }
+        }
+    }
+
+    /// Combines how the command's work has ended with the result of [`Self::settle`]. The first failure decides the exit code.
+    pub(crate) fn outcome(
+        &self,
+        context: &Context,
+        ended: Result<Exit, CliError>,
+        settled: Result<(), CliError>,
+    ) -> Result<Exit, CliError> {
+        match (ended, settled) {
+            (Ok(Exit::Ok), Err(error)) => Err(error),
+            (ended, Err(error))
+                if self
+                    .driven
+                    .as_ref()
+                    .is_some_and(|driven| driven.has_traffic_failed) =>
+            {
+                context.out.error(&error);
+                ended
+            }
+            (ended, _) => ended,
+        }
+    }
+}
+
+/// Prints how the switchover has ended. One that the node has cancelled is an error with the cause.
+fn end(context: &Context, project: &Project, switchover: Switchover, exit: Exit) -> Result<Exit, CliError> {
+    if context.out.is_json() || switchover.cancel_cause.is_none() {
+        print_end(context, project, &switchover)?;
+    }
+
+    switchover
+        .cancel_cause
+        .map_or(Ok(exit), |cause| Err(CliError::Api(cause)))
+}

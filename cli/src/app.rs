@@ -1,8 +1,14 @@
 //! Parses the command line, runs the command and returns its exit code.
 
-use std::{ffi::OsString, path::PathBuf, process::ExitCode};
+use std::{
+    ffi::OsString,
+    path::{Path, PathBuf},
+    process::ExitCode,
+};
 
-use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand, error::ErrorKind};
+use clap::{
+    Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand, error::ErrorKind, parser::ValueSource,
+};
 
 use crate::{
     client::Context,
@@ -13,6 +19,7 @@ use crate::{
     credentials::Credentials,
     error::CliError,
     exit::Exit,
+    local_node,
     login::ApiToken,
     output::{Format, Output},
 };
@@ -38,6 +45,9 @@ struct GlobalOptions {
     /// The daemon that commands talk to
     #[arg(long, global = true, env = "OMSNODE_SERVER", value_name = "HOST:PORT", default_value = "127.0.0.1:7070", value_parser = address, help_heading = "Global options")]
     server: String,
+    /// Talk to the node that runs in this data directory, as its owner [default without a daemon: ./omsnode-migrate]
+    #[arg(long, global = true, value_name = "DIR", help_heading = "Global options")]
+    data_dir: Option<String>,
     /// File with credentials for nodes on other machines (`omsnode admin credentials`)
     #[arg(
         long,
@@ -81,7 +91,7 @@ enum Command {
     Assess(Box<assess::AssessArgs>),
     /// Migrate and verify databases with one command, without a daemon
     #[cfg(feature = "daemon")]
-    Migrate(crate::commands::migrate::MigrateArgs),
+    Migrate(Box<crate::commands::migrate::MigrateArgs>),
     /// Print the GRANT statements for an account
     #[cfg(feature = "daemon")]
     Grants(crate::commands::grants::GrantsArgs),
@@ -237,6 +247,9 @@ where
 {
     let arguments: Vec<OsString> = arguments.into_iter().map(Into::into).collect();
     let matches = command_line().try_get_matches_from(&arguments);
+    let has_default_server = matches
+        .as_ref()
+        .is_ok_and(|matches| matches.value_source("server") == Some(ValueSource::DefaultValue));
     let cli = match matches.and_then(|matches| Cli::from_arg_matches(&matches)) {
         Ok(cli) => cli,
         Err(error) => {
@@ -264,6 +277,14 @@ where
             out: out.clone(),
             yes: cli.global.yes,
         };
+        let data_dir = cli.global.data_dir.as_deref().map(Path::new);
+        let context = match data_dir {
+            _ if !cli.command.is_client() => context,
+            Some(data_dir) => local_node::require(data_dir, &context)?,
+            None if has_default_server => local_node::or_default(context)?,
+            None => context,
+        };
+
         execute(cli.command, &context)
     });
     let exit = exit.unwrap_or_else(|error| {

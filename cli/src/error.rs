@@ -22,6 +22,9 @@ pub(crate) enum CliError {
     /// Nobody answers, or nobody who speaks our protocol.
     #[error("no omsnode answers on {server}: {cause}")]
     Unreachable { server: String, cause: String },
+    /// No node runs in the data directory that the command is for.
+    #[error("no omsnode runs in {data_dir}")]
+    NoLocalNode { data_dir: String },
     /// The spec file.
     #[error(transparent)]
     Spec(#[from] SpecError),
@@ -107,7 +110,7 @@ impl CliError {
             Self::ProjectFailed { error, .. } => Some(error.code.as_str()),
             #[cfg(feature = "daemon")]
             Self::MigrationEnd { error, .. } => Some(error.code.as_str()),
-            Self::Unreachable { .. } => Some(codes::api::UNAVAILABLE.as_str()),
+            Self::Unreachable { .. } | Self::NoLocalNode { .. } => Some(codes::api::UNAVAILABLE.as_str()),
             Self::Spec(_) | Self::ObjectList(_) => Some(codes::api::MALFORMED_SPEC.as_str()),
             Self::Statements { .. } => Some(codes::api::INVALID_ARGUMENT.as_str()),
             Self::Takeover(_) => Some(codes::api::TAKEOVER_REFUSED.as_str()),
@@ -153,6 +156,9 @@ impl CliError {
                 "Start one with `omsnode start`, or name another with --server HOST:PORT or OMSNODE_SERVER."
                     .to_owned(),
             ),
+            Self::NoLocalNode { data_dir } => Some(format!(
+                "Start that of a migration with `omsnode migrate --detach --data-dir {data_dir}`, or any other with `omsnode start`."
+            )),
             #[cfg(feature = "daemon")]
             Self::MigrationEnd { end, .. } => Some(format!(
                 "Check the {end}'s URL and password, and that the server runs. Then run the command again."

@@ -19,6 +19,7 @@ mod debezium;
 mod error;
 mod exit;
 mod help;
+mod local_node;
 mod login;
 mod named;
 mod object_list;

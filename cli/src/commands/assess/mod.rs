@@ -6,7 +6,7 @@ use std::{fs::File, io::BufReader, path::PathBuf, time::Duration};
 
 use clap::Args;
 use oms_proto::v1::{
-    ApplicationStatement, AssessProjectRequest, DatabaseSelection, ErrorInfo, ProjectSpec, Steps,
+    ApplicationStatement, AssessProjectRequest, Assessment, DatabaseSelection, ErrorInfo, ProjectSpec, Steps,
 };
 use oms_sql::LoggedStatements;
 use oms_types::codes;
@@ -134,7 +134,7 @@ pub(crate) async fn run(arguments: AssessArgs, context: &Context) -> Result<Exit
         project: arguments.project.clone().unwrap_or_default(),
         ..arguments.request()?
     };
-    Box::pin(ask(context, request, &arguments)).await
+    verdict(&Box::pin(ask(context, request, &arguments)).await?)
 }
 
 /// Assesses two URLs on a node of its own.
@@ -147,7 +147,8 @@ pub(crate) fn run_alone(arguments: &AssessArgs, context: &Context) -> Result<Exi
             spec: Some(spec),
             ..request
         };
-        Box::pin(ask(node, request, arguments)).await
+        let assessment = Box::pin(ask(node, request, arguments)).await?;
+        verdict(&assessment)
     };
     let (databases, incremental) = (&arguments.database, !arguments.no_incremental);
     let assessing = super::migrate::with_temporary_node(urls, databases, incremental, context, work);
@@ -158,7 +159,7 @@ async fn ask(
     context: &Context,
     request: AssessProjectRequest,
     arguments: &AssessArgs,
-) -> Result<Exit, CliError> {
+) -> Result<Assessment, CliError> {
     let answer = context.projects().await?.assess_project(request).await;
     let mut assessment = answer.map_err(context.failed())?.into_inner();
     let page = assessment.html.take().unwrap_or_default();
@@ -171,6 +172,11 @@ async fn ask(
         .out
         .done(&assessment, &report::text(&assessment, lists_grants))?;
     written?;
+
+    Ok(assessment)
+}
+
+fn verdict(assessment: &Assessment) -> Result<Exit, CliError> {
     if assessment.blockers == 0 {
         return Ok(Exit::Ok);
     }

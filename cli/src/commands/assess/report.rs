@@ -42,6 +42,7 @@ pub(super) fn text(report: &Assessment, lists_grants: bool) -> String {
             add(finding, &mut lines);
         }
     }
+
     for (end, grants) in [
         ("source", &report.source_grants),
         ("destination", &report.destination_grants),
@@ -54,7 +55,7 @@ pub(super) fn text(report: &Assessment, lists_grants: bool) -> String {
     lines.join("\n")
 }
 
-fn add(finding: &Finding, lines: &mut Vec<String>) {
+pub(super) fn add(finding: &Finding, lines: &mut Vec<String>) {
     let key = format!("{} {}", finding.key, finding.code);
     lines.push(format!("  [{}] {}", key.trim_end(), finding.title));
     for subject in finding.subjects.iter().take(MAX_SUBJECTS) {

@@ -29,7 +29,7 @@ pub(super) struct MigrationPlan {
 impl MigrationPlan {
     /// The plan with the options that the arguments choose.
     pub(super) async fn from_arguments(arguments: &MigrateArgs, context: &Context) -> Result<Self, CliError> {
-        let urls = [arguments.source.as_str(), arguments.destination.as_str()];
+        let urls = [&arguments.source, &arguments.destination].map(|url| url.as_deref().unwrap_or_default());
         let mut plan = Self::between(urls, &arguments.database, !arguments.no_incremental, context).await?;
         let has_options = arguments.follow_ddl || arguments.park_tables || arguments.set_replica_identity;
         plan.spec.incremental = has_options.then(|| {
@@ -45,6 +45,7 @@ impl MigrationPlan {
             }
             options
         });
+        plan.spec.overwrite_production = arguments.overwrite_production;
         Ok(plan)
     }
 

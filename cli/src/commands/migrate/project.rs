@@ -1,223 +1,152 @@
-//! Drives the project of `omsnode migrate` from its current state to a verification result, or through its switchover.
+//! Creates, resumes and releases the projects and data sources of `omsnode migrate`.
 
 use oms_proto::v1::{
     Connection, CreateDataSourceRequest, CreateProjectRequest, DecideObjectRequest, DeleteDataSourceRequest,
-    GetProjectRequest, ListDataSourcesRequest, ListProjectsRequest, ObjectDecision, Project, ProjectRequest,
-    ProjectSpec, ProjectState, ReleaseProjectRequest, StepKind, StepState, SwitchoverState,
-    UpdateDataSourceRequest,
+    ListDataSourcesRequest, ObjectDecision, Project, ProjectRequest, ProjectSpec, ProjectState,
+    ReleaseProjectRequest, StepKind, StepState, UpdateDataSourceRequest,
 };
 use oms_types::{ErrorCode, codes};
 
 use super::{
     MigrateArgs,
+    chain::ProjectChain,
     plan::{MigrationEndpoint, MigrationPlan, PROJECT},
-    report::{print_report, print_warnings},
-    switchover::{switch_over, switchover_of},
 };
 use crate::{
     client::Context,
-    commands::project::{ResumeDecisionArgs, explain_prechecks, resume_confirmed},
-    confirm::confirm,
+    commands::project::{ResumeDecisionArgs, resume_confirmed},
+    confirm::{can_ask, confirm},
     error::CliError,
     exit::Exit,
-    watch::{FollowArgs, WatchCondition, follow, follow_resumed},
+    watch::{FollowArgs, WatchCondition, follow},
 };
 
-pub(super) async fn run_migration(
+/// Checks the arguments against what the directory holds, stores the accounts, and creates the first project if it is missing.
+pub(super) async fn open(
     context: &Context,
-    migration: MigrationPlan,
+    plan: MigrationPlan,
     arguments: &MigrateArgs,
-) -> Result<Exit, CliError> {
-    let mut client = context.projects().await?;
-    let listed = client.list_projects(ListProjectsRequest::default()).await;
-    let all = listed.map_err(context.failed())?.into_inner().projects;
-    let (mut stored, mut reverse): (Vec<_>, Vec<_>) = all.into_iter().partition(|p| p.reverse_of.is_empty());
-    let is_ours = |project: &Project| project.spec.as_ref().is_some_and(|spec| spec.name == PROJECT);
-    if !stored.iter().all(is_ours) {
+) -> Result<Project, CliError> {
+    let chain = ProjectChain::load(context).await?;
+    if chain.has_others {
         return Err(migration_conflict_error("other projects"));
     }
-    let mut stored = stored.pop();
-    if arguments.release && stored.is_none() {
-        return Err(CliError::Usage(
-            "the data directory holds no migration to release".to_owned(),
-        ));
+    if arguments.release && chain.projects.is_empty() {
+        let message = "the data directory holds no migration to release";
+        return Err(CliError::Usage(message.to_owned()));
     }
-    if arguments.switchover.switch_back && reverse.is_empty() {
-        return Err(CliError::Usage(
-            "the data directory holds no switchover with reverse replication".to_owned(),
-        ));
+    if arguments.switchover.switch_back && chain.projects.len() < 2 {
+        let message = "the data directory holds no switchover with reverse replication";
+        return Err(CliError::Usage(message.to_owned()));
     }
+
     // Nothing has been written before the precheck has passed, so the arguments may still change.
+    let mut stored = chain.projects.into_iter().next();
     if let Some(project) = stored.take_if(|project| !arguments.release && is_before_schema(project)) {
         discard_project(context, &project).await?;
     }
     if stored
         .as_ref()
-        .is_some_and(|project| !matches_spec(project, &migration.spec))
+        .is_some_and(|project| !matches_spec(project, &plan.spec))
     {
         return Err(migration_conflict_error(
             "a migration of other databases or steps",
         ));
     }
-    for end in migration.ends {
+
+    for end in plan.ends {
         register_data_source(context, end, stored.is_some()).await?;
     }
-    let mut project = match stored {
-        Some(project) if arguments.release => {
-            confirm(
-                context,
-                "The migration will be released and cannot go on afterwards",
-                PROJECT,
-            )
-            .await?;
-            reverse.sort_by_key(|project| project.created_at_ms);
-            for reverse in reverse.iter().rev() {
-                release(context, reverse).await?;
-            }
-            return release(context, &project).await;
+    match stored {
+        Some(project) if !arguments.release && is_released(&project) => {
+            Err(migration_conflict_error("a released migration"))
         }
-        Some(project) => project,
+        Some(project) => Ok(project),
         None => {
             let request = CreateProjectRequest {
-                spec: Some(migration.spec),
+                spec: Some(plan.spec),
             };
-            client
-                .create_project(request)
-                .await
-                .map_err(context.failed())?
-                .into_inner()
+            let created = context.projects().await?.create_project(request).await;
+            Ok(created.map_err(context.failed())?.into_inner())
         }
-    };
+    }
+}
+
+fn is_released(project: &Project) -> bool {
+    matches!(project.state(), ProjectState::Releasing | ProjectState::Released)
+}
+
+/// Starts or resumes a project, and returns it as it is then.
+pub(super) async fn start(context: &Context, id: &str, arguments: &MigrateArgs) -> Result<Project, CliError> {
+    let project = context.project(id).await?;
+
     match project.state() {
         ProjectState::Init => {
-            let started = client.start_project(ProjectRequest { project: project.id }).await;
-            project = started.map_err(context.failed())?.into_inner();
+            let request = ProjectRequest { project: project.id };
+            let started = context.projects().await?.start_project(request).await;
+            Ok(started.map_err(context.failed())?.into_inner())
+        }
+        ProjectState::Suspend | ProjectState::Failed if has_found_rows(&project) => {
+            let consenting = Context {
+                yes: consent_to_overwrite(context, arguments)?,
+                ..context.at(&context.server)
+            };
+            resume(&consenting, PROJECT).await
         }
         ProjectState::Suspend | ProjectState::Failed => {
             retry_failed_objects(context, &project).await?;
-            project = resume_confirmed(context, PROJECT.to_owned(), ResumeDecisionArgs::default()).await?;
+            resume(context, id).await
         }
-        ProjectState::Releasing | ProjectState::Released => {
-            return Err(migration_conflict_error("a released migration"));
-        }
-        _ => {}
+        _ => Ok(project),
     }
-    let switchover = switchover_of(&project).map(|switchover| switchover.state());
-    if switchover == Some(SwitchoverState::Done) {
-        return run_reverse_replication(context, &project.id, arguments).await;
-    } else if switchover.is_some() && !arguments.switchover.switch_over {
-        let message = "a switchover is under way; go on with --switch-over. To cancel it, run `omsnode start` in the data directory, \
-                     and `omsnode project switchover cancel migration`";
-        return Err(CliError::Usage(message.to_owned()));
+}
+
+pub(super) async fn resume(context: &Context, name: &str) -> Result<Project, CliError> {
+    resume_confirmed(context, name.to_owned(), ResumeDecisionArgs::default()).await
+}
+
+/// Whether the project has stopped at rows that it did not write.
+fn has_found_rows(project: &Project) -> bool {
+    let not_empty = codes::import::DESTINATION_NOT_EMPTY.as_str();
+
+    project
+        .error
+        .as_ref()
+        .is_some_and(|error| error.code == not_empty)
+}
+
+/// Whether the arguments agree to overwriting the destination's rows. If they do not, the user is asked.
+fn consent_to_overwrite(context: &Context, arguments: &MigrateArgs) -> Result<bool, CliError> {
+    if arguments.overwrite_production || !arguments.switchover.switches() {
+        return Ok(arguments.overwrite_production || context.yes);
     }
+    if can_ask(context) {
+        return Ok(false);
+    }
+
+    let message = "the destination holds rows that this migration did not write, and applications may be using them. With a switchover, \
+        --yes says only that writes have stopped. If you have switched over before, name that migration's directory with --data-dir. \
+        To overwrite these rows, and empty the tables without a key, add --overwrite-production";
+    Err(CliError::Usage(message.to_owned()))
+}
+
+/// Releases all projects, the latest first.
+pub(super) async fn release_all(context: &Context) -> Result<Exit, CliError> {
+    confirm(
+        context,
+        "The migration will be released and cannot go on afterwards",
+        PROJECT,
+    )
+    .await?;
+
     let mut exit = Exit::Ok;
-    if switchover.is_none() {
-        let ended = follow_resumed(context, &project, &follow_args(WatchCondition::Verified)).await;
-        exit = explain_prechecks(context, &project.id, ended).await?;
-        print_warnings(context, &project.id).await?;
-    }
-    if exit == Exit::Ok && arguments.switchover.switch_over {
-        return match Box::pin(switch_over(context, PROJECT, &arguments.switchover)).await? {
-            Exit::Ok => run_reverse_replication(context, &project.id, arguments).await,
-            other => Ok(other),
-        };
-    }
-    print_report(context, &project.id).await?;
-    if exit != Exit::Ok || arguments.no_incremental {
-        return Ok(exit);
-    }
-    if arguments.keep_running {
-        return follow(context, &project.id, 0, &follow_args(WatchCondition::Finished)).await;
-    }
-    if !context.out.is_json() {
-        context.out.note(
-            "changes are no longer applied; stop writing to the source and run the same command again for a last verdict",
-        )?;
+    for project in ProjectChain::load(context).await?.projects.iter().rev() {
+        exit = release(context, project).await?;
     }
     Ok(exit)
 }
 
-/// Fetches a project by name or ID.
-pub(super) async fn get_project(context: &Context, name: &str) -> Result<Project, CliError> {
-    let request = GetProjectRequest {
-        project: name.to_owned(),
-    };
-    let found = context.projects().await?.get_project(request).await;
-    Ok(found.map_err(context.failed())?.into_inner())
-}
-
-/// Resumes the project that has taken over from this one through all switchovers, and says whether it writes to the first source.
-async fn replicating_project(context: &Context, id: &str) -> Result<Option<(Project, bool)>, CliError> {
-    let listed = context
-        .projects()
-        .await?
-        .list_projects(ListProjectsRequest::default())
-        .await;
-    let all = listed.map_err(context.failed())?.into_inner().projects;
-    let reverse_of = |id: &str| all.iter().find(|project| project.reverse_of == id);
-    let mut chain = std::iter::successors(reverse_of(id), |project| reverse_of(&project.id)).enumerate();
-    let Some((place, project)) =
-        chain.find(|(_, p)| switchover_of(p).is_none_or(|s| s.state() != SwitchoverState::Done))
-    else {
-        return Ok(None);
-    };
-    let project = match project.state() {
-        ProjectState::Suspend | ProjectState::Failed => {
-            resume_confirmed(context, project.id.clone(), ResumeDecisionArgs::default()).await?
-        }
-        _ => project.clone(),
-    };
-    Ok(Some((project, place % 2 == 0)))
-}
-
-/// After the first switchover: prints the report, switches again if that is asked for, and runs reverse replication.
-async fn run_reverse_replication(
-    context: &Context,
-    id: &str,
-    arguments: &MigrateArgs,
-) -> Result<Exit, CliError> {
-    if !arguments.switchover.switch_back {
-        print_report(context, id).await?;
-    }
-    let Some((mut reverse, is_backward)) = replicating_project(context, id).await? else {
-        return Ok(Exit::Ok);
-    };
-    let wanted = &arguments.switchover;
-    let switches = if is_backward {
-        wanted.switch_back
-    } else {
-        wanted.switch_over
-    };
-    if switches {
-        let mut exit = Exit::Ok;
-        if switchover_of(&reverse).is_none() {
-            exit = follow_resumed(context, &reverse, &follow_args(WatchCondition::Monitoring)).await?;
-        }
-        if exit == Exit::Ok {
-            exit = Box::pin(switch_over(context, &reverse.id, wanted)).await?;
-        }
-        match replicating_project(context, id).await? {
-            Some((next, _)) if exit == Exit::Ok => reverse = next,
-            _ => return Ok(exit),
-        }
-    }
-    if arguments.keep_running {
-        return follow(
-            context,
-            &reverse.id,
-            reverse.version,
-            &follow_args(WatchCondition::Finished),
-        )
-        .await;
-    }
-    let exit = follow_resumed(context, &reverse, &follow_args(WatchCondition::Monitoring)).await?;
-    context.out.warning(
-        "reverse replication runs only with this command; add --keep-running for as long as you need the fallback",
-    )?;
-    Ok(exit)
-}
-
-fn follow_args(until: WatchCondition) -> FollowArgs {
+pub(super) fn follow_args(until: WatchCondition) -> FollowArgs {
     FollowArgs {
         until,
         ..FollowArgs::default()

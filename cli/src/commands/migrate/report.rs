@@ -178,7 +178,7 @@ pub(super) async fn print_warnings(context: &Context, id: &str) -> Result<(), Cl
 
 /// Prints the closing report. In JSON it goes to standard error, because programs read standard output as snapshots.
 pub(super) async fn print_report(context: &Context, id: &str) -> Result<(), CliError> {
-    let project = super::project::get_project(context, id).await?;
+    let project = context.project(id).await?;
     let request = ListObjectsRequest {
         project: id.to_owned(),
         ..ListObjectsRequest::default()

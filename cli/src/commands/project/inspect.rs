@@ -146,7 +146,7 @@ fn current_steps(project: &Project) -> String {
     }
 }
 
-pub(super) async fn show(context: &Context, name: String) -> Result<Exit, CliError> {
+pub(crate) async fn show(context: &Context, name: String) -> Result<Exit, CliError> {
     let mut client = context.projects().await?;
     let project = client
         .get_project(GetProjectRequest { project: name })
@@ -225,7 +225,7 @@ fn error_text(project: &Project, error: &ErrorInfo) -> String {
 }
 
 /// Passes on how a command ended. A failure of the project is followed by its actions, which replace the code's advice.
-pub(super) async fn offer_actions(
+pub(crate) async fn offer_actions(
     context: &Context,
     ended: Result<Exit, CliError>,
 ) -> Result<Exit, CliError> {

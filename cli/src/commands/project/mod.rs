@@ -39,11 +39,12 @@ pub(crate) use inspect::precheck_table;
 pub(crate) use spec_file::read as read_spec;
 #[cfg(feature = "daemon")]
 pub(crate) use {
-    inspect::explain_prechecks,
+    inspect::{explain_prechecks, offer_actions, show as show_project},
     lifecycle::{ResumeDecisionArgs, resume_confirmed},
     switchover::{
-        view::print_plan as print_switchover_plan,
-        watch::{SwitchoverGoal, SwitchoverWatch, follow as follow_switchover},
+        direction::Direction,
+        driver::{DriverOptions, SwitchoverDriver, switchover_of},
+        traffic::WriteStopArgs,
     },
 };
 

@@ -96,6 +96,12 @@ impl SwitchoverDriver {
         }
     }
 
+    /// Whether this command may have begun a write stop.
+    #[cfg(feature = "daemon")]
+    pub(crate) fn has_reached_stop(&self) -> bool {
+        self.driven.as_ref().is_some_and(|driven| driven.has_reached_stop)
+    }
+
     /// Begins or continues the project's switchover. `Exit::Ok` only when that is done, and traffic has moved.
     pub(crate) async fn run(&mut self, context: &Context, name: &str) -> Result<Exit, CliError> {
         let project = context.project(name).await?;
@@ -122,6 +128,17 @@ impl SwitchoverDriver {
         }
 
         Box::pin(self.follow(context, &project.id, state != Some(SwitchoverState::Done))).await
+    }
+
+    /// Cancels the project's switchover, waits until that is undone, and gives the traffic back.
+    #[cfg(feature = "daemon")]
+    pub(crate) async fn cancel(&mut self, context: &Context, project: &Project) -> Result<(), CliError> {
+        self.take(context, project).await?;
+
+        if switchover_of(project).is_some_and(|s| s.state() == SwitchoverState::Running) {
+            decide(context, decision(&project.id, SwitchoverDecision::Cancel)).await?;
+        }
+        Box::pin(self.settle(context)).await
     }
 
     /// Makes the project's switchover the driven one, and says whether a later one has superseded it.

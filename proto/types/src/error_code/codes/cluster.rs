@@ -9,7 +9,7 @@ area! {
         "Restore the node's data directory from a backup, or let the node join again with an empty one.";
     DATA_DIR_IN_USE = "OMS-CLUSTER-0003", StopAndAsk, "the data directory is in use",
         "Another omsnode process has locked the data directory.",
-        "Stop the other process, or start this one with another `--data-dir`.";
+        "Use that node by giving `--data-dir` to a command, or stop it; `omsnode migrate --stop` stops the node of a migration. Another directory would be another cluster, which knows nothing of this one's projects.";
     WRONG_CLUSTER = "OMS-CLUSTER-0004", StopAndAsk, "the peer belongs to another cluster",
         "The cluster id of the message differs from this node's.",
         "Check the addresses of the peers.";

@@ -1,0 +1,177 @@
+//! Takes a migration from its present state to the one that the arguments ask for: a verdict, a switchover or a switch back.
+
+use oms_proto::v1::{Project, SwitchoverState, TrafficState};
+
+use super::{
+    MigrateArgs,
+    chain::{ProjectChain, has_switched_over},
+    plan::MigrationPlan,
+    project::{self, follow_args},
+    report::{print_report, print_warnings},
+};
+use crate::{
+    client::Context,
+    commands::project::{SwitchoverDriver, explain_prechecks, switchover_of},
+    error::CliError,
+    exit::Exit,
+    watch::{WatchCondition, follow, follow_resumed},
+};
+
+/// One run of `omsnode migrate` with URLs.
+pub(super) struct Workflow<'a> {
+    pub(super) context: &'a Context,
+    pub(super) arguments: &'a MigrateArgs,
+    pub(super) driver: &'a mut SwitchoverDriver,
+    /// No node ran before, so nobody has been keeping a switchover prepared.
+    pub(super) has_started_node: bool,
+}
+
+impl Workflow<'_> {
+    pub(super) async fn run(mut self, plan: MigrationPlan) -> Result<Exit, CliError> {
+        let first = Box::pin(project::open(self.context, plan, self.arguments)).await?;
+        if self.arguments.release {
+            return Box::pin(project::release_all(self.context)).await;
+        }
+
+        let exit = match has_switched_over(&first) {
+            true => Box::pin(self.after_switchover(&first)).await?,
+            false => Box::pin(self.before_switchover(first)).await?,
+        };
+        if exit != Exit::Ok || !self.arguments.keep_running {
+            return Ok(exit);
+        }
+        Box::pin(self.keep_running()).await
+    }
+
+    /// Migrates and verifies, and switches over if that is asked for.
+    async fn before_switchover(&mut self, mut first: Project) -> Result<Exit, CliError> {
+        let context = self.context;
+        let switches = self.must_drive(&first, self.arguments.switchover.switch_over, "--switch-over")?;
+        if !switches && switchover_of(&first).is_some() {
+            if self.arguments.keep_running {
+                project::start(context, &first.id, self.arguments).await?;
+                return Ok(Exit::Ok);
+            }
+            Box::pin(self.cancel_for_verdict(&first)).await?;
+            first = context.project(&first.id).await?;
+        }
+
+        let first = project::start(context, &first.id, self.arguments).await?;
+
+        let mut exit = Exit::Ok;
+        if switchover_of(&first).is_none() {
+            let ended = follow_resumed(context, &first, &follow_args(WatchCondition::Verified)).await;
+            exit = explain_prechecks(context, &first.id, ended).await?;
+            print_warnings(context, &first.id).await?;
+        }
+        if exit == Exit::Ok && switches {
+            exit = Box::pin(self.driver.run(context, &first.id)).await?;
+            if exit != Exit::Ok {
+                return Ok(exit);
+            }
+            if self.arguments.switchover.switch_back {
+                return Box::pin(self.after_switchover(&first)).await;
+            }
+        }
+
+        print_report(context, &first.id).await?;
+        Ok(exit)
+    }
+
+    /// Runs reverse replication, and switches again if that is asked for.
+    async fn after_switchover(&mut self, first: &Project) -> Result<Exit, CliError> {
+        let context = self.context;
+        let wanted = &self.arguments.switchover;
+        let chain = ProjectChain::load(context).await?;
+
+        // An interrupted command may have left the traffic of a finished switchover held.
+        let is_held = |project: &&Project| {
+            has_switched_over(project)
+                && switchover_of(project).is_some_and(|s| s.traffic() == TrafficState::Held)
+        };
+        if let Some(project) = chain.deciding().filter(is_held).filter(|_| wanted.switches()) {
+            Box::pin(self.driver.run(context, &project.id)).await?;
+        }
+
+        let Some((project, is_backward)) = chain.replicating() else {
+            print_report(context, &first.id).await?;
+            return Ok(Exit::Ok);
+        };
+        let switches = match is_backward {
+            true => self.must_drive(project, wanted.switch_back, "--switch-back")?,
+            false => self.must_drive(project, wanted.switch_over, "--switch-over")?,
+        };
+        // The report is that of the first switchover.
+        if !switches && chain.projects.len() == 2 {
+            print_report(context, &first.id).await?;
+        }
+
+        let project = project::start(context, &project.id, self.arguments).await?;
+
+        let mut exit = Exit::Ok;
+        if switchover_of(&project).is_none() || !switches {
+            exit = follow_resumed(context, &project, &follow_args(WatchCondition::Monitoring)).await?;
+        }
+        if exit != Exit::Ok || !switches {
+            return Ok(exit);
+        }
+
+        Box::pin(self.driver.run(context, &project.id)).await
+    }
+
+    /// Whether this command takes the project's switchover on: if it is asked to, or if only the reverse project is left to start.
+    ///
+    /// # Errors
+    /// If writes are stopped, and the command does not say what to do about that.
+    fn must_drive(&self, project: &Project, is_asked: bool, flag: &str) -> Result<bool, CliError> {
+        let Some(switchover) = switchover_of(project).filter(|_| !is_asked) else {
+            return Ok(is_asked);
+        };
+        if switchover.is_in_write_stop() && switchover.state() == SwitchoverState::Running {
+            return Err(under_way_error(flag));
+        }
+
+        Ok(switchover.is_destination_ready())
+    }
+
+    /// A project cannot be verified while its switchover waits. One that a running node has kept prepared is somebody's work.
+    async fn cancel_for_verdict(&mut self, project: &Project) -> Result<(), CliError> {
+        if !self.has_started_node {
+            return Err(under_way_error("--switch-over"));
+        }
+
+        let text = "a switchover was left waiting; it is cancelled for this verification, and --switch-over begins a new one";
+        self.context.out.warning(text)?;
+        self.driver.cancel(self.context, project).await
+    }
+
+    /// Follows whichever project replicates, also through the switchovers that other commands make.
+    async fn keep_running(&self) -> Result<Exit, CliError> {
+        let mut followed = String::new();
+
+        loop {
+            let chain = ProjectChain::load(self.context).await?;
+            let Some((project, _)) = chain.replicating().filter(|(project, _)| project.id != followed) else {
+                return Ok(Exit::Ok);
+            };
+
+            let exit = follow(
+                self.context,
+                &project.id,
+                project.version,
+                &follow_args(WatchCondition::Finished),
+            )
+            .await?;
+            if exit != Exit::Ok {
+                return Ok(exit);
+            }
+            followed.clone_from(&project.id);
+        }
+    }
+}
+
+fn under_way_error(flag: &str) -> CliError {
+    CliError::Usage(format!(
+        "a switchover is under way; go on with {flag}, or run `omsnode migrate --cancel-switchover`"
+    ))
+}

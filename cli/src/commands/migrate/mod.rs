@@ -4,6 +4,7 @@ mod attachment;
 mod background;
 mod chain;
 mod control;
+mod options;
 mod plan;
 mod project;
 mod report;

@@ -1,10 +1,11 @@
 //! Takes a migration from its present state to the one that the arguments ask for: a verdict, a switchover or a switch back.
 
-use oms_proto::v1::{Project, SwitchoverState, TrafficState};
+use oms_proto::v1::{Project, ProjectSpec, SwitchoverState, TrafficState};
 
 use super::{
     MigrateArgs,
     chain::{ProjectChain, has_switched_over},
+    options,
     plan::MigrationPlan,
     project::{self, follow_args},
     report::{print_report, print_warnings},
@@ -56,6 +57,8 @@ impl Workflow<'_> {
             first = context.project(&first.id).await?;
         }
 
+        let specs: Vec<&ProjectSpec> = first.spec.iter().collect();
+        options::apply(context, &first, &options::added(self.arguments, &specs)).await?;
         let first = project::start(context, &first.id, self.arguments).await?;
 
         let mut exit = Exit::Ok;
@@ -106,6 +109,12 @@ impl Workflow<'_> {
             print_report(context, &first.id).await?;
         }
 
+        // An option that a reverse project cannot take must not keep anybody from switching back.
+        let specs: Vec<&ProjectSpec> = first.spec.iter().chain(&project.spec).collect();
+        match options::apply(context, project, &options::added(self.arguments, &specs)).await {
+            Err(CliError::Usage(refusal)) => context.out.warning(&refusal)?,
+            applied => applied?,
+        }
         let project = project::start(context, &project.id, self.arguments).await?;
 
         let mut exit = Exit::Ok;

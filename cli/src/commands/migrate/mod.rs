@@ -7,6 +7,7 @@ mod control;
 mod options;
 mod plan;
 mod project;
+mod reconcile;
 mod report;
 mod switchover;
 mod temporary;

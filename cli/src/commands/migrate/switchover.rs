@@ -25,6 +25,9 @@ pub(super) struct SwitchoverArgs {
     /// An item of the switchover that you have done, or whose difference you accept; may be repeated
     #[arg(long, requires = "switch", value_name = "ITEM")]
     accept: Vec<String>,
+    /// If reverse replication has lost changes: compare all rows, and overwrite or delete those that differ at the old database
+    #[arg(long, requires = "switch")]
+    pub(super) reconcile: bool,
     #[command(flatten)]
     pub(super) write_stop: WriteStopArgs,
 }

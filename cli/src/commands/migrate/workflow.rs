@@ -8,6 +8,7 @@ use super::{
     options,
     plan::MigrationPlan,
     project::{self, follow_args},
+    reconcile,
     report::{print_report, print_warnings},
 };
 use crate::{
@@ -119,7 +120,11 @@ impl Workflow<'_> {
 
         let mut exit = Exit::Ok;
         if switchover_of(&project).is_none() || !switches {
-            exit = follow_resumed(context, &project, &follow_args(WatchCondition::Monitoring)).await?;
+            let reconciles = wanted.reconcile && switches;
+            exit = match switches {
+                true => Box::pin(reconcile::catch_up(context, &project, reconciles)).await?,
+                false => follow_resumed(context, &project, &follow_args(WatchCondition::Monitoring)).await?,
+            };
         }
         if exit != Exit::Ok || !switches {
             return Ok(exit);

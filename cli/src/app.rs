@@ -285,7 +285,7 @@ where
             None => context,
         };
 
-        execute(cli.command, &context)
+        execute(cli.command, &context, data_dir)
     });
     let exit = exit.unwrap_or_else(|error| {
         let exit = error.exit();
@@ -313,7 +313,11 @@ fn named_project(arguments: &[OsString]) -> Option<String> {
     matches.try_get_one::<String>("name").ok()?.cloned()
 }
 
-fn execute(command: Command, context: &Context) -> Result<Exit, CliError> {
+#[cfg_attr(
+    not(feature = "daemon"),
+    expect(unused_variables, reason = "only `assess` with URLs takes the directory")
+)]
+fn execute(command: Command, context: &Context, data_dir: Option<&Path>) -> Result<Exit, CliError> {
     match command {
         #[cfg(feature = "daemon")]
         Command::Start(arguments) => {
@@ -333,7 +337,9 @@ fn execute(command: Command, context: &Context) -> Result<Exit, CliError> {
         #[cfg(feature = "daemon")]
         Command::Grants(arguments) => crate::commands::grants::run(arguments, &context.out),
         #[cfg(feature = "daemon")]
-        Command::Assess(arguments) if arguments.has_urls() => assess::run_alone(&arguments, context),
+        Command::Assess(arguments) if arguments.has_urls() => {
+            assess::run_alone(&arguments, context, data_dir)
+        }
         Command::Assess(arguments) => client(Box::pin(assess::run(*arguments, context))),
         Command::Leave(arguments) => client(Box::pin(node::leave(arguments, context))),
         Command::Config { command } => config::run(&command, &context.out),

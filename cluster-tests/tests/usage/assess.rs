@@ -12,7 +12,10 @@ use oms_testbed::{OmsNode, Scenario, Server, ServerKind, ServerOptions, data_sou
 /// Runs the command with JSON output, and gives its exit code and report.
 fn assess(node: &OmsNode, arguments: &[&str]) -> (Option<i32>, Assessment) {
     let mut command = Command::new(OmsNode::binary().unwrap());
+    // With URLs, blockers are saved in the working directory.
+    let directory = tempfile::tempdir().unwrap();
     command
+        .current_dir(directory.path())
         .env("OMSNODE_SERVER", node.advertised())
         .args(["--output", "json", "assess"])
         .args(arguments);

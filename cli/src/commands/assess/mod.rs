@@ -1,5 +1,7 @@
 //! `omsnode assess`: reports incompatibilities that would stop a migration, or the application afterwards.
 
+#[cfg(feature = "daemon")]
+pub(crate) mod blockers;
 mod report;
 
 use std::{fs::File, io::BufReader, path::PathBuf, time::Duration};
@@ -137,17 +139,30 @@ pub(crate) async fn run(arguments: AssessArgs, context: &Context) -> Result<Exit
     verdict(&Box::pin(ask(context, request, &arguments)).await?)
 }
 
-/// Assesses two URLs on a node of its own.
+/// Assesses two URLs on a node of its own, and leaves the blockers in the directory of their migration.
 #[cfg(feature = "daemon")]
-pub(crate) fn run_alone(arguments: &AssessArgs, context: &Context) -> Result<Exit, CliError> {
+pub(crate) fn run_alone(
+    arguments: &AssessArgs,
+    context: &Context,
+    data_dir: Option<&std::path::Path>,
+) -> Result<Exit, CliError> {
     let request = arguments.request()?;
     let urls = [&arguments.source, &arguments.destination].map(|url| url.as_deref().unwrap_or_default());
-    let work = async move |node: &Context, spec: ProjectSpec| {
+    let work = async move |node: &Context, spec: ProjectSpec, route: String| {
         let request = AssessProjectRequest {
             spec: Some(spec),
             ..request
         };
         let assessment = Box::pin(ask(node, request, arguments)).await?;
+
+        let data_dir = data_dir.unwrap_or(crate::local_node::MIGRATE_DIR.as_ref());
+        if let Err(error) = blockers::save(data_dir, &route, &assessment) {
+            let text = format!(
+                "the switchover will not repeat the blockers: {}: {error}",
+                data_dir.display()
+            );
+            node.out.warning(&text)?;
+        }
         verdict(&assessment)
     };
     let (databases, incremental) = (&arguments.database, !arguments.no_incremental);

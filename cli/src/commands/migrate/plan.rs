@@ -49,6 +49,17 @@ impl MigrationPlan {
         Ok(plan)
     }
 
+    /// Names the servers and databases, without accounts.
+    pub(super) fn route(&self) -> String {
+        let servers = self
+            .ends
+            .iter()
+            .map(|end| format!("{}:{}", end.connection.host, end.connection.port));
+        let databases = self.spec.databases.iter().map(|database| database.name.clone());
+
+        servers.chain(databases).collect::<Vec<_>>().join(" ")
+    }
+
     /// Checks the URLs of source and destination, then asks for the passwords that they lack.
     pub(super) async fn between(
         [source, destination]: [&str; 2],

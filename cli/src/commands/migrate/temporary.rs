@@ -5,19 +5,20 @@ use oms_proto::v1::ProjectSpec;
 use super::{background::start_daemon, plan::MigrationPlan, project::register_data_source};
 use crate::{client::Context, error::CliError, exit::Exit, local_node, signals::ShutdownSignals};
 
-/// Runs `work` with the spec that `migrate` would use, on a node that has its data sources.
+/// Runs `work` with the spec and the [route](MigrationPlan::route) that `migrate` would use, on a node that has its data sources.
 pub(crate) async fn with_temporary_node(
     urls: [&str; 2],
     databases: &[String],
     incremental: bool,
     context: &Context,
-    work: impl AsyncFnOnce(&Context, ProjectSpec) -> Result<Exit, CliError>,
+    work: impl AsyncFnOnce(&Context, ProjectSpec, String) -> Result<Exit, CliError>,
 ) -> Result<Exit, CliError> {
     let mut signals = ShutdownSignals::listen()?;
     let plan = tokio::select! {
         plan = MigrationPlan::between(urls, databases, incremental, context) => plan?,
         () = signals.next() => return Err(CliError::Interrupted),
     };
+    let route = plan.route();
 
     let directory = tempfile::tempdir().map_err(CliError::io("a temporary directory"))?;
     let (_telemetry, daemon) = Box::pin(start_daemon(directory.path())).await?;
@@ -26,7 +27,7 @@ pub(crate) async fn with_temporary_node(
         for end in plan.ends {
             register_data_source(&node, end, false).await?;
         }
-        work(&node, plan.spec).await
+        work(&node, plan.spec, route).await
     };
     let ended = tokio::select! {
         ended = Box::pin(working) => ended,

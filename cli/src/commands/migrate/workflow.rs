@@ -1,5 +1,7 @@
 //! Takes a migration from its present state to the one that the arguments ask for: a verdict, a switchover or a switch back.
 
+use std::path::Path;
+
 use oms_proto::v1::{Project, ProjectSpec, SwitchoverState, TrafficState};
 
 use super::{
@@ -13,7 +15,10 @@ use super::{
 };
 use crate::{
     client::Context,
-    commands::project::{SwitchoverDriver, explain_prechecks, switchover_of},
+    commands::{
+        assess::blockers,
+        project::{SwitchoverDriver, explain_prechecks, switchover_of},
+    },
     error::CliError,
     exit::Exit,
     watch::{WatchCondition, follow, follow_resumed},
@@ -30,14 +35,15 @@ pub(super) struct Workflow<'a> {
 
 impl Workflow<'_> {
     pub(super) async fn run(mut self, plan: MigrationPlan) -> Result<Exit, CliError> {
+        let route = plan.route();
         let first = Box::pin(project::open(self.context, plan, self.arguments)).await?;
         if self.arguments.release {
             return Box::pin(project::release_all(self.context)).await;
         }
 
         let exit = match has_switched_over(&first) {
-            true => Box::pin(self.after_switchover(&first)).await?,
-            false => Box::pin(self.before_switchover(first)).await?,
+            true => Box::pin(self.after_switchover(&first, &route)).await?,
+            false => Box::pin(self.before_switchover(first, &route)).await?,
         };
         if exit != Exit::Ok || !self.arguments.keep_running {
             return Ok(exit);
@@ -46,7 +52,7 @@ impl Workflow<'_> {
     }
 
     /// Migrates and verifies, and switches over if that is asked for.
-    async fn before_switchover(&mut self, mut first: Project) -> Result<Exit, CliError> {
+    async fn before_switchover(&mut self, mut first: Project, route: &str) -> Result<Exit, CliError> {
         let context = self.context;
         let switches = self.must_drive(&first, self.arguments.switchover.switch_over, "--switch-over")?;
         if !switches && switchover_of(&first).is_some() {
@@ -69,12 +75,13 @@ impl Workflow<'_> {
             print_warnings(context, &first.id).await?;
         }
         if exit == Exit::Ok && switches {
+            self.repeat_blockers(route)?;
             exit = Box::pin(self.driver.run(context, &first.id)).await?;
             if exit != Exit::Ok {
                 return Ok(exit);
             }
             if self.arguments.switchover.switch_back {
-                return Box::pin(self.after_switchover(&first)).await;
+                return Box::pin(self.after_switchover(&first, route)).await;
             }
         }
 
@@ -83,7 +90,7 @@ impl Workflow<'_> {
     }
 
     /// Runs reverse replication, and switches again if that is asked for.
-    async fn after_switchover(&mut self, first: &Project) -> Result<Exit, CliError> {
+    async fn after_switchover(&mut self, first: &Project, route: &str) -> Result<Exit, CliError> {
         let context = self.context;
         let wanted = &self.arguments.switchover;
         let chain = ProjectChain::load(context).await?;
@@ -130,6 +137,9 @@ impl Workflow<'_> {
             return Ok(exit);
         }
 
+        if !is_backward {
+            self.repeat_blockers(route)?;
+        }
         Box::pin(self.driver.run(context, &project.id)).await
     }
 
@@ -157,6 +167,10 @@ impl Workflow<'_> {
         let text = "a switchover was left waiting; it is cancelled for this verification, and --switch-over begins a new one";
         self.context.out.warning(text)?;
         self.driver.cancel(self.context, project).await
+    }
+
+    fn repeat_blockers(&self, route: &str) -> Result<(), CliError> {
+        blockers::repeat(Path::new(&self.arguments.data_dir), route, &self.context.out)
     }
 
     /// Follows whichever project replicates, also through the switchovers that other commands make.

@@ -31,6 +31,13 @@ fn name_of(object: &SchemaObject) -> String {
     parts.join(".")
 }
 
+/// Whether the source no longer has the object, as after a replicated DROP.
+fn is_dropped(object: &SchemaObject) -> bool {
+    let missing = oms_types::codes::src::TABLE_MISSING.as_str();
+
+    object.error.as_ref().is_some_and(|error| error.code == missing)
+}
+
 fn examples(names: &[String]) -> String {
     let shown = names.get(..MAX_EXAMPLES).unwrap_or(names).join(", ");
     match names.len().saturating_sub(MAX_EXAMPLES) {
@@ -122,7 +129,10 @@ impl ClosingReport {
 
         // A database is skipped where it exists.
         let missing = objects.iter().filter(|o| {
-            o.kind() != ObjectKind::Database && !is_created(o) && o.state() != ObjectState::Removed
+            o.kind() != ObjectKind::Database
+                && !is_created(o)
+                && o.state() != ObjectState::Removed
+                && !is_dropped(o)
         });
         let (deferred, missing): (Vec<_>, Vec<_>) =
             missing.partition(|o| o.at_switchover || o.kind() == ObjectKind::Trigger);

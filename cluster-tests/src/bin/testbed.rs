@@ -4,7 +4,9 @@ use std::io::Write;
 
 use anyhow::{Context, bail};
 use clap::{Parser, Subcommand, ValueEnum};
-use oms_testbed::{Client, Corpus, KafkaCluster, Listener, Role, Server, ServerKind, ServerOptions};
+use oms_testbed::{
+    Client, Corpus, KafkaCluster, Listener, PooledClients, Role, Server, ServerKind, ServerOptions,
+};
 
 /// Starts the database servers that `deploy/servers` installed.
 #[derive(Parser)]
@@ -38,6 +40,22 @@ enum Command {
     },
     /// Make a database with a column of every type and objects of every shape, and fill it.
     Fill(FillArguments),
+    /// Run an application with a connection pool until Ctrl-C, and print what it has noticed. Fails if a transaction failed or
+    /// an acknowledged one is missing. The password is taken from TESTBED_PASSWORD.
+    Clients {
+        /// Port on this machine.
+        #[arg(long)]
+        port: u16,
+        /// User.
+        #[arg(long)]
+        user: String,
+        /// A database that exists.
+        #[arg(long)]
+        database: String,
+        /// Only create the application's tables.
+        #[arg(long)]
+        prepare: bool,
+    },
     /// Run a Kafka broker that tests share, until Ctrl-C or the end of standard input.
     Kafka {
         /// Gets the broker's port. Tests find this file by TESTBED_KAFKA.
@@ -148,6 +166,26 @@ async fn fill(f: &FillArguments) -> anyhow::Result<()> {
     Ok(())
 }
 
+async fn clients(port: u16, user: &str, database: &str, only_prepares: bool) -> anyhow::Result<()> {
+    let password = std::env::var("TESTBED_PASSWORD").unwrap_or_default();
+    let connect = async || Client::connect_to("127.0.0.1", port, user, &password).await;
+    if only_prepares {
+        return Ok(PooledClients::prepare(&mut connect().await?, database).await?);
+    }
+
+    let running = PooledClients::start(port, user, &password, database);
+    end_asked(false).await?;
+    let report = running.stop().await;
+
+    let lost = report.lost(&mut connect().await?, database).await?;
+    writeln!(std::io::stdout(), "{report}; {lost} acknowledged writes are lost")?;
+    if let Some(error) = report.failures.first() {
+        bail!("the first failure: {error}");
+    }
+    anyhow::ensure!(lost == 0, "writes are lost");
+    Ok(())
+}
+
 async fn share_kafka(file: &std::path::Path) -> anyhow::Result<()> {
     let kafka = KafkaCluster::start(1).await?;
     let staged = file.with_extension("new");
@@ -236,6 +274,12 @@ fn main() -> anyhow::Result<()> {
             until_eof,
         } => runtime.block_on(up(&servers, format, file, &set, until_eof)),
         Command::Kafka { file } => runtime.block_on(share_kafka(&file)),
+        Command::Clients {
+            port,
+            user,
+            database,
+            prepare,
+        } => runtime.block_on(Box::pin(clients(port, &user, &database, prepare))),
         Command::Fill(f) => runtime.block_on(fill(&f)),
     };
     runtime.shutdown_background();

@@ -15,6 +15,7 @@ mod error;
 mod load;
 mod movable_address;
 mod node;
+mod pooled_clients;
 mod port;
 mod seed;
 mod server;
@@ -37,6 +38,7 @@ pub use error::{Result, TestbedError};
 pub use load::{LOAD_TABLES, Load, LoadCounters, LoadOptions};
 pub use movable_address::MovableAddress;
 pub use node::{CallResult, CorpusRun, JoinArguments, OmsNode, ProjectClient, Scenario, data_source_kind};
+pub use pooled_clients::{ClientReport, PooledClients};
 pub use port::PortLease;
 pub use seed::seed;
 pub use server::{

@@ -257,6 +257,12 @@ phrases! {
     "cli/src/commands/migrate/project.rs" {
         OTHER_MIGRATION = "a migration of other databases",
     }
+    "cli/src/commands/project/switchover/direction.rs" {
+        WRITABLE = "the writable database is",
+    }
+    "actors/connectors/mysql/control/src/application/prepare.rs" {
+        NUMBER_OUT_OF_RANGE = "a number is out of range",
+    }
     "cli/src/commands/node.rs" {
         QUOTA_SET = "may run",
         NODE_LEFT = "has left the cluster",

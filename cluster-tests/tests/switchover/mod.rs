@@ -1,19 +1,24 @@
 //! Tests switchover, which moves applications to the destination.
 #![allow(clippy::print_stdout)]
 
+mod cutover;
 mod emergency;
 mod example;
 mod fallback;
 pub(crate) mod grants;
+pub(crate) mod haproxy;
 mod interrupted;
 mod late_writes;
+mod migration;
 mod prepared;
+mod production;
 mod programs;
 mod rehearsal;
 mod round_trips;
 mod schema_history;
 mod schemas;
 mod switch_back;
+mod terminals;
 
 use oms_proto::v1::{
     ConstraintMoment, DecideSwitchoverRequest, Project, ProjectState, SchemaOptions, StartSwitchoverRequest,

@@ -3,6 +3,7 @@
 use std::{
     collections::BTreeSet,
     io::{BufRead as _, BufReader},
+    os::unix::fs::PermissionsExt as _,
     path::Path,
     process::{Command, Output, Stdio},
 };
@@ -12,7 +13,7 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use crate::{
     ddl::table_states::value,
-    switchover::grants::grant_switchover,
+    switchover::{grants::grant_switchover, haproxy::HaProxy},
     wording::{CHECK_URL, OTHER_MIGRATION, all_equal},
 };
 
@@ -164,6 +165,15 @@ async fn the_tutorial_works_as_written() {
         let statements: Vec<&str> = script.lines().filter(|line| !line.starts_with("--")).collect();
         run(server, &statements[..statements.len() - refused]).await;
     }
+    // `switchover::cutover` tests what the script does to an application.
+    let proxy = HaProxy::start(old, new).await;
+    let traffic = directory.path().join("traffic");
+    std::fs::write(
+        &traffic,
+        format!("#!/bin/sh\nexec {} \"$@\"\n", proxy.traffic_command()),
+    )
+    .unwrap();
+    std::fs::set_permissions(&traffic, std::fs::Permissions::from_mode(0o755)).unwrap();
     step(assess);
     step(migrate);
     run(

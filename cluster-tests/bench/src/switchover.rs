@@ -25,7 +25,7 @@ const MOST_MS_TO_OCEANBASE: f64 = 3_000.0;
 const MOST_GROWTH: f64 = 1.5;
 
 /// A store's tables are moved from MariaDB, and switched over with reverse replication under its load, which ends when the switchover
-/// asks for it. Measured is the write stop as the switchover reports it, and at OceanBase afterwards one polling cycle by itself. Every turn
+/// asks for it. Measured is the write stop as the switchover reports it, its part until traffic may move, and at OceanBase afterwards one polling cycle by itself. Every turn
 /// ends with a comparison of all rows.
 pub async fn switchover(
     options: &BenchOptions,
@@ -66,6 +66,7 @@ pub async fn switchover(
             is_polled: kind == ServerKind::SeekDb,
         };
         let (mut figures, mut cycles) = (Measurements::new(), Measurements::new());
+        let mut until_ready = Measurements::new();
         for turn in RoundRobin::new(&[LARGE, SMALL], options.rounds).turns() {
             let (_, database, _) = sizes
                 .iter()
@@ -82,6 +83,9 @@ pub async fn switchover(
                 turn.round, turn.name, done.write_stop_ms
             ));
             figures.record(turn, done.write_stop_ms as f64);
+            let objects = done.steps.iter().find(|s| s.kind() == SwitchStepKind::Objects);
+            let ready_at_ms = objects.context("no sub-step objects")?.finished_at_ms;
+            until_ready.record(turn, (ready_at_ms - done.writes_stopped_at_ms) as f64);
             if let Some(ms) = cycle_ms {
                 cycles.record(turn, ms);
             }
@@ -105,17 +109,21 @@ pub async fn switchover(
                     MOST_MS
                 }),
         });
-        if let Some(cycle) = cycles.spread(LARGE) {
-            let name = format!("{name}: one polling cycle");
+        for (part, times) in [
+            ("until traffic may move", &until_ready),
+            ("one polling cycle", &cycles),
+        ] {
+            let Some(time) = times.spread(LARGE) else { continue };
+            let name = format!("{name}: {part}");
             let result = BenchResult::new(
                 "switchover",
                 &name,
                 "ms",
                 BetterDirection::Lower,
-                cycle,
+                time,
                 options.rounds,
             );
-            results.push(result.against(&cycles, LARGE, SMALL, None));
+            results.push(result.against(times, LARGE, SMALL, None));
         }
     }
     Ok(results)

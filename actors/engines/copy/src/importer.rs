@@ -265,7 +265,10 @@ impl Importer {
         }
         let pass = Arc::new(ImportPass {
             component: self.token.component.clone(),
-            groups,
+            groups: groups
+                .into_iter()
+                .filter_map(|group| Some((*group.tables.first()?, group)))
+                .collect(),
             source: self.source.clone(),
             sink: self.sink.clone(),
             claim: claim.clone(),

@@ -1,6 +1,9 @@
 //! An import pass: the work done under one claim.
 
-use std::sync::{Arc, atomic::Ordering};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, atomic::Ordering},
+};
 
 use oms_core::{
     ChunkWriter, Claim, ComponentId, Failure, ProgressCounters, Sink, SnapshotReader, Source, TablePair,
@@ -22,7 +25,8 @@ pub(super) struct ImportPass {
     pub(super) sink: Arc<dyn Sink>,
     pub(super) claim: Arc<dyn Claim>,
     pub(super) tables: Arc<Vec<TablePair>>,
-    pub(super) groups: Vec<SnapshotSet>,
+    /// The sets that are copied in one snapshot, by their first table.
+    pub(super) groups: BTreeMap<usize, SnapshotSet>,
     pub(super) config: ImportConfig,
     pub(super) work: Arc<TableScheduler>,
     pub(super) throttle: Arc<Throttle>,
@@ -158,11 +162,7 @@ impl ImportPass {
                 continue;
             };
             self.progress.enter(table, TableState::Running);
-            let done = match self
-                .groups
-                .iter()
-                .find(|group| group.tables.first() == Some(&table))
-            {
+            let done = match self.groups.get(&table) {
                 Some(group) => self.copy_set(table, group, &mut connections).await,
                 None if pair.key.is_some() => self.copy_chunk(table, pair, &mut connections).await,
                 None => {

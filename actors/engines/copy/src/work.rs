@@ -1,5 +1,7 @@
 //! Tracks the remaining work of an import and assigns tables to workers.
 
+use std::{cmp::Reverse, collections::BTreeSet};
+
 use oms_core::{ChunkEnds, ChunkRange, Failure, Position, TablePair};
 use parking_lot::{Mutex, MutexGuard};
 
@@ -8,7 +10,7 @@ use super::{ChunkPlan, ConflictedChunk, ImportReport, TableReport};
 /// The scheduling state of an import's tables. Kept across passes.
 #[derive(Debug)]
 pub(super) struct TableScheduler {
-    tables: Mutex<Vec<ScheduledTable>>,
+    tables: Mutex<TableQueue>,
     /// The chunk plan and the finder of chunk bounds, by table; made when a table is first worked on in a pass.
     pub(super) plans: Vec<tokio::sync::Mutex<Option<(ChunkPlan, ChunkEnds)>>>,
 }
@@ -20,8 +22,10 @@ struct ScheduledTable {
     /// Nothing is left to take; the last worker on it finishes it.
     taken: bool,
     finished: bool,
-    /// The tables that must be copied before this one begins.
-    follows: Vec<usize>,
+    /// The tables that must still be copied before this one begins.
+    follows: BTreeSet<usize>,
+    /// The tables that wait for this one.
+    followers: Vec<usize>,
     /// The columns in which chunks may hold only plain ASCII.
     ascii_columns: Vec<usize>,
     target_rows: u64,
@@ -34,10 +38,56 @@ impl ScheduledTable {
         self.finished && self.report.failure.is_none()
     }
 
-    /// Whether one more worker can work on it now.
-    fn is_open(&self, all: &[ScheduledTable]) -> bool {
-        let is_copied = |table: &usize| all.get(*table).is_none_or(ScheduledTable::is_copied);
-        !self.taken && (self.keyed || self.workers == 0) && self.follows.iter().all(is_copied)
+    /// `None` unless one more worker can work on it now.
+    fn priority(&self) -> Option<TablePriority> {
+        let is_open = !self.taken && (self.keyed || self.workers == 0) && self.follows.is_empty();
+        is_open.then_some((self.workers, Reverse(self.remaining)))
+    }
+}
+
+/// A table's workers and remaining rows. The least comes first.
+type TablePriority = (usize, Reverse<u64>);
+
+/// The tables, with an index of the open ones, so that assigning a chunk does not look at all.
+#[derive(Debug)]
+struct TableQueue {
+    all: Vec<ScheduledTable>,
+    open: BTreeSet<(TablePriority, usize)>,
+    workers: usize,
+}
+
+impl TableQueue {
+    fn new(all: Vec<ScheduledTable>) -> Self {
+        let numbered = all.iter().enumerate();
+        let open = numbered
+            .filter_map(|(number, table)| Some((table.priority()?, number)))
+            .collect();
+        Self {
+            all,
+            open,
+            workers: 0,
+        }
+    }
+
+    fn get(&self, number: usize) -> Option<&ScheduledTable> {
+        self.all.get(number)
+    }
+
+    /// Changes a table and its place in the index.
+    fn update<R>(&mut self, number: usize, change: impl FnOnce(&mut ScheduledTable) -> R) -> Option<R> {
+        let table = self.all.get_mut(number)?;
+        if let Some(priority) = table.priority() {
+            self.open.remove(&(priority, number));
+        }
+        self.workers -= table.workers;
+
+        let result = change(table);
+
+        self.workers += table.workers;
+        if let Some(priority) = table.priority() {
+            self.open.insert((priority, number));
+        }
+        Some(result)
     }
 }
 
@@ -48,7 +98,8 @@ impl TableScheduler {
             workers: 0,
             taken: false,
             finished: false,
-            follows: Vec::new(),
+            follows: BTreeSet::new(),
+            followers: Vec::new(),
             ascii_columns: Vec::new(),
             target_rows: target_rows(pair),
             remaining: pair.source.estimated_rows,
@@ -63,12 +114,12 @@ impl TableScheduler {
             },
         };
         Self {
-            tables: Mutex::new(tables.iter().map(table).collect()),
+            tables: Mutex::new(TableQueue::new(tables.iter().map(table).collect())),
             plans: tables.iter().map(|_| tokio::sync::Mutex::new(None)).collect(),
         }
     }
 
-    fn tables(&self) -> MutexGuard<'_, Vec<ScheduledTable>> {
+    fn tables(&self) -> MutexGuard<'_, TableQueue> {
         self.tables.lock()
     }
 
@@ -77,13 +128,18 @@ impl TableScheduler {
         for plan in &self.plans {
             *plan.lock().await = None;
         }
-        for table in self.tables().iter_mut() {
+
+        let mut tables = self.tables();
+        let mut all = std::mem::take(&mut tables.all);
+        for table in &mut all {
             table.workers = 0;
             table.finished = false;
             table.follows.clear();
+            table.followers.clear();
             table.ascii_columns.clear();
             table.taken = table.report.failure.is_some();
         }
+        *tables = TableQueue::new(all);
     }
 
     /// These tables are copied together, by the one worker that picks the first.
@@ -92,11 +148,11 @@ impl TableScheduler {
         let rows = members.iter().filter_map(|n| tables.get(*n)).map(|t| t.remaining);
         let rows = rows.fold(0, u64::max);
         for (at, number) in members.iter().enumerate() {
-            if let Some(table) = tables.get_mut(*number) {
+            tables.update(*number, |table| {
                 table.keyed = false;
                 table.taken |= at > 0;
                 table.remaining = rows;
-            }
+            });
         }
     }
 
@@ -104,38 +160,35 @@ impl TableScheduler {
     /// with the most rows to come.
     pub(super) fn pick(&self) -> Option<usize> {
         let mut tables = self.tables();
-        let (number, _) = tables
-            .iter()
-            .enumerate()
-            .filter(|(_, t)| t.is_open(&tables))
-            .min_by_key(|(_, t)| (t.workers, std::cmp::Reverse(t.remaining)))?;
-        tables.get_mut(number)?.workers += 1;
+        let (_, number) = *tables.open.first()?;
+        tables.update(number, |t| t.workers += 1);
         Some(number)
     }
 
     /// Whether [`TableScheduler::pick`] would find a table now.
     pub(super) fn has_more(&self) -> bool {
-        let tables = self.tables();
-        tables.iter().any(|t| t.is_open(&tables))
+        !self.tables().open.is_empty()
     }
 
     /// The number of workers that are on a table.
     pub(super) fn workers(&self) -> usize {
-        self.tables().iter().map(|t| t.workers).sum()
+        self.tables().workers
     }
 
-    /// No chunk of the table is read until these tables are copied.
+    /// No chunk of the table is read until these tables are copied. Call it before the workers start.
     pub(super) fn hold(&self, table: usize, follows: &[usize]) {
-        if let Some(t) = self.tables().get_mut(table) {
-            t.follows = follows.to_vec();
+        let mut tables = self.tables();
+        for &parent in follows {
+            if tables.update(parent, |t| t.followers.push(table)).is_some() {
+                tables.update(table, |t| t.follows.insert(parent));
+            }
         }
     }
 
     /// A chunk of the table fails with `OMS-IMPORT-0006` unless these columns are plain ASCII.
     pub(super) fn require_ascii(&self, table: usize, columns: &[usize]) {
-        if let Some(t) = self.tables().get_mut(table) {
-            t.ascii_columns = columns.to_vec();
-        }
+        self.tables()
+            .update(table, |t| t.ascii_columns = columns.to_vec());
     }
 
     pub(super) fn ascii_columns(&self, table: usize) -> Vec<usize> {
@@ -158,63 +211,65 @@ impl TableScheduler {
 
     /// Marks that all chunks of the table are assigned.
     pub(super) fn exhaust(&self, table: usize) {
-        if let Some(t) = self.tables().get_mut(table) {
-            t.taken = true;
-        }
+        self.tables().update(table, |t| t.taken = true);
     }
 
     /// Removes a worker from the table, and returns whether the table is now finished.
     pub(super) fn leave(&self, table: usize) -> bool {
         let mut tables = self.tables();
-        let Some(t) = tables.get_mut(table) else {
+        let released = tables.update(table, |t| {
+            t.workers = t.workers.saturating_sub(1);
+            let is_last = t.taken && t.workers == 0 && !t.finished;
+            t.finished |= is_last;
+            (is_last && t.is_copied()).then(|| std::mem::take(&mut t.followers))
+        });
+        let Some(followers) = released.flatten() else {
             return false;
         };
-        t.workers = t.workers.saturating_sub(1);
-        if t.taken && t.workers == 0 && !t.finished {
-            t.finished = true;
-            return t.report.failure.is_none();
+
+        for follower in followers {
+            tables.update(follower, |t| t.follows.remove(&table));
         }
-        false
+        true
     }
 
     /// Marks the table as failed. Chunks in progress run to their end.
     pub(super) fn fail(&self, table: usize, failure: Failure) {
-        if let Some(t) = self.tables().get_mut(table) {
+        self.tables().update(table, |t| {
             t.taken = true;
             t.report.failure.get_or_insert(failure);
-        }
+        });
     }
 
     /// Restores a table's progress from earlier runs or passes.
     pub(super) fn restore(&self, table: usize, rows: u64, bytes: u64, snapshot: Option<Position>) {
-        if let Some(t) = self.tables().get_mut(table) {
+        self.tables().update(table, |t| {
             t.report.rows = rows;
             t.report.bytes = bytes;
             t.report.snapshot = snapshot;
             t.remaining = t.remaining.saturating_sub(rows);
-        }
+        });
     }
 
     /// The table is complete and was read in this snapshot.
     pub(super) fn set_snapshot(&self, table: usize, snapshot: Position) {
-        if let Some(t) = self.tables().get_mut(table) {
-            t.report.snapshot = Some(snapshot);
-        }
+        self.tables()
+            .update(table, |t| t.report.snapshot = Some(snapshot));
     }
 
     /// Counts a committed chunk.
     pub(super) fn add(&self, table: usize, rows: u64, bytes: u64) {
-        if let Some(t) = self.tables().get_mut(table) {
+        self.tables().update(table, |t| {
             t.report.rows += rows;
             t.report.bytes += bytes;
             t.remaining = t.remaining.saturating_sub(rows);
-        }
+        });
     }
 
     /// Records a chunk's conflicting rows, and returns the table's total.
     pub(super) fn conflict(&self, table: usize, range: &ChunkRange, rows: u64, listed: usize) -> u64 {
         let mut tables = self.tables();
-        let Some(t) = tables.get_mut(table) else {
+        let Some(t) = tables.all.get_mut(table) else {
             return 0;
         };
         t.report.conflicts += rows;
@@ -232,13 +287,11 @@ impl TableScheduler {
     }
 
     pub(super) fn set_target_rows(&self, table: usize, rows: u64) {
-        if let Some(t) = self.tables().get_mut(table) {
-            t.target_rows = rows;
-        }
+        self.tables().update(table, |t| t.target_rows = rows);
     }
 
     pub(super) fn into_report(self) -> ImportReport {
-        let tables = self.tables.into_inner();
+        let tables = self.tables.into_inner().all;
         ImportReport {
             tables: tables.into_iter().map(|t| t.report).collect(),
         }

@@ -149,7 +149,7 @@ impl ImportShard {
         let settings = &self.settings;
         ImportPass {
             component: settings.token.component.clone(),
-            groups: Vec::new(),
+            groups: Default::default(),
             source: settings.source.clone(),
             sink: settings.sink.clone(),
             claim,

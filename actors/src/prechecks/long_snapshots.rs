@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use oms_copy::snapshot_reason;
+use oms_copy::CascadePlanner;
 use oms_core::{
     CascadeGraph, PrecheckItem, PrecheckSide, PrecheckStatus, Source, TableName, TablePair, TableSchema,
     codes, listed,
@@ -61,13 +61,14 @@ fn large_snapshots(tables: Vec<TableSchema>, is_same_product: bool, resumes_rang
     let pair = |table: Arc<TableSchema>| TablePair::by_name(table.clone(), table).ok();
     let pairs: Vec<TablePair> = tables.into_iter().map(Arc::new).filter_map(pair).collect();
     let (mut found, mut grouped) = (Vec::new(), vec![false; pairs.len()]);
+    let planner = CascadePlanner::new(&pairs);
     for group in CascadeGraph::of(&pairs).groups() {
         let group: Vec<usize> = group.into_iter().map(|number| number as usize).collect();
         let members = || group.iter().filter_map(|number| pairs.get(*number));
         let bytes: u64 = members().map(|pair| pair.source.estimated_bytes).sum();
         if bytes >= LARGE_BYTES {
             // In a group that is copied by chunks, only the tables without a key need one snapshot.
-            let (is_whole, reason) = match snapshot_reason(&pairs, &group, is_same_product) {
+            let (is_whole, reason) = match planner.snapshot_reason(&group, is_same_product) {
                 Some(reason) => (true, format!("foreign keys cascade, and {reason}")),
                 None => (false, "no key, and foreign keys cascade".to_owned()),
             };

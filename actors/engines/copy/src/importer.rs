@@ -11,7 +11,8 @@ use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    ImportConfig, ImportLog, ImportProgress, ImportReport, ImportShards, ImportTuning, SnapshotResume,
+    CascadePlanner, ImportConfig, ImportLog, ImportProgress, ImportReport, ImportShards, ImportTuning,
+    SnapshotResume,
     cascade::{
         chunked::ChunkedCascadeSet,
         sets::{SnapshotSet, snapshot_sets},
@@ -198,10 +199,18 @@ impl Importer {
     async fn groups(&self, claim: &dyn Claim) -> Result<(Vec<SnapshotSet>, Vec<ChunkedCascadeSet>), Failure> {
         let (tables, sink) = (self.tables.as_slice(), &*self.sink);
         let (mut whole, mut chunked) = (Vec::new(), Vec::new());
+        let planner = CascadePlanner::new(tables);
         for group in snapshot_sets(tables, &self.config, &*self.source, sink, claim).await? {
-            let begun =
-                ChunkedCascadeSet::begin(&group, tables, &self.config, self.log.as_ref(), sink, claim)
-                    .await?;
+            let begun = ChunkedCascadeSet::begin(
+                &group,
+                &planner,
+                tables,
+                &self.config,
+                self.log.as_ref(),
+                sink,
+                claim,
+            )
+            .await?;
             match begun {
                 Some(begun) => chunked.push(begun),
                 None => whole.push(group),

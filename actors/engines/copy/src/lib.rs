@@ -20,7 +20,7 @@ mod worker_pool;
 
 pub use cascade::added_columns::{ColumnPlace, NewColumn};
 pub use cascade::refresh_log::ImportLog;
-pub use cascade::refresh_plan::snapshot_reason;
+pub use cascade::refresh_plan::CascadePlanner;
 pub use config::{ExistingPolicy, ImportConfig};
 pub use direct_load::DirectLoadPolicy;
 pub use importer::{ImportEnd, Importer};

@@ -15,8 +15,8 @@ use oms_apply::{
     testing::{MemorySink, MemorySource},
 };
 use oms_copy::{
-    ColumnPlace, ImportConfig, ImportEnd, ImportLog, ImportReport, ImportTuning, ImportWorkers, Importer,
-    NewColumn, snapshot_reason,
+    CascadePlanner, ColumnPlace, ImportConfig, ImportEnd, ImportLog, ImportReport, ImportTuning,
+    ImportWorkers, Importer, NewColumn,
 };
 use oms_core::{
     Cascade, CascadeAction, Column, ColumnType, Failure, Key, KeyPart, LogEvent, LoggedDdl, Position, Row,
@@ -512,13 +512,17 @@ fn a_group_needs_one_snapshot_if_a_changed_row_could_not_be_found() {
     let reason = |edit: fn(&mut TableSchema)| {
         let mut schemas = schemas();
         edit(Arc::make_mut(&mut schemas[2]));
-        snapshot_reason(&pairs(&schemas), &[1, 2, 3], true)
+        CascadePlanner::new(&pairs(&schemas)).snapshot_reason(&[1, 2, 3], true)
     };
     assert_eq!(reason(|_| {}), None);
     assert_eq!(reason(|leaf| leaf.keys.clear()), None);
     let mut keyless = schemas_of(TABLES.len());
     Arc::make_mut(&mut keyless[1]).keys.clear();
-    let of_group = |group: &[usize]| snapshot_reason(&pairs(&keyless), group, true).unwrap();
+    let of_group = |group: &[usize]| {
+        CascadePlanner::new(&pairs(&keyless))
+            .snapshot_reason(group, true)
+            .unwrap()
+    };
     assert!(of_group(&[1, 2, 3]).contains("has no key and is a parent"));
     assert!(of_group(&[6]).ends_with("has no key"));
     let unique = reason(|leaf| {

@@ -13,7 +13,7 @@ use super::{
     added_columns::has_same_columns_and_keys,
     markers::{CascadeMarker, MarkedState},
     refresh_log::LogCursor,
-    refresh_plan::RefreshPlan,
+    refresh_plan::{CascadePlanner, RefreshPlan},
     refresh_rows::RowRefresher,
     sets::SnapshotSet,
     stale_rows::LoggedActions,
@@ -89,6 +89,7 @@ impl ChunkedCascadeSet {
     /// Begins or resumes the copy of a group. `None`: it is copied in one snapshot, or is complete.
     pub(crate) async fn begin(
         group: &SnapshotSet,
+        planner: &CascadePlanner<'_>,
         tables: &[TablePair],
         config: &ImportConfig,
         log: Option<&Arc<dyn ImportLog>>,
@@ -127,7 +128,7 @@ impl ChunkedCascadeSet {
             if !is_started && config.existing == ExistingPolicy::Ignore {
                 return Err("`full.on_existing_rows` is `ignore`".to_owned());
             }
-            RefreshPlan::new(tables, members, log.is_same_product())
+            planner.plan(members, log.is_same_product())
         });
         if let Some((log, Err(reason))) = log.zip(planned.as_ref()) {
             log.warn(format!(

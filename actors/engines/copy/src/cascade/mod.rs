@@ -2,6 +2,7 @@
 
 pub(super) mod added_columns;
 pub(super) mod chunked;
+mod cycles;
 pub(super) mod key_collations;
 mod keyless_members;
 pub(super) mod markers;

@@ -6,7 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use oms_core::{CascadeAction, CascadeEdge, CascadeGraph, TablePair};
 
-use super::row_lookup::{RowLookup, has_same_values};
+use super::{
+    cycles,
+    row_lookup::{RowLookup, has_same_values},
+};
 
 /// Columns of a table whose values actions carry to a table of the group, through one foreign key or several.
 #[derive(Debug)]
@@ -46,29 +49,60 @@ pub(crate) struct RefreshPlan {
     pub(crate) keyless: Vec<usize>,
 }
 
-/// The reason why a group of [`CascadeGraph::groups`] must be copied in one snapshot, for people. `None`: its tables with a key can be
-/// copied by chunks.
-///
-/// `is_same_product`: both ends are the same database product.
-pub fn snapshot_reason(tables: &[TablePair], group: &[usize], is_same_product: bool) -> Option<String> {
-    RefreshPlan::new(tables, group, is_same_product).err()
+/// Plans the cascade sets of some tables. It indexes their foreign keys once, so that a set's plan costs only that set.
+#[derive(Debug)]
+pub struct CascadePlanner<'p> {
+    tables: &'p [TablePair],
+    graph: CascadeGraph,
+    by_child: BTreeMap<u32, Vec<CascadeEdge>>,
+    /// See [`cycles::components`].
+    components: BTreeMap<u32, u32>,
 }
 
-impl RefreshPlan {
-    /// Fails with the reason, for people, if some changed rows could not be found.
-    pub(crate) fn new(tables: &[TablePair], group: &[usize], is_same_product: bool) -> Result<Self, String> {
+impl<'p> CascadePlanner<'p> {
+    /// A planner for these tables, given in the order of their numbers.
+    pub fn new(tables: &'p [TablePair]) -> Self {
         let graph = CascadeGraph::of(tables);
-        let (keyed, keyless) = split_by_key(tables, group, &graph)?;
-        let edges = graph
-            .edges()
-            .filter(|edge| keyed.contains(&(edge.child as usize)));
-        let planner = CascadePlanner {
+        let mut by_child: BTreeMap<u32, Vec<CascadeEdge>> = BTreeMap::new();
+        for edge in graph.edges() {
+            by_child.entry(edge.child).or_default().push(edge.clone());
+        }
+
+        Self {
             tables,
-            graph: &graph,
-            edges: edges.collect(),
+            components: cycles::components(&graph, &by_child),
+            graph,
+            by_child,
+        }
+    }
+
+    /// The reason why a group of [`CascadeGraph::groups`] must be copied in one snapshot, for people. `None`: its tables with a
+    /// key can be copied by chunks.
+    ///
+    /// `is_same_product`: both ends are the same database product.
+    pub fn snapshot_reason(&self, group: &[usize], is_same_product: bool) -> Option<String> {
+        self.plan(group, is_same_product).err()
+    }
+
+    fn edges_of(&self, child: usize) -> &[CascadeEdge] {
+        let edges = u32::try_from(child)
+            .ok()
+            .and_then(|child| self.by_child.get(&child));
+        edges.map_or(&[], Vec::as_slice)
+    }
+
+    /// Fails with the reason, for people, if some changed rows could not be found.
+    pub(crate) fn plan(&self, group: &[usize], is_same_product: bool) -> Result<RefreshPlan, String> {
+        let (keyed, keyless) = split_by_key(self, group)?;
+        let mut edges: Vec<&CascadeEdge> = keyed.iter().flat_map(|table| self.edges_of(*table)).collect();
+        edges.sort_by_key(|edge| edge.parent);
+
+        let planner = SetPlanner {
+            all: self,
+            keyed: &keyed,
             is_same_product,
         };
-        let mut plan = Self {
+        let mut plan = RefreshPlan {
             members: BTreeMap::new(),
             references: Vec::new(),
             keyless,
@@ -76,7 +110,7 @@ impl RefreshPlan {
         for &table in &keyed {
             plan.members.insert(table, planner.member(table)?);
         }
-        for edge in &planner.edges {
+        for edge in edges {
             planner.check_set_null(edge)?;
             let reference = planner.reference(edge)?;
             if reference.unlogged.is_some() {
@@ -104,7 +138,9 @@ impl RefreshPlan {
         }
         Ok(plan)
     }
+}
 
+impl RefreshPlan {
     /// The group's tables, and the parents of those with a key, ascending.
     pub(crate) fn watched(&self) -> Vec<usize> {
         let parents = self.references.iter().map(|reference| reference.parent);
@@ -116,25 +152,26 @@ impl RefreshPlan {
 
 /// A group's tables with a key, and those without. Fails if none has a key, or if one depends on a table without.
 fn split_by_key(
-    tables: &[TablePair],
+    planner: &CascadePlanner<'_>,
     group: &[usize],
-    graph: &CascadeGraph,
-) -> Result<(Vec<usize>, Vec<usize>), String> {
-    let (mut keyed, mut keyless) = (Vec::new(), BTreeMap::new());
+) -> Result<(BTreeSet<usize>, Vec<usize>), String> {
+    let tables = planner.tables;
+    let mut keyed = BTreeSet::new();
+    let mut keyless = BTreeMap::new();
     for &table in group {
         if let Some(pair) = tables.get(table).filter(|pair| pair.key.is_none()) {
             keyless.insert(table, &pair.source.name);
         } else {
-            keyed.push(table);
+            keyed.insert(table);
         }
     }
     if let Some(name) = keyless.values().next().filter(|_| keyed.is_empty()) {
         return Err(format!("{name} has no key"));
     }
-    for edge in graph.edges() {
+    for edge in keyed.iter().flat_map(|table| planner.edges_of(*table)) {
         let child = edge.child as usize;
         if let Some(name) = keyless.get(&(edge.parent as usize))
-            && let Some(pair) = tables.get(child).filter(|_| keyed.contains(&child))
+            && let Some(pair) = tables.get(child)
         {
             return Err(format!(
                 "{name} has no key and is a parent of {}",
@@ -145,11 +182,10 @@ fn split_by_key(
     Ok((keyed, keyless.into_keys().collect()))
 }
 
-struct CascadePlanner<'p> {
-    tables: &'p [TablePair],
-    graph: &'p CascadeGraph,
-    /// The foreign keys of the group's tables that have a key.
-    edges: Vec<&'p CascadeEdge>,
+struct SetPlanner<'p> {
+    all: &'p CascadePlanner<'p>,
+    /// The group's tables that have a key.
+    keyed: &'p BTreeSet<usize>,
     is_same_product: bool,
 }
 
@@ -157,15 +193,19 @@ fn overlap(a: &[usize], b: &[usize]) -> bool {
     a.iter().any(|column| b.contains(column))
 }
 
-impl CascadePlanner<'_> {
+impl SetPlanner<'_> {
     fn pair(&self, table: usize) -> Result<&TablePair, String> {
-        let pair = self.tables.get(table);
+        let pair = self.all.tables.get(table);
         pair.ok_or_else(|| format!("table number {table} is not copied"))
     }
 
-    fn edges_of(&self, child: usize) -> Vec<&CascadeEdge> {
-        let edges = self.edges.iter().copied();
-        edges.filter(|edge| edge.child as usize == child).collect()
+    /// A table's foreign keys, if it is in the group and has a key.
+    fn edges_of(&self, child: usize) -> &[CascadeEdge] {
+        if self.keyed.contains(&child) {
+            self.all.edges_of(child)
+        } else {
+            &[]
+        }
     }
 
     fn member(&self, table: usize) -> Result<CascadeMember, String> {
@@ -211,7 +251,7 @@ impl CascadePlanner<'_> {
         let child = &self.pair(edge.child as usize)?.source;
         let mut parts = child.keys.iter().flat_map(|key| &key.parts);
         let own = self.edges_of(edge.child as usize);
-        let mut referring = self.graph.to(edge.child).iter();
+        let mut referring = self.all.graph.to(edge.child).iter();
         if parts.any(|part| part.column.is_some_and(|c| edge.columns.contains(&c)))
             || own.iter().filter(|e| overlap(&e.columns, &edge.columns)).count() > 1
             || referring.any(|next| overlap(&next.parent_columns, &edge.columns))
@@ -276,20 +316,10 @@ impl CascadePlanner<'_> {
             on_delete: edge.on_delete.is_some(),
             on_update: edge.on_update.is_some(),
             unlogged: unlogged.transpose()?,
-            is_cyclic: is_unlogged && self.reaches(edge.child, edge.parent),
+            is_cyclic: is_unlogged
+                && self.all.components.get(&edge.child) == self.all.components.get(&edge.parent),
             is_displaceable: is_unlogged && parts.any(|part| part.column.is_some_and(is_updated)),
         })
-    }
-
-    /// Whether a table is another one or a descendant of it.
-    fn reaches(&self, from: u32, to: u32) -> bool {
-        let (mut seen, mut open) = (BTreeSet::new(), vec![from]);
-        while let Some(table) = open.pop() {
-            if seen.insert(table) {
-                open.extend(self.graph.to(table).iter().map(|edge| edge.child));
-            }
-        }
-        seen.contains(&to)
     }
 
     /// Adds the deeper levels that ON UPDATE CASCADE carries a parent's values to. The rows in between may be in no copy.
@@ -301,7 +331,8 @@ impl CascadePlanner<'_> {
         let first = (edge.child, edge.parent_columns.clone(), edge.columns.clone());
         let (mut seen, mut open) = (BTreeSet::from([first.clone()]), vec![first]);
         while let Some((table, origins, held)) = open.pop() {
-            for next in self.edges.iter().filter(|next| next.parent == table) {
+            let referring = self.all.graph.to(table).iter();
+            for next in referring.filter(|next| self.keyed.contains(&(next.child as usize))) {
                 let pairs = next.parent_columns.iter().zip(&next.columns);
                 let carried = pairs.filter_map(|(referenced, own)| {
                     let place = held.iter().position(|column| column == referenced)?;

@@ -37,6 +37,7 @@ pub(crate) async fn snapshot_sets(
 ) -> Result<Vec<SnapshotSet>, Failure> {
     let keeps_rows = config.existing == ExistingPolicy::Ignore || !config.check_empty;
     let mut groups = Vec::new();
+    let mut untried = Vec::new();
     for numbers in CascadeGraph::of(tables).groups() {
         let numbers: Vec<usize> = numbers.into_iter().map(|n| n as usize).collect();
         let (mut begun, mut by_chunks) = (false, false);
@@ -56,12 +57,27 @@ pub(crate) async fn snapshot_sets(
                 None => by_chunks |= keeps_rows && sink.has_rows(&pair.destination.name).await?,
             }
         }
-        let watched = Vec::from_iter(watched);
-        if !by_chunks && (begun || !config.optional_snapshots || has_snapshots(source, &watched).await?) {
-            groups.push(SnapshotSet {
-                tables: numbers,
-                watched,
-            });
+        if by_chunks {
+            continue;
+        }
+
+        let group = SnapshotSet {
+            tables: numbers,
+            watched: Vec::from_iter(watched),
+        };
+        if begun || !config.optional_snapshots {
+            groups.push(group);
+        } else {
+            untried.push(group);
+        }
+    }
+
+    // The source may scan its log for a snapshot's position, so one attempt answers for all where it can.
+    let watched: BTreeSet<TableName> = untried.iter().flat_map(|group| group.watched.clone()).collect();
+    let all_have_snapshots = untried.len() > 1 && has_snapshots(source, &Vec::from_iter(watched)).await?;
+    for group in untried {
+        if all_have_snapshots || has_snapshots(source, &group.watched).await? {
+            groups.push(group);
         }
     }
     Ok(groups)

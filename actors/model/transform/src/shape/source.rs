@@ -94,7 +94,7 @@ impl TransformRegistry {
                 "{} is defined otherwise than when its filter was checked",
                 table.name
             );
-            Failure::new(codes::schema::DEFINITION_DIFFERS, message)
+            Failure::new(codes::schema::DEFINITION_DIFFERS, message).about_table(&table.name)
         })
     }
 }

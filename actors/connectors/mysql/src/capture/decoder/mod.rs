@@ -523,7 +523,7 @@ impl BinlogDecoder {
                     map.clear();
                     TableRole::Nothing
                 }
-                Err(error) => return Err(error),
+                Err(error) => return Err(error.about_table(&schema.name)),
             },
             None => match &self.own {
                 Some(own) => match (own.plan(&event)?, own.notes_plan(&event)?) {
@@ -597,7 +597,7 @@ impl BinlogDecoder {
                          session that wrote them)",
                         plan.name
                     ),
-                ));
+                ).about_table(&plan.name));
             }
         }
         let Some(open) = &mut self.open else {
@@ -628,7 +628,7 @@ impl BinlogDecoder {
                     change.table = plan.index;
                     if let Err(error) = plan.read_change(&mut r, &event, &mut self.scratch, change) {
                         out.pop();
-                        return Err(error);
+                        return Err(error.about_table(&plan.name));
                     }
                 }
                 continue;

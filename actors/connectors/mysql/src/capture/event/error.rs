@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use oms_core::{ErrorCode, Failure, RowError, codes};
+use oms_core::{ErrorCode, Failure, RowError, TableName, codes};
 use thiserror::Error;
 
 use crate::capture::bytes_reader::UnexpectedEnd;
@@ -17,6 +17,7 @@ pub(crate) struct EventError(Box<ErrorDetails>);
 struct ErrorDetails {
     code: ErrorCode,
     detail: Cow<'static, str>,
+    table: Option<TableName>,
 }
 
 impl EventError {
@@ -44,13 +45,25 @@ impl EventError {
         Self(Box::new(ErrorDetails {
             code,
             detail: detail.into(),
+            table: None,
         }))
     }
 
     /// Says where it happened.
     #[cold]
     pub(crate) fn at(self, place: impl std::fmt::Display) -> Failure {
-        Failure::new(self.0.code, self.0.detail).context(place)
+        let failure = Failure::new(self.0.code, self.0.detail).context(place);
+        match &self.0.table {
+            Some(table) => failure.about_table(table),
+            None => failure,
+        }
+    }
+
+    /// Names the table whose rows cannot be decoded.
+    #[cold]
+    pub(crate) fn about_table(mut self, table: &TableName) -> Self {
+        self.0.table = Some(table.clone());
+        self
     }
 
     /// Puts words in front.

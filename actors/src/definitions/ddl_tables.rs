@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 
 use oms_copy::{ColumnPlace, NewColumn};
-use oms_core::{LoggedDdl, TableName};
+use oms_core::{LoggedDdl, TableMap, TableName};
 use oms_schema::{AlterClause, ColumnPosition, DdlStatement, Flavor, StatementContext, TableOption};
 
+use super::parsed_ddl::mentions;
 use crate::DdlTables;
 
 /// Only names and kinds of clauses matter here, so the source's grammar is not needed: the first of these that parses the statement will do.
@@ -23,6 +24,40 @@ fn parse(ddl: &LoggedDdl) -> Option<DdlStatement> {
 
 pub(crate) fn affected_by(ddl: &LoggedDdl) -> DdlTables {
     parse(ddl).as_ref().map(tables_of).unwrap_or_default()
+}
+
+/// See [`oms_copy::ImportLog::changed_tables`].
+pub(crate) fn changed_among(ddl: &LoggedDdl, tables: &TableMap) -> Vec<TableName> {
+    let text = &ddl.statement;
+    let names = tables.iter().map(|table| &table.name);
+    let is_readable = !text.contains(char::REPLACEMENT_CHARACTER);
+
+    match parse(ddl).filter(|_| is_readable) {
+        Some(
+            DdlStatement::CreateDatabase { name, .. }
+            | DdlStatement::AlterDatabase { name, .. }
+            | DdlStatement::DropDatabase { name, .. },
+        ) => {
+            let database = name.to_lowercase();
+            names
+                .filter(|name| name.database.to_lowercase() == database)
+                .cloned()
+                .collect()
+        }
+        Some(statement) if !statement.objects().is_empty() => {
+            statement.objects().into_iter().cloned().collect()
+        }
+        // A statement about tables names all that it changes, whatever its clauses mean.
+        _ if mentions(text, "TABLE") || mentions(text, "INDEX") => {
+            let default = ddl.database.to_lowercase();
+            names
+                .filter(|name| mentions(text, &name.table))
+                .filter(|name| name.database.to_lowercase() == default || mentions(text, &name.database))
+                .cloned()
+                .collect()
+        }
+        _ => Vec::new(),
+    }
 }
 
 /// The columns that the statement adds, if any. `None` if it cannot be parsed, or may also change a value, a unique key or a
@@ -100,9 +135,56 @@ fn tables_of(statement: &DdlStatement) -> DdlTables {
 
 #[cfg(test)]
 mod tests {
-    use oms_core::{BinlogPosition, ContinuityProof, DdlContext, GtidState, Position};
+    use oms_core::{BinlogPosition, ContinuityProof, DdlContext, GtidState, Position, TableSchema};
 
     use super::*;
+
+    fn logged(statement: &str) -> LoggedDdl {
+        LoggedDdl {
+            database: "d".into(),
+            statement: statement.into(),
+            position: Position::from(BinlogPosition {
+                server: "1".into(),
+                file: "log.000001".into(),
+                offset: 4,
+                gtid: GtidState::None,
+                proof: ContinuityProof::default(),
+            }),
+            source_time_us: 0,
+            context: DdlContext::default(),
+        }
+    }
+
+    #[test]
+    fn a_statement_changes_the_tables_that_it_names_even_if_it_is_not_understood() {
+        let tables = [("d", "a"), ("d", "b"), ("e", "a")].map(|(database, table)| TableSchema {
+            name: TableName::new(database, table),
+            engine: "InnoDB".into(),
+            columns: Vec::new(),
+            keys: Vec::new(),
+            estimated_rows: 0,
+            estimated_bytes: 0,
+            cascades: Vec::new(),
+        });
+        let tables = TableMap::new(tables.map(std::sync::Arc::new).to_vec());
+
+        for (statement, expected) in [
+            ("ALTER TABLE a DROP b", "d.a"),
+            ("TRUNCATE e.a", "e.a"),
+            ("RENAME TABLE a TO x, b TO a", "d.a d.x d.b d.a"),
+            ("ALTER TABLE a EXCHANGE PARTITION p WITH TABLE b", "d.a d.b"),
+            ("DROP DATABASE D", "d.a d.b"),
+            ("ALTER TABLE A UNHEARD OF CLAUSE", "d.a"),
+            ("UNHEARD OF a", ""),
+        ] {
+            let changed = changed_among(&logged(statement), &tables);
+            let names: Vec<String> = changed
+                .iter()
+                .map(|t| format!("{}.{}", t.database, t.table))
+                .collect();
+            assert_eq!(names.join(" "), expected, "{statement}");
+        }
+    }
 
     #[test]
     fn added_columns_are_given_only_if_no_value_or_key_changes() {
@@ -126,19 +208,7 @@ mod tests {
             ("ALTER TABLE a DROP PARTITION p", None),
             ("TRUNCATE a", None),
         ] {
-            let ddl = LoggedDdl {
-                database: "d".into(),
-                statement: statement.into(),
-                position: Position::from(BinlogPosition {
-                    server: "1".into(),
-                    file: "log.000001".into(),
-                    offset: 4,
-                    gtid: GtidState::None,
-                    proof: ContinuityProof::default(),
-                }),
-                source_time_us: 0,
-                context: DdlContext::default(),
-            };
+            let ddl = logged(statement);
             let found = added_columns(&ddl).map(|added| {
                 let texts: Vec<String> = added
                     .iter()

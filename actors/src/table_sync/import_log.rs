@@ -5,7 +5,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use oms_apply::{EventFeed, EventSource as _};
 use oms_copy::{ImportLog, NewColumn};
-use oms_core::{Failure, LoggedDdl, Position, TableMap};
+use oms_core::{Failure, LoggedDdl, Position, TableMap, TableName};
 
 use super::fill::BatchFill;
 use crate::definitions::ddl_tables;
@@ -41,6 +41,10 @@ impl ImportLog for ProjectImportLog {
 
     fn added_columns(&self, ddl: &LoggedDdl) -> Option<Vec<NewColumn>> {
         ddl_tables::added_columns(ddl)
+    }
+
+    fn changed_tables(&self, ddl: &LoggedDdl, tables: &TableMap) -> Vec<TableName> {
+        ddl_tables::changed_among(ddl, tables)
     }
 
     fn may_lag(&self) -> bool {

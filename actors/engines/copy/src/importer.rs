@@ -15,6 +15,7 @@ use super::{
     SnapshotResume,
     cascade::{
         chunked::ChunkedCascadeSet,
+        refresh::finish_sets,
         sets::{SnapshotSet, snapshot_sets},
     },
     direct_load::{DirectLoadLog, DirectLoadPhase},
@@ -307,13 +308,13 @@ impl Importer {
             }
             return Err(failure);
         }
-        for group in chunked {
+        if let Some(log) = self.log.as_deref().filter(|_| !chunked.is_empty()) {
             tokio::select! {
                 biased;
                 () = cancel.cancelled() => return Ok(()),
                 never = self.back_pressure.operate(self.sink.pressure_gauge(), self.tuning.subscribe()) => match never {},
                 never = self.follow_limits(throttle) => match never {},
-                finished = Box::pin(group.finish(&pass)) => finished?,
+                finished = Box::pin(finish_sets(&pass, log, chunked)) => finished?,
             }
         }
         if !cancel.is_cancelled() {

@@ -52,6 +52,16 @@ pub(super) enum CopyFailure {
     Pass(Failure),
 }
 
+impl CopyFailure {
+    /// Returns a permanent failure of a table as a value, and any other, after which the pass ends, as an error.
+    pub(super) fn permanent(failure: Failure) -> Result<Failure, Failure> {
+        match Self::from(failure) {
+            Self::Table(failure) if !failure.is_transient() => Ok(failure),
+            Self::Table(failure) | Self::Pass(failure) => Err(failure),
+        }
+    }
+}
+
 impl From<Failure> for CopyFailure {
     /// A lost claim, a commit with an unknown outcome, and a cascade set that needs one snapshot end the pass.
     fn from(failure: Failure) -> Self {

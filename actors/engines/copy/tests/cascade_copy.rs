@@ -2,10 +2,14 @@
 
 mod keyless_members;
 mod long_copy;
+mod many_sets;
 
 use std::{
     collections::BTreeSet,
-    sync::{Arc, Mutex},
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicU64, Ordering},
+    },
     time::Duration,
 };
 
@@ -33,7 +37,7 @@ const ADD_COLUMN: &str = "ALTER TABLE middle ADD n INT FIRST";
 const COLUMNS: [&str; 3] = ["a", "b", "c"];
 
 /// Names and unique keys. The first key is the primary one.
-const TABLES: [(&str, &[&[usize]]); 8] = [
+const TABLES: [(&str, &[&[usize]]); 12] = [
     ("root", &[&[0]]),
     ("middle", &[&[0], &[1, 2]]),
     ("leaf", &[&[0]]),
@@ -42,9 +46,15 @@ const TABLES: [(&str, &[&[usize]]); 8] = [
     ("part", &[&[0, 1, 2]]),
     ("note", &[]),
     ("link", &[]),
+    ("owned", &[&[0]]),
+    ("remark", &[&[0]]),
+    ("visit", &[]),
+    ("badge", &[&[0]]),
 ];
-/// The number of tables with a key. Most tests have only these.
+/// The number of the first tables, which have a key and form two sets. Most tests have only these.
 const KEYED: usize = 6;
+/// The same with the first set's tables without a key.
+const WITH_KEYLESS: usize = 8;
 
 /// Child, its columns, parent, and the actions on delete and on update. Each refers to the parent's primary key.
 type ForeignKey = (
@@ -55,7 +65,7 @@ type ForeignKey = (
     Option<CascadeAction>,
 );
 
-const FOREIGN_KEYS: [ForeignKey; 11] = [
+const FOREIGN_KEYS: [ForeignKey; 15] = [
     (1, &[1], 0, CASCADE, CASCADE),
     (2, &[1], 1, CASCADE, CASCADE),
     (2, &[2], 0, SET_NULL, SET_NULL),
@@ -67,6 +77,10 @@ const FOREIGN_KEYS: [ForeignKey; 11] = [
     (6, &[2], 0, SET_NULL, SET_NULL),
     (7, &[0], 2, CASCADE, CASCADE),
     (7, &[1], 3, SET_NULL, CASCADE),
+    (8, &[1], 0, SET_NULL, CASCADE),
+    (9, &[1], 8, CASCADE, CASCADE),
+    (10, &[1], 9, CASCADE, CASCADE),
+    (11, &[1], 8, CASCADE, CASCADE),
 ];
 
 type ModelRow = [Option<i64>; 3];
@@ -184,7 +198,7 @@ fn obeys_keys(tables: &ModelTables) -> bool {
     });
     is_unique
         && FOREIGN_KEYS.iter().all(|(child, columns, parent, ..)| {
-            let parents = tables[*parent].iter();
+            let parents = tables.get(*parent).into_iter().flatten();
             let parents: BTreeSet<Vec<i64>> =
                 parents.filter_map(|r| values(r, TABLES[*parent].1[0])).collect();
             let rows = tables.get(*child).into_iter().flatten();
@@ -274,7 +288,32 @@ struct LogWithoutActions {
     may_lag: bool,
     /// The position of [`ADD_COLUMN`].
     added_at: Mutex<Option<Position>>,
+    /// The table whose rows have one more column from then on.
+    widened: &'static str,
     warnings: Mutex<Vec<String>>,
+    schemas: Vec<Arc<TableSchema>>,
+    transactions_read: Arc<AtomicU64>,
+}
+
+impl LogWithoutActions {
+    /// The log from now on.
+    fn new(source: MemorySource, schemas: &[Arc<TableSchema>]) -> Self {
+        Self {
+            start: source.end(),
+            source,
+            delay: Duration::ZERO,
+            may_lag: false,
+            added_at: Mutex::default(),
+            widened: "middle",
+            warnings: Mutex::default(),
+            schemas: schemas.to_vec(),
+            transactions_read: Arc::default(),
+        }
+    }
+}
+
+fn altered_table(ddl: &LoggedDdl) -> Option<&str> {
+    ddl.statement.strip_prefix("ALTER TABLE ")?.split(' ').next()
 }
 
 struct FeedWithoutActions {
@@ -283,6 +322,9 @@ struct FeedWithoutActions {
     delay: Duration,
     is_first: bool,
     is_after_add: bool,
+    widened: &'static str,
+    schemas: Vec<Arc<TableSchema>>,
+    transactions_read: Arc<AtomicU64>,
 }
 
 #[async_trait]
@@ -302,6 +344,9 @@ impl ImportLog for LogWithoutActions {
             tables,
             delay: self.delay,
             is_first: false,
+            widened: self.widened,
+            schemas: self.schemas.clone(),
+            transactions_read: self.transactions_read.clone(),
             is_after_add: added_at.is_some_and(|at| at <= *from),
         }))
     }
@@ -315,6 +360,10 @@ impl ImportLog for LogWithoutActions {
             name: "n".into(),
             place: ColumnPlace::First,
         }])
+    }
+
+    fn changed_tables(&self, ddl: &LoggedDdl, _: &TableMap) -> Vec<TableName> {
+        Vec::from_iter(altered_table(ddl).map(|table| TableName::new("d", table)))
     }
 
     fn may_lag(&self) -> bool {
@@ -336,22 +385,32 @@ impl EventFeed for FeedWithoutActions {
                 let is_first = std::mem::replace(&mut self.is_first, matches!(event, LogEvent::Begin { .. }));
                 match event {
                     LogEvent::Row(mut change) => {
-                        let name = TableName::new("d", TABLES[change.table as usize].0);
+                        let name = self.schemas[change.table as usize].name.clone();
                         let Some(table) = self.tables.find(&name).filter(|_| is_first) else {
                             continue;
                         };
                         for row in change.before.iter_mut().chain(&mut change.after) {
-                            if self.is_after_add && name.table == "middle" {
+                            if self.is_after_add && name.table == self.widened {
                                 let values = [Value::Int(-1), row.get(0), row.get(1), row.get(2)];
                                 *row = RowBuilder::build(values.into_iter()).unwrap();
                             }
-                            assert_eq!(row.iter().count(), self.tables.get(table).unwrap().columns.len());
+                            if row.iter().count() != self.tables.get(table).unwrap().columns.len() {
+                                let code = oms_core::codes::schema::DEFINITION_DIFFERS;
+                                return Err(Failure::new(code, "other columns").about_table(&name));
+                            }
                         }
                         shown.push(LogEvent::Row(RowChange { table, ..change }));
                     }
-                    LogEvent::Ddl(ddl) => {
+                    LogEvent::Ddl(mut ddl) => {
+                        let altered =
+                            altered_table(&ddl).map(|table| TableName::new("d", table.to_lowercase()));
+                        ddl.context.unrelated = altered.is_some_and(|name| self.tables.find(&name).is_none());
                         self.is_after_add |= ddl.statement == ADD_COLUMN;
                         shown.push(LogEvent::Ddl(ddl));
+                    }
+                    commit @ LogEvent::Commit { .. } => {
+                        self.transactions_read.fetch_add(1, Ordering::Relaxed);
+                        shown.push(commit);
                     }
                     other => shown.push(other),
                 }
@@ -386,12 +445,8 @@ impl CopyFixture {
             application.write(true);
         }
         let log = LogWithoutActions {
-            start: source.end(),
-            source,
             delay: Duration::from_secs(seed % 3 * 2),
-            may_lag: false,
-            added_at: Mutex::default(),
-            warnings: Mutex::default(),
+            ..LogWithoutActions::new(source, &schemas)
         };
         Self {
             application,
@@ -425,14 +480,9 @@ async fn import_at_rate(
     let (mut copied, cancel) = (0, CancellationToken::new());
     for (epoch, life) in (1..).zip(lives.iter().copied().chain([Duration::from_secs(86_400)])) {
         let (source, sink) = (Arc::new(log.source.clone()), Arc::new(sink.clone()));
+        let tables = pairs(&log.schemas);
         let log: Arc<dyn ImportLog> = log.clone();
-        let importer = Importer::new(
-            source,
-            sink,
-            token("full-import", epoch),
-            pairs(&schemas()),
-            config.clone(),
-        );
+        let importer = Importer::new(source, sink, token("full-import", epoch), tables, config.clone());
         let importer = importer.with_log(Some(log));
         let end = timeout(life, Box::pin(importer.run(&cancel))).await;
         copied += importer.counters().read().rows;
@@ -516,7 +566,7 @@ fn a_group_needs_one_snapshot_if_a_changed_row_could_not_be_found() {
     };
     assert_eq!(reason(|_| {}), None);
     assert_eq!(reason(|leaf| leaf.keys.clear()), None);
-    let mut keyless = schemas_of(TABLES.len());
+    let mut keyless = schemas_of(WITH_KEYLESS);
     Arc::make_mut(&mut keyless[1]).keys.clear();
     let of_group = |group: &[usize]| {
         CascadePlanner::new(&pairs(&keyless))
@@ -570,14 +620,7 @@ async fn text_keys_of_another_collation_are_copied_by_chunks_while_they_are_asci
                 }]);
             }
         }
-        let log = Arc::new(LogWithoutActions {
-            start: source.end(),
-            source: source.clone(),
-            delay: Duration::ZERO,
-            may_lag: false,
-            added_at: Mutex::default(),
-            warnings: Mutex::default(),
-        });
+        let log = Arc::new(LogWithoutActions::new(source.clone(), &ours));
         let sink = MemorySink::new(theirs.iter().cloned(), 0, 300);
         let pair = |at: usize| TablePair::by_name(ours[at].clone(), theirs[at].clone()).unwrap();
         let config = ImportConfig {

@@ -1,18 +1,12 @@
-//! Copies a cascade set by chunks, and then refreshes the rows that changed meanwhile until it equals one snapshot.
+//! A cascade set that is copied by chunks: its checkpoints, and the ways in which its copy begins and ends.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc};
 
-use oms_core::{Claim, Failure, Position, Retry, Sink, SnapshotReader, TableName, TablePair, codes, listed};
-use tokio::time::Instant;
+use oms_core::{ChunkWriter, Claim, Failure, Position, Sink, TableName, TablePair, codes, listed};
 
 use super::{
     added_columns::has_same_columns_and_keys,
     markers::{CascadeMarker, MarkedState},
-    refresh_log::LogCursor,
     refresh_plan::{CascadePlanner, RefreshPlan},
     refresh_rows::RowRefresher,
     sets::SnapshotSet,
@@ -20,8 +14,7 @@ use super::{
 };
 use crate::{
     ExistingPolicy, ImportConfig, ImportLog, TableState, merged_receipts,
-    pass::{CopyFailure, ImportPass},
-    snapshot::copy::SnapshotOutcome,
+    pass::{CopyFailure, ImportPass, WorkerConnections},
 };
 
 /// The reason why a refresh ended early.
@@ -57,9 +50,12 @@ pub(crate) struct ChunkedCascadeSet {
     members: Vec<usize>,
     /// The members with a key. Only they have markers.
     keyed: Vec<usize>,
-    watched: Vec<TableName>,
+    pub(super) watched: Vec<TableName>,
     /// All changes up to here are in the copy.
-    from: Position,
+    pub(super) from: Position,
+    /// The destination's checkpoints have that position.
+    is_stored: bool,
+    pub(super) seen: LoggedActions,
     states: BTreeMap<usize, MarkedState>,
 }
 
@@ -71,9 +67,18 @@ async fn mark(
     marker: CascadeMarker,
 ) -> Result<(), Failure> {
     let mut writer = claim.chunk_writer().await?;
+    write_markers(writer.as_mut(), tables, members, marker).await
+}
+
+async fn write_markers(
+    writer: &mut dyn ChunkWriter,
+    tables: &[TablePair],
+    members: &[usize],
+    marker: CascadeMarker,
+) -> Result<(), Failure> {
     for &table in members {
         if let Some(pair) = tables.get(table) {
-            marker.write(writer.as_mut(), table, pair).await?;
+            marker.write(writer, table, pair).await?;
         }
     }
     Ok(())
@@ -177,6 +182,8 @@ impl ChunkedCascadeSet {
             keyed,
             watched: group.watched.clone(),
             from,
+            is_stored: true,
+            seen: LoggedActions::default(),
             states,
         }))
     }
@@ -198,35 +205,37 @@ impl ChunkedCascadeSet {
         Ok(())
     }
 
-    /// Completes the group once all workers have ended. A failure of its own tables goes into the report.
-    pub(crate) async fn finish(mut self, pass: &Arc<ImportPass>) -> Result<(), Failure> {
-        let members = self.members.clone();
-        let enter = |state: TableState| {
-            for table in &members {
-                if !pass.work.has_failed(*table) {
-                    pass.progress.enter(*table, state);
-                }
+    fn enter(&self, pass: &ImportPass, state: TableState) {
+        for table in &self.members {
+            if !pass.work.has_failed(*table) {
+                pass.progress.enter(*table, state);
             }
-        };
-        if members.iter().any(|table| pass.work.has_failed(*table)) {
-            enter(TableState::Waiting);
-            return Ok(());
+        }
+    }
+
+    /// Call it once all workers have ended. `false`: one of its tables has failed, so it is not refreshed.
+    pub(super) fn begin_refresh(&self, pass: &ImportPass) -> Result<bool, Failure> {
+        if self.members.iter().any(|table| pass.work.has_failed(*table)) {
+            self.enter(pass, TableState::Waiting);
+            return Ok(false);
         }
         if !self.keyed.iter().all(|table| pass.work.is_copied(*table)) {
-            let message = format!("{}: the workers have left chunks", names(&pass.tables, &members));
+            let message = format!(
+                "{}: the workers have left chunks",
+                names(&pass.tables, &self.members)
+            );
             return Err(Failure::new(codes::apply::INTERNAL, message));
         }
-        enter(TableState::Running);
-        let failure = match Box::pin(self.complete(pass)).await {
-            Ok(snapshot) => {
-                for table in &members {
-                    pass.work.set_snapshot(*table, snapshot.clone());
-                }
-                enter(TableState::Finished);
-                return Ok(());
-            }
-            Err(RefreshError::Keyless(table, failure)) => {
-                enter(TableState::Waiting);
+
+        self.enter(pass, TableState::Running);
+        Ok(true)
+    }
+
+    /// Reports why the refresh has ended, or prepares another copy and fails with `OMS-IMPORT-0006`.
+    pub(super) async fn give_up(&self, pass: &ImportPass, error: RefreshError) -> Result<(), Failure> {
+        let failure = match error {
+            RefreshError::Keyless(table, failure) => {
+                self.enter(pass, TableState::Waiting);
                 pass.progress.enter(table, TableState::Failed);
                 let failure = match pass.tables.get(table) {
                     Some(pair) => failure.context(&pair.source.name).about_table(&pair.source.name),
@@ -236,44 +245,43 @@ impl ChunkedCascadeSet {
                 pass.work.fail(table, failure);
                 return Ok(());
             }
-            Err(RefreshError::Failed(failure)) => failure,
-            Err(RefreshError::Unusable(reason)) => Box::pin(self.abandon(pass, &reason, None)).await?,
+            RefreshError::Failed(failure) => failure,
+            RefreshError::Unusable(reason) => Box::pin(self.abandon(pass, &reason, None)).await?,
             // The statement causes a rebuild after the import, so a copy before it would be in vain.
-            Err(RefreshError::Redefined(reason, _))
+            RefreshError::Redefined(reason, _)
                 if self
                     .watched
                     .iter()
                     .all(|table| pass.config.rebuildable.contains(table)) =>
             {
-                let group = names(&pass.tables, &members);
+                let group = names(&pass.tables, &self.members);
                 self.log.warn(format!(
                     "{group}: left to incremental synchronization, because {reason}"
                 ));
-                enter(TableState::Waiting);
+                self.enter(pass, TableState::Waiting);
                 return Ok(());
             }
-            Err(RefreshError::Redefined(reason, snapshot)) => {
-                match Box::pin(self.restart_method(pass)).await? {
-                    RestartMethod::Chunks => Box::pin(self.abandon(pass, &reason, Some(snapshot))).await?,
-                    RestartMethod::Snapshot => Box::pin(self.abandon(pass, &reason, None)).await?,
-                    RestartMethod::NextRun(table) => {
-                        enter(TableState::Waiting);
-                        pass.progress.enter(table, TableState::Failed);
-                        pass.work
-                            .fail(table, Failure::new(codes::import::COPIED_AGAIN, reason));
-                        return Ok(());
-                    }
+            RefreshError::Redefined(reason, snapshot) => match Box::pin(self.restart_method(pass)).await? {
+                RestartMethod::Chunks => Box::pin(self.abandon(pass, &reason, Some(snapshot))).await?,
+                RestartMethod::Snapshot => Box::pin(self.abandon(pass, &reason, None)).await?,
+                RestartMethod::NextRun(table) => {
+                    self.enter(pass, TableState::Waiting);
+                    pass.progress.enter(table, TableState::Failed);
+                    pass.work
+                        .fail(table, Failure::new(codes::import::COPIED_AGAIN, reason));
+                    return Ok(());
                 }
-            }
+            },
         };
-        let failure = match CopyFailure::from(failure) {
-            CopyFailure::Table(failure) if !failure.is_transient() => failure,
-            CopyFailure::Table(failure) | CopyFailure::Pass(failure) => return Err(failure),
-        };
-        enter(TableState::Waiting);
+
+        let failure = CopyFailure::permanent(failure)?;
+        self.enter(pass, TableState::Waiting);
         if let Some(first) = self.keyed.first() {
             pass.progress.enter(*first, TableState::Failed);
-            let with = format!("reading changed rows of {} again", names(&pass.tables, &members));
+            let with = format!(
+                "reading changed rows of {} again",
+                names(&pass.tables, &self.members)
+            );
             pass.work.fail(*first, failure.context(with));
         }
         Ok(())
@@ -289,12 +297,13 @@ impl ChunkedCascadeSet {
             Err(failure) if failure.is_transient() => return Err(failure),
             Err(_) => return Ok(RestartMethod::Snapshot),
         };
+        let present: BTreeMap<_, _> = present.iter().map(|table| (&table.name, table)).collect();
         let mut method = RestartMethod::Chunks;
         for number in self.plan.watched() {
             let Some(read) = pass.tables.get(number).map(|pair| &pair.source) else {
                 continue;
             };
-            match present.iter().find(|table| table.name == read.name) {
+            match present.get(&read.name) {
                 Some(now) if !has_same_columns_and_keys(now, read) => {
                     return Ok(RestartMethod::NextRun(number));
                 }
@@ -339,113 +348,94 @@ impl ChunkedCascadeSet {
         Ok(failure)
     }
 
-    /// Makes all tables equal to one snapshot, records that, and returns its position.
-    async fn complete(&mut self, pass: &Arc<ImportPass>) -> Result<Position, RefreshError> {
-        let keyless = self.plan.keyless.clone();
-        // The retries of the pass would never end, because each refresh counts as progress.
-        let mut retries = Retry::new(pass.config.retry);
-        let mut not_resumable = BTreeSet::new();
-        loop {
-            // Reading copied rows back can take long, so no snapshot is open yet.
-            let (table, failure) = match Box::pin(pass.prepare_keyless(&keyless, &not_resumable)).await {
-                Ok(members) => {
-                    let (reader, snapshot) = Box::pin(self.refresh(pass)).await?;
-                    match Box::pin(pass.copy_keyless(members, reader, &snapshot)).await {
-                        Ok(SnapshotOutcome::NotResumable(table)) => {
-                            not_resumable.insert(table);
-                            continue;
-                        }
-                        Ok(_) => {
-                            let marker = CascadeMarker::Complete(snapshot.clone());
-                            mark(&*pass.claim, &pass.tables, &self.keyed, marker).await?;
-                            return Ok(snapshot);
-                        }
-                        Err(failed) => failed,
-                    }
-                }
-                Err(failed) => failed,
-            };
-            let waited = match failure {
-                CopyFailure::Table(failure) => pass.wait_for_retry(&mut retries, failure).await,
-                ended => Err(ended),
-            };
-            match waited {
-                Ok(()) => not_resumable.clear(),
-                Err(CopyFailure::Table(failure)) => return Err(RefreshError::Keyless(table, failure)),
-                Err(CopyFailure::Pass(failure)) => return Err(RefreshError::Failed(failure)),
-            }
+    /// Notes that the copy has all changes up to this position.
+    pub(super) fn advance(&mut self, position: &Position) {
+        if *position > self.from {
+            self.from = position.clone();
+            self.is_stored = false;
         }
     }
 
-    /// Follows the log until it reaches the position of the snapshot that rows are read in. Returns its reader and that position.
-    async fn refresh(
+    /// Records the position of [`Self::advance`] at the destination.
+    pub(super) async fn store_checkpoint(
         &mut self,
         pass: &ImportPass,
-    ) -> Result<(Box<dyn SnapshotReader>, Position), RefreshError> {
-        let (claim, tables) = (&*pass.claim, pass.tables.as_slice());
-        let mut cursor = LogCursor::new(pass, &*self.log, &self.plan, self.from.clone());
-        let mut rows = RowRefresher::open(pass, &self.plan, &self.watched).await?;
-        let (mut round_end, mut began, mut before) = (rows.snapshot.clone(), Instant::now(), Duration::MAX);
-        let mut keeps_snapshot = false;
-        loop {
-            if !cursor.is_in_transaction && !keeps_snapshot {
-                rows.renew().await?;
-            }
-            let snapshot = rows.snapshot.clone();
-            let (stale, is_last) = cursor.collect(&snapshot).await?;
-            rows.refresh(stale).await?;
-            // Reading the log is progress, too.
-            pass.counters.add_transactions(1);
-            pass.progress.retry(None);
-            if cursor.is_in_transaction {
-                continue;
-            }
-            for (table, state) in &mut self.states {
-                let references = scanned_references(&self.plan, *table, cursor.seen);
-                while !state.is_scanned && !references.is_empty() {
-                    rows.renew().await?;
-                    let after = state.scanned_to.take();
-                    state.scanned_to = rows.refresh_orphans(*table, &references, after).await?;
-                    state.is_scanned = state.scanned_to.is_none();
-                    let marker = CascadeMarker::Scanned(state.scanned_to.clone());
-                    mark(claim, tables, &[*table], marker).await?;
-                    pass.counters.add_transactions(1);
-                }
-            }
-            if is_last && rows.snapshot == snapshot {
-                // If the tables without a key are interrupted, the refresh goes on from here.
-                if !self.plan.keyless.is_empty() {
-                    self.from = cursor.checkpoint();
-                    mark(
-                        claim,
-                        tables,
-                        &self.keyed,
-                        CascadeMarker::Refreshed(self.from.clone()),
-                    )
-                    .await?;
-                }
-                return Ok((rows.into_source(), snapshot));
-            }
-            let marker = CascadeMarker::Refreshed(cursor.checkpoint());
-            mark(claim, tables, &self.keyed, marker).await?;
-            if cursor.reached >= round_end {
-                // The source changes rows faster than they are refreshed, so only a snapshot that stays can be reached.
-                let took = began.elapsed();
-                keeps_snapshot |= took >= before;
-                (round_end, began, before) = (rows.snapshot.clone(), Instant::now(), took);
-            }
+        connections: &mut WorkerConnections,
+    ) -> Result<(), Failure> {
+        if self.is_stored {
+            return Ok(());
         }
-    }
-}
 
-/// The references under which a table must be scanned for orphans. None until an action has made that necessary for one.
-fn scanned_references(plan: &RefreshPlan, table: usize, seen: LoggedActions) -> Vec<usize> {
-    let (mut numbers, mut is_due) = (Vec::new(), false);
-    for (number, reference) in plan.references.iter().enumerate() {
-        if reference.children.table == table && (reference.is_cyclic || reference.is_displaceable) {
-            numbers.push(number);
-            is_due |= (reference.is_cyclic && seen.deletes) || (reference.is_displaceable && seen.updates);
-        }
+        let writer = connections.writer(pass).await?;
+        write_markers(
+            writer.as_mut(),
+            &pass.tables,
+            &self.keyed,
+            CascadeMarker::Refreshed(self.from.clone()),
+        )
+        .await?;
+        self.is_stored = true;
+        pass.counters.add_transactions(1);
+        Ok(())
     }
-    if is_due { numbers } else { Vec::new() }
+
+    /// Records that all tables equal this snapshot.
+    pub(super) async fn complete(
+        &self,
+        pass: &ImportPass,
+        snapshot: &Position,
+        connections: &mut WorkerConnections,
+    ) -> Result<(), Failure> {
+        let writer = connections.writer(pass).await?;
+        write_markers(
+            writer.as_mut(),
+            &pass.tables,
+            &self.keyed,
+            CascadeMarker::Complete(snapshot.clone()),
+        )
+        .await?;
+        pass.counters.add_transactions(1);
+
+        for table in &self.members {
+            pass.work.set_snapshot(*table, snapshot.clone());
+        }
+        self.enter(pass, TableState::Finished);
+        Ok(())
+    }
+
+    /// The tables in which the actions so far may have left orphans, and that are not scanned yet.
+    pub(super) fn due_scans(&self) -> Vec<usize> {
+        let mut due = Vec::new();
+        for (table, member) in &self.plan.members {
+            let mut references = member
+                .scanned_references
+                .iter()
+                .filter_map(|n| self.plan.references.get(*n));
+            let may_have_orphans = references
+                .any(|r| (r.is_cyclic && self.seen.deletes) || (r.is_displaceable && self.seen.updates));
+            if may_have_orphans && !self.states.get(table).is_some_and(|state| state.is_scanned) {
+                due.push(*table);
+            }
+        }
+        due
+    }
+
+    /// Refreshes the orphans in a table's next chunk, and returns whether it was the last.
+    pub(super) async fn scan_chunk(
+        &mut self,
+        pass: &ImportPass,
+        rows: &mut RowRefresher<'_>,
+        table: usize,
+    ) -> Result<bool, RefreshError> {
+        let state = self.states.entry(table).or_default();
+        state.scanned_to = rows
+            .refresh_orphans(&self.plan, table, state.scanned_to.clone())
+            .await?;
+        state.is_scanned = state.scanned_to.is_none();
+
+        let marker = CascadeMarker::Scanned(state.scanned_to.clone());
+        mark(&*pass.claim, &pass.tables, &[table], marker).await?;
+        pass.counters.add_transactions(1);
+        Ok(state.is_scanned)
+    }
 }

@@ -1,8 +1,7 @@
-//! Reads the changes that a cascade set's tables and their parents got during the copy.
+//! Reads the changes that the tables of cascade sets and their parents got during the copy.
 
 use std::{
-    cmp::Ordering,
-    collections::{BTreeMap, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     sync::Arc,
     time::Duration,
 };
@@ -11,23 +10,17 @@ use async_trait::async_trait;
 use oms_apply::EventFeed;
 use oms_core::{
     Capture, CapturedRecord, DecodeProgress, Failure, LogDecoder, LogEvent, LoggedDdl, Position, TableMap,
-    codes,
+    TableName, TableSchema, codes,
 };
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 
-use super::{
-    added_columns::{NewColumn, places, project},
-    chunked::RefreshError,
-    refresh_plan::RefreshPlan,
-    stale_rows::{LoggedActions, StaleRows},
-};
-use crate::pass::ImportPass;
+use super::added_columns::{NewColumn, places, project};
+use crate::{pass::ImportPass, snapshot::copy::number_of};
 
-/// Bytes of rows that are decoded at a time.
-const FEED_BYTES: usize = 1 << 20;
-/// Bytes of keys, and time, after which what was collected is refreshed.
-const SEGMENT_BYTES: usize = 2 << 20;
-const SEGMENT_TIME: Duration = Duration::from_secs(10);
+/// Bytes of rows that are decoded at a time. They double from the first to the most, so that a feed which DDL soon ends has read
+/// little in vain.
+const FIRST_FEED_BYTES: usize = 4 << 10;
+const MAX_FEED_BYTES: usize = 1 << 20;
 /// A change log that is silent for so long may be full, which only the end of the import cures.
 const STALL_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -45,6 +38,10 @@ pub trait ImportLog: Send + Sync + std::fmt::Debug {
 
     /// The columns that a statement adds, if any. `None` if it may also change a value, a unique key or a foreign key.
     fn added_columns(&self, ddl: &LoggedDdl) -> Option<Vec<NewColumn>>;
+
+    /// The tables that a statement from a feed of `tables` may change, in any letter case. It includes every such table of the
+    /// feed, or is empty if they are unknown.
+    fn changed_tables(&self, ddl: &LoggedDdl, tables: &TableMap) -> Vec<TableName>;
 
     /// Whether chunks may come from a standby, and so lack changes that an earlier snapshot had.
     fn may_lag(&self) -> bool;
@@ -78,207 +75,228 @@ impl EventFeed for CaptureFeed {
     }
 }
 
-/// A cursor over logged changes. It reads the change log, and the source's own log once that fails.
-pub(crate) struct LogCursor<'c> {
-    pass: &'c ImportPass,
-    log: &'c dyn ImportLog,
-    plan: &'c RefreshPlan,
-    tables: Arc<TableMap>,
-    /// The import's numbers of those tables.
-    numbers: Vec<usize>,
-    /// The places of the import's columns in the logged rows of tables that have got more, by the import's number.
-    places: BTreeMap<usize, Vec<usize>>,
-    /// The position before the first statement that added a column.
-    before_added: Option<Position>,
+/// A table as the log has it.
+struct LoggedTable {
+    schema: Arc<TableSchema>,
+    /// The places of the import's columns, once it has got more.
+    places: Option<Vec<usize>>,
+}
+
+/// Reads the events of a changing selection of tables from the change log, and from the source's own log once that fails.
+pub(super) struct LogReader<'r> {
+    pass: &'r ImportPass,
+    log: &'r dyn ImportLog,
+    /// By the import's numbers.
+    watched: BTreeMap<usize, LoggedTable>,
+    /// The numbers of all tables that were ever watched, by their names in lower case.
+    by_name: BTreeMap<TableName, BTreeSet<usize>>,
     feed: Option<Box<dyn EventFeed>>,
+    feed_bytes: usize,
+    /// The feed's tables, and the import's numbers of them.
+    decoded: Arc<TableMap>,
+    numbers: Vec<usize>,
+    /// The feed's tables that have got a column or are no longer watched. A new feed costs as much as all tables, so this one
+    /// stays until it meets rows that it cannot decode.
+    outdated: BTreeSet<usize>,
     events: VecDeque<LogEvent>,
     /// The failure after which the change log is no longer read.
     change_log_failure: Option<Failure>,
-    /// The end of the last transaction that was collected.
-    pub(crate) reached: Position,
-    pub(crate) is_in_transaction: bool,
-    pub(super) seen: LoggedActions,
 }
 
-fn order(a: &Position, b: &Position) -> Result<Ordering, RefreshError> {
-    let unordered = || RefreshError::Unusable(format!("the positions {a} and {b} cannot be compared"));
-    a.partial_cmp(b).ok_or_else(unordered)
+fn lower_case(name: &TableName) -> TableName {
+    TableName::new(name.database.to_lowercase(), name.table.to_lowercase())
 }
 
-impl<'c> LogCursor<'c> {
-    pub(crate) fn new(
-        pass: &'c ImportPass,
-        log: &'c dyn ImportLog,
-        plan: &'c RefreshPlan,
-        from: Position,
-    ) -> Self {
-        let numbers = plan.watched();
-        let pairs = numbers.iter().filter_map(|number| pass.tables.get(*number));
+impl<'r> LogReader<'r> {
+    pub(super) fn new(pass: &'r ImportPass, log: &'r dyn ImportLog) -> Self {
         Self {
             pass,
             log,
-            plan,
-            tables: Arc::new(TableMap::new(pairs.map(|pair| pair.source.clone()).collect())),
-            numbers,
-            places: BTreeMap::new(),
-            before_added: None,
+            watched: BTreeMap::new(),
+            by_name: BTreeMap::new(),
             feed: None,
+            feed_bytes: FIRST_FEED_BYTES,
+            decoded: Arc::default(),
+            numbers: Vec::new(),
+            outdated: BTreeSet::new(),
             events: VecDeque::new(),
             change_log_failure: None,
-            reached: from,
-            is_in_transaction: false,
-            seen: LoggedActions::default(),
         }
     }
 
-    /// The position from which a new cursor can go on. It would not know the columns that were added before.
-    pub(crate) fn checkpoint(&self) -> Position {
-        self.before_added.as_ref().unwrap_or(&self.reached).clone()
-    }
-
-    /// Collects the next segment of the log, and returns whether it includes the last change up to `end`.
-    ///
-    /// A segment may end inside a transaction, and `end` must then stay the same for the next one.
-    pub(super) async fn collect(&mut self, end: &Position) -> Result<(StaleRows, bool), RefreshError> {
-        let (mut stale, began) = (StaleRows::default(), Instant::now());
-        while order(&self.reached, end)?.is_lt() {
-            if stale.bytes >= SEGMENT_BYTES || (self.events.is_empty() && began.elapsed() >= SEGMENT_TIME) {
-                return Ok((stale, false));
-            }
-            let (position, added) = match self.next(end).await? {
-                LogEvent::Begin { .. } => {
-                    self.is_in_transaction = true;
-                    continue;
-                }
-                LogEvent::Coordinates(_) | LogEvent::Note(_) => continue,
-                LogEvent::Abort => {
-                    self.is_in_transaction = false;
-                    continue;
-                }
-                LogEvent::Row(mut change) => {
-                    let unknown =
-                        || RefreshError::Unusable("the log has a change of an unknown table".to_owned());
-                    let table = *self.numbers.get(change.table as usize).ok_or_else(unknown)?;
-                    if let Some(places) = self.places.get(&table) {
-                        project(&mut change, places)?;
-                    }
-                    stale.note(self.plan, table, &change, &mut self.seen)?;
-                    continue;
-                }
-                LogEvent::Commit { position, .. } | LogEvent::Heartbeat { position, .. } => {
-                    (position, Some(Vec::new()))
-                }
-                LogEvent::Ddl(ddl) if ddl.context.unrelated => (ddl.position.clone(), Some(Vec::new())),
-                LogEvent::Ddl(ddl) => (ddl.position.clone(), self.log.added_columns(&ddl)),
-            };
-            self.is_in_transaction = false;
-            if order(&position, end)?.is_gt() {
-                // A snapshot at `end` lacks this transaction, so a later one must get it again.
-                self.rewind();
-                break;
-            }
-            if order(&position, &self.reached)?.is_gt() {
-                let is_followed = match added {
-                    Some(added) => self.add_columns(&added).await?,
-                    None => false,
-                };
-                if !is_followed {
-                    let reason =
-                        format!("a statement that ends at {position} has changed one of them or a parent");
-                    return Err(RefreshError::Redefined(reason, end.clone()));
-                }
-                self.reached = position;
-            }
-        }
-        Ok((stale, true))
-    }
-
-    /// Decodes the rows after the statement that follows `reached` with its columns. `false` if their definitions are unknown.
-    async fn add_columns(&mut self, added: &[NewColumn]) -> Result<bool, Failure> {
-        let pass = self.pass;
-        for column in added {
-            let Some(at) = self.tables.find(&column.table).map(|at| at as usize) else {
-                continue;
-            };
-            let present = match pass.source.load_tables(std::slice::from_ref(&column.table)).await {
-                Ok(present) => present,
-                Err(failure) if failure.is_transient() => return Err(failure),
-                Err(_) => return Ok(false),
-            };
-            let mut tables: Vec<_> = self.tables.iter().cloned().collect();
-            let widened = self.numbers.get(at).and_then(|number| {
-                let table = tables.get_mut(at)?;
-                *table = Arc::new(column.add_to(table, present.first()?)?);
-                Some((*number, places(&pass.tables.get(*number)?.source, table)?))
+    /// Adds a table. Its events come after the next [`Self::close`].
+    pub(super) fn watch(&mut self, table: usize) {
+        if let Some(pair) = self.pass.tables.get(table) {
+            self.by_name
+                .entry(lower_case(&pair.source.name))
+                .or_default()
+                .insert(table);
+            self.watched.entry(table).or_insert_with(|| LoggedTable {
+                schema: pair.source.clone(),
+                places: None,
             });
-            let Some((number, found)) = widened else {
-                return Ok(false);
-            };
-            self.places.insert(number, found);
-            self.tables = Arc::new(TableMap::new(tables));
-            self.before_added = Some(self.checkpoint());
-            self.rewind();
         }
+    }
+
+    pub(super) fn unwatch(&mut self, table: usize) {
+        self.watched.remove(&table);
+        self.outdated.insert(table);
+    }
+
+    pub(super) fn decoded_tables(&self) -> &TableMap {
+        &self.decoded
+    }
+
+    /// The tables that a name may mean, watched now or before. A server that folds names logs statements as they were typed.
+    pub(super) fn numbers_ignoring_case(&self, name: &TableName) -> BTreeSet<usize> {
+        self.by_name.get(&lower_case(name)).cloned().unwrap_or_default()
+    }
+
+    pub(super) fn watched_number(&self, name: &TableName) -> Option<usize> {
+        let number = *self.numbers.get(self.decoded.find(name)? as usize)?;
+        self.watched.contains_key(&number).then_some(number)
+    }
+
+    /// The watched table that a failure names.
+    pub(super) fn table_of(&self, failure: &Failure) -> Option<usize> {
+        let fields = failure.fields();
+        self.watched_number(&TableName::new(fields.database, fields.table))
+    }
+
+    /// Decodes the table's later rows with this column. `false` if its definition is unknown.
+    pub(super) async fn add_column(&mut self, table: usize, column: &NewColumn) -> Result<bool, Failure> {
+        let pass = self.pass;
+        let present = match pass.source.load_tables(std::slice::from_ref(&column.table)).await {
+            Ok(present) => present,
+            Err(failure) if failure.is_transient() => return Err(failure),
+            Err(_) => return Ok(false),
+        };
+
+        let widened = self.watched.get(&table).and_then(|before| {
+            let schema = Arc::new(column.add_to(&before.schema, present.first()?)?);
+            let places = places(&pass.tables.get(table)?.source, &schema)?;
+            Some(LoggedTable {
+                schema,
+                places: Some(places),
+            })
+        });
+        let Some(widened) = widened else {
+            return Ok(false);
+        };
+
+        self.watched.insert(table, widened);
+        self.outdated.insert(table);
         Ok(true)
     }
 
-    fn rewind(&mut self) {
+    pub(super) fn close(&mut self) {
         self.feed = None;
         self.events.clear();
     }
 
-    async fn next(&mut self, end: &Position) -> Result<LogEvent, RefreshError> {
+    /// The next event. Rows have the import's table numbers and columns. A closed reader begins after `reached`, and
+    /// [`LogEvent::Abort`] announces that it does so again.
+    pub(super) async fn next(&mut self, reached: &Position) -> Result<LogEvent, Failure> {
         loop {
-            if let Some(event) = self.events.pop_front() {
-                return Ok(event);
-            }
-            if self.change_log_failure.is_none() {
-                let silent = || Failure::new(codes::dst::TRANSIENT, "the change log gives no changes");
-                let read = timeout(STALL_TIMEOUT, self.read()).await;
-                let Err(failure) = read.unwrap_or_else(|_| Err(silent())) else {
-                    continue;
-                };
-                tracing::warn!(code = %failure.code(), "the import reads the source's log itself: {failure}");
-                self.change_log_failure = Some(failure);
-                self.rewind();
-                return Ok(LogEvent::Abort);
-            }
-            let Err(failure) = self.read().await else {
+            let mut change = match self.events.pop_front() {
+                Some(LogEvent::Row(change)) => change,
+                Some(event) => return Ok(event),
+                None => match Box::pin(self.read_in_time(reached)).await {
+                    Ok(()) => continue,
+                    Err(failure) => return self.recover(failure).map(|()| LogEvent::Abort),
+                },
+            };
+
+            let Some(&number) = self.numbers.get(change.table as usize) else {
+                return Err(Failure::new(
+                    codes::apply::INTERNAL,
+                    "the log has a change of an unknown table",
+                ));
+            };
+            let Some(table) = self.watched.get(&number) else {
                 continue;
             };
-            return Err(match self.change_log_failure.take() {
-                _ if failure.is_transient() => failure.into(),
-                // The change log may still have it.
-                Some(first) if first.is_transient() && failure.code() == codes::src::LOG_PURGED => {
-                    first.into()
-                }
-                _ if failure.code() == codes::schema::DEFINITION_DIFFERS => RefreshError::Redefined(
-                    format!("their changes have other columns ({failure})"),
-                    end.clone(),
-                ),
-                _ => RefreshError::Unusable(format!("their changes cannot be read ({failure})")),
-            });
+            if self.outdated.contains(&number) {
+                self.close();
+                return Ok(LogEvent::Abort);
+            }
+
+            if let Some(places) = &table.places {
+                project(&mut change, places)?;
+            }
+            change.table = number_of(number);
+            return Ok(LogEvent::Row(change));
         }
     }
 
-    async fn read(&mut self) -> Result<(), Failure> {
-        let (source, log) = (self.pass.source.clone(), self.log);
-        let (tables, from) = (self.tables.clone(), self.reached.clone());
-        let mut feed: Box<dyn EventFeed> = match self.feed.take() {
-            Some(feed) => feed,
-            None if self.change_log_failure.is_none() => log.open(tables, &from).await?,
-            None => {
-                let capture = source.open_capture(&from).await?;
-                Box::new(CaptureFeed {
-                    capture,
-                    decoder: source.decoder(tables, &from)?,
-                    begun: None,
-                })
+    /// Closes the feed after a failure, which is returned unless another feed may get further.
+    fn recover(&mut self, failure: Failure) -> Result<(), Failure> {
+        self.close();
+        if !failure.is_transient() {
+            if !self.outdated.is_empty() {
+                return Ok(());
             }
+            // The source's log has the same rows.
+            if self.table_of(&failure).is_some() {
+                return Err(failure);
+            }
+        }
+
+        match self.change_log_failure.take() {
+            None => {
+                tracing::warn!(code = %failure.code(), "the import reads the source's log itself: {failure}");
+                self.change_log_failure = Some(failure);
+                Ok(())
+            }
+            // The change log may still have it.
+            Some(first) if first.is_transient() && failure.code() == codes::src::LOG_PURGED => Err(first),
+            Some(_) => Err(failure),
+        }
+    }
+
+    async fn read_in_time(&mut self, reached: &Position) -> Result<(), Failure> {
+        if self.change_log_failure.is_some() {
+            return self.read(reached).await;
+        }
+        let read = timeout(STALL_TIMEOUT, self.read(reached)).await;
+        read.unwrap_or_else(|_| {
+            Err(Failure::new(
+                codes::dst::TRANSIENT,
+                "the change log gives no changes",
+            ))
+        })
+    }
+
+    async fn read(&mut self, reached: &Position) -> Result<(), Failure> {
+        let mut feed = match self.feed.take() {
+            Some(feed) => feed,
+            None => self.open(reached).await?,
         };
-        let events = feed.next(FEED_BYTES).await?;
+        let events = feed.next(self.feed_bytes).await?;
         let events = events.ok_or_else(|| Failure::new(codes::dst::TRANSIENT, "the log has ended"))?;
-        (self.feed, self.events) = (Some(feed), events.into());
+
+        self.feed = Some(feed);
+        self.feed_bytes = (self.feed_bytes * 2).min(MAX_FEED_BYTES);
+        self.events = events.into();
         Ok(())
+    }
+
+    async fn open(&mut self, from: &Position) -> Result<Box<dyn EventFeed>, Failure> {
+        let schemas = self.watched.values().map(|table| table.schema.clone()).collect();
+        self.decoded = Arc::new(TableMap::new(schemas));
+        self.numbers = self.watched.keys().copied().collect();
+        self.outdated.clear();
+        self.feed_bytes = FIRST_FEED_BYTES;
+
+        if self.change_log_failure.is_none() {
+            return self.log.open(self.decoded.clone(), from).await;
+        }
+        let source = &self.pass.source;
+        let capture = source.open_capture(from).await?;
+        Ok(Box::new(CaptureFeed {
+            capture,
+            decoder: source.decoder(self.decoded.clone(), from)?,
+            begun: None,
+        }))
     }
 }

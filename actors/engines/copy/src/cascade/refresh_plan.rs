@@ -38,6 +38,10 @@ pub(crate) struct CascadeMember {
     pub(crate) follows: Vec<usize>,
     /// The columns of foreign keys in which every row at the destination must be plain ASCII.
     pub(crate) ascii_columns: Vec<usize>,
+    /// The numbers of the references to it whose parent rows actions delete.
+    pub(crate) unlogged_references: Vec<usize>,
+    /// The numbers of its own references under which it can have orphans.
+    pub(crate) scanned_references: Vec<usize>,
 }
 
 /// The lookups of one cascade set.
@@ -116,11 +120,15 @@ impl<'p> CascadePlanner<'p> {
             if reference.unlogged.is_some() {
                 if let Some(parent) = plan.members.get_mut(&reference.parent) {
                     parent.unique = planner.unique_keys(&parent.key)?;
+                    parent.unlogged_references.push(plan.references.len());
                 }
                 if let Some(child) = plan.members.get_mut(&reference.children.table) {
                     child
                         .follows
                         .extend((!reference.is_cyclic).then_some(reference.parent));
+                    if reference.is_cyclic || reference.is_displaceable {
+                        child.scanned_references.push(plan.references.len());
+                    }
                 }
             }
             plan.references.push(reference);
@@ -221,6 +229,8 @@ impl SetPlanner<'_> {
             unique: Vec::new(),
             follows: Vec::new(),
             ascii_columns: Vec::new(),
+            unlogged_references: Vec::new(),
+            scanned_references: Vec::new(),
         })
     }
 

@@ -1,6 +1,10 @@
 //! Overwrites copied rows of a cascade set with those of a recent snapshot, children before their parents.
 
-use std::{collections::HashSet, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, HashSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use oms_apply::ApplyError;
 use oms_core::{
@@ -25,7 +29,7 @@ const READ_AHEAD_KEYS: usize = 5_000;
 /// Most bytes of keys from a query of the source. Its one connection cannot read rows until it has given them all.
 const MAX_SOURCE_KEY_BYTES: usize = 48 << 20;
 /// The age at which a snapshot is replaced.
-const MAX_SNAPSHOT_AGE: Duration = Duration::from_secs(30);
+pub(super) const MAX_SNAPSHOT_AGE: Duration = Duration::from_secs(30);
 /// The time for which a snapshot is kept after an attempt to replace it has failed, which can take minutes.
 const RENEWAL_PAUSE: Duration = Duration::from_secs(600);
 /// Attempts at the first snapshot, if the source cannot report its position.
@@ -33,7 +37,7 @@ const SNAPSHOT_ATTEMPTS: u32 = 5;
 
 /// A step of a refresh. Steps are taken from a stack, so a page is written after all that was found through it.
 enum RefreshStep<'p> {
-    FindCopied(&'p RowLookup, Vec<Row>),
+    FindCopied(&'p RowLookup, Arc<[Row]>),
     /// The rest of that query.
     ContinueRead(usize, Box<dyn SnapshotReader>),
     FindPresent(&'p RowLookup, Vec<Row>),
@@ -44,6 +48,12 @@ enum RefreshStep<'p> {
 
 fn pages(values: &[Row], size: usize) -> impl Iterator<Item = Vec<Row>> + '_ {
     values.chunks(size).map(<[Row]>::to_vec)
+}
+
+/// Pages of the values that can find a row.
+fn lookup_pages(values: HashSet<Row>) -> Vec<Arc<[Row]>> {
+    let values: Vec<Row> = values.into_iter().filter(|values| !has_null(values)).collect();
+    values.chunks(PAGE_SIZE).map(Arc::from).collect()
 }
 
 /// Takes a snapshot on a new connection.
@@ -61,11 +71,30 @@ fn is_position_unknown(failure: &Failure) -> bool {
     failure.code() == codes::import::SNAPSHOT_POSITION_UNKNOWN
 }
 
-/// The connections of a refresh.
+/// Takes a snapshot, with several attempts if the source cannot report its position.
+pub(super) async fn first_snapshot(
+    pass: &ImportPass,
+    watched: &[TableName],
+) -> Result<(Box<dyn SnapshotReader>, Position), Failure> {
+    let mut attempts = 1;
+    loop {
+        match take_snapshot(pass, watched).await {
+            Err(failure) if is_position_unknown(&failure) && attempts < SNAPSHOT_ATTEMPTS => {
+                tracing::warn!(code = %failure.code(), "import waits and tries again: {failure}");
+                pass.progress.retry(Some(&failure));
+            }
+            taken => return taken,
+        }
+        // An attempt can take minutes, which is no stall.
+        pass.counters.add_transactions(1);
+        sleep(pass.config.retry.backoff.pause(attempts)).await;
+        attempts += 1;
+    }
+}
+
+/// The connections of a refresh, which serve all sets. After an error of a refresh they must be dropped.
 pub(super) struct RowRefresher<'p> {
     pass: &'p ImportPass,
-    plan: &'p RefreshPlan,
-    watched: &'p [TableName],
     source: Box<dyn SnapshotReader>,
     /// The position of the source's snapshot.
     pub(crate) snapshot: Position,
@@ -81,23 +110,9 @@ pub(super) struct RowRefresher<'p> {
 impl<'p> RowRefresher<'p> {
     pub(crate) async fn open(
         pass: &'p ImportPass,
-        plan: &'p RefreshPlan,
-        watched: &'p [TableName],
+        source: Box<dyn SnapshotReader>,
+        snapshot: Position,
     ) -> Result<Self, Failure> {
-        let mut attempts = 1;
-        let (source, snapshot) = loop {
-            match take_snapshot(pass, watched).await {
-                Err(failure) if is_position_unknown(&failure) && attempts < SNAPSHOT_ATTEMPTS => {
-                    tracing::warn!(code = %failure.code(), "import waits and tries again: {failure}");
-                    pass.progress.retry(Some(&failure));
-                }
-                taken => break taken?,
-            }
-            // An attempt can take minutes, which is no stall.
-            pass.counters.add_transactions(1);
-            sleep(pass.config.retry.backoff.pause(attempts)).await;
-            attempts += 1;
-        };
         let checkpoint = pass.claim.checkpoint().await?;
         let applier = pass.claim.applier(LaneId(0)).await?;
         // A commit needs a checkpoint. One that exists is that of a later catch-up, and must not move.
@@ -118,8 +133,6 @@ impl<'p> RowRefresher<'p> {
         };
         Ok(Self {
             pass,
-            plan,
-            watched,
             source,
             snapshot,
             renew_at: Instant::now() + MAX_SNAPSHOT_AGE,
@@ -130,12 +143,13 @@ impl<'p> RowRefresher<'p> {
         })
     }
 
-    /// Replaces the snapshot if it is old, and keeps it if the source gives no other now.
-    pub(super) async fn renew(&mut self) -> Result<(), Failure> {
-        if Instant::now() < self.renew_at {
-            return Ok(());
-        }
-        match take_snapshot(self.pass, self.watched).await {
+    pub(super) fn is_old(&self) -> bool {
+        Instant::now() >= self.renew_at
+    }
+
+    /// Replaces the snapshot, or keeps it if the source gives no other now.
+    pub(super) async fn renew(&mut self, watched: &[TableName]) -> Result<(), Failure> {
+        match take_snapshot(self.pass, watched).await {
             Ok((source, snapshot)) => {
                 let mut old = std::mem::replace(&mut self.source, source);
                 (self.snapshot, self.renew_at) = (snapshot, Instant::now() + MAX_SNAPSHOT_AGE);
@@ -163,24 +177,33 @@ impl<'p> RowRefresher<'p> {
     }
 
     /// Makes these rows, and the children of those that are gone, equal to the snapshot's.
-    pub(super) async fn refresh(&mut self, stale: StaleRows) -> Result<(), RefreshError> {
-        let plan = self.plan;
-        let mut steps = Vec::new();
-        for (by, values) in stale.values {
-            let values = Vec::from_iter(values);
-            let children = |number: usize| plan.references.get(number).map(|r| &r.children);
-            for page in pages(&values, self.page_size()) {
-                steps.extend(match by {
-                    StaleRowLookup::Key(table) => Some(RefreshStep::Inspect(table, page)),
-                    StaleRowLookup::CopiedChildren(n) => {
-                        children(n).map(|l| RefreshStep::FindCopied(l, page))
-                    }
-                    StaleRowLookup::PresentChildren(n) => {
-                        children(n).map(|l| RefreshStep::FindPresent(l, page))
-                    }
-                });
+    pub(super) async fn refresh(&mut self, plan: &RefreshPlan, stale: StaleRows) -> Result<(), RefreshError> {
+        for (by, values) in stale.values.into_iter().rev() {
+            for page in values.chunks(self.page_size()) {
+                let first = match by {
+                    StaleRowLookup::Key(table) => Some(RefreshStep::Inspect(table, page.to_vec())),
+                    StaleRowLookup::CopiedChildren(n) => plan
+                        .references
+                        .get(n)
+                        .map(|r| RefreshStep::FindCopied(&r.children, page.into())),
+                    StaleRowLookup::PresentChildren(n) => plan
+                        .references
+                        .get(n)
+                        .map(|r| RefreshStep::FindPresent(&r.children, page.to_vec())),
+                };
+                self.take_steps(plan, Vec::from_iter(first)).await?;
+                // Lookups in thousands of children may write nothing for long, which is no stall.
+                self.pass.counters.add_transactions(1);
             }
         }
+        Ok(())
+    }
+
+    async fn take_steps<'s>(
+        &mut self,
+        plan: &'s RefreshPlan,
+        mut steps: Vec<RefreshStep<'s>>,
+    ) -> Result<(), RefreshError> {
         // Rows may refer to each other, and each finds itself by its unique keys.
         let mut unwritten: HashSet<(usize, Row)> = HashSet::new();
         while let Some(step) = steps.pop() {
@@ -194,10 +217,10 @@ impl<'p> RowRefresher<'p> {
                     steps.push(RefreshStep::ContinueRead(lookup.table, reader));
                 }
                 RefreshStep::ContinueRead(table, reader) => {
-                    self.continue_read(table, reader, &mut steps).await?
+                    self.continue_read(plan, table, reader, &mut steps).await?
                 }
                 RefreshStep::FindPresent(lookup, values) => {
-                    let keys = self.present_keys(lookup, &values).await?;
+                    let keys = self.present_keys(plan, lookup, &values).await?;
                     steps.extend(
                         pages(&keys, self.page_size()).map(|page| RefreshStep::Inspect(lookup.table, page)),
                     );
@@ -206,11 +229,11 @@ impl<'p> RowRefresher<'p> {
                     keys.retain(|key| unwritten.insert((table, key.clone())));
                     if !keys.is_empty() {
                         steps.push(RefreshStep::Write(table, keys.clone()));
-                        self.inspect(table, &keys, &mut steps).await?;
+                        self.inspect(plan, table, &keys, &mut steps).await?;
                     }
                 }
                 RefreshStep::Write(table, keys) => {
-                    self.write(table, &keys).await?;
+                    self.write(plan, table, &keys).await?;
                     for key in keys {
                         unwritten.remove(&(table, key));
                     }
@@ -220,15 +243,15 @@ impl<'p> RowRefresher<'p> {
         Ok(())
     }
 
-    /// Refreshes the rows in the next chunk of a destination table that lack their parent there under these references. Gives the
+    /// Refreshes the rows in the next chunk of a destination table that lack their parent there. Gives the
     /// chunk's end, or `None` after the last.
     pub(super) async fn refresh_orphans(
         &mut self,
+        plan: &RefreshPlan,
         table: usize,
-        references: &[usize],
         after: Option<Row>,
     ) -> Result<Option<Row>, RefreshError> {
-        let (pass, plan) = (self.pass, self.plan);
+        let pass = self.pass;
         let schema = pass
             .tables
             .get(table)
@@ -240,7 +263,7 @@ impl<'p> RowRefresher<'p> {
         let through = reader.chunk_end(&schema, after.as_ref(), rows).await?;
         let range = ChunkRange { after, through };
         let mut stale = StaleRows::default();
-        for &number in references {
+        for &number in &member(plan, table)?.scanned_references {
             let reference = plan.references.get(number);
             let Some((children, parents)) = reference.and_then(|r| Some((&r.children, r.unlogged.as_ref()?)))
             else {
@@ -263,12 +286,12 @@ impl<'p> RowRefresher<'p> {
                     }
                 }
             }
-            for values in missing {
-                stale.add(StaleRowLookup::CopiedChildren(number), Some(values));
-            }
+            stale
+                .values
+                .insert(StaleRowLookup::CopiedChildren(number), Arc::from_iter(missing));
         }
         self.idle.push(reader);
-        self.refresh(stale).await?;
+        self.refresh(plan, stale).await?;
         Ok(range.through)
     }
 
@@ -282,11 +305,12 @@ impl<'p> RowRefresher<'p> {
 
     async fn continue_read(
         &mut self,
+        plan: &RefreshPlan,
         table: usize,
         mut reader: Box<dyn SnapshotReader>,
-        steps: &mut Vec<RefreshStep<'p>>,
+        steps: &mut Vec<RefreshStep<'_>>,
     ) -> Result<(), Failure> {
-        let (key, bytes) = (&member(self.plan, table)?.key, self.pass.config.batch_bytes);
+        let (key, bytes) = (&member(plan, table)?.key, self.pass.config.batch_bytes);
         let mut keys = Vec::new();
         loop {
             let Some(batch) = reader.next_batch(bytes).await? else {
@@ -305,11 +329,13 @@ impl<'p> RowRefresher<'p> {
         Ok(())
     }
 
-    async fn present_keys(&mut self, lookup: &RowLookup, values: &[Row]) -> Result<Vec<Row>, RefreshError> {
-        let (key, batch_bytes) = (
-            &member(self.plan, lookup.table)?.key,
-            self.pass.config.batch_bytes,
-        );
+    async fn present_keys(
+        &mut self,
+        plan: &RefreshPlan,
+        lookup: &RowLookup,
+        values: &[Row],
+    ) -> Result<Vec<Row>, RefreshError> {
+        let (key, batch_bytes) = (&member(plan, lookup.table)?.key, self.pass.config.batch_bytes);
         self.source.read_keys(lookup.source.clone(), values).await?;
         let (mut keys, mut bytes) = (Vec::new(), 0);
         while let Some(batch) = self.source.next_batch(batch_bytes).await? {
@@ -331,34 +357,41 @@ impl<'p> RowRefresher<'p> {
     }
 
     /// Adds the steps for the children of rows that are about to vanish: with their keys, or because another row takes a unique value.
-    async fn inspect(
+    async fn inspect<'s>(
         &mut self,
+        plan: &'s RefreshPlan,
         table: usize,
         keys: &[Row],
-        steps: &mut Vec<RefreshStep<'p>>,
+        steps: &mut Vec<RefreshStep<'s>>,
     ) -> Result<(), Failure> {
-        let (plan, bytes) = (self.plan, self.pass.config.batch_bytes);
-        let mut vanishing: Vec<(&'p RowLookup, &'p RowLookup, HashSet<Row>)> = Vec::new();
-        // The steps run in reverse. Those that may write this table, and so displace one of these rows, must come last.
-        for is_cyclic in [true, false] {
-            for reference in &plan.references {
-                if let Some(parents) = &reference.unlogged
-                    && (reference.parent, reference.is_cyclic) == (table, is_cyclic)
-                {
-                    vanishing.push((parents, &reference.children, HashSet::new()));
-                }
-            }
-        }
-        if vanishing.is_empty() {
+        let bytes = self.pass.config.batch_bytes;
+        let member = member(plan, table)?;
+        let mut references: Vec<_> = member
+            .unlogged_references
+            .iter()
+            .filter_map(|n| plan.references.get(*n))
+            .collect();
+        if references.is_empty() {
             return Ok(());
         }
-        let member = member(plan, table)?;
+        // The steps run in reverse. Those that may write this table, and so displace one of these rows, must come last.
+        references.sort_by_key(|reference| !reference.is_cyclic);
+
+        // By the referenced columns, which thousands of children may share.
+        let mut vanishing = BTreeMap::new();
+        for parents in references
+            .iter()
+            .filter_map(|reference| reference.unlogged.as_ref())
+        {
+            vanishing.insert(&parents.columns, (parents, HashSet::new()));
+        }
+
         let mut taken: Vec<HashSet<Row>> = vec![HashSet::new(); member.unique.len()];
         let mut reader = self.destination().await?;
         reader.read_keys(member.key.destination.clone(), keys).await?;
         while let Some(batch) = reader.next_batch(bytes).await? {
             for row in &batch.rows {
-                for (parents, _, values) in &mut vanishing {
+                for (parents, values) in vanishing.values_mut() {
                     values.insert(parents.of_destination(row)?);
                 }
             }
@@ -367,7 +400,7 @@ impl<'p> RowRefresher<'p> {
         self.source.read_keys(source_of(self.pass, table)?, keys).await?;
         while let Some(batch) = self.source.next_batch(bytes).await? {
             for row in &batch.rows {
-                for (parents, _, values) in &mut vanishing {
+                for (parents, values) in vanishing.values_mut() {
                     values.remove(&parents.of_source(row)?);
                 }
                 for (key, values) in member.unique.iter().zip(&mut taken) {
@@ -375,19 +408,29 @@ impl<'p> RowRefresher<'p> {
                 }
             }
         }
-        let children = vanishing
+
+        for (lookup, values) in member.unique.iter().zip(taken) {
+            steps.extend(
+                lookup_pages(values)
+                    .into_iter()
+                    .map(|page| RefreshStep::FindCopied(lookup, page)),
+            );
+        }
+        let vanished: BTreeMap<_, _> = vanishing
             .into_iter()
-            .map(|(_, children, values)| (children, values));
-        for (lookup, values) in member.unique.iter().zip(taken).chain(children) {
-            let values: Vec<Row> = values.into_iter().filter(|values| !has_null(values)).collect();
-            steps.extend(pages(&values, PAGE_SIZE).map(|page| RefreshStep::FindCopied(lookup, page)));
+            .map(|(columns, (_, values))| (columns, lookup_pages(values)))
+            .collect();
+        for reference in references {
+            for page in vanished.get(&reference.columns).into_iter().flatten() {
+                steps.push(RefreshStep::FindCopied(&reference.children, page.clone()));
+            }
         }
         Ok(())
     }
 
     /// Replaces the rows with these keys by the snapshot's, in one transaction.
-    async fn write(&mut self, table: usize, keys: &[Row]) -> Result<(), RefreshError> {
-        let (pass, written) = (self.pass, member(self.plan, table)?);
+    async fn write(&mut self, plan: &RefreshPlan, table: usize, keys: &[Row]) -> Result<(), RefreshError> {
+        let (pass, written) = (self.pass, member(plan, table)?);
         let key = &written.key;
         let op = |before: Option<Row>, after: Option<Row>| RowOp {
             table: u32::try_from(table).unwrap_or(u32::MAX),
@@ -430,7 +473,7 @@ impl<'p> RowRefresher<'p> {
     }
 }
 
-fn not_in_set(table: usize) -> Failure {
+pub(super) fn not_in_set(table: usize) -> Failure {
     ApplyError::Protocol(format!("table number {table} is not in its cascade set")).into()
 }
 

@@ -21,7 +21,7 @@ fn importer_with(
     epoch: u64,
     config: ImportConfig,
 ) -> Importer {
-    let mut tables = schemas_of(TABLES.len());
+    let mut tables = schemas_of(WITH_KEYLESS);
     tables.reverse();
     let config = ImportConfig {
         tuning: ImportTuning {
@@ -53,7 +53,7 @@ async fn finish(importer: &Importer) -> ImportReport {
 /// The rows that an import reports for the tables without a key.
 fn keyless_rows(importer: &Importer) -> u64 {
     let tables = importer.progress().read();
-    tables[..TABLES.len() - KEYED].iter().map(|t| t.rows).sum()
+    tables[..WITH_KEYLESS - KEYED].iter().map(|t| t.rows).sum()
 }
 
 /// Waits until a table without a key is being read and has rows.
@@ -62,7 +62,7 @@ async fn keyless_begun(importer: &Importer) {
     loop {
         poll.tick().await;
         let tables = importer.progress().read();
-        let mut keyless = tables[..TABLES.len() - KEYED].iter();
+        let mut keyless = tables[..WITH_KEYLESS - KEYED].iter();
         if keyless.any(|t| t.state == TableState::Running && t.rows > 0) {
             return;
         }
@@ -71,10 +71,10 @@ async fn keyless_begun(importer: &Importer) {
 
 /// A fixture whose log is read at once, with equal rows in both tables without a key.
 fn fixture(seed: u64) -> CopyFixture {
-    let mut world = CopyFixture::with_tables(seed, TABLES.len());
+    let mut world = CopyFixture::with_tables(seed, WITH_KEYLESS);
     Arc::get_mut(&mut world.log).unwrap().delay = Duration::ZERO;
     let application = &mut world.application;
-    for table in KEYED..TABLES.len() {
+    for table in KEYED..WITH_KEYLESS {
         for _ in 0..3 {
             application.tables[table].push([None; 3]);
             application

@@ -10,6 +10,8 @@ use crate::connection::{Conn, Endpoint, PROCESS_IDENTITY, Side, connect, failure
 
 /// Most reads have ended before the first probe.
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
+/// A snapshot may be of thousands of tables, and a round trip for each would let DDL wait for too long.
+const TABLES_PER_PROBE: usize = 50;
 /// `ER_LOCK_WAIT_TIMEOUT`.
 const LOCK_WAIT_TIMEOUT: u16 = 1205;
 
@@ -33,27 +35,48 @@ impl ReaderSession {
     async fn end_for_ddl(&self, conn: &mut Conn, tables: &[TableName]) -> Result<TableName, Error> {
         conn.query_drop("SET SESSION lock_wait_timeout = 1").await?;
         loop {
-            for table in tables {
-                // The probe queues as the application's statements do. Listing the locks would need privileges.
-                let probe = conn.query_drop(format!("SELECT 1 FROM {table} LIMIT 0")).await;
-                match probe {
-                    Err(Error::Server(e)) if e.code == LOCK_WAIT_TIMEOUT => {
-                        let server = hex::encode(&self.server);
-                        conn.query_drop(format!(
-                            "KILL IF({PROCESS_IDENTITY} = X'{server}', {}, 0)",
-                            self.id
-                        ))
-                        .await?;
-                        return Ok(table.clone());
-                    }
-                    // A table that is gone is not locked.
-                    Ok(()) | Err(Error::Server(_)) => {}
-                    Err(error) => return Err(error),
+            for batch in tables.chunks(TABLES_PER_PROBE) {
+                if let Some(table) = awaited_table(conn, batch).await? {
+                    let server = hex::encode(&self.server);
+                    conn.query_drop(format!(
+                        "KILL IF({PROCESS_IDENTITY} = X'{server}', {}, 0)",
+                        self.id
+                    ))
+                    .await?;
+                    return Ok(table.clone());
                 }
             }
             sleep(PROBE_INTERVAL).await;
         }
     }
+}
+
+/// The first of these tables that DDL waits for. A probe queues as the application's statements do; listing the locks would
+/// need privileges.
+async fn awaited_table<'t>(conn: &mut Conn, tables: &'t [TableName]) -> Result<Option<&'t TableName>, Error> {
+    let probes: Vec<String> = tables
+        .iter()
+        .map(|table| format!("SELECT 1 FROM {table} LIMIT 0"))
+        .collect();
+    // Few tables are probed singly, which spares a second wait for the name.
+    if probes.len() == TABLES_PER_PROBE
+        && conn
+            .query_drop(format!("({})", probes.join(") UNION ALL (")))
+            .await
+            .is_ok()
+    {
+        return Ok(None);
+    }
+
+    for (table, probe) in tables.iter().zip(probes) {
+        match conn.query_drop(probe).await {
+            Err(Error::Server(e)) if e.code == LOCK_WAIT_TIMEOUT => return Ok(Some(table)),
+            // A table that is gone is not locked.
+            Ok(()) | Err(Error::Server(_)) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(None)
 }
 
 /// Watches from a task and a connection of its own, since a throttled reader may not be called for a long time. Ends when dropped.

@@ -12,12 +12,16 @@ use oms_plan::{
     SwitchoverScope, captured_tables, mappings, options::incremental::applies_partial_rows, server_id,
     spec_of, transformed,
 };
-use oms_proto::{meta::ProjectRecord, v1::ObjectName};
+use oms_proto::{
+    meta::ProjectRecord,
+    v1::{ObjectName, PrecheckItem},
+};
 use oms_types::ProjectId;
 
 use crate::{
     MetadataStore, ProjectEnds,
     definitions::{applied::load_applied, new_tables::new_tables},
+    prechecks::{items::api_item, polling_cycle},
 };
 
 /// The source and the destination of a project, with the scope of its switchover.
@@ -57,6 +61,19 @@ impl SwitchoverDatabases {
     /// The source's tables that the project's selection covers but does not replicate, as of now.
     pub async fn new_tables(&self, record: &ProjectRecord) -> Result<Vec<ObjectName>, Failure> {
         new_tables(&self.source, record).await
+    }
+
+    /// Estimates the polling cycle of the source, and `with_reverse` that of the destination, if they are polled.
+    pub async fn polling_cycles(&self, with_reverse: bool) -> Vec<PrecheckItem> {
+        let record = &self.scope.record;
+        let spec = spec_of(record);
+        let tables: Vec<TableName> = oms_plan::all_mappings(record)
+            .into_iter()
+            .map(|table| table.source)
+            .collect();
+
+        let items = polling_cycle::items(&spec, &self.source, &self.destination, &tables, with_reverse).await;
+        items.iter().map(|item| api_item(item, &[])).collect()
     }
 
     /// Access to the objects that the switchover moves besides rows.

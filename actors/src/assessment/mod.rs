@@ -23,6 +23,7 @@ use crate::{
     MetadataStore,
     prechecks::{
         items::{UNCHECKED_PREFIX, precheck_items},
+        polling_cycle,
         value_scan::ValueScan,
     },
 };
@@ -240,6 +241,7 @@ impl Assessor<'_> {
         }
         let message = item.message.trim_start_matches(UNCHECKED_PREFIX);
         let severity = match item.status() {
+            PrecheckStatus::Passed if item.key == polling_cycle::KEY => FindingSeverity::Note,
             PrecheckStatus::Passed => return,
             PrecheckStatus::Failed => FindingSeverity::Blocker,
             _ if item.unchecked => FindingSeverity::NotChecked,

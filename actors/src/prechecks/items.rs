@@ -23,8 +23,8 @@ use oms_proto::{
 use oms_transform::CompiledTransform;
 
 use super::{
-    cascades, conflict_rules, direct_load, existing_rows, formats, long_snapshots, merged_tables, production,
-    retry::PrecheckRetries, takeover::TakeoverCheck, topic_rows,
+    cascades, conflict_rules, direct_load, existing_rows, formats, long_snapshots, merged_tables,
+    polling_cycle, production, retry::PrecheckRetries, takeover::TakeoverCheck, topic_rows,
 };
 
 /// Begins the message of an item that was not checked.
@@ -114,6 +114,20 @@ async fn check_once(
         if plan.steps.incr {
             let tables: Vec<TableName> = plan.tables.iter().map(|(table, _)| table.clone()).collect();
             items.push(cascades::item(&cascades::cascade_scope(spec, selection), &*reader, &tables).await);
+            // A reverse project may be checked while writes are stopped, and its forward project has made the estimate.
+            if spec.reverse_of.is_empty() {
+                let may_reverse = !spec.is_bidirectional();
+                items.extend(
+                    Box::pin(polling_cycle::items(
+                        spec,
+                        source,
+                        destination,
+                        &tables,
+                        may_reverse,
+                    ))
+                    .await,
+                );
+            }
         }
         if plan.steps.full {
             let tables: Vec<TableName> = plan.tables.iter().map(|(table, _)| table.clone()).collect();

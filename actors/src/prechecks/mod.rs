@@ -12,6 +12,7 @@ pub(crate) mod group;
 pub(crate) mod items;
 mod long_snapshots;
 mod merged_tables;
+pub(crate) mod polling_cycle;
 mod production;
 pub(crate) mod retry;
 pub(crate) mod shared_topics;

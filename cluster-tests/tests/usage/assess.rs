@@ -5,7 +5,7 @@ use std::process::Command;
 use oms_proto::v1::{
     AssessProjectRequest, Assessment, Finding,
     FindingSeverity::{self, Blocker, NotChecked, Note, Warning},
-    StepKind, StepState,
+    PrecheckStatus, Side, StartSwitchoverRequest, StepKind, StepState,
 };
 use oms_testbed::{OmsNode, Scenario, Server, ServerKind, ServerOptions, data_source_kind};
 
@@ -326,4 +326,89 @@ async fn a_project_replays_only_reads_under_its_new_names() {
 
     let refused = client.assess_project(AssessProjectRequest::default()).await;
     assert_eq!(oms_proto::error_of(&refused.unwrap_err()).code, "OMS-API-0001");
+}
+
+#[track_caller]
+fn polling_cycle(report: &Assessment) -> &Finding {
+    let found = report.findings.iter().find(|f| f.key == "DB_POLLING_CYCLE");
+    found.unwrap_or_else(|| panic!("{report:#?}"))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_polling_cycle_is_compared_with_the_undo_retention() {
+    let scenario = start(ServerKind::MariaDb, ServerKind::SeekDb).await;
+    let node = &scenario.node;
+    let mut sql = scenario.source.client().await.unwrap();
+    sql.run_all(&[
+        "CREATE DATABASE shop",
+        "CREATE TABLE shop.t (id INT PRIMARY KEY)",
+        "INSERT INTO shop.t VALUES (1)",
+    ])
+    .await
+    .unwrap();
+    scenario.launch(scenario.spec(&["shop"])).await.unwrap();
+    let verified = scenario
+        .project
+        .wait_step(node, StepKind::FullVerifier, &[StepState::Finished]);
+    verified.await.unwrap();
+
+    // As a source, with a table that is small, and then with one that has no statistics.
+    let (_, report) = assess(node, &["dst", "src", "--database", "shop"]);
+    let finding = polling_cycle(&report);
+    assert!(
+        finding.severity() == Note && finding.title.contains("1800"),
+        "{finding:?}"
+    );
+    let mut there = scenario.destination.client().await.unwrap();
+    there
+        .run_all(&["CREATE DATABASE fresh", "CREATE TABLE fresh.unseen (n INT)"])
+        .await
+        .unwrap();
+    let (_, report) = assess(node, &["dst", "src", "--database", "fresh"]);
+    let finding = polling_cycle(&report);
+    assert!(
+        finding.severity() == NotChecked && finding.title.contains("`unseen`"),
+        "{finding:?}"
+    );
+
+    // As the fallback, with the sizes of a table that only the source has. MyISAM's statistics are exact.
+    sql.run_all(&[
+        "CREATE DATABASE large",
+        "CREATE TABLE large.t (id INT PRIMARY KEY) ENGINE = MyISAM",
+        "INSERT INTO large.t SELECT seq FROM large.seq_1_to_12345",
+    ])
+    .await
+    .unwrap();
+    let (_, report) = assess(node, &["src", "dst", "--database", "large"]);
+    let finding = polling_cycle(&report);
+    assert!(
+        finding.title.contains("12345") && finding.title.contains("1800"),
+        "{finding:?}"
+    );
+
+    for (without_way_back, expected) in [
+        ("", vec![(Side::Destination, PrecheckStatus::Passed)]),
+        ("test", vec![]),
+    ] {
+        let request = StartSwitchoverRequest {
+            project: "test".to_owned(),
+            dry_run: true,
+            without_way_back: without_way_back.to_owned(),
+            ..Default::default()
+        };
+        let plan = node
+            .projects()
+            .await
+            .unwrap()
+            .start_switchover(request)
+            .await
+            .unwrap()
+            .into_inner();
+        let found: Vec<_> = plan
+            .polling_cycles
+            .iter()
+            .map(|item| (item.side(), item.status()))
+            .collect();
+        assert_eq!(found, expected, "{plan:?}");
+    }
 }

@@ -1,7 +1,7 @@
 //! The keys of all precheck items.
 
 /// Keys of all items, sorted. A project's list of items to skip may name only these.
-pub const PRECHECK_KEYS: [&str; 70] = [
+pub const PRECHECK_KEYS: [&str; 71] = [
     "DB_ACCOUNT_CREATE_PRIVILEGE",
     "DB_ACCOUNT_DDL_PRIVILEGE",
     "DB_ACCOUNT_FULL_READ_PRIVILEGE",
@@ -35,6 +35,7 @@ pub const PRECHECK_KEYS: [&str; 70] = [
     "DB_MERGED_TABLES",
     "DB_MYSQL_SHOW_VIEW_PRIVILEGE",
     "DB_NO_FOREIGN_KEY",
+    "DB_POLLING_CYCLE",
     "DB_REHEARSAL",
     "DB_REPLICA_IDENTITY",
     "DB_SCHEMA_CONVERSION",

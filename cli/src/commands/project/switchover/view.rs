@@ -1,8 +1,8 @@
 //! Prints switchovers and their plans.
 
 use oms_proto::v1::{
-    ChangeVerification, ErrorInfo, GetProjectRequest, Project, StepKind, SwitchStep, SwitchStepKind,
-    SwitchStepState, Switchover, SwitchoverPlan, SwitchoverState, TrafficState,
+    ChangeVerification, ErrorInfo, GetProjectRequest, PrecheckStatus, Project, StepKind, SwitchStep,
+    SwitchStepKind, SwitchStepState, Switchover, SwitchoverPlan, SwitchoverState, TrafficState,
 };
 
 use super::step_label;
@@ -49,6 +49,12 @@ pub(crate) fn print_plan(
     }
     for change in &plan.destination_changes {
         context.out.line(&format!("at the destination: {change}"))?;
+    }
+    for item in &plan.polling_cycles {
+        context.out.line(&match item.status() {
+            PrecheckStatus::Passed => format!("note: {}", item.message),
+            _ => format!("warning: {}. {}", item.message, item.action),
+        })?;
     }
     let items = plan.switchover.as_ref().map(|s| s.items.as_slice());
     for item in items.unwrap_or_default() {

@@ -143,6 +143,11 @@ impl ProjectApi {
                     Err(failure) => missing.push(failure.text()),
                 }
             }
+            let mut polling_cycles = Vec::new();
+            if can_begin {
+                let ends = SwitchoverDatabases::of(&*self.0.wiring, &state, record)?;
+                polling_cycles = Box::pin(ends.polling_cycles(reverse)).await;
+            }
             let mut timings = None;
             if can_begin {
                 let ends = SwitchoverDatabases::of(&*self.0.wiring, &state, record)?;
@@ -172,6 +177,7 @@ impl ProjectApi {
                 change_verification: untracked.map(|(known, _)| known),
                 source_changes,
                 destination_changes,
+                polling_cycles,
             });
         }
         if switchover_missing(&state, record, &wanted).is_empty() {

@@ -313,6 +313,8 @@ impl RetentionReport for OceanBaseSource {
     }
 
     async fn log_retention(&self) -> Result<oms_core::LogRetention, Failure> {
-        Ok(oms_core::LogRetention::default())
+        let (mut conn, _) = self.open().await?;
+        let age = scn::undo_retention(&mut conn).await?.map(Duration::from_secs);
+        Ok(oms_core::LogRetention { age, bytes: None })
     }
 }

@@ -91,6 +91,11 @@ export function Plan({ project }: { project: Project }): ReactNode {
               ]}
             />
             <Untracked known={changeVerification} />
+            {changes.pollingCycles.map((item) => (
+              <p key={item.side} className={item.action ? "notice warn" : "notice"}>
+                {item.message}. {item.action}
+              </p>
+            ))}
             <ul>
               {deferredObjects > 0n && (
                 <li>

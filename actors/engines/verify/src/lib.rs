@@ -22,7 +22,7 @@ mod inspect;
 
 mod options;
 mod progress;
-mod reconciler;
+mod repair;
 mod results;
 mod scan;
 mod shards;
@@ -40,7 +40,7 @@ pub use inspect::{ColumnValues, InspectedDifference, Inspector, KeyValue};
 
 pub use options::{ReadRateLimit, RunScope, VerifyOptions, VerifyPreset};
 pub use progress::{TableProgress, TableStage, VerifyProgress};
-pub use reconciler::{Reconciler, RowCorrection};
+pub use repair::{Reconciler, RowCorrection};
 pub use results::{
     Difference, DifferenceKey, DifferenceKind, DifferenceReader, RunResults, RunSummary, TableResult,
     TableVerdict, VerifyResults,

@@ -118,6 +118,16 @@ impl TableJournal {
         Ok(journal)
     }
 
+    /// Whether the list of entries holds a journal with this fingerprint.
+    pub(crate) async fn exists(
+        reader: &dyn RecordReader,
+        entries: &str,
+        fingerprint: &str,
+    ) -> Result<bool, VerifyError> {
+        let first: Option<JournalEntry> = packing::one(reader, entries, 0).await?;
+        Ok(matches!(first, Some(JournalEntry::Begin { fingerprint: stored }) if stored == fingerprint))
+    }
+
     /// Opens a table's journal (lists of entries and of candidates), and begins a new one when there is
     /// none or it was written for other definitions.
     pub(crate) async fn open(
@@ -127,8 +137,7 @@ impl TableJournal {
         fingerprint: &str,
     ) -> Result<(Self, JournalState), VerifyError> {
         let mut journal = Self::empty(writer, lists, fingerprint)?;
-        let first: Option<JournalEntry> = packing::one(reader, &journal.entries, 0).await?;
-        if !matches!(&first, Some(JournalEntry::Begin { fingerprint: other }) if other == fingerprint) {
+        if !Self::exists(reader, &journal.entries, fingerprint).await? {
             // The journal's first entry goes first, so that an interrupted removal leaves what is removed again.
             for list in [&journal.entries, &journal.candidates] {
                 remove_all(journal.writer.as_ref(), list).await?;

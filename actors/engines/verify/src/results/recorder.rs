@@ -45,14 +45,52 @@ pub(super) async fn remove_all(writer: &dyn RecordWriter, list: &str) -> Result<
     removed.map_err(VerifyError::Records)
 }
 
-/// Whether both name the same tables, in whatever order.
-fn same(a: &[(TableName, TableName)], b: &[(TableName, TableName)]) -> bool {
-    let sorted = |names: &[(TableName, TableName)]| {
-        let mut names = names.to_vec();
-        names.sort();
-        names
+/// Appends the tables that an interrupted run lacks, which replicated DDL may have created since it began.
+async fn add_new_tables(
+    run: &mut RunResults,
+    writer: &dyn RecordWriter,
+    mut tables: Vec<(TableName, TableName)>,
+) -> Result<(), VerifyError> {
+    let known: BTreeSet<_> = run.tables.iter().collect();
+    tables.retain(|names| !known.contains(names));
+    if tables.is_empty() {
+        return Ok(());
+    }
+
+    let records = naming_records(run.number, run.scope, run.tables.len(), &tables)?;
+    writer.put(&records).await.map_err(VerifyError::Records)?;
+    Arc::make_mut(&mut run.tables).extend(tables);
+    Ok(())
+}
+
+/// The records that name a run's tables from the place `first` on, and then its manifest.
+fn naming_records(
+    run: u32,
+    scope: RunScope,
+    first: usize,
+    tables: &[(TableName, TableName)],
+) -> Result<Vec<Record>, VerifyError> {
+    let mut records = Vec::new();
+    // Each record names a table at least, so no earlier one has these numbers.
+    for (number, content) in (first as u64..).zip(pack(tables)?) {
+        records.push(Record {
+            list: list(run, "tables"),
+            number,
+            content,
+        });
+    }
+
+    let manifest = RunManifest {
+        version: VERSION,
+        scope,
+        tables: first + tables.len(),
     };
-    a.len() == b.len() && (a == b || sorted(a) == sorted(b))
+    records.push(Record {
+        list: RUNS_LIST.to_owned(),
+        number: u64::from(run),
+        content: encode(&manifest)?,
+    });
+    Ok(records)
 }
 
 impl ResultRecorder {
@@ -67,10 +105,10 @@ impl ResultRecorder {
     }
 
     /// Begins a run, or takes up the one with this number that was begun before: its tables then have the order in which it
-    /// was begun ([`RunResults::places`]), whichever they are given in now.
+    /// was begun ([`RunResults::places`]), whichever they are given in now. New tables follow them.
     ///
     /// # Errors
-    /// When the number was begun with another scope or other tables.
+    /// When the number was begun with another scope, or with a table that is not given.
     pub(crate) async fn begin(
         results: &VerifyResults,
         writer: Arc<dyn RecordWriter>,
@@ -78,35 +116,20 @@ impl ResultRecorder {
         scope: RunScope,
         tables: Vec<(TableName, TableName)>,
     ) -> Result<Self, VerifyError> {
-        if let Some(run) = results.find(number).await? {
-            if run.scope != scope || !same(&run.tables, &tables) {
+        if let Some(mut run) = results.find(number).await? {
+            let given: BTreeSet<_> = tables.iter().collect();
+            if run.scope != scope || !run.tables.iter().all(|names| given.contains(names)) {
                 let message =
                     format!("verification run {number} was begun with another scope or other tables");
                 return Err(VerifyError::Unknown(message));
             }
+            add_new_tables(&mut run, writer.as_ref(), tables).await?;
             return Ok(Self::new(run, writer, true));
         }
         let names = list(number, "tables");
         // Remove the records of an interrupted start.
         remove_all(writer.as_ref(), &names).await?;
-        let packed = pack(&tables)?;
-        let record = |(n, content)| Record {
-            list: names.clone(),
-            number: n,
-            content,
-        };
-        let mut records: Vec<Record> = (0..).zip(packed).map(record).collect();
-        let manifest = RunManifest {
-            version: VERSION,
-            scope,
-            tables: tables.len(),
-        };
-        let record = Record {
-            list: RUNS_LIST.to_owned(),
-            number: u64::from(number),
-            content: encode(&manifest)?,
-        };
-        records.push(record);
+        let records = naming_records(number, scope, 0, &tables)?;
         put(writer.as_ref(), &records).await?;
         let run = RunResults {
             records: results.records.clone(),
@@ -120,6 +143,12 @@ impl ResultRecorder {
     /// The results written so far.
     pub(crate) fn results(&self) -> &RunResults {
         &self.run
+    }
+
+    /// Whether an earlier owner has left a journal of the table with this fingerprint.
+    pub(crate) async fn has_journal(&self, table: usize, fingerprint: &str) -> Result<bool, VerifyError> {
+        let entries = table_list(self.run.number, "journal", table);
+        Ok(self.is_resumed && TableJournal::exists(self.run.records.as_ref(), &entries, fingerprint).await?)
     }
 
     /// Opens a table's journal.

@@ -95,7 +95,12 @@ impl VerifyResults {
         }
         let packed: Vec<(u64, Vec<(TableName, TableName)>)> =
             packing::all(records, &list(number, "tables"), 0).await?;
-        let tables: Vec<_> = packed.into_iter().flat_map(|(_, names)| names).collect();
+        // The owner may have added tables since the manifest was read.
+        let tables: Vec<_> = packed
+            .into_iter()
+            .flat_map(|(_, names)| names)
+            .take(manifest.tables)
+            .collect();
         if tables.len() != manifest.tables {
             let message = format!("{} of {} tables are named", tables.len(), manifest.tables);
             return Err(damaged(message));

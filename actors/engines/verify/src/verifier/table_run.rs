@@ -129,8 +129,24 @@ impl TableRun {
     /// Reads what an interrupted run left and decides where to resume. `true`: there are chunks.
     pub(super) async fn resume(&self) -> Result<bool, VerifyError> {
         let mut cursor = self.cursor.lock().await;
+
+        // An earlier owner may have found that the servers order the keys differently.
+        let uses_ranges = matches!(self.lock().mode, ComparisonMode::Merge | ComparisonMode::Digests);
+        if uses_ranges
+            && self
+                .recorder
+                .has_journal(self.number, &self.fingerprint(ComparisonMode::LookUp))
+                .await?
+        {
+            self.lock().mode = ComparisonMode::LookUp;
+        }
+
         *cursor = self.restart().await?;
         Ok(!cursor.is_exhausted())
+    }
+
+    fn fingerprint(&self, mode: ComparisonMode) -> String {
+        format!("{} {mode:?}", self.rule.fingerprint())
     }
 
     async fn restart(&self) -> Result<ChunkCursor, VerifyError> {
@@ -153,7 +169,7 @@ impl TableRun {
             self.add_candidates(&mut inner, recorded);
             return Ok(ChunkCursor::exhausted());
         }
-        let fingerprint = format!("{} {mode:?}", self.rule.fingerprint());
+        let fingerprint = self.fingerprint(mode);
         let (opened, state) = self.recorder.journal(self.number, &fingerprint).await?;
         *journal = Some(opened);
         let mut inner = self.lock();

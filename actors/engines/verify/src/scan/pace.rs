@@ -4,13 +4,18 @@ use std::sync::Arc;
 
 use futures::FutureExt as _;
 use oms_core::{ProgressCounters, Throttle, ThrottleAmount};
+use parking_lot::Mutex;
 
-use crate::{ReadRateLimit, VerifyProgress};
+use crate::{ReadRateLimit, VerifyOptions, VerifyProgress};
+
+/// A rate limit makes no chunk smaller than this, because each costs statements and a checkpoint.
+const MIN_LIMITED_CHUNK_ROWS: u64 = 1_000;
 
 /// A [`Throttle`] that counts into a verification's progress.
 #[derive(Debug)]
 pub struct ReadThrottle {
     throttle: Throttle,
+    limit: Mutex<ReadRateLimit>,
     progress: Arc<VerifyProgress>,
 }
 
@@ -18,6 +23,7 @@ impl From<Throttle> for ReadThrottle {
     fn from(throttle: Throttle) -> Self {
         Self {
             throttle,
+            limit: Mutex::default(),
             progress: Arc::default(),
         }
     }
@@ -28,6 +34,7 @@ impl ReadThrottle {
     pub fn new(limit: ReadRateLimit, progress: Arc<VerifyProgress>) -> Self {
         let new = Self {
             throttle: Throttle::unlimited(),
+            limit: Mutex::default(),
             progress,
         };
         new.set(limit);
@@ -44,6 +51,14 @@ impl ReadThrottle {
     /// Changes the limits.
     pub fn set(&self, limit: ReadRateLimit) {
         self.throttle.set(limit.rows_per_second, limit.bytes_per_second);
+        *self.limit.lock() = limit;
+    }
+
+    /// The rows of the next chunk. The workers share one second's allowance, because an interruption loses their open chunks.
+    pub(crate) fn chunk_rows(&self, options: &VerifyOptions) -> u64 {
+        let allowed = self.limit.lock().rows_per_second.unwrap_or(u64::MAX);
+        let share = allowed / options.workers.max(1) as u64;
+        share.max(MIN_LIMITED_CHUNK_ROWS).min(options.chunk_rows.max(1))
     }
 
     /// The rows, bytes and chunks that were read.

@@ -271,7 +271,7 @@ impl TableRun {
                     let view = key.scan_view(side);
                     let rows = match is_shared {
                         true => shared_chunk_rows(table, compared, &self.plan.options),
-                        false => self.plan.options.chunk_rows.max(1),
+                        false => self.pace.chunk_rows(&self.plan.options),
                     };
                     let mut ends = self.ends_of(side).lock().await;
                     let through = ends.next(readers.get(side), view, after.as_ref(), rows).await?;

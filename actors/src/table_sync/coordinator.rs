@@ -110,6 +110,8 @@ impl TableCoordinator {
                 watch::Sender::new(at.clone()),
                 Arc::new(TaskSupervisor::new(context)),
             );
+            let repair_id = format!("batch {} from {}", batch.number, batch.from.encode());
+            let repair_checkpoints = self.states.settings.repair_checkpoints(repair_id)?;
             let worker = TableWorker {
                 states: self.states.clone(),
                 context: supervisor.context.clone(),
@@ -117,7 +119,7 @@ impl TableCoordinator {
                 batch,
                 main: main.subscribe(),
                 supervisor: supervisor.clone(),
-                repaired: BTreeSet::new(),
+                repair_checkpoints,
             };
             self.worker = Some(RunningWorker {
                 members,

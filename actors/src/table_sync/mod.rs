@@ -24,6 +24,7 @@ pub(crate) mod policy;
 mod queue;
 pub(crate) mod record;
 pub(crate) mod repair;
+mod repair_order;
 mod replay;
 mod requests;
 pub(crate) mod run_input;

@@ -1,20 +1,24 @@
 //! Repairs a table by comparing it with the source, and moves a checkpoint to where a copy begins.
 
-use std::sync::Arc;
-
-use oms_core::{
-    AppliedSet, ApplyMode, Claim, ColumnPair, ContinuityProof, Failure, LaneId, LaneState, Position, RowOp,
-    SnapshotReader, TableName, TableNameMapping, TablePair, TableSchema, Watermark, codes, counted,
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
 };
-use oms_plan::server_charsets;
-use oms_verify::{Reconciler, RowCorrection, SourceAndSink};
-use tokio::sync::mpsc;
-use tokio_util::task::AbortOnDropHandle;
 
-use super::{fill::BatchFill, pace::Pace};
-use crate::pairs::load_pairs;
+use async_trait::async_trait;
+use oms_core::{
+    AppliedSet, Applier, ApplyMode, Claim, ColumnPair, ContinuityProof, Failure, LaneId, LaneState, Position,
+    RowOp, SnapshotReader, TableName, TableNameMapping, TablePair, TableSchema, Watermark, codes, counted,
+};
+use oms_plan::{server_charsets, spec_of, tables_with_own_rows};
+use oms_verify::{
+    CorrectionWriter, Reconciler, RepairCheckpoints, RowCorrection, SourceAndSink, VerifyOptions,
+};
 
-/// Changes on their way from the comparison, and in one transaction of a repair.
+use super::{fill::BatchFill, pace::Pace, settings::TableSyncSettings};
+use crate::{ProgressCell, pairs::load_pairs};
+
+/// Changes in one transaction of a repair.
 const REPAIR_ROWS: usize = 64;
 
 pub(crate) fn lane_state(applied: u64, position: Position) -> LaneState {
@@ -43,57 +47,103 @@ pub(crate) async fn move_checkpoint(
     Ok(state)
 }
 
-impl BatchFill {
-    /// Writes the rows of a table that differ from the source's, and commits with this state. Outside a `snapshot` the source
-    /// changes meanwhile, as during an import; the replay in safe mode makes up for that. An error consumes the snapshot.
+impl TableSyncSettings {
+    /// The checkpoints of the claimant's repair with this id.
+    pub(crate) fn repair_checkpoints(&self, repair_id: String) -> Result<RepairCheckpoints, Failure> {
+        let records = self.copy_sink.records(&self.claimant);
+        let records = records
+            .ok_or_else(|| Failure::new(codes::apply::INTERNAL, "the destination keeps no records"))?;
+        Ok(RepairCheckpoints::new(records, repair_id))
+    }
+}
+
+/// The work on a table that stays valid after an interruption.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Resumption {
+    /// Each corrected chunk.
+    ByChunk,
+    /// Only the finished table.
+    ByTable,
+    /// None.
+    Never,
+}
+
+/// Repairs tables of a batch, one after the other.
+pub(crate) struct BatchRepair<'f> {
+    fill: &'f BatchFill,
+    checkpoints: &'f RepairCheckpoints,
+    /// The state that each transaction commits.
+    state: LaneState,
+    options: VerifyOptions,
+    pace: Pace,
+    /// The tables from which nothing is deleted, because the destination has rows of its own.
+    with_own_rows: BTreeSet<TableName>,
+    /// The number of source tables of each destination table.
+    source_counts: BTreeMap<TableName, usize>,
+}
+
+impl<'f> BatchRepair<'f> {
+    pub(crate) fn new(
+        fill: &'f BatchFill,
+        checkpoints: &'f RepairCheckpoints,
+        state: LaneState,
+    ) -> Result<Self, Failure> {
+        let settings = &fill.settings;
+        let mut with_own_rows = settings.with_project(tables_with_own_rows)?;
+        with_own_rows.extend(fill.batch.kept.iter().cloned());
+        for (name, _) in fill.batch.tables.iter().filter(|(_, table)| table.is_prefilled) {
+            with_own_rows.remove(name);
+        }
+
+        let mut source_counts = BTreeMap::new();
+        for destination in settings.selection()?.listed.into_values() {
+            *source_counts.entry(destination).or_default() += 1;
+        }
+
+        Ok(Self {
+            fill,
+            checkpoints,
+            state,
+            options: VerifyOptions::from_spec(&settings.with_project(spec_of)?, true),
+            pace: Pace::new(),
+            with_own_rows,
+            source_counts,
+        })
+    }
+
+    /// Writes the rows of a table that differ from the source's. Outside a `snapshot` the source changes meanwhile, as during an
+    /// import; the replay in safe mode makes up for that. An error may consume the snapshot.
     pub(crate) async fn repair(
         &self,
         table: &TableNameMapping,
-        state: &LaneState,
+        resumption: Resumption,
         snapshot: &mut Option<Box<dyn SnapshotReader>>,
     ) -> Result<(), Failure> {
-        self.begin_long_step(format!("repairing {}", table.destination));
-        let pace = Pace::new();
-        let changes = pace
-            .run(
-                self,
-                Box::pin(self.write_differences(table, state, snapshot, &pace)),
-            )
-            .await;
+        if self.checkpoints.is_finished(&table.source).await? {
+            return Ok(());
+        }
+
+        self.fill
+            .begin_long_step(format!("repairing {}", table.destination));
+        let writing = Box::pin(self.write_differences(table, resumption, snapshot));
+        let changes = self.pace.run(self.fill, writing).await;
         let changes = counted(changes.map_err(|f| f.of_table(&table.source))?, "change");
-        self.context
+        self.fill
+            .context
             .log
             .info(format!("{} is repaired by {changes}", table.destination));
         Ok(())
     }
 
-    /// Whether a repair deletes nothing from the table, because the destination has rows of its own.
-    fn keeps_rows(&self, name: &TableName) -> Result<bool, Failure> {
-        if self
-            .batch
-            .tables
-            .iter()
-            .any(|(other, table)| other == name && table.is_prefilled)
-        {
-            return Ok(false);
-        }
-        Ok(self.batch.kept.contains(name)
-            || self
-                .settings
-                .with_project(oms_plan::tables_with_own_rows)?
-                .contains(name))
-    }
-
     async fn write_differences(
         &self,
         table: &TableNameMapping,
-        state: &LaneState,
+        resumption: Resumption,
         snapshot: &mut Option<Box<dyn SnapshotReader>>,
-        pace: &Pace,
     ) -> Result<u64, Failure> {
         let sides = SourceAndSink {
-            source: self.batch.source.clone(),
-            sink: self.settings.copy_sink.clone(),
+            source: self.fill.batch.source.clone(),
+            sink: self.fill.settings.copy_sink.clone(),
         };
         let pairs = load_pairs(&*sides.source, &*sides.sink, std::slice::from_ref(table)).await?;
         let Some(pair) = pairs.first().filter(|pair| pair.key.is_some()).cloned() else {
@@ -102,56 +152,74 @@ impl BatchFill {
                 format!("{} has lost its key", table.source),
             ));
         };
-        let (claim, keeps_rows) = (
-            self.claim(Arc::new(vec![pair.clone(), destination_pair(&pair)]))
-                .await?,
-            self.keeps_rows(&table.source)?,
-        );
-        let is_ordered = self
-            .settings
-            .selection()?
-            .listed
-            .values()
-            .filter(|to| **to == table.destination)
-            .count()
-            < 2;
-        let (sender, mut receiver) = mpsc::channel(REPAIR_ROWS);
-        let reconciler = Reconciler::new(pair, Arc::new(sides), server_charsets(), is_ordered)
-            .with_throttle(pace.reads.clone());
-        let reader = snapshot.take();
-        let comparing = AbortOnDropHandle::new(tokio::spawn(async move {
-            match reader {
-                Some(reader) => Box::pin(reconciler.run_in_snapshot(reader, sender))
-                    .await
-                    .map(Some),
-                None => Box::pin(reconciler.run(sender)).await.map(|()| None),
-            }
-        }));
-        let mut applier = claim.applier(LaneId(0)).await?;
-        let (mut found, mut changes) = (Vec::new(), 0);
-        while receiver.recv_many(&mut found, REPAIR_ROWS).await > 0 {
-            let mut ops: Vec<RowOp> = found.drain(..).map(overwriting).collect();
-            ops.retain(|op| op.after.is_some() || !keeps_rows);
-            if ops.is_empty() {
-                continue;
-            }
-            pace.write(
-                ops.len(),
-                ops.iter()
-                    .flat_map(|op| &op.after)
-                    .map(|row| row.size() as u64)
-                    .sum(),
-            )
-            .await;
-            applier.begin_writing(&ops).await?;
-            applier.commit(state).await?;
-            changes += ops.len() as u64;
-            self.context.progress.update(|p| p.rows += ops.len() as u64);
+
+        let claim = self
+            .fill
+            .claim(Arc::new(vec![pair.clone(), destination_pair(&pair)]))
+            .await?;
+        let records = claim.record_writer()?;
+        let mut writer = RepairWriter {
+            applier: claim.applier(LaneId(0)).await?,
+            state: &self.state,
+            pace: &self.pace,
+            progress: &self.fill.context.progress,
+            keeps_rows: self.with_own_rows.contains(&table.source),
+            changes: 0,
+        };
+
+        let is_merged = self
+            .source_counts
+            .get(&table.destination)
+            .is_some_and(|count| *count > 1);
+        let journal = (resumption == Resumption::ByChunk)
+            .then(|| self.checkpoints.journal(&table.source, records.clone()));
+        let reconciler = Reconciler::new(pair, Arc::new(sides), server_charsets(), !is_merged)
+            .with_options(self.options.clone())
+            .with_throttle(self.pace.reads.clone())
+            .with_journal(journal);
+        match snapshot.take() {
+            Some(reader) => *snapshot = Some(reconciler.run_in_snapshot(reader, &mut writer).await?),
+            None => reconciler.run(&mut writer).await?,
         }
-        *snapshot = comparing
-            .await
-            .map_err(|e| Failure::new(codes::apply::INTERNAL, e.to_string()))??;
-        Ok(changes)
+
+        if resumption != Resumption::Never {
+            self.checkpoints.finish(&table.source, &*records).await?;
+        }
+        Ok(writer.changes)
+    }
+}
+
+/// Applies a table's corrections within the project's limits.
+struct RepairWriter<'r> {
+    applier: Box<dyn Applier>,
+    state: &'r LaneState,
+    pace: &'r Pace,
+    progress: &'r ProgressCell,
+    /// Deletes are left out.
+    keeps_rows: bool,
+    changes: u64,
+}
+
+#[async_trait]
+impl CorrectionWriter for RepairWriter<'_> {
+    async fn write(&mut self, corrections: Vec<RowCorrection>) -> Result<(), Failure> {
+        let mut all: Vec<RowOp> = corrections.into_iter().map(overwriting).collect();
+        all.retain(|op| op.after.is_some() || !self.keeps_rows);
+
+        for ops in all.chunks(REPAIR_ROWS) {
+            let bytes = ops
+                .iter()
+                .flat_map(|op| &op.after)
+                .map(|row| row.size() as u64)
+                .sum();
+            self.pace.write(ops.len(), bytes).await;
+            self.applier.begin_writing(ops).await?;
+            self.applier.commit(self.state).await?;
+
+            self.changes += ops.len() as u64;
+            self.progress.update(|p| p.rows += ops.len() as u64);
+        }
+        Ok(())
     }
 }
 

@@ -9,14 +9,15 @@ use std::{
 use oms_core::{
     ChunkRange, ChunkReceipt, Claim, ExistingRows, Failure, Position, SnapshotReader, TableName, TablePair,
 };
-use oms_plan::{CascadeTie, tied_tables};
+use oms_plan::{CascadeTie, options::incremental::applies_partial_rows, spec_of, tied_tables};
 
 use super::{
     catch_up::CatchUp,
     fill::BatchFill,
     pace::Pace,
     record::TableStateRecord,
-    repair::move_checkpoint,
+    repair::{BatchRepair, move_checkpoint},
+    repair_order::parents_first,
     state::{CopyMode, DetachedTable},
     worker::TableWorker,
 };
@@ -63,7 +64,7 @@ impl TiedTables {
 impl TableWorker {
     /// Makes the tied children equal to the source's at one position, which becomes the checkpoint. Gives the last claim.
     ///
-    /// After an interruption it is repeated at a later position: the batch's other tables get each change once either way.
+    /// After an interruption it resumes at a later position: the batch's other tables get each change once either way.
     pub(super) async fn repair_tied(
         &mut self,
         fill: &BatchFill,
@@ -108,10 +109,15 @@ impl TableWorker {
         let claim = fill.claim(Arc::default()).await?;
         let state = move_checkpoint(&*claim, &reached, 0).await?;
         drop(claim);
+
+        let has_partial_rows = applies_partial_rows(&fill.settings.with_project(spec_of)?);
+        let repair = BatchRepair::new(&fill, &self.repair_checkpoints, state)?;
         let mut snapshot = Some(reader);
-        for table in &repaired {
-            fill.repair(table, &state, &mut snapshot).await?;
+        for (table, resumption) in parents_first(repaired, &tied.children, &catch_up.pairs, has_partial_rows)
+        {
+            repair.repair(&table, resumption, &mut snapshot).await?;
         }
+
         let claim = fill.claim(copied.clone()).await?;
         if let Some(mut reader) = snapshot {
             reader.mark_json_types();

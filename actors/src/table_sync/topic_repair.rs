@@ -72,16 +72,19 @@ impl BatchFill {
 }
 
 impl TableWorker {
-    /// Repairs the topics of the compared tables.
+    /// Repairs the topics of the compared tables that are not finished yet.
     pub(super) async fn repair_topics(
         &mut self,
         fill: &BatchFill,
         pairs: &[TablePair],
     ) -> Result<(), Failure> {
         for (pair, (name, table)) in pairs.iter().zip(&fill.batch.tables) {
-            if fill.settings.publishes() && table.is_compared() && !self.repaired.contains(name) {
+            if table.is_compared() && !self.repair_checkpoints.is_finished(name).await? {
                 fill.repair_topic(pair, false).await?;
-                self.repaired.insert(name.clone());
+                let claim = fill.claim(Arc::default()).await?;
+                self.repair_checkpoints
+                    .finish(name, &*claim.record_writer()?)
+                    .await?;
             }
         }
         Ok(())

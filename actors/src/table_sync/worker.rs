@@ -1,8 +1,9 @@
 //! Copies the tables of a batch beside the main stream, under a claim of its own.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::sync::Arc;
 
 use oms_core::{Failure, Position, Record, TableName, codes};
+use oms_verify::RepairCheckpoints;
 use tokio::sync::watch;
 
 use super::{
@@ -11,7 +12,7 @@ use super::{
     fill::{BatchFill, BatchTables},
     import_progress::verdict,
     record::{CopyBatch, TableStateRecord},
-    repair::move_checkpoint,
+    repair::{BatchRepair, Resumption, move_checkpoint},
     state::TablePhase,
     tied_repair::TiedTables,
 };
@@ -37,8 +38,7 @@ pub(super) struct TableWorker {
     /// The main stream's durable position. It has judged all DDL up to there.
     pub(super) main: watch::Receiver<Position>,
     pub(super) supervisor: Arc<TaskSupervisor>,
-    /// The tables that this worker has repaired.
-    pub(super) repaired: BTreeSet<TableName>,
+    pub(super) repair_checkpoints: RepairCheckpoints,
 }
 
 /// The number and the tables of a batch. A worker is replaced when they change.
@@ -107,7 +107,7 @@ impl TableWorker {
                 drop(self.main.wait_for(|main| *main >= now).await);
             }
             if failure.code() == codes::src::LOG_PURGED {
-                let now = (supervisor.progress().rows, self.repaired.len());
+                let now = (supervisor.progress().rows, self.repair_checkpoints.written());
                 expiries = if std::mem::replace(&mut done, now) == now {
                     expiries + 1
                 } else {
@@ -159,8 +159,10 @@ impl TableWorker {
         states.advance(TablePhase::Filling).await;
         let pairs = fill.pairs().await?;
         self.await_main_stream(&*source).await?;
-        Box::pin(self.repair_topics(&fill, &pairs)).await?;
         let is_compared = passed.contains(&self.step_record(COMPARED));
+        if settings.publishes() && !is_compared {
+            Box::pin(self.repair_topics(&fill, &pairs)).await?;
+        }
         // The comparison of a topic may have removed its chunk checkpoints.
         let mut imported = pairs.to_vec();
         imported.retain(|pair| !(settings.publishes() && is_compared && pair.key.is_some()));
@@ -189,7 +191,9 @@ impl TableWorker {
                 true => fill.claim(Arc::default()).await?,
                 false => Box::pin(self.repair_tied(&fill, catch_up.clone(), &tied)).await?,
             };
-            claim.record_writer()?.put(&[self.step_record(COMPARED)]).await?;
+            let records = claim.record_writer()?;
+            records.put(&[self.step_record(COMPARED)]).await?;
+            RepairCheckpoints::remove_all(&*records).await?;
         }
         // After the definitions, too: the main stream sees any DDL before them before the tables join.
         catch_up.safe_until = catch_up.source.current_position().await?;
@@ -209,8 +213,8 @@ impl TableWorker {
         }
     }
 
-    /// Creates, empties or repairs the tables, and moves the checkpoint to the batch's start. Repeated whole after an interruption.
-    /// The rows of tied children are left to [`Self::repair_tied`].
+    /// Creates, empties or repairs the tables, and moves the checkpoint to the batch's start. After an interruption the
+    /// repairs resume, and the rest is repeated. The rows of tied children are left to [`Self::repair_tied`].
     async fn prepare(&mut self, fill: &BatchFill) -> Result<(), Failure> {
         let (settings, log) = (&fill.settings, &fill.context.log);
         let claim = fill.claim(Arc::default()).await?;
@@ -263,12 +267,12 @@ impl TableWorker {
         if settings.publishes() {
             Box::pin(self.clear_topics(fill)).await?;
         }
+
+        let repair = BatchRepair::new(fill, &self.repair_checkpoints, state)?;
         for table in fill.targets(|table| table.is_compared() && !settings.publishes()) {
-            if !self.repaired.contains(&table.source) {
-                fill.repair(&table, &state, &mut None).await?;
-                self.repaired.insert(table.source);
-            }
+            repair.repair(&table, Resumption::ByChunk, &mut None).await?;
         }
+
         let claim = fill.empty().await?;
         claim.record_writer()?.put(&[self.step_record(PREPARED)]).await
     }

@@ -40,7 +40,7 @@ pub use inspect::{ColumnValues, InspectedDifference, Inspector, KeyValue};
 
 pub use options::{ReadRateLimit, RunScope, VerifyOptions, VerifyPreset};
 pub use progress::{TableProgress, TableStage, VerifyProgress};
-pub use repair::{Reconciler, RowCorrection};
+pub use repair::{CorrectionWriter, Reconciler, RepairCheckpoints, RepairJournal, RowCorrection};
 pub use results::{
     Difference, DifferenceKey, DifferenceKind, DifferenceReader, RunResults, RunSummary, TableResult,
     TableVerdict, VerifyResults,

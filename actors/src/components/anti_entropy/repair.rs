@@ -2,10 +2,11 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
+use async_trait::async_trait;
+use oms_bidirectional::SiteSession;
 use oms_core::{Failure, TablePair, codes};
 use oms_plan::server_charsets;
-use oms_verify::{Inspector, Reconciler, ReplicationBarrier as _, RowCorrection, Side};
-use tokio::sync::mpsc;
+use oms_verify::{CorrectionWriter, Inspector, Reconciler, ReplicationBarrier as _, RowCorrection, Side};
 
 use super::{
     plan::PlannedLink,
@@ -15,6 +16,39 @@ use super::{
 
 /// Rows that are locked and published together.
 const BATCH_ROWS: usize = 200;
+
+/// Publishes a site's rows under the keys of the corrections.
+struct RowPublisher<'p> {
+    session: SiteSession,
+    from: &'p Site,
+    pair: &'p TablePair,
+    has_published: bool,
+}
+
+#[async_trait]
+impl CorrectionWriter for RowPublisher<'_> {
+    async fn write(&mut self, corrections: Vec<RowCorrection>) -> Result<(), Failure> {
+        for batch in corrections.chunks(BATCH_ROWS) {
+            let mut rows = Vec::new();
+            for correction in batch {
+                rows.push(match correction {
+                    RowCorrection::Replace(row) | RowCorrection::Delete(row) => {
+                        self.session.convert(&self.pair.source, row)?
+                    }
+                    RowCorrection::DeleteUnconverted(row) => {
+                        self.session.convert(&self.pair.destination, row)?
+                    }
+                });
+            }
+
+            self.session
+                .publish_rows(self.from.id, &*self.from.source, rows)
+                .await?;
+            self.has_published = true;
+        }
+        Ok(())
+    }
+}
 
 impl Sites {
     /// Returns the tables in which rows differed.
@@ -83,24 +117,15 @@ impl Sites {
             );
             return Err(Failure::new(codes::verify::SITES_DIVERGED, message));
         };
-        let mut session = from.session(Some(&table.into())).await?;
-        let (sender, mut found) = mpsc::channel(BATCH_ROWS);
-        let publishing = async {
-            let (mut batch, mut has_differed) = (Vec::new(), false);
-            while found.recv_many(&mut batch, BATCH_ROWS).await > 0 {
-                let rows = batch.drain(..).map(|correction| match correction {
-                    RowCorrection::Replace(row) | RowCorrection::Delete(row) => {
-                        session.convert(&pair.source, &row)
-                    }
-                    RowCorrection::DeleteUnconverted(row) => session.convert(&pair.destination, &row),
-                });
-                let rows = rows.collect::<Result<_, _>>()?;
-                session.publish_rows(from.id, &*from.source, rows).await?;
-                has_differed = true;
-            }
-            Ok(has_differed)
+
+        let mut publisher = RowPublisher {
+            session: from.session(Some(&table.into())).await?,
+            from,
+            pair,
+            has_published: false,
         };
-        Ok(tokio::try_join!(reconciler.run(sender), publishing)?.1)
+        reconciler.run(&mut publisher).await?;
+        Ok(publisher.has_published)
     }
 
     /// Rows without a key have no versions, so only proven differences are repaired.

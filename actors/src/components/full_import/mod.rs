@@ -14,6 +14,7 @@ use oms_meta::MetaCommand;
 use oms_plan::{mappings, qualified_name, requested_tables};
 use oms_proto::meta::{ProjectRecord, ReportRecopy, RequestTableCopy, TableRequest};
 use oms_transform::FilterCounters;
+use oms_verify::RepairCheckpoints;
 
 use crate::{
     Behavior, Context, ReportedFact, RunCompletion,
@@ -25,7 +26,7 @@ use crate::{
         fill::{BatchFill, BatchTables, ImportOutcome},
         import_progress::{left_out_summary, verdict},
         record::TableStateRecord,
-        repair::lane_state,
+        repair::{BatchRepair, Resumption, lane_state},
         state::DetachedTable,
         stopped_sync::StoppedSync,
     },
@@ -49,6 +50,13 @@ pub(crate) struct FullImport {
     pub(crate) prepared: OnceLock<String>,
 }
 
+/// Identifies the present recopy. Each request adds an intervention, so it never resumes the repairs of an earlier one.
+fn repair_id(project: &ProjectRecord) -> String {
+    let interventions = project.public.iter().flat_map(|public| &public.interventions);
+    let times: Vec<i64> = interventions.map(|intervention| intervention.at_ms).collect();
+    format!("recopy after {times:?}")
+}
+
 impl FullImport {
     /// The tables that the project's record puts into the batch.
     pub(crate) fn batch(&self, project: &ProjectRecord) -> BatchTables {
@@ -68,7 +76,7 @@ impl FullImport {
 
     /// Fences incremental synchronization, then empties or repairs the tables of a recopy. Gives the encoded position up to
     /// which their copies will hold all changes.
-    async fn prepare(&self, fill: &BatchFill) -> Result<String, Failure> {
+    async fn prepare(&self, fill: &BatchFill, project: &ProjectRecord) -> Result<String, Failure> {
         let (context, mut position) = (&fill.context, String::new());
         // A former owner ends here, before it claims for another component. Its baseline may be of a log that the source has lost.
         forget_definitions(&*fill.claim(Arc::default()).await?.record_writer()?).await?;
@@ -88,20 +96,26 @@ impl FullImport {
         self.guard
             .mark(context, &*fill.claim(Arc::default()).await?, None)
             .await?;
-        for table in fill.targets(DetachedTable::is_compared) {
+
+        let repaired = fill.targets(DetachedTable::is_compared);
+        if !repaired.is_empty() {
+            let checkpoints = self.settings.repair_checkpoints(repair_id(project))?;
             // Nobody reads this component's checkpoint, but a commit needs one.
-            fill.repair(
-                &table,
-                &lane_state(0, self.source.current_position().await?),
-                &mut None,
-            )
-            .await?;
+            let state = lane_state(0, self.source.current_position().await?);
+            let repair = BatchRepair::new(fill, &checkpoints, state)?;
+            for table in &repaired {
+                repair.repair(table, Resumption::ByChunk, &mut None).await?;
+            }
         }
+
         // A destination that goes back to before this marker has the former chunk checkpoints again.
         self.guard.mark(context, &*fill.empty().await?, None).await?;
         // The former rows may have been in the way.
         if let Some(sync) = &self.sync {
             Box::pin(sync.align(context, &self.settings)).await?;
+        }
+        if !repaired.is_empty() {
+            RepairCheckpoints::remove_all(&*fill.claim(Arc::default()).await?.record_writer()?).await?;
         }
         Ok(position)
     }
@@ -184,7 +198,7 @@ impl FullImport {
         if project.recopy.as_ref().is_some_and(|recopy| !recopy.prepared) {
             let position = match self.prepared.get() {
                 Some(position) => position.clone(),
-                None => Box::pin(self.prepare(&fill)).await?,
+                None => Box::pin(self.prepare(&fill, project)).await?,
             };
             let report = ReportRecopy {
                 project: id,

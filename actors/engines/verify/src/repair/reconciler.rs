@@ -5,31 +5,20 @@
 
 use std::sync::Arc;
 
-use oms_core::{ChunkEnds, ChunkRange, Failure, Row, RowBuilder, SnapshotReader, TablePair, Throttle, Value};
-use tokio::sync::mpsc;
+use futures::future::{BoxFuture, try_join_all};
+use oms_core::{ChunkEnds, ChunkRange, Failure, SnapshotReader, TablePair, Throttle};
+use tokio::sync::Mutex;
 
+use super::{CorrectionWriter, RepairJournal, corrections::CorrectionFinder};
 use crate::{
     Charsets, DifferenceKey, ReaderFactory, Side, VerifyError, VerifyOptions,
-    compare::{ComparisonForm, KeyRule, TableRule, is_utf8_family},
+    compare::{KeyRule, TableRule},
+    results::{DoneChunk, TableJournal},
     scan::{
-        ChecksumHeuristic, ChunkScan, ChunkScanMethod, ChunkScanResult, FetchedRow, LookupKey, NextChunk,
-        ReadThrottle, ReaderPair, RowFetcher,
+        ChecksumHeuristic, ChunkCursor, ChunkPlan, ChunkScan, ChunkScanMethod, ChunkScanResult, NextChunk,
+        ReadThrottle, ReaderPair,
     },
 };
-
-/// Bytes of rows that are looked up together, by their mean size.
-const LOOKUP_BYTES: u64 = 8 << 20;
-
-/// A change for the destination, in the columns of the source. It may be given twice.
-#[derive(Clone, Debug)]
-pub enum RowCorrection {
-    /// Write this row in place of those that have its key or another of its unique values.
-    Replace(Row),
-    /// Delete the row with this one's key.
-    Delete(Row),
-    /// Delete this row, which is in the destination's columns, because the source's cannot hold its key.
-    DeleteUnconverted(Row),
-}
 
 /// Compares all rows of a table with a key, and gives the changes that correct the destination.
 pub struct Reconciler {
@@ -39,6 +28,7 @@ pub struct Reconciler {
     options: VerifyOptions,
     is_ordered: bool,
     throttle: Arc<ReadThrottle>,
+    journal: Option<RepairJournal>,
 }
 
 /// The outcome of a scan.
@@ -62,21 +52,20 @@ impl Reconciler {
             sides,
             charsets,
             options: VerifyOptions {
-                workers: 1,
                 recheck_rounds: 1,
                 ..VerifyOptions::default()
             },
             is_ordered,
             throttle: Arc::new(Throttle::unlimited().into()),
+            journal: None,
         }
     }
 
-    /// Sets the options that limit how much is read at once.
+    /// Sets the number of workers, and the options that limit how much is read at once.
     #[must_use]
     pub fn with_options(mut self, options: VerifyOptions) -> Self {
         self.throttle.set(options.pacing);
         self.options = VerifyOptions {
-            workers: 1,
             recheck_rounds: 1,
             ignore_destination_only: false,
             ..options
@@ -90,35 +79,50 @@ impl Reconciler {
         Self { throttle, ..self }
     }
 
-    /// Compares the table. Ends early, without an error, when nobody takes the changes any more.
-    ///
-    /// # Errors
-    /// Those of the databases; `OMS-VERIFY-0003` for a table that cannot be compared, or has no key.
-    pub async fn run(self, changes: mpsc::Sender<RowCorrection>) -> Result<(), Failure> {
-        let mut readers = ReaderPair::open(self.sides.as_ref()).await?;
-        outcome(self.compare(&mut readers, false, &changes).await)
+    /// Records each corrected chunk in the journal, and skips the chunks that it has.
+    #[must_use]
+    pub fn with_journal(self, journal: Option<RepairJournal>) -> Self {
+        Self { journal, ..self }
     }
 
-    /// Like [`Self::run`], but reads the source only through a reader that is in a consistent snapshot, and gives that back.
+    /// Compares the table with several workers, which take turns at the writer.
+    ///
+    /// # Errors
+    /// Those of the databases and the writer; `OMS-VERIFY-0003` for a table that cannot be compared, or has no key.
+    pub fn run<'a>(&'a self, writer: &'a mut dyn CorrectionWriter) -> BoxFuture<'a, Result<(), Failure>> {
+        Box::pin(async move {
+            let mut workers: Vec<_> = (0..self.options.workers.max(1)).map(|_| None).collect();
+            Ok(self.compare(&mut workers, false, writer).await?)
+        })
+    }
+
+    /// Like [`Self::run`], but one worker reads the source through a reader that is in a consistent snapshot. Gives that back.
     ///
     /// # Errors
     /// Those of [`Self::run`].
-    pub async fn run_in_snapshot(
-        self,
+    pub fn run_in_snapshot<'a>(
+        &'a self,
         source: Box<dyn SnapshotReader>,
-        changes: mpsc::Sender<RowCorrection>,
-    ) -> Result<Box<dyn SnapshotReader>, Failure> {
-        let destination = self.sides.open(Side::Destination).await?;
-        let mut readers = ReaderPair { source, destination };
-        outcome(self.compare(&mut readers, true, &changes).await)?;
-        Ok(readers.source)
+        writer: &'a mut dyn CorrectionWriter,
+    ) -> BoxFuture<'a, Result<Box<dyn SnapshotReader>, Failure>> {
+        Box::pin(async move {
+            let destination = self.sides.open(Side::Destination).await?;
+            let mut workers = [Some(ReaderPair { source, destination })];
+            self.compare(&mut workers, true, writer).await?;
+
+            let [readers] = workers;
+            Ok(readers
+                .ok_or(VerifyError::Internal("a snapshot was closed"))?
+                .source)
+        })
     }
 
+    /// `workers` has the readers of each worker, which it opens for its first chunk.
     async fn compare(
         &self,
-        readers: &mut ReaderPair,
+        workers: &mut [Option<ReaderPair>],
         is_in_snapshot: bool,
-        output: &mpsc::Sender<RowCorrection>,
+        writer: &mut dyn CorrectionWriter,
     ) -> Result<(), VerifyError> {
         let rule = TableRule::new(self.pair.clone(), self.charsets.clone(), true)?;
         let Some(key) = &rule.key else {
@@ -127,216 +131,177 @@ impl Reconciler {
                 detail: "it has no key by which rows could be repaired; copy it again".to_owned(),
             });
         };
-        let table = ReconciledTable {
-            rule: &rule,
-            options: &self.options,
-            pace: &self.throttle,
-            output,
+
+        let was_disordered = match &self.journal {
+            Some(journal) => journal.has_chunks(&rule, ChunkScanMethod::LookUp).await?,
+            None => false,
         };
-        if self.is_ordered && key.is_ordered() {
-            if table
-                .scan(key, ChunkScanMethod::Merge, Side::Source, readers)
-                .await?
-                == ScanOutcome::Compared
-            {
+        if self.is_ordered && key.is_ordered() && !was_disordered {
+            let merge = self
+                .plan_scan(&rule, key, ChunkScanMethod::Merge, Side::Source, writer)
+                .await?;
+            if merge.run(workers).await? == ScanOutcome::Compared {
                 return Ok(());
             }
+
             tracing::info!(table = %self.pair.source.name, "keys are ordered differently: looking keys up");
-            readers.destination = self.sides.open(Side::Destination).await?;
-            if !is_in_snapshot {
-                readers.source = self.sides.open(Side::Source).await?;
+            for readers in workers.iter_mut() {
+                match readers {
+                    Some(open) if is_in_snapshot => {
+                        open.destination = self.sides.open(Side::Destination).await?
+                    }
+                    _ => *readers = None,
+                }
             }
         }
+
+        // One side after the other: under the destination's collation, the delete of `a` could hit a new row `A`.
         for side in [Side::Source, Side::Destination] {
-            if table.scan(key, ChunkScanMethod::LookUp, side, readers).await? == ScanOutcome::Disordered {
+            let look_up = self
+                .plan_scan(&rule, key, ChunkScanMethod::LookUp, side, writer)
+                .await?;
+            if look_up.run(workers).await? == ScanOutcome::Disordered {
                 return Err(VerifyError::Internal("looking keys up depends on their order"));
             }
         }
         Ok(())
     }
-}
 
-/// A comparison whose changes nobody takes any more has not failed.
-fn outcome(compared: Result<(), VerifyError>) -> Result<(), Failure> {
-    match compared {
-        Ok(()) | Err(VerifyError::Cancelled) => Ok(()),
-        Err(error) => Err(error.into()),
-    }
-}
-
-/// A table that is compared.
-struct ReconciledTable<'t> {
-    rule: &'t TableRule,
-    options: &'t VerifyOptions,
-    pace: &'t ReadThrottle,
-    output: &'t mpsc::Sender<RowCorrection>,
-}
-
-impl ReconciledTable<'_> {
-    async fn send_correction(&self, correction: RowCorrection) -> Result<(), VerifyError> {
-        self.output
-            .send(correction)
-            .await
-            .map_err(|_| VerifyError::Cancelled)
-    }
-
-    /// Compares chunk after chunk along the keys of a side.
-    async fn scan(
-        &self,
-        key: &KeyRule,
-        way: ChunkScanMethod,
+    /// Plans the scan of the chunks that the journal lacks.
+    async fn plan_scan<'s>(
+        &'s self,
+        rule: &'s TableRule,
+        key: &'s KeyRule,
+        method: ChunkScanMethod,
         side: Side,
-        readers: &mut ReaderPair,
-    ) -> Result<ScanOutcome, VerifyError> {
-        let view = key.scan_view(side);
-        let mut ends = ChunkEnds::new(view);
-        let digesting = ChecksumHeuristic::default();
+        writer: &'s mut dyn CorrectionWriter,
+    ) -> Result<RepairScan<'s>, VerifyError> {
+        let mut journal = None;
+        let mut done = Vec::new();
+        if let Some(stored) = &self.journal {
+            let (opened, state) = stored.open(rule, method).await?;
+            journal = Some(Mutex::new(opened));
+            done = state.chunks;
+        }
+
+        Ok(RepairScan {
+            reconciler: self,
+            rule,
+            key,
+            method,
+            checksums: ChecksumHeuristic::default(),
+            cursor: Mutex::new(ChunkCursor::new(&[side], &done)),
+            ends: Mutex::new(ChunkEnds::new(key.scan_view(side))),
+            writer: Mutex::new(writer),
+            journal,
+        })
+    }
+}
+
+/// A scan along the keys of one side, shared by the workers.
+struct RepairScan<'s> {
+    reconciler: &'s Reconciler,
+    rule: &'s TableRule,
+    key: &'s KeyRule,
+    method: ChunkScanMethod,
+    checksums: ChecksumHeuristic,
+    cursor: Mutex<ChunkCursor>,
+    /// Locked after `cursor`.
+    ends: Mutex<ChunkEnds>,
+    /// There is only one, because concurrent replacements deadlock at unique keys.
+    writer: Mutex<&'s mut dyn CorrectionWriter>,
+    journal: Option<Mutex<TableJournal>>,
+}
+
+impl RepairScan<'_> {
+    async fn run(self, workers: &mut [Option<ReaderPair>]) -> Result<ScanOutcome, VerifyError> {
+        let mut running = Vec::new();
+        for readers in workers {
+            running.push(Box::pin(self.work(readers)));
+        }
+
+        if try_join_all(running).await?.contains(&ScanOutcome::Disordered) {
+            return Ok(ScanOutcome::Disordered);
+        }
+        Ok(ScanOutcome::Compared)
+    }
+
+    /// Compares, corrects and records chunks until none is left.
+    async fn work(&self, readers: &mut Option<ReaderPair>) -> Result<ScanOutcome, VerifyError> {
         let scan = ChunkScan {
             rule: self.rule,
-            key,
-            options: self.options,
-            pace: self.pace,
-            digesting: &digesting,
+            key: self.key,
+            options: &self.reconciler.options,
+            pace: &self.reconciler.throttle,
+            digesting: &self.checksums,
         };
-        let (mut after, mut number) = (None, 0);
-        loop {
-            let rows = self.options.chunk_rows.max(1);
-            let through = ends.next(readers.get(side), view, after.as_ref(), rows).await?;
-            let chunk = NextChunk {
-                side,
-                number,
-                range: ChunkRange {
-                    after,
-                    through: through.clone(),
-                },
-            };
-            let ChunkScanResult::Done(outcome) = scan.run(readers, &chunk, way).await? else {
+        while let Some(chunk) = self.take_chunk(readers).await? {
+            let readers = self.connect(readers).await?;
+            let ChunkScanResult::Done(outcome) = scan.run(readers, &chunk, self.method).await? else {
+                // The other workers finish their chunks, so that no write is broken off.
+                *self.cursor.lock().await = ChunkCursor::exhausted();
                 return Ok(ScanOutcome::Disordered);
             };
-            ends.saw(&chunk.range, outcome.held);
-            for some in outcome.candidates.chunks(self.lookup_size()) {
-                self.send_corrections(key, some, readers).await?;
-            }
-            number += 1;
-            after = through;
-            if after.is_none() {
-                return Ok(ScanOutcome::Compared);
+            self.ends.lock().await.saw(&chunk.range, outcome.held);
+
+            self.correct(&outcome.candidates, readers).await?;
+            self.record(&chunk).await?;
+        }
+        Ok(ScanOutcome::Compared)
+    }
+
+    async fn connect<'r>(
+        &self,
+        readers: &'r mut Option<ReaderPair>,
+    ) -> Result<&'r mut ReaderPair, VerifyError> {
+        match readers {
+            Some(open) => Ok(open),
+            None => Ok(readers.insert(ReaderPair::open(self.reconciler.sides.as_ref()).await?)),
+        }
+    }
+
+    async fn take_chunk(&self, readers: &mut Option<ReaderPair>) -> Result<Option<NextChunk>, VerifyError> {
+        let mut cursor = self.cursor.lock().await;
+        match cursor.plan() {
+            ChunkPlan::Exhausted => Ok(None),
+            ChunkPlan::Known(chunk) => Ok(Some(chunk)),
+            ChunkPlan::OpenEnded { side, number, after } => {
+                let reader = self.connect(readers).await?.get(side);
+                let rows = self.reconciler.throttle.chunk_rows(&self.reconciler.options);
+                let mut ends = self.ends.lock().await;
+                let through = ends
+                    .next(reader, self.key.scan_view(side), after.as_ref(), rows)
+                    .await?;
+
+                cursor.planned(through.clone());
+                let range = ChunkRange { after, through };
+                Ok(Some(NextChunk { side, number, range }))
             }
         }
     }
 
-    /// The number of rows that are looked up together.
-    fn lookup_size(&self) -> usize {
-        let table = &self.rule.pair.source;
-        let size = (table.estimated_bytes / table.estimated_rows.max(1)).max(1);
-        let fit = usize::try_from(LOOKUP_BYTES / size).unwrap_or(usize::MAX);
-        fit.clamp(1, self.options.lookup_keys.max(1))
-    }
-
-    /// Reads rows that differ on both sides and gives what they need.
-    async fn send_corrections(
+    async fn correct(
         &self,
-        key: &KeyRule,
         differing: &[DifferenceKey],
         readers: &mut ReaderPair,
     ) -> Result<(), VerifyError> {
-        let wanted = |at: Side| -> Result<Vec<LookupKey>, VerifyError> {
-            let each = differing.iter().map(|key_of_side| match key_of_side {
-                DifferenceKey::Key { side, key: row } => LookupKey::new(self.rule, key, *side, row, at),
-                DifferenceKey::Digest(_) => Err(VerifyError::Internal("a checksum in a table with a key")),
-            });
-            each.collect()
+        let finder = CorrectionFinder {
+            rule: self.rule,
+            options: &self.reconciler.options,
+            pace: &self.reconciler.throttle,
         };
-        let (at_source, at_destination) = (wanted(Side::Source)?, wanted(Side::Destination)?);
-        let fetch = self.fetch(key);
-        let source = fetch
-            .rows(readers.get(Side::Source), Side::Source, &at_source)
-            .await?;
-        let destination = fetch
-            .rows(readers.get(Side::Destination), Side::Destination, &at_destination)
-            .await?;
-        for ((of, source), destination) in differing.iter().zip(source).zip(destination) {
-            let of_source = matches!(of, DifferenceKey::Key { side, .. } if *side == Side::Source);
-            match (of_source, source, destination) {
-                (true, Some(s), _) => {
-                    self.send_correction(RowCorrection::Replace(row_of(&s)?.clone()))
-                        .await?
-                }
-                (false, source, Some(d)) => {
-                    // A row that the destination finds under the key of another row is changed with that row.
-                    let is_pair = match &source {
-                        Some(s) => self.is_pair(key, s, &d, readers).await?,
-                        None => false,
-                    };
-                    if !is_pair {
-                        self.send_correction(self.deletion(row_of(&d)?)?).await?;
-                    }
-                }
-                _ => {}
-            }
+        for keys in differing.chunks(finder.lookup_size()) {
+            let corrections = finder.find(self.key, keys, readers).await?;
+            self.writer.lock().await.write(corrections).await?;
         }
         Ok(())
     }
 
-    fn fetch<'f>(&'f self, key: &'f KeyRule) -> RowFetcher<'f> {
-        RowFetcher {
-            rule: self.rule,
-            key,
-            pace: self.pace,
-            batch_bytes: self.options.batch_bytes(),
-            with_rows: true,
-        }
+    async fn record(&self, chunk: &NextChunk) -> Result<(), VerifyError> {
+        let (Some(journal), Some(stored)) = (&self.journal, &self.reconciler.journal) else {
+            return Ok(());
+        };
+        let done = DoneChunk::new(chunk.side, chunk.number, &chunk.range);
+        stored.record(&mut *journal.lock().await, &done).await
     }
-
-    /// Whether the destination finds this row of its own under the key of the source's row.
-    async fn is_pair(
-        &self,
-        key: &KeyRule,
-        source: &FetchedRow,
-        destination: &FetchedRow,
-        readers: &mut ReaderPair,
-    ) -> Result<bool, VerifyError> {
-        if source.identity == destination.identity {
-            return Ok(true);
-        }
-        let wanted = LookupKey::new(self.rule, key, Side::Source, &source.key, Side::Destination)?;
-        let reader = readers.get(Side::Destination);
-        let found = self.fetch(key).rows(reader, Side::Destination, &[wanted]).await?;
-        Ok(found
-            .into_iter()
-            .flatten()
-            .any(|f| f.identity == destination.identity))
-    }
-
-    /// The deletion of the destination's row. What the source cannot hold is absent.
-    fn deletion(&self, row: &Row) -> Result<RowCorrection, VerifyError> {
-        let rule = self.rule;
-        let columns = rule.pair.source.columns.len();
-        let key = rule.pair.source_key().unwrap_or_default();
-        let mut builder = RowBuilder::new();
-        builder.begin(u16::try_from(columns).map_err(|_| VerifyError::Internal("too many columns"))?);
-        for index in 0..columns {
-            let column = rule.columns.iter().find(|c| c.source == index && !c.computed);
-            let converted = column.is_some_and(|c| {
-                // Texts are converted to UTF-8, which is not what such a column holds.
-                let foreign =
-                    c.form == ComparisonForm::Text && !c.source_type.charset().is_none_or(is_utf8_family);
-                let value = row.get(c.destination);
-                !foreign && c.convert(Side::Destination, value, rule.charsets.as_ref(), &mut builder)
-            });
-            if converted {
-                continue;
-            }
-            if key.contains(&index) {
-                return Ok(RowCorrection::DeleteUnconverted(row.clone()));
-            }
-            builder.push(Value::Absent);
-        }
-        Ok(RowCorrection::Delete(builder.finish()?))
-    }
-}
-
-fn row_of(found: &FetchedRow) -> Result<&Row, VerifyError> {
-    let missing = VerifyError::Internal("a row was read without its values");
-    found.row.as_ref().ok_or(missing)
 }

@@ -3,25 +3,29 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use oms_core::{Row, TablePair, Value, codes, testing::MemoryRecords};
-use oms_verify::{Reconciler, RowCorrection, Side, testing::MemoryDatabases};
+use oms_verify::{CorrectionWriter, Reconciler, RowCorrection, Side, testing::MemoryDatabases};
 use proptest::prelude::*;
 use rand::Rng as _;
 
 use super::planted::*;
 
+#[derive(Default)]
+pub(super) struct CollectedCorrections(pub(super) Vec<RowCorrection>);
+
+#[async_trait::async_trait]
+impl CorrectionWriter for CollectedCorrections {
+    async fn write(&mut self, corrections: Vec<RowCorrection>) -> Result<(), oms_core::Failure> {
+        self.0.extend(corrections);
+        Ok(())
+    }
+}
+
 async fn changes(world: &MemoryDatabases, pair: &TablePair) -> Result<Vec<RowCorrection>, oms_core::Failure> {
     let reconciler = Reconciler::new(pair.clone(), Arc::new(world.clone()), Arc::new(Latin1), true)
         .with_options(RunSetup::new().options);
-    let (sender, mut given) = tokio::sync::mpsc::channel(1);
-    let taking = async {
-        let mut all = Vec::new();
-        while let Some(next) = given.recv().await {
-            all.push(next);
-        }
-        all
-    };
-    let (ran, all) = tokio::join!(reconciler.run(sender), taking);
-    ran.map(|()| all)
+    let mut collected = CollectedCorrections::default();
+    reconciler.run(&mut collected).await?;
+    Ok(collected.0)
 }
 
 /// Numbers of keys by the cells of a source row's key.

@@ -11,6 +11,7 @@ mod envelope;
 mod fingerprint;
 mod fold;
 mod former_columns;
+mod identity_filter;
 mod json_object;
 mod repair;
 mod spill;

@@ -1,6 +1,6 @@
 //! Sends the upserts and deletes that make a topic fold to its table again.
 
-use std::{collections::HashSet, hash::RandomState, path::Path, sync::Arc};
+use std::{hash::RandomState, path::Path, sync::Arc};
 
 use oms_codec::DeleteMode;
 use oms_core::{
@@ -15,10 +15,11 @@ use super::{
     deletes::{DeleteSender, StaleMessage, StaleMessages},
     fingerprint::TableFingerprints,
     fold::EventKind,
+    identity_filter::IdentityFilter,
 };
 use crate::TopicSink;
 
-/// Differences that are held in memory. Each such portion costs a scan of the table.
+/// Differences after which the deletes that have gathered are sent.
 const MAX_HELD_DIFFERENCES: usize = 1_000_000;
 
 /// One table of a repair, and the limits of that.
@@ -89,8 +90,10 @@ impl TopicSink {
         let mut is_complete = !comparison.has_expired_messages
             && comparison.tables.iter().all(|table| table.unreadable.is_empty());
         let (mut sent, mut is_done) = (0, false);
+        let mut missing = IdentityFilter::new();
         while !is_done {
-            let (mut missing, mut stale, mut count) = (HashSet::new(), StaleMessages::new(), 0);
+            let mut stale = StaleMessages::new();
+            let mut count = 0;
             while !is_done && count < MAX_HELD_DIFFERENCES {
                 let rows = comparison.next_differences().await?;
                 is_done = rows.is_none();
@@ -129,9 +132,11 @@ impl TopicSink {
             if sends_deletes && !stale.is_empty() {
                 sent += Box::pin(self.send_deletes(pair, token, &stale)).await?;
             }
-            if let Some(table) = comparison.tables.first().filter(|_| !missing.is_empty()) {
-                sent += Box::pin(self.send_rows(repair, &table.fingerprints, &missing)).await?;
-            }
+        }
+
+        // One scan finds all rows. To send one that is equal does no harm.
+        if let Some(table) = comparison.tables.first().filter(|_| !missing.is_empty()) {
+            sent += Box::pin(self.send_rows(repair, &table.fingerprints, &missing)).await?;
         }
         Ok(RepairOutcome { sent, is_complete })
     }
@@ -141,7 +146,7 @@ impl TopicSink {
         &self,
         repair: &TopicRepair<'_>,
         fingerprints: &TableFingerprints,
-        missing: &HashSet<u128>,
+        missing: &IdentityFilter,
     ) -> Result<u64, Failure> {
         let TopicRepair {
             source,
@@ -171,7 +176,7 @@ impl TopicSink {
             reads.took(batch.rows.len() as u64, batch.bytes).await;
             let mut rows = Vec::new();
             for row in batch.rows {
-                if missing.contains(&fingerprints.of_row(&row, &mut schemas)?.identity) {
+                if missing.contains(fingerprints.of_row(&row, &mut schemas)?.identity) {
                     rows.push(row);
                 }
             }

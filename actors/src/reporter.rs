@@ -27,6 +27,8 @@ pub enum ReportedFact {
     /// Incremental synchronization that settles: exactly the changes up to here are at the destination, and no more will
     /// be applied under this order.
     Settled(Position),
+    /// A switchover's verification: its next owner needs the source's log only after here.
+    Tracked(Position),
     /// Incremental synchronization: followed statements made these tables part of the project, or took them out of it.
     Tables {
         /// Tables that are followed now.

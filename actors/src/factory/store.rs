@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use oms_connector::SourceOptions;
 use oms_core::{ComponentKind, Failure, LoopFilter, LoopPrevention, Position, ProjectId};
-use oms_meta::{direction_ended, emergency_switchover, keeps_slot};
+use oms_meta::{direction_ended, emergency_switchover, keeps_slot, verification_order};
 use oms_plan::{captured_tables, facts, log_family, old_row_needs, options::incremental, position};
+use oms_proto::v1::ComponentState;
 
 use super::{AssignedComponent, full_import::sync_epoch, shared_log};
 use crate::{
@@ -102,6 +103,7 @@ impl AssignedComponent<'_> {
             .moving_checkpoint(sync)
             .after_import(end_of_import(self.metadata(), id))
             .confirming(noted_as_applied(self.metadata(), id), capabilities.awaits_apply)
+            .limiting_slot(noted_as_tracked(self.metadata(), id))
             .keeping_slot(switches_over(self.metadata(), id));
         if emergency_switchover(project).is_some() && !direction_ended(project) {
             return Ok(Arc::new(CapturedLog {
@@ -124,6 +126,25 @@ fn noted_as_applied(metadata: Metadata, project: &ProjectId) -> LiveOption<Optio
     LiveOption::new(move || {
         let state = metadata.state().ok()?;
         Position::decode(&facts(state.project(&project)?, ComponentKind::IncrSync)?.applied).ok()
+    })
+}
+
+/// The position from which the next owner of a switchover's verification would read the source's log.
+fn noted_as_tracked(metadata: Metadata, project: &ProjectId) -> LiveOption<Option<Position>> {
+    let project = project.to_string();
+    LiveOption::new(move || {
+        let state = metadata.state().ok()?;
+        verification_order(state.project(&project)?)?;
+
+        // A verification that has ended would hold the source's WAL until somebody notices.
+        let verification = state.component(&project, ComponentKind::FullVerification)?;
+        if matches!(
+            verification.state(),
+            ComponentState::Failed | ComponentState::Completed
+        ) {
+            return None;
+        }
+        Position::decode(&verification.facts.as_ref()?.settled).ok()
     })
 }
 

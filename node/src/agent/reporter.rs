@@ -285,6 +285,11 @@ impl Reporter for MetaReporter {
                 applied: position.encode(),
                 ..Default::default()
             },
+            // Not as `applied`, which would speak of the destination.
+            ReportedFact::Tracked(position) => ComponentFacts {
+                settled: position.encode(),
+                ..Default::default()
+            },
             ReportedFact::VerificationExpired(reason) => ComponentFacts {
                 verification_expired: reason,
                 ..Default::default()

@@ -14,7 +14,7 @@ use oms_proto::{
 use oms_verify::{ChangeTracker, RemainingRows, TableResult, TableVerdict, UntrackedReason, VerifyPlan};
 use tokio::time::Instant;
 
-use super::tracked_logs;
+use super::{slot_hold::SlotHold, tracked_logs};
 use crate::{
     Behavior, Context, Metadata, ReportedFact, RunCompletion,
     components::full_verification::FullVerification, switchover_ends::SwitchoverDatabases,
@@ -52,6 +52,7 @@ struct TrackingSession<'a> {
     context: &'a Context,
     asked: &'a OrderedVerification,
     tracker: ChangeTracker,
+    slot_hold: SlotHold,
     reported: Option<(ChangeVerification, Instant)>,
 }
 
@@ -65,6 +66,11 @@ impl TrackingSession<'_> {
         let pause = (began.elapsed() * 2).clamp(MIN_PAUSE, MAX_PAUSE);
         if let Some(applied) = applied {
             self.tracker.compare_applied(&applied.watermark.position).await?;
+            let needed = self
+                .tracker
+                .resume_position()
+                .unwrap_or(&applied.watermark.position);
+            self.slot_hold.advance(self.context, needed).await?;
         }
         self.context.progress.advance();
         if self
@@ -358,6 +364,10 @@ impl ContinuousVerification {
             }
             return self.conclude(context, None).await;
         };
+        let mut slot_hold = SlotHold::new(asked.ends.source.capabilities().needs_slot);
+        if let Some(position) = tracker.resume_position() {
+            slot_hold.advance(context, position).await?;
+        }
         if preparing {
             // The Store has kept its replication slot from advancing until now.
             context.reporter.facts(ReportedFact::CaughtUp).await?;
@@ -367,6 +377,7 @@ impl ContinuousVerification {
             context,
             asked: &asked,
             tracker,
+            slot_hold,
             reported: None,
         };
         if preparing && let Some(ended) = following.prepare(plan, &found).await? {

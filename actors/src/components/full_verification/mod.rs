@@ -4,6 +4,7 @@ pub(crate) mod continuous;
 pub(crate) mod late_schema_changes;
 pub(crate) mod merged_columns;
 pub(crate) mod shard;
+mod slot_hold;
 pub(crate) mod tracked_logs;
 pub(crate) mod unsent_tables;
 

@@ -141,6 +141,7 @@ pub struct Store {
     applied: Option<LiveOption<Option<Position>>>,
     awaits_apply: bool,
     keeps_slot: Option<LiveOption<bool>>,
+    slot_limit: Option<LiveOption<Option<Position>>>,
     primary: Option<PrimaryWatch>,
     notes_node: Option<Metadata>,
 }
@@ -162,6 +163,7 @@ impl Store {
             applied: None,
             awaits_apply: false,
             keeps_slot: None,
+            slot_limit: None,
             primary: None,
             notes_node: None,
         }
@@ -249,6 +251,13 @@ impl Store {
     #[must_use]
     pub fn keeping_slot(mut self, wanted: LiveOption<bool>) -> Self {
         self.keeps_slot = Some(wanted);
+        self
+    }
+
+    /// Advances a replication slot no further than this position, while there is one.
+    #[must_use]
+    pub fn limiting_slot(mut self, limit: LiveOption<Option<Position>>) -> Self {
+        self.slot_limit = Some(limit);
         self
     }
 
@@ -353,7 +362,8 @@ impl Store {
                         // In this order: a state that has a position after a switchover's stop has the switchover, too.
                         if let Some(applied) = self.applied.as_ref().and_then(LiveOption::now) && !self.keeps_slot() {
                             applied_check.check(&applied, &*self.source, &**log).await?;
-                            capture.confirm(&applied);
+                            let limit = self.slot_limit.as_ref().and_then(LiveOption::now);
+                            capture.confirm(limit.as_ref().filter(|limit| **limit < applied).unwrap_or(&applied));
                         }
                     }
                     Some(position) = acknowledged.recv() => capture.acknowledge(&position).await?,

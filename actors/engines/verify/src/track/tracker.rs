@@ -93,6 +93,7 @@ pub struct ChangeTracker {
     /// The last mark whose keys were all compared.
     compared: Option<RoundMark>,
     saved: (u64, Instant),
+    saved_positions: Option<[Position; 2]>,
     /// The round up to which a checkpoint is waited for.
     awaited: u64,
 }
@@ -175,6 +176,7 @@ impl ChangeTracker {
             marks: VecDeque::new(),
             compared: None,
             saved: (0, Instant::now()),
+            saved_positions: checkpoint.positions.clone(),
             awaited: 0,
         };
         let mut parents = Vec::new();
@@ -469,6 +471,7 @@ impl ChangeTracker {
         };
         self.store.save(&checkpoint).await?;
         self.saved = (round, Instant::now());
+        self.saved_positions = checkpoint.positions;
         Ok(())
     }
 
@@ -486,6 +489,11 @@ impl ChangeTracker {
     /// The first run that began after tracking did: its results and those of later ones stay true.
     pub fn first_run(&self) -> u32 {
         self.first_run
+    }
+
+    /// The source's position in the saved checkpoint. `None` if nothing is tracked any more.
+    pub fn resume_position(&self) -> Option<&Position> {
+        self.saved_positions.as_ref().map(|[at_source, _]| at_source)
     }
 
     /// Why nothing is tracked any more, if so.

@@ -79,3 +79,66 @@ fn has_cascading_key(pair: &TablePair) -> bool {
                 .is_none_or(|column| row_key.contains(&column))
         })
 }
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use oms_core::{Cascade, CascadeAction, testing::TableShape};
+
+    use super::{Resumption::*, *};
+
+    /// A table with the key `id`, whose `column` refers to the parent.
+    fn child(table: &str, column: &str, parent: &str) -> TablePair {
+        let mut schema = TableShape::Keyed.schema(TableName::new("d", table));
+        Arc::make_mut(&mut schema).cascades.push(Cascade {
+            name: table.to_owned(),
+            columns: vec![column.to_owned()],
+            parent: TableName::new("d", parent),
+            parent_columns: Vec::new(),
+            on_delete: None,
+            on_update: Some(CascadeAction::Cascade),
+        });
+        TablePair::by_name(schema.clone(), schema).unwrap()
+    }
+
+    #[test]
+    fn checkpoints_are_kept_only_where_no_unrepaired_row_can_reach_them() {
+        let pairs = [
+            child("copied", "u", "users"),
+            child("items", "u", "orders"),
+            child("orders", "u", "users"),
+            child("profiles", "id", "users"),
+            child("leaves", "u", "tree"),
+            child("tree", "u", "tree"),
+            child("hens", "u", "eggs"),
+            child("eggs", "u", "hens"),
+            child("below_copied", "u", "copied"),
+        ];
+        let unequal = pairs.iter().map(|pair| pair.source.name.clone()).collect();
+        let repaired = pairs[1..].iter().map(|pair| TableNameMapping {
+            source: pair.source.name.clone(),
+            destination: pair.destination.name.clone(),
+        });
+
+        let ordered = parents_first(repaired.clone().collect(), &unequal, &pairs, false);
+        let found: Vec<_> = ordered
+            .iter()
+            .map(|(table, kept)| (table.source.table.as_str(), *kept))
+            .collect();
+        let expected = [
+            ("tree", ByTable),
+            ("orders", ByChunk),
+            ("profiles", ByTable),
+            ("leaves", ByChunk),
+            ("hens", Never),
+            ("eggs", Never),
+            ("items", ByChunk),
+            ("below_copied", Never),
+        ];
+        assert_eq!(found, expected);
+
+        let with_partial_rows = parents_first(repaired.collect(), &unequal, &pairs, true);
+        assert!(with_partial_rows.iter().all(|(_, kept)| *kept != ByChunk));
+    }
+}

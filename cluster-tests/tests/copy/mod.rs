@@ -5,6 +5,7 @@ mod cascade_copy;
 mod direct_load;
 mod keyless;
 mod recopy;
+pub(crate) mod resumed_comparisons;
 pub(crate) mod snapshot_resume;
 pub(crate) mod start_position;
 mod tune;

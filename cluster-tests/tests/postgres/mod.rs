@@ -10,6 +10,7 @@ mod follow;
 mod in_place;
 mod messages;
 mod prechecks;
+mod resumed_comparisons;
 mod reverse;
 mod rewound;
 mod schema;

@@ -3,6 +3,8 @@
 use crate::planted;
 #[path = "planted/reconciled.rs"]
 mod reconciled;
+#[path = "planted/resumed.rs"]
+mod resumed;
 
 use std::collections::BTreeSet;
 

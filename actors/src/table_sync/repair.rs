@@ -163,7 +163,6 @@ impl<'f> BatchRepair<'f> {
             state: &self.state,
             pace: &self.pace,
             progress: &self.fill.context.progress,
-            keeps_rows: self.with_own_rows.contains(&table.source),
             changes: 0,
         };
 
@@ -175,6 +174,7 @@ impl<'f> BatchRepair<'f> {
             .then(|| self.checkpoints.journal(&table.source, records.clone()));
         let reconciler = Reconciler::new(pair, Arc::new(sides), server_charsets(), !is_merged)
             .with_options(self.options.clone())
+            .keeping_rows(self.with_own_rows.contains(&table.source))
             .with_throttle(self.pace.reads.clone())
             .with_journal(journal);
         match snapshot.take() {
@@ -195,17 +195,13 @@ struct RepairWriter<'r> {
     state: &'r LaneState,
     pace: &'r Pace,
     progress: &'r ProgressCell,
-    /// Deletes are left out.
-    keeps_rows: bool,
     changes: u64,
 }
 
 #[async_trait]
 impl CorrectionWriter for RepairWriter<'_> {
     async fn write(&mut self, corrections: Vec<RowCorrection>) -> Result<(), Failure> {
-        let mut all: Vec<RowOp> = corrections.into_iter().map(overwriting).collect();
-        all.retain(|op| op.after.is_some() || !self.keeps_rows);
-
+        let all: Vec<RowOp> = corrections.into_iter().map(overwriting).collect();
         for ops in all.chunks(REPAIR_ROWS) {
             let bytes = ops
                 .iter()

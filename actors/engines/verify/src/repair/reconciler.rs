@@ -73,6 +73,13 @@ impl Reconciler {
         self
     }
 
+    /// Gives no deletes if `keeps_rows`. Call it after [`Self::with_options`].
+    #[must_use]
+    pub fn keeping_rows(mut self, keeps_rows: bool) -> Self {
+        self.options.ignore_destination_only = keeps_rows;
+        self
+    }
+
     /// Reads through this throttle.
     #[must_use]
     pub fn with_throttle(self, throttle: Arc<ReadThrottle>) -> Self {
@@ -144,7 +151,7 @@ impl Reconciler {
                 return Ok(());
             }
 
-            tracing::info!(table = %self.pair.source.name, "keys are ordered differently: looking keys up");
+            tracing::info!(table = %self.pair.source.name, "the ranges of both sides do not match: looking keys up");
             for readers in workers.iter_mut() {
                 match readers {
                     Some(open) if is_in_snapshot => {
@@ -157,6 +164,9 @@ impl Reconciler {
 
         // One side after the other: under the destination's collation, the delete of `a` could hit a new row `A`.
         for side in [Side::Source, Side::Destination] {
+            if side == Side::Destination && self.options.ignore_destination_only {
+                break;
+            }
             let look_up = self
                 .plan_scan(&rule, key, ChunkScanMethod::LookUp, side, writer)
                 .await?;

@@ -300,7 +300,7 @@ impl ChunkScan<'_> {
         Ok(true)
     }
 
-    /// Reads both sides by range. `false`: keys do not come in the order that we believed.
+    /// Reads both sides by range. `false`: keys do not come in the order that we believed, or the destination has too many more.
     async fn merge(
         &self,
         readers: &mut ReaderPair,
@@ -377,6 +377,12 @@ impl ChunkScan<'_> {
                     left.advance();
                 }
                 Ordering::Greater => {
+                    // The source's keys do not bound these rows, whereas look-ups also cut chunks along the destination's.
+                    if outcome.rows - outcome.held
+                        > self.options.chunk_rows.saturating_mul(MAX_SURPLUS_CHUNKS)
+                    {
+                        return Ok(false);
+                    }
                     if !self.options.ignore_destination_only {
                         outcome.rows += 1;
                         let side = Side::Destination;
@@ -483,6 +489,8 @@ impl ChunkScan<'_> {
     }
 }
 
+/// The rows that only the destination may have in a merged range, in chunks. Their keys are held in memory.
+const MAX_SURPLUS_CHUNKS: u64 = 20;
 /// Rows that are rather counted than looked for by the number that their key may be.
 const MAX_COUNTED_ROWS: usize = 100;
 /// How many rows too early a key is looked for, so that rows which come or are missing do not put it too late.

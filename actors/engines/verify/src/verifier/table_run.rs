@@ -333,7 +333,7 @@ impl TableRun {
             inner.attempt += 1;
             inner.mode = ComparisonMode::LookUp;
         }
-        tracing::info!(table = %self.rule.pair.source.name, "keys are ordered differently: looking keys up");
+        tracing::info!(table = %self.rule.pair.source.name, "the ranges of both sides do not match: looking keys up");
         *cursor = self.restart().await?;
         Ok(())
     }

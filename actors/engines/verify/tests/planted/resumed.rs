@@ -156,3 +156,29 @@ fn a_verification_resumes_its_look_ups_and_takes_in_a_new_table() {
     let [all, rest] = [whole, second].map(|run| run.progress().counters.read().rows);
     assert!(rest * 2 < all, "{rest} of {all}");
 }
+
+#[test]
+fn rows_that_only_the_destination_has_are_repaired_in_chunks_or_kept() {
+    let mut table = plant(TableKind::Integer, 0, &mut rng(1), 0, 0.0);
+    for number in 0..1_000 {
+        table.destination.put(row(table.kind, number, 0, true));
+    }
+    let (world, _) = world_of(std::slice::from_ref(&table));
+
+    let records = MemoryRecords::default();
+    assert_eq!(repair(&world, &table, &records, "1").corrected.len(), 1_000);
+    assert!(records.len() >= 25, "{} checkpoints", records.len());
+
+    for is_ordered in [true, false] {
+        let reconciler = Reconciler::new(
+            table.pair.clone(),
+            Arc::new(world.clone()),
+            Arc::new(Latin1),
+            is_ordered,
+        )
+        .keeping_rows(true);
+        let mut collected = CollectedCorrections::default();
+        runtime().block_on(reconciler.run(&mut collected)).unwrap();
+        assert!(collected.0.is_empty());
+    }
+}

@@ -180,7 +180,7 @@ impl<S: StateMachine> RaftHandle<S> {
     /// This node's Raft metrics.
     #[must_use]
     pub fn metrics(&self) -> RaftMetrics {
-        RaftMetrics::from_openraft(&self.raft.metrics().borrow())
+        RaftMetrics::from_openraft(&self.raft.metrics().borrow(), self.state.applied_bytes())
     }
 
     /// This node's id.

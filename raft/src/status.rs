@@ -46,6 +46,8 @@ pub struct RaftMetrics {
     pub stopped_because: Option<String>,
     /// Index of the last entry in the log.
     pub last_log: u64,
+    /// Bytes of the commands applied since the node started.
+    pub applied_bytes: u64,
     /// Index the current snapshot ends at.
     pub snapshot: u64,
     /// Index up to which the log was purged.
@@ -92,13 +94,14 @@ impl RaftMetrics {
         self.voters.contains(&id) || self.status.applied < self.voters_at
     }
 
-    pub(crate) fn from_openraft(metrics: &OpenraftMetrics) -> Self {
+    pub(crate) fn from_openraft(metrics: &OpenraftMetrics, applied_bytes: u64) -> Self {
         let membership = metrics.membership_config.membership();
         Self {
             node_id: metrics.id,
             status: RaftStatus::from_openraft(metrics),
             stopped_because: metrics.running_state.as_ref().err().map(ToString::to_string),
             last_log: metrics.last_log_index.unwrap_or(0),
+            applied_bytes,
             snapshot: metrics.snapshot.map_or(0, |id| id.index),
             purged: metrics.purged.map_or(0, |id| id.index),
             voters: membership.voter_ids().collect(),

@@ -1,6 +1,7 @@
 //! Holds the applied state in memory, and builds and installs its durable snapshots.
 
 use std::io::Cursor;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
 
 use openraft::storage::RaftStateMachine;
@@ -23,9 +24,15 @@ struct AppliedState<S> {
 /// The state machine with what it has applied, behind one lock: one writer, many readers.
 pub(crate) struct SharedState<S> {
     applied: RwLock<AppliedState<S>>,
+    applied_bytes: AtomicU64,
 }
 
 impl<S: StateMachine> SharedState<S> {
+    /// Bytes of the commands applied since the node started.
+    pub(crate) fn applied_bytes(&self) -> u64 {
+        self.applied_bytes.load(Ordering::Relaxed)
+    }
+
     /// Reads the state and the index it stands at. A state machine that panicked while applying leaves
     /// nothing that may be read.
     pub(crate) fn read<R>(&self, look: impl FnOnce(&S, u64) -> R) -> RaftResult<R> {
@@ -72,7 +79,10 @@ impl<S: StateMachine> StateMachineAdapter<S> {
             membership,
         });
         Ok(Self {
-            shared: Arc::new(SharedState { applied }),
+            shared: Arc::new(SharedState {
+                applied,
+                applied_bytes: AtomicU64::new(0),
+            }),
             snapshots,
         })
     }
@@ -134,7 +144,11 @@ impl<S: StateMachine> RaftStateMachine<TypeConfig> for StateMachineAdapter<S> {
         for entry in entries {
             let reply = match entry.payload {
                 EntryPayload::Blank => Vec::new(),
-                EntryPayload::Normal(command) => applied.machine.apply(entry.log_id.index, &command.0),
+                EntryPayload::Normal(command) => {
+                    let bytes = command.0.len() as u64;
+                    self.shared.applied_bytes.fetch_add(bytes, Ordering::Relaxed);
+                    applied.machine.apply(entry.log_id.index, &command.0)
+                }
                 EntryPayload::Membership(membership) => {
                     applied.membership = StoredMembership::new(Some(entry.log_id), membership);
                     Vec::new()

@@ -161,6 +161,11 @@ const METRICS: &[MetricDescription] = &[
         &[],
         "The last entry of the metadata's log that this node has applied.",
     ),
+    (
+        "raft_applied_bytes_total",
+        &[],
+        "Bytes of the metadata commands that this node has applied since it started.",
+    ),
     ("host_cpu_ratio", &[], "Share of the machine's processors in use."),
     ("host_memory_ratio", &[], "Share of the machine's memory in use."),
     (
@@ -251,6 +256,7 @@ fn of_node(backend: &Backend, state: &MetaState, values: &mut MetricValues) {
         ),
         ("raft_term", raft.status.term as f64),
         ("raft_applied_index", raft.status.applied as f64),
+        ("raft_applied_bytes_total", raft.applied_bytes as f64),
         ("host_cpu_ratio", f64::from(load.cpu_percent) / 100.0),
         ("host_memory_ratio", f64::from(load.memory_percent) / 100.0),
         ("host_disk_free_bytes", load.disk_free_bytes as f64),

@@ -7,8 +7,10 @@ mod catalog;
 mod ddl;
 mod dml;
 mod history;
+mod key;
 pub mod life;
 mod run;
 mod types;
 
+pub use key::RandomKey;
 pub use run::{HistoryOutcome, OutcomeCounts, run};

@@ -8,7 +8,7 @@ pub(super) fn pick<'c>(random: &mut StdRng, choices: &[&'c str]) -> &'c str {
 }
 
 /// Types of which a type may become another without most values being refused.
-const FAMILIES: [&[&str]; 6] = [
+pub(super) const FAMILIES: [&[&str]; 6] = [
     &[
         "TINYINT",
         "SMALLINT UNSIGNED",

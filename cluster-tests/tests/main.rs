@@ -8,6 +8,7 @@ mod cluster_upgrade;
 mod copy;
 mod ddl;
 mod faults;
+mod growth;
 mod hbase;
 mod kafka;
 mod migration;

@@ -1,0 +1,86 @@
+//! Reads the cumulative work counters of a node and of its servers.
+
+use std::collections::BTreeMap;
+
+use oms_testbed::{Client, OmsNode};
+
+use super::workload::Workload;
+use crate::operations::get;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum End {
+    Source,
+    Destination,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Counter {
+    /// Includes the rows of catalogs and of temporary tables.
+    RowsRead(End),
+    Statements(End),
+    /// Both directions, including the binary log.
+    NetworkBytes(End),
+    /// All of the node's reads of files, which the change log dominates.
+    LogBytesRead,
+    RaftBytes,
+}
+
+impl Counter {
+    /// The count by which timing alone can change a phase. A smaller count is raised to it.
+    pub(super) fn noise(self, workload: &Workload) -> u64 {
+        match self {
+            Self::RowsRead(_) => 1_000,
+            Self::Statements(_) => 100,
+            Self::NetworkBytes(_) => 100_000,
+            // A new reader scans its segment for its position and its record, unless it begins at the log's end.
+            Self::LogBytesRead => 3 * workload.logged_bytes(),
+            Self::RaftBytes => 2_000,
+        }
+    }
+}
+
+pub(super) type Counts = BTreeMap<Counter, u64>;
+
+/// The work of all sessions but that of `client`, which must be the test's only one.
+pub(super) async fn of_server(client: &mut Client, end: End) -> Counts {
+    let variables = [
+        (Counter::RowsRead(end), "Handler_read%"),
+        (Counter::Statements(end), "Questions"),
+        (Counter::NetworkBytes(end), "Bytes%"),
+    ];
+
+    let mut counts = Counts::new();
+    for (counter, pattern) in variables {
+        let own = status(client, "SESSION", pattern).await;
+        let all = status(client, "GLOBAL", pattern).await;
+        counts.insert(counter, all - own);
+    }
+    counts
+}
+
+async fn status(client: &mut Client, scope: &str, pattern: &str) -> u64 {
+    let statement = format!("SHOW {scope} STATUS LIKE '{pattern}'");
+    let rows = client.query_strings(&statement).await.unwrap();
+    rows.iter().map(|row| row[1].parse::<u64>().unwrap()).sum()
+}
+
+pub(super) async fn of_node(node: &OmsNode) -> Counts {
+    let io = std::fs::read_to_string(format!("/proc/{}/io", node.pid().unwrap())).unwrap();
+    let mut counts = Counts::from([(Counter::LogBytesRead, number_after(&io, "rchar: ").unwrap())]);
+
+    let (_, metrics) = get(&node.address(), "/metrics", None).await;
+    if let Some(bytes) = number_after(&metrics, "omsnode_raft_applied_bytes_total ") {
+        counts.insert(Counter::RaftBytes, bytes);
+    } else {
+        assert!(
+            std::env::var_os("OMSNODE_BIN").is_some(),
+            "only older releases lack the metric"
+        );
+    }
+    counts
+}
+
+fn number_after(text: &str, prefix: &str) -> Option<u64> {
+    text.lines()
+        .find_map(|line| line.strip_prefix(prefix)?.parse().ok())
+}

@@ -4,9 +4,9 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use async_trait::async_trait;
 use oms_core::{
-    ChunkDigest, ChunkDigester, ChunkRange, DigestColumn, Failure, KeyEstimator, KeyOrder, Position,
-    RangeReader, Row, RowBatch, RowCondition, RowDigest, ScnPosition, SnapshotReader, TableName, TableRead,
-    TableSchema, codes,
+    ChunkDigest, ChunkDigester, ChunkRange, DigestColumn, Failure, KeyAccess, KeyEstimator, KeyOrder,
+    Position, RangeReader, Row, RowBatch, RowCondition, RowDigest, ScnPosition, SnapshotReader, TableName,
+    TableRead, TableSchema, codes,
 };
 use oms_mysql::snapshot::{MysqlSnapshotReader, RowIdSnapshot};
 use tokio::sync::Semaphore;
@@ -98,6 +98,11 @@ impl SnapshotReader for OceanBaseReader {
     async fn key_span(&mut self, table: &TableSchema) -> Result<Option<(Row, Row)>, Failure> {
         self.check_captured(&table.name)?;
         let found = self.inner.key_span(table).await;
+        self.explain_failure(found)
+    }
+
+    async fn key_access(&mut self, table: &TableSchema) -> Result<KeyAccess, Failure> {
+        let found = self.inner.key_access(table).await;
         self.explain_failure(found)
     }
 

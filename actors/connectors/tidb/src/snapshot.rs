@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use oms_core::{
-    ChunkDigester, ChunkRange, Failure, KeyEstimator, KeyOrder, Position, RangeReader, Row, RowBatch,
-    RowCondition, SnapshotReader, TableName, TableRead, TableSchema, TsoPosition,
+    ChunkDigester, ChunkRange, Failure, KeyAccess, KeyEstimator, KeyOrder, Position, RangeReader, Row,
+    RowBatch, RowCondition, SnapshotReader, TableName, TableRead, TableSchema, TsoPosition,
 };
 use oms_mysql::snapshot::{MysqlSnapshotReader, RowIdSnapshot};
 use tokio::sync::Semaphore;
@@ -73,6 +73,11 @@ impl TidbReader {
 impl SnapshotReader for TidbReader {
     async fn key_span(&mut self, table: &TableSchema) -> Result<Option<(Row, Row)>, Failure> {
         let found = self.for_chunks().key_span(table).await;
+        self.explain_failure(found)
+    }
+
+    async fn key_access(&mut self, table: &TableSchema) -> Result<KeyAccess, Failure> {
+        let found = self.for_chunks().key_access(table).await;
         self.explain_failure(found)
     }
 

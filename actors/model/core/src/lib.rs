@@ -94,7 +94,7 @@ pub use source::extensions::{
 };
 pub use source::loop_filter::{DDL_MARKER, LoopFilter, UNSEEN_WRITES};
 pub use source::reader_extensions::{ChunkDigester, KeyEstimator, RangeReader};
-pub use source::snapshot_reader::{ChunkRange, KeyOrder, RowBatch, SnapshotReader, TableRead};
+pub use source::snapshot_reader::{ChunkRange, KeyAccess, KeyOrder, RowBatch, SnapshotReader, TableRead};
 pub use source::{BackfillValues, Capture, CapturedRecord, DecodeProgress, LogDecoder, Source};
 pub use tables::captured_tables::{CapturedTables, TablePredicate};
 pub use tables::catalog::{CatalogObject, ObjectType};

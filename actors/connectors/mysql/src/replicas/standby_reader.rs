@@ -4,9 +4,9 @@ use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use oms_core::{
-    ChunkDigest, ChunkDigester, ChunkRange, DigestColumn, Failure, GtidState, KeyEstimator, KeyOrder,
-    Position, RangeReader, Row, RowBatch, RowCondition, RowDigest, SnapshotReader, TableName, TableRead,
-    TableSchema,
+    ChunkDigest, ChunkDigester, ChunkRange, DigestColumn, Failure, GtidState, KeyAccess, KeyEstimator,
+    KeyOrder, Position, RangeReader, Row, RowBatch, RowCondition, RowDigest, SnapshotReader, TableName,
+    TableRead, TableSchema,
 };
 use tokio::sync::Semaphore;
 
@@ -84,6 +84,10 @@ impl StandbyReader {
 impl SnapshotReader for StandbyReader {
     async fn key_span(&mut self, table: &TableSchema) -> Result<Option<(Row, Row)>, Failure> {
         self.lag_tolerant_reader().await?.key_span(table).await
+    }
+
+    async fn key_access(&mut self, table: &TableSchema) -> Result<KeyAccess, Failure> {
+        self.lag_tolerant_reader().await?.key_access(table).await
     }
 
     async fn chunk_end(

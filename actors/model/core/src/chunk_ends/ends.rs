@@ -5,7 +5,7 @@ use super::{
     keys::GeneralKeySplitter,
     numbers::{ChunkWidthSearch, IntegerKeyModel, density_of, number, ratio, width_of},
 };
-use crate::{ChunkRange, Failure, Row, SnapshotReader, TableSchema};
+use crate::{ChunkRange, Failure, KeyAccess, Row, SnapshotReader, TableSchema};
 
 /// Consecutive empty chunks after which the server is asked for the next existing key.
 const MAX_EMPTY_CHUNKS: u32 = 3;
@@ -23,6 +23,8 @@ const MAX_EMPTY_CHUNKS: u32 = 3;
 ///
 /// If the server gives no estimates or wrong ones, and after several empty chunks of an integer key, keys are scanned
 /// up to the bound instead ([`SnapshotReader::chunk_end`]).
+///
+/// A table whose index finds no ranges is one chunk, because each further chunk would scan it again.
 ///
 /// These heuristics affect only chunk sizes. Bounds always ascend in the server's order and the last chunk has no upper
 /// bound, so every key is in exactly one chunk.
@@ -73,6 +75,10 @@ impl ChunkEnds {
         after: Option<&Row>,
         rows: u64,
     ) -> Result<Option<Row>, Failure> {
+        if reader.key_access(table).await? != KeyAccess::Ranges {
+            return Ok(None);
+        }
+
         let rows = rows.max(1);
         let numbers = match &mut self.form {
             BoundaryStrategy::Numbers(numbers) => numbers,

@@ -56,7 +56,8 @@ pub trait ChunkDigester: Send {
     ) -> Result<Option<Vec<RowDigest>>, Failure>;
 
     /// Returns the key and the SHA-256 (as in [`ChunkDigester::digest_rows`]) of the currently committed row that is
-    /// `rows` rows after `after` in key order. `None` if there is no such row or the server cannot compute checksums.
+    /// `rows` rows after `after` in key order. `None` if there is no such row, if no index scan finds it, or if the server
+    /// cannot compute checksums.
     async fn digested_key(
         &mut self,
         table: &TableSchema,

@@ -10,7 +10,8 @@ use crate::{
 };
 
 /// A range of a table's row key: `after < key <= through`, in the sort order of the server being queried. `None` means
-/// unbounded. A bound is a row of the key columns only, in key order.
+/// unbounded. A bound is a row of the key columns only, in key order. Every column ascends in that order, however an
+/// index stores it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ChunkRange {
     /// The greatest key before the chunk.
@@ -40,6 +41,17 @@ pub enum KeyOrder {
     Any,
 }
 
+/// The best way in which a server finds a table's rows by key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum KeyAccess {
+    /// An index finds ranges and single keys.
+    Ranges,
+    /// An index finds single keys. Each range costs a scan of the table.
+    Lookups,
+    /// Every read scans the table.
+    FullScan,
+}
+
 /// Reads table rows over one connection. Used by one caller at a time.
 ///
 /// At a source, a read or snapshot that DDL waits for ends within seconds, even between two calls. The next call then fails
@@ -52,9 +64,18 @@ pub trait SnapshotReader: Send {
     /// number of rows.
     async fn key_span(&mut self, table: &TableSchema) -> Result<Option<(Row, Row)>, Failure>;
 
+    /// Reports how the server finds rows by the table's key. Discards the rows not yet fetched.
+    async fn key_access(&mut self, table: &TableSchema) -> Result<KeyAccess, Failure> {
+        let _ = table;
+        Ok(KeyAccess::Ranges)
+    }
+
     /// Returns the key that is `rows` rows after `after` in key order, which is the upper bound of a chunk of `rows`
     /// rows. `None` if fewer rows remain: the chunk is then open-ended. This scans that many keys;
     /// [`ChunkEnds`](crate::ChunkEnds) avoids the scan where the server gives enough information.
+    ///
+    /// Where no single index scan gives key order, the size is approximate and the bound need not exist, but it is always
+    /// greater than `after`. Without [`KeyAccess::Ranges`] the result is `None`, so that the table is read in one pass.
     async fn chunk_end(
         &mut self,
         table: &TableSchema,

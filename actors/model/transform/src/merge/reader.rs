@@ -8,9 +8,9 @@ use std::{
 
 use async_trait::async_trait;
 use oms_core::{
-    ChunkDigest, ChunkDigester, ChunkRange, ColumnType, DigestColumn, Failure, KeyEstimator, KeyOrder,
-    Position, RangeReader, Row, RowBatch, RowBuilder, RowCondition, RowDigest, RowError, SnapshotReader,
-    TableName, TableRead, TableSchema, codes,
+    ChunkDigest, ChunkDigester, ChunkRange, ColumnType, DigestColumn, Failure, KeyAccess, KeyEstimator,
+    KeyOrder, Position, RangeReader, Row, RowBatch, RowBuilder, RowCondition, RowDigest, RowError,
+    SnapshotReader, TableName, TableRead, TableSchema, codes,
 };
 use tokio::sync::Semaphore;
 
@@ -205,6 +205,19 @@ impl SnapshotReader for MergedReader {
             });
         }
         Ok(span)
+    }
+
+    async fn key_access(&mut self, table: &TableSchema) -> Result<KeyAccess, Failure> {
+        let Some(members) = self.known.find(table)? else {
+            return self.inner.key_access(table).await;
+        };
+        for member in members.read.iter() {
+            let access = self.inner.key_access(member).await?;
+            if access != KeyAccess::Ranges {
+                return Ok(access);
+            }
+        }
+        Ok(KeyAccess::Ranges)
     }
 
     /// The least of the tables' ends. Where keys cannot be ordered here it is the first table's that has one: a chunk then

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use oms_core::{
-    ChunkDigest, ChunkDigester, ChunkRange, DigestColumn, Failure, KeyEstimator, KeyOrder, Position,
-    RangeReader, Row, RowBatch, RowBuilder, RowCondition, RowDigest, SnapshotReader, TableName, TableRead,
-    TableSchema,
+    ChunkDigest, ChunkDigester, ChunkRange, DigestColumn, Failure, KeyAccess, KeyEstimator, KeyOrder,
+    Position, RangeReader, Row, RowBatch, RowBuilder, RowCondition, RowDigest, SnapshotReader, TableName,
+    TableRead, TableSchema,
 };
 use tokio::sync::Semaphore;
 
@@ -66,6 +66,13 @@ impl SnapshotReader for TransformedReader {
         match self.seen.view(table)? {
             None => self.inner.key_span(table).await,
             Some((_, layout)) => self.inner.key_span(&layout).await,
+        }
+    }
+
+    async fn key_access(&mut self, table: &TableSchema) -> Result<KeyAccess, Failure> {
+        match self.seen.view(table)? {
+            None => self.inner.key_access(table).await,
+            Some((_, layout)) => self.inner.key_access(&layout).await,
         }
     }
 

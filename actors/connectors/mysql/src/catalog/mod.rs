@@ -5,12 +5,14 @@ mod cascades;
 mod column_default;
 mod column_type;
 mod definitions;
+mod key_layout;
 mod members;
 mod objects;
 mod programs;
 mod tables;
 
 pub use definitions::ViewDefinition;
+pub(crate) use key_layout::{ColumnLimits, IndexLayout};
 pub use objects::{Database, ForeignKey, SYSTEM_DATABASES, Trigger};
 pub use oms_core::{CatalogObject, ObjectType};
 pub(crate) use oms_sql::quote_identifier as quoted;

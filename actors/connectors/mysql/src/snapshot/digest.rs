@@ -5,11 +5,9 @@
 //! SHA1, and MariaDB's BIT_XOR has only 64 bits.
 
 use mysql_async::{Error, from_row_opt, prelude::Queryable};
-use oms_core::{
-    ChunkDigest, ChunkRange, Column, DigestColumn, DigestForm, Failure, Row, RowDigest, TableSchema,
-};
+use oms_core::{ChunkDigest, ChunkRange, DigestColumn, DigestForm, Failure, Row, RowDigest, TableSchema};
 
-use super::statement;
+use super::{key_column::Direction, statement, table_key::TableKey};
 use crate::connection::Flavor;
 use crate::{catalog::quoted, connection::Conn};
 
@@ -88,7 +86,7 @@ fn parts(table: &TableSchema, columns: &[DigestColumn]) -> Option<Vec<HashedValu
 /// `g`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct ChunkHashQueries {
-    /// In whatever order the server reads them.
+    /// In the order in which the server reads them, or in key order if the index has a descending column.
     statement: String,
     /// In key order for certain, which takes a sort.
     ordered: String,
@@ -102,27 +100,31 @@ pub(super) struct ChunkHashQueries {
 impl ChunkHashQueries {
     /// `None` when a column is not there.
     pub(super) fn new(
-        table: &TableSchema,
+        key: &TableKey<'_>,
         range: &ChunkRange,
         columns: &[DigestColumn],
         view: impl Into<statement::QueryContext>,
     ) -> Result<Option<Self>, Failure> {
         let view = view.into();
+        let table = key.table;
         let Some(parts) = parts(table, columns) else {
             return Ok(None);
         };
         let text = row_text(&parts);
-        let select = |order: &str| statement::aggregate(table, range, &aggregates(&text, order), view);
+        let select = |order: &str| statement::aggregate(key, range, &aggregates(&text, order), view);
         // Only InnoDB's rows always lie in the order of the primary key, and those of a partitioned table come partition by partition.
-        let clustered = table.row_key().is_some_and(|key| key.primary) && table.engine == "InnoDB";
+        let clustered = key.index.primary && table.engine == "InnoDB";
         let [database, name] = [&table.name.database, &table.name.table].map(hex::encode);
         let again = format!(
             "SELECT LENGTH(@omsnode_rows) DIV {SHA256_HEX_DIGITS}, @omsnode_rows FROM information_schema.tables WHERE table_schema = \
              _utf8mb4 X'{database}' AND table_name = _utf8mb4 X'{name}' AND create_options NOT LIKE '%partitioned%'"
         );
+
+        let ordered = select(&key.order_by(Direction::Ascending))?;
+        let descends = key.parts.iter().any(|part| part.is_descending);
         Ok(Some(Self {
-            statement: select("")?,
-            ordered: select(&statement::key_order(table)?)?,
+            statement: if descends { ordered.clone() } else { select("")? },
+            ordered,
             kept: clustered && keeps(view.flavor),
             again,
         }))
@@ -163,19 +165,29 @@ fn aggregates(row_text: &str, order: &str) -> String {
     format!("COUNT(*) AS n, GROUP_CONCAT(SHA2({row_text}, 256){order} SEPARATOR '') AS g")
 }
 
-/// The statement for one key with the digest of its row after it, and the columns of the key. `None` when a column is not there.
-pub(super) fn key_after<'t>(
-    table: &'t TableSchema,
+/// The statement for one key with the digest of its row after it. `None` when a column is not there.
+pub(super) fn key_after(
+    key: &TableKey<'_>,
     after: Option<&Row>,
     rows: u64,
     columns: &[DigestColumn],
     flavor: Flavor,
-) -> Result<Option<(String, Vec<&'t Column>)>, Failure> {
-    let Some(parts) = parts(table, columns) else {
+) -> Result<Option<String>, Failure> {
+    let Some(parts) = parts(key.table, columns) else {
         return Ok(None);
     };
     let digest = format!("SHA2({}, 256)", row_text(&parts));
-    statement::key_after(table, after, rows, &digest, flavor).map(Some)
+
+    let condition = after.map(|after| key.after(after, 0)).transpose()?;
+    let order = key.order_by(Direction::Ascending);
+    let scan = statement::key_scan(
+        key,
+        Vec::from_iter(condition),
+        &order,
+        Some(&digest),
+        flavor.into(),
+    );
+    Ok(Some(format!("{scan} LIMIT 1 OFFSET {}", rows.saturating_sub(1))))
 }
 
 /// Asks for a digest. `None`: some row is not in it. That is so when a row's text is longer than the server
@@ -339,8 +351,8 @@ mod tests {
             row_text(&parts(&table, &columns[2..4]).unwrap()),
             "CONCAT_WS(CAST(',' AS BINARY), HEX(POINT(`d`, 0)), ISNULL(`v`), `v`)"
         );
-        let of =
-            |flavor| ChunkHashQueries::new(&table, &ChunkRange::default(), &columns[..1], flavor).unwrap();
+        let key = TableKey::new(&table, Flavor::MariaDb).unwrap();
+        let of = |flavor| ChunkHashQueries::new(&key, &ChunkRange::default(), &columns[..1], flavor).unwrap();
         let (kept, asked_again) = (of(Flavor::MariaDb).unwrap(), of(Flavor::OceanBase).unwrap());
         assert_eq!(
             kept.together(),
@@ -359,6 +371,7 @@ mod tests {
         assert!(each(&asked_again, Some(&asked_again))[0].contains(ordered));
         let mut other = table.clone();
         other.keys[0].primary = false;
+        let other = TableKey::new(&other, Flavor::MariaDb).unwrap();
         let rows = ChunkHashQueries::new(&other, &ChunkRange::default(), &columns[..1], Flavor::MariaDb);
         let rows = rows.unwrap().unwrap();
         assert!(each(&rows, Some(&rows))[0].contains(ordered));
@@ -368,13 +381,13 @@ mod tests {
             nullable: false,
         };
         assert!(parts(&table, &[missing]).is_none());
-        let (sql, key) = key_after(&table, None, 5, &columns[..1], Flavor::OceanBase)
+        let sql = key_after(&key, None, 5, &columns[..1], Flavor::OceanBase)
             .unwrap()
             .unwrap();
-        assert_eq!(key.len(), 1);
+        assert_eq!(key.columns().len(), 1);
         assert_eq!(
             sql,
-            "SELECT `i```, SHA2(CONCAT_WS(CAST(',' AS BINARY), `i```), 256) FROM `d`.`t` ORDER BY `i``` LIMIT 1 OFFSET 4"
+            "SELECT /*+ INDEX(`t` `PRIMARY`) INDEX(`t` `i```) */ `i```, SHA2(CONCAT_WS(CAST(',' AS BINARY), `i```), 256) FROM `d`.`t` ORDER BY `i``` LIMIT 1 OFFSET 4"
         );
     }
 }

@@ -15,6 +15,7 @@ use oms_core::{
 use super::{
     reader::prepare,
     statement::{self, QueryContext},
+    table_key::TableKey,
     wire_row::build,
 };
 use crate::{
@@ -157,7 +158,7 @@ impl JsonTypeResolver {
             let flags: Vec<String> = paths.iter().map(flag).collect();
             let list = statement::select_list(&columns, None);
             let list = format!("{list}, CONCAT({}) AS omsnode_typed", flags.join(", "));
-            for sql in statement::keys_with(table, &keys, view, &list)? {
+            for sql in statement::keys_with(&TableKey::new(table, view.flavor)?, &keys, view, &list)? {
                 for wire in self
                     .rows(format!("{sql} HAVING LOCATE('1', omsnode_typed) > 0"))
                     .await?

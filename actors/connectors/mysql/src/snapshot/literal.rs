@@ -4,23 +4,6 @@ use std::fmt::Write as _;
 
 use oms_core::{CivilDateTime, Column, ColumnType, Failure, Value, codes};
 
-use crate::catalog::quoted;
-
-/// A key column as it is compared with the literal of this value.
-///
-/// FLOAT(M,D) rounds its extremes to a power of ten that is out of its own range: FLOAT(10,2) holds 99999999.99 as 1e8. MySQL's
-/// optimizer assumes that no row has such a value, and leaves rows out. M and D are not known here, so every power of ten is
-/// compared with an expression, which the optimizer does not judge.
-pub(super) fn operand(column: &Column, value: Value<'_>) -> String {
-    let name = quoted(&column.name);
-    match value {
-        Value::Float(n) if n.abs() >= 1.0 && format!("{:e}", n.abs()).starts_with("1e") => {
-            format!("{name} + 0e0")
-        }
-        _ => name,
-    }
-}
-
 /// Appends a key column's value as a literal that compares by the column's own rules.
 ///
 /// Texts are hexadecimal with the introducer of the *column's* character set, so that the bytes are
@@ -46,7 +29,8 @@ pub(super) fn push(sql: &mut String, column: &Column, value: Value<'_>) -> Resul
         // Servers widen a FLOAT to compare it. Without an exponent the literal would be a DECIMAL.
         (_, Value::Float(n)) if n.is_finite() => write!(sql, "{:e}", f64::from(n)),
         (_, Value::Double(n)) if n.is_finite() => write!(sql, "{n:e}"),
-        (_, Value::Bit(n)) => write!(sql, "b'{n:b}'"),
+        // With a bit literal, MySQL misses the rows of a BIT(64) whose highest bit is set.
+        (_, Value::Bit(n)) => write!(sql, "{n}"),
         // As text: a number below 100 would be taken for a year of two digits.
         (_, Value::Year(n)) => write!(sql, "_utf8mb4'{n:04}'"),
         (_, Value::Date(d)) => write!(sql, "_utf8mb4'{d}'"),

@@ -10,10 +10,12 @@ mod engine_list;
 mod gap;
 mod images;
 mod json_types;
+mod key_column;
 mod literal;
 mod reader;
 mod rounds;
 mod statement;
+mod table_key;
 mod visibility;
 mod wire_row;
 

@@ -1,7 +1,9 @@
 //! The snapshot reader of the MySQL family.
 
+mod chunk_end;
 mod connection;
 mod digests;
+mod key_layouts;
 mod key_queries;
 mod lock_watch;
 mod row_ids;
@@ -13,23 +15,25 @@ use async_trait::async_trait;
 use futures::future::BoxFuture;
 use mysql_async::prelude::Queryable;
 use oms_core::{
-    ChunkDigester, ChunkRange, Failure, KeyEstimator, KeyOrder, Position, RangeReader, Row, RowBatch,
-    RowBuilder, RowCondition, SnapshotReader, Source, StorageEngineClass, TableName, TableRead, TableSchema,
-    codes,
+    ChunkDigester, ChunkRange, Failure, KeyAccess, KeyEstimator, KeyOrder, Position, RangeReader, Row,
+    RowBatch, RowBuilder, RowCondition, SnapshotReader, Source, StorageEngineClass, TableName, TableRead,
+    TableSchema, codes,
 };
 use tokio::sync::Semaphore;
 
 pub(super) use self::connection::prepare;
 pub use self::row_ids::RowIdSnapshot;
 use self::{
+    key_layouts::KeyLayouts,
     lock_watch::{LockWatch, ReaderSession},
     stream::ActiveRead,
 };
 use super::{
     consistent, digest,
     json_types::JsonTypeResolver,
+    key_column::Direction,
     sql_condition,
-    statement::{self, KeyEnd, QueryContext},
+    statement::{self, QueryContext},
 };
 use crate::{
     connection::{Conn, Endpoint, Flavor, ServerAssertion, Side, failure},
@@ -70,6 +74,7 @@ pub struct MysqlSnapshotReader {
     digests: Option<bool>,
     /// The checksum queries that the connection ran last.
     digested: Option<digest::ChunkHashQueries>,
+    layouts: KeyLayouts,
     /// Conditions of the rows that are wanted, as SQL.
     only: BTreeMap<TableName, String>,
     /// The SCN or TSO as of which rows are read; `None` for current rows.
@@ -126,6 +131,7 @@ impl MysqlSnapshotReader {
             room: None,
             digests: None,
             digested: None,
+            layouts: KeyLayouts::default(),
             only: BTreeMap::new(),
             as_of: None,
             session_as_of: None,
@@ -188,18 +194,14 @@ impl MysqlSnapshotReader {
 #[async_trait]
 impl SnapshotReader for MysqlSnapshotReader {
     async fn key_span(&mut self, table: &TableSchema) -> Result<Option<(Row, Row)>, Failure> {
-        self.stop_reading().await?;
-        self.conn().await?;
-        let mut ends = [None, None];
-        for (found, end) in ends.iter_mut().zip([KeyEnd::Least, KeyEnd::Greatest]) {
-            let (sql, columns) = statement::key_at(table, end, self.view())?;
-            *found = self
-                .first_row(sql, &columns)
-                .await
-                .map_err(|e| e.context(&table.name))?;
-        }
-        let [least, greatest] = ends;
+        let key = self.key_for_bounds(table).await?;
+        let least = self.first_key(&key, &[], Direction::Ascending).await?;
+        let greatest = self.first_key(&key, &[], Direction::Descending).await?;
         Ok(least.zip(greatest))
+    }
+
+    async fn key_access(&mut self, table: &TableSchema) -> Result<KeyAccess, Failure> {
+        Ok(self.key_for_bounds(table).await?.access())
     }
 
     async fn chunk_end(
@@ -208,12 +210,8 @@ impl SnapshotReader for MysqlSnapshotReader {
         after: Option<&Row>,
         rows: u64,
     ) -> Result<Option<Row>, Failure> {
-        self.stop_reading().await?;
-        self.conn().await?;
-        let (sql, columns) = statement::keys_after(table, after, rows, self.view())?;
-        self.last_of(sql, rows.max(1), &columns)
-            .await
-            .map_err(|e| e.context(&table.name))
+        let key = self.key_for_bounds(table).await?;
+        self.scan_to_chunk_end(&key, after, rows.max(1)).await
     }
 
     async fn read_chunk(
@@ -222,16 +220,16 @@ impl SnapshotReader for MysqlSnapshotReader {
         range: &ChunkRange,
         order: KeyOrder,
     ) -> Result<(), Failure> {
-        self.idle().await?;
+        let key = self.key_for_rows(&table).await?;
         let only = self.only.get(&table.name).map(String::as_str);
         if order == KeyOrder::Any
             && self.room.is_some()
             && !self.consistent
-            && let Some(sql) = statement::chunk_of_small(&table, range, self.view(), only)?
+            && let Some(sql) = statement::chunk_of_small(&key, range, self.view(), only)?
         {
             return self.start_sized(table, vec![sql], true).await;
         }
-        let sql = statement::chunk(&table, range, order, self.view(), only)?;
+        let sql = statement::chunk(&key, range, order, self.view(), only)?;
         self.start(table, vec![sql]).await
     }
 
@@ -243,8 +241,8 @@ impl SnapshotReader for MysqlSnapshotReader {
     }
 
     async fn read_keys(&mut self, table: Arc<TableSchema>, keys: &[Row]) -> Result<(), Failure> {
-        self.idle().await?;
-        let statements = statement::keys(&table, keys, self.view())?;
+        let key = self.key_for_lookups(&table).await?;
+        let statements = statement::keys(&key, keys, self.view())?;
         self.start(table, statements).await
     }
 

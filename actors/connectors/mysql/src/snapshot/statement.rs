@@ -1,8 +1,8 @@
 //! Builds the snapshot reader's SELECT statements.
 
-use oms_core::{ChunkRange, Column, ColumnType, Failure, KeyOrder, Row, TableSchema, Value, codes};
+use oms_core::{ChunkRange, Column, ColumnType, Failure, KeyOrder, Row, TableSchema};
 
-use super::literal;
+use super::{key_column::Direction, literal, table_key::TableKey};
 use crate::catalog::quoted;
 use crate::connection::{Flavor, ServerAssertion};
 
@@ -36,12 +36,25 @@ pub(super) fn place(table: &TableSchema, view: QueryContext) -> String {
 }
 
 /// The beginning of a statement that reads the table. OceanBase is told what to read when it is asked for an earlier SCN: by
-/// itself it may take any index, and one that was made after that SCN is refused with error 1412. Where rows lie in a heap, the
-/// index of the primary key has the name of its first column.
+/// itself it may take any index, and one that was made after that SCN is refused with error 1412.
 pub(super) fn select(table: &TableSchema, view: QueryContext) -> String {
     if view.as_of.is_none() {
         return "SELECT".to_owned();
     }
+    select_with_hint(table)
+}
+
+/// The beginning of a statement that reads a range of the key. For a row filter, OceanBase might take another index, and read
+/// all matching rows for each chunk.
+fn select_range(table: &TableSchema, view: QueryContext) -> String {
+    match view.flavor {
+        Flavor::OceanBase => select_with_hint(table),
+        _ => select(table, view),
+    }
+}
+
+/// Names the key's index to OceanBase. Where rows lie in a heap, that of the primary key has the name of its first column.
+fn select_with_hint(table: &TableSchema) -> String {
     let name = quoted(&table.name.table);
     let Some(key) = table.row_key() else {
         return format!("SELECT /*+ FULL({name}) */");
@@ -61,37 +74,6 @@ pub(super) fn select(table: &TableSchema, view: QueryContext) -> String {
 const KEYS_PER_STATEMENT: usize = 200;
 /// Bytes of such a statement.
 const KEY_BYTES_PER_STATEMENT: usize = 1 << 19;
-
-/// The key of a table as far as chunks need it.
-struct KeyColumns<'t> {
-    name: &'t str,
-    columns: Vec<&'t Column>,
-}
-
-fn key(table: &TableSchema) -> Result<KeyColumns<'_>, Failure> {
-    let unusable =
-        |reason: &str| Failure::new(codes::import::KEY_NOT_USABLE, reason.to_owned()).context(&table.name);
-    let key = table.row_key().ok_or_else(|| unusable("the table has no key"))?;
-    let columns: Vec<&Column> = key
-        .parts
-        .iter()
-        .filter_map(|part| part.column.and_then(|i| table.columns.get(i)))
-        .collect();
-    let bad = columns
-        .iter()
-        .find(|c| matches!(c.ty, ColumnType::Json | ColumnType::Geometry { .. }));
-    match bad {
-        Some(column) => Err(unusable(&format!(
-            "key {} has column {} whose order is not reliable",
-            quoted(&key.name),
-            quoted(&column.name)
-        ))),
-        None => Ok(KeyColumns {
-            name: &key.name,
-            columns,
-        }),
-    }
-}
 
 /// All columns of the table in its order. ENUM and SET as numbers: their texts are ambiguous (the
 /// invalid value and an empty member look alike) and depend on character sets. `+ 0` would make a
@@ -114,91 +96,23 @@ pub(super) fn all_columns(table: &TableSchema) -> String {
     select_list(&table.columns.iter().collect::<Vec<_>>(), None)
 }
 
-fn order_by(key: &KeyColumns<'_>) -> String {
-    let names: Vec<_> = key.columns.iter().map(|c| quoted(&c.name)).collect();
-    format!(" ORDER BY {}", names.join(", "))
-}
-
 /// Old optimizers prefer a full scan as soon as a range looks large; chunks are always ranges.
-fn force(key: &KeyColumns<'_>, flavor: Flavor) -> String {
+fn force(key: &TableKey<'_>, flavor: Flavor) -> String {
     match flavor {
-        Flavor::Mysql | Flavor::MariaDb => format!(" FORCE INDEX ({})", quoted(key.name)),
+        Flavor::Mysql | Flavor::MariaDb => format!(" FORCE INDEX ({})", quoted(&key.index.name)),
         Flavor::OceanBase | Flavor::TiDb => String::new(),
     }
 }
 
-/// `key > bound` (or `<`, with `last_equal` also equality in the last column), without row
-/// constructors, for which MySQL 5.6 uses no index:
-/// `a >= 1 AND (a > 1 OR (a = 1 AND (b > 2)))`.
-fn beyond(key: &KeyColumns<'_>, bound: &Row, operator: char, last_equal: bool) -> Result<String, Failure> {
-    if bound.len() != key.columns.len() || bound.is_empty() {
-        return Err(Failure::new(
-            codes::import::KEY_NOT_USABLE,
-            format!(
-                "a bound has {} values for {} key columns",
-                bound.len(),
-                key.columns.len()
-            ),
-        ));
-    }
-    let mut literals = Vec::with_capacity(key.columns.len());
-    for (column, value) in key.columns.iter().zip(bound.iter()) {
-        let mut text = String::new();
-        literal::push(&mut text, column, value)?;
-        literals.push((literal::operand(column, value), text));
-    }
-    let mut condition = String::new();
-    for (name, value) in literals.iter().rev() {
-        condition = if condition.is_empty() {
-            let equal = if last_equal { "=" } else { "" };
-            format!("{name} {operator}{equal} {value}")
-        } else {
-            format!(
-                "{name} {operator}= {value} AND ({name} {operator} {value} OR ({name} = {value} AND ({condition})))"
-            )
-        };
-    }
-    Ok(condition)
-}
-
-/// The range of a key of one integer as one condition. Servers ask it again of each row that they find by index, and one takes 3 % less of a
-/// digest than two.
-fn between(key: &KeyColumns<'_>, range: &ChunkRange) -> Option<String> {
-    let ([column], Some(after), Some(through)) = (key.columns.as_slice(), &range.after, &range.through)
-    else {
-        return None;
-    };
-    let (first, last) = match (after.get(0), through.get(0)) {
-        (Value::Int(after), Value::Int(through)) => (after.checked_add(1)?.to_string(), through.to_string()),
-        (Value::UInt(after), Value::UInt(through)) => {
-            (after.checked_add(1)?.to_string(), through.to_string())
-        }
-        _ => return None,
-    };
-    let is_integer =
-        matches!(column.ty, ColumnType::Integer { .. }) && after.len() == 1 && through.len() == 1;
-    is_integer.then(|| format!("({} BETWEEN {first} AND {last})", quoted(&column.name)))
-}
-
 /// Index and condition of a chunk; of its rows, those that are wanted.
 fn within(
-    key: &KeyColumns<'_>,
+    key: &TableKey<'_>,
     range: &ChunkRange,
     ordered: bool,
     view: QueryContext,
     only: Option<&str>,
 ) -> Result<String, Failure> {
-    let mut conditions = Vec::new();
-    if let Some(condition) = between(key, range) {
-        conditions.push(condition);
-    } else {
-        if let Some(after) = &range.after {
-            conditions.push(format!("({})", beyond(key, after, '>', false)?));
-        }
-        if let Some(through) = &range.through {
-            conditions.push(format!("({})", beyond(key, through, '<', true)?));
-        }
-    }
+    let mut conditions = key.within(range)?;
     let mut sql = String::new();
     if !conditions.is_empty() || ordered {
         sql.push_str(&force(key, view.flavor));
@@ -222,12 +136,13 @@ pub(super) const LARGE_ROW_BYTES: u64 = 1 << 20;
 /// The rows of a chunk, of large ones without their long values: after the columns comes how many bytes those have.
 /// `None`: the table has no columns that could be long.
 pub(super) fn chunk_of_small(
-    table: &TableSchema,
+    key: &TableKey<'_>,
     range: &ChunkRange,
     view: impl Into<QueryContext>,
     only: Option<&str>,
 ) -> Result<Option<String>, Failure> {
     let view = view.into();
+    let table = key.table;
     let is_long = |c: &&Column| {
         matches!(
             c.ty,
@@ -252,11 +167,10 @@ pub(super) fn chunk_of_small(
             false => plain,
         });
     }
-    let key = key(table)?;
-    let within = within(&key, range, false, view, only)?;
+    let within = within(key, range, false, view, only)?;
     Ok(Some(format!(
         "{} {}, {size} FROM {}{within}",
-        select(table, view),
+        select_range(table, view),
         list.join(", "),
         place(table, view)
     )))
@@ -264,87 +178,47 @@ pub(super) fn chunk_of_small(
 
 /// The rows of a chunk.
 pub(super) fn chunk(
-    table: &TableSchema,
+    key: &TableKey<'_>,
     range: &ChunkRange,
     order: KeyOrder,
     view: impl Into<QueryContext>,
     only: Option<&str>,
 ) -> Result<String, Failure> {
     let view = view.into();
-    let key = key(table)?;
+    let table = key.table;
     let ordered = order == KeyOrder::Ordered;
     let mut sql = format!(
         "{} {} FROM {}",
-        select(table, view),
+        select_range(table, view),
         all_columns(table),
         place(table, view)
     );
-    sql.push_str(&within(&key, range, ordered, view, only)?);
+    sql.push_str(&within(key, range, ordered, view, only)?);
     if ordered {
-        sql.push_str(&order_by(&key));
+        sql.push_str(&key.order_by(Direction::Ascending));
     }
     Ok(sql)
 }
 
-/// The order of the key, for an aggregate.
-pub(super) fn key_order(table: &TableSchema) -> Result<String, Failure> {
-    Ok(order_by(&key(table)?))
-}
-
 /// Aggregates over the rows of a chunk, read along the key.
 pub(super) fn aggregate(
-    table: &TableSchema,
+    key: &TableKey<'_>,
     range: &ChunkRange,
     aggregates: &str,
     view: impl Into<QueryContext>,
 ) -> Result<String, Failure> {
     let view = view.into();
-    let key = key(table)?;
-    let within = within(&key, range, true, view, None)?;
-    let (select, place) = (select(table, view), place(table, view));
+    let table = key.table;
+    let within = within(key, range, true, view, None)?;
+    let select = select_range(table, view);
+    let place = place(table, view);
     Ok(format!("{select} {aggregates} FROM {place}{within}"))
-}
-
-/// The least or the greatest key, and the columns that are selected.
-pub(super) fn key_at(
-    table: &TableSchema,
-    end: KeyEnd,
-    view: impl Into<QueryContext>,
-) -> Result<(String, Vec<&Column>), Failure> {
-    let view = view.into();
-    let key = key(table)?;
-    let descending = match end {
-        KeyEnd::Least => "",
-        KeyEnd::Greatest => " DESC",
-    };
-    let order: Vec<_> = key
-        .columns
-        .iter()
-        .map(|c| format!("{}{descending}", quoted(&c.name)))
-        .collect();
-    let sql = format!(
-        "{} {} FROM {}{}{} ORDER BY {} LIMIT 1",
-        select(table, view),
-        select_list(&key.columns, None),
-        place(table, view),
-        force(&key, view.flavor),
-        where_clause(Vec::new(), view),
-        order.join(", ")
-    );
-    Ok((sql, key.columns))
-}
-
-/// An end of an index.
-#[derive(Clone, Copy, Debug)]
-pub(super) enum KeyEnd {
-    Least,
-    Greatest,
 }
 
 /// Asks the optimizer about the rows of a range; its answer has a column `rows`. `None`: servers of this flavor answer
 /// in another form.
 pub(super) fn estimate(
-    table: &TableSchema,
+    key: &TableKey<'_>,
     range: &ChunkRange,
     view: impl Into<QueryContext>,
 ) -> Result<Option<String>, Failure> {
@@ -355,125 +229,47 @@ pub(super) fn estimate(
         Flavor::MariaDb => "",
         Flavor::OceanBase | Flavor::TiDb => return Ok(None),
     };
-    let key = key(table)?;
-    let within = within(&key, range, true, view, None)?;
+    let table = key.table;
+    let within = within(key, range, true, view, None)?;
     // MySQL since 8.0 does not dive into an index that is forced, unless rows are grouped.
     let name = &table.name;
     Ok(Some(format!("EXPLAIN{form} SELECT COUNT(*) FROM {name}{within}")))
 }
 
-/// The queries that find the keys nearest to a guessed key.
-#[derive(Debug)]
-pub(super) struct NearestKeyQueries<'t> {
-    /// For the least key not less than the guess, and for the greatest one less than it.
-    pub(super) statements: [String; 2],
-    /// The selected columns.
-    pub(super) columns: Vec<&'t Column>,
-}
-
-/// A key strictly between two others, near a guess. Each statement is one dive into the index.
-pub(super) fn key_near<'t>(
-    table: &'t TableSchema,
-    after: &Row,
-    before: &Row,
-    guess: &Row,
-    view: impl Into<QueryContext>,
-) -> Result<NearestKeyQueries<'t>, Failure> {
-    let view = view.into();
-    let key = key(table)?;
-    // A guess may be the beginning of a key.
-    let beginning = KeyColumns {
-        name: key.name,
-        columns: key.columns.iter().take(guess.len()).copied().collect(),
-    };
-    let after = beyond(&key, after, '>', false)?;
-    let before = beyond(&key, before, '<', false)?;
-    let statement = |guess: String, direction: &str| {
-        let order: Vec<_> = key
-            .columns
-            .iter()
-            .map(|c| format!("{}{direction}", quoted(&c.name)))
-            .collect();
-        format!(
-            "{} {} FROM {}{} WHERE ({after}) AND ({before}) AND ({guess}) ORDER BY {} LIMIT 1",
-            select(table, view),
-            select_list(&key.columns, None),
-            place(table, view),
-            force(&key, view.flavor),
-            order.join(", ")
-        )
-    };
-    let up = statement(beyond(&beginning, guess, '>', true)?, "");
-    let down = statement(beyond(&beginning, guess, '<', false)?, " DESC");
-    Ok(NearestKeyQueries {
-        statements: [up, down],
-        columns: key.columns,
-    })
-}
-
-/// The keys up to the end of a chunk, and the columns that are selected.
-pub(super) fn keys_after<'t>(
-    table: &'t TableSchema,
-    after: Option<&Row>,
-    rows: u64,
-    view: impl Into<QueryContext>,
-) -> Result<(String, Vec<&'t Column>), Failure> {
-    let key = key(table)?;
-    let mut sql = select_keys_after(table, &key, after, "", view.into())?;
-    sql.push_str(&format!(" LIMIT {}", rows.max(1)));
-    Ok((sql, key.columns))
-}
-
-/// The key that lies so many rows after another, with an expression of its row after it; and the key's columns.
-pub(super) fn key_after<'t>(
-    table: &'t TableSchema,
-    after: Option<&Row>,
-    rows: u64,
-    expression: &str,
-    view: impl Into<QueryContext>,
-) -> Result<(String, Vec<&'t Column>), Failure> {
-    let key = key(table)?;
-    let mut sql = select_keys_after(table, &key, after, &format!(", {expression}"), view.into())?;
-    sql.push_str(&format!(" LIMIT 1 OFFSET {}", rows.saturating_sub(1)));
-    Ok((sql, key.columns))
-}
-
-/// Keys in their order, with more columns.
-fn select_keys_after(
-    table: &TableSchema,
-    key: &KeyColumns<'_>,
-    after: Option<&Row>,
-    more: &str,
+/// A scan of the key's index, to which a LIMIT is appended. It selects the key, and then `expression` if there is one.
+pub(super) fn key_scan(
+    key: &TableKey<'_>,
+    conditions: Vec<String>,
+    order: &str,
+    expression: Option<&str>,
     view: QueryContext,
-) -> Result<String, Failure> {
-    let mut sql = format!(
-        "{} {}{more} FROM {}{}",
-        select(table, view),
-        select_list(&key.columns, None),
-        place(table, view),
-        force(key, view.flavor)
-    );
-    if let Some(after) = after {
-        sql.push_str(" WHERE ");
-        sql.push_str(&beyond(key, after, '>', false)?);
+) -> String {
+    let mut list = select_list(&key.columns(), None);
+    if let Some(expression) = expression {
+        list.push_str(&format!(", {expression}"));
     }
-    sql.push_str(&order_by(key));
-    Ok(sql)
+    format!(
+        "{} {list} FROM {}{}{}{order}",
+        select_range(key.table, view),
+        place(key.table, view),
+        force(key, view.flavor),
+        where_clause(conditions, view)
+    )
 }
 
 /// Statements that read the rows with these keys.
-pub(super) fn keys(table: &TableSchema, wanted: &[Row], view: QueryContext) -> Result<Vec<String>, Failure> {
-    keys_with(table, wanted, view, &all_columns(table))
+pub(super) fn keys(key: &TableKey<'_>, wanted: &[Row], view: QueryContext) -> Result<Vec<String>, Failure> {
+    keys_with(key, wanted, view, &all_columns(key.table))
 }
 
 /// Like [`keys`], with another select list.
 pub(super) fn keys_with(
-    table: &TableSchema,
+    key: &TableKey<'_>,
     wanted: &[Row],
     view: QueryContext,
     list: &str,
 ) -> Result<Vec<String>, Failure> {
-    let key = key(table)?;
+    let table = key.table;
     let assertion = view
         .server
         .map(|server| format!("{server} AND "))
@@ -486,13 +282,12 @@ pub(super) fn keys_with(
     let mut statements = Vec::new();
     let mut conditions: Vec<String> = Vec::new();
     let mut bytes = 0;
-    // A list has one operand for all values, and that of a FLOAT depends on the value.
-    let single = matches!(key.columns.as_slice(), [only] if only.ty != ColumnType::Float);
+    let single = matches!(key.parts.as_slice(), [only] if only.has_uniform_equality());
     let mut flush = |conditions: &mut Vec<String>| {
         if conditions.is_empty() {
             return;
         }
-        let first = key.columns.first().map(|c| quoted(&c.name)).unwrap_or_default();
+        let first = key.parts.first().map(|part| part.name()).unwrap_or_default();
         statements.push(if single {
             format!("{head}{first} IN ({})", conditions.join(", "))
         } else {
@@ -501,27 +296,15 @@ pub(super) fn keys_with(
         conditions.clear();
     };
     for row in wanted {
-        if row.len() != key.columns.len() {
-            return Err(Failure::new(
-                codes::import::KEY_NOT_USABLE,
-                format!(
-                    "a key has {} values for {} key columns",
-                    row.len(),
-                    key.columns.len()
-                ),
-            )
-            .context(&table.name));
-        }
+        key.check(row)?;
         let mut condition = String::new();
-        for (column, value) in key.columns.iter().zip(row.iter()) {
+        for (part, value) in key.parts.iter().zip(row.iter()) {
             if single {
-                literal::push(&mut condition, column, value)?;
+                literal::push(&mut condition, part.column, value)?;
                 continue;
             }
             condition.push_str(if condition.is_empty() { "(" } else { " AND " });
-            condition.push_str(&literal::operand(column, value));
-            condition.push_str(" = ");
-            literal::push(&mut condition, column, value)?;
+            condition.push_str(&part.equals(value)?);
         }
         if !single {
             condition.push(')');

@@ -3,7 +3,7 @@
 use mysql_async::{BinaryProtocol, Error, QueryResult, prelude::Queryable};
 use oms_core::{Failure, Position, codes};
 
-use super::{MysqlSnapshotReader, ReaderSession};
+use super::{KeyLayouts, MysqlSnapshotReader, ReaderSession};
 use crate::{
     connection::{Conn, Flavor, Purpose, ServerAssertion, Side, connect_for, failure, unless_lost},
     snapshot::await_visible,
@@ -39,6 +39,7 @@ impl MysqlSnapshotReader {
             // Another server may answer at the same address.
             self.digests = None;
             self.digested = None;
+            self.layouts = KeyLayouts::default();
             self.confirmed = None;
             self.session_as_of = None;
         }

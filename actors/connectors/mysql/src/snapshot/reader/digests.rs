@@ -30,6 +30,17 @@ impl MysqlSnapshotReader {
         }
     }
 
+    async fn hash_queries(
+        &mut self,
+        table: &TableSchema,
+        range: &ChunkRange,
+        columns: &[DigestColumn],
+    ) -> Result<Option<digest::ChunkHashQueries>, Failure> {
+        let mut key = self.key_for_rows(table).await?;
+        self.add_layout(&mut key).await?;
+        digest::ChunkHashQueries::new(&key, range, columns, self.present())
+    }
+
     /// Interprets the answer to a digest query. A server that refuses the statement may still give the rows; if not, reading them reports the cause.
     fn digest_result<T>(
         &self,
@@ -57,7 +68,7 @@ impl ChunkDigester for MysqlSnapshotReader {
         if !self.can_digest().await? {
             return Ok(None);
         }
-        let Some(rows) = digest::ChunkHashQueries::new(table, range, columns, self.present())? else {
+        let Some(rows) = self.hash_queries(table, range, columns).await? else {
             return Ok(None);
         };
         // A dropped call may have changed what the connection keeps.
@@ -76,7 +87,7 @@ impl ChunkDigester for MysqlSnapshotReader {
         if !self.can_digest().await? {
             return Ok(None);
         }
-        let Some(rows) = digest::ChunkHashQueries::new(table, range, columns, self.present())? else {
+        let Some(rows) = self.hash_queries(table, range, columns).await? else {
             return Ok(None);
         };
         let last = self.digested.clone();
@@ -94,19 +105,25 @@ impl ChunkDigester for MysqlSnapshotReader {
         if !self.can_digest().await? {
             return Ok(None);
         }
-        let Some((sql, key)) = digest::key_after(table, after, rows, columns, self.flavor)? else {
+        let key = self.key_for_bounds(table).await?;
+        if key.has_mixed_directions() || !key.is_fully_ranged() {
+            // The server would sort or scan the rest of the table.
+            return Ok(None);
+        }
+
+        let Some(sql) = digest::key_after(&key, after, rows, columns, self.flavor)? else {
             return Ok(None);
         };
         let found = first(self.conn().await?, sql).await;
         let Some(wire) = self.digest_result(found, table)? else {
             return Ok(None);
         };
-        let digest = wire.get_opt::<Vec<u8>, _>(key.len()).and_then(Result::ok);
+        let digest = wire.get_opt::<Vec<u8>, _>(key.parts.len()).and_then(Result::ok);
         let Some(mut digest) = digest.and_then(|digits| RowDigest::try_from(digits).ok()) else {
             return Ok(None);
         };
         digest.make_ascii_lowercase();
-        let key = build(&mut self.builder, key.into_iter(), &wire, 1, self.side)?;
+        let key = build(&mut self.builder, key.columns().into_iter(), &wire, 1, self.side)?;
         Ok(Some((key, digest)))
     }
 }

@@ -11,6 +11,7 @@ use crate::{
     connection::failure,
     snapshot::{
         statement,
+        table_key::TableKey,
         wire_row::{build, key_of},
     },
 };
@@ -119,7 +120,8 @@ impl MysqlSnapshotReader {
                 }
                 batch.room.clone_from(&reading.room);
                 if let Some((key, _)) = reading.large.pop_front() {
-                    reading.waiting = statement::keys(&reading.table, &[key], view)?.into();
+                    let table_key = TableKey::new(&reading.table, view.flavor)?;
+                    reading.waiting = statement::keys(&table_key, &[key], view)?.into();
                 }
             }
             if !self.run_next().await? {

@@ -1,6 +1,6 @@
 //! Tests the snapshot reader's SELECT statements.
 
-use oms_core::{Key, KeyPart, RowBuilder, TableName, Value};
+use oms_core::{Key, KeyPart, RowBuilder, TableName, Value, codes};
 
 use super::*;
 
@@ -57,6 +57,10 @@ fn table() -> TableSchema {
     }
 }
 
+fn key(table: &TableSchema) -> TableKey<'_> {
+    TableKey::new(table, Flavor::Mysql).unwrap()
+}
+
 fn bound(a: i64, b: &[u8]) -> Row {
     RowBuilder::build([Value::Int(a), Value::Text(b)].into_iter()).unwrap()
 }
@@ -71,7 +75,7 @@ fn the_range_of_one_integer_is_one_condition() {
             after: Some(bound(after)),
             through: Some(bound(through)),
         };
-        let sql = chunk(&table, &range, KeyOrder::Any, Flavor::Mysql, None).unwrap();
+        let sql = chunk(&key(&table), &range, KeyOrder::Any, Flavor::Mysql, None).unwrap();
         sql.split_once(" WHERE ").unwrap().1.to_owned()
     };
     assert_eq!(within(-2, 5), "(`a` BETWEEN -1 AND 5)");
@@ -88,7 +92,7 @@ fn bounds_are_written_out_in_the_columns_charset() {
         after: Some(bound(1, &[0xb0, 0xa1])),
         through: Some(bound(5, b"z")),
     };
-    let sql = chunk(&table(), &range, KeyOrder::Ordered, Flavor::Mysql, None).unwrap();
+    let sql = chunk(&key(&table()), &range, KeyOrder::Ordered, Flavor::Mysql, None).unwrap();
     assert_eq!(
         sql,
         "SELECT `a`, `b`, CAST(`s` AS UNSIGNED) FROM `d`.`t``` FORCE INDEX (`PRIMARY`) WHERE \
@@ -101,17 +105,26 @@ fn bounds_are_written_out_in_the_columns_charset() {
 fn a_key_is_looked_for_between_two_others() {
     let guess = RowBuilder::build([Value::Int(3)].into_iter()).unwrap();
     let table = table();
-    let near = key_near(&table, &bound(1, b"a"), &bound(5, b"z"), &guess, Flavor::MariaDb).unwrap();
-    assert_eq!(near.columns.len(), 2);
-    let sql = near.statements;
+    let key = key(&table);
+    assert_eq!(key.columns().len(), 2);
+    let sql = [Direction::Ascending, Direction::Descending].map(|direction| {
+        let conditions = key.near(&bound(1, b"a"), &bound(5, b"z"), &guess, direction);
+        key_scan(
+            &key,
+            conditions.unwrap(),
+            &key.scan_order(0, direction),
+            None,
+            Flavor::MariaDb.into(),
+        )
+    });
     assert_eq!(
         sql[0],
         "SELECT `a`, `b` FROM `d`.`t``` FORCE INDEX (`PRIMARY`) WHERE \
          (`a` >= 1 AND (`a` > 1 OR (`a` = 1 AND (`b` > _gbk X'61')))) AND \
-         (`a` <= 5 AND (`a` < 5 OR (`a` = 5 AND (`b` < _gbk X'7a')))) AND (`a` >= 3) ORDER BY `a`, `b` LIMIT 1"
+         (`a` <= 5 AND (`a` < 5 OR (`a` = 5 AND (`b` < _gbk X'7a')))) AND (`a` >= 3) ORDER BY `a`, `b`"
     );
     assert!(
-        sql[1].ends_with("AND (`a` < 3) ORDER BY `a` DESC, `b` DESC LIMIT 1"),
+        sql[1].ends_with("AND (`a` < 3) ORDER BY `a` DESC, `b` DESC"),
         "{}",
         sql[1]
     );
@@ -120,7 +133,9 @@ fn a_key_is_looked_for_between_two_others() {
         nothing,
         RowBuilder::build([Value::Int(1); 3].into_iter()).unwrap(),
     ] {
-        let e = key_near(&table, &bound(1, b"a"), &bound(5, b"z"), &guess, Flavor::Mysql).unwrap_err();
+        let e = key
+            .near(&bound(1, b"a"), &bound(5, b"z"), &guess, Direction::Ascending)
+            .unwrap_err();
         assert_eq!(e.code(), codes::import::KEY_NOT_USABLE);
     }
 }
@@ -129,11 +144,11 @@ fn a_key_is_looked_for_between_two_others() {
 fn long_values_of_large_rows_are_left_out() {
     let mut t = table();
     assert_eq!(
-        chunk_of_small(&t, &ChunkRange::default(), Flavor::Mysql, None).unwrap(),
+        chunk_of_small(&key(&t), &ChunkRange::default(), Flavor::Mysql, None).unwrap(),
         None
     );
     t.columns[2].ty = ColumnType::Blob { tier: 4 };
-    let sql = chunk_of_small(&t, &ChunkRange::default(), Flavor::Mysql, Some("a > 1")).unwrap();
+    let sql = chunk_of_small(&key(&t), &ChunkRange::default(), Flavor::Mysql, Some("a > 1")).unwrap();
     assert_eq!(
         sql.as_deref(),
         Some(
@@ -154,7 +169,7 @@ fn a_moment_stands_behind_the_table() {
         through: None,
     };
     assert_eq!(
-        chunk(&table(), &range, KeyOrder::Any, view, None).unwrap(),
+        chunk(&key(&table()), &range, KeyOrder::Any, view, None).unwrap(),
         "SELECT /*+ INDEX(`t``` `PRIMARY`) INDEX(`t``` `a`) */ `a`, `b`, CAST(`s` AS UNSIGNED) FROM `d`.`t``` AS OF SNAPSHOT 17 WHERE \
          (`a` >= 1 AND (`a` > 1 OR (`a` = 1 AND (`b` > _gbk X'7a'))))"
     );
@@ -162,12 +177,15 @@ fn a_moment_stands_behind_the_table() {
         all(&table(), Some("`a` = 1"), view),
         "SELECT /*+ INDEX(`t``` `PRIMARY`) INDEX(`t``` `a`) */ `a`, `b`, CAST(`s` AS UNSIGNED) FROM `d`.`t``` AS OF SNAPSHOT 17 WHERE `a` = 1"
     );
-    assert!(keys(&table(), &[bound(1, b"k")], view).unwrap()[0].contains("`t``` AS OF SNAPSHOT 17 WHERE"));
+    assert!(
+        keys(&key(&table()), &[bound(1, b"k")], view).unwrap()[0].contains("`t``` AS OF SNAPSHOT 17 WHERE")
+    );
     let table = table();
-    let (sql, _) = keys_after(&table, None, 5, view).unwrap();
+    let key = key(&table);
+    let sql = key_scan(&key, Vec::new(), &key.order_by(Direction::Ascending), None, view);
     assert_eq!(
         sql,
-        "SELECT /*+ INDEX(`t``` `PRIMARY`) INDEX(`t``` `a`) */ `a`, `b` FROM `d`.`t``` AS OF SNAPSHOT 17 ORDER BY `a`, `b` LIMIT 5"
+        "SELECT /*+ INDEX(`t``` `PRIMARY`) INDEX(`t``` `a`) */ `a`, `b` FROM `d`.`t``` AS OF SNAPSHOT 17 ORDER BY `a`, `b`"
     );
     let mut other = table.clone();
     other.keys[0].primary = false;
@@ -178,18 +196,22 @@ fn a_moment_stands_behind_the_table() {
 #[test]
 fn keys_are_batched() {
     let many: Vec<Row> = (0..450).map(|n| bound(n, b"k")).collect();
-    let statements = keys(&table(), &many, Flavor::Mysql.into()).unwrap();
+    let statements = keys(&key(&table()), &many, Flavor::Mysql.into()).unwrap();
     assert_eq!(statements.len(), 3);
     assert!(statements[2].ends_with("(`a` = 449 AND `b` = _gbk X'6b')"));
     assert!(
         keys(
-            &table(),
+            &key(&table()),
             &[RowBuilder::build([Value::Int(1)].into_iter()).unwrap()],
             Flavor::Mysql.into()
         )
         .is_err()
     );
-    assert!(keys(&table(), &[], Flavor::Mysql.into()).unwrap().is_empty());
+    assert!(
+        keys(&key(&table()), &[], Flavor::Mysql.into())
+            .unwrap()
+            .is_empty()
+    );
 }
 
 #[test]
@@ -199,15 +221,15 @@ fn floating_point_bounds_are_exact() {
     t.columns[1].ty = ColumnType::Double;
     let between_floats = |a, b| {
         let bound = RowBuilder::build([Value::Float(a), Value::Double(b)].into_iter()).unwrap();
-        beyond(&key(&t).unwrap(), &bound, '>', false)
+        key(&t).after(&bound, 0)
     };
     assert_eq!(
         between_floats(1.1, 1e-30).unwrap(),
-        "`a` >= 1.100000023841858e0 AND (`a` > 1.100000023841858e0 OR (`a` = 1.100000023841858e0 AND (`b` > 1e-30)))"
+        "(`a` >= 1.100000023841858e0 AND (`a` > 1.100000023841858e0 OR (`a` = 1.100000023841858e0 AND (`b` > 1e-30))))"
     );
     assert_eq!(
         between_floats(-1e8, 1e8).unwrap(),
-        "`a` + 0e0 >= -1e8 AND (`a` + 0e0 > -1e8 OR (`a` + 0e0 = -1e8 AND (`b` > 1e8)))"
+        "(`a` + 0e0 >= -1e8 AND (`a` + 0e0 > -1e8 OR (`a` + 0e0 = -1e8 AND (`b` > 1e8))))"
     );
     assert!(between_floats(f32::NAN, 0.0).is_err() && between_floats(0.0, f64::INFINITY).is_err());
 }
@@ -218,7 +240,7 @@ fn each_float_key_has_its_own_operand() {
     t.columns[0].ty = ColumnType::Float;
     t.keys[0].parts.truncate(1);
     let wanted = [-0.0, 15.0, 100.0].map(|n| RowBuilder::build([Value::Float(n)].into_iter()).unwrap());
-    let statements = keys(&t, &wanted, Flavor::Mysql.into()).unwrap();
+    let statements = keys(&key(&t), &wanted, Flavor::Mysql.into()).unwrap();
     assert_eq!(
         statements[0].split_once(" WHERE ").unwrap().1,
         "(`a` = -0e0) OR (`a` = 1.5e1) OR (`a` + 0e0 = 1e2)"
@@ -229,13 +251,11 @@ fn each_float_key_has_its_own_operand() {
 fn a_key_without_an_order_is_refused() {
     let mut t = table();
     t.columns[0].ty = ColumnType::Json;
-    let e = keys_after(&t, None, 5, Flavor::Mysql).unwrap_err();
+    let e = TableKey::new(&t, Flavor::Mysql).unwrap_err();
     assert_eq!(e.code(), codes::import::KEY_NOT_USABLE);
     t.keys.clear();
     assert_eq!(
-        chunk(&t, &ChunkRange::default(), KeyOrder::Any, Flavor::Mysql, None)
-            .unwrap_err()
-            .code(),
+        TableKey::new(&t, Flavor::Mysql).unwrap_err().code(),
         codes::import::KEY_NOT_USABLE
     );
 }

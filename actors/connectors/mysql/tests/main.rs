@@ -23,6 +23,7 @@ mod conflict_cases;
 mod conflicts;
 mod connection_errors;
 mod connection_pool;
+mod key_ranges;
 mod own_writes;
 mod precheck_items;
 mod row_filters;

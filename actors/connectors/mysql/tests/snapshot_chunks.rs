@@ -12,7 +12,7 @@ use oms_mysql::{
 };
 use oms_testbed::{Client, Corpus, Server, ServerKind, ServerOptions};
 
-async fn drain(reader: &mut MysqlSnapshotReader) -> Vec<Row> {
+pub(crate) async fn drain(reader: &mut MysqlSnapshotReader) -> Vec<Row> {
     let mut rows = Vec::new();
     while let Some(batch) = reader.next_batch(4096).await.unwrap() {
         rows.extend(batch.rows);
@@ -20,7 +20,7 @@ async fn drain(reader: &mut MysqlSnapshotReader) -> Vec<Row> {
     rows
 }
 
-fn key_of(table: &TableSchema, row: &Row) -> Row {
+pub(crate) fn key_of(table: &TableSchema, row: &Row) -> Row {
     let columns = table.row_key_columns().unwrap();
     RowBuilder::build(columns.iter().map(|i| row.get(*i))).unwrap()
 }

@@ -3,6 +3,7 @@
 
 mod capture;
 mod concurrent_ddl;
+mod key_ranges;
 mod login;
 mod net_changes;
 mod page_ranges;

@@ -15,7 +15,7 @@ mod types;
 
 pub(crate) use behaviour::{Behaviour, behaviours};
 pub(crate) use constraints::{Constraint, constraints};
-pub(crate) use indexes::Index;
+pub(crate) use indexes::{Index, PartOrder};
 pub(crate) use large_objects::{OidContents, large_object_columns, oid_columns};
 pub(crate) use listing::{objects, routines, triggers};
 pub(crate) use relations::{

@@ -8,7 +8,7 @@ use oms_core::{
 };
 
 use super::{
-    Index, Relation, RelationKind, ReplicaIdentity,
+    Index, PartOrder, Relation, RelationKind, ReplicaIdentity,
     indexes::indexes,
     relations::partitions,
     relations_by_name,
@@ -101,6 +101,24 @@ impl Table {
         self.keys()
             .find(|(_, columns)| columns.iter().all(not_null))
             .map(|(index, _)| index)
+    }
+
+    /// The order of each of these columns (by `attnum`) in a unique index over just them. An index in the columns' own order is
+    /// preferred. `None` if there is no such index.
+    pub(crate) fn key_orders(&self, columns: &[i16]) -> Option<Vec<PartOrder>> {
+        let candidates = self.indexes.iter().filter(|index| {
+            index.is_unique
+                && !index.is_partial
+                && index.method == "btree"
+                && index.parts.len() == columns.len()
+        });
+        let orders = candidates.filter_map(|index| {
+            columns
+                .iter()
+                .map(|number| index.order_of(*number).cloned())
+                .collect::<Option<Vec<_>>>()
+        });
+        orders.min_by_key(|orders| !orders.iter().all(PartOrder::has_ranges))
     }
 
     /// Whether the table has a generated column that is not stored.

@@ -66,6 +66,8 @@ pub(super) struct ColumnPlan {
     pub(super) name: String,
     /// Whether an index begins with it and serves `=` of `pg_catalog`.
     pub(super) is_indexed: bool,
+    /// The COLLATE clause that the index of the row's key needs, if any.
+    key_collation: String,
 }
 
 #[derive(Clone)]
@@ -145,6 +147,22 @@ fn is_indexed(table: &Table, column: &Attribute) -> bool {
     column.ty.schema == "pg_catalog" && column.ty.kind.identifies() && table.indexes.iter().any(leads)
 }
 
+fn set_key_collations(columns: &mut [ColumnPlan], key: &[usize], table: &Table) {
+    let numbers: Vec<i16> = key
+        .iter()
+        .filter_map(|at| Some(columns.get(*at)?.to.number))
+        .collect();
+    let Some(orders) = table.key_orders(&numbers) else {
+        return;
+    };
+
+    for (at, order) in key.iter().zip(orders) {
+        if let Some(column) = columns.get_mut(*at) {
+            column.key_collation = order.collate_clause();
+        }
+    }
+}
+
 /// An INSERT up to its first row.
 fn insert_into(table: &str, columns: &[ColumnPlan]) -> String {
     let names: Vec<&str> = columns.iter().map(|column| column.name.as_str()).collect();
@@ -186,9 +204,14 @@ impl TablePlan {
                 to: to.clone(),
                 name: sql::identifier(&to.name),
                 is_indexed: is_indexed(table, to),
+                key_collation: String::new(),
             })
         });
-        let columns: Vec<ColumnPlan> = columns.collect::<Result<_, Failure>>()?;
+        let mut columns: Vec<ColumnPlan> = columns.collect::<Result<_, Failure>>()?;
+        if let Some(key) = &pair.key {
+            set_key_collations(&mut columns, key, table);
+        }
+
         let written = |part: &KeyPart| {
             pair.columns
                 .iter()
@@ -299,7 +322,12 @@ impl TablePlan {
             let Some(text) = self.text(column, row)? else {
                 return Ok(None);
             };
-            parts.push(column.equals(&text));
+            let equals = column.equals(&text);
+            // The column's own comparison still decides which row is meant.
+            if !column.key_collation.is_empty() && !column.to.folds {
+                parts.push(format!("{equals}{}", column.key_collation));
+            }
+            parts.push(equals);
         }
         Ok(Some(parts.join(" AND ")))
     }

@@ -1,26 +1,33 @@
 //! PostgreSQL's snapshot reader: reads rows by COPY.
 
+mod key_queries;
 mod lock_watch;
 mod page_ranges;
 mod query;
 mod rows;
+mod table_key;
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use async_trait::async_trait;
 use oms_core::{
-    ChunkDigester, ChunkRange, Failure, KeyEstimator, KeyOrder, LsnPosition, Position, RangeReader, Row,
-    RowBatch, RowCondition, SnapshotReader, TableName, TableRead, TableSchema, codes,
+    ChunkDigester, ChunkRange, Failure, KeyAccess, KeyEstimator, KeyOrder, LsnPosition, Position,
+    RangeReader, Row, RowBatch, RowCondition, SnapshotReader, TableName, TableRead, TableSchema, codes,
 };
 use tokio_util::task::AbortOnDropHandle;
 
-use self::{lock_watch::ReaderSession, query::TableQuery, rows::CopyRows};
+use self::{lock_watch::ReaderSession, query::TableQuery, rows::CopyRows, table_key::Direction};
 use crate::{
     capture::{slot::Slot, wal},
     catalog::{self, Table},
     connection::{Endpoint, ReplicationConnection, Session, Side},
     dialect, sql,
 };
+
+/// Without these, the planner scans a table of some 100,000 rows for every few hundred keys, and any table if its statistics
+/// are stale.
+const FORCE_INDEXES: &str = "SET enable_seqscan = off; SET enable_hashjoin = off; SET enable_mergejoin = off";
+const RESET_PLANNER: &str = "RESET enable_seqscan; RESET enable_hashjoin; RESET enable_mergejoin";
 
 /// Reads rows over one connection.
 pub(crate) struct PostgresSnapshotReader {
@@ -35,6 +42,8 @@ pub(crate) struct PostgresSnapshotReader {
     restrictions: BTreeMap<TableName, RowCondition>,
     /// The schemas that follow `pg_catalog` in the session's `search_path`.
     search_path: String,
+    /// Whether the session has the settings of [`FORCE_INDEXES`].
+    forces_indexes: bool,
     reading: Option<CopyRows>,
     in_snapshot: bool,
     watched: Option<ReaderSession>,
@@ -55,6 +64,7 @@ impl PostgresSnapshotReader {
             tables: BTreeMap::new(),
             restrictions: BTreeMap::new(),
             search_path: String::new(),
+            forces_indexes: false,
             reading: None,
             in_snapshot: false,
         })
@@ -75,6 +85,7 @@ impl PostgresSnapshotReader {
             self.watched = ReaderSession::read(&self.endpoint, &session).await?;
             (self.session, self.lock_watch) = (session, None);
             self.search_path.clear();
+            self.forces_indexes = false;
         }
         Ok(())
     }
@@ -82,6 +93,7 @@ impl PostgresSnapshotReader {
     async fn query(&mut self, schema: &TableSchema) -> Result<TableQuery, Failure> {
         self.stop_reading().await?;
         if !self.tables.contains_key(&schema.name) {
+            self.force_indexes(false).await?;
             let loaded = catalog::load(&self.session, std::slice::from_ref(&schema.name)).await?;
             let loaded = self.session.values.convert(loaded)?;
             self.tables.extend(
@@ -102,16 +114,14 @@ impl PostgresSnapshotReader {
         Ok(query)
     }
 
-    async fn one_key(
-        &self,
-        query: &TableQuery,
-        after: Option<&Row>,
-        order: &str,
-        skip: u64,
-    ) -> Result<Option<Row>, Failure> {
-        let mut rows = CopyRows::start(&self.session, query.key_at(after, order, skip)?).await?;
-        let batch = rows.next_batch(usize::MAX).await?;
-        Ok(batch.and_then(|batch| batch.rows.into_iter().next()))
+    /// Sets whether the next queries must use an index.
+    async fn force_indexes(&mut self, is_forced: bool) -> Result<(), Failure> {
+        if is_forced != self.forces_indexes {
+            let settings = if is_forced { FORCE_INDEXES } else { RESET_PLANNER };
+            self.session.execute(settings).await?;
+            self.forces_indexes = is_forced;
+        }
+        Ok(())
     }
 
     async fn start(
@@ -121,12 +131,15 @@ impl PostgresSnapshotReader {
         mut conditions: Vec<String>,
         order: KeyOrder,
     ) -> Result<(), Failure> {
-        conditions.extend(
-            self.restrictions
-                .get(table)
-                .filter(|c| query.can_evaluate(c))
-                .map(dialect::row_condition),
-        );
+        if let Some(filter) = self.restrictions.get(table).filter(|c| query.can_evaluate(c)) {
+            let mut filter = dialect::row_condition(filter);
+            if !conditions.is_empty() {
+                // Hides the filter from other indexes, which would find all matching rows for each chunk.
+                filter = format!("({filter}) IS TRUE");
+            }
+            conditions.push(filter);
+        }
+
         if self.lock_watch.is_none() {
             self.lock_watch = self.watched.clone().map(ReaderSession::watch_locks);
         }
@@ -161,8 +174,13 @@ impl PostgresSnapshotReader {
 impl SnapshotReader for PostgresSnapshotReader {
     async fn key_span(&mut self, table: &TableSchema) -> Result<Option<(Row, Row)>, Failure> {
         let query = self.query(table).await?;
-        let least = self.one_key(&query, None, "", 0).await?;
-        Ok(least.zip(self.one_key(&query, None, " DESC", 0).await?))
+        let least = self.first_key(&query, None, 0, Direction::Ascending).await?;
+        let greatest = self.first_key(&query, None, 0, Direction::Descending).await?;
+        Ok(least.zip(greatest))
+    }
+
+    async fn key_access(&mut self, table: &TableSchema) -> Result<KeyAccess, Failure> {
+        Ok(self.query(table).await?.key.access())
     }
 
     async fn chunk_end(
@@ -172,7 +190,14 @@ impl SnapshotReader for PostgresSnapshotReader {
         rows: u64,
     ) -> Result<Option<Row>, Failure> {
         let query = self.query(table).await?;
-        self.one_key(&query, after, "", rows.saturating_sub(1)).await
+        if query.key.access() != KeyAccess::Ranges {
+            return Ok(None);
+        }
+
+        // A table of one chunk is spared the statements.
+        self.force_indexes(query.key.is_indexed && after.is_some())
+            .await?;
+        self.scan_to_chunk_end(&query, after, rows).await
     }
 
     async fn read_chunk(
@@ -182,7 +207,10 @@ impl SnapshotReader for PostgresSnapshotReader {
         order: KeyOrder,
     ) -> Result<(), Failure> {
         let query = self.query(&table).await?;
-        self.start(&table.name, &query, query.within(range)?, order).await
+        let conditions = query.key.within(range)?;
+        let has_ranges = query.key.is_indexed && query.key.access() == KeyAccess::Ranges;
+        self.force_indexes(has_ranges && !conditions.is_empty()).await?;
+        self.start(&table.name, &query, conditions, order).await
     }
 
     fn restrict(&mut self, table: &TableName, condition: Option<&RowCondition>) {
@@ -194,12 +222,14 @@ impl SnapshotReader for PostgresSnapshotReader {
 
     async fn read_keys(&mut self, table: Arc<TableSchema>, keys: &[Row]) -> Result<(), Failure> {
         let query = self.query(&table).await?;
-        self.start(&table.name, &query, vec![query.among(keys)], KeyOrder::Any)
+        self.force_indexes(query.key.is_indexed).await?;
+        self.start(&table.name, &query, vec![query.key.among(keys)], KeyOrder::Any)
             .await
     }
 
     async fn begin_consistent(&mut self, _: &[TableName]) -> Result<Position, Failure> {
         self.end_consistent().await?;
+        self.force_indexes(false).await?;
         let end = wal::inserted(&self.session).await?.position;
         let is_captured = match &self.slot {
             Some(slot) => slot.state(&self.session).await?.is_some(),
@@ -233,6 +263,7 @@ impl SnapshotReader for PostgresSnapshotReader {
 
     async fn read_all(&mut self, table: Arc<TableSchema>) -> Result<TableRead, Failure> {
         let query = self.query(&table).await?;
+        self.force_indexes(false).await?;
         self.start(&table.name, &query, Vec::new(), KeyOrder::Any).await?;
         Ok(TableRead {
             estimated_rows: table.estimated_rows,
@@ -253,6 +284,7 @@ impl SnapshotReader for PostgresSnapshotReader {
 
     async fn count(&mut self, table: &TableSchema) -> Result<u64, Failure> {
         let query = self.query(table).await?;
+        self.force_indexes(false).await?;
         let [count] = self.session.texts(&query.count()).await?;
         count.parse().map_err(|_| {
             Failure::new(

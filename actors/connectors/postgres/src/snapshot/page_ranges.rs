@@ -135,6 +135,7 @@ impl RangeReader for PostgresSnapshotReader {
         let (name, checksum) = exported(handle)?;
         self.end_consistent().await?;
         let query = self.query(&table).await?;
+        self.force_indexes(false).await?;
         let begin = format!(
             "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET TRANSACTION SNAPSHOT {}; SELECT FROM ONLY {} LIMIT 0",
             sql::string(name),

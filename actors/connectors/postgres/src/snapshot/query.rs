@@ -2,13 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use oms_core::{ChunkRange, Failure, KeyOrder, Row, RowCondition, TableName, TableSchema, Value, codes};
+use oms_core::{Failure, KeyOrder, RowCondition, TableName, TableSchema, codes};
 
+use super::table_key::{Direction, TableKey};
 use crate::{
     catalog::{Attribute, Table},
     schema::value_policy::ValuePolicy,
     sql,
-    types::{Substitution, TypeKind, to_text},
+    types::{Substitution, TypeKind},
 };
 
 /// A query, and how its columns are read.
@@ -23,7 +24,7 @@ pub(super) struct TableQuery {
     table: TableName,
     from: String,
     columns: Vec<Attribute>,
-    key: Vec<Attribute>,
+    pub(super) key: TableKey,
     /// By `attnum`.
     substitutions: BTreeMap<i16, Substitution>,
     /// Schemas with the operators of the key's types, each after a comma. Without them `>` on `citext` would compare as `text`
@@ -31,7 +32,7 @@ pub(super) struct TableQuery {
     pub(super) search_path: String,
 }
 
-fn list(items: impl Iterator<Item = String>) -> String {
+pub(super) fn list(items: impl Iterator<Item = String>) -> String {
     items.collect::<Vec<_>>().join(", ")
 }
 
@@ -39,36 +40,6 @@ fn clause(conditions: &[String]) -> String {
     match conditions {
         [] => String::new(),
         _ => format!(" WHERE ({})", conditions.join(") AND (")),
-    }
-}
-
-/// A key column in comparisons. A domain over an enum has no operators of its own.
-fn compared(column: &Attribute) -> String {
-    match column.ty.domains.is_empty() {
-        true => sql::identifier(&column.name),
-        false => format!("{}::{}", sql::identifier(&column.name), column.ty.cast()),
-    }
-}
-
-/// `None`: the column cannot have the value.
-fn literal(column: &Attribute, value: Value<'_>) -> Option<String> {
-    let text = to_text(&column.ty.kind, value).ok()??;
-    let is_uuid = || {
-        text.len() == 36
-            && text.bytes().enumerate().all(|(at, b)| {
-                if [8, 13, 18, 23].contains(&at) {
-                    b == b'-'
-                } else {
-                    b.is_ascii_hexdigit()
-                }
-            })
-    };
-    match (&column.ty.kind, value) {
-        // Without a cast, so that a number beyond the column's range is merely not found.
-        (TypeKind::Integer(_), Value::Int(_)) => Some(text),
-        (TypeKind::Uuid, _) if !is_uuid() => None,
-        (TypeKind::Enum(labels), _) if !labels.contains(&text) => None,
-        _ => Some(format!("{}::{}", sql::string(&text), column.ty.cast())),
     }
 }
 
@@ -110,7 +81,7 @@ impl TableQuery {
             table: schema.name.clone(),
             from: table.own_rows(),
             columns,
-            key,
+            key: TableKey::new(table, key),
             search_path,
         })
     }
@@ -142,27 +113,6 @@ impl TableQuery {
         }
     }
 
-    fn key_names(&self) -> String {
-        list(self.key.iter().map(compared))
-    }
-
-    fn key_values(&self, key: &Row) -> Option<String> {
-        let values: Option<Vec<String>> = self
-            .key
-            .iter()
-            .zip(key.iter())
-            .map(|(column, value)| literal(column, value))
-            .collect();
-        Some(format!("({})", values?.join(", ")))
-    }
-
-    fn order(&self, direction: &str) -> String {
-        format!(
-            " ORDER BY {}",
-            list(self.key.iter().map(|column| compared(column) + direction))
-        )
-    }
-
     /// Whether the server evaluates a filter as omsnode does: a boolean or `money` is a number only here, and a composite whose
     /// fields are all NULL is NULL only there.
     pub(super) fn can_evaluate(&self, condition: &RowCondition) -> bool {
@@ -191,72 +141,21 @@ impl TableQuery {
         }
     }
 
-    /// The conditions of a range.
-    pub(super) fn within(&self, range: &ChunkRange) -> Result<Vec<String>, Failure> {
-        let bounds = [(&range.after, ">"), (&range.through, "<=")].into_iter();
-        bounds
-            .filter_map(|(key, operator)| Some((key.as_ref()?, operator)))
-            .map(|(key, operator)| {
-                let unfit = || {
-                    Failure::new(
-                        codes::schema::DEFINITION_DIFFERS,
-                        format!("{}: the end of a chunk is no value of its key", self.table),
-                    )
-                };
-                Ok(format!(
-                    "({}) {operator} {}",
-                    self.key_names(),
-                    self.key_values(key).ok_or_else(unfit)?
-                ))
-            })
-            .collect()
-    }
-
-    /// The condition for rows with these keys.
-    pub(super) fn among(&self, keys: &[Row]) -> String {
-        let values = list(keys.iter().filter_map(|key| self.key_values(key)));
-        match (values.is_empty(), self.key.len()) {
-            (true, _) => "false".to_owned(),
-            (_, 1) => format!("{} IN ({values})", self.key_names()),
-            // A list of rows would become nested ORs, which exhaust the server's stack.
-            _ => format!("({}) IN (VALUES {values})", self.key_names()),
-        }
-    }
-
     pub(super) fn rows(&self, conditions: &[String], order: KeyOrder) -> SelectStatement {
         let order = match order {
-            KeyOrder::Ordered if !self.key.is_empty() => self.order(""),
+            KeyOrder::Ordered if !self.key.columns.is_empty() => {
+                self.key.order_by(0..self.key.columns.len(), Direction::Ascending)
+            }
             _ => String::new(),
         };
         self.select(&self.columns, &(clause(conditions) + &order))
     }
 
-    /// The key that follows `skip` others after `after`.
-    pub(super) fn key_at(
-        &self,
-        after: Option<&Row>,
-        direction: &str,
-        skip: u64,
-    ) -> Result<SelectStatement, Failure> {
-        if self.key.is_empty() {
-            return Err(Failure::new(
-                codes::import::KEY_NOT_USABLE,
-                format!("{} has no key", self.table),
-            ));
-        }
-        let conditions = self.within(&ChunkRange {
-            after: after.cloned(),
-            through: None,
-        })?;
+    /// The key that follows `skip` others among those that meet the conditions.
+    pub(super) fn key_at(&self, conditions: &[String], order: &str, skip: u64) -> SelectStatement {
         let skip = skip.min(i64::MAX.unsigned_abs());
-        Ok(self.select(
-            &self.key,
-            &format!(
-                "{}{} LIMIT 1 OFFSET {skip}",
-                clause(&conditions),
-                self.order(direction)
-            ),
-        ))
+        let rest = format!("{}{order} LIMIT 1 OFFSET {skip}", clause(conditions));
+        self.select(&self.key.columns, &rest)
     }
 
     pub(super) fn count(&self) -> String {

@@ -16,12 +16,14 @@ use crate::{Side, VerifyError};
 /// Readers take the row key from the schema they are given, so each side gets a schema whose only key is the pair's,
 /// with the columns in the same order. A second schema serves keys that come from the other side: text that had to be
 /// converted is UTF-8, and the reader must write it out as such; the server converts it to the column's character set.
+/// A third serves chunks, and has the key's columns in the order of that side's index.
 #[derive(Clone, Debug)]
 pub(crate) struct KeyRule {
     /// The key's columns.
     pub(crate) columns: Vec<ColumnRule>,
     order: Option<Vec<KeyColumnOrder>>,
     scan: [Arc<TableSchema>; 2],
+    own: [Arc<TableSchema>; 2],
     lookup: [Arc<TableSchema>; 2],
 }
 
@@ -83,14 +85,26 @@ impl KeyRule {
         Ok(Some(Self {
             columns,
             order,
-            scan: [source, destination],
+            scan: [
+                in_index_order(&source, &pair.source),
+                in_index_order(&destination, &pair.destination),
+            ],
+            own: [source, destination],
             lookup,
         }))
     }
 
     /// Whether both sides order the key alike.
     pub(crate) fn is_ordered(&self) -> bool {
-        self.order.is_some()
+        self.order.is_some() && self.has_common_column_order()
+    }
+
+    /// Whether both indexes have the key's columns in the same order. If not, a range of one is scattered all over the other.
+    pub(crate) fn has_common_column_order(&self) -> bool {
+        self.scan
+            .iter()
+            .zip(&self.own)
+            .all(|(scan, own)| scan.keys == own.keys)
     }
 
     /// Whether a range of keys holds equal rows on both sides, as far as their rows are equal: by our order, or by
@@ -104,12 +118,17 @@ impl KeyRule {
             };
             key_order::common(rule).is_some() || by_name()
         };
-        self.columns.iter().all(common)
+        self.has_common_column_order() && self.columns.iter().all(common)
     }
 
-    /// The definition for reading chunks and for keys of this side.
+    /// The definition for finding and reading chunks of this side.
     pub(crate) fn scan_view(&self, side: Side) -> &Arc<TableSchema> {
         &self.scan[slot(side)]
+    }
+
+    /// The definition for reading by keys that [`Self::key_of`] took from rows of this side.
+    pub(crate) fn own_key_view(&self, side: Side) -> &Arc<TableSchema> {
+        &self.own[slot(side)]
     }
 
     /// The definition for reading by converted keys of the other side.
@@ -223,6 +242,21 @@ fn with_key(schema: &TableSchema, side: Side, columns: &[ColumnRule]) -> Result<
             .collect(),
     }];
     Ok(view)
+}
+
+/// The result of [`with_key`], with its key's columns in the order that the table's own definition gives them.
+fn in_index_order(view: &Arc<TableSchema>, schema: &TableSchema) -> Arc<TableSchema> {
+    if view.keys.iter().all(|key| schema.keys.contains(key)) {
+        return view.clone();
+    }
+
+    let mut reordered = TableSchema::clone(view);
+    for key in &mut reordered.keys {
+        if let Some(index) = schema.keys.iter().find(|index| index.name == key.name) {
+            key.parts.clone_from(&index.parts);
+        }
+    }
+    Arc::new(reordered)
 }
 
 /// The definition with UTF-8 in the key columns whose values are converted for it.

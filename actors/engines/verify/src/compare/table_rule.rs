@@ -181,13 +181,22 @@ impl TableRule {
 
     /// Says which definitions the table was compared by, so that a resumed run notices changes.
     pub(crate) fn fingerprint(&self) -> String {
-        let text = serde_json::to_vec(&(
+        let mut text = serde_json::to_vec(&(
             &self.pair.source.columns,
             &self.pair.source.keys,
             &self.pair.destination.columns,
             &self.pair.destination.keys,
         ))
         .unwrap_or_default();
+        // Before feature level 10, the destination's chunk bounds had the source's column order. Such chunks are not reused.
+        if self
+            .key
+            .as_ref()
+            .is_some_and(|key| !key.has_common_column_order())
+        {
+            text.extend_from_slice(b"bounds in index order");
+        }
+
         let digest = digest::digest(&digest::SHA256, &text);
         digest
             .as_ref()

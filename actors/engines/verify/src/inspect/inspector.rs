@@ -308,7 +308,7 @@ async fn one(
     row: &Row,
 ) -> Result<Option<Row>, VerifyError> {
     let (view, wanted) = if of == side {
-        (key.scan_view(side), Some(row.clone()))
+        (key.own_key_view(side), Some(row.clone()))
     } else {
         (
             key.lookup_view(side),

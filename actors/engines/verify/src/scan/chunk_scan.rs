@@ -2,7 +2,7 @@
 
 use std::cmp::Ordering;
 
-use oms_core::{ChunkRange, KeyOrder, Row, RowBuilder, Value};
+use oms_core::{ChunkRange, KeyAccess, KeyOrder, Row, RowBuilder, Value};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -35,7 +35,8 @@ pub(crate) struct ChunkOutcome {
 pub(crate) enum ChunkScanResult {
     /// The chunk was compared.
     Done(ChunkOutcome),
-    /// A server does not order rows as we believed: the table must be compared by looking keys up.
+    /// A server does not order rows as we believed, or its index has no such order: the table must be compared by looking
+    /// keys up.
     Disordered,
 }
 
@@ -85,8 +86,10 @@ impl ChunkScan<'_> {
                 true
             }
             ChunkScanMethod::Merge | ChunkScanMethod::LookUpBoth => {
-                self.read_what_differs(readers, &chunk.range, way, &mut outcome)
-                    .await?
+                !self.needs_lookups(readers, &chunk.range).await?
+                    && self
+                        .read_what_differs(readers, &chunk.range, way, &mut outcome)
+                        .await?
             }
         };
         Ok(if ordered {
@@ -94,6 +97,15 @@ impl ChunkScan<'_> {
         } else {
             ChunkScanResult::Disordered
         })
+    }
+
+    /// Whether the destination would scan its whole table for a part of it, although it can look keys up.
+    async fn needs_lookups(&self, readers: &mut ReaderPair, range: &ChunkRange) -> Result<bool, VerifyError> {
+        if *range == ChunkRange::default() {
+            return Ok(false);
+        }
+        let table = self.key.scan_view(Side::Destination);
+        Ok(readers.destination.key_access(table).await? == KeyAccess::Lookups)
     }
 
     /// The range as the other side has it; `None`: it cannot have it.

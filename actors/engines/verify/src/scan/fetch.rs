@@ -136,7 +136,7 @@ impl RowFetcher<'_> {
         let view = if foreign {
             self.key.lookup_view(side)
         } else {
-            self.key.scan_view(side)
+            self.key.own_key_view(side)
         };
         reader.read_keys(view.clone(), keys).await?;
         let mut rows = RowStream::new(reader, self.rule, side, self.pace, self.batch_bytes);

@@ -97,7 +97,7 @@ impl CandidateRechecker<'_> {
         let mut real = Vec::new();
         let last = options.recheck_rounds.max(1);
         for round in 1..=last {
-            let table = self.key.scan_view(Side::Source);
+            let table = self.key.own_key_view(Side::Source);
             suspects.retain(|suspect| match &suspect.key {
                 DifferenceKey::Key {
                     side: Side::Destination,

@@ -12,9 +12,9 @@ use std::{
 
 use async_trait::async_trait;
 use oms_core::{
-    ChunkDigest, ChunkDigester, ChunkRange, DigestColumn, Failure, KeyEstimator, KeyOrder, Position,
-    RangeReader, Row, RowBatch, RowDigest, SnapshotReader, TableName, TablePair, TableRead, TableSchema,
-    Value, testing::MemoryRecords,
+    ChunkDigest, ChunkDigester, ChunkRange, DigestColumn, Failure, KeyAccess, KeyEstimator, KeyOrder,
+    Position, RangeReader, Row, RowBatch, RowDigest, SnapshotReader, TableName, TablePair, TableRead,
+    TableSchema, Value, testing::MemoryRecords,
 };
 use oms_mysql::{
     catalog::Catalog,
@@ -78,6 +78,10 @@ impl ReaderFactory for WatchedServers {
 impl SnapshotReader for WatchedReader {
     async fn key_span(&mut self, table: &TableSchema) -> Result<Option<(Row, Row)>, Failure> {
         self.inner.key_span(table).await
+    }
+
+    async fn key_access(&mut self, table: &TableSchema) -> Result<KeyAccess, Failure> {
+        self.inner.key_access(table).await
     }
 
     async fn chunk_end(
@@ -197,8 +201,8 @@ impl ChunkDigester for WatchedReader {
 }
 
 /// A verification's results by table, and the rows that it read and checksummed.
-struct VerificationOutcome {
-    tables: Vec<(TableResult, Vec<Difference>)>,
+pub(super) struct VerificationOutcome {
+    pub(super) tables: Vec<(TableResult, Vec<Difference>)>,
     read: u64,
     digested: u64,
 }
@@ -231,7 +235,7 @@ async fn schemas(
     loaded.into_iter().map(Arc::new).collect()
 }
 
-async fn pairs(
+pub(super) async fn pairs(
     source: &Server,
     from: &str,
     destination: &Server,
@@ -247,7 +251,7 @@ async fn pairs(
 }
 
 /// Compares in chunks of one row, so that no row's difference helps to find another's, or of many.
-async fn verify(
+pub(super) async fn verify(
     source: &Server,
     destination: &Server,
     pairs: &[TablePair],

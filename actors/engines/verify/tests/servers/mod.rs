@@ -1,3 +1,4 @@
 //! Verification against real servers.
 
 mod digests;
+mod key_layouts;

@@ -303,13 +303,7 @@ impl HistoryState {
             return Ok(None);
         };
         let mut shape = definition.to_schema(name.clone(), default_collation)?;
-        // With foreign_key_checks off a child is created before its parent, or outlives it; and after the swap of an online
-        // change it refers to the tool's old table, which nobody writes, until its key is rebuilt.
-        shape.cascades.retain(|key| {
-            let parent = &key.parent;
-            let may_exist = !tracker.follows_database(&parent.database) || tracker.table(parent).is_some();
-            may_exist && tracker.online_base(parent).is_none()
-        });
+        shape.cascades.retain(|key| tracker.is_live_parent(&key.parent));
         Ok(Some(Arc::new(shape)))
     }
 

@@ -4,6 +4,8 @@
 //! dropped before such a change, and added again by the statement that makes both sides compatible. Compatibility
 //! follows from the definitions alone, so no state is kept between statements.
 
+use std::collections::BTreeSet;
+
 use oms_core::TableName;
 
 use super::{
@@ -33,8 +35,16 @@ pub(super) fn recreate(a: &TableAlteration<'_>, list: &mut Vec<TableChange>) -> 
     if is_like_source && r.destination.flavor != Flavor::OceanBase {
         return notes;
     }
-    for (child, definition) in r.before.tables() {
-        for key in &definition.foreign_keys {
+
+    let mut children = BTreeSet::from_iter(r.before.children(altered));
+    children.insert(altered.clone());
+    for child in children {
+        for key in r
+            .before
+            .table(&child)
+            .into_iter()
+            .flat_map(|table| &table.foreign_keys)
+        {
             let parent = TableName::new(key.database.as_deref().unwrap_or(&child.database), &key.table);
             if child != *altered && parent != *altered {
                 continue;

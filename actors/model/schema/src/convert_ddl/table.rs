@@ -142,14 +142,20 @@ fn options(
 
 /// Creates the database of a new table or view if it was empty: schema migration had no reason to create it.
 pub(super) fn first_of_database(r: &DdlRequest<'_>, name: &TableName, to: &TableName) -> PartialConversion {
-    let is_there = |(name, _): (TableName, _)| {
-        let destination = r.selection.destination(&name);
-        destination.is_some_and(|other| other.database == to.database)
-    };
-    match r.before.tables().any(is_there) {
-        true => Ok(ConvertedDdl::nothing("the database exists")),
-        false => super::database_as(r, &name.database, &to.database, false),
+    // A table of the same source database usually answers this.
+    let neighbours = r
+        .before
+        .tables_in(&name.database)
+        .map(|(table, _)| TableName::new(&name.database, table));
+    let exists = neighbours
+        .chain(r.before.tables().map(|(other, _)| other))
+        .filter_map(|other| r.selection.destination(&other))
+        .any(|other| other.database == to.database);
+
+    if exists {
+        return Ok(ConvertedDdl::nothing("the database exists"));
     }
+    super::database_as(r, &name.database, &to.database, false)
 }
 
 pub(super) fn create(
@@ -238,8 +244,8 @@ fn rename_checks(
     }
     let others = || {
         r.after
-            .tables()
-            .filter(|(other, _)| other.database == name.database && other != name)
+            .tables_in(&name.database)
+            .filter(|(other, _)| *other != name.table)
     };
     let is_taken = |wanted: &str| {
         others().any(|(_, table)| {

@@ -1,6 +1,7 @@
 //! Tracks the source's schema along its log, by applying each DDL statement to the definitions before it.
 
 mod alter;
+mod changes;
 mod column;
 mod conditional;
 mod create;
@@ -9,9 +10,13 @@ mod online;
 mod partition;
 mod rename;
 mod rules;
+mod shared_map;
 mod side_effects;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use oms_core::TableName;
 use serde::{Deserialize, Serialize};
@@ -23,6 +28,7 @@ pub use online::{OnlineChange, OnlineTable};
 pub(crate) use rename::generated_names;
 pub use rules::TrackerRules;
 
+use self::shared_map::SharedMap;
 use crate::{
     CreateView, DatabaseDefinition, DatabaseOptions, DdlStatement, SchemaError, StatementContext,
     TableDefinition,
@@ -34,17 +40,17 @@ type Result<T> = std::result::Result<T, SchemaError>;
 ///
 /// The tracker is loaded once from the source ([`SchemaTracker::load_database`], [`SchemaTracker::load_table`]) and
 /// then applies the log's statements in order, without querying the source. Only databases that were loaded or created
-/// are tracked.
+/// are tracked. Clones share the definitions that neither has changed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SchemaTracker {
     rules: TrackerRules,
-    databases: BTreeMap<String, TrackedDatabase>,
+    databases: SharedMap<TrackedDatabase>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct TrackedDatabase {
     definition: DatabaseDefinition,
-    tables: BTreeMap<String, TrackedTable>,
+    tables: SharedMap<TrackedTable>,
     views: BTreeSet<String>,
     /// Online changes by the name of the table that is being filled.
     changes: BTreeMap<String, OnlineChange>,
@@ -71,7 +77,7 @@ impl SchemaTracker {
     pub fn new(rules: TrackerRules) -> Self {
         Self {
             rules,
-            databases: BTreeMap::new(),
+            databases: SharedMap::default(),
         }
     }
 
@@ -86,7 +92,7 @@ impl SchemaTracker {
             shown.name.clone(),
             TrackedDatabase {
                 definition: shown.clone(),
-                tables: BTreeMap::new(),
+                tables: SharedMap::default(),
                 views: BTreeSet::new(),
                 changes: BTreeMap::new(),
                 online: BTreeMap::new(),
@@ -118,7 +124,7 @@ impl SchemaTracker {
     /// Takes over the rules of another tracker, and the databases that only it follows, with their views and without their tables.
     pub fn load_databases_of(&mut self, other: &Self) {
         self.rules.clone_from(&other.rules);
-        for (name, database) in &other.databases {
+        for (name, database) in other.databases.iter() {
             if !self.follows(name) {
                 self.load_database(&database.definition);
                 for view in &database.views {
@@ -175,9 +181,27 @@ impl SchemaTracker {
         })
     }
 
+    /// The tables of one database in the order of their names.
+    pub(crate) fn tables_in(&self, database: &str) -> impl Iterator<Item = (&str, &TableDefinition)> {
+        let tables = self
+            .databases
+            .get(database)
+            .into_iter()
+            .flat_map(|tracked| tracked.tables.iter());
+        tables.map(|(name, table)| (name, &table.definition))
+    }
+
+    /// The number of tables.
+    pub fn table_count(&self) -> usize {
+        self.databases
+            .iter()
+            .map(|(_, tracked)| tracked.tables.len())
+            .sum()
+    }
+
     /// The names of all databases.
     pub fn database_names(&self) -> impl Iterator<Item = &str> {
-        self.databases.keys().map(String::as_str)
+        self.databases.iter().map(|(name, _)| name)
     }
 
     /// A database as it is now.
@@ -210,12 +234,21 @@ impl SchemaTracker {
         self.databases.get(&name.database)?.tables.get(&name.table)
     }
 
+    fn definition_mut(&mut self, name: &TableName) -> Option<&mut TableDefinition> {
+        let database = self.databases.get_mut(&name.database)?;
+        Some(&mut database.tables.get_mut(&name.table)?.definition)
+    }
+
     fn follows(&self, database: &str) -> bool {
         self.databases.contains_key(database)
     }
 
     fn take(&mut self, name: &TableName) -> Option<TrackedTable> {
-        self.databases.get_mut(&name.database)?.tables.remove(&name.table)
+        self.databases
+            .get_mut(&name.database)?
+            .tables
+            .remove(&name.table)
+            .map(Arc::unwrap_or_clone)
     }
 
     fn put(&mut self, name: &TableName, mut table: TrackedTable) {

@@ -45,14 +45,15 @@ impl SchemaTracker {
 
     /// Foreign keys of all tables that refer to a table refer to its new name.
     fn refer_to(&mut self, from: &TableName, to: &TableName) {
-        for (database, tracked) in &mut self.databases {
-            for table in tracked.tables.values_mut() {
-                for key in &mut table.definition.foreign_keys {
-                    let of = key.database.as_deref().unwrap_or(database);
-                    if of == from.database && key.table == from.table {
-                        key.table.clone_from(&to.table);
-                        key.database = (to.database != *database).then(|| to.database.clone());
-                    }
+        for child in self.children(from) {
+            let Some(definition) = self.definition_mut(&child) else {
+                continue;
+            };
+            for key in &mut definition.foreign_keys {
+                let of = key.database.as_deref().unwrap_or(&child.database);
+                if of == from.database && key.table == from.table {
+                    key.table.clone_from(&to.table);
+                    key.database = (to.database != child.database).then(|| to.database.clone());
                 }
             }
         }
@@ -60,9 +61,12 @@ impl SchemaTracker {
 
     /// Foreign keys that refer to renamed columns of a table name the new ones.
     pub(super) fn rename_references(&mut self, name: &TableName, renamed: &[(String, String)]) {
-        for (database, tracked) in &mut self.databases {
-            for table in tracked.tables.values_mut() {
-                rename_referenced(name, database, &mut table.definition, renamed);
+        if renamed.iter().all(|(old, new)| old == new) {
+            return;
+        }
+        for child in self.children(name) {
+            if let Some(definition) = self.definition_mut(&child) {
+                rename_referenced(name, &child.database, definition, renamed);
             }
         }
     }

@@ -26,7 +26,7 @@ pub(super) const DEFINITIONS_LIST: &str = "definitions";
 const BASELINE_LIST: &str = "baseline";
 /// The list with the definitions of a source whose log has no DDL.
 const CATALOG_LIST: &str = "catalog";
-/// Statements after which the definitions are saved again.
+/// The fewest statements after which the definitions are saved again.
 pub(super) const SAVE_AFTER: u64 = 64;
 /// The first bytes of a Zstandard frame.
 const ZSTD_MAGIC: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];

@@ -6,7 +6,7 @@ use oms_schema::DdlStep;
 use parking_lot::Mutex;
 use std::sync::{
     Arc,
-    atomic::{AtomicBool, Ordering},
+    atomic::{AtomicBool, AtomicU64, Ordering},
 };
 
 use super::{
@@ -29,6 +29,8 @@ pub(crate) struct SchemaHistory {
     pub(super) claim: Mutex<Arc<dyn Claim>>,
     pub(super) state: Mutex<HistoryState>,
     is_stored: AtomicBool,
+    /// The statement after which the definitions are saved again.
+    next_save: AtomicU64,
 }
 
 impl SchemaHistory {
@@ -45,6 +47,7 @@ impl SchemaHistory {
         if state.snapshot.version != VERSION {
             return Err(damaged("the definitions were written by another version"));
         }
+        let next_save = next_save(&state.snapshot);
         if is_stored {
             // With the last statement that is in the definitions: the log may begin before it.
             for entry in SchemaHistoryReader::new(records.clone())
@@ -60,6 +63,7 @@ impl SchemaHistory {
             claim: Mutex::new(claim),
             state: Mutex::new(state),
             is_stored: is_stored.into(),
+            next_save: next_save.into(),
         })
     }
 
@@ -100,6 +104,7 @@ impl SchemaHistory {
                 self.writer()?.remove_below(list, i64::MAX.unsigned_abs()).await?;
             }
         }
+        self.next_save.store(next_save(&snapshot), Ordering::Relaxed);
         *self.state.lock() = HistoryState::new(snapshot);
         Ok(())
     }
@@ -113,6 +118,8 @@ impl SchemaHistory {
         writer
             .put(&compressed_parts(DEFINITIONS_LIST, &state.snapshot)?)
             .await?;
+        self.next_save
+            .store(next_save(&state.snapshot), Ordering::Relaxed);
         *self.state.lock() = state;
         self.is_stored.store(true, Ordering::Relaxed);
         if expired > 0 {
@@ -143,7 +150,7 @@ impl SchemaHistory {
     pub(super) async fn close(&self, mut entry: DdlEntry, state: EntryState) -> Result<(), Failure> {
         (entry.state, entry.ended_at_ms) = (state, self.clock.now_ms());
         self.keep(&entry).await?;
-        if entry.number.is_multiple_of(SAVE_AFTER) {
+        if entry.number >= self.next_save.load(Ordering::Relaxed) {
             let state = self.state.lock().clone();
             self.save(state).await?;
         }
@@ -253,4 +260,10 @@ impl SchemaHistory {
             None => Ok(()),
         }
     }
+}
+
+/// A snapshot lasts for as many statements as it has tables, so that a statement's share of its cost is one table.
+fn next_save(snapshot: &SchemaSnapshot) -> u64 {
+    let tables = snapshot.tracker.table_count().max(snapshot.catalog.len());
+    snapshot.number.saturating_add(SAVE_AFTER.max(tables as u64))
 }

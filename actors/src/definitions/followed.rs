@@ -262,13 +262,22 @@ impl HistoryState {
 
     /// The tables that are followed now: at the source and at the destination.
     pub(super) fn tables(&self, selection: &FollowedSelection) -> BTreeMap<TableName, TableName> {
+        self.tables_among(selection, self.tracker().tables().map(|(name, _)| name))
+    }
+
+    /// The entries of [`Self::tables`] for these names.
+    pub(super) fn tables_among(
+        &self,
+        selection: &FollowedSelection,
+        names: impl IntoIterator<Item = TableName>,
+    ) -> BTreeMap<TableName, TableName> {
         let nothing = TakenNames::default();
         let now = self.selection(selection, &nothing);
-        let tracker = &self.snapshot.tracker;
-        tracker
-            .tables()
-            .filter(|(name, _)| tracker.online_base(name).is_none())
-            .filter_map(|(name, _)| now.destination(&name).map(|to| (name, to)))
+        let tracker = self.tracker();
+        names
+            .into_iter()
+            .filter(|name| tracker.table(name).is_some() && tracker.online_base(name).is_none())
+            .filter_map(|name| now.destination(&name).map(|to| (name, to)))
             .collect()
     }
 

@@ -25,6 +25,7 @@ use parking_lot::Mutex;
 use super::{
     baseline::refreshed,
     decision::{Decision, Permissions, decide},
+    destination_index::DestinationIndex,
     destination_tables::DestinationTables,
     entry::{DdlDecision, DdlEntry, EntryState},
     followed::{HistoryPlacement, HistoryState, is_under_way, without_phase},
@@ -100,6 +101,10 @@ impl DdlReplicator {
         options.renames.lower_case = destination.lower_case_names;
         let judge = DdlPlanner {
             facts: refreshed(known.and_then(|s| s.facts.clone()), parts.ports.facts()).await?,
+            destinations: Mutex::new(DestinationIndex::new(
+                parts.selection.clone(),
+                destination.lower_case_names,
+            )),
             destination,
             options,
             selection: parts.selection.clone(),
@@ -468,8 +473,7 @@ impl DdlReplicator {
 
     fn judge_entry(&self, entry: &DdlEntry) -> DdlVerdict {
         let ddl = entry.logged().logged;
-        let state = self.history.state.lock().clone();
-        self.judge.judge(&state, &ddl, &entry.context)
+        self.judge.judge(&self.history.state.lock(), &ddl, &entry.context)
     }
 
     /// The columns that the destination lacks in the tables that a skipped statement was about.

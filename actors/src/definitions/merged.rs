@@ -154,19 +154,16 @@ impl DdlPlanner {
             return converted;
         }
         let selection = &self.selection;
-        let destination = |name: &TableName| {
-            selection
-                .named
-                .get(name)
-                .cloned()
-                .or_else(|| (selection.new_tables)(name))
-        };
-        let mut tables: BTreeMap<TableName, TableName> = before.tables(selection);
+        let related = self
+            .destinations
+            .lock()
+            .with_same_destination(before.tracker(), concerned);
+        let mut tables: BTreeMap<TableName, TableName> = before.tables_among(selection, related);
         tables.extend(
             before
                 .detached
                 .iter()
-                .filter_map(|name| Some((name.clone(), destination(name)?))),
+                .filter_map(|name| Some((name.clone(), selection.mapped(name)?))),
         );
         let collation = |charset: &str| self.facts.traits.default_collation(charset);
         // CREATE TABLE … LIKE does not change its model.
@@ -175,7 +172,7 @@ impl DdlPlanner {
             _ => concerned.clone(),
         };
         let shard = changed.iter().find_map(|name| {
-            let to = destination(name)?;
+            let to = selection.mapped(name)?;
             let others = tables
                 .iter()
                 .filter(|(other, theirs)| *other != name && **theirs == to);

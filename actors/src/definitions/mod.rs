@@ -6,6 +6,7 @@ mod backlog;
 mod baseline;
 pub(crate) mod ddl_tables;
 mod decision;
+mod destination_index;
 mod destination_tables;
 mod entry;
 mod followed;

@@ -44,6 +44,11 @@ pub struct FollowedSelection {
 }
 
 impl FollowedSelection {
+    /// The destination's name of an object by the spec, whether or not it is replicated now.
+    pub(super) fn mapped(&self, name: &TableName) -> Option<TableName> {
+        self.named.get(name).cloned().or_else(|| (self.new_tables)(name))
+    }
+
     /// The destination's name of a database whose DDL is replicated.
     pub(super) fn database(&self, name: &str) -> Option<String> {
         let listed = self.databases.get(name).cloned();

@@ -14,9 +14,11 @@ use oms_schema::{
     AlterClause, ConvertOptions, DdlOutcome, DdlRequest, DdlSelection, DdlStatement, DdlStep,
     DestinationTraits, Loss, OtherStatementKind, SchemaTracker, StatementContext, convert_ddl,
 };
+use parking_lot::Mutex;
 
 use super::{
     applied::AppliedDefinition,
+    destination_index::DestinationIndex,
     entry::DdlEntry,
     followed::{HistoryState, created_tables, only_announces, without_phase},
     kept_rows,
@@ -24,7 +26,7 @@ use super::{
 };
 
 /// Decides how to replicate DDL statements, given the settings of both servers and the selection.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub(super) struct DdlPlanner {
     pub(super) facts: SourceFacts,
     pub(super) destination: DestinationTraits,
@@ -32,6 +34,7 @@ pub(super) struct DdlPlanner {
     pub(super) selection: FollowedSelection,
     /// The destination publishes statements instead of executing them.
     pub(super) announces: bool,
+    pub(super) destinations: Mutex<DestinationIndex>,
 }
 
 /// The decision about one DDL statement, with the tables that it affects.
@@ -118,7 +121,6 @@ impl DdlPlanner {
         ddl: &LoggedDdl,
         context: &StatementContext,
     ) -> DdlVerdict {
-        let tables = before.tables(&self.selection);
         let nothing = TakenNames::default();
         let selection = before.selection(&self.selection, &nothing);
         let tracker = before.tracker();
@@ -126,7 +128,7 @@ impl DdlPlanner {
             Ok(statement) => statement,
             Err(error) => {
                 // Any table of the database could be meant.
-                let concerned = named_in(&ddl.statement, &tables);
+                let concerned = named_in(&ddl.statement, &before.tables(&self.selection));
                 return DdlVerdict {
                     verdict: refuse(error.code().as_str(), error.to_string()),
                     forgotten: concerned.iter().cloned().collect(),
@@ -142,7 +144,10 @@ impl DdlPlanner {
             .cloned()
             .collect();
         if let DdlStatement::DropDatabase { name, .. } = &statement {
-            concerned.extend(tables.keys().filter(|table| table.database == *name).cloned());
+            let tables = tracker
+                .tables_in(name)
+                .map(|(table, _)| TableName::new(name, table));
+            concerned.extend(before.tables_among(&self.selection, tables).into_keys());
             if concerned.is_empty() && !before.detached.iter().any(|table| table.database == *name) {
                 return DdlVerdict {
                     verdict: DdlAction::Pass("a database without replicated tables".to_owned()),
@@ -202,11 +207,12 @@ impl DdlPlanner {
             };
         }
         // A name that the statement frees is not taken.
-        let views = self
-            .selection
-            .named
+        let related = self.with_same_destination(before, &statement);
+        let views = related
             .iter()
-            .filter(|(from, _)| after.has_view(from));
+            .filter(|from| after.has_view(from))
+            .filter_map(|from| self.selection.named.get_key_value(from));
+        let tables = before.tables_among(&self.selection, related.iter().cloned());
         let staying = tables.iter().filter(|(from, _)| after.table(from).is_some());
         let taken = TakenNames::new(views.chain(staying), self.destination.lower_case_names);
         let selection = before.selection(&self.selection, &taken);
@@ -273,6 +279,13 @@ impl DdlPlanner {
         }
     }
 
+    /// The objects of a statement, and all that have the destination of one of them.
+    fn with_same_destination(&self, before: &HistoryState, statement: &DdlStatement) -> BTreeSet<TableName> {
+        self.destinations
+            .lock()
+            .with_same_destination(before.tracker(), statement.objects())
+    }
+
     /// The tables that a statement brings whose name at the destination belongs to another table, with the reason.
     fn collisions(
         &self,
@@ -280,9 +293,10 @@ impl DdlPlanner {
         after: &SchemaTracker,
         statement: &DdlStatement,
     ) -> Vec<(TableName, String)> {
-        let known = before.tables(&self.selection);
+        let related = self.with_same_destination(before, statement);
+        let known = before.tables_among(&self.selection, related.iter().cloned());
         let is_new = |name: &TableName| !known.contains_key(name) && after.table(name).is_some();
-        if !statement.objects().into_iter().any(is_new) {
+        if related.len() < 2 || !statement.objects().into_iter().any(is_new) {
             return Vec::new();
         }
         let mut next = before.clone();
@@ -290,7 +304,7 @@ impl DdlPlanner {
         for name in created_tables(statement) {
             next.snapshot.left_out_tables.remove(&name);
         }
-        let mut pairs: Vec<NamePair> = next.tables(&self.selection).into_iter().collect();
+        let mut pairs: Vec<NamePair> = next.tables_among(&self.selection, related).into_iter().collect();
         pairs.sort_by_key(|(from, _)| is_new(from));
         let found = name_collisions(&pairs, self.destination.lower_case_names).into_iter();
         found

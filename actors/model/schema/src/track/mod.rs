@@ -182,7 +182,7 @@ impl SchemaTracker {
     }
 
     /// The tables of one database in the order of their names.
-    pub(crate) fn tables_in(&self, database: &str) -> impl Iterator<Item = (&str, &TableDefinition)> {
+    pub fn tables_in(&self, database: &str) -> impl Iterator<Item = (&str, &TableDefinition)> {
         let tables = self
             .databases
             .get(database)

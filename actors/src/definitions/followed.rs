@@ -324,18 +324,6 @@ impl HistoryState {
             .map(|(_, column)| column.clone())
             .collect()
     }
-
-    /// Tables of which nothing is known, that a selection names.
-    pub(super) fn missing(&self, selection: &FollowedSelection) -> BTreeSet<TableName> {
-        let named = selection.named.keys();
-        named
-            .filter(|name| !selection.removed.contains(name))
-            .filter(|name| {
-                self.snapshot.tracker.table(name).is_none() && !self.snapshot.tracker.has_view(name)
-            })
-            .cloned()
-            .collect()
-    }
 }
 
 /// Tables that a statement makes.

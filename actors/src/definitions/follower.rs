@@ -3,6 +3,7 @@
 mod detached;
 mod fallback;
 mod in_group;
+mod pairing;
 mod reading;
 mod rewind;
 mod steps;
@@ -14,11 +15,9 @@ use std::{
 
 use oms_apply::{AfterDdl, EventSource};
 use oms_connector::{DdlPorts, SchemaEffect};
-use oms_core::{
-    Column, Failure, LoggedDdl, Position, Sink, TableName, TablePair, TableSchema, Watermark, codes, counted,
-};
+use oms_core::{Failure, LoggedDdl, Position, Sink, TableName, TableSchema, Watermark, codes, counted};
 use oms_plan::DdlPolicy;
-use oms_schema::{DdlStatement, DdlStep, StatementContext, constant_default};
+use oms_schema::{DdlStatement, DdlStep, StatementContext, TableDefinition};
 use oms_transform::MergedSource;
 use parking_lot::Mutex;
 
@@ -26,16 +25,16 @@ use super::{
     baseline::refreshed,
     decision::{Decision, Permissions, decide},
     destination_index::DestinationIndex,
-    destination_tables::DestinationTables,
     entry::{DdlDecision, DdlEntry, EntryState},
     followed::{HistoryPlacement, HistoryState, is_under_way, without_phase},
     group::GroupLink,
     history::SchemaHistory,
+    replicated_tables::ReplicatedTables,
     selection::FollowedSelection,
     settings::StartRows,
     verdict::{DdlAction, DdlPlanner, DdlVerdict, is_about, shortened, unusable_key},
 };
-use crate::{ComponentLog, pairs::as_published, table_sync::TableStates};
+use crate::{ComponentLog, table_sync::TableStates};
 
 /// Converts a schema derived from DDL to the form in which the source reports that table.
 pub(crate) type SchemaNormalizer = Arc<dyn Fn(TableSchema) -> Result<TableSchema, Failure> + Send + Sync>;
@@ -58,17 +57,13 @@ pub(crate) struct DdlReplicatorDeps {
     pub(crate) log: Arc<ComponentLog>,
 }
 
-/// A followed table as a run has it: its names at the source and at the destination, and all of its columns.
-type ReplicatedTable = (TableName, TableName, Arc<TableSchema>);
-
 /// Replicates the source's DDL and records it in the schema history.
 pub(crate) struct DdlReplicator {
     parts: DdlReplicatorDeps,
     judge: DdlPlanner,
     pub(crate) history: Arc<SchemaHistory>,
-    /// The tables of the present run.
-    shapes: Mutex<Vec<ReplicatedTable>>,
-    found: DestinationTables,
+    /// Locked before the history's state.
+    tables: Mutex<ReplicatedTables>,
 }
 
 impl DdlReplicator {
@@ -141,8 +136,7 @@ impl DdlReplicator {
             parts,
             judge,
             history,
-            shapes: Mutex::default(),
-            found: DestinationTables::default(),
+            tables: Mutex::default(),
         };
         follower.note_detached();
         if let Some(mut entry) = open {
@@ -172,7 +166,7 @@ impl DdlReplicator {
     }
 
     /// Resumes after a position, with the tables that joined up to it. Returns where the next ones join: they are not among
-    /// [`DdlReplicator::tables`] before.
+    /// [`DdlReplicator::pairs`] before.
     ///
     /// # Errors
     /// Those of reading the definitions that the history lacks, from the source and from `log`, which is applied up to `from`.
@@ -225,9 +219,17 @@ impl DdlReplicator {
         self.judge.facts.logs_cascades
     }
 
-    /// The tables that are followed now, at the source and at the destination.
-    pub(crate) fn tables(&self) -> BTreeMap<TableName, TableName> {
-        self.history.state.lock().tables(&self.parts.selection)
+    /// The destinations of the tables among `names` that are replicated now.
+    pub(super) fn tables_among(&self, names: &BTreeSet<TableName>) -> BTreeMap<TableName, TableName> {
+        self.history
+            .state
+            .lock()
+            .tables_among(&self.parts.selection, names.iter().cloned())
+    }
+
+    /// The tables that have begun or ceased to be replicated since the last call.
+    pub(super) fn take_added_or_removed(&self) -> Result<BTreeSet<TableName>, Failure> {
+        Ok(self.present_tables()?.take_added_or_removed())
     }
 
     /// The destination's databases in which a statement may be executed.
@@ -240,104 +242,6 @@ impl DdlReplicator {
         tracked
             .chain(selection.destinations().into_iter().map(str::to_owned))
             .collect()
-    }
-
-    fn shapes_now(&self) -> Result<Vec<ReplicatedTable>, Failure> {
-        let state = self.history.state.lock();
-        let collation = |charset: &str| self.judge.facts.traits.default_collation(charset);
-        let mut all = Vec::new();
-        for (from, to) in state.tables(&self.parts.selection) {
-            if let Some(shape) = state.shape(&from, &collation)? {
-                all.push((from, to, shape));
-            }
-        }
-        Ok(all)
-    }
-
-    /// The tables of the next run, with what the destination has of them.
-    ///
-    /// # Errors
-    /// `OMS-DST-0009` names destination tables that are missing; those of [`TablePair::by_name`].
-    pub(crate) async fn pairs(&self) -> Result<Arc<Vec<TablePair>>, Failure> {
-        let missing = self.history.state.lock().missing(&self.parts.selection);
-        let shapes = self.shapes_now()?;
-        let targets: Vec<TableName> = shapes.iter().map(|(_, to, _)| to.clone()).collect();
-        let found = if self.judge.announces {
-            // A queue receives the source's schema unconverted.
-            let published = |(_, to, shape): &ReplicatedTable| {
-                (self.parts.seen)(TableSchema::clone(shape)).map(|seen| Arc::new(as_published(&seen, to)))
-            };
-            shapes.iter().map(published).collect::<Result<Vec<_>, _>>()?
-        } else {
-            self.found.load(&*self.parts.sink, &targets).await?
-        };
-        // The tables of each destination, in the order of their first.
-        let (mut groups, mut places) = (
-            Vec::<(Vec<TableSchema>, Arc<TableSchema>)>::new(),
-            BTreeMap::new(),
-        );
-        for ((_, to, shape), destination) in shapes.iter().zip(found) {
-            let seen = (self.parts.seen)(TableSchema::clone(shape))?;
-            let place = self
-                .parts
-                .merged
-                .as_ref()
-                .map(|_| *places.entry(to).or_insert(groups.len()));
-            match place.and_then(|place| groups.get_mut(place)) {
-                Some((shards, _)) => shards.push(seen),
-                None => groups.push((vec![seen], destination)),
-            }
-        }
-        let default = |table: &TableName, column: &Column| {
-            constant_default(
-                self.history
-                    .state
-                    .lock()
-                    .tracker()
-                    .table(table)?
-                    .column(&column.name)?,
-                &column.ty,
-            )
-        };
-        let mut pairs = Vec::with_capacity(groups.len());
-        for (mut shards, destination) in groups {
-            let left_out: Vec<String> = shards
-                .iter()
-                .flat_map(|t| self.history.state.lock().left_out(&t.name))
-                .collect();
-            let table = match &self.parts.merged {
-                Some(merged) => merged.follow(shards, &default)?,
-                None => shards.pop(),
-            };
-            if let Some(table) = table {
-                pairs.push(TablePair::by_name_without(
-                    Arc::new(table),
-                    destination,
-                    &left_out,
-                )?);
-            }
-        }
-        if !missing.is_empty() {
-            tracing::debug!(?missing, "selected tables that are gone or no longer replicated");
-        }
-        *self.shapes.lock() = shapes;
-        Ok(Arc::new(pairs))
-    }
-
-    /// Forgets what the destination had of the tables that the last statement was about, before and after it.
-    fn forget_changed(&self, before: &HistoryState, concerned: &BTreeSet<TableName>) {
-        let state = self.history.state.lock();
-        if state.last.as_ref().is_none_or(|last| last.decided_at_ms != 0) {
-            // The user's own statements may be about any table.
-            self.found.forget_all();
-            return;
-        }
-        let named = [before, &*state].map(|state| state.tables(&self.parts.selection));
-        let changed = named
-            .into_iter()
-            .flatten()
-            .filter(|(from, _)| concerned.contains(from));
-        self.found.forget(&changed.map(|(_, to)| to).collect());
     }
 
     async fn close(&self, entry: DdlEntry, state: EntryState) -> Result<(), Failure> {
@@ -490,10 +394,10 @@ impl DdlReplicator {
             state: EntryState::Skipped,
             ..entry.clone()
         })?;
-        let tables = after.tables(&self.parts.selection);
+        let tables = after.tables_among(&self.parts.selection, concerned.iter().cloned());
         let collation = |charset: &str| self.judge.facts.traits.default_collation(charset);
         let mut all = Vec::new();
-        for (from, to) in tables.iter().filter(|(from, _)| concerned.contains(*from)) {
+        for (from, to) in &tables {
             let Some(shape) = after.shape(from, &collation)? else {
                 continue;
             };
@@ -580,83 +484,114 @@ impl DdlReplicator {
 
     /// As [`oms_apply::DdlHandler::on_ddl`].
     pub(crate) async fn on_ddl(&self, ddl: &LoggedDdl, checkpoint: &Watermark) -> Result<AfterDdl, Failure> {
-        let (place, early, mut before) = {
-            let state = self.history.state.lock();
-            let place = state.place(&ddl.position, ddl.context.in_transaction)?;
-            let early = place == HistoryPlacement::New && state.is_early(ddl)?;
-            (place, early, state.clone())
-        };
-        let context = self.judge.context(ddl);
-        let skipped = early
-            && DdlStatement::parse(without_phase(&ddl.statement), &context)
-                .is_ok_and(|statement| !is_about(&statement, &before.snapshot.born));
-        let entry = match (place, before.last.clone()) {
-            (HistoryPlacement::Closed, _) => return Ok(AfterDdl::Continue),
-            _ if skipped => {
-                Box::pin(self.announce_early(ddl)).await?;
-                return Ok(AfterDdl::Continue);
-            }
-            (HistoryPlacement::Open, Some(open)) => DdlEntry {
-                context: self.with_time_zone(ddl, context).await?,
-                forgotten: Vec::new(),
-                manual: None,
-                ..open
-            },
-            (HistoryPlacement::Open | HistoryPlacement::New, _) => {
-                let context = self.with_time_zone(ddl, context).await?;
-                DdlEntry::new(
-                    before.next_number(),
-                    ddl,
-                    context,
-                    Some(checkpoint),
-                    self.history.clock.now_ms(),
-                )
-            }
-        };
-        let statement = entry.parse();
-        let truncates = matches!(statement, Ok(DdlStatement::TruncateTable { .. }));
-        if self.parts.selection.is_reverse && !truncates {
-            for (_, to) in self.concerned(&entry) {
-                for name in [TableName::new(&to.database, ""), to] {
-                    before.originals.extend(
-                        self.parts
-                            .ports
-                            .definition(&name)
-                            .await?
-                            .map(|table| (name, table)),
-                    );
-                }
-            }
-        }
-        let judged = self.judge.judge(&before, ddl, &entry.context);
-        let touches = !judged.concerned.is_empty();
-        let concerned = judged.concerned.clone();
-
-        self.resolve(entry, Some(judged)).await?;
-        if let Ok(statement) = &statement {
-            Box::pin(self.keep_baselines(statement, &before)).await?;
-        }
-        self.forget_changed(&before, &concerned);
-        let passed = self
+        let place = self
             .history
             .state
             .lock()
-            .last
-            .as_ref()
-            .is_some_and(|last| last.state == EntryState::Passed);
-        let same = {
-            let (now, before) = (self.shapes_now()?, self.shapes.lock());
-            // The schemas of messages state defaults.
-            let same_defaults = now
-                .iter()
-                .zip(before.iter())
-                .all(|(a, b)| a.2.has_defaults_of(&b.2));
-            now == *before && (same_defaults || !self.judge.announces)
-        };
-        Ok(if same && (passed || truncates || !touches) {
-            AfterDdl::Continue
+            .place(&ddl.position, ddl.context.in_transaction)?;
+        if place == HistoryPlacement::Closed {
+            return Ok(AfterDdl::Continue);
+        }
+        if place == HistoryPlacement::New && self.is_in_first_definitions(ddl)? {
+            Box::pin(self.announce_early(ddl)).await?;
+            return Ok(AfterDdl::Continue);
+        }
+
+        let entry = self.entry_for(ddl, checkpoint).await?;
+        let statement = entry.parse();
+        let truncates = matches!(statement, Ok(DdlStatement::TruncateTable { .. }));
+        let originals = if self.parts.selection.is_reverse && !truncates {
+            self.read_originals(&entry).await?
         } else {
-            AfterDdl::Redefined
-        })
+            BTreeMap::new()
+        };
+        let verdict = self.judge_with(originals, ddl, &entry.context);
+        let concerned = verdict.concerned.clone();
+
+        let before = self.history.state.lock().tracker().clone();
+        self.resolve(entry, Some(verdict)).await?;
+        if let Ok(statement) = &statement {
+            Box::pin(self.keep_baselines(statement, &before)).await?;
+        }
+
+        self.note_changed(&concerned, truncates)
+    }
+
+    /// Whether the definitions that were read first show the statement's effect already.
+    fn is_in_first_definitions(&self, ddl: &LoggedDdl) -> Result<bool, Failure> {
+        let state = self.history.state.lock();
+        Ok(state.is_early(ddl)?
+            && DdlStatement::parse(without_phase(&ddl.statement), &self.judge.context(ddl))
+                .is_ok_and(|statement| !is_about(&statement, &state.snapshot.born)))
+    }
+
+    /// The entry of a statement that is not closed: the open one, or a new one.
+    async fn entry_for(&self, ddl: &LoggedDdl, checkpoint: &Watermark) -> Result<DdlEntry, Failure> {
+        let context = self.with_time_zone(ddl, self.judge.context(ddl)).await?;
+        if let Some(open) = self.history.open_entry() {
+            return Ok(DdlEntry {
+                context,
+                forgotten: Vec::new(),
+                manual: None,
+                ..open
+            });
+        }
+
+        let number = self.history.state.lock().next_number();
+        Ok(DdlEntry::new(
+            number,
+            ddl,
+            context,
+            Some(checkpoint),
+            self.history.clock.now_ms(),
+        ))
+    }
+
+    /// The destination's definitions of a statement's tables and of their databases.
+    async fn read_originals(
+        &self,
+        entry: &DdlEntry,
+    ) -> Result<BTreeMap<TableName, TableDefinition>, Failure> {
+        let mut originals = BTreeMap::new();
+        for (_, to) in self.concerned(entry) {
+            for name in [TableName::new(&to.database, ""), to] {
+                let definition = self.parts.ports.definition(&name).await?;
+                originals.extend(definition.map(|table| (name, table)));
+            }
+        }
+        Ok(originals)
+    }
+
+    fn judge_with(
+        &self,
+        originals: BTreeMap<TableName, TableDefinition>,
+        ddl: &LoggedDdl,
+        context: &StatementContext,
+    ) -> DdlVerdict {
+        let mut state = self.history.state.lock();
+        state.originals = originals;
+        let verdict = self.judge.judge(&state, ddl, context);
+        state.originals.clear();
+        verdict
+    }
+
+    /// Notes which tables the last statement may have changed at the destination, and says whether the run must end.
+    fn note_changed(&self, concerned: &BTreeSet<TableName>, truncates: bool) -> Result<AfterDdl, Failure> {
+        let mut tables = self.present_tables()?;
+        let state = self.history.state.lock();
+        let last = state.last.as_ref();
+
+        let was_executed = last.is_none_or(|last| last.state != EntryState::Passed);
+        if last.is_none_or(|last| last.decided_at_ms != 0) {
+            // The user's own statements may be about any table.
+            tables.outdate_all();
+        } else {
+            tables.outdate(concerned);
+        }
+
+        if tables.is_redefined() || was_executed && !truncates && !concerned.is_empty() {
+            return Ok(AfterDdl::Redefined);
+        }
+        Ok(AfterDdl::Continue)
     }
 }

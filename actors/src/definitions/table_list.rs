@@ -1,7 +1,7 @@
 //! Keeps the project's table list in the metadata consistent with replicated DDL.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -21,8 +21,14 @@ pub(crate) struct TableList {
     follower: Arc<DdlReplicator>,
     in_ddl: AtomicBool,
     reporter: Arc<dyn Reporter>,
+    reported: Mutex<ReportedTables>,
+}
+
+struct ReportedTables {
     /// Source and destination of the tables that the metadata has.
-    reported: Mutex<BTreeMap<TableName, TableName>>,
+    listed: BTreeMap<TableName, TableName>,
+    /// The tables for which the next report compares that list with the history.
+    unchecked: BTreeSet<TableName>,
 }
 
 impl TableList {
@@ -36,42 +42,54 @@ impl TableList {
         reporter: Arc<dyn Reporter>,
         reported: &[TableNameMapping],
     ) -> Self {
-        let reported = reported.iter().map(|m| (m.source.clone(), m.destination.clone()));
+        let reported = ReportedTables {
+            listed: reported
+                .iter()
+                .map(|m| (m.source.clone(), m.destination.clone()))
+                .collect(),
+            unchecked: reported.iter().map(|m| m.source.clone()).collect(),
+        };
         Self {
             follower,
             in_ddl: AtomicBool::new(false),
             reporter,
-            reported: Mutex::new(reported.collect()),
+            reported: Mutex::new(reported),
         }
     }
 
     /// Reports to the metadata the tables added and removed since the last report.
     pub(crate) async fn report(&self) -> Result<(), Failure> {
-        let mut known = self.reported.lock().await;
-        let mut now = self.follower.tables();
+        let ReportedTables { listed, unchecked } = &mut *self.reported.lock().await;
+        unchecked.extend(self.follower.take_added_or_removed()?);
+        let replicated = self.follower.tables_among(unchecked);
         // Tables that join later are the project's all the same.
-        for name in self.follower.waiting() {
-            if let Some(to) = known.get(&name) {
-                now.insert(name, to.clone());
-            }
-        }
-        let added: Vec<TableNameMapping> = now
+        let waiting = self.follower.waiting();
+
+        let added: Vec<TableNameMapping> = replicated
             .iter()
-            .filter(|(source, destination)| known.get(source) != Some(destination))
+            .filter(|(source, destination)| listed.get(source) != Some(destination))
             .map(|(source, destination)| TableNameMapping {
                 source: source.clone(),
                 destination: destination.clone(),
             })
             .collect();
-        let gone: Vec<TableName> = known
-            .keys()
-            .filter(|name| !now.contains_key(name))
+        let gone: Vec<TableName> = unchecked
+            .iter()
+            .filter(|name| {
+                listed.contains_key(name) && !replicated.contains_key(name) && !waiting.contains(name)
+            })
             .cloned()
             .collect();
         if !added.is_empty() || !gone.is_empty() {
+            let gone = gone.clone();
             self.reporter.facts(ReportedFact::Tables { added, gone }).await?;
         }
-        *known = now;
+
+        for name in &gone {
+            listed.remove(name);
+        }
+        listed.extend(replicated);
+        unchecked.retain(|name| waiting.contains(name));
         Ok(())
     }
 

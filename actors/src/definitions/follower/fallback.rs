@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use oms_apply::EventSource;
 use oms_connector::SchemaChange;
 use oms_core::{ErrorCode, Failure, Position, TableName, codes};
-use oms_schema::DdlStatement;
+use oms_schema::{DdlStatement, SchemaTracker};
 
 use super::DdlReplicator;
 use crate::{
@@ -14,7 +14,6 @@ use crate::{
         backlog::DdlBacklog,
         baseline::databases_of,
         entry::{DdlEntry, EntryState},
-        followed::HistoryState,
         verdict::shortened,
     },
     table_sync::SchemaChangeRefusal,
@@ -32,13 +31,13 @@ impl DdlReplicator {
     pub(super) async fn keep_baselines(
         &self,
         statement: &DdlStatement,
-        before: &HistoryState,
+        before: &SchemaTracker,
     ) -> Result<(), Failure> {
         let (judge, detached) = (&self.judge, self.history.state.lock().detached.clone());
         for name in statement.objects().into_iter().filter(|name| {
             !judge.announces && detached.contains(name) && judge.selection.choices.of(name).is_none()
         }) {
-            if let Some((table, to)) = before.tracker().table(name).zip(judge.selection.named.get(name))
+            if let Some((table, to)) = before.table(name).zip(judge.selection.named.get(name))
                 && !has_applied(&*self.history.records, to).await?
             {
                 let converted = oms_schema::convert_table(

@@ -97,9 +97,9 @@ impl DdlReplicator {
             state: EntryState::Done,
             ..entry.clone()
         })?;
-        let tables = after.tables(&self.parts.selection);
+        let tables = after.tables_among(&self.parts.selection, concerned.iter().cloned());
         let collation = |charset: &str| self.judge.facts.traits.default_collation(charset);
-        for name in concerned.iter().filter(|name| tables.contains_key(*name)) {
+        for name in tables.keys() {
             if let Some(shape) = after.shape(name, &collation)?
                 && self.lacks_journal_key(&shape)?
             {
@@ -277,12 +277,12 @@ impl DdlReplicator {
         let Some(link) = &self.parts.group else {
             return self.pairs().await;
         };
-        let shapes = self.shapes_now()?;
+        let shapes = self.present_tables()?.schemas();
         let state = self.history.state.lock().clone();
         let mut tables = Vec::with_capacity(shapes.len());
-        for (name, _, shape) in &shapes {
+        for shape in &shapes {
             let seen = (self.parts.seen)(TableSchema::clone(shape))?;
-            tables.push(Lineage::new(seen, state.left_out(name)));
+            tables.push(Lineage::new(seen, state.left_out(&shape.name)));
         }
         let deadline = Instant::now() + link.statement_timeout;
         // The log is read only after a misfit, so that captured changes apply while the source is down.
@@ -305,7 +305,7 @@ impl DdlReplicator {
             paired = self.pair_after(link, &tables, &pending).await?;
         };
         let pairs = self.with_filled_columns(pairs).await?;
-        *self.shapes.lock() = shapes;
+        self.tables.lock().begin_run();
         Ok(Arc::new(pairs))
     }
 

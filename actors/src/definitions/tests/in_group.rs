@@ -180,7 +180,11 @@ async fn a_group_link_takes_up_tables_that_the_group_gained_before_its_start() {
     *world.source.lock() = database("d", &tables);
     let follower = Box::pin(world.open()).await.unwrap();
     assert_eq!(
-        Vec::from_iter(follower.tables().into_keys()),
+        Vec::from_iter(
+            follower
+                .tables_among(&follower.take_added_or_removed().unwrap())
+                .into_keys()
+        ),
         [TableName::new("d", "joined")]
     );
 }

@@ -378,9 +378,8 @@ impl SchemaTracker {
     }
 
     fn truncate(&mut self, table: &TableName) -> Result<()> {
-        if let Some(mut tracked) = self.take(table) {
-            tracked.definition.options.auto_increment = None;
-            self.put(table, tracked);
+        if let Some(definition) = self.definition_mut(table) {
+            definition.options.auto_increment = None;
         }
         Ok(())
     }

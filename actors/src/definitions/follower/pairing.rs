@@ -1,0 +1,109 @@
+//! Pairs the tables that DDL has changed with the destination's.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use oms_core::{Column, Failure, Row, TableName, TablePair, TableSchema, codes};
+use oms_schema::constant_default;
+use parking_lot::MutexGuard;
+
+use super::DdlReplicator;
+use crate::{definitions::replicated_tables::ReplicatedTables, pairs::as_published};
+
+impl DdlReplicator {
+    /// The replicated tables at the history's present position.
+    pub(super) fn present_tables(&self) -> Result<MutexGuard<'_, ReplicatedTables>, Failure> {
+        let mut tables = self.tables.lock();
+        tables.update(&self.history.state.lock(), &self.judge)?;
+        Ok(tables)
+    }
+
+    /// The tables of the next run, with what the destination has of them.
+    ///
+    /// # Errors
+    /// `OMS-DST-0009` names destination tables that are missing; those of [`TablePair::by_name`].
+    pub(crate) async fn pairs(&self) -> Result<Arc<Vec<TablePair>>, Failure> {
+        let outdated = self.present_tables()?.outdated();
+        let found = self.load_destinations(outdated.keys().cloned().collect()).await?;
+
+        let mut tables = self.tables.lock();
+        for (name, sources) in &outdated {
+            let group_size = if self.parts.merged.is_some() {
+                usize::MAX
+            } else {
+                1
+            };
+            let mut pairs = Vec::new();
+            for group in sources.chunks(group_size) {
+                pairs.extend(self.pair(group, name, found.get(name))?);
+            }
+            tables.set_pairs(name, pairs);
+        }
+
+        tables.begin_run();
+        Ok(Arc::new(tables.pairs()))
+    }
+
+    /// Reads all of these tables at the destination. A queue has none.
+    async fn load_destinations(
+        &self,
+        names: Vec<TableName>,
+    ) -> Result<BTreeMap<TableName, Arc<TableSchema>>, Failure> {
+        if self.judge.announces || names.is_empty() {
+            return Ok(BTreeMap::new());
+        }
+        let read = self.parts.sink.load_tables(&names).await?;
+        let found: BTreeMap<_, _> = names
+            .iter()
+            .zip(read)
+            .filter_map(|(name, table)| Some((name.clone(), Arc::new(table?))))
+            .collect();
+
+        let missing: Vec<_> = names
+            .iter()
+            .filter(|name| !found.contains_key(name))
+            .map(ToString::to_string)
+            .collect();
+        if !missing.is_empty() {
+            return Err(Failure::new(codes::dst::TABLE_MISSING, missing.join(", ")));
+        }
+        Ok(found)
+    }
+
+    /// Pairs one table, or several that are merged. `destination` is `None` for a queue.
+    fn pair(
+        &self,
+        sources: &[Arc<TableSchema>],
+        name: &TableName,
+        destination: Option<&Arc<TableSchema>>,
+    ) -> Result<Option<TablePair>, Failure> {
+        let mut members = Vec::new();
+        let mut left_out = Vec::new();
+        for source in sources {
+            members.push((self.parts.seen)(TableSchema::clone(source))?);
+            left_out.extend(self.history.state.lock().left_out(&source.name));
+        }
+
+        // A queue receives the source's schema unconverted.
+        let destination = destination
+            .cloned()
+            .or_else(|| Some(Arc::new(as_published(members.first()?, name))));
+        let source = match &self.parts.merged {
+            Some(merged) => merged.follow(members, &|table, column| self.default_of(table, column))?,
+            None => members.pop(),
+        };
+        let Some((mut source, destination)) = source.zip(destination) else {
+            return Ok(None);
+        };
+
+        // Otherwise every run would copy the schema to remove them.
+        if self.logs_cascades() {
+            source.cascades.clear();
+        }
+        TablePair::by_name_without(Arc::new(source), destination, &left_out).map(Some)
+    }
+
+    fn default_of(&self, table: &TableName, column: &Column) -> Option<Row> {
+        let state = self.history.state.lock();
+        constant_default(state.tracker().table(table)?.column(&column.name)?, &column.ty)
+    }
+}

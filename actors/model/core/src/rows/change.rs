@@ -1,6 +1,6 @@
 //! Decoded log events: transaction boundaries, row changes and DDL.
 
-use std::{collections::HashMap, sync::Arc};
+use std::sync::Arc;
 
 use crate::{EventCoordinates, Gtid, Position, Row, TableName, TableSchema};
 
@@ -133,20 +133,19 @@ impl RowChange {
 #[derive(Clone, Debug, Default)]
 pub struct TableMap {
     tables: Vec<Arc<TableSchema>>,
-    numbers: HashMap<TableName, u32>,
+    /// The numbers, in the order of the names.
+    by_name: Vec<u32>,
     follows: bool,
 }
 
 impl TableMap {
     /// Numbers the tables in the given order.
     pub fn new(tables: Vec<Arc<TableSchema>>) -> Self {
-        let mut numbers = HashMap::with_capacity(tables.len());
-        for (number, table) in (0..).zip(&tables) {
-            numbers.entry(table.name.clone()).or_insert(number);
-        }
+        let mut by_name: Vec<u32> = (0..).take(tables.len()).collect();
+        by_name.sort_by_key(|number| tables.get(*number as usize).map(|table| &table.name));
         Self {
             tables,
-            numbers,
+            by_name,
             follows: false,
         }
     }
@@ -171,7 +170,11 @@ impl TableMap {
 
     /// The number of the table with this name.
     pub fn find(&self, name: &TableName) -> Option<u32> {
-        self.numbers.get(name).copied()
+        let first = self
+            .by_name
+            .partition_point(|number| self.get(*number).is_some_and(|table| table.name < *name));
+        let number = *self.by_name.get(first)?;
+        (self.get(number)?.name == *name).then_some(number)
     }
 
     /// All tables in the order of their numbers.

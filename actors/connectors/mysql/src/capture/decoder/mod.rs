@@ -9,11 +9,7 @@ mod table_plan;
 mod temporal;
 mod value_reader;
 
-use std::{
-    collections::{BTreeMap, HashMap},
-    iter::once_with,
-    sync::Arc,
-};
+use std::{collections::BTreeMap, iter::once_with, sync::Arc};
 
 use bytes::Bytes;
 use oms_core::{
@@ -62,7 +58,6 @@ const KEPT_TABLE_MAPS: usize = 4096;
 #[derive(Debug)]
 pub struct BinlogDecoder {
     tables: Arc<TableMap>,
-    indexes: HashMap<TableName, u32>,
     names: ProjectNames,
     /// By the number of the table. Few at a time: looked up twice for every event of rows.
     maps: BTreeMap<u64, MappedTable>,
@@ -129,13 +124,8 @@ enum TableRole {
 impl BinlogDecoder {
     /// A decoder for records after `from`.
     pub fn new(tables: Arc<TableMap>, from: Position) -> Self {
-        let indexes = (0u32..)
-            .zip(tables.iter())
-            .map(|(i, t)| (t.name.clone(), i))
-            .collect();
         Self {
-            indexes,
-            names: ProjectNames::new(&tables),
+            names: ProjectNames::new(tables.clone()),
             tables,
             maps: BTreeMap::new(),
             scratch: RowScratch::default(),
@@ -513,7 +503,7 @@ impl BinlogDecoder {
         ) else {
             return Err(EventError::corrupt("the name of a table is not UTF-8"));
         };
-        let known = self.indexes.get(&TableName::new(database, table)).copied();
+        let known = self.tables.find(&TableName::new(database, table));
         let (mut map, is_own) = (map.to_vec(), self.open.as_ref().is_some_and(|open| open.own));
         let holds = match known.and_then(|index| Some((index, self.tables.get(index)?))) {
             Some((index, schema)) => match TablePlan::new(index, schema, &event) {

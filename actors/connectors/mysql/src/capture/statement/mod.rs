@@ -10,9 +10,12 @@ mod stored_objects;
 pub(super) mod tokens;
 mod trigger_history;
 
-use std::collections::BTreeSet;
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, OnceLock},
+};
 
-use oms_core::{TableMap, TableName};
+use oms_core::{TableMap, TableName, table_rules::folded};
 
 use self::{
     access::ObjectAccess,
@@ -24,11 +27,18 @@ use self::{
 /// server that folds names logs statements as they were typed.
 #[derive(Debug)]
 pub(crate) struct ProjectNames {
-    tables: BTreeSet<(String, String)>,
-    databases: BTreeSet<String>,
-    in_memory: BTreeSet<(String, String)>,
+    tables: Arc<TableMap>,
+    /// Built when a name is not found as it is written.
+    folded: OnceLock<FoldedNames>,
     /// A database of which rows are followed, while definitions in it mean nothing.
     marks: Option<&'static str>,
+}
+
+/// The project's names in lower case.
+#[derive(Debug)]
+struct FoldedNames {
+    tables: BTreeSet<TableName>,
+    in_memory: BTreeSet<TableName>,
 }
 
 /// The classification of a statement by its effect on the project.
@@ -111,18 +121,25 @@ pub(crate) fn from_object_kind(mut tokens: &[Token]) -> &[Token] {
 }
 
 impl ProjectNames {
-    pub(crate) fn new(tables: &TableMap) -> Self {
-        let key = |name: &TableName| (name.database.to_lowercase(), name.table.to_lowercase());
-        let in_memory = tables.iter().filter(|t| t.engine.eq_ignore_ascii_case("MEMORY"));
-        let in_memory = in_memory.map(|t| key(&t.name)).collect();
-        let tables: BTreeSet<_> = tables.iter().map(|t| key(&t.name)).collect();
-        let databases = tables.iter().map(|(d, _)| d.clone()).collect();
+    pub(crate) fn new(tables: Arc<TableMap>) -> Self {
         Self {
             tables,
-            databases,
-            in_memory,
+            folded: OnceLock::new(),
             marks: None,
         }
+    }
+
+    fn folded(&self) -> &FoldedNames {
+        self.folded.get_or_init(|| {
+            let in_memory = self
+                .tables
+                .iter()
+                .filter(|t| t.engine.eq_ignore_ascii_case("MEMORY"));
+            FoldedNames {
+                tables: self.tables.iter().map(|t| folded(&t.name, true)).collect(),
+                in_memory: in_memory.map(|t| folded(&t.name, true)).collect(),
+            }
+        })
     }
 
     /// Also watches the rows of this database: a change of them that is logged as text cannot be read.
@@ -137,16 +154,19 @@ impl ProjectNames {
     }
 
     fn has_database(&self, name: &str) -> bool {
-        name.contains(char::REPLACEMENT_CHARACTER) || self.databases.contains(&name.to_lowercase())
+        let start = TableName::new(name.to_lowercase(), "");
+        let first = self.folded().tables.range(&start..).next();
+        name.contains(char::REPLACEMENT_CHARACTER)
+            || first.is_some_and(|table| table.database == start.database)
     }
 
     fn has_table(&self, database: &str, table: &str) -> bool {
         let unreadable = |n: &str| n.contains(char::REPLACEMENT_CHARACTER);
+        let name = TableName::new(database, table);
         unreadable(database)
             || unreadable(table)
-            || self
-                .tables
-                .contains(&(database.to_lowercase(), table.to_lowercase()))
+            || self.tables.find(&name).is_some()
+            || self.folded().tables.contains(&folded(&name, true))
     }
 
     fn has_rows_of(&self, name: &TableName) -> bool {
@@ -189,8 +209,7 @@ impl ProjectNames {
 
     /// Whether a table is the project's, and a MEMORY table.
     pub(crate) fn is_in_memory(&self, name: &TableName) -> bool {
-        self.in_memory
-            .contains(&(name.database.to_lowercase(), name.table.to_lowercase()))
+        self.folded().in_memory.contains(&folded(name, true))
     }
 
     /// Whether a statement may define, change or remove a table, a database or a stored program of whatever name.

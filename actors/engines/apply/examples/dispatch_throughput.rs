@@ -186,7 +186,7 @@ fn main() {
         })
         .collect();
 
-    let extractor = KeyExtractor::new(&tables, &[]);
+    let extractor = KeyExtractor::new(tables.clone(), &[]);
     let mut graph = DependencyGraph::new();
     let mut in_flight = VecDeque::new();
     let (mut behind, mut waits) = (0u64, 0u64);

@@ -71,7 +71,7 @@ struct LockFixture(KeyExtractor);
 
 impl LockFixture {
     fn new(tables: &[Arc<TableSchema>], edges: &[ForeignKeyEdge]) -> Self {
-        Self(KeyExtractor::new(&pairs(tables), edges))
+        Self(KeyExtractor::new(pairs(tables), edges))
     }
 
     fn conflict(&self, a: &RowOp, b: &RowOp) -> bool {
@@ -108,7 +108,7 @@ fn range_deletes_conflict_with_the_rows_of_their_leading_value() {
     let columns = [("id", int()), ("q", int()), ("u", int())];
     let cells = table("cells", &columns, &[("PRIMARY", &[0, 1])]);
     let unique = table("unique", &columns, &[("PRIMARY", &[0, 1]), ("u", &[2])]);
-    let f = LockFixture(KeyExtractor::new(&pairs(&[cells, unique]), &[]).with_range_deletes());
+    let f = LockFixture(KeyExtractor::new(pairs(&[cells, unique]), &[]).with_range_deletes());
     let range = |table, id, q| RowOp {
         cascades: true,
         ..op(table, Some(&[Int(id), q, Absent]), None)
@@ -147,7 +147,7 @@ fn changes_without_old_unique_values_keep_their_order() {
     let mut functional = TableSchema::clone(&table("f", &columns, &[("PRIMARY", &[0]), ("u", &[1])]));
     functional.keys[1].parts[0].column = None;
     let tables = pairs(&[plain, Arc::new(functional)]);
-    let f = LockFixture(KeyExtractor::new(&tables, &[]).with_unlogged_keys());
+    let f = LockFixture(KeyExtractor::new(tables, &[]).with_unlogged_keys());
     let insert = |n, id, u| op(n, None, Some(&[Int(id), Int(u)]));
     for n in [0, 1] {
         let update = op(n, Some(&[Int(1), Absent]), Some(&[Int(1), Int(6)]));

@@ -1,5 +1,10 @@
 //! Extracts the key locks of a transaction from its changed rows.
 
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, OnceLock},
+};
+
 use oms_core::{ApplyMode, CascadeGraph, Row, RowOp, TableName, TablePair, Value};
 use smallvec::SmallVec;
 
@@ -44,7 +49,15 @@ impl TransactionKeys {
 /// Finds the locks of changed rows. Pure; one for all transactions.
 #[derive(Debug)]
 pub struct KeyExtractor {
-    tables: Vec<TableLocks>,
+    pairs: Arc<Vec<TablePair>>,
+    /// By table number. Each is derived at the table's first change, because every DDL statement needs a new extractor.
+    tables: Vec<OnceLock<TableLocks>>,
+    /// The table numbers, in the order of the destinations' names.
+    by_destination: Vec<usize>,
+    /// The lock of each table in [`CascadeGraph::groups`].
+    groups: OnceLock<BTreeMap<u32, u64>>,
+    edge_specs: BTreeMap<u32, Vec<LockSpec>>,
+    unlogged_keys: bool,
     /// Changes with [`RowOp::cascades`] are range deletes, which lock their range.
     range_deletes: bool,
 }
@@ -61,30 +74,16 @@ struct TableLocks {
 impl KeyExtractor {
     /// For the tables of a component in the order of their numbers, and the foreign keys between
     /// them that the destination checks.
-    pub fn new(tables: &[TablePair], edges: &[ForeignKeyEdge]) -> Self {
-        let specs = specs::build(tables, edges);
-        let groups = CascadeGraph::of(tables).groups();
-        let mut tables: Vec<TableLocks> = tables
-            .iter()
-            .zip(specs)
-            .map(|(pair, specs)| TableLocks {
-                name: pair.source.name.clone(),
-                specs,
-                row_key: pair.source.row_key_columns(),
-                group: None,
-            })
-            .collect();
-        for (number, group) in (0u64..).zip(groups) {
-            let mut hash = KeyHash::new(3);
-            hash.number(number);
-            for table in group {
-                if let Some(table) = tables.get_mut(table as usize) {
-                    table.group = Some(hash.finish());
-                }
-            }
-        }
+    pub fn new(pairs: Arc<Vec<TablePair>>, edges: &[ForeignKeyEdge]) -> Self {
+        let mut by_destination: Vec<usize> = (0..pairs.len()).collect();
+        by_destination.sort_by_key(|number| pairs.get(*number).map(|pair| &pair.destination.name));
         Self {
-            tables,
+            tables: pairs.iter().map(|_| OnceLock::new()).collect(),
+            by_destination,
+            groups: OnceLock::new(),
+            edge_specs: specs::of_edges(&pairs, edges),
+            pairs,
+            unlogged_keys: false,
             range_deletes: false,
         }
     }
@@ -93,9 +92,7 @@ impl KeyExtractor {
     /// definitions say now.
     #[must_use]
     pub fn with_unlogged_keys(mut self) -> Self {
-        for spec in self.tables.iter_mut().flat_map(|table| &mut table.specs) {
-            spec.may_be_unlogged = !spec.always;
-        }
+        self.unlogged_keys = true;
         self
     }
 
@@ -104,11 +101,64 @@ impl KeyExtractor {
     #[must_use]
     pub fn with_range_deletes(mut self) -> Self {
         self.range_deletes = true;
-        for table in &mut self.tables {
-            let leading = table.row_key.as_ref().and_then(|key| key.first().copied());
-            table.specs = specs::of_ranges(&table.specs, leading).into_iter().collect();
-        }
         self
+    }
+
+    fn table(&self, number: u32) -> Option<&TableLocks> {
+        let pair = self.pairs.get(number as usize)?;
+        Some(
+            self.tables
+                .get(number as usize)?
+                .get_or_init(|| self.derive(number, pair)),
+        )
+    }
+
+    fn derive(&self, number: u32, pair: &TablePair) -> TableLocks {
+        let row_key = pair.source.row_key_columns();
+        let mut specs = specs::build(pair, self.writers_of(&pair.destination.name));
+        specs.extend(self.edge_specs.get(&number).into_iter().flatten().cloned());
+
+        if self.unlogged_keys {
+            for spec in &mut specs {
+                spec.may_be_unlogged = !spec.always;
+            }
+        }
+        if self.range_deletes {
+            let leading = row_key.as_ref().and_then(|key| key.first().copied());
+            specs = specs::of_ranges(&specs, leading).into_iter().collect();
+        }
+
+        TableLocks {
+            name: pair.source.name.clone(),
+            specs,
+            row_key,
+            group: self.group_of(number, pair),
+        }
+    }
+
+    /// The tables with this destination.
+    fn writers_of(&self, destination: &TableName) -> impl Iterator<Item = &TablePair> {
+        let first = self.by_destination.partition_point(|number| {
+            self.pairs
+                .get(*number)
+                .is_some_and(|pair| pair.destination.name < *destination)
+        });
+        let pairs = self
+            .by_destination
+            .iter()
+            .skip(first)
+            .filter_map(|number| self.pairs.get(*number));
+        pairs.take_while(move |pair| pair.destination.name == *destination)
+    }
+
+    fn group_of(&self, number: u32, pair: &TablePair) -> Option<u64> {
+        if pair.source.cascades.is_empty() {
+            return None;
+        }
+        self.groups
+            .get_or_init(|| group_locks(&self.pairs))
+            .get(&number)
+            .copied()
     }
 
     /// The locks of a transaction.
@@ -120,8 +170,7 @@ impl KeyExtractor {
         let mut locks = Vec::with_capacity(ops.len() * 2);
         for op in ops {
             let table = self
-                .tables
-                .get(op.table as usize)
+                .table(op.table)
                 .ok_or_else(|| ApplyError::Protocol(format!("a change of table number {}", op.table)))?;
             // Which rows an action changes is not known here, so it excludes every change of the tables that it can reach.
             let shared = !op.cascades;
@@ -147,6 +196,16 @@ impl KeyExtractor {
         }
         Ok(TransactionKeys::new(locks))
     }
+}
+
+fn group_locks(pairs: &[TablePair]) -> BTreeMap<u32, u64> {
+    let mut locks = Vec::new();
+    for (number, group) in (0u64..).zip(CascadeGraph::of(pairs).groups()) {
+        let mut hash = KeyHash::new(3);
+        hash.number(number);
+        locks.extend(group.into_iter().map(|table| (table, hash.finish())));
+    }
+    BTreeMap::from_iter(locks)
 }
 
 impl TableLocks {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use oms_core::{ColumnType, Key, TableName, TablePair};
+use oms_core::{ColumnType, Key, TablePair};
 
 use super::{fold::FoldRule, hash::KeyHash};
 
@@ -62,17 +62,18 @@ impl LockSpec {
     }
 }
 
-/// The lock specifications of all tables, by table number.
-pub(super) fn build(tables: &[TablePair], edges: &[ForeignKeyEdge]) -> Vec<Vec<LockSpec>> {
-    let folds = common_folds(tables);
-    let mut specs: Vec<Vec<LockSpec>> = tables.iter().map(|pair| of_table(pair, &folds)).collect();
+/// The lock specifications of one table. `merged` are all tables with its destination, itself included.
+pub(super) fn build<'t>(pair: &TablePair, merged: impl Iterator<Item = &'t TablePair>) -> Vec<LockSpec> {
+    of_table(pair, &common_folds(merged))
+}
+
+/// The lock specifications that foreign keys add, by table number.
+pub(super) fn of_edges(tables: &[TablePair], edges: &[ForeignKeyEdge]) -> BTreeMap<u32, Vec<LockSpec>> {
+    let mut specs: BTreeMap<u32, Vec<LockSpec>> = BTreeMap::new();
     for (number, edge) in edges.iter().enumerate() {
         let (child, parent) = edge_specs(number, edge, tables);
-        for (table, spec) in [(edge.child, child), (edge.parent, parent)] {
-            if let Some(list) = specs.get_mut(table as usize) {
-                list.push(spec);
-            }
-        }
+        specs.entry(edge.child).or_default().push(child);
+        specs.entry(edge.parent).or_default().push(parent);
     }
     specs
 }
@@ -97,17 +98,17 @@ pub(super) fn of_ranges(specs: &[LockSpec], leading: Option<usize>) -> Option<Lo
     })
 }
 
-type ColumnFoldRules = BTreeMap<(TableName, usize), FoldRule>;
+type ColumnFoldRules = BTreeMap<usize, FoldRule>;
 
 /// The fold of every destination column. Where several source tables go to one destination table
 /// and their rules differ, nothing is known.
-fn common_folds(tables: &[TablePair]) -> ColumnFoldRules {
+fn common_folds<'t>(tables: impl Iterator<Item = &'t TablePair>) -> ColumnFoldRules {
     let mut folds = ColumnFoldRules::new();
     for pair in tables {
         for destination in 0..pair.destination.columns.len() {
             let fold = fold_of(pair, destination);
             folds
-                .entry((pair.destination.name.clone(), destination))
+                .entry(destination)
                 .and_modify(|known| {
                     if *known != fold {
                         *known = FoldRule::Constant;
@@ -221,7 +222,7 @@ fn key_spec(pair: &TablePair, folds: &ColumnFoldRules, parts: &[(Option<usize>, 
             column: column.and_then(|c| source_of(pair, c)),
             prefix: *prefix,
             fold: column
-                .and_then(|c| folds.get(&(name.clone(), c)).copied())
+                .and_then(|c| folds.get(&c).copied())
                 .unwrap_or(FoldRule::Constant),
         })
         .collect();

@@ -105,7 +105,7 @@ pub struct SyncConfig {
 impl SyncConfig {
     /// Finds the locks of the plan's changes.
     pub(super) fn key_extractor(&self, plan: &SyncPlan) -> KeyExtractor {
-        let mut keys = KeyExtractor::new(&plan.tables, &plan.foreign_keys);
+        let mut keys = KeyExtractor::new(plan.tables.clone(), &plan.foreign_keys);
         if self.unlogged_keys {
             keys = keys.with_unlogged_keys();
         }

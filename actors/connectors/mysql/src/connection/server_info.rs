@@ -48,7 +48,7 @@ impl Flavor {
 }
 
 /// Properties of a server, probed rather than derived from its version number.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServerInfo {
     /// The family member.
     pub flavor: Flavor,

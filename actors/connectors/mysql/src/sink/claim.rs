@@ -62,7 +62,7 @@ pub(crate) async fn take(
     token: ClaimToken,
     options: SinkOptions,
 ) -> Result<MysqlClaim, Failure> {
-    let plans = TablePlans::new(&options.tables, &session.server, shared.dialect.as_ref())?;
+    let plans = plan_tables(shared, &options.tables, &session.server)?;
     if shared.journals {
         journal::check(&plans)?;
     }
@@ -99,10 +99,27 @@ pub(crate) async fn take(
         server: session.server.clone(),
         holder: Arc::new(holder),
         options,
-        plans: Arc::new(plans),
+        plans,
         writers: Arc::default(),
         slot: None,
     })
+}
+
+/// Plans the tables that differ from those of the last claim. Every DDL statement needs a new claim.
+fn plan_tables(
+    shared: &SinkContext,
+    tables: &Arc<Vec<TablePair>>,
+    server: &ServerInfo,
+) -> Result<Arc<TablePlans>, Failure> {
+    let earlier = shared.last_plans.lock().upgrade();
+    let plans = Arc::new(TablePlans::succeeding(
+        earlier.as_deref(),
+        tables,
+        server,
+        shared.dialect.as_ref(),
+    )?);
+    *shared.last_plans.lock() = Arc::downgrade(&plans);
+    Ok(plans)
 }
 
 /// A claim that was taken on another node. Writes nothing.
@@ -393,7 +410,7 @@ impl Claim for MysqlClaim {
 
     async fn site_writer(&self, tables: Arc<Vec<TablePair>>) -> Result<Box<dyn SiteWriter>, Failure> {
         let mut plans = TablePlans::new(&tables, &self.server, self.shared.dialect.as_ref())?;
-        redefined::allow_absent(&mut plans, &tables);
+        redefined::allow_absent(&mut plans);
         let mut session = self.session().await?;
         session.set_pinned(true);
         let fence = Fence::open(&mut session, &self.holder, 0).await?;

@@ -61,6 +61,7 @@ impl MysqlSink {
             lookup_indexes: None,
             collator: None,
             joins_deletes: Arc::new(AtomicBool::new(true)),
+            last_plans: Arc::default(),
         })
     }
 

@@ -13,6 +13,7 @@ use super::{
     applier::lookup_index::IndexRetryTimes,
     connection::Connection,
     dialect::{Dialect, SessionFacts},
+    encoding::plan::TablePlans,
     encoding::statement::Statement,
     meta::MetaTables,
 };
@@ -39,6 +40,8 @@ pub(crate) struct SinkContext {
     pub(crate) collator: Option<Arc<dyn Collator>>,
     /// Whether referential actions may delete descendants by joins. Cleared for all later claims once a trigger prevents that.
     pub(crate) joins_deletes: Arc<AtomicBool>,
+    /// The plans of the last claim, while it is in use.
+    pub(crate) last_plans: Arc<parking_lot::Mutex<std::sync::Weak<TablePlans>>>,
 }
 
 impl SinkContext {

@@ -1,6 +1,7 @@
 //! Determines which cascading foreign keys a project can reproduce at the destination.
 
 use std::{
+    borrow::Cow,
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
 };
@@ -42,29 +43,42 @@ impl CascadeScope {
     /// # Errors
     /// `OMS-DST-0014` names the keys that cannot be, unless that is accepted or none can be.
     pub fn reproduced(&self, pairs: &[TablePair]) -> Result<Vec<TablePair>, Failure> {
-        let refused = self.refused(pairs.iter().map(|pair| &*pair.source));
-        if !refused.is_empty() && !self.accepted && self.obstacle.is_none() {
-            return Err(Failure::new(
-                codes::dst::CASCADE_NOT_REPRODUCIBLE,
-                refused.join(", "),
-            ));
-        }
         let selected = pairs.iter().map(|pair| &pair.source.name).collect();
-        let mut pairs_seen = pairs.to_vec();
-        for pair in pairs_seen.iter_mut().filter(|p| !p.source.cascades.is_empty()) {
-            let table = Arc::make_mut(&mut pair.source);
-            let seen = |key| self.seen(&table.name, key, &selected).ok();
-            table.cascades = table.cascades.iter().filter_map(seen).collect();
+        let must_reproduce = !self.accepted && self.obstacle.is_none();
+
+        let mut reproduced = pairs.to_vec();
+        for pair in &mut reproduced {
+            let table = &pair.source;
+            let keys = table
+                .cascades
+                .iter()
+                .map(|key| self.seen(&table.name, key, &selected));
+            // The sink keeps its plan for a schema that stays shared.
+            if keys.clone().all(|key| matches!(key, Ok(Cow::Borrowed(_)))) {
+                continue;
+            }
+
+            let keys: Vec<Cascade> = keys.flatten().map(Cow::into_owned).collect();
+            if must_reproduce && keys.len() < table.cascades.len() {
+                let refused = self.refused(pairs.iter().map(|pair| &*pair.source));
+                return Err(Failure::new(
+                    codes::dst::CASCADE_NOT_REPRODUCIBLE,
+                    refused.join(", "),
+                ));
+            }
+            if keys != table.cascades {
+                Arc::make_mut(&mut pair.source).cascades = keys;
+            }
         }
-        Ok(pairs_seen)
+        Ok(reproduced)
     }
 
-    fn seen(
+    fn seen<'k>(
         &self,
         child: &TableName,
-        key: &Cascade,
+        key: &'k Cascade,
         selected: &BTreeSet<&TableName>,
-    ) -> Result<Cascade, String> {
+    ) -> Result<Cow<'k, Cascade>, String> {
         let parent = &key.parent;
         if let Some(obstacle) = self.obstacle {
             return Err(obstacle.to_owned());
@@ -89,11 +103,14 @@ impl CascadeScope {
                 "a filter or an added column reads `{column}`, which the key changes"
             ));
         }
-        Ok(Cascade {
+        if !self.choices.contains_key(child) && !self.choices.contains_key(parent) {
+            return Ok(Cow::Borrowed(key));
+        }
+        Ok(Cow::Owned(Cascade {
             columns: self.destination_columns(child, &key.columns)?,
             parent_columns: self.destination_columns(parent, &key.parent_columns)?,
             ..key.clone()
-        })
+        }))
     }
 
     /// The names under which columns move, with all their changes.
@@ -146,7 +163,9 @@ mod tests {
             on_delete: Some(on_delete),
             on_update: None,
         };
-        scope.seen(&name("child"), &key, &[&name("child"), &name("parent")].into())
+        scope
+            .seen(&name("child"), &key, &[&name("child"), &name("parent")].into())
+            .map(Cow::into_owned)
     }
 
     #[test]

@@ -140,6 +140,13 @@ impl CascadeGraph {
 
     /// Whether deletes have the same result in any order. Not so where SET NULL changes a column that another key reads.
     pub fn deletes_commute(&self) -> bool {
+        if self
+            .edges()
+            .all(|edge| edge.on_delete != Some(CascadeAction::SetNull))
+        {
+            return true;
+        }
+
         let mut readers: BTreeMap<(u32, usize), usize> = BTreeMap::new();
         for edge in self.edges() {
             let own = edge.columns.iter().map(|c| (edge.child, *c));

@@ -149,6 +149,24 @@ impl TablePair {
         Self::by_name(table.clone(), table)
     }
 
+    /// Whether both share their schemas and pair them alike. The schemas' contents are not compared.
+    pub fn is_clone_of(&self, other: &Self) -> bool {
+        let Self {
+            source,
+            destination,
+            columns,
+            key,
+            is_redefinable,
+            filled,
+        } = self;
+        Arc::ptr_eq(source, &other.source)
+            && Arc::ptr_eq(destination, &other.destination)
+            && *columns == other.columns
+            && *key == other.key
+            && *is_redefinable == other.is_redefinable
+            && *filled == other.filled
+    }
+
     /// Source column indexes of the key.
     pub fn source_key(&self) -> Option<Vec<usize>> {
         self.key.as_ref().map(|key| {

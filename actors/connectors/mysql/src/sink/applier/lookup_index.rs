@@ -70,6 +70,11 @@ impl LookupIndex {
         self.exists.load(Ordering::Relaxed)
     }
 
+    /// Whether the table was looked at. A later claim must look again: the index may have been dropped.
+    pub(crate) fn is_known(&self) -> bool {
+        self.looked.lock().0.is_some()
+    }
+
     /// Counts changes; whether the table is to be looked at before them.
     fn is_due(&self, changes: &TableChanges) -> bool {
         let mut looked = self.looked.lock();

@@ -1,6 +1,6 @@
 //! Metadata about cascading foreign keys, prepared before the first row is written.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{collections::BTreeMap, sync::Arc};
 
 use oms_charset::Decoder;
 use oms_core::{CascadeEdge, CascadeGraph, ColumnType, Failure, TablePair, codes};
@@ -27,52 +27,94 @@ pub(crate) struct CascadePlan {
     pub(super) deletes_commute: bool,
     /// The search for variants may outlast the time limit of an ordinary transaction.
     pub(crate) may_scan_long: bool,
-    /// By table and source column. Not those of the table's plan: a key may be on generated columns.
-    columns: BTreeMap<(u32, usize), ColumnPlan>,
-    /// By table: the quoted names of columns that the server may set to the current time when a row changes.
-    times: BTreeMap<u32, Vec<Vec<u8>>>,
-    /// By table and source column: the source's collation, where the destination's compares otherwise.
-    collations: BTreeMap<(u32, usize), String>,
-    /// The tables and source columns in whose text a byte below 128 is that ASCII character.
-    ascii: BTreeSet<(u32, usize)>,
+    /// By table number.
+    tables: Vec<Option<Arc<KeyColumns>>>,
     /// By child table: the source columns of its keys.
     referring: BTreeMap<u32, Vec<usize>>,
     /// By child table.
     variants: BTreeMap<u32, Vec<KeyVariants>>,
 }
 
+/// The columns of one table that actions read or write. They depend on its pair alone, so claims share them.
+#[derive(Clone, Debug)]
+pub(crate) struct KeyColumns {
+    /// Not those of the table's plan: a key may be on generated columns.
+    columns: Vec<Arc<KeyColumn>>,
+    /// The quoted names of columns that the server may set to the current time when a row changes.
+    times: Vec<Vec<u8>>,
+}
+
+#[derive(Debug)]
+struct KeyColumn {
+    plan: ColumnPlan,
+    /// The source's collation, where the destination's compares otherwise.
+    collation: Option<String>,
+    /// In its text a byte below 128 is that ASCII character.
+    is_ascii: bool,
+}
+
+impl KeyColumns {
+    fn get(&self, source: usize) -> Option<&KeyColumn> {
+        self.columns
+            .iter()
+            .map(Arc::as_ref)
+            .find(|column| column.plan.source == source)
+    }
+
+    /// Adds the source columns that `known` lacks.
+    fn complete(
+        known: &mut Option<Arc<Self>>,
+        pair: &TablePair,
+        indexes: &[usize],
+        server: &ServerInfo,
+    ) -> Result<(), Failure> {
+        let known = known.get_or_insert_with(|| {
+            Arc::new(Self {
+                columns: Vec::new(),
+                times: time_columns(pair),
+            })
+        });
+        for &index in indexes {
+            if known.get(index).is_some() {
+                continue;
+            }
+            let plan = column(pair, index, server)?;
+            Arc::make_mut(known).columns.push(Arc::new(KeyColumn {
+                collation: differing_collation(&plan, server.flavor).map(str::to_owned),
+                is_ascii: is_ascii_compatible(&plan.from),
+                plan,
+            }));
+        }
+        Ok(())
+    }
+}
+
 impl CascadePlan {
+    /// `key_columns` has an entry for each table: that of an earlier plan if its pair is unchanged.
+    ///
     /// # Errors
     /// `OMS-DST-0010` when the destination lacks a column of a key.
-    pub(crate) fn new(tables: &[TablePair], server: &ServerInfo) -> Result<Self, Failure> {
+    pub(crate) fn new(
+        tables: &[TablePair],
+        mut key_columns: Vec<Option<Arc<KeyColumns>>>,
+        server: &ServerInfo,
+    ) -> Result<Self, Failure> {
         let graph = CascadeGraph::of(tables);
-        let mut columns = BTreeMap::new();
-        let mut times = BTreeMap::new();
         let mut referring: BTreeMap<u32, Vec<usize>> = BTreeMap::new();
         for edge in graph.edges() {
             referring.entry(edge.child).or_default().extend(&edge.columns);
             for (table, indexes) in [(edge.child, &edge.columns), (edge.parent, &edge.parent_columns)] {
                 let pair = tables.get(table as usize).ok_or_else(outside)?;
-                for &index in indexes {
-                    columns.insert((table, index), column(pair, index, server)?);
-                }
-                times.entry(table).or_insert_with(|| time_columns(pair));
+                let known = key_columns.get_mut(table as usize).ok_or_else(outside)?;
+                KeyColumns::complete(known, pair, indexes, server)?;
             }
         }
-        let collations = columns
-            .iter()
-            .filter_map(|(at, column)| Some((*at, differing_collation(column, server.flavor)?.to_owned())));
-        let ascii = columns
-            .iter()
-            .filter(|(_, column)| is_ascii_compatible(&column.from));
+
         let mut plan = Self {
             deletes_commute: graph.deletes_commute(),
             may_scan_long: false,
             graph,
-            collations: collations.collect(),
-            ascii: ascii.map(|(at, _)| *at).collect(),
-            columns,
-            times,
+            tables: key_columns,
             referring,
             variants: BTreeMap::new(),
         };
@@ -122,17 +164,25 @@ impl CascadePlan {
         })
     }
 
+    pub(crate) fn key_columns(&self, table: usize) -> Option<&Arc<KeyColumns>> {
+        self.tables.get(table)?.as_ref()
+    }
+
+    fn column(&self, table: u32, column: usize) -> Option<&KeyColumn> {
+        self.key_columns(table as usize)?.get(column)
+    }
+
     fn destination_collation(&self, table: u32, column: usize) -> Option<&str> {
-        self.columns.get(&(table, column))?.to.collation()
+        self.column(table, column)?.plan.to.collation()
     }
 
     /// The source's collation of a key's column, if the destination's compares otherwise.
     pub(super) fn source_collation(&self, table: u32, column: usize) -> Option<&str> {
-        self.collations.get(&(table, column)).map(String::as_str)
+        self.column(table, column)?.collation.as_deref()
     }
 
     pub(super) fn is_ascii(&self, table: u32, column: usize) -> bool {
-        self.ascii.contains(&(table, column))
+        self.column(table, column).is_some_and(|column| column.is_ascii)
     }
 
     pub(super) fn variants(&self, table: u32) -> &[KeyVariants] {
@@ -144,14 +194,15 @@ impl CascadePlan {
     }
 
     pub(super) fn times(&self, table: u32) -> &[Vec<u8>] {
-        self.times.get(&table).map_or(&[], Vec::as_slice)
+        self.key_columns(table as usize)
+            .map_or(&[], |table| table.times.as_slice())
     }
 }
 
 /// A column that an action names: that of a foreign key, or for a range delete one that is written.
 pub(super) fn column_of(plans: &TablePlans, table: u32, column: usize) -> Result<&ColumnPlan, Failure> {
     let written = plans.get(table)?.columns.iter().find(|c| c.source == column);
-    let of_key = plans.cascades.columns.get(&(table, column));
+    let of_key = plans.cascades.column(table, column).map(|column| &column.plan);
     of_key.or(written).ok_or_else(outside)
 }
 

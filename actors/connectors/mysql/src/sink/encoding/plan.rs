@@ -1,4 +1,4 @@
-//! Per-table write plans, prepared once per claim before the first row is written.
+//! Per-table write plans, prepared before the first row is written.
 
 use std::sync::Arc;
 
@@ -416,7 +416,9 @@ fn member_numbers(from: &ColumnType, to: &ColumnType) -> Option<Vec<Option<u32>>
 /// The plans of a claim, by number of the table.
 #[derive(Debug)]
 pub(crate) struct TablePlans {
-    tables: Vec<TablePlan>,
+    pairs: Arc<Vec<TablePair>>,
+    server: ServerInfo,
+    tables: Vec<Arc<TablePlan>>,
     pub(crate) cascades: CascadePlan,
 }
 
@@ -426,28 +428,77 @@ impl TablePlans {
         server: &ServerInfo,
         dialect: &dyn Dialect,
     ) -> Result<Self, Failure> {
-        let plans = tables.iter().map(|t| TablePlan::new(t, server, dialect));
+        Self::succeeding(None, tables, server, dialect)
+    }
+
+    /// As [`Self::new`], but shares the plans of unchanged tables with an earlier claim of the same sink.
+    pub(crate) fn succeeding(
+        earlier: Option<&Self>,
+        pairs: &Arc<Vec<TablePair>>,
+        server: &ServerInfo,
+        dialect: &dyn Dialect,
+    ) -> Result<Self, Failure> {
+        let earlier = earlier.filter(|earlier| earlier.server == *server);
+        let numbers = earlier_numbers(earlier.map_or(&[], |earlier| earlier.pairs.as_slice()), pairs);
+
+        let mut tables = Vec::with_capacity(pairs.len());
+        let mut key_columns = Vec::with_capacity(pairs.len());
+        for (pair, number) in pairs.iter().zip(numbers) {
+            let unchanged = earlier.zip(number);
+            let plan = unchanged.and_then(|(earlier, number)| earlier.tables.get(number));
+            tables.push(match plan {
+                Some(plan) if !plan.lookup.is_known() => plan.clone(),
+                _ => Arc::new(TablePlan::new(pair, server, dialect)?),
+            });
+            key_columns
+                .push(unchanged.and_then(|(earlier, number)| earlier.cascades.key_columns(number).cloned()));
+        }
+
         Ok(Self {
-            tables: plans.collect::<Result<_, _>>()?,
-            cascades: CascadePlan::new(tables, server)?,
+            pairs: pairs.clone(),
+            server: server.clone(),
+            tables,
+            cascades: CascadePlan::new(pairs, key_columns, server)?,
         })
     }
 
     /// All of them.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &TablePlan> {
-        self.tables.iter()
+        self.tables.iter().map(Arc::as_ref)
     }
 
-    pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = &mut TablePlan> {
-        self.tables.iter_mut()
+    /// The plans that are not shared, with their pairs: after [`Self::new`], all.
+    pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = (&mut TablePlan, &TablePair)> {
+        let tables = self.tables.iter_mut().zip(self.pairs.iter());
+        tables.filter_map(|(plan, pair)| Some((Arc::get_mut(plan)?, pair)))
     }
 
     pub(crate) fn get(&self, table: u32) -> Result<&TablePlan, Failure> {
-        self.tables.get(table as usize).ok_or_else(|| {
+        self.tables.get(table as usize).map(Arc::as_ref).ok_or_else(|| {
             Failure::new(
                 codes::apply::INTERNAL,
                 format!("table number {table} was not announced"),
             )
         })
     }
+}
+
+/// The number that each pair has among the `earlier` ones, if it is a clone of one. Finds all if both are in the order of their names.
+fn earlier_numbers(earlier: &[TablePair], pairs: &[TablePair]) -> Vec<Option<usize>> {
+    let mut candidates = earlier.iter().enumerate().peekable();
+    let mut numbers = Vec::with_capacity(pairs.len());
+    for pair in pairs {
+        while candidates
+            .next_if(|(_, old)| {
+                !Arc::ptr_eq(&old.source, &pair.source) && old.source.name <= pair.source.name
+            })
+            .is_some()
+        {}
+        numbers.push(
+            candidates
+                .next_if(|(_, old)| old.is_clone_of(pair))
+                .map(|(number, _)| number),
+        );
+    }
+    numbers
 }

@@ -1,12 +1,12 @@
 //! Writes rows to a table that DDL may have changed since they were logged ([`TablePair::is_redefinable`]).
 
-use oms_core::{ColumnType, TablePair, Value};
+use oms_core::{ColumnType, Value};
 
 use super::plan::TablePlans;
 
 /// Lets inserts fill the columns that their rows lack.
-pub(crate) fn allow_absent(plans: &mut TablePlans, pairs: &[TablePair]) {
-    for (plan, pair) in plans.iter_mut().zip(pairs) {
+pub(crate) fn allow_absent(plans: &mut TablePlans) {
+    for (plan, pair) in plans.iter_mut() {
         for column in &mut plan.columns {
             let implicit = implicit_default(&column.to).filter(|_| pair.filled.contains(&column.source));
             column.default = implicit.or(Some("DEFAULT"));

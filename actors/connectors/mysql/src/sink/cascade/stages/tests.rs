@@ -20,6 +20,10 @@ type ForeignKeys = [(u32, CascadeAction)];
 
 /// Tables `t0`, `t1`, … with the columns `id` and `parent`.
 pub(in crate::sink::cascade) fn plans(keys: &ForeignKeys) -> TablePlans {
+    TablePlans::new(&Arc::new(pairs(keys)), &server(), &MysqlDialect).unwrap()
+}
+
+fn pairs(keys: &ForeignKeys) -> Vec<TablePair> {
     let name = |number: u32| TableName::new("d", format!("t{number}"));
     let column = |name: &str, nullable| Column {
         name: name.into(),
@@ -60,7 +64,11 @@ pub(in crate::sink::cascade) fn plans(keys: &ForeignKeys) -> TablePlans {
         });
         pairs.push(TablePair::by_name(table.clone(), table).unwrap());
     }
-    let server = ServerInfo {
+    pairs
+}
+
+fn server() -> ServerInfo {
+    ServerInfo {
         flavor: Flavor::Mysql,
         version: String::new(),
         server: String::new(),
@@ -69,8 +77,7 @@ pub(in crate::sink::cascade) fn plans(keys: &ForeignKeys) -> TablePlans {
         max_allowed_packet: 1 << 20,
         charsets: Default::default(),
         sql_mode: String::new(),
-    };
-    TablePlans::new(&Arc::new(pairs), &server, &MysqlDialect).unwrap()
+    }
 }
 
 fn row(id: Value<'_>, parent: Option<i64>) -> Row {
@@ -259,4 +266,21 @@ fn a_delete_is_not_merged_ahead_of_the_set_null_of_an_update() {
         deletes.extend(actions.iter().map(|action| action.set.is_none()));
     }
     assert_eq!(deletes, [true, false, true]);
+}
+
+#[test]
+fn a_later_claim_plans_only_changed_tables() {
+    let mut pairs = pairs(&[(0, oms_core::CascadeAction::Cascade); 4]);
+    let earlier = TablePlans::new(&Arc::new(pairs.clone()), &server(), &MysqlDialect).unwrap();
+
+    pairs.remove(1);
+    Arc::make_mut(&mut pairs[2].destination).engine = "MyISAM".into();
+    let later = TablePlans::succeeding(Some(&earlier), &Arc::new(pairs), &server(), &MysqlDialect).unwrap();
+
+    let shared = later
+        .iter()
+        .map(|plan| earlier.iter().position(|old| std::ptr::eq(old, plan)));
+    assert_eq!(Vec::from_iter(shared), [Some(0), Some(2), None, Some(4)]);
+    assert!(!later.get(2).unwrap().transactional);
+    assert_eq!(descendants(&later, 0), [1, 2, 3].into());
 }

@@ -64,18 +64,25 @@ impl TableCoordinator {
     }
 
     /// Notes the tables of the next run. Says whether some must leave it, because cascades tie them to detached ones.
-    pub(crate) async fn detach_tied(&self, pairs: &[TablePair], has_ties: bool) -> Result<bool, Failure> {
-        let streaming = StreamingTables::from_pairs(pairs, has_ties && !self.states.settings.publishes());
-        let ties = streaming.ties.clone();
+    pub(crate) async fn detach_tied(
+        &self,
+        pairs: &Arc<Vec<TablePair>>,
+        has_ties: bool,
+    ) -> Result<bool, Failure> {
+        let streaming = StreamingTables::new(pairs.clone(), has_ties && !self.states.settings.publishes());
         *self.states.streaming.lock() = streaming;
-        if self.states.begin_replay(pairs, &ties).await? {
+        if self.states.begin_replay(pairs).await? {
             return Ok(true);
         }
         if self.states.settings.publishes() {
             self.states.record_keys(pairs, has_ties).await?;
             return Box::pin(self.states.detach_children()).await;
         }
-        Ok(!self.states.record().tables.is_empty() && self.states.follow_parents(&ties).await?)
+        if self.states.record().tables.is_empty() {
+            return Ok(false);
+        }
+        let ties = self.states.streaming.lock().ties();
+        self.states.follow_parents(&ties).await
     }
 
     /// Begins a batch or its worker if that is due. Says whether the states have changed.

@@ -1,6 +1,9 @@
 //! Decides whether a schema change or an error of a table leads to a rebuild, parks the table, or stops the project.
 
-use std::collections::BTreeSet;
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, OnceLock},
+};
 
 use oms_connector::{SchemaChange, SchemaEffect};
 use oms_core::{ErrorCode, Failure, Position, TableName, TablePair, codes};
@@ -52,26 +55,36 @@ impl Default for SchemaChangeRefusal {
 /// The properties of the streaming tables in the main stream's last run.
 #[derive(Debug, Default)]
 pub(super) struct StreamingTables {
-    pub(super) ties: Vec<CascadeTie>,
-    /// The tables with columns that only the destination has.
-    extended: BTreeSet<TableName>,
+    pairs: Arc<Vec<TablePair>>,
+    has_ties: bool,
+    extended: OnceLock<BTreeSet<TableName>>,
 }
 
 impl StreamingTables {
-    pub(super) fn from_pairs(pairs: &[TablePair], has_ties: bool) -> Self {
-        let mut tables = Self::default();
-        for pair in pairs {
-            let name = &pair.source.name;
-            let keys = pair.source.cascades.iter().filter(|_| has_ties);
-            tables
-                .ties
-                .extend(keys.map(|key| (name.clone(), key.parent.clone())));
-            let stored = pair.destination.columns.iter().filter(|c| c.generated.is_none());
-            if stored.count() > pair.columns.len() {
-                tables.extended.insert(name.clone());
-            }
+    pub(super) fn new(pairs: Arc<Vec<TablePair>>, has_ties: bool) -> Self {
+        Self {
+            pairs,
+            has_ties,
+            extended: OnceLock::new(),
         }
-        tables
+    }
+
+    pub(super) fn ties(&self) -> Vec<CascadeTie> {
+        let tied = self.pairs.iter().filter(|_| self.has_ties);
+        oms_plan::cascade_ties(tied.map(|pair| &*pair.source))
+    }
+
+    /// Whether the table has columns that only the destination has.
+    fn is_extended(&self, name: &TableName) -> bool {
+        self.extended
+            .get_or_init(|| {
+                let extended = self.pairs.iter().filter(|pair| {
+                    let stored = pair.destination.columns.iter().filter(|c| c.generated.is_none());
+                    stored.count() > pair.columns.len()
+                });
+                extended.map(|pair| pair.source.name.clone()).collect()
+            })
+            .contains(name)
     }
 }
 
@@ -124,7 +137,7 @@ impl TableStates {
         edited: &BTreeSet<TableName>,
         name: &TableName,
     ) -> Option<String> {
-        let found = if self.streaming.lock().extended.contains(name) {
+        let found = if self.streaming.lock().is_extended(name) {
             Some("has columns that only the destination has")
         } else {
             self.record().kept.contains(name).then_some(OWN_ROWS)
@@ -148,7 +161,7 @@ impl TableStates {
             .settings
             .selection()?
             .with_merged_tables(&self.record(), tables);
-        group = with_descendants(group, &self.streaming.lock().ties);
+        group = with_descendants(group, &self.streaming.lock().ties());
         let customized = |project: &ProjectRecord| {
             let edited = edited_objects(project);
             group

@@ -1,9 +1,6 @@
 //! Builds a project's incremental synchronization component.
 
-use std::{
-    sync::{Arc, OnceLock},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use oms_apply::{FailureMemory, SyncConfig};
 use oms_connector::SourceOptions;
@@ -97,7 +94,7 @@ impl AssignedComponent<'_> {
             counters: SyncCounters {
                 left_out,
                 loops: Some(filter),
-                statistics: OnceLock::new(),
+                ..SyncCounters::default()
             },
             ..IncrSync::new(log, sink, self.factory.log_registry.clone(), settings)
         }))

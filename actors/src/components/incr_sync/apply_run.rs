@@ -1,6 +1,6 @@
 //! One run of the apply engine: claims the destination, plans the run, and applies the change log until the engine ends.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{cmp::Ordering, collections::BTreeMap, sync::Arc, time::Duration};
 
 use oms_apply::{SyncEnd, SyncPlan, Synchronizer, resume_or_initialize};
 use oms_core::{
@@ -101,12 +101,18 @@ impl IncrSync {
         self.settings.safe_until.clone().or_else(replayed)
     }
 
-    pub(super) fn plan(&self, pairs: Arc<Vec<TablePair>>, stop_at: Option<Position>) -> SyncPlan {
+    pub(super) fn plan(
+        &self,
+        pairs: Arc<Vec<TablePair>>,
+        from: &Position,
+        stop_at: Option<Position>,
+    ) -> SyncPlan {
         let tables = TableMap::new(pairs.iter().map(|p| p.source.clone()).collect());
         let skip_until: BTreeMap<u32, Position> = self
             .settings
             .snapshots
             .iter()
+            .filter(|(_, position)| position.partial_cmp(from) != Some(Ordering::Less))
             .filter_map(|(name, position)| tables.find(name).map(|i| (i, position.clone())))
             .collect();
         let mut always_safe = self.settings.always_safe.among(&tables);
@@ -179,7 +185,7 @@ impl IncrSync {
             true => AWAITED_REPORT_INTERVAL,
             false => APPLIED_REPORT_INTERVAL,
         };
-        let note = note_applied(context, first, progress.clone(), pause);
+        let note = note_applied(context, first, progress.clone(), pause, &self.counters.noted_at);
         let attend = async {
             match coordinator {
                 Some(coordinator) => {

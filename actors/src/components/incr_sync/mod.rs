@@ -22,6 +22,8 @@ use oms_connector::ColumnChanges;
 use oms_core::{Failure, LoopFilter, Sink, Source, SqlDialect, TableMap, TableName, TablePair};
 use oms_plan::{DdlPolicy, ProjectRole};
 use oms_transform::{FilterCounters, MergedSource};
+use parking_lot::Mutex;
+use tokio::time::Instant;
 
 pub use self::settings::{IncrSyncSettings, SettleTarget, UserInterventions};
 pub use self::topology::HISTORY_SPILL_DIR;
@@ -93,6 +95,9 @@ pub(crate) struct SyncCounters {
     pub(crate) left_out: Option<Arc<FilterCounters>>,
     pub(crate) loops: Option<LoopFilter>,
     pub(crate) statistics: OnceLock<Arc<ApplyStatistics>>,
+    /// When the counts of all tables were last published, and when the applied position was last noted.
+    pub(crate) published_at: Mutex<Option<Instant>>,
+    pub(crate) noted_at: Mutex<Option<Instant>>,
 }
 
 impl IncrSync {

@@ -5,7 +5,8 @@ use std::{sync::Arc, time::Duration};
 use oms_apply::{ApplyProgress, ApplyStatistics};
 use oms_core::{Failure, LoopFilter, Position, ProgressCounters, counted};
 use oms_proto::v1::TableCounts;
-use tokio::sync::watch;
+use parking_lot::Mutex;
+use tokio::{sync::watch, time::Instant};
 
 use super::IncrSync;
 use crate::{
@@ -37,9 +38,14 @@ impl IncrSync {
     fn publish_counts(&self, context: &Context, published: &mut u64) {
         let statistics = self.statistics(context);
         let commits = statistics.commits();
-        if std::mem::replace(published, commits) == commits {
+        let mut published_at = self.counters.published_at.lock();
+        // Runs follow each other quickly during a series of DDL statements.
+        let is_recent = published_at.is_some_and(|at| at.elapsed() < PROGRESS_INTERVAL / 2);
+        if is_recent || std::mem::replace(published, commits) == commits {
             return;
         }
+        *published_at = Some(Instant::now());
+
         let tables = statistics.tables().into_iter().map(|(name, counts)| TableCounts {
             database: name.database,
             table: name.table,
@@ -138,7 +144,8 @@ impl IncrSync {
     }
 }
 
-/// Records the destination's durable position in the metadata, at once and then periodically, until dropped.
+/// Records the destination's durable position in the metadata, periodically, until dropped. `noted_at` carries the period
+/// over from the last run.
 ///
 /// Each note is at or before the checkpoint of any later claim, so a Store that begins there misses
 /// nothing. Without one it begins at the project's start, which is right, too. No note is made while a copy needs the log.
@@ -147,11 +154,24 @@ pub(super) async fn note_applied(
     first: Position,
     progress: watch::Receiver<ApplyProgress>,
     pause: Duration,
+    noted_at: &Mutex<Option<Instant>>,
 ) -> Result<(), Failure> {
     let mut noted = None;
     let mut durable = first;
+
+    let due = noted_at.lock().map(|at| at + pause);
+    if let Some(due) = due.filter(|due| *due > Instant::now()) {
+        tokio::time::sleep_until(due).await;
+        durable = progress
+            .borrow()
+            .durable
+            .clone()
+            .map_or(durable, |now| now.position);
+    }
+
     loop {
         if noted.as_ref() != Some(&durable) && !context.progress.read().0.holds_log {
+            *noted_at.lock() = Some(Instant::now());
             match context
                 .reporter
                 .facts(ReportedFact::Applied(durable.clone()))

@@ -347,7 +347,11 @@ impl IncrSync {
                 Some(link) => round.link = link?,
                 None => return Ok(Some(RunCompletion::Stopped)),
             }
-            let mut plan = self.plan(pairs, until.clone().or(stop_at));
+            let mut plan = self.plan(
+                pairs,
+                &round.checkpoint.watermark.position,
+                until.clone().or(stop_at),
+            );
             if let Some(states) = &self.table_states {
                 plan.safe_until = states.settings.safe_until(plan.safe_until).await?;
             }

@@ -16,20 +16,17 @@ use tokio::sync::watch;
 
 use crate::security::access::Principal;
 
-/// The Raft state machine of the metadata. Readers share an immutable copy.
+/// The Raft state machine of the metadata. A command copies a record only while a reader holds a view of it.
 #[derive(Default)]
 pub(crate) struct MetaStateMachine {
-    state: MetaState,
-    view: Arc<MetaState>,
+    state: Arc<MetaState>,
 }
 
 impl StateMachine for MetaStateMachine {
     type View = Arc<MetaState>;
 
     fn apply(&mut self, _index: u64, command: &[u8]) -> Vec<u8> {
-        let reply = self.state.apply_bytes(command);
-        self.view = Arc::new(self.state.clone());
-        reply
+        Arc::make_mut(&mut self.state).apply_bytes(command)
     }
 
     fn snapshot(&self) -> Vec<u8> {
@@ -37,13 +34,12 @@ impl StateMachine for MetaStateMachine {
     }
 
     fn restore(&mut self, snapshot: &[u8]) -> Result<(), RestoreError> {
-        self.state = MetaState::restore(snapshot).map_err(|e| RestoreError(e.to_string()))?;
-        self.view = Arc::new(self.state.clone());
+        self.state = Arc::new(MetaState::restore(snapshot).map_err(|e| RestoreError(e.to_string()))?);
         Ok(())
     }
 
     fn view(&self) -> Arc<MetaState> {
-        self.view.clone()
+        self.state.clone()
     }
 }
 
@@ -249,4 +245,52 @@ pub(crate) fn require_level(state: &MetaState, needed: u32) -> Result<(), Failur
         old.join(", ")
     );
     Err(Failure::new(codes::cluster::FEATURE_LEVEL, message))
+}
+
+#[cfg(test)]
+mod tests {
+    use oms_proto::{
+        meta::{ProjectRecord, State, UpsertObjects},
+        v1::{Project, SchemaObject},
+    };
+
+    use super::*;
+
+    fn upsert(machine: &mut MetaStateMachine, table: &str) {
+        let command = MetaCommand::UpsertObjects(UpsertObjects {
+            project: "p".into(),
+            objects: vec![SchemaObject {
+                table: table.into(),
+                ..Default::default()
+            }],
+            ..Default::default()
+        });
+        machine.apply(0, &command_of(String::new(), 0, command));
+    }
+
+    #[test]
+    fn a_project_is_copied_only_for_a_reader() {
+        let project = ProjectRecord {
+            public: Some(Project {
+                id: "p".into(),
+                ..Default::default()
+            }),
+            ..Default::default()
+        };
+        let state = State {
+            projects: vec![project],
+            ..Default::default()
+        };
+        let mut machine = MetaStateMachine::default();
+        machine.restore(&state.encode_to_vec()).unwrap();
+        let address = std::ptr::from_ref(machine.view().project("p").unwrap());
+
+        upsert(&mut machine, "a");
+        let view = machine.view();
+        assert!(std::ptr::eq(view.project("p").unwrap(), address));
+
+        upsert(&mut machine, "b");
+        assert_eq!(view.project("p").unwrap().objects.len(), 1);
+        assert_eq!(machine.view().project("p").unwrap().objects.len(), 2);
+    }
 }

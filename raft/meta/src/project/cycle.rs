@@ -87,6 +87,13 @@ impl MetaState {
         edges(wanted).next()?;
         let servers = self.servers(identities);
         let table = |data_source: &str, name: &QualifiedName| (servers.get(data_source), folded(name));
+
+        // Changes can come back only if some project writes to the source's server.
+        let source = servers.get(wanted.source_id.as_str());
+        self.projects().chain([wanted]).find(|project| {
+            servers.get(project.destination_id.as_str()) == source && edges(project).next().is_some()
+        })?;
+
         let mut readers: BTreeMap<_, Vec<ReplicationEdge<'_>>> = BTreeMap::new();
         for edge in self.projects().chain([wanted]).flat_map(edges) {
             readers

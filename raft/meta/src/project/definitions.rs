@@ -71,13 +71,13 @@ impl MetaState {
     }
 
     pub(crate) fn set_followed_tables(&mut self, now: i64, c: &SetFollowedTables) -> CommandResult {
-        let known = match self.owned(&c.project, ComponentKind::IncrSync, c.epoch) {
-            Ok(record) => record.clone(),
-            Err(refused) => return Err(refused),
-        };
+        let known = self.owned(&c.project, ComponentKind::IncrSync, c.epoch)?;
         let wanted = ProjectRecord {
+            public: known.public.clone(),
+            source_id: known.source_id.clone(),
+            destination_id: known.destination_id.clone(),
             selection: c.added.clone(),
-            ..known
+            ..ProjectRecord::default()
         };
         if let Some((code, message)) = self.overlap_or_cycle(&wanted) {
             return refuse(code, message);

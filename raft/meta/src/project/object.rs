@@ -1,5 +1,7 @@
 //! Commands on the results that a project's components report: schema objects, precheck items and verified tables.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use oms_proto::{
     meta::{DecideObject, ProjectRecord, SetPrecheckItems, SetVerifiedTables, UpsertObjects},
     v1::{ObjectDecision, ObjectState, SchemaObject, VerifiedTable},
@@ -44,25 +46,18 @@ impl MetaState {
 
     pub(crate) fn upsert_objects(&mut self, now: i64, c: &UpsertObjects) -> CommandResult {
         let record = self.owned(&c.project, ComponentKind::SchemaMigration, c.epoch)?;
+
+        let named: BTreeSet<Key<'_>> = c.objects.iter().map(key).collect();
         if c.replace {
-            record
-                .objects
-                .retain(|old| c.objects.iter().any(|new| key(new) == key(old)));
+            record.objects.retain(|old| named.contains(&key(old)));
         }
-        let at: std::collections::BTreeMap<(i32, String, String, String), usize> = record
-            .objects
-            .iter()
-            .enumerate()
-            .map(|(i, o)| ((o.kind, o.database.clone(), o.table.clone(), o.part.clone()), i))
-            .collect();
-        for object in &c.objects {
-            let k = (
-                object.kind,
-                object.database.clone(),
-                object.table.clone(),
-                object.part.clone(),
-            );
-            match at.get(&k).and_then(|i| record.objects.get_mut(*i)) {
+
+        let recorded = record.objects.iter().map(key).zip(0..);
+        let indexes: BTreeMap<Key<'_>, usize> = recorded.filter(|(key, _)| named.contains(key)).collect();
+        let places: Vec<Option<usize>> = c.objects.iter().map(|o| indexes.get(&key(o)).copied()).collect();
+
+        for (object, place) in c.objects.iter().zip(places) {
+            match place.and_then(|index| record.objects.get_mut(index)) {
                 Some(slot) => *slot = object.clone(),
                 None => record.objects.push(object.clone()),
             }

@@ -213,8 +213,8 @@ impl Metadata {
 
 pub(crate) fn failure_of(error: &RaftError) -> Failure {
     let code = match error {
-        // A retry here cannot succeed: the node is shutting down.
-        RaftError::Stopped(_) => error.code(),
+        // A retry here cannot succeed.
+        RaftError::Stopped(_) | RaftError::TooLarge { .. } | RaftError::TooLargeForLeader(_) => error.code(),
         _ => codes::api::UNAVAILABLE,
     };
     Failure::new(code, error.to_string())
@@ -266,6 +266,18 @@ mod tests {
             ..Default::default()
         });
         machine.apply(0, &command_of(String::new(), 0, command));
+    }
+
+    #[test]
+    fn a_command_that_is_too_large_is_not_retried() {
+        for error in [
+            RaftError::TooLarge { size: 2, limit: 1 },
+            RaftError::TooLargeForLeader("2 bytes".into()),
+        ] {
+            let failure = failure_of(&error);
+            assert_eq!(failure.code(), codes::cluster::METADATA_TOO_LARGE);
+            assert!(!failure.is_transient());
+        }
     }
 
     #[test]

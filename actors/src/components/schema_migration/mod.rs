@@ -1,9 +1,10 @@
 //! Schema migration: databases, tables, foreign keys, views, and indexes after the rows.
 
 mod decisions;
+mod recorder;
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     sync::Arc,
     time::Duration,
 };
@@ -13,14 +14,15 @@ use decisions::{
     SchemaObjectKey, begun, exists_at_destination, is, is_announced_loss, is_due, keep_definition, key_of,
     overlay, stop_at_losses, unplanned_indexes,
 };
-use futures::{StreamExt as _, stream};
+use futures::future::join_all;
+use parking_lot::Mutex;
+use recorder::ObjectRecorder;
 
-use oms_connector::{CreateError, DataSource, DdlWait, Route, SchemaPlan};
+use oms_connector::{CreateError, DataSource, DdlWait, Route, SchemaPlan, SchemaSession};
 use oms_core::{Failure, TableName, codes, counted, summary_of_counts_or};
-use oms_meta::MetaCommand;
 use oms_plan::{label, options::schema::stops_at_losses, table_name};
 use oms_proto::{
-    meta::{SelectedObject, UpsertObjects},
+    meta::SelectedObject,
     v1::{self, ErrorInfo, ObjectState, ProjectSpec, SchemaObject},
 };
 
@@ -31,9 +33,6 @@ const SESSION_CHECK_INTERVAL: Duration = Duration::from_secs(15);
 
 /// Tables whose indexes are built at the same time.
 const INDEX_SESSIONS: usize = 4;
-
-/// Objects of one metadata command: keeps a command far below its limit.
-const BATCH_BYTES: usize = 512 << 10;
 
 /// Creates the objects of the schema plan at the destination.
 ///
@@ -141,136 +140,161 @@ impl SchemaMigration {
         ))
     }
 
-    async fn record(
+    /// Creates the objects of this phase, until the component is cancelled.
+    async fn create_all(
         &self,
         context: &Context,
-        objects: Vec<SchemaObject>,
-        replace: bool,
+        recorder: &ObjectRecorder<'_>,
+        objects: &mut [SchemaObject],
+        tables: &BTreeSet<TableName>,
     ) -> Result<(), Failure> {
-        if objects.is_empty() && !replace {
-            return Ok(());
-        }
-        let mut replace = replace;
-        let mut batch = Vec::new();
-        let mut bytes = 0;
-        let mut batches = Vec::new();
-        for object in objects {
-            bytes += object.source_definition.len()
-                + object.statements.iter().map(String::len).sum::<usize>()
-                + 256;
-            batch.push(object);
-            if bytes > BATCH_BYTES {
-                batches.push(std::mem::take(&mut batch));
-                bytes = 0;
+        // A server builds an index on one core. The foreign keys that wait for indexes come after all of them.
+        let mut indexes: BTreeMap<TableName, Vec<&mut SchemaObject>> = BTreeMap::new();
+        let mut others = Vec::new();
+        for object in objects.iter_mut().filter(|o| is_due(o, self.phase)) {
+            if self.phase == SchemaPhase::AfterRows && object.kind() == v1::ObjectKind::Index {
+                let table = TableName::new(&object.destination_database, &object.destination_table);
+                indexes.entry(table).or_default().push(object);
+            } else {
+                others.push(object);
             }
         }
-        batches.push(batch);
-        // Replacing forgets what is not named: only possible when one command names everything.
-        replace &= batches.len() == 1;
-        for objects in batches {
-            let command = UpsertObjects {
-                project: context.id.project().to_string(),
-                epoch: context.epoch.0,
-                objects,
-                replace,
-            };
-            self.metadata.propose(MetaCommand::UpsertObjects(command)).await?;
-        }
-        Ok(())
+
+        let indexes = Mutex::new(indexes.into_values().collect());
+        let sessions = (0..INDEX_SESSIONS).map(|_| self.create_queued(context, recorder, &indexes, tables));
+        // All to their ends, so that what each has created is recorded.
+        join_all(sessions)
+            .await
+            .into_iter()
+            .collect::<Result<(), Failure>>()?;
+
+        self.create_queued(context, recorder, &Mutex::new([others].into()), tables)
+            .await
     }
 
-    /// Creates the objects in their order, over one session, until the component is cancelled. What the server refuses is recorded.
+    /// Takes lists of objects from the queue, and creates each in its order, over one session.
+    async fn create_queued(
+        &self,
+        context: &Context,
+        recorder: &ObjectRecorder<'_>,
+        queue: &Mutex<VecDeque<Vec<&mut SchemaObject>>>,
+        tables: &BTreeSet<TableName>,
+    ) -> Result<(), Failure> {
+        let mut idle = None;
+        loop {
+            let Some(objects) = queue.lock().pop_front() else {
+                return Ok(());
+            };
+            for object in objects {
+                if context.cancel.is_cancelled() {
+                    return Ok(());
+                }
+                let mut session = match idle.take() {
+                    Some(session) => session,
+                    None => self.destination.as_destination()?.schema_session().await?,
+                };
+
+                context.progress.update(|p| p.detail = label(object));
+                let was_ready = object.state() == ObjectState::Ready;
+                self.create(context, recorder, &mut *session, object, tables)
+                    .await?;
+                context.progress.update(|p| p.objects += 1);
+
+                // After a refusal, the statements that restore the session's settings have not run.
+                let was_refused = was_ready && object.state() == ObjectState::Failed;
+                let is_altered = was_refused && object.statements.len() > 1 && !object.edited;
+                idle = (!is_altered).then_some(session);
+            }
+        }
+    }
+
+    /// Creates an object unless it exists. A refusal of the server is recorded, and is no error.
     async fn create(
         &self,
         context: &Context,
-        objects: Vec<&mut SchemaObject>,
+        recorder: &ObjectRecorder<'_>,
+        session: &mut dyn SchemaSession,
+        object: &mut SchemaObject,
         tables: &BTreeSet<TableName>,
     ) -> Result<(), Failure> {
-        if objects.is_empty() || context.cancel.is_cancelled() {
+        if object.kind() == v1::ObjectKind::View
+            && is(object, codes::schema::DESTINATION_DIFFERS.as_str())
+            && session.has_view(object).await?
+        {
+            object.set_state(ObjectState::Completed);
+            object.error = None;
+            return recorder.note(object).await;
+        }
+        if object.state() != ObjectState::Ready {
             return Ok(());
         }
-        let mut session = self.destination.as_destination()?.schema_session().await?;
-        let mut changed = Vec::new();
-        for object in objects {
+
+        // With several statements it would not be known how many ran: those are all tried again.
+        if object.edited && object.statements.len() == 1 && !exists_at_destination(object, tables) {
+            recorder.note(&begun(object, context.clock.now_ms())).await?;
+            recorder.flush().await?;
+        }
+        object.started_at_ms = context.clock.now_ms();
+        object.ended_at_ms = 0;
+        if self.phase != SchemaPhase::First {
+            // A statement may take hours, and somebody may want to know which one it is.
+            recorder.note(object).await?;
+        }
+
+        let mut executed = self.await_statement(context, session.create(object)).await;
+        if matches!(executed, Err(CreateError::Exists(_))) {
+            self.wait_for_ddl(context).await?;
             if context.cancel.is_cancelled() {
-                self.record(context, changed, false).await?;
                 return Ok(());
             }
-            context.progress.update(|p| p.detail = label(object));
-            if object.kind() == v1::ObjectKind::View
-                && is(object, codes::schema::DESTINATION_DIFFERS.as_str())
-                && session.has_view(object).await?
-            {
-                object.set_state(ObjectState::Completed);
-                object.error = None;
-                changed.push(object.clone());
-            }
-            if object.state() == ObjectState::Ready {
-                // With several statements it would not be known how many ran: those are all tried again.
-                if object.edited && object.statements.len() == 1 && !exists_at_destination(object, tables) {
-                    let begun = begun(object, context.clock.now_ms());
-                    self.record(context, vec![begun], false).await?;
-                }
-                object.started_at_ms = context.clock.now_ms();
-                object.ended_at_ms = 0;
-                if self.phase != SchemaPhase::First {
-                    // A statement may take hours, and somebody may want to know which one it is.
-                    self.record(context, std::mem::take(&mut changed), false).await?;
-                    self.record(context, vec![object.clone()], false).await?;
-                }
-                let mut executed = self.await_statement(context, session.create(object)).await;
-                if matches!(executed, Err(CreateError::Exists(_))) {
-                    self.wait_for_ddl(context).await?;
-                    if context.cancel.is_cancelled() {
-                        self.record(context, changed, false).await?;
-                        return Ok(());
-                    }
-                    executed = if self.was_created_meanwhile(object).await? {
-                        Ok(())
-                    } else {
-                        // The obstacle may have been taken back.
-                        self.await_statement(context, session.create(object)).await
-                    };
-                }
-                object.ended_at_ms = context.clock.now_ms();
-                if executed.is_err() && object.statements.len() > 1 && !object.edited {
-                    // The statements that restore the session's settings did not run.
-                    session = self.destination.as_destination()?.schema_session().await?;
-                }
-                match executed {
-                    Ok(()) => {
-                        let converted = object.edited || !object.notes.is_empty();
-                        object.set_state(if converted {
-                            ObjectState::Converted
-                        } else {
-                            ObjectState::Completed
-                        });
-                        object.error = None;
-                    }
-                    Err(CreateError::Other(f)) if f.is_transient() => {
-                        self.record(context, changed, false).await?;
-                        return Err(f);
-                    }
-                    Err(CreateError::Exists(f) | CreateError::Other(f)) => {
-                        context.log.error(format!("{}: {f}", label(object)));
-                        object.set_state(ObjectState::Failed);
-                        object.error = Some(ErrorInfo::new(
-                            f.code(),
-                            f.text(),
-                            &f.fields(),
-                            context.clock.now_ms(),
-                        ));
-                    }
-                }
-                changed.push(object.clone());
-                if changed.len() >= 64 || self.phase != SchemaPhase::First {
-                    self.record(context, std::mem::take(&mut changed), false).await?;
-                }
-            }
-            context.progress.update(|p| p.objects += 1);
+            executed = if self.was_created_meanwhile(object).await? {
+                Ok(())
+            } else {
+                // The obstacle may have been taken back.
+                self.await_statement(context, session.create(object)).await
+            };
         }
-        self.record(context, changed, false).await
+        set_outcome(context, object, executed)?;
+
+        recorder.note(object).await?;
+        // The next run could not tell from the destination that these were created.
+        if object.edited || self.kept_plan.is_some() {
+            recorder.flush().await?;
+        }
+        Ok(())
     }
+}
+
+/// Gives an object the state in which its statements have left it. A transient failure is returned instead.
+fn set_outcome(
+    context: &Context,
+    object: &mut SchemaObject,
+    executed: Result<(), CreateError>,
+) -> Result<(), Failure> {
+    object.ended_at_ms = context.clock.now_ms();
+    match executed {
+        Ok(()) => {
+            let converted = object.edited || !object.notes.is_empty();
+            object.set_state(if converted {
+                ObjectState::Converted
+            } else {
+                ObjectState::Completed
+            });
+            object.error = None;
+        }
+        Err(CreateError::Other(f)) if f.is_transient() => return Err(f),
+        Err(CreateError::Exists(f) | CreateError::Other(f)) => {
+            context.log.error(format!("{}: {f}", label(object)));
+            object.set_state(ObjectState::Failed);
+            object.error = Some(ErrorInfo::new(
+                f.code(),
+                f.text(),
+                &f.fields(),
+                object.ended_at_ms,
+            ));
+        }
+    }
+    Ok(())
 }
 
 #[async_trait]
@@ -365,39 +389,28 @@ impl SchemaMigration {
             stop_at_losses(&mut objects, &recorded, context.clock.now_ms());
         }
         let is_whole = self.only.is_none() && self.kept_plan.is_none();
-        self.record(context, objects.clone(), is_whole).await?;
+        let recorder = ObjectRecorder::new(&self.metadata, context);
+        recorder.record_plan(&objects, &recorded, is_whole).await?;
         let total = objects.iter().filter(|o| is_due(o, self.phase)).count() as u64;
         context.progress.update(|p| p.total_objects = total);
         context.log.info(counted(total, "object"));
 
-        // A server builds an index on one core. The foreign keys that wait for indexes come after all of them.
-        let mut indexes: BTreeMap<TableName, Vec<&mut SchemaObject>> = BTreeMap::new();
-        let mut others = Vec::new();
-        for object in objects.iter_mut().filter(|o| is_due(o, self.phase)) {
-            if self.phase == SchemaPhase::AfterRows && object.kind() == v1::ObjectKind::Index {
-                let table = TableName::new(&object.destination_database, &object.destination_table);
-                indexes.entry(table).or_default().push(object);
-            } else {
-                others.push(object);
-            }
-        }
-        let building: Vec<_> = indexes
-            .into_values()
-            .map(|of_table| self.create(context, of_table, &tables))
-            .collect();
-        // All to their ends, so that what each has created is recorded.
-        let built: Vec<_> = stream::iter(building)
-            .buffer_unordered(INDEX_SESSIONS)
-            .collect()
-            .await;
-        built.into_iter().collect::<Result<(), Failure>>()?;
-        self.create(context, others, &tables).await?;
+        recorder
+            .during(Box::pin(self.create_all(
+                context,
+                &recorder,
+                &mut objects,
+                &tables,
+            )))
+            .await?;
         if context.cancel.is_cancelled() {
             return Ok(RunCompletion::Stopped);
         }
         if self.phase == SchemaPhase::Switchover {
-            let skipped = self.skip_announced_losses(context, &mut objects)?;
-            self.record(context, skipped, false).await?;
+            for skipped in self.skip_announced_losses(context, &mut objects)? {
+                recorder.note(&skipped).await?;
+            }
+            recorder.flush().await?;
         }
         finish(&objects, self.phase)
     }

@@ -1,7 +1,7 @@
 //! The destination session that executes the DDL of a schema migration.
 
 use async_trait::async_trait;
-use mysql_async::{Error, prelude::Queryable as _};
+use mysql_async::{Error, ServerError, prelude::Queryable as _};
 use oms_connector::{CreateError, SchemaSession};
 use oms_core::{Failure, codes};
 use oms_mysql::{
@@ -14,8 +14,12 @@ use oms_proto::v1::SchemaObject;
 use super::existing_view;
 use crate::{server::ServerSession, switchover::definers::Definers, traits::destination_traits};
 
-/// The errors for an existing object: `ER_DB_CREATE_EXISTS`, `ER_TABLE_EXISTS_ERROR`, `ER_DUP_KEYNAME`, `ER_FK_DUP_NAME`.
-const ALREADY_EXISTS_ERRORS: [u16; 4] = [1007, 1050, 1061, 1826];
+/// The errors for an existing object: `ER_DB_CREATE_EXISTS`, `ER_TABLE_EXISTS_ERROR`, `ER_DUP_KEYNAME`, `ER_FK_DUP_NAME`,
+/// `ER_DUP_KEY` (a foreign key at MySQL 5) and `ER_CHECK_CONSTRAINT_DUP_NAME`.
+const ALREADY_EXISTS_ERRORS: [u16; 6] = [1007, 1050, 1061, 1826, 1022, 3822];
+
+/// `ER_CANT_CREATE_TABLE`, with which MariaDB passes on the engine's error 121 for an existing foreign key.
+const CANNOT_CREATE: u16 = 1005;
 
 /// `ER_SP_ALREADY_EXISTS`.
 const ROUTINE_EXISTS: u16 = 1304;
@@ -88,6 +92,11 @@ async fn set(conn: &mut Conn, statement: &str) -> Result<(), Failure> {
     }
 }
 
+fn says_exists(error: &ServerError) -> bool {
+    ALREADY_EXISTS_ERRORS.contains(&error.code)
+        || error.code == CANNOT_CREATE && error.message.contains(": 121 ")
+}
+
 async fn execute(conn: &mut Conn, object: &SchemaObject, definer: Option<&str>) -> Result<(), CreateError> {
     for statement in &object.statements {
         let statement = match statement.strip_prefix("CREATE TRIGGER ").zip(definer) {
@@ -103,7 +112,7 @@ async fn execute(conn: &mut Conn, object: &SchemaObject, definer: Option<&str>) 
             // A run that was cut off has dropped the column that the next statement adds again.
             Err(Error::Server(e)) if e.code == NOTHING_TO_DROP && !object.edited => {}
             Err(e) => {
-                let exists = matches!(&e, Error::Server(e) if ALREADY_EXISTS_ERRORS.contains(&e.code));
+                let exists = matches!(&e, Error::Server(e) if says_exists(e));
                 let failure = failure(e, Side::Destination).context(label(object));
                 return Err(if exists && !object.edited {
                     CreateError::Exists(failure)

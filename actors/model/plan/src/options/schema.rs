@@ -60,10 +60,10 @@ pub fn convert_options(spec: &ProjectSpec, selection: &[SelectedObject]) -> Conv
     for object in selection {
         if let (Some(s), Some(d)) = (&object.source, &object.destination) {
             renames.databases.insert(s.database.clone(), d.database.clone());
-            renames.tables.push((
+            renames.tables.insert(
                 TableName::new(&s.database, &s.table),
                 TableName::new(&d.database, &d.table),
-            ));
+            );
         }
     }
     ConvertOptions {

@@ -194,7 +194,7 @@ pub enum CheckPolicy {
 }
 
 /// The user's options for schema conversion.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ConvertOptions {
     /// Names at the destination.
     pub renames: NameMapping,
@@ -205,26 +205,47 @@ pub struct ConvertOptions {
     /// When foreign keys are created.
     pub foreign_keys: ForeignKeyPolicy,
     /// Which columns move, of tables where that is not all of them as they are; by names at the source.
-    #[serde(default)]
     pub columns: Vec<(crate::TableName, crate::ColumnProjection)>,
     /// When checks are created.
     pub checks: CheckPolicy,
     /// Generated columns stay generated, even if the destination may compute other values.
-    #[serde(default)]
     pub keep_generated: bool,
     /// Whether the conversions of feature level 8 apply, which keep more defaults, unique keys and generated columns.
-    #[serde(default)]
     pub keeps_behaviour: bool,
     /// Whether the conversion of feature level 9 applies, by which TEXT and BLOB columns change their type to keep a default.
-    #[serde(default)]
     pub native_defaults: bool,
     /// For a source whose text has no declared length: the bytes of each table's longest value in such columns, where measured.
-    #[serde(skip)]
     pub longest_values: BTreeMap<crate::TableName, u64>,
     /// Whether the project can switch over, and so create what waits for that.
-    #[serde(default)]
     pub switches_over: bool,
     /// Whether the source changes the case of letters by other rules than its collations suggest.
-    #[serde(default)]
     pub has_own_case_rules: bool,
+}
+
+impl ConvertOptions {
+    /// A copy without the entries of other tables than these.
+    pub(crate) fn for_tables(&self, names: &[crate::TableName]) -> Self {
+        let renamed = names
+            .iter()
+            .filter_map(|name| self.renames.tables.get_key_value(name));
+        let measured = names
+            .iter()
+            .filter_map(|name| self.longest_values.get_key_value(name));
+        Self {
+            renames: NameMapping {
+                databases: self.renames.databases.clone(),
+                tables: renamed.map(|(from, to)| (from.clone(), to.clone())).collect(),
+                lower_case: self.renames.lower_case,
+            },
+            charsets: self.charsets.clone(),
+            columns: self
+                .columns
+                .iter()
+                .filter(|(name, _)| names.contains(name))
+                .cloned()
+                .collect(),
+            longest_values: measured.map(|(name, bytes)| (name.clone(), *bytes)).collect(),
+            ..*self
+        }
+    }
 }

@@ -251,7 +251,7 @@ fn database_as(r: &DdlRequest<'_>, name: &str, to: &str, alter: bool) -> Partial
     let Some(definition) = r.after.database(name) else {
         return refuse(format!("the definition of the database {name} is not known"));
     };
-    let mut options = r.options.clone();
+    let mut options = r.options.for_tables(&[]);
     options.renames.databases.insert(name.to_owned(), to.to_owned());
     let converted = convert_database(definition, r.source, r.destination, &options);
     let mut result = ConvertedDdl::with_outcome(DdlOutcome::Converted);

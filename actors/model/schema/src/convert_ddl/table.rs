@@ -113,7 +113,16 @@ fn options(
     to: &TableName,
     definition: &TableDefinition,
 ) -> std::result::Result<ConvertOptions, crate::ConversionRefusal> {
-    let mut options = r.options.clone();
+    let parents: Vec<TableName> = definition
+        .foreign_keys
+        .iter()
+        .map(|key| TableName::new(key.database.as_deref().unwrap_or(&name.database), &key.table))
+        .filter(|parent| parent != name)
+        .collect();
+
+    let mut options = r
+        .options
+        .for_tables(&[&parents, std::slice::from_ref(name)].concat());
     options.indexes = IndexPolicy::WithTable;
     match options.foreign_keys {
         ForeignKeyPolicy::AfterData => options.foreign_keys = ForeignKeyPolicy::AfterTables,
@@ -121,22 +130,16 @@ fn options(
         ForeignKeyPolicy::AtSwitchover => options.foreign_keys = ForeignKeyPolicy::Omit,
         ForeignKeyPolicy::AfterTables | ForeignKeyPolicy::Omit => {}
     }
-    let mut names = vec![(name.clone(), to.clone())];
+
+    options.renames.tables.insert(name.clone(), to.clone());
     if options.foreign_keys != ForeignKeyPolicy::Omit {
-        for key in &definition.foreign_keys {
-            let database = key.database.as_deref().unwrap_or(&name.database);
-            let parent = TableName::new(database, &key.table);
-            if parent == *name {
-                continue;
-            }
-            match r.selection.destination(&parent) {
-                Some(to) => names.push((parent, to)),
-                None => return refuse(format!("{name} refers to {parent}, which is not selected")),
-            }
+        for parent in parents {
+            let Some(to) = r.selection.destination(&parent) else {
+                return refuse(format!("{name} refers to {parent}, which is not selected"));
+            };
+            options.renames.tables.insert(parent, to);
         }
     }
-    names.append(&mut options.renames.tables);
-    options.renames.tables = names;
     Ok(options)
 }
 

@@ -38,7 +38,7 @@ pub(super) fn create(r: &DdlRequest<'_>, create: &CreateView) -> PartialConversi
     for written in definition.references(database).map_err(unreadable)? {
         let stored = folded(&written, r.context.lower_case_names);
         if let Some(to) = r.selection.destination(&stored) {
-            options.renames.tables.insert(0, (written, to));
+            options.renames.tables.insert(written, to);
         }
     }
     let converted = convert_view_as(

@@ -35,12 +35,12 @@ pub enum ViewCheck {
 }
 
 /// Maps source database and table names to destination names. Objects without an entry keep their names.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NameMapping {
     /// Databases.
     pub databases: BTreeMap<String, String>,
     /// Tables and views; these go before the databases.
-    pub tables: Vec<(TableName, TableName)>,
+    pub tables: BTreeMap<TableName, TableName>,
     /// Whether names are created in lower case.
     pub lower_case: bool,
 }
@@ -53,8 +53,8 @@ impl NameMapping {
 
     /// The destination's name of a table or view.
     pub fn table(&self, name: &TableName) -> TableName {
-        match self.tables.iter().find(|(from, _)| from == name) {
-            Some((_, to)) => TableName::new(self.fold(&to.database), self.fold(&to.table)),
+        match self.tables.get(name) {
+            Some(to) => TableName::new(self.fold(&to.database), self.fold(&to.table)),
             None => TableName::new(self.database(&name.database), self.fold(&name.table)),
         }
     }

@@ -299,7 +299,7 @@ mod tests {
     fn a_query_as_a_client_wrote_it_is_renamed() {
         let renames = NameMapping {
             databases: [("d".into(), "new".into())].into(),
-            tables: vec![(TableName::new("d", "b"), TableName::new("new", "b2"))],
+            tables: [(TableName::new("d", "b"), TableName::new("new", "b2"))].into(),
             lower_case: false,
         };
         for (written, renamed) in [
@@ -335,7 +335,7 @@ mod tests {
         .unwrap();
         let renames = NameMapping {
             databases: [("d".into(), "new".into())].into(),
-            tables: vec![(TableName::new("e", "b"), TableName::new("new", "b2"))],
+            tables: [(TableName::new("e", "b"), TableName::new("new", "b2"))].into(),
             lower_case: false,
         };
         assert_eq!(

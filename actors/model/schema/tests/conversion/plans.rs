@@ -178,7 +178,7 @@ fn several_tables_go_to_one_if_they_are_alike() {
         .to_vec();
     let options = ConvertOptions {
         renames: NameMapping {
-            tables: renames,
+            tables: renames.into_iter().collect(),
             ..NameMapping::default()
         },
         ..ConvertOptions::default()
@@ -257,10 +257,11 @@ fn names_are_mapped_and_folded_and_missing_databases_created() {
     ];
     let renames = NameMapping {
         databases: [("corpus".into(), "New".into())].into(),
-        tables: vec![(
+        tables: [(
             TableName::new("corpus", "Orders"),
             TableName::new("Else", "Bought"),
-        )],
+        )]
+        .into(),
         lower_case: true,
     };
     let plan = fresh(

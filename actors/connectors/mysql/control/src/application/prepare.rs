@@ -90,8 +90,8 @@ impl<'a> PrepareCheck<'a> {
                 calls.add(&program.kind, database, &program.name);
             }
         }
-        let tables = renames.tables.iter();
-        let databases: BTreeSet<String> = tables.map(|(from, _)| renames.table(from).database).collect();
+        let tables = renames.tables.keys();
+        let databases: BTreeSet<String> = tables.map(|from| renames.table(from).database).collect();
         for database in &databases {
             for object in destination.server.catalog().objects(database).await? {
                 existing.insert(object.name.to_string().to_lowercase());

@@ -98,7 +98,7 @@ pub(super) fn select(
     findings: &mut Findings,
 ) -> Vec<Statement> {
     let mut databases_of: BTreeMap<String, Vec<&str>> = BTreeMap::new();
-    for (table, _) in &workload.names.tables {
+    for table in workload.names.tables.keys() {
         let databases = databases_of.entry(table.table.to_lowercase()).or_default();
         databases.push(&table.database);
     }

@@ -90,7 +90,7 @@ impl RoutineTarget {
 
     /// The destination's name of a table or view that moves.
     pub(crate) fn table(&self, database: &str, table: &str) -> Option<TableName> {
-        let mut moved = self.renames.tables.iter().map(|(from, _)| from);
+        let mut moved = self.renames.tables.keys();
         let from =
             moved.find(|t| self.is_same_name(&t.table, table) && self.is_same_name(&t.database, database))?;
         Some(self.renames.table(from))

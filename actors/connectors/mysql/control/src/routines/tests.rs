@@ -8,11 +8,12 @@ fn target() -> RoutineTarget {
     RoutineTarget {
         renames: NameMapping {
             databases: [("shop".to_owned(), "store".to_owned())].into(),
-            tables: vec![
+            tables: [
                 moved("shop", "shop"),
                 moved("orders", "sales"),
                 moved("album", "Album"),
-            ],
+            ]
+            .into(),
             lower_case: false,
         },
         charsets: set(&["utf8mb4"]),

@@ -400,7 +400,7 @@ fn grants(lines: &[String], renames: &NameMapping, account: &str, flavor: Flavor
         };
         let privileges = || line.privileges.split(", ");
         match &line.scope {
-            GrantScope::Table(table) if renames.tables.iter().any(|(from, _)| from == table) => {
+            GrantScope::Table(table) if renames.tables.contains_key(table) => {
                 add(privileges().collect(), renames.table(table).to_string());
             }
             GrantScope::Routine(kind, routine) if renames.databases.contains_key(&routine.database) => {
@@ -439,7 +439,7 @@ mod tests {
     fn only_privileges_on_what_moves_are_granted() {
         let renames = NameMapping {
             databases: [("a_b".to_owned(), "c_d".to_owned())].into(),
-            tables: vec![(TableName::new("a_b", "t"), TableName::new("c_d", "u"))],
+            tables: [(TableName::new("a_b", "t"), TableName::new("c_d", "u"))].into(),
             lower_case: false,
         };
         let lines = [

@@ -77,7 +77,7 @@ pub(super) fn renames(ends: &SwitchoverServers, destination: &ServerSession) -> 
         .map(|(s, d)| (s.database.clone(), d.database.clone()));
     NameMapping {
         databases: databases.collect(),
-        tables,
+        tables: tables.into_iter().collect(),
         lower_case: destination.info.lower_case_table_names == 1,
     }
 }

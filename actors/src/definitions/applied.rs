@@ -43,7 +43,7 @@ pub(super) async fn has_applied(reader: &dyn RecordReader, name: &TableName) -> 
         .any(|record| record.number == first_record(name)))
 }
 
-/// Stores them under a claim of incremental synchronization.
+/// Stores them under a claim of incremental synchronization, and removes the records of dropped tables.
 pub(crate) async fn save_applied(
     writer: &dyn RecordWriter,
     tables: &[AppliedDefinition],
@@ -51,7 +51,14 @@ pub(crate) async fn save_applied(
     for batch in tables.chunks(TABLES_PER_TRANSACTION) {
         let mut records = Vec::new();
         for table in batch {
-            records.extend(parts(APPLIED_LIST, first_record(&table.0), table)?);
+            let first = first_record(&table.0);
+            if table.1.is_some() {
+                records.extend(parts(APPLIED_LIST, first, table)?);
+            } else {
+                writer
+                    .remove_range(APPLIED_LIST, first..first + MAX_PARTS)
+                    .await?;
+            }
         }
         writer.put(&records).await?;
     }

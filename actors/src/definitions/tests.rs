@@ -5,6 +5,7 @@ mod in_group;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    ops::Range,
     sync::Arc,
 };
 
@@ -453,8 +454,8 @@ impl RecordWriter for FakeWriter {
             None => self.inner.put(records).await,
         }
     }
-    async fn remove_below(&self, list: &str, below: u64) -> Result<(), Failure> {
-        self.inner.remove_below(list, below).await
+    async fn remove_range(&self, list: &str, numbers: Range<u64>) -> Result<(), Failure> {
+        self.inner.remove_range(list, numbers).await
     }
     async fn remove_lists(&self, group: &str) -> Result<(), Failure> {
         self.inner.remove_lists(group).await

@@ -72,6 +72,11 @@ impl TableStates {
             swapped?.into_iter().for_each(|warning| context.log.warn(warning));
             let mut definitions = batch.definitions.clone();
             definitions.retain(|(name, _)| rebuilt.iter().any(|table| table.names.destination == *name));
+            for (name, table) in record.members().filter(|_| !self.settings.merges) {
+                if batch.dropped.contains(name) {
+                    definitions.push((table.destination.clone(), None));
+                }
+            }
             save_applied(&*claim.record_writer()?, &definitions).await?;
         }
         let joined: Vec<TableName> = record

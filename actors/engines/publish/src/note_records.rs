@@ -1,6 +1,6 @@
 //! Stores a component's records as notes (named values) in the message queue.
 
-use std::sync::Arc;
+use std::{ops::Range, sync::Arc};
 
 use async_trait::async_trait;
 use oms_core::{ComponentId, Failure, MessageSink, Record, RecordReader, RecordWriter};
@@ -108,8 +108,8 @@ impl RecordWriter for NoteRecordWriter {
         self.0.write(Vec::new(), notes.collect()).await
     }
 
-    async fn remove_below(&self, list: &str, below: u64) -> Result<(), Failure> {
-        self.remove(|name| number(list, name).is_some_and(|n| n < below))
+    async fn remove_range(&self, list: &str, numbers: Range<u64>) -> Result<(), Failure> {
+        self.remove(|name| number(list, name).is_some_and(|n| numbers.contains(&n)))
             .await
     }
 

@@ -1,5 +1,7 @@
 //! Reads and writes the records that a component stores at the destination.
 
+use std::ops::Range;
+
 use async_trait::async_trait;
 use oms_core::{ComponentId, Failure, Record, RecordReader, RecordWriter};
 use tokio::sync::Mutex;
@@ -152,9 +154,14 @@ impl RecordWriter for PostgresRecordWriter {
             .map(drop)
     }
 
-    async fn remove_below(&self, list: &str, below: u64) -> Result<(), Failure> {
-        self.remove(&format!("list = {} AND number < {below}", sql::string(list)))
-            .await
+    async fn remove_range(&self, list: &str, numbers: Range<u64>) -> Result<(), Failure> {
+        self.remove(&format!(
+            "list = {} AND number >= {} AND number < {}",
+            sql::string(list),
+            numbers.start,
+            numbers.end
+        ))
+        .await
     }
 
     async fn remove_lists(&self, group: &str) -> Result<(), Failure> {

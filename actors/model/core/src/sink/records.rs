@@ -1,5 +1,7 @@
 //! Small state records that a component stores at the destination.
 
+use std::ops::Range;
+
 use async_trait::async_trait;
 use bytes::Bytes;
 
@@ -37,8 +39,13 @@ pub trait RecordWriter: Send + Sync + std::fmt::Debug {
     /// Writes the records in one transaction, replacing existing ones.
     async fn put(&self, records: &[Record]) -> Result<(), Failure>;
 
-    /// Removes the records of a list with numbers below `below`, lowest first, in transactions of bounded size.
-    async fn remove_below(&self, list: &str, below: u64) -> Result<(), Failure>;
+    /// Removes the records of a list with these numbers, lowest first, in transactions of bounded size.
+    async fn remove_range(&self, list: &str, numbers: Range<u64>) -> Result<(), Failure>;
+
+    /// Removes the records of a list with numbers below `below`, as [`Self::remove_range`] does.
+    async fn remove_below(&self, list: &str, below: u64) -> Result<(), Failure> {
+        self.remove_range(list, 0..below).await
+    }
 
     /// Removes all lists whose name is `<group>/…`, in transactions of bounded size.
     async fn remove_lists(&self, group: &str) -> Result<(), Failure>;

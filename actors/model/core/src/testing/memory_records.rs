@@ -1,6 +1,6 @@
 //! An in-memory store of component state records, with injected failures.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -132,10 +132,10 @@ impl RecordWriter for RecordHandle {
         })
     }
 
-    async fn remove_below(&self, list: &str, below: u64) -> Result<(), Failure> {
+    async fn remove_range(&self, list: &str, numbers: Range<u64>) -> Result<(), Failure> {
         self.write(|inner| {
             inner.records.retain(|(component, name, number), _| {
-                *component != self.component || name != list || *number >= below
+                *component != self.component || name != list || !numbers.contains(number)
             });
         })
     }

@@ -139,6 +139,8 @@ pub async fn removing_takes_what_was_named(bed: &dyn RecordFixture) {
     for (list, left) in lists.iter().zip([0, 0, 0, 1_300, 1_300, 1_300]) {
         assert_eq!(numbers(&*reader, list).await.len(), left, "{list}");
     }
+    writer.remove_range("1", 1..1_299).await.expect("remove");
+    assert_eq!(numbers(&*reader, "1").await, [0, 1_299]);
     writer.remove_below("1", u64::MAX).await.expect("remove");
     assert!(numbers(&*reader, "1").await.is_empty());
 }

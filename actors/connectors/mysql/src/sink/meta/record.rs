@@ -1,6 +1,6 @@
 //! Reads and writes the records that components store in the destination's hidden database.
 
-use std::{sync::Arc, time::Duration};
+use std::{ops::Range, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -222,9 +222,14 @@ impl RecordWriter for MysqlRecordWriter {
         Ok(())
     }
 
-    async fn remove_below(&self, list: &str, below: u64) -> Result<(), Failure> {
-        self.remove(&format!("list_name={} AND item<{below}", text(list)))
-            .await
+    async fn remove_range(&self, list: &str, numbers: Range<u64>) -> Result<(), Failure> {
+        self.remove(&format!(
+            "list_name={} AND item>={} AND item<{}",
+            text(list),
+            numbers.start,
+            numbers.end
+        ))
+        .await
     }
 
     async fn remove_lists(&self, group: &str) -> Result<(), Failure> {

@@ -36,6 +36,8 @@ pub enum ReportedFact {
         /// Tables that are gone.
         gone: Vec<TableName>,
     },
+    /// Incremental synchronization: these tables are gone, and neither side has their names any more.
+    TablesDropped(Vec<TableName>),
     /// Incremental synchronization is about to fail at this.
     Blocked(SyncBlocker),
     /// Incremental synchronization has caught up once, or a switchover's verification has opened the logs.

@@ -144,6 +144,8 @@ pub enum Feature {
     VersionVectors,
     /// Table states copy all added tables, take requests during the import, use shards, and leave a child's parents streaming.
     TablePipeline,
+    /// Dropped tables are removed from a project's selection and objects.
+    ForgottenTables,
     /// A write stop has a deadline, and a switchover records that traffic is held.
     WriteStopDeadline,
 }
@@ -215,7 +217,7 @@ impl Feature {
             Self::NativeDefaults | Self::HiddenTablesDropped | Self::VersionVectors | Self::TablePipeline => {
                 9
             }
-            Self::WriteStopDeadline => 10,
+            Self::ForgottenTables | Self::WriteStopDeadline => 10,
         }
     }
 }

@@ -281,6 +281,24 @@ impl HistoryState {
             .collect()
     }
 
+    /// The tables among `names` that the last statement has dropped or renamed at both sides. Tables that the user has added
+    /// are left out: the history takes them up again only while the selection names them.
+    pub(super) fn just_dropped(&self, names: &[TableName]) -> BTreeSet<TableName> {
+        let last = self
+            .last
+            .as_ref()
+            .filter(|last| last.state == EntryState::Done && last.forgotten.is_empty());
+        let Some(statement) = last.filter(|_| !names.is_empty()).map(DdlEntry::logged) else {
+            return BTreeSet::new();
+        };
+        names
+            .iter()
+            .filter(|name| self.tracker().table(name).is_none() && statement.may_redefine(name))
+            .filter(|name| !self.snapshot.excluded.contains(name) && !self.snapshot.joined.contains_key(name))
+            .cloned()
+            .collect()
+    }
+
     /// The selection with what became of it.
     pub(super) fn selection<'a>(
         &'a self,

@@ -80,16 +80,32 @@ impl TableList {
             })
             .cloned()
             .collect();
-        if !added.is_empty() || !gone.is_empty() {
-            let gone = gone.clone();
-            self.reporter.facts(ReportedFact::Tables { added, gone }).await?;
-        }
+        self.send(added, &gone).await?;
 
         for name in &gone {
             listed.remove(name);
         }
         listed.extend(replicated);
         unchecked.retain(|name| waiting.contains(name));
+        Ok(())
+    }
+
+    async fn send(&self, added: Vec<TableNameMapping>, gone: &[TableName]) -> Result<(), Failure> {
+        let dropped = self.follower.history.state.lock().just_dropped(gone);
+        let gone: Vec<TableName> = gone
+            .iter()
+            .filter(|name| !dropped.contains(name))
+            .cloned()
+            .collect();
+
+        if !dropped.is_empty() {
+            self.reporter
+                .facts(ReportedFact::TablesDropped(Vec::from_iter(dropped)))
+                .await?;
+        }
+        if !added.is_empty() || !gone.is_empty() {
+            self.reporter.facts(ReportedFact::Tables { added, gone }).await?;
+        }
         Ok(())
     }
 

@@ -2,7 +2,7 @@
 
 mod shard;
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use oms_connector::{DataSource, SchemaCheck, SourceOptions};
 use oms_core::{Failure, Sink, TableName};
@@ -61,17 +61,13 @@ impl AssignedComponent<'_> {
             project.map_or(&first, |project| &project.table_states).clone()
         });
         let (metadata, id) = (self.metadata(), self.id.project().to_string());
+        let selected = present_objects(self.project);
         let gone = LiveOption::new(move || {
             let state = metadata.state().ok();
-            let selection = state
-                .iter()
-                .filter_map(|state| state.project(&id))
-                .flat_map(|project| &project.selection);
-            selection
-                .filter(|o| o.gone)
-                .filter_map(|o| o.source.as_ref())
-                .map(table_name)
-                .collect()
+            match state.as_ref().and_then(|state| state.project(&id)) {
+                Some(project) => selected.difference(&present_objects(project)).cloned().collect(),
+                None => Vec::new(),
+            }
         });
         let sides = VerificationInputs {
             gone,
@@ -184,4 +180,13 @@ impl VerificationInputs {
             .with_shards(self.shard_access(project))
             .with_late_changes(late_changes))
     }
+}
+
+/// The selected tables and views that DDL has not removed.
+fn present_objects(project: &ProjectRecord) -> BTreeSet<TableName> {
+    let present = project.selection.iter().filter(|object| !object.gone);
+    present
+        .filter_map(|object| object.source.as_ref())
+        .map(table_name)
+        .collect()
 }

@@ -37,12 +37,15 @@ impl TableStates {
         if gone.is_empty() {
             return Ok(());
         }
-        let added = Vec::new();
-        self.owner()?
-            .0
-            .reporter
-            .facts(ReportedFact::Tables { added, gone })
-            .await
+        // With DDL in the log, only the schema history knows whether the name is still needed.
+        let fact = match self.settings.catalog {
+            Some(_) => ReportedFact::TablesDropped(gone),
+            None => ReportedFact::Tables {
+                added: Vec::new(),
+                gone,
+            },
+        };
+        self.owner()?.0.reporter.facts(fact).await
     }
 
     /// Hands the batch's tables back. Their copies must be exactly at the main stream's checkpoint.

@@ -82,6 +82,7 @@ impl MetaReporter {
                 })
                 .collect(),
             gone: gone.iter().map(name).collect(),
+            forgotten: Vec::new(),
         };
         // Removed tables come first: a new table may take its place at the destination.
         let commands = gone
@@ -94,6 +95,37 @@ impl MetaReporter {
                 .await?;
         }
         Ok(())
+    }
+
+    /// Marks dropped tables as gone, and removes those from the metadata that it need not remember.
+    async fn report_dropped(&self, tables: &[TableName]) -> Result<(), Failure> {
+        for gone in tables.chunks(TABLES_PER_COMMAND) {
+            let command = SetFollowedTables {
+                project: self.id.project().to_string(),
+                epoch: self.epoch.0,
+                added: Vec::new(),
+                gone: gone.iter().map(oms_plan::qualified_name).collect(),
+                forgotten: self
+                    .forgettable(gone)?
+                    .iter()
+                    .map(oms_plan::qualified_name)
+                    .collect(),
+            };
+            self.metadata
+                .propose(MetaCommand::SetFollowedTables(command))
+                .await?;
+        }
+        Ok(())
+    }
+
+    fn forgettable(&self, dropped: &[TableName]) -> Result<Vec<TableName>, Failure> {
+        let state = self.metadata.state()?;
+        match state.project(self.id.project().as_str()) {
+            Some(project) if state.supports(Feature::ForgottenTables) => {
+                oms_plan::forgettable_tables(project, dropped)
+            }
+            _ => Ok(Vec::new()),
+        }
     }
 
     /// Records what stops the project.
@@ -248,6 +280,7 @@ impl Reporter for MetaReporter {
 
     async fn facts(&self, facts: ReportedFact) -> Result<(), Failure> {
         let facts = match facts {
+            ReportedFact::TablesDropped(tables) => return self.report_dropped(&tables).await,
             ReportedFact::Tables { added, gone } => return self.report_table_changes(added, gone).await,
             ReportedFact::Blocked(blocker) => return self.report_blocker(blocker).await,
             ReportedFact::StoreStart(position) => ComponentFacts {

@@ -279,6 +279,7 @@ pub fn level_of(body: &MetaCommand) -> u32 {
             Feature::ObjectChanges.level()
         }
         Body::DeleteTemplate(_) => Feature::Templates.level(),
+        Body::SetFollowedTables(c) if !c.forgotten.is_empty() => Feature::ForgottenTables.level(),
         Body::DecideDdl(_) | Body::SetFollowedTables(_) => Feature::DdlReplication.level(),
         Body::StartSwitchover(_)
         | Body::DecideSwitchover(_)

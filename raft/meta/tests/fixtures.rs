@@ -581,6 +581,7 @@ fn commands() -> Vec<(&'static str, command::Body)> {
                     gone: false,
                 }],
                 gone: vec![name("d", "v")],
+                forgotten: Vec::new(),
             }),
         ),
         (

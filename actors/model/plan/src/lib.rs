@@ -7,6 +7,7 @@
 //! * [`reverse_record`] builds the record of the reverse replication project.
 
 mod check;
+mod dropped_tables;
 mod effective;
 mod ends;
 mod findings;
@@ -30,6 +31,7 @@ mod testing;
 mod ties;
 
 pub use check::check_spec;
+pub use dropped_tables::forgettable_tables;
 pub use effective::effective_spec;
 pub use ends::{add_message_section, check_ends};
 pub use findings::{FindingEntry, Findings};

@@ -1,8 +1,10 @@
 //! Commands for DDL replication: decisions on the source's DDL statements, and the set of replicated tables.
 
+use std::collections::BTreeSet;
+
 use oms_proto::{
     meta::{DdlDecisionRecord, DecideDdl, ProjectRecord, QualifiedName, SelectedObject, SetFollowedTables},
-    v1::{DdlSynchronization, ProjectState},
+    v1::{DdlSynchronization, ObjectKind, ProjectState},
 };
 use oms_types::{ComponentKind, codes};
 
@@ -91,6 +93,7 @@ impl MetaState {
                 object.gone = true;
             }
         }
+        forget_tables(record, &c.forgotten);
         for added in &c.added {
             let slot = record.selection.iter_mut().find(|o| is(o, added.source.as_ref()));
             match slot {
@@ -101,4 +104,22 @@ impl MetaState {
         super::stale_topics::keep_selected(record);
         bump(record, now)
     }
+}
+
+fn forget_tables(record: &mut ProjectRecord, tables: &[QualifiedName]) {
+    if tables.is_empty() {
+        return;
+    }
+    let names: BTreeSet<_> = tables.iter().map(|name| (&name.table, &name.database)).collect();
+
+    record.selection.retain(|object| {
+        object.view
+            || object
+                .source
+                .as_ref()
+                .is_none_or(|name| !names.contains(&(&name.table, &name.database)))
+    });
+    record.objects.retain(|object| {
+        object.kind() == ObjectKind::View || !names.contains(&(&object.table, &object.database))
+    });
 }

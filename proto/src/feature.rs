@@ -146,6 +146,8 @@ pub enum Feature {
     TablePipeline,
     /// Dropped tables are removed from a project's selection and objects.
     ForgottenTables,
+    /// The constraints that are kept for an emergency cut-over may take several commands.
+    KeptObjectsInParts,
     /// A write stop has a deadline, and a switchover records that traffic is held.
     WriteStopDeadline,
 }
@@ -217,7 +219,7 @@ impl Feature {
             Self::NativeDefaults | Self::HiddenTablesDropped | Self::VersionVectors | Self::TablePipeline => {
                 9
             }
-            Self::ForgottenTables | Self::WriteStopDeadline => 10,
+            Self::ForgottenTables | Self::KeptObjectsInParts | Self::WriteStopDeadline => 10,
         }
     }
 }

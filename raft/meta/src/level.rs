@@ -149,6 +149,7 @@ pub fn level_of(body: &MetaCommand) -> u32 {
         Body::DecideSwitchover(c) if c.request.as_ref().is_some_and(times_write_stop) => {
             Feature::WriteStopDeadline.level()
         }
+        Body::KeepObjects(c) if c.continues => Feature::KeptObjectsInParts.level(),
         Body::KeepObjects(_)
         | Body::StartSwitchover(StartSwitchover { emergency: true, .. })
         | Body::ReportSwitchover(ReportSwitchover {

@@ -906,6 +906,7 @@ fn commands() -> Vec<(&'static str, command::Body)> {
         (
             "keep_objects",
             B::KeepObjects(KeepObjects {
+                continues: false,
                 project: "p_1".into(),
                 epoch: 2,
                 objects: Some(KeptObjects {

@@ -7,6 +7,7 @@ use oms_core::{ComponentKind, Failure, TableName};
 use oms_meta::MetaCommand;
 use oms_plan::{facts, items, position, spec_of, steps_include};
 use oms_proto::{
+    Feature,
     meta::{KeepObjects, KeptObjects, ProjectRecord},
     v1::{ObjectKind, ObjectName, SchemaObject, StepKind, SwitchoverItem},
 };
@@ -21,6 +22,8 @@ const PAUSE_FACTOR: u32 = 100;
 const MAX_PAUSE: Duration = Duration::from_secs(3_600);
 /// The pause after a transient error, and after a schema change, which seldom comes alone.
 const RETRY_PAUSE: Duration = Duration::from_secs(30);
+/// A reading covers all tables, so during a series of DDL statements the pause is at least so many times as long as it.
+const DDL_PAUSE_FACTOR: u32 = 20;
 const WRITE_STOP_PAUSE: Duration = Duration::from_secs(1);
 
 /// Reads the source's counters, routines and postponed constraints, beside incremental synchronization.
@@ -48,13 +51,14 @@ impl ObjectKeeper {
         {
             tokio::time::sleep(WRITE_STOP_PAUSE).await;
         }
+        let mut ddl_pause = RETRY_PAUSE;
         loop {
             let due = *self.due.lock();
             if tokio::time::timeout_at(due, schema_changed.notified())
                 .await
                 .is_ok()
             {
-                let soon = due.min(Instant::now() + RETRY_PAUSE);
+                let soon = due.min(Instant::now() + ddl_pause);
                 *self.due.lock() = soon;
                 tokio::time::sleep_until(soon).await;
             }
@@ -65,7 +69,7 @@ impl ObjectKeeper {
                 .saturating_mul(PAUSE_FACTOR)
                 .clamp(MIN_PAUSE, MAX_PAUSE);
             match kept {
-                Ok(()) => {}
+                Ok(()) => ddl_pause = RETRY_PAUSE.max(began.elapsed().saturating_mul(DDL_PAUSE_FACTOR)),
                 Err(failure) if failure.is_transient() || failure.is_fenced() => pause = RETRY_PAUSE,
                 Err(failure) => context.log.warn(format!(
                     "counters and routines are not kept for an emergency cut-over: {}",
@@ -96,12 +100,21 @@ impl ObjectKeeper {
             objects.constraints = route.plan_schema(&spec, &record.selection).await?.objects;
             objects.constraints.retain(is_constraint);
         }
-        let command = KeepObjects {
-            project: id.to_owned(),
-            epoch: context.epoch.0,
-            objects: Some(oms_plan::kept::bounded(objects)?),
-        };
-        self.metadata.propose(MetaCommand::KeepObjects(command)).await
+
+        let mut parts = oms_plan::kept::parts(objects)?;
+        if !state.supports(Feature::KeptObjectsInParts) {
+            parts.truncate(1);
+        }
+        for (number, part) in parts.into_iter().enumerate() {
+            let command = KeepObjects {
+                project: id.to_owned(),
+                epoch: context.epoch.0,
+                objects: Some(part),
+                continues: number > 0,
+            };
+            self.metadata.propose(MetaCommand::KeepObjects(command)).await?;
+        }
+        Ok(())
     }
 
     /// The objects that the schema migration of an emergency cut-over creates.

@@ -321,6 +321,8 @@ impl AlertConditions {
             }
             // Data lost in a restart raises an alert once it is found.
             FindingCause::SiteRestarted => {}
+            // Replication is not affected.
+            FindingCause::ObjectsNotKept => {}
             // A release has its ticket, and a node its own alert.
             FindingCause::ReleaseRetries | FindingCause::Unobserved | FindingCause::Behind { .. } => {}
         }

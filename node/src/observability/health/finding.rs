@@ -46,6 +46,8 @@ pub(crate) enum FindingCause {
     /// A site may have lost commits, and the scan for them has not ended.
     SiteRestarted,
     DivergenceRepaired,
+    /// An emergency cut-over would lack routines or constraints.
+    ObjectsNotKept,
     ReleaseRetries,
     Retrying(String),
     /// A component has no node, or its node does not answer.
@@ -106,7 +108,9 @@ impl Finding {
             | FindingCause::AntiEntropyFailed
             | FindingCause::SitesDiffer
             | FindingCause::AdditionFailed => HealthState::NeedsYou,
-            FindingCause::SiteRestarted | FindingCause::DivergenceRepaired => HealthState::Healthy,
+            FindingCause::SiteRestarted | FindingCause::DivergenceRepaired | FindingCause::ObjectsNotKept => {
+                HealthState::Healthy
+            }
             FindingCause::OldDatabaseUnwatched
             | FindingCause::ReleaseRetries
             | FindingCause::Retrying(_)
@@ -175,11 +179,27 @@ pub(crate) fn findings(
         found.extend(super::stale_topics::finding(project));
         found.extend(super::programs::findings(record, now_ms));
         found.extend(failed_addition(project));
+        found.extend(unkept_objects(record, project));
         found.extend(anti_entropy::findings(state, record, now_ms));
     }
     found.extend(components(record, project, progress, now_ms));
     found.extend(delay(state, record, progress, now_ms));
     found
+}
+
+fn unkept_objects(record: &ProjectRecord, project: &Project) -> Option<Finding> {
+    let kept = record.kept_objects.as_ref()?;
+    let may_need_them = is_running(project)
+        && switchover::under_way(project).is_none()
+        && oms_meta::switched_over(project).is_none();
+    (may_need_them && oms_plan::kept::is_partial(kept)).then(|| {
+        Finding::new(
+            FindingCause::ObjectsNotKept,
+            0,
+            "The source's routines or constraints are too large to keep for an emergency cut-over. Keep a dump of its schema.",
+            "源端的存储程序或约束过大，无法为紧急切换全部保留。请保存一份源端结构的导出。",
+        )
+    })
 }
 
 fn failure(project: &Project) -> Option<Finding> {

@@ -99,7 +99,20 @@ impl MetaState {
     /// Users see nothing of it, so the project keeps its version.
     pub(crate) fn keep_objects(&mut self, c: &KeepObjects) -> CommandResult {
         let record = self.owned(&c.project, ComponentKind::IncrSync, c.epoch)?;
-        record.kept_objects.clone_from(&c.objects);
+        if !c.continues {
+            record.kept_objects.clone_from(&c.objects);
+            return Ok(0);
+        }
+
+        let both = record.kept_objects.as_mut().zip(c.objects.as_ref());
+        let Some((kept, part)) = both.filter(|(kept, part)| kept.read_at_ms == part.read_at_ms) else {
+            return refuse(
+                codes::api::WRONG_STATE,
+                "the objects continue another reading of the source",
+            );
+        };
+        kept.constraints.extend_from_slice(&part.constraints);
+        kept.items.clone_from(&part.items);
         Ok(0)
     }
 }

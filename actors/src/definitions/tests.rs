@@ -1,6 +1,7 @@
 //! Tests that DDL replication reaches the same destination wherever a statement is interrupted.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+mod cost;
 mod in_group;
 
 use std::{
@@ -69,6 +70,8 @@ struct FakeDatabases {
     joined: Mutex<BTreeMap<TableName, Position>>,
     /// Tables whose definitions were read at the destination.
     read: Mutex<Vec<String>>,
+    /// The number of times that the definitions of all tables were stored.
+    snapshots: Mutex<usize>,
     group: Mutex<Option<Arc<GroupLink>>>,
     /// The checkpoint of every other link to the destination.
     applied: Mutex<Option<ApplyCheckpoint>>,
@@ -102,6 +105,7 @@ impl FakeDatabases {
             decisions: Mutex::default(),
             joined: Mutex::default(),
             read: Mutex::default(),
+            snapshots: Mutex::default(),
             group: Mutex::default(),
             applied: Mutex::default(),
             log,
@@ -445,6 +449,12 @@ struct FakeWriter {
 #[async_trait]
 impl RecordWriter for FakeWriter {
     async fn put(&self, records: &[Record]) -> Result<(), Failure> {
+        if records
+            .iter()
+            .any(|record| record.list == super::archive::DEFINITIONS_LIST)
+        {
+            *self.world.snapshots.lock() += 1;
+        }
         match self.world.count() {
             Some(false) => Err(interrupted()),
             Some(true) => {

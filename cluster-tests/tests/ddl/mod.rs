@@ -2,6 +2,7 @@
 #![allow(clippy::print_stdout, reason = "tests")]
 
 mod archive;
+mod dropped_tables;
 mod objects;
 mod online_change;
 pub(crate) mod schema_history;

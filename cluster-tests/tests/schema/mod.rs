@@ -1,6 +1,7 @@
 //! Tests the user's choices in schema migration: lossy conversions, deferred constraints and postponed indexes.
 
 mod index_step;
+mod interrupted_builds;
 mod kinds;
 
 use oms_proto::v1::{

@@ -11,7 +11,7 @@ use oms_proto::{
     meta::{
         AddObjects, ChangeProject, ComponentFacts, ComponentRecord, CreateProject, DecideObjectChange,
         DeleteProject, Desired, ProjectChange, ProjectRecord, QualifiedName, RemoveObjects, ReportComponent,
-        ReportTableStates, SelectedObject, SetProject, command::Body,
+        ReportTableStates, SelectedObject, SetFollowedTables, SetProject, command::Body,
     },
     v1::{
         ComponentState, DatabaseSelection, DdlSynchronization, ErrorInfo, IncrementalOptions, JoinPhase,
@@ -956,4 +956,28 @@ fn running_by_hand() -> Cluster {
     }))
     .unwrap();
     c
+}
+
+#[test]
+fn a_forgotten_table_leaves_the_selection_and_a_gone_one_stays() {
+    let mut c = with_project();
+    let command = SetFollowedTables {
+        project: "p".into(),
+        ..Default::default()
+    };
+
+    let added = vec![selected("b"), selected("c")];
+    c.propose(Body::SetFollowedTables(SetFollowedTables {
+        added,
+        ..command.clone()
+    }))
+    .unwrap();
+    c.propose(Body::SetFollowedTables(SetFollowedTables {
+        gone: vec![name("a"), name("b")],
+        forgotten: vec![name("b")],
+        ..command
+    }))
+    .unwrap();
+
+    assert_eq!(moved(&c, "p"), ["a", "c"]);
 }

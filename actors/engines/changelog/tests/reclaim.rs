@@ -78,3 +78,26 @@ async fn the_last_segment_gives_way_too() {
     let mut reader = log.open_reader(ReadFrom::Behind(position(12))).await.unwrap();
     assert_eq!(reader.next_batch(1).await.unwrap()[0].seq, LogSeq(25));
 }
+
+#[tokio::test]
+async fn a_later_reader_does_not_scan_the_segment_again() {
+    let dir = tempfile::tempdir().unwrap();
+    write(dir.path(), 128 << 20, 1..=12).await;
+    let log = open(dir.path(), 128 << 20, 0).await;
+    log.open_reader(ReadFrom::Behind(position(6))).await.unwrap();
+
+    // Whoever reads the segment's first records from now on fails.
+    let files = std::fs::read_dir(dir.path())
+        .unwrap()
+        .map(|entry| entry.unwrap().path());
+    let segment = files.max_by_key(|path| path.metadata().unwrap().len()).unwrap();
+    let mut bytes = std::fs::read(&segment).unwrap();
+    bytes[10_000] ^= 1;
+    std::fs::write(&segment, bytes).unwrap();
+
+    for number in [6, 9, 7] {
+        let mut reader = log.open_reader(ReadFrom::Behind(position(number))).await.unwrap();
+        assert_eq!(reader.next_batch(1).await.unwrap()[0].seq, LogSeq(2 * number + 1));
+    }
+    assert!(log.open_reader(ReadFrom::Behind(position(5))).await.is_err());
+}

@@ -10,9 +10,13 @@ use crate::{ChangeLogError, EncodedPosition, LogRecord, LogSeq, Result};
 
 use super::engine::{ReadableSegment, SegmentEngine};
 use super::frame::{FrameHead, HEAD_BYTES, checksum};
+use super::seek_points::SeekPoint;
 
 /// The most unread bytes with which a cursor counts as near the end.
 const NEAR_END_BYTES: u64 = 32 << 10;
+
+/// A reader may end after a few records, so its buffer begins with this size and doubles with each read.
+const FIRST_BUFFER_BYTES: usize = 8 << 10;
 
 /// A read position in the durable part of the log. Blocking; modifies nothing but itself.
 #[derive(Debug)]
@@ -21,6 +25,8 @@ pub(crate) struct SegmentCursor {
     open: Option<OpenSegment>,
     /// The initial capacity of the next batch, estimated from the previous one.
     usual: usize,
+    /// The size of the next buffer, unless the configured one is smaller.
+    buffer_bytes: usize,
 }
 
 #[derive(Debug)]
@@ -47,6 +53,7 @@ impl SegmentCursor {
             next,
             open: None,
             usual: 0,
+            buffer_bytes: FIRST_BUFFER_BYTES,
         }
     }
 
@@ -71,10 +78,24 @@ impl SegmentCursor {
                     open.segment = segment;
                     open
                 }
-                open => open.insert(OpenSegment::new(segment)?),
+                open => {
+                    let start = engine.seek_points.before_record(&segment, self.next);
+                    open.insert(OpenSegment::new(segment, start)?)
+                }
             };
-            let buffer = engine.config.read_ahead.max(HEAD_BYTES) as u64;
+            let buffer = engine.config.read_ahead.min(self.buffer_bytes).max(HEAD_BYTES) as u64;
+            self.buffer_bytes = self.buffer_bytes.saturating_mul(2);
+
+            let skips = open.seq < self.next;
             let next = open.read(engine.seed, buffer, amount, self.next, &mut records)?;
+            if skips && !records.is_empty() {
+                let point = SeekPoint {
+                    segment: open.segment.first,
+                    seq: open.seq,
+                    offset: open.offset,
+                };
+                engine.seek_points.remember(point, None);
+            }
             if next == self.next && amount == ReadLimit::Buffer && records.is_empty() {
                 break;
             }
@@ -87,9 +108,9 @@ impl SegmentCursor {
 }
 
 impl OpenSegment {
-    fn new(segment: ReadableSegment) -> Result<Self> {
+    fn new(segment: ReadableSegment, start: SeekPoint) -> Result<Self> {
         let file = File::open(&segment.path).map_err(|error| ChangeLogError::io(&segment.path, error))?;
-        let (offset, seq) = (segment.header_len, segment.first);
+        let SeekPoint { offset, seq, .. } = start;
         Ok(Self {
             file,
             segment,

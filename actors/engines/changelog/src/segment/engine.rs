@@ -17,6 +17,7 @@ use super::disk::LogDirectory;
 use super::header::SegmentHeader;
 use super::mark::CommitMarkFile;
 use super::open::DirectoryLock;
+use super::seek_points::SeekPoints;
 use super::tail::LogTail;
 
 /// The state shared by the writer, readers and retention of one open log.
@@ -26,6 +27,7 @@ pub(crate) struct SegmentEngine {
     pub(crate) seed: u32,
     pub(crate) disk: LogDirectory,
     pub(crate) mark: CommitMarkFile,
+    pub(crate) seek_points: SeekPoints,
     state: Mutex<DurableState>,
     tail: Mutex<LogTail>,
     pub(crate) published: watch::Sender<PublishedEnd>,
@@ -92,6 +94,7 @@ impl SegmentEngine {
         };
         Self {
             config,
+            seek_points: SeekPoints::default(),
             seed,
             disk,
             mark,

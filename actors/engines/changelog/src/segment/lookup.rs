@@ -9,6 +9,7 @@ use crate::{ChangeLogError, EncodedPosition, LogSeq, Result};
 
 use super::engine::{ReadableSegment, SegmentEngine};
 use super::scan::{FrameScanner, ScanError};
+use super::seek_points::SeekPoint;
 
 /// Whether a lookup requires a record with exactly the given position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -113,8 +114,9 @@ fn find_in_segment(
 ) -> Result<Option<TransactionBoundary>> {
     let io = |error| ChangeLogError::io(&segment.path, error);
     let file = File::open(&segment.path).map_err(io)?;
-    let mut scanner = FrameScanner::new(&file, engine.seed, segment.header_len, segment.len).map_err(io)?;
-    let mut expected = segment.first;
+    let start = engine.seek_points.before_position(segment, wanted);
+    let mut scanner = FrameScanner::new(&file, engine.seed, start.offset, segment.len).map_err(io)?;
+    let mut expected = start.seq;
     loop {
         let damaged = |offset, reason| ChangeLogError::Corrupt {
             file: segment.path.clone(),
@@ -136,6 +138,14 @@ fn find_in_segment(
         let Some(found) = frame.position.as_ref().map(EncodedPosition::decode).transpose()? else {
             continue;
         };
+        if *wanted <= found {
+            let point = SeekPoint {
+                seq: frame.head.seq,
+                offset: before,
+                ..start
+            };
+            engine.seek_points.remember(point, Some(found.clone()));
+        }
         match wanted.partial_cmp(&found) {
             Some(Ordering::Equal) => return Ok(Some((expected, found))),
             Some(Ordering::Less) => return Ok(preceding.filter(|_| matching == PositionMatch::Between)),

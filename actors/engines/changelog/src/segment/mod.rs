@@ -19,6 +19,7 @@ mod reader;
 mod reclaim;
 mod retain;
 mod scan;
+mod seek_points;
 mod segment_log;
 mod tail;
 mod writer;

@@ -10,7 +10,7 @@ use crate::{EncodedPosition, LogSeq};
 
 use super::frame::{FrameHead, HEAD_BYTES};
 
-const BUFFER_BYTES: usize = 1 << 20;
+const BUFFER_BYTES: usize = 32 << 10;
 
 /// Walks the frames of a segment with bounded memory, checking each, without keeping payloads.
 pub(crate) struct FrameScanner<'a> {

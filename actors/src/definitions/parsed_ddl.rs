@@ -73,7 +73,6 @@ impl ParsedDdl {
 
     /// Whether an existing table may have another definition after it. Errs towards yes, and ignores case as some servers do.
     pub(crate) fn may_redefine(&self, table: &TableName) -> bool {
-        let same = |a: &str, b: &str| a.to_lowercase() == b.to_lowercase();
         let text = &self.logged.statement;
         match &self.statement {
             Some(DdlStatement::TruncateTable { .. }) => false,
@@ -85,11 +84,10 @@ impl ParsedDdl {
                     or_replace: true,
                     ..
                 },
-            ) => same(name, &table.database),
-            Some(statement) => statement
-                .objects()
-                .iter()
-                .any(|name| same(&name.table, &table.table) && same(&name.database, &table.database)),
+            ) => same_name(name, &table.database),
+            Some(statement) => statement.objects().iter().any(|name| {
+                same_name(&name.table, &table.table) && same_name(&name.database, &table.database)
+            }),
             None => {
                 !only_announces(text)
                     && mentions(text, &table.table)
@@ -290,6 +288,13 @@ impl ParsedDdl {
         }
         Some(table)
     }
+}
+
+fn same_name(one: &str, other: &str) -> bool {
+    if one.is_ascii() && other.is_ascii() {
+        return one.eq_ignore_ascii_case(other);
+    }
+    one.to_lowercase() == other.to_lowercase()
 }
 
 /// Whether a statement that cannot be parsed only alters tables that it names.

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use oms_apply::EventSource;
-use oms_core::{Failure, Position, TableName};
+use oms_core::{Failure, Position, TableName, table_rules::folded};
 use oms_schema::{
     AlterClause, ColumnDefinition, DdlStatement, IndexDefinition, SchemaTracker, TableDefinition, TableOption,
 };
@@ -34,16 +34,28 @@ pub(super) async fn earlier_tables(
     from: &Position,
     to: &Position,
 ) -> Result<BTreeMap<TableName, EarlierTable>, Failure> {
+    let mut by_folded_name: BTreeMap<TableName, Vec<&TableName>> = BTreeMap::new();
+    for name in judge.selection.named.keys() {
+        by_folded_name.entry(folded(name, true)).or_default().push(name);
+    }
+
     let mut found: BTreeMap<TableName, Vec<ParsedDdl>> = BTreeMap::new();
     for_each_ddl(log, from, to, |ddl| {
         let ddl = ParsedDdl::new(ddl, Some(&judge.facts));
-        let mut tables: BTreeSet<&TableName> = judge
-            .selection
-            .named
-            .keys()
-            .filter(|table| ddl.may_change(table))
-            .collect();
-        tables.extend(ddl.statement.iter().flat_map(DdlStatement::objects));
+        let objects: Vec<&TableName> = ddl.statement.iter().flat_map(DdlStatement::objects).collect();
+        let mut tables: BTreeSet<&TableName> = if objects.is_empty() {
+            judge.selection.named.keys().collect()
+        } else {
+            objects
+                .iter()
+                .filter_map(|name| by_folded_name.get(&folded(name, true)))
+                .flatten()
+                .copied()
+                .collect()
+        };
+        tables.retain(|table| ddl.may_change(table));
+        tables.extend(objects);
+
         for table in tables {
             let statements = found.entry(table.clone()).or_default();
             if statements.len() <= MAX_STATEMENTS_PER_TABLE {

@@ -6,6 +6,7 @@ pub(crate) mod merged_columns;
 pub(crate) mod shard;
 mod slot_hold;
 pub(crate) mod tracked_logs;
+mod tracking_session;
 pub(crate) mod unsent_tables;
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};

@@ -1,0 +1,227 @@
+//! Runs a switchover's change tracker: its rounds, its reports, and the sub-step `prepared`.
+
+use std::{collections::BTreeMap, convert::Infallible, time::Duration};
+
+use oms_connector::SchemaFindings;
+use oms_core::{Failure, TableName, codes, counted};
+use oms_proto::{meta::report_switchover::Outcome as ReportOutcome, v1::ChangeVerification};
+use oms_verify::{ChangeTracker, RemainingRows, TableResult, TableVerdict, UntrackedReason, VerifyPlan};
+use tokio::time::Instant;
+
+use super::{
+    continuous::{ContinuousVerification, OrderedVerification},
+    slot_hold::SlotHold,
+    tracked_logs,
+};
+use crate::{Context, RunCompletion};
+
+/// The shortest pause between rounds. They also pause twice as long as the logs took to read, which matters where these
+/// are polled.
+const MIN_PAUSE: Duration = Duration::from_millis(250);
+const MAX_PAUSE: Duration = Duration::from_secs(60);
+/// The interval between reports of what is not tracked.
+pub(super) const REPORT_PAUSE: Duration = Duration::from_secs(1);
+
+/// A tracker at work.
+pub(super) struct TrackingSession<'a> {
+    pub(super) owner: &'a ContinuousVerification,
+    pub(super) context: &'a Context,
+    pub(super) asked: &'a OrderedVerification,
+    pub(super) tracker: ChangeTracker,
+    pub(super) slot_hold: SlotHold,
+    pub(super) reported: Option<(ChangeVerification, Instant)>,
+}
+
+impl TrackingSession<'_> {
+    /// One round and the pause after it. Cancel safe.
+    async fn round(&mut self) -> Result<(), Failure> {
+        // First, so that a polling cycle shows every row that was applied before it is compared.
+        let applied = self.owner.sink.applied(&self.asked.ends.incr_sync()).await?;
+        let began = Instant::now();
+        self.tracker.read_logs().await?;
+        let pause = (began.elapsed() * 2).clamp(MIN_PAUSE, MAX_PAUSE);
+        if let Some(applied) = applied {
+            self.tracker.compare_applied(&applied.watermark.position).await?;
+            let needed = self
+                .tracker
+                .resume_position()
+                .unwrap_or(&applied.watermark.position);
+            self.slot_hold.advance(self.context, needed).await?;
+        }
+        self.context.progress.advance();
+        if self
+            .reported
+            .as_ref()
+            .is_none_or(|(_, at)| at.elapsed() > REPORT_PAUSE)
+        {
+            self.report().await?;
+        }
+        tokio::time::sleep(pause).await;
+        Ok(())
+    }
+
+    /// Rounds before the sub-step `prepared` is done: there it is worth beginning again.
+    async fn strict_round(&mut self) -> Result<(), Failure> {
+        self.round().await?;
+        match self.tracker.lost() {
+            Some(why) => Err(Failure::new(codes::switchover::CHANGES_NOT_TRACKED, why)),
+            None => Ok(()),
+        }
+    }
+
+    async fn until_lost(&mut self) -> Result<Infallible, Failure> {
+        loop {
+            self.strict_round().await?;
+        }
+    }
+
+    pub(super) async fn run_forever(&mut self) -> Result<Infallible, Failure> {
+        loop {
+            self.round().await?;
+        }
+    }
+
+    /// Rows that differ for good. Where a reverse project runs they may be changes that it has not applied yet.
+    fn differing(&self) -> Vec<(&TableName, usize)> {
+        match self.asked.ends.scope.is_read_back {
+            true => Vec::new(),
+            false => self.tracker.differing(),
+        }
+    }
+
+    fn known(&self) -> ChangeVerification {
+        let untracked = self.tracker.untracked().into_iter();
+        ChangeVerification {
+            differing_rows: self.differing().iter().map(|(_, rows)| *rows as u64).sum(),
+            ..tracked_logs::untracked_report(
+                untracked
+                    .map(|(table, rows, why)| (table.clone(), rows, why.to_string()))
+                    .collect(),
+            )
+        }
+    }
+
+    pub(super) async fn report(&mut self) -> Result<(), Failure> {
+        let known = self.known();
+        if self.reported.as_ref().is_none_or(|(before, _)| *before != known) {
+            let outcome = ReportOutcome::ChangeVerification(known.clone());
+            self.owner.report(self.context, self.asked.order, outcome).await?;
+        }
+        self.reported = Some((known, Instant::now()));
+        Ok(())
+    }
+
+    /// Sums the tables without a key and looks for orphans below cascades, while the logs are read.
+    async fn scan_baselines(&mut self) -> Result<(), Failure> {
+        for task in self.tracker.baseline_tasks() {
+            self.context.progress.advance();
+            let scan = self.tracker.begin_baseline(task).await;
+            let baseline = tokio::select! {
+                baseline = scan => baseline,
+                Err(failure) = self.until_lost() => return Err(failure),
+            };
+            if let Some(warning) = self.tracker.finish_baseline(baseline)? {
+                self.context.log.warn(warning);
+            }
+        }
+        Ok(())
+    }
+
+    /// Verifies all rows; after a failed attempt only what that left open. `Some`: it has ended so, and the sub-step is not done.
+    pub(super) async fn prepare(
+        &mut self,
+        mut plan: VerifyPlan,
+        found: &SchemaFindings,
+    ) -> Result<Option<RunCompletion>, Failure> {
+        plan.narrowed = self.left_by_last_attempt(&plan).await?;
+        let (results, run, asked) = (plan.results.clone(), plan.run, self.asked);
+        let verified = tokio::select! {
+            verified = asked.verification.verify(self.context, plan, found) => verified?,
+            Err(failure) = self.until_lost() => return Err(failure),
+        };
+        let Some(verified) = verified else {
+            return Ok(Some(RunCompletion::Stopped));
+        };
+        self.tracker.read_logs().await?;
+        let untracked = self.tracker.untracked().into_iter();
+        let redefined: Vec<TableName> = untracked
+            .filter(|t| matches!(t.2, UntrackedReason::Ddl | UntrackedReason::NotCompared(_)))
+            .map(|t| t.0.clone())
+            .collect();
+        let open = |t: &&TableResult| t.verdict != TableVerdict::Consistent && !redefined.contains(&t.source);
+        for table in verified.tables.iter().filter(open) {
+            if table.verdict != TableVerdict::Different || table.differences() > table.unsettled {
+                return Ok(Some(RunCompletion::Done(verified.line)));
+            }
+            // The unsettled rows changed all the time.
+            let mut unsettled = results.run(run).await?.differences(&table.source).await?;
+            let keys = unsettled.take(usize::MAX).await?.into_iter().map(|d| d.key);
+            self.tracker.suspect(&table.source, keys.collect());
+        }
+        Box::pin(self.scan_baselines()).await?;
+        self.tracker.await_present();
+        while !self.tracker.has_caught_up() {
+            self.strict_round().await?;
+        }
+        let differing = self.differing();
+        if !differing.is_empty() {
+            let named = differing
+                .iter()
+                .take(10)
+                .map(|(table, rows)| format!("{table} ({})", counted(*rows, "row")));
+            let message = format!(
+                "rows that changed during the verification differ: {}; after `retry`, `omsnode project diff` lists them",
+                named.collect::<Vec<_>>().join(", ")
+            );
+            return Err(Failure::new(codes::switchover::DIFFERENT, message));
+        }
+        self.report().await?;
+        let rows: u64 = verified.tables.iter().map(|t| t.rows).sum();
+        let message = format!(
+            "{} in {} were verified under load; changed rows are verified continuously",
+            counted(rows, "row"),
+            counted(verified.tables.len(), "table")
+        );
+        self.owner
+            .report(self.context, asked.order, ReportOutcome::Prepared(message))
+            .await?;
+        Ok(None)
+    }
+
+    /// The rows to compare again after an earlier attempt: its differences and the rows that changed since.
+    async fn left_by_last_attempt(
+        &mut self,
+        plan: &VerifyPlan,
+    ) -> Result<BTreeMap<TableName, RemainingRows>, Failure> {
+        let runs = plan.results.runs().await?.into_iter();
+        let Some(last) = runs
+            .filter(|run| (self.tracker.first_run()..plan.run).contains(run))
+            .max()
+        else {
+            return Ok(BTreeMap::new());
+        };
+        let (last, mut left) = (plan.results.run(last).await?, self.tracker.left(plan));
+        let mut narrowed = BTreeMap::new();
+        for table in last.tables().await? {
+            let Some(mut keys) = left.remove(&table.source) else {
+                continue;
+            };
+            match table.verdict {
+                TableVerdict::Consistent => {}
+                TableVerdict::Different => {
+                    let found = last.differences(&table.source).await?.take(usize::MAX).await?;
+                    keys.extend(found.into_iter().map(|d| d.key));
+                }
+                TableVerdict::Failed | TableVerdict::Unfinished => continue,
+            }
+            narrowed.insert(
+                table.source,
+                RemainingRows {
+                    keys,
+                    rows: table.rows,
+                },
+            );
+        }
+        Ok(narrowed)
+    }
+}

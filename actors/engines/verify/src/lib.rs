@@ -49,7 +49,7 @@ pub use scan::ReadThrottle;
 pub use shards::{PairLoader, ReadFingerprint, VerifyShard, VerifyShards};
 pub use sides::{ReaderFactory, ReplicationBarrier, RoundPause, Side, SourceAndSink, TokioPause};
 pub use track::{
-    Baseline, BaselineTask, ChangeLogs, ChangeTracker, IndirectTracking, SourceAsOf, TrackedTableTraits,
-    UntrackedReason, untracked_beforehand,
+    Baseline, BaselineTask, ChangeLogs, ChangeTracker, DdlTargets, IndirectTracking, PolledSource,
+    TrackedTableTraits, UntrackedReason, untracked_beforehand,
 };
 pub use verifier::{RemainingRows, TableComparer, TableComparison, Verifier, VerifyOutcome, VerifyPlan};

@@ -90,7 +90,8 @@ pub use sink::{
     TransactionOrigin, WriteOutcome,
 };
 pub use source::extensions::{
-    DecoderStates, LogRetention, LogSlot, NamedPositions, RetentionReport, SourceExtensions, TimeSearch,
+    DecoderStates, LayoutHistory, LogRetention, LogSlot, NamedPositions, RetentionReport, SourceExtensions,
+    TimeSearch,
 };
 pub use source::loop_filter::{DDL_MARKER, LoopFilter, UNSEEN_WRITES};
 pub use source::reader_extensions::{ChunkDigester, KeyEstimator, RangeReader};

@@ -2,10 +2,10 @@
 
 use std::{cmp::Reverse, collections::BTreeMap, sync::Arc};
 
-use oms_connector::SourceOptions;
+use oms_connector::{DataSource, SourceFacts, SourceOptions};
 use oms_core::{
-    CapturedTables, Failure, META_DATABASE, Position, PrecheckPlan, PrecheckStatus, PrecheckSteps, Source,
-    TableName, TablePair, codes,
+    CapturedTables, Failure, LoggedDdl, META_DATABASE, Position, PrecheckPlan, PrecheckStatus, PrecheckSteps,
+    Source, TableName, TablePair, codes,
 };
 use oms_plan::{
     captured_tables, mappings, merged,
@@ -17,10 +17,10 @@ use oms_proto::{
     v1::{ChangeVerification, UntrackedTable},
 };
 use oms_verify::{
-    ChangeLogs, IndirectTracking, Side, TrackedTableTraits, VerifyOptions, untracked_beforehand,
+    ChangeLogs, DdlTargets, IndirectTracking, Side, TrackedTableTraits, VerifyOptions, untracked_beforehand,
 };
 
-use crate::{pairs::load_pairs_each, switchover_ends::SwitchoverDatabases};
+use crate::{definitions::ParsedDdl, pairs::load_pairs_each, switchover_ends::SwitchoverDatabases};
 
 /// Tables that are named.
 const MAX_NAMED_TABLES: usize = 50;
@@ -38,18 +38,23 @@ pub(crate) async fn change_logs(ends: &SwitchoverDatabases) -> Result<ChangeLogs
         ..SourceOptions::default()
     };
     let source = ends.source.as_source()?.source(of_source.clone())?;
-    let (destination, tables, folds_names) = ends.destination_log(&reader).await?;
-    let of_destination = SourceOptions {
-        tables: CapturedTables::these(tables),
-        ..SourceOptions::default()
-    };
+    let (destination, _, folds_names) = ends.destination_log(&reader).await?;
+    let ddl_targets = ddl_targets(
+        parser_facts(&ends.source, &source).await?,
+        parser_facts(&ends.destination, &destination).await?,
+    );
+
     let (from, to, project) = (ends.source.clone(), ends.destination.clone(), record.clone());
-    let as_of = move |side: Side, position: &Position| -> Result<Arc<dyn Source>, Failure> {
+    let open_polled = move |side: Side,
+                            tables: Vec<TableName>,
+                            as_of: Option<&Position>|
+          -> Result<Arc<dyn Source>, Failure> {
         let (end, mut options) = match side {
             Side::Source => (&from, of_source.clone()),
-            Side::Destination => (&to, of_destination.clone()),
+            Side::Destination => (&to, SourceOptions::default()),
         };
-        options.as_of = Some(position.clone());
+        options.tables = CapturedTables::these(tables);
+        options.as_of = as_of.cloned();
         let rows = end.as_source()?.source(options)?;
         Ok(match side {
             Side::Source => transformed(rows, &project).0,
@@ -60,10 +65,34 @@ pub(crate) async fn change_logs(ends: &SwitchoverDatabases) -> Result<ChangeLogs
         source: transformed(source, record).0,
         destination,
         polled: [&ends.source, &ends.destination].map(|end| end.capabilities().net_changes),
-        as_of: Arc::new(as_of),
+        open_polled: Arc::new(open_polled),
+        ddl_targets,
         indirect: indirect(ends),
         folds_names,
         traits: traits(record),
+    })
+}
+
+/// The settings with which a database's DDL is parsed; `None` if its log has no statements of the MySQL family.
+async fn parser_facts(database: &DataSource, log: &Arc<dyn Source>) -> Result<Option<SourceFacts>, Failure> {
+    match database.as_source()?.schema_reader(log.clone()) {
+        Some(reader) => reader.facts().await.map(Some),
+        None => Ok(None),
+    }
+}
+
+fn ddl_targets(source: Option<SourceFacts>, destination: Option<SourceFacts>) -> DdlTargets {
+    Arc::new(move |side: Side, ddl: &LoggedDdl, tables: &[&[TableName]]| {
+        let facts = match side {
+            Side::Source => &source,
+            Side::Destination => &destination,
+        };
+        let parsed = ParsedDdl::new(ddl.clone(), facts.as_ref());
+
+        tables
+            .iter()
+            .map(|names| names.iter().any(|name| parsed.may_change(name)))
+            .collect()
     })
 }
 

@@ -222,8 +222,8 @@ impl ChangeTracker {
         let (rule, source, destination) = match (self.rule(place), self.logs.as_slice()) {
             (Some(rule), [source, destination]) => (
                 rule.clone(),
-                source.snapshot_source(place, &self.change_logs.as_of)?,
-                destination.snapshot_source(place, &self.change_logs.as_of)?,
+                source.snapshot_source(place)?,
+                destination.snapshot_source(place)?,
             ),
             _ => return Err(VerifyError::Internal("the logs are not read any more")),
         };

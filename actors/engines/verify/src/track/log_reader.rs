@@ -1,6 +1,6 @@
 //! Reads one side's change log and collects the keys of the changed rows.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use oms_core::{
     Capture, DecodeProgress, Failure, LogDecoder, LogEvent, LoggedDdl, Position, Row, RowBuilder, RowChange,
@@ -8,7 +8,7 @@ use oms_core::{
 };
 
 use super::{
-    SourceAsOf, TrackedTableTraits, UntrackedReason,
+    ChangeLogs, DdlTargets, PolledSource, UntrackedReason,
     cascades::ForeignKeyCascades,
     changed_keys::{ChangedKey, ChangedKeys},
     sums::RunningSums,
@@ -17,6 +17,9 @@ use crate::{Side, VerifyError, compare::TableRule, scan::RowSum};
 
 /// Bytes of a record's rows that are decoded together.
 const DECODE_PART_BYTES: usize = 1 << 20;
+/// A polled server refuses reads for a moment before its dictionary shows the DDL that is the cause.
+const REDEFINITION_ATTEMPTS: u32 = 60;
+const REDEFINITION_PAUSE: Duration = Duration::from_millis(500);
 
 /// A table as the decoder numbers it.
 struct DecodedTable {
@@ -39,6 +42,8 @@ pub(super) struct LogReader {
     log: Arc<dyn Source>,
     /// The database's changes are found by comparing snapshots, which begins with each connection.
     polled: bool,
+    open_polled: PolledSource,
+    ddl_targets: DdlTargets,
     tables: Vec<DecodedTable>,
     pub(super) cascades: ForeignKeyCascades,
     /// The keys of all transactions up to here are noted.
@@ -52,12 +57,17 @@ impl LogReader {
     /// A reader for these tables, by their places and the names that the log has for them.
     pub(super) async fn new(
         side: Side,
-        log: Arc<dyn Source>,
-        polled: bool,
+        logs: &ChangeLogs,
         tables: Vec<(usize, TableName)>,
-        traits: &BTreeMap<TableName, TrackedTableTraits>,
         position: Position,
     ) -> Result<Self, Failure> {
+        let [source_polled, destination_polled] = logs.polled;
+        let no_traits = BTreeMap::new();
+        let (log, polled, traits) = match side {
+            Side::Source => (logs.source.clone(), source_polled, &logs.traits),
+            Side::Destination => (logs.destination.clone(), destination_polled, &no_traits),
+        };
+
         let (places, names): (Vec<usize>, Vec<TableName>) = tables.into_iter().unzip();
         let schemas = log.load_tables(&names).await?.into_iter().map(Arc::new);
         let tables: Vec<(usize, Arc<TableSchema>)> = places.into_iter().zip(schemas).collect();
@@ -77,6 +87,8 @@ impl LogReader {
             side,
             log,
             polled,
+            open_polled: logs.open_polled.clone(),
+            ddl_targets: logs.ddl_targets.clone(),
             tables: tables.into_iter().map(decoded).collect(),
             cascades,
             position,
@@ -85,23 +97,39 @@ impl LogReader {
         })
     }
 
-    /// The places of the tables that the log defines otherwise than they are compared.
-    pub(super) fn redefined(&self, rules: &[Option<TableRule>]) -> Vec<usize> {
-        let differs = |table: &&DecodedTable| {
-            let compared = rules
-                .get(table.place)
-                .and_then(Option::as_ref)
-                .map(|rule| match self.side {
-                    Side::Source => &rule.pair.source,
-                    Side::Destination => &rule.pair.destination,
-                });
+    /// Gives up the tables that the log defines otherwise than they are compared. Their earlier rows could not be decoded.
+    pub(super) fn drop_redefined(&mut self, rules: &[Option<TableRule>], keys: &mut ChangedKeys) {
+        let side = self.side;
+
+        self.drop_tables(keys, |table| {
+            let rule = rules.get(table.place).and_then(Option::as_ref);
+            let compared = rule.map(|rule| match side {
+                Side::Source => &rule.pair.source,
+                Side::Destination => &rule.pair.destination,
+            });
             compared.is_none_or(|schema| schema.columns != table.schema.columns)
-        };
-        self.tables
-            .iter()
-            .filter(differs)
-            .map(|table| table.place)
-            .collect()
+        });
+    }
+
+    /// Stops decoding and tracking the tables that DDL has changed.
+    fn drop_tables(&mut self, keys: &mut ChangedKeys, mut is_changed: impl FnMut(&DecodedTable) -> bool) {
+        self.tables.retain(|table| {
+            let is_dropped = is_changed(table);
+            if is_dropped {
+                keys.untrack(table.place, &UntrackedReason::Ddl);
+            }
+            !is_dropped
+        });
+    }
+
+    /// The source of changes and snapshots. A polled one covers only the decoded tables, so DDL on others does not stop it.
+    fn source(&self, as_of: Option<&Position>) -> Result<Arc<dyn Source>, Failure> {
+        if !self.polled {
+            return Ok(self.log.clone());
+        }
+
+        let names = self.tables.iter().flat_map(|table| &table.names);
+        (self.open_polled)(self.side, names.cloned().collect(), as_of)
     }
 
     /// The source of a table's snapshot, its name there, and the position that the log is read to. A polling cycle cannot be
@@ -109,14 +137,10 @@ impl LogReader {
     pub(super) fn snapshot_source(
         &self,
         place: usize,
-        as_of: &SourceAsOf,
     ) -> Result<(Arc<dyn Source>, TableName, Position), VerifyError> {
         let table = self.tables.iter().find(|table| table.place == place);
         let table = table.ok_or(VerifyError::Internal("the table is not decoded any more"))?;
-        let source = match self.polled {
-            true => as_of(self.side, &self.position)?,
-            false => self.log.clone(),
-        };
+        let source = self.source(Some(&self.position))?;
         Ok((source, table.schema.name.clone(), self.position.clone()))
     }
 
@@ -133,7 +157,7 @@ impl LogReader {
         let map = TableMap::new(self.tables.iter().map(|t| t.schema.clone()).collect());
         Ok(LogConnection {
             decoder: self.log.decoder(Arc::new(map), &self.position)?,
-            capture: self.log.open_capture(&self.position).await?,
+            capture: self.source(None)?.open_capture(&self.position).await?,
         })
     }
 
@@ -145,7 +169,52 @@ impl LogReader {
         sums: &mut RunningSums,
         round: u64,
     ) -> Result<(), Failure> {
-        let end = self.log.current_position().await?;
+        let mut attempts = 0;
+        loop {
+            let failure = match self.read_to_end(rules, keys, sums, round).await {
+                Err(failure) if self.polled && !failure.is_transient() => failure,
+                read => return read,
+            };
+            if self.pass_polled_ddl(keys).await? {
+                continue;
+            }
+
+            if failure.code() != codes::src::REDEFINED || attempts == REDEFINITION_ATTEMPTS {
+                return Err(failure);
+            }
+            // The first refusal may be that of a position of other tables, which has just been replaced.
+            if attempts > 0 {
+                tokio::time::sleep(REDEFINITION_PAUSE).await;
+            }
+            attempts += 1;
+        }
+    }
+
+    /// Gives up the polled tables that were redefined after the position, so that the others can be read from there. Returns
+    /// whether there were any.
+    async fn pass_polled_ddl(&mut self, keys: &mut ChangedKeys) -> Result<bool, Failure> {
+        let source = self.source(None)?;
+        let Some(history) = source.extensions().layout_history else {
+            return Ok(false);
+        };
+        let (unchanged, position) = history.unchanged_since(&self.position).await?;
+
+        let before = self.tables.len();
+        self.drop_tables(keys, |table| {
+            !table.names.iter().all(|name| unchanged.contains(name))
+        });
+        self.position = position;
+        Ok(self.tables.len() < before)
+    }
+
+    async fn read_to_end(
+        &mut self,
+        rules: &[Option<TableRule>],
+        keys: &mut ChangedKeys,
+        sums: &mut RunningSums,
+        round: u64,
+    ) -> Result<(), Failure> {
+        let end = self.source(None)?.current_position().await?;
         // The compared rows were one server's. A promoted replica may have others.
         if let (Position::Binlog(read), Position::Binlog(now)) = (&self.position, &end)
             && read.server != now.server
@@ -221,25 +290,33 @@ impl LogReader {
                 self.position = position;
             }
         }
+
+        if self.tables.is_empty() {
+            self.open = None;
+            self.position = if self.polled {
+                end
+            } else {
+                self.log.start_position().await?
+            };
+        }
         Ok(())
     }
 
     /// Stops decoding the tables that a statement may be about: those that it names, or all if it names none.
     fn give_up(&mut self, ddl: &LoggedDdl, keys: &mut ChangedKeys) {
         let names: Vec<&[TableName]> = self.tables.iter().map(|table| table.names.as_slice()).collect();
-        let mut targets = ddl_targets(ddl, &names).into_iter();
-        self.tables.retain(|table| {
-            let lost = targets.next().unwrap_or(true);
-            if lost {
-                keys.untrack(table.place, &UntrackedReason::Ddl);
-            }
-            !lost
-        });
+        let mut targets = (self.ddl_targets)(self.side, ddl, &names);
+        if !targets.contains(&true) {
+            targets = targets_by_text(ddl, &names);
+        }
+
+        let mut targets = targets.into_iter();
+        self.drop_tables(keys, |_| targets.next().unwrap_or(true));
     }
 }
 
 /// For each table, given by its names, whether a statement may be about it. If it names none, it counts for all.
-fn ddl_targets(ddl: &LoggedDdl, tables: &[&[TableName]]) -> Vec<bool> {
+fn targets_by_text(ddl: &LoggedDdl, tables: &[&[TableName]]) -> Vec<bool> {
     let text = ddl.statement.to_lowercase();
     let is_named = |name: &TableName| ddl.context.truncated.contains(name) || may_name(&text, &name.table);
     let named: Vec<bool> = tables.iter().map(|names| names.iter().any(is_named)).collect();

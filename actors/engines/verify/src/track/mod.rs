@@ -15,4 +15,4 @@ mod tracker;
 
 pub use baseline::{Baseline, BaselineTask};
 pub use table::{IndirectTracking, TrackedTableTraits, UntrackedReason, untracked_beforehand};
-pub use tracker::{ChangeLogs, ChangeTracker, SourceAsOf};
+pub use tracker::{ChangeLogs, ChangeTracker, DdlTargets, PolledSource};

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use oms_core::{Failure, Position, Source, TableName, TablePair};
+use oms_core::{Failure, LoggedDdl, Position, Source, TableName, TablePair};
 use tokio::time::Instant;
 
 use super::{
@@ -33,8 +33,12 @@ const MAX_DIFFERING: usize = MAX_SAVED / 2;
 /// How often a checkpoint is saved when nothing changes.
 const SAVE_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Opens a polled side so that its rows are read as of a position of its log.
-pub type SourceAsOf = Arc<dyn Fn(Side, &Position) -> Result<Arc<dyn Source>, Failure> + Send + Sync>;
+/// Opens a polled side for exactly these tables. With a position of its log, rows are read as of that.
+pub type PolledSource =
+    Arc<dyn Fn(Side, Vec<TableName>, Option<&Position>) -> Result<Arc<dyn Source>, Failure> + Send + Sync>;
+
+/// Parses a statement of one side's log, and says of each table, given by its names, whether the statement is about it.
+pub type DdlTargets = Arc<dyn Fn(Side, &LoggedDdl, &[&[TableName]]) -> Vec<bool> + Send + Sync>;
 
 /// The change logs of both sides. They must contain every change to the tables, whoever made it.
 #[derive(Clone)]
@@ -46,7 +50,9 @@ pub struct ChangeLogs {
     /// Whether source and destination find changes by comparing snapshots.
     pub polled: [bool; 2],
     /// Called only for a side that is polled.
-    pub as_of: SourceAsOf,
+    pub open_polled: PolledSource,
+    /// May miss tables: a statement is read again until the log's decoder finds it unrelated to the remaining ones.
+    pub ddl_targets: DdlTargets,
     /// How changes whose keys no log names are tracked.
     pub indirect: IndirectTracking,
     /// The destination's log has names in lower case.
@@ -281,32 +287,15 @@ impl ChangeTracker {
             ),
             false => t.destination.clone(),
         });
-        let (none, [source_polled, destination_polled]) = (BTreeMap::new(), logs.polled);
         let (mut source, destination) = futures::try_join!(
-            LogReader::new(
-                Side::Source,
-                logs.source.clone(),
-                source_polled,
-                of_source,
-                &logs.traits,
-                at_source
-            ),
-            LogReader::new(
-                Side::Destination,
-                logs.destination.clone(),
-                destination_polled,
-                of_destination,
-                &none,
-                at_destination
-            ),
+            LogReader::new(Side::Source, logs, of_source, at_source),
+            LogReader::new(Side::Destination, logs, of_destination, at_destination),
         )?;
         source.cascades.track_children(&self.rules, logs.indirect);
         self.cascades = source.cascades.clone();
         self.logs = vec![source, destination];
         for log in &mut self.logs {
-            for place in log.redefined(&self.rules) {
-                self.keys.untrack(place, &UntrackedReason::Ddl);
-            }
+            log.drop_redefined(&self.rules, &mut self.keys);
             for place in &log.cascades.unseen {
                 self.keys.untrack(*place, &UntrackedReason::Cascade);
             }

@@ -211,9 +211,8 @@ impl ReplicationModel {
             source: Arc::new(self.source.clone()),
             destination: Arc::new(self.destination.clone()),
             polled: [false, false],
-            as_of: Arc::new(|_: Side, _: &Position| {
-                Err(Failure::new(codes::api::INTERNAL, "no side is polled"))
-            }),
+            ddl_targets: Arc::new(|_, _, tables| vec![false; tables.len()]),
+            open_polled: Arc::new(|_, _, _| Err(Failure::new(codes::api::INTERNAL, "no side is polled"))),
             indirect: IndirectTracking {
                 same_collations: true,
                 sums_keyless: true,

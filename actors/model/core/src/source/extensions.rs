@@ -1,6 +1,6 @@
 //! The optional interfaces of a [`Source`].
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use async_trait::async_trait;
 
@@ -19,6 +19,19 @@ pub struct SourceExtensions<'s> {
     pub retention: Option<&'s dyn RetentionReport>,
     /// Set if its decoders need more than table schemas.
     pub decoder_states: Option<&'s dyn DecoderStates>,
+    /// Set if its positions hold only for one set of tables and definitions.
+    pub layout_history: Option<&'s dyn LayoutHistory>,
+}
+
+/// Lets a polled source continue across DDL, without the tables that the DDL has changed.
+#[async_trait]
+pub trait LayoutHistory: Send + Sync {
+    /// Returns the captured tables that existed at a position and have not been redefined, emptied or dropped since, and the same
+    /// point in time as a position of a source that captures exactly these. The given position may be one of other tables.
+    ///
+    /// # Errors
+    /// `OMS-SRC-0008` when the history does not reach back that far.
+    async fn unchanged_since(&self, position: &Position) -> Result<(BTreeSet<TableName>, Position), Failure>;
 }
 
 /// The registration of a reader at the source, such as a replication slot. The source retains its log while one exists.

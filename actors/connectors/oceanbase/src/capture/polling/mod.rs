@@ -23,16 +23,16 @@ mod shape;
 mod shared_cycles;
 mod statement;
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use capture::PollingCapture;
 use decoder::PollingDecoder;
 use oms_connector::SelectionChange;
 use oms_core::{
-    BackfillValues, Capture, CapturedTables, ContinuityProof, Failure, LogDecoder, NamedPositions, Position,
-    ProjectId, RetentionReport, ScnPosition, SnapshotReader, Source, SourceExtensions, TableMap, TableName,
-    TableSchema, codes,
+    BackfillValues, Capture, CapturedTables, ContinuityProof, Failure, LayoutHistory, LogDecoder,
+    NamedPositions, Position, ProjectId, RetentionReport, ScnPosition, SnapshotReader, Source,
+    SourceExtensions, TableMap, TableName, TableSchema, codes,
 };
 use oms_mysql::{
     catalog::Catalog,
@@ -264,6 +264,7 @@ impl Source for OceanBaseSource {
         SourceExtensions {
             named_positions: Some(self),
             retention: Some(self),
+            layout_history: Some(self),
             ..SourceExtensions::default()
         }
     }
@@ -298,6 +299,30 @@ impl NamedPositions for OceanBaseSource {
         let named = ScnPosition { scn, ..now };
         self.check_resumable(&named).await?;
         Ok(named.into())
+    }
+}
+
+#[async_trait]
+impl LayoutHistory for OceanBaseSource {
+    async fn unchanged_since(&self, position: &Position) -> Result<(BTreeSet<TableName>, Position), Failure> {
+        let at = scn::from_position(position)?;
+        let (mut conn, info) = self.open().await?;
+        scn::check_same_server(at, &info)?;
+
+        let layout = selection::unchanged_layout(&mut conn, &self.tables, at.scn).await?;
+        // The dictionary does not show a statement that a later one has undone.
+        let (statements, _) =
+            redefinitions_since(&mut conn, at.scn, info.lower_case_table_names == 1).await?;
+        let layout =
+            layout.restricted_to(|name| !statements.iter().any(|statement| statement.concerns(name)));
+
+        let restricted = ScnPosition {
+            shape: self.history.shape(layout.digest()),
+            defined: None,
+            proof: ContinuityProof::default(),
+            ..at.clone()
+        };
+        Ok((layout.names().cloned().collect(), restricted.into()))
     }
 }
 

@@ -221,6 +221,22 @@ async fn redefined_after(
     Ok(differing.map(|(name, _)| name).collect())
 }
 
+/// The layout of the tables that existed at an SCN and have the same storage and columns now.
+pub(super) async fn unchanged_layout(
+    conn: &mut Conn,
+    tables: &CapturedTables,
+    then: u64,
+) -> Result<CapturedLayout, Failure> {
+    // First, so that the layout lies between the two SCNs that are compared.
+    let layout = shape::read(conn, &with_tables(tables, BTreeSet::new())).await?;
+
+    let now = scn::current(conn).await?;
+    let before = definitions(conn, tables, then).await?;
+    let after = definitions(conn, tables, now).await?;
+
+    Ok(layout.restricted_to(|name| before.contains_key(name) && before.get(name) == after.get(name)))
+}
+
 /// A table's storage, and its columns in the order of their names.
 type StoredDefinition = (shape::TableStorage, Vec<shape::DictionaryColumn>);
 

@@ -10,9 +10,11 @@
 //! | `<run>/result` | the tables' results, by table; a table is complete when its result is there |
 //! | `runs/done` | the runs' results, by number; a run is complete when its result is there |
 //! | `tracking/<switchover>/tables`, `…/checkpoint` | what [`crate::ChangeTracker`] needs to resume |
+//! | `<group>/…` | the lists of runs over some tables: [`crate::VerifyPlan::within`] |
 
 mod difference;
 mod journal;
+mod namespace;
 pub(crate) mod packing;
 mod recorder;
 mod run;

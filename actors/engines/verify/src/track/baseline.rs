@@ -182,7 +182,8 @@ impl ChangeTracker {
         let below_cascades = self
             .cascades
             .by_deleted_key()
-            .filter(|(_, key)| self.keys.has_unlogged_deletes(key.parent) && self.keys.is_tracked(key.child));
+            .filter(|(_, key)| self.keys.has_unlogged_deletes(key.parent) && self.keys.is_tracked(key.child))
+            .filter(|(_, key)| !self.is_prepared || self.unverified.contains_key(&key.child));
         let tasks = keyless.map(|(place, _)| BaselineKind::Sum(place));
         tasks
             .chain(below_cascades.map(|(number, _)| BaselineKind::Orphans(number)))

@@ -95,6 +95,10 @@ impl ChangedKeys {
         self.tables.get(table).is_some_and(|t| t.untracked.is_none())
     }
 
+    pub(super) fn untracked(&self, table: usize) -> Option<&UntrackedReason> {
+        self.tables.get(table)?.untracked.as_ref()
+    }
+
     pub(super) fn holds(&self, table: usize, identity: &[u8]) -> bool {
         self.tables
             .get(table)

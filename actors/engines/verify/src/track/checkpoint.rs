@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use oms_core::{Position, Record, RecordReader, RecordWriter, TableName};
+use oms_core::{Failure, Position, Record, RecordReader, RecordWriter, TableName};
 use serde::{Deserialize, Serialize};
 
 use super::UntrackedReason;
@@ -29,6 +29,10 @@ pub(super) struct TrackedTable {
 pub(super) struct Checkpoint {
     /// The first verification run that began after tracking did.
     pub(super) first_run: u32,
+    /// The number of its list of tables, which rises when tables are tracked again.
+    pub(super) generation: u32,
+    /// As [`crate::ChangeTracker::is_prepared`].
+    pub(super) is_prepared: bool,
     /// The log positions of source and destination. `None`: a log could not be read on.
     pub(super) positions: Option<[Position; 2]>,
     pub(super) entries: Vec<CheckpointEntry>,
@@ -46,11 +50,30 @@ pub(super) enum CheckpointEntry {
     UnloggedDeletes(usize),
     /// The sum of its rows at the source's position, less that at the destination's.
     Sum(usize, RowSum),
+    /// It was untracked for this reason, and has not been verified since. Feature level 10.
+    Unverified(usize, UntrackedReason),
+}
+
+impl CheckpointEntry {
+    pub(super) fn place_mut(&mut self) -> &mut usize {
+        match self {
+            Self::Untracked(place, _)
+            | Self::Key(place, _)
+            | Self::Parent(place, ..)
+            | Self::UnloggedDeletes(place)
+            | Self::Sum(place, _)
+            | Self::Unverified(place, _) => place,
+        }
+    }
 }
 
 #[derive(Serialize, Deserialize)]
 struct CheckpointHeader {
     first_run: u32,
+    #[serde(default)]
+    generation: u32,
+    #[serde(default)]
+    is_prepared: bool,
     positions: Option<[Position; 2]>,
     /// Records with entries that follow. Those beyond are of earlier checkpoints.
     parts: u64,
@@ -69,6 +92,34 @@ impl CheckpointStore {
         format!("{GROUP}/{}/{what}", self.number)
     }
 
+    /// Two lists take turns, so that the saved checkpoint keeps its tables while the next generation's are written.
+    fn tables_list(&self, generation: u32) -> String {
+        self.list(if generation & 1 == 0 {
+            "tables"
+        } else {
+            "odd-tables"
+        })
+    }
+
+    /// The group with the results of the tables that a generation verifies again.
+    pub(super) fn results_group(&self, generation: u32) -> String {
+        self.list(&format!("runs{}", generation & 1))
+    }
+
+    /// Names the tables of the generation after the saved one, and removes what an earlier one has left in its lists.
+    pub(super) async fn begin_generation(
+        &self,
+        generation: u32,
+        tables: &[TrackedTable],
+    ) -> Result<(), Failure> {
+        self.writer.remove_lists(&self.results_group(generation)).await?;
+        self.writer
+            .remove_below(&self.tables_list(generation), u64::MAX)
+            .await?;
+
+        Ok(self.put_tables(generation, tables).await?)
+    }
+
     /// Forgets all earlier tracking, and names the tables. Tracking has begun with the first [`CheckpointStore::save`].
     pub(super) async fn begin(&self, tables: &[TrackedTable]) -> Result<(), VerifyError> {
         // First, so that no checkpoint outlasts its tables.
@@ -78,9 +129,13 @@ impl CheckpointStore {
             .remove_lists(GROUP)
             .await
             .map_err(VerifyError::Records)?;
+        self.put_tables(0, tables).await
+    }
+
+    async fn put_tables(&self, generation: u32, tables: &[TrackedTable]) -> Result<(), VerifyError> {
         for (number, content) in (0..).zip(pack(tables)?) {
             let record = Record {
-                list: self.list("tables"),
+                list: self.tables_list(generation),
                 number,
                 content,
             };
@@ -94,6 +149,8 @@ impl CheckpointStore {
         let parts = pack(&checkpoint.entries)?;
         let head = encode(&CheckpointHeader {
             first_run: checkpoint.first_run,
+            generation: checkpoint.generation,
+            is_prepared: checkpoint.is_prepared,
             positions: checkpoint.positions.clone(),
             parts: parts.len() as u64,
         })?;
@@ -125,9 +182,12 @@ impl CheckpointStore {
                 detail,
             });
         }
-        let tables: Vec<(u64, Vec<TrackedTable>)> = all(reader, &self.list("tables"), 0).await?;
+        let tables: Vec<(u64, Vec<TrackedTable>)> =
+            all(reader, &self.tables_list(head.generation), 0).await?;
         let checkpoint = Checkpoint {
             first_run: head.first_run,
+            generation: head.generation,
+            is_prepared: head.is_prepared,
             positions: head.positions,
             entries: parts.into_iter().flat_map(|(_, part)| part).collect(),
         };

@@ -153,6 +153,11 @@ impl LogReader {
         Ok(())
     }
 
+    /// Closes the connection; the next read opens another.
+    pub(super) fn disconnect(&mut self) {
+        self.open = None;
+    }
+
     async fn opened(&mut self) -> Result<LogConnection, Failure> {
         let map = TableMap::new(self.tables.iter().map(|t| t.schema.clone()).collect());
         Ok(LogConnection {
@@ -292,7 +297,7 @@ impl LogReader {
         }
 
         if self.tables.is_empty() {
-            self.open = None;
+            self.disconnect();
             self.position = if self.polled {
                 end
             } else {

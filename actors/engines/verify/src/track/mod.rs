@@ -9,6 +9,7 @@ mod checkpoint;
 mod children;
 mod compare;
 mod log_reader;
+mod retrack;
 mod sums;
 mod table;
 mod tracker;

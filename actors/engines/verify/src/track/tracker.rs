@@ -81,9 +81,14 @@ struct RoundMark {
 pub struct ChangeTracker {
     pub(super) plan: VerifyPlan,
     pub(super) change_logs: ChangeLogs,
-    store: CheckpointStore,
+    pub(super) store: CheckpointStore,
     first_run: u32,
-    defined: Vec<TrackedTable>,
+    /// The generation of [`Self::defined`].
+    pub(super) generation: u32,
+    pub(super) is_prepared: bool,
+    /// The tables that are tracked again and await their verification, with the reason why they were untracked.
+    pub(super) unverified: BTreeMap<usize, UntrackedReason>,
+    pub(super) defined: Vec<TrackedTable>,
     /// By place; `None` of tables that are defined otherwise now.
     pub(super) rules: Vec<Option<TableRule>>,
     pub(super) keys: ChangedKeys,
@@ -104,7 +109,7 @@ pub struct ChangeTracker {
     awaited: u64,
 }
 
-fn tracked_table(rule: &TableRule) -> TrackedTable {
+pub(super) fn tracked_table(rule: &TableRule) -> TrackedTable {
     TrackedTable {
         source: rule.pair.source.name.clone(),
         destination: rule.pair.destination.name.clone(),
@@ -134,6 +139,8 @@ impl ChangeTracker {
         };
         let checkpoint = Checkpoint {
             first_run: plan.run,
+            generation: 0,
+            is_prepared: false,
             positions,
             entries: Vec::new(),
         };
@@ -152,7 +159,7 @@ impl ChangeTracker {
             .map(Some)
     }
 
-    async fn open(
+    pub(super) async fn open(
         plan: &VerifyPlan,
         logs: &ChangeLogs,
         number: u32,
@@ -170,6 +177,9 @@ impl ChangeTracker {
             change_logs: logs.clone(),
             store: store(plan, number),
             first_run: checkpoint.first_run,
+            generation: checkpoint.generation,
+            is_prepared: checkpoint.is_prepared,
+            unverified: BTreeMap::new(),
             rules: tables.iter().map(rule).collect(),
             keys: ChangedKeys::new(tables.len()),
             sums: RunningSums::default(),
@@ -189,6 +199,9 @@ impl ChangeTracker {
         for entry in checkpoint.entries {
             match entry {
                 CheckpointEntry::Untracked(place, why) => tracker.keys.untrack(place, &why),
+                CheckpointEntry::Unverified(place, why) => {
+                    tracker.unverified.insert(place, why);
+                }
                 CheckpointEntry::Key(place, key) => tracker.note(place, key),
                 CheckpointEntry::Parent(place, name, values) => parents.push((place, name, values)),
                 CheckpointEntry::UnloggedDeletes(place) => tracker.keys.note_unlogged_deletes(place),
@@ -256,7 +269,7 @@ impl ChangeTracker {
         }
     }
 
-    fn positions(&self) -> Option<[Position; 2]> {
+    pub(super) fn positions(&self) -> Option<[Position; 2]> {
         match self.logs.as_slice() {
             [source, destination] => Some([source.position.clone(), destination.position.clone()]),
             _ => None,
@@ -417,10 +430,9 @@ impl ChangeTracker {
         self.compare_through(u64::MAX).await
     }
 
-    /// Saves what holds as of the last mark whose keys were compared; nothing while too many of them are left.
-    pub(super) async fn save(&mut self) -> Result<(), Failure> {
-        let round = self.compared.as_ref().map_or(self.round, |mark| mark.round);
-        let (mut entries, mut keys) = (Vec::new(), Vec::new());
+    /// The entries of a checkpoint at the end of a round, which had these running sums.
+    pub(super) fn entries(&self, round: u64, sums: Option<&BTreeMap<usize, RowSum>>) -> Vec<CheckpointEntry> {
+        let mut entries = Vec::new();
         for (place, table) in self.keys.iter().filter(|_| self.lost.is_none()) {
             entries.extend(
                 table
@@ -430,31 +442,45 @@ impl ChangeTracker {
             );
             // Keys of later rounds are found in the logs again.
             let left = table.keys.values().filter(|changed| changed.round <= round);
-            keys.extend(left.map(|changed| CheckpointEntry::Key(place, changed.difference_key())));
+            entries.extend(left.map(|changed| CheckpointEntry::Key(place, changed.difference_key())));
             for ((number, values), _) in table.parents.iter().filter(|(_, noted)| **noted <= round) {
                 let name = self.cascades.get(*number).map(|key| key.name.clone());
                 let (side, key) = (Side::Source, values.clone());
                 let values = DifferenceKey::Key { side, key };
-                keys.push(CheckpointEntry::Parent(place, name.unwrap_or_default(), values));
+                entries.push(CheckpointEntry::Parent(place, name.unwrap_or_default(), values));
             }
             if table.has_unlogged_deletes {
                 entries.push(CheckpointEntry::UnloggedDeletes(place));
             }
             if self.sums.is_complete(place) {
-                entries.push(
-                    match self.compared.as_ref().and_then(|mark| mark.sums.get(&place)) {
-                        Some(difference) => CheckpointEntry::Sum(place, *difference),
-                        None => CheckpointEntry::Untracked(place, UntrackedReason::NoKey),
-                    },
-                );
+                entries.push(match sums.and_then(|sums| sums.get(&place)) {
+                    Some(difference) => CheckpointEntry::Sum(place, *difference),
+                    None => CheckpointEntry::Untracked(place, UntrackedReason::NoKey),
+                });
             }
         }
-        if keys.len() > MAX_SAVED {
+
+        for (place, why) in &self.unverified {
+            entries.push(CheckpointEntry::Unverified(*place, why.clone()));
+        }
+        entries
+    }
+
+    /// Saves what holds as of the last mark whose keys were compared; nothing while too many of them are left.
+    pub(super) async fn save(&mut self) -> Result<(), Failure> {
+        let round = self.compared.as_ref().map_or(self.round, |mark| mark.round);
+        let entries = self.entries(round, self.compared.as_ref().map(|mark| &mark.sums));
+        let keys = entries
+            .iter()
+            .filter(|entry| matches!(entry, CheckpointEntry::Key(..) | CheckpointEntry::Parent(..)));
+        if keys.count() > MAX_SAVED {
             return Ok(());
         }
-        entries.append(&mut keys);
+
         let checkpoint = Checkpoint {
             first_run: self.first_run,
+            generation: self.generation,
+            is_prepared: self.is_prepared,
             positions: self.compared.as_ref().map(|mark| mark.positions.clone()),
             entries,
         };
@@ -499,9 +525,13 @@ impl ChangeTracker {
             .map(|p| (&p.source.name, p.source.estimated_rows))
             .collect();
         let tables = self.defined.iter().zip(self.keys.iter());
-        let untracked = tables.filter_map(|(table, (_, keys))| {
+        let untracked = tables.filter_map(|(table, (place, keys))| {
             let estimate = rows.get(&table.source).copied().unwrap_or_default();
-            Some((&table.source, estimate, keys.untracked.as_ref()?))
+            Some((
+                &table.source,
+                estimate,
+                keys.untracked.as_ref().or(self.unverified.get(&place))?,
+            ))
         });
         untracked.collect()
     }
@@ -524,7 +554,9 @@ impl ChangeTracker {
             .defined
             .iter()
             .zip(self.keys.iter())
-            .filter(|(_, (place, keys))| keys.untracked.is_none() && agrees(*place));
+            .filter(|(_, (place, keys))| {
+                keys.untracked.is_none() && agrees(*place) && !self.unverified.contains_key(place)
+            });
         let tracked: HashMap<_, _> = tracked
             .map(|(table, (_, keys))| (&table.source, (table, keys)))
             .collect();

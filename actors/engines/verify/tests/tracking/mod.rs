@@ -9,9 +9,10 @@ use oms_core::{
     Row,
     testing::{MemoryRecords, TableShape},
 };
-use oms_verify::{ChangeTracker, DifferenceKey, Side, VerifyPlan};
+use oms_verify::{ChangeTracker, DifferenceKey, Side, Verifier, VerifyPlan};
 use proptest::prelude::*;
 use rand::{Rng as _, rngs::StdRng};
+use tokio_util::sync::CancellationToken;
 
 use crate::planted::{RunSetup, rng, runtime, verification};
 
@@ -67,6 +68,28 @@ impl TrackerFixture {
         self.tracker.await_present();
         self.rounds().await;
         assert!(self.tracker.has_caught_up());
+        self.tracker.mark_verified().await.unwrap();
+    }
+
+    /// Tracks the stale tables again, and returns the names of those that must be read.
+    async fn retrack(&mut self) -> Vec<String> {
+        self.tracker
+            .retrack(&self.plan, &self.model.logs())
+            .await
+            .unwrap();
+
+        let tables = self.tracker.unverified_plan().tables;
+        tables.iter().map(|pair| pair.source.name.table.clone()).collect()
+    }
+
+    async fn verify_unverified(&mut self) {
+        let plan = self.tracker.unverified_plan();
+
+        Verifier::new(plan.clone())
+            .run(&CancellationToken::new())
+            .await
+            .unwrap();
+        self.tracker.note_results(&plan).await.unwrap();
     }
 
     async fn fail_over(&mut self) {
@@ -144,6 +167,23 @@ fn work(model: &mut ReplicationModel, rng: &mut StdRng, faults: f64) {
     }
 }
 
+async fn alter_and_verify_again(tracked: &mut TrackerFixture, rng: &mut StdRng, faults: f64) {
+    let damage = row(rng.random_range(0..IDS), None).filter(|_| faults > 0.0);
+    tracked
+        .model
+        .alter_there(rng.random_range(0..TABLES.len()), damage);
+    work(&mut tracked.model, rng, faults);
+    tracked.retrack().await;
+
+    work(&mut tracked.model, rng, faults);
+    if rng.random_bool(0.5) {
+        tracked.fail_over().await;
+    }
+    tracked.model.apply(ALL, |_| false);
+    tracked.verify_unverified().await;
+    tracked.prepare(|model| work(model, rng, faults)).await;
+}
+
 async fn random_history(seed: u64, faults: f64) {
     let (mut rng, mut model) = (rng(seed), ReplicationModel::new());
     for _ in 0..60 {
@@ -163,6 +203,9 @@ async fn random_history(seed: u64, faults: f64) {
         );
         if rng.random_bool(0.1) {
             tracked.fail_over().await;
+        }
+        if rng.random_bool(0.05) {
+            Box::pin(alter_and_verify_again(&mut tracked, &mut rng, faults)).await;
         }
     }
     let differing = tracked.conclude(&format!("seed {seed}")).await;
@@ -241,4 +284,27 @@ async fn what_cannot_be_found_is_compared_completely() {
     tracked.fail_over().await;
     tracked.round().await;
     assert_eq!(untracked(&tracked), ["leaf", "note", "journal"]);
+}
+
+#[tokio::test]
+async fn an_altered_table_and_its_children_count_as_untracked_until_they_are_verified() {
+    let mut tracked = TrackerFixture::begin(family()).await;
+    tracked.prepare(|_| {}).await;
+    tracked.model.write_there(TOP, None, row(5, None), false);
+
+    // The third generation uses the lists of the first.
+    for damage in [None, None, row(2, None)] {
+        tracked.model.alter_there(MIDDLE, damage);
+        assert_eq!(tracked.retrack().await, ["middle", "leaf", "note"]);
+
+        tracked.fail_over().await;
+        assert_eq!(tracked.tracker.untracked().len(), 3);
+        assert!(!tracked.tracker.left(&tracked.plan).contains_key(&name(MIDDLE)));
+
+        tracked.verify_unverified().await;
+        tracked.prepare(|_| {}).await;
+    }
+
+    tracked.fail_over().await;
+    assert_eq!(tracked.conclude("after DDL").await, [TOP, MIDDLE]);
 }

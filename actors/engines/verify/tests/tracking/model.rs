@@ -8,9 +8,9 @@ use std::{
 
 use async_trait::async_trait;
 use oms_core::{
-    Capture, CapturedRecord, Cascade, CascadeAction, Failure, LogDecoder, LogEvent, Position, RecordFlags,
-    Row, RowChange, SnapshotReader, Source, SourceExtensions, TableMap, TableName, TablePair, TableSchema,
-    Value, codes,
+    Capture, CapturedRecord, Cascade, CascadeAction, DdlContext, Failure, LogDecoder, LogEvent, LoggedDdl,
+    Position, RecordFlags, Row, RowChange, SnapshotReader, Source, SourceExtensions, TableMap, TableName,
+    TablePair, TableSchema, Value, codes,
     testing::{TableShape, numbered_position},
 };
 use oms_verify::{
@@ -66,7 +66,7 @@ pub(super) fn id(row: &Row) -> i64 {
     }
 }
 
-/// A transaction has one change, whose `table` is an index into [`TABLES`].
+/// A transaction has one change, whose `table` is an index into [`TABLES`]. One without rows stands for DDL.
 type LogEntries = Arc<Mutex<Vec<RowChange>>>;
 
 #[derive(Clone)]
@@ -160,7 +160,23 @@ impl LogDecoder for FakeDecoder {
     fn decode(&mut self, record: &CapturedRecord, out: &mut Vec<LogEvent>) -> Result<(), Failure> {
         let position = record.position.clone().unwrap();
         let change = self.0.lock().unwrap()[offset(&position) as usize - 1].clone();
-        let table = self.1.find(&name(change.table as usize)).unwrap();
+        let changed = name(change.table as usize);
+        let Some(table) = self.1.find(&changed) else {
+            return Ok(());
+        };
+        if change.before.is_none() && change.after.is_none() && !change.cascades {
+            out.push(LogEvent::Ddl(Box::new(LoggedDdl {
+                database: changed.database,
+                statement: format!("ALTER TABLE {} FORCE", changed.table),
+                position,
+                source_time_us: 0,
+                context: DdlContext {
+                    exact: true,
+                    ..DdlContext::default()
+                },
+            })));
+            return Ok(());
+        }
         out.extend([
             LogEvent::Begin { id: None },
             LogEvent::Row(RowChange { table, ..change }),
@@ -292,6 +308,18 @@ impl ReplicationModel {
             let mut entries = self.destination.entries.lock().unwrap();
             entries.push(RowChange { cascades, ..change });
         }
+    }
+
+    /// DDL at the destination, which also writes this row without logging it.
+    pub(super) fn alter_there(&self, table: usize, unlogged: Option<Row>) {
+        self.change(Side::Destination, table, None, unlogged);
+        let statement = RowChange {
+            table: table as u32,
+            before: None,
+            after: None,
+            cascades: false,
+        };
+        self.destination.entries.lock().unwrap().push(statement);
     }
 
     /// Applies some transactions, but for the changes of tables for which `loses` says so.

@@ -150,6 +150,8 @@ pub enum Feature {
     KeptObjectsInParts,
     /// A write stop has a deadline, and a switchover records that traffic is held.
     WriteStopDeadline,
+    /// A switchover that waits verifies altered tables again, and its preparation can be brought up to date.
+    Reverification,
 }
 
 impl Feature {
@@ -219,7 +221,10 @@ impl Feature {
             Self::NativeDefaults | Self::HiddenTablesDropped | Self::VersionVectors | Self::TablePipeline => {
                 9
             }
-            Self::ForgottenTables | Self::KeptObjectsInParts | Self::WriteStopDeadline => 10,
+            Self::ForgottenTables
+            | Self::KeptObjectsInParts
+            | Self::WriteStopDeadline
+            | Self::Reverification => 10,
         }
     }
 }

@@ -1,17 +1,17 @@
 //! Continuous verification for a prepared switchover: compares all rows under load, then the rows that change, and the
 //! last of those after writes have stopped.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use oms_connector::SchemaFindings;
-use oms_core::{Failure, Sink, TableName, codes, summary_of_counts_or};
+use oms_core::{Failure, Sink, codes, summary_of_counts_or};
 use oms_meta::{MetaCommand, MetaState, VerificationOrder, VerificationWork, verification_order};
 use oms_proto::{
     meta::{ProjectRecord, ReportSwitchover, report_switchover::Outcome as ReportOutcome},
     v1::SwitchStepKind,
 };
-use oms_verify::{ChangeTracker, RemainingRows, VerifyPlan};
+use oms_verify::{ChangeTracker, VerifyPlan};
 
 use super::{
     slot_hold::SlotHold,
@@ -43,7 +43,10 @@ pub(super) struct OrderedVerification {
 }
 
 impl ContinuousVerification {
-    async fn current_order(&self, context: &Context) -> Result<Option<OrderedVerification>, Failure> {
+    pub(super) async fn current_order(
+        &self,
+        context: &Context,
+    ) -> Result<Option<OrderedVerification>, Failure> {
         let state = self.metadata.latest().await?;
         let record = state.project(context.id.project().as_str());
         let Some((record, order)) = record.and_then(|r| Some((r, verification_order(r)?))) else {
@@ -178,7 +181,7 @@ impl ContinuousVerification {
         tokio::select! {
             biased;
             begun = self.until_asked_to_conclude(context) => begun?,
-            Err(failure) = following.run_forever() => return Err(failure),
+            Err(failure) = following.keep_current() => return Err(failure),
         }
         self.conclude(context, Some(following)).await
     }
@@ -203,11 +206,7 @@ impl ContinuousVerification {
         let mut message = String::new();
         if let Some(following) = &mut following {
             following.report().await?;
-            let rows = rows_compared(&plan).await?;
-            for (table, keys) in following.tracker.left(&plan) {
-                let rows = rows.get(&table).copied().unwrap_or_default();
-                plan.narrowed.insert(table, RemainingRows { keys, rows });
-            }
+            plan.narrowed = following.remaining_rows(&plan).await?;
             let whole = plan.tables.len().saturating_sub(plan.narrowed.len());
             let counts = [(keys, "changed row", "read"), (whole, "table", "read completely")];
             message = format!(
@@ -218,22 +217,6 @@ impl ContinuousVerification {
         let verified = verification.verify(context, plan, &found).await?;
         Ok(verified.map_or(RunCompletion::Stopped, |v| RunCompletion::Done(v.line + &message)))
     }
-}
-
-/// The row count of each table in the runs before the plan's.
-async fn rows_compared(plan: &VerifyPlan) -> Result<BTreeMap<TableName, u64>, Failure> {
-    let mut rows = BTreeMap::new();
-    for run in plan
-        .results
-        .runs()
-        .await?
-        .into_iter()
-        .filter(|run| *run < plan.run)
-    {
-        let tables = plan.results.run(run).await?.tables().await?.into_iter();
-        rows.extend(tables.filter(|t| t.rows > 0).map(|t| (t.source, t.rows)));
-    }
-    Ok(rows)
 }
 
 #[async_trait]

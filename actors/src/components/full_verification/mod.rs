@@ -3,6 +3,7 @@
 pub(crate) mod continuous;
 pub(crate) mod late_schema_changes;
 pub(crate) mod merged_columns;
+mod reverification;
 pub(crate) mod shard;
 mod slot_hold;
 pub(crate) mod tracked_logs;
@@ -14,8 +15,8 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use async_trait::async_trait;
 use oms_connector::{SchemaCheck, SchemaFindings};
 use oms_core::{
-    Backoff, ClaimToken, Failure, Sink, SinkOptions, Source, TableName, TableNameMapping, TablePair, codes,
-    counted,
+    Backoff, ClaimToken, Failure, RecordWriter, Sink, SinkOptions, Source, TableName, TableNameMapping,
+    TablePair, codes, counted,
 };
 use oms_proto::v1::TableStatus;
 use oms_types::{ComponentId, ComponentKind};
@@ -207,7 +208,6 @@ impl FullVerification {
         context: &Context,
         found: &SchemaFindings,
     ) -> Result<VerifyPlan, Failure> {
-        let s = &self.settings;
         let token = ClaimToken {
             component: context.id.clone(),
             epoch: context.epoch,
@@ -218,6 +218,17 @@ impl FullVerification {
         };
         // No write of an earlier owner can follow the reads from here on.
         let claim = self.sink.claim(token, options).await?;
+        self.plan_with(context, found, claim.record_writer()?).await
+    }
+
+    /// Plans the run under a claim that the component has already.
+    pub(super) async fn plan_with(
+        &self,
+        context: &Context,
+        found: &SchemaFindings,
+        recorder: Arc<dyn RecordWriter>,
+    ) -> Result<VerifyPlan, Failure> {
+        let s = &self.settings;
         let results = VerifyResults::at(&*self.sink, &context.id)?;
         let mut tables: Vec<TablePair> = Vec::new();
         let mut unpaired = Vec::new();
@@ -264,7 +275,7 @@ impl FullVerification {
             source: self.source.clone(),
             sink: self.sink.clone(),
         });
-        let mut plan = VerifyPlan::new(results, claim.record_writer()?, s.run, tables, sides);
+        let mut plan = VerifyPlan::new(results, recorder, s.run, tables, sides);
         plan.shards = self
             .node_shards
             .as_ref()

@@ -1,6 +1,6 @@
 //! Runs a switchover's change tracker: its rounds, its reports, and the sub-step `prepared`.
 
-use std::{collections::BTreeMap, convert::Infallible, time::Duration};
+use std::{collections::BTreeMap, time::Duration};
 
 use oms_connector::SchemaFindings;
 use oms_core::{Failure, TableName, codes, counted};
@@ -34,7 +34,7 @@ pub(super) struct TrackingSession<'a> {
 
 impl TrackingSession<'_> {
     /// One round and the pause after it. Cancel safe.
-    async fn round(&mut self) -> Result<(), Failure> {
+    pub(super) async fn round(&mut self) -> Result<(), Failure> {
         // First, so that a polling cycle shows every row that was applied before it is compared.
         let applied = self.owner.sink.applied(&self.asked.ends.incr_sync()).await?;
         let began = Instant::now();
@@ -60,25 +60,35 @@ impl TrackingSession<'_> {
         Ok(())
     }
 
-    /// Rounds before the sub-step `prepared` is done: there it is worth beginning again.
-    async fn strict_round(&mut self) -> Result<(), Failure> {
-        self.round().await?;
+    /// Before the sub-step `prepared` is done, a lost log makes it begin again.
+    fn require_logs(&self) -> Result<(), Failure> {
         match self.tracker.lost() {
             Some(why) => Err(Failure::new(codes::switchover::CHANGES_NOT_TRACKED, why)),
             None => Ok(()),
         }
     }
 
-    async fn until_lost(&mut self) -> Result<Infallible, Failure> {
-        loop {
-            self.strict_round().await?;
-        }
-    }
-
-    pub(super) async fn run_forever(&mut self) -> Result<Infallible, Failure> {
-        loop {
+    async fn until_lost(&mut self) -> Result<(), Failure> {
+        while self.tracker.lost().is_none() {
             self.round().await?;
         }
+        Ok(())
+    }
+
+    /// Runs rounds until all that is committed by now has been applied and compared, or a log is lost.
+    pub(super) async fn catch_up(&mut self) -> Result<(), Failure> {
+        self.tracker.await_present();
+        while !self.tracker.has_caught_up() && self.tracker.lost().is_none() {
+            self.round().await?;
+        }
+        Ok(())
+    }
+
+    /// Makes the result of a verification last, once its differences are noted.
+    pub(super) async fn finish_verification(&mut self) -> Result<(), Failure> {
+        Box::pin(self.scan_baselines()).await?;
+        self.catch_up().await?;
+        self.tracker.mark_verified().await
     }
 
     /// Rows that differ for good. Where a reverse project runs they may be changes that it has not applied yet.
@@ -118,7 +128,7 @@ impl TrackingSession<'_> {
             let scan = self.tracker.begin_baseline(task).await;
             let baseline = tokio::select! {
                 baseline = scan => baseline,
-                Err(failure) = self.until_lost() => return Err(failure),
+                lost = self.until_lost() => return lost,
             };
             if let Some(warning) = self.tracker.finish_baseline(baseline)? {
                 self.context.log.warn(warning);
@@ -133,11 +143,23 @@ impl TrackingSession<'_> {
         mut plan: VerifyPlan,
         found: &SchemaFindings,
     ) -> Result<Option<RunCompletion>, Failure> {
+        if self.tracker.is_prepared() {
+            self.catch_up().await?;
+            self.reverify_now().await?;
+            self.require_logs()?;
+
+            // Otherwise a run records the differences, so that the user can list them.
+            if !found.differ() && plan.unpaired.is_empty() && !self.has_differences() {
+                let message = "the changes since the last preparation were verified".to_owned();
+                return self.report_prepared(message).await.map(|()| None);
+            }
+        }
+
         plan.narrowed = self.left_by_last_attempt(&plan).await?;
         let (results, run, asked) = (plan.results.clone(), plan.run, self.asked);
         let verified = tokio::select! {
             verified = asked.verification.verify(self.context, plan, found) => verified?,
-            Err(failure) = self.until_lost() => return Err(failure),
+            lost = self.until_lost() => return lost.and(self.require_logs()).map(|()| None),
         };
         let Some(verified) = verified else {
             return Ok(Some(RunCompletion::Stopped));
@@ -158,11 +180,15 @@ impl TrackingSession<'_> {
             let keys = unsettled.take(usize::MAX).await?.into_iter().map(|d| d.key);
             self.tracker.suspect(&table.source, keys.collect());
         }
-        Box::pin(self.scan_baselines()).await?;
-        self.tracker.await_present();
-        while !self.tracker.has_caught_up() {
-            self.strict_round().await?;
+
+        if self.tracker.is_prepared() {
+            self.catch_up().await?;
+        } else {
+            Box::pin(self.finish_verification()).await?;
         }
+        self.require_logs()?;
+        self.reverify_now().await?;
+
         let differing = self.differing();
         if !differing.is_empty() {
             let named = differing
@@ -175,17 +201,43 @@ impl TrackingSession<'_> {
             );
             return Err(Failure::new(codes::switchover::DIFFERENT, message));
         }
-        self.report().await?;
         let rows: u64 = verified.tables.iter().map(|t| t.rows).sum();
         let message = format!(
             "{} in {} were verified under load; changed rows are verified continuously",
             counted(rows, "row"),
             counted(verified.tables.len(), "table")
         );
-        self.owner
-            .report(self.context, asked.order, ReportOutcome::Prepared(message))
-            .await?;
+        self.report_prepared(message).await?;
         Ok(None)
+    }
+
+    fn has_differences(&self) -> bool {
+        let mut untracked = self.tracker.untracked().into_iter();
+
+        !self.differing().is_empty()
+            || untracked.any(|(_, _, why)| *why == UntrackedReason::TooManyDifferences)
+    }
+
+    async fn report_prepared(&mut self, message: String) -> Result<(), Failure> {
+        self.report().await?;
+        self.owner
+            .report(self.context, self.asked.order, ReportOutcome::Prepared(message))
+            .await
+    }
+
+    /// The rows in which the tracked tables may still differ.
+    pub(super) async fn remaining_rows(
+        &mut self,
+        plan: &VerifyPlan,
+    ) -> Result<BTreeMap<TableName, RemainingRows>, Failure> {
+        let compared = rows_compared(plan).await?;
+
+        let mut remaining = BTreeMap::new();
+        for (table, keys) in self.tracker.left(plan) {
+            let rows = compared.get(&table).copied().unwrap_or_default();
+            remaining.insert(table, RemainingRows { keys, rows });
+        }
+        Ok(remaining)
     }
 
     /// The rows to compare again after an earlier attempt: its differences and the rows that changed since.
@@ -193,6 +245,10 @@ impl TrackingSession<'_> {
         &mut self,
         plan: &VerifyPlan,
     ) -> Result<BTreeMap<TableName, RemainingRows>, Failure> {
+        if self.tracker.is_prepared() {
+            return self.remaining_rows(plan).await;
+        }
+
         let runs = plan.results.runs().await?.into_iter();
         let Some(last) = runs
             .filter(|run| (self.tracker.first_run()..plan.run).contains(run))
@@ -224,4 +280,20 @@ impl TrackingSession<'_> {
         }
         Ok(narrowed)
     }
+}
+
+/// The row count of each table in the runs before the plan's.
+async fn rows_compared(plan: &VerifyPlan) -> Result<BTreeMap<TableName, u64>, Failure> {
+    let mut rows = BTreeMap::new();
+    for run in plan
+        .results
+        .runs()
+        .await?
+        .into_iter()
+        .filter(|run| *run < plan.run)
+    {
+        let tables = plan.results.run(run).await?.tables().await?.into_iter();
+        rows.extend(tables.filter(|t| t.rows > 0).map(|t| (t.source, t.rows)));
+    }
+    Ok(rows)
 }

@@ -51,6 +51,11 @@ impl ChangeTracker {
         self.unverified.keys().any(|place| !self.is_stale(*place))
     }
 
+    /// Whether [`Self::unverified_plan`] is worth running, and has the tables with which an earlier owner may have begun it.
+    pub fn can_verify(&self) -> bool {
+        self.awaits_verification() && self.unverified.keys().all(|place| self.rule(*place).is_some())
+    }
+
     /// Takes the tables and definitions of a new plan. Stale, redefined and new tables become unverified, dropped ones are
     /// forgotten, and all others keep their keys and sums. It changes nothing until the last retrack is saved. Needs feature
     /// level 10.
@@ -199,7 +204,7 @@ impl ChangeTracker {
         outdated
     }
 
-    /// The run over the unverified tables. The next owner gets the same one, and continues it, unless it has to retrack first.
+    /// The run over the unverified tables. The next owner gets the same one, and continues it.
     pub fn unverified_plan(&self) -> VerifyPlan {
         let mut plan = self
             .plan

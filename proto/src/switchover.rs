@@ -20,6 +20,19 @@ impl Switchover {
         self.steps.iter().find(|step| !is_over(step))
     }
 
+    /// Whether it is prepared, and waits for the user while applications write.
+    pub fn is_prepared_and_waiting(&self) -> bool {
+        let is_prepared = self
+            .steps
+            .iter()
+            .any(|step| step.kind() == SwitchStepKind::Prepared && step.state() == SwitchStepState::Done);
+        let waits = self.current_step().is_some_and(|step| {
+            step.kind() == SwitchStepKind::WritesStopped && step.state() == SwitchStepState::NeedsUser
+        });
+
+        self.state() == SwitchoverState::Running && is_prepared && waits && !self.is_in_write_stop()
+    }
+
     /// Whether it ends with a reverse project.
     pub fn has_reverse(&self) -> bool {
         self.steps

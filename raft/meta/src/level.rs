@@ -150,6 +150,13 @@ pub fn level_of(body: &MetaCommand) -> u32 {
             Feature::WriteStopDeadline.level()
         }
         Body::KeepObjects(c) if c.continues => Feature::KeptObjectsInParts.level(),
+        Body::DecideSwitchover(c)
+            if c.request
+                .as_ref()
+                .is_some_and(|r| r.decision() == SwitchoverDecision::Prepare) =>
+        {
+            Feature::Reverification.level()
+        }
         Body::KeepObjects(_)
         | Body::StartSwitchover(StartSwitchover { emergency: true, .. })
         | Body::ReportSwitchover(ReportSwitchover {

@@ -1199,3 +1199,33 @@ fn runs_to_its_end(mut world: SwitchoverModel) {
         (Some(3), P::Finished)
     );
 }
+
+#[test]
+fn a_repeated_preparation_keeps_its_verification_and_asks_again() {
+    let mut c = running();
+    let wanted = StartSwitchover {
+        set_read_only: true,
+        ask_before_stop: true,
+        ..Default::default()
+    };
+    begin_prepared(&mut c, wanted).unwrap();
+    c.settle();
+    report_outcome(&mut c, ReportOutcome::Done("close".into())).unwrap();
+    assigned(&mut c);
+    decide(&mut c, D::Prepare, K::Unspecified, "").unwrap_err();
+    prepared(&mut c).unwrap();
+    assigned(&mut c);
+    let epoch = c.component("p.full-verification").epoch;
+
+    decide(&mut c, D::Prepare, K::Unspecified, "").unwrap();
+    assigned(&mut c);
+    assert_eq!(work_of_verification(&c), Some(VerificationWork::Prepare));
+    assert_eq!(c.component("p.full-verification").epoch, epoch);
+
+    prepared(&mut c).unwrap();
+    assigned(&mut c);
+    assert_eq!(at(&c), (K::WritesStopped, S::NeedsUser));
+
+    decide(&mut c, D::Confirm, K::WritesStopped, "").unwrap();
+    decide(&mut c, D::Prepare, K::Unspecified, "").unwrap_err();
+}

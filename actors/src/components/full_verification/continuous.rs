@@ -1,12 +1,12 @@
 //! Continuous verification for a prepared switchover: compares all rows under load, then the rows that change, and the
 //! last of those after writes have stopped.
 
-use std::sync::Arc;
+use std::{convert::Infallible, sync::Arc};
 
 use async_trait::async_trait;
 use oms_connector::SchemaFindings;
 use oms_core::{Failure, Sink, codes, summary_of_counts_or};
-use oms_meta::{MetaCommand, MetaState, VerificationOrder, VerificationWork, verification_order};
+use oms_meta::{MetaCommand, MetaState, VerificationOrder, VerificationWork, opens_logs, verification_order};
 use oms_proto::{
     meta::{ProjectRecord, ReportSwitchover, report_switchover::Outcome as ReportOutcome},
     v1::SwitchStepKind,
@@ -81,16 +81,22 @@ impl ContinuousVerification {
         }
     }
 
-    /// Returns when the sub-step `verified` has begun.
-    async fn until_asked_to_conclude(&self, context: &Context) -> Result<(), Failure> {
+    /// Returns when the sub-step `verified` has begun, or another attempt of `prepared` than the one that is `done`.
+    async fn next_work(
+        &self,
+        context: &Context,
+        done: VerificationOrder,
+    ) -> Result<VerificationWork, Failure> {
         loop {
             let changed = self.metadata.next_change();
             let state = self.metadata.state()?;
             let order = state
                 .project(context.id.project().as_str())
                 .and_then(verification_order);
-            if order.is_some_and(|o| o.work == VerificationWork::Conclude) {
-                return Ok(());
+            match order.map(|order| order.work) {
+                Some(work @ VerificationWork::Conclude) => return Ok(work),
+                Some(work @ VerificationWork::Prepare) if order != Some(done) => return Ok(work),
+                _ => {}
             }
             if !changed.await {
                 return std::future::pending().await;
@@ -111,8 +117,12 @@ impl ContinuousVerification {
         if !preparing || resumed.as_ref().is_some_and(|tracker| tracker.lost().is_none()) {
             return Ok(resumed);
         }
-        if plan.results.runs().await?.contains(&plan.run) {
-            // The rows that this run has compared may have changed unseen.
+
+        // The rows that this run has compared may have changed unseen. And only a new attempt ends the lost tracker's hold on a slot.
+        let holds_slot = resumed.is_some()
+            && asked.ends.source.capabilities().needs_slot
+            && !opens_logs(&asked.ends.scope.record);
+        if holds_slot || plan.results.runs().await?.contains(&plan.run) {
             let why = resumed
                 .as_ref()
                 .and_then(ChangeTracker::lost)
@@ -133,57 +143,96 @@ impl ContinuousVerification {
     }
 
     async fn work(&self, context: &Context) -> Result<RunCompletion, Failure> {
-        let Some(asked) = self.current_order(context).await? else {
-            // The component is about to be stopped.
-            return std::future::pending().await;
-        };
-        let preparing = asked.order.work == VerificationWork::Prepare;
-        if preparing {
-            asked.verification.await_backlog(context).await?;
-        }
-        let found = match preparing {
-            true => asked.verification.compare_schemas(context).await?,
-            false => SchemaFindings::default(),
-        };
-        let plan = asked.verification.plan(context, &found).await?;
-        let Some(tracker) = self.tracker(context, &asked, &plan).await? else {
-            let alive = async {
-                loop {
-                    context.progress.advance();
-                    tokio::time::sleep(REPORT_PAUSE).await;
-                }
+        let mut running: Option<ChangeTracker> = None;
+
+        loop {
+            Box::pin(self.await_backlog(context)).await?;
+            let Some(asked) = self.current_order(context).await? else {
+                // The component is about to be stopped.
+                return std::future::pending().await;
             };
-            tokio::select! {
-                begun = self.until_asked_to_conclude(context) => begun?,
-                () = alive => {}
+            let preparing = asked.order.work == VerificationWork::Prepare;
+            let mut found = SchemaFindings::default();
+            if preparing {
+                found = asked.verification.compare_schemas(context).await?;
             }
-            return self.conclude(context, None).await;
+
+            let (plan, tracker) = Box::pin(self.plan(context, &asked, &found, running.take())).await?;
+            let Some(tracker) = tracker else {
+                let next = tokio::select! {
+                    next = self.next_work(context, asked.order) => next?,
+                    never = idle(context) => match never {},
+                };
+                if next == VerificationWork::Conclude {
+                    return Box::pin(self.conclude(context, None)).await;
+                }
+                continue;
+            };
+
+            let mut slot_hold = SlotHold::new(asked.ends.source.capabilities().needs_slot);
+            if let Some(position) = tracker.resume_position() {
+                slot_hold.advance(context, position).await?;
+            }
+            let mut following = TrackingSession {
+                owner: self,
+                context,
+                asked: &asked,
+                tracker,
+                slot_hold,
+                reported: None,
+            };
+            if preparing {
+                // The Store has kept its replication slot from advancing until now.
+                context.reporter.facts(ReportedFact::CaughtUp).await?;
+                if let Some(ended) = Box::pin(following.prepare(plan, &found)).await? {
+                    return Ok(ended);
+                }
+            }
+
+            let next = tokio::select! {
+                biased;
+                next = self.next_work(context, asked.order) => next?,
+                Err(failure) = Box::pin(following.keep_current()) => return Err(failure),
+            };
+            if next == VerificationWork::Conclude {
+                return Box::pin(self.conclude(context, Some(following))).await;
+            }
+            running = Some(following.tracker);
+        }
+    }
+
+    /// Waits for what must be applied before a preparation. That may change the project's tables.
+    async fn await_backlog(&self, context: &Context) -> Result<(), Failure> {
+        let asked = self.current_order(context).await?;
+        let Some(asked) = asked.filter(|asked| asked.order.work == VerificationWork::Prepare) else {
+            return Ok(());
         };
-        let mut slot_hold = SlotHold::new(asked.ends.source.capabilities().needs_slot);
-        if let Some(position) = tracker.resume_position() {
-            slot_hold.advance(context, position).await?;
+
+        asked.verification.await_backlog(context).await?;
+        if asked.order.attempt > 1 {
+            // DDL of the time since the last attempt may be in the backlog, or take hours at the destination.
+            asked.verification.await_applied(context).await?;
         }
-        if preparing {
-            // The Store has kept its replication slot from advancing until now.
-            context.reporter.facts(ReportedFact::CaughtUp).await?;
+        Ok(())
+    }
+
+    /// Plans the ordered run. A tracker that is `running` keeps its claim and its connections.
+    async fn plan(
+        &self,
+        context: &Context,
+        asked: &OrderedVerification,
+        found: &SchemaFindings,
+        running: Option<ChangeTracker>,
+    ) -> Result<(VerifyPlan, Option<ChangeTracker>), Failure> {
+        if let Some(tracker) = running.filter(|tracker| tracker.lost().is_none()) {
+            let recorder = tracker.plan().recorder.clone();
+            let plan = asked.verification.plan_with(context, found, recorder).await?;
+            return Ok((plan, Some(tracker)));
         }
-        let mut following = TrackingSession {
-            owner: self,
-            context,
-            asked: &asked,
-            tracker,
-            slot_hold,
-            reported: None,
-        };
-        if preparing && let Some(ended) = following.prepare(plan, &found).await? {
-            return Ok(ended);
-        }
-        tokio::select! {
-            biased;
-            begun = self.until_asked_to_conclude(context) => begun?,
-            Err(failure) = following.keep_current() => return Err(failure),
-        }
-        self.conclude(context, Some(following)).await
+
+        let plan = asked.verification.plan(context, found).await?;
+        let tracker = self.tracker(context, asked, &plan).await?;
+        Ok((plan, tracker))
     }
 
     /// Compares the keys that are left, and all rows of the tables that are not tracked.
@@ -216,6 +265,14 @@ impl ContinuousVerification {
         }
         let verified = verification.verify(context, plan, &found).await?;
         Ok(verified.map_or(RunCompletion::Stopped, |v| RunCompletion::Done(v.line + &message)))
+    }
+}
+
+/// Shows the watchdog that waiting is no stall.
+async fn idle(context: &Context) -> Infallible {
+    loop {
+        context.progress.advance();
+        tokio::time::sleep(REPORT_PAUSE).await;
     }
 }
 

@@ -157,7 +157,15 @@ impl FullVerification {
                 .update(|p| p.detail = "waiting for tables that are copied again".to_owned());
             tokio::time::sleep(PROGRESS_INTERVAL).await;
         }
-        match self.barrier(context).filter(|_| self.settings.awaits_backlog) {
+        if self.settings.awaits_backlog {
+            self.await_applied(context).await?;
+        }
+        Ok(())
+    }
+
+    /// Waits until the source's log is applied up to its present end.
+    pub(super) async fn await_applied(&self, context: &Context) -> Result<(), Failure> {
+        match self.barrier(context) {
             Some(barrier) => barrier.settled().await,
             None => Ok(()),
         }
@@ -280,7 +288,15 @@ impl FullVerification {
             .node_shards
             .as_ref()
             .map(|access| access.logging_to(context.log.clone()));
-        plan.scope = s.scope;
+        plan.scope = match s.scope {
+            // A cancelled switchover may have taken the last number without recording a run.
+            RunScope::TablesWithDifferences { of } | RunScope::Differences { of }
+                if !plan.results.runs().await?.contains(&of) =>
+            {
+                RunScope::All
+            }
+            scope => scope,
+        };
         plan.unpaired = unpaired;
         plan.options = s.options.clone();
         plan.charsets = s.charsets.clone();

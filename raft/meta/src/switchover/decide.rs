@@ -14,7 +14,7 @@ use super::{
     MAX_SKIPS, MAX_TEXT,
     advance::{begin, renew},
     clears_alert, current_step, current_step_mut, deadline, emergency, end_switchover_component, end_workers,
-    note, open_items, source_watch, step_label, traffic, under_way_mut, worker,
+    note, open_items, prepared, source_watch, step_label, traffic, under_way_mut, worker,
 };
 use crate::{
     project::{bump, changes::restart, expiry::requeue},
@@ -107,6 +107,7 @@ impl MetaState {
                 0
             }
             SwitchoverDecision::Confirm => confirm(switchover, now, request.step())?,
+            SwitchoverDecision::Prepare => prepared::repeat(record, now)?,
             SwitchoverDecision::Retry => retry(record, now)?,
             SwitchoverDecision::Cancel => cancel(record, now, BY_USER)?,
         };

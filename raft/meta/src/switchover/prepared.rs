@@ -6,8 +6,14 @@ use oms_proto::{
 };
 use oms_types::{ComponentKind, codes};
 
-use super::{current_step, order::constraints_are_created, under_way, worker};
-use crate::component::is_live;
+use super::{
+    advance::renew, current_step, expiry::reopen, note, open_items, order::constraints_are_created, step_mut,
+    under_way, under_way_mut, withdraw_confirmation, worker,
+};
+use crate::{
+    component::is_live,
+    state::{CommandResult, refuse},
+};
 
 /// Attempts of the sub-step that are made without the user when a log cannot be read on.
 const MAX_AUTOMATIC_ATTEMPTS: u32 = 3;
@@ -47,6 +53,8 @@ pub fn verification_order(record: &ProjectRecord) -> Option<VerificationOrder> {
         {
             VerificationWork::Prepare
         }
+        // A repeated preparation applies schema changes while the verification goes on.
+        SwitchStepKind::Prepared if runs && is_following(record) => VerificationWork::Follow,
         SwitchStepKind::WritesStopped | SwitchStepKind::Drained => VerificationWork::Follow,
         SwitchStepKind::Verified if step.state() == SwitchStepState::Waiting => VerificationWork::Follow,
         SwitchStepKind::Verified => VerificationWork::Conclude,
@@ -58,6 +66,44 @@ pub fn verification_order(record: &ProjectRecord) -> Option<VerificationOrder> {
         attempt: step.attempt,
         work,
     })
+}
+
+/// Repeats the sub-step of a switchover that waits. A running verification is not restarted, so it keeps reading the logs,
+/// and holding a replication slot, while schema changes are applied.
+pub(super) fn repeat(record: &mut ProjectRecord, now: i64) -> CommandResult {
+    let Some(switchover) = under_way_mut(record).filter(|s| s.is_prepared_and_waiting()) else {
+        return refuse(
+            codes::api::WRONG_STATE,
+            "only a prepared switchover that waits at writes-stopped can be prepared again",
+        );
+    };
+
+    open_items::undo_hold(switchover);
+    withdraw_confirmation(switchover, now);
+    if let Some(stop) = step_mut(switchover, SwitchStepKind::WritesStopped) {
+        reopen(stop);
+    }
+    // A second attempt would set the source read-only without asking.
+    if switchover.set_read_only
+        && let Some(stop) = step_mut(switchover, SwitchStepKind::WritesStopped)
+    {
+        stop.attempt = 0;
+    }
+
+    if let Some(prepared) = step_mut(switchover, SwitchStepKind::Prepared) {
+        reopen(prepared);
+        prepared.set_state(SwitchStepState::Running);
+        prepared.attempt = prepared.attempt.saturating_add(1);
+        prepared.started_at_ms = now;
+    }
+    switchover.schema_applied = false;
+    note(switchover, now, "the preparation is brought up to date");
+
+    record.verify_run = record.verify_run.saturating_add(1);
+    if !is_following(record) {
+        renew(record, ComponentKind::FullVerification, now);
+    }
+    Ok(0)
 }
 
 /// Whether the verification has yet to open the source's log. It takes a position, and then waits for the transactions that are

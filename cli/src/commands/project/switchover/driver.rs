@@ -87,6 +87,21 @@ fn decision(id: &str, decision: SwitchoverDecision) -> DecideSwitchoverRequest {
     }
 }
 
+/// Has a switchover that has waited verify what has changed meanwhile, which would otherwise prolong the write stop.
+async fn update_preparation(context: &Context, project: &Project) -> Result<(), CliError> {
+    if !switchover_of(project).is_some_and(Switchover::is_prepared_and_waiting) {
+        return Ok(());
+    }
+
+    match decide(context, decision(&project.id, SwitchoverDecision::Prepare)).await {
+        // An older cluster refuses it, and verifies these changes in the write stop.
+        Err(error) if !error.is_lost() => context
+            .out
+            .warning(&format!("the preparation is not brought up to date: {error}")),
+        decided => decided,
+    }
+}
+
 impl SwitchoverDriver {
     pub(crate) fn new(options: DriverOptions) -> Self {
         Self {
@@ -116,7 +131,7 @@ impl SwitchoverDriver {
                 // Its cause may have been removed.
                 decide(context, decision(&project.id, SwitchoverDecision::Retry)).await?;
             }
-            Some(SwitchoverState::Running) => {}
+            Some(SwitchoverState::Running) => update_preparation(context, &project).await?,
             Some(SwitchoverState::Done) if !is_superseded => {}
             _ => {
                 // An interrupted command may have left the traffic of a cancelled switchover held.

@@ -83,6 +83,11 @@ pub(crate) enum SwitchoverCommand {
         #[command(flatten)]
         timeout: Timeout,
     },
+    /// Bring a switchover that has waited up to date before you stop writes: schemas, items and altered tables
+    Prepare {
+        /// The project's name or id
+        name: String,
+    },
     /// Confirm that nobody writes to the source any more
     Confirm {
         /// The project's name or id
@@ -248,6 +253,7 @@ pub(super) async fn run(context: &Context, command: SwitchoverCommand) -> Result
             step: step as i32,
             ..decision(name, D::Confirm)
         },
+        C::Prepare { name } => decision(name, D::Prepare),
         C::Retry { name } => decision(name, D::Retry),
         C::Skip { name, step, reason } => {
             let what = format!(

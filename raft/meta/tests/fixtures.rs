@@ -400,6 +400,7 @@ fn switchover() -> v1::Switchover {
     v1::Switchover {
         number: 2,
         expirations: 0,
+        table_expirations: 0,
         confirmed_at_ms: 0,
         undone_by_release: false,
         state: v1::SwitchoverState::Cancelling as i32,

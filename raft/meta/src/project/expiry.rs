@@ -1,6 +1,7 @@
 //! Expiry of verifications: after a refused, skipped or lost change, an earlier "equal" proves nothing.
 
 use oms_proto::{
+    Feature,
     meta::ProjectRecord,
     v1::{Project, ProjectState, Step, StepKind, StepState, VerificationExpiry, VerifiedTable},
 };
@@ -10,7 +11,7 @@ use crate::{
     project::bump,
     replay::OldRule,
     state::{MetaState, project_id},
-    switchover::{expire_proof, forward_stopped, under_way},
+    switchover::{expire_proof, forward_stopped, under_way, under_way_mut},
 };
 
 /// Characters of a reason.
@@ -33,6 +34,24 @@ impl MetaState {
             if let Some(record) = self.project_mut(&id) {
                 expire(record, now, &reason);
             }
+        }
+    }
+
+    /// Expires the verification because a table was parked or copied. A switchover that has not stopped writes keeps its tracked
+    /// changes: the source's log shows what the table has missed, and the destination's log shows the copy.
+    pub(crate) fn expire_by_table(&mut self, now: i64, id: &str, reason: &str) {
+        let switchover = self.projects.get(id).and_then(|r| under_way(r.public.as_ref()?));
+        let before = switchover
+            .filter(|s| self.supports(Feature::Reverification) && !s.is_in_write_stop())
+            .map(|s| s.expirations);
+
+        self.expire_verification(now, id, reason);
+
+        if let Some(before) = before
+            && let Some(switchover) = self.project_mut(id).and_then(under_way_mut)
+        {
+            let added = switchover.expirations.saturating_sub(before);
+            switchover.table_expirations = switchover.table_expirations.saturating_add(added);
         }
     }
 

@@ -105,7 +105,7 @@ impl MetaState {
         // Also when a table joins: a run that began before has an outdated list of tables.
         if let Some((database, table, _)) = before.symmetric_difference(&after).next() {
             let reason = format!("replication of {} was interrupted", quoted(database, table));
-            self.expire_verification(now, &c.project, &reason);
+            self.expire_by_table(now, &c.project, &reason);
         }
         version
     }

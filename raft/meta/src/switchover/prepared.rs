@@ -34,7 +34,8 @@ pub enum VerificationWork {
 pub struct VerificationOrder {
     /// The switchover's number.
     pub number: u32,
-    /// Identifies the checkpoint of tracked changes. It changes when the verification expires, which discards that checkpoint.
+    /// Identifies the checkpoint of tracked changes. It changes when the verification of all tables expires, which discards
+    /// that checkpoint.
     pub tracking: u32,
     /// The attempt of the present sub-step.
     pub attempt: u32,
@@ -62,7 +63,11 @@ pub fn verification_order(record: &ProjectRecord) -> Option<VerificationOrder> {
     };
     Some(VerificationOrder {
         number: switchover.number,
-        tracking: switchover.number ^ switchover.expirations.rotate_left(16),
+        tracking: switchover.number
+            ^ switchover
+                .expirations
+                .saturating_sub(switchover.table_expirations)
+                .rotate_left(16),
         attempt: step.attempt,
         work,
     })

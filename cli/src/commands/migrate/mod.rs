@@ -11,6 +11,7 @@ mod reconcile;
 mod report;
 mod switchover;
 mod temporary;
+mod verification;
 mod workflow;
 
 use std::path::Path;

@@ -46,6 +46,10 @@ impl MigrationPlan {
             options
         });
         plan.spec.overwrite_production = arguments.overwrite_production;
+        if let Some(steps) = &mut plan.spec.steps {
+            // A switchover verifies by itself. A later run without one adds the step.
+            steps.verification = !arguments.switchover.switch_over;
+        }
         Ok(plan)
     }
 

@@ -3,7 +3,7 @@
 use oms_proto::v1::{
     Connection, CreateDataSourceRequest, CreateProjectRequest, DecideObjectRequest, DeleteDataSourceRequest,
     ListDataSourcesRequest, ObjectDecision, Project, ProjectRequest, ProjectSpec, ProjectState,
-    ReleaseProjectRequest, StepKind, StepState, UpdateDataSourceRequest,
+    ReleaseProjectRequest, StepKind, StepState, Steps, UpdateDataSourceRequest,
 };
 use oms_types::{ErrorCode, codes};
 
@@ -167,7 +167,17 @@ fn is_before_schema(project: &Project) -> bool {
 
 fn matches_spec(project: &Project, wanted: &ProjectSpec) -> bool {
     let stored = project.spec.as_ref();
-    stored.is_some_and(|stored| stored.databases == wanted.databases && stored.steps == wanted.steps)
+    stored.is_some_and(|stored| {
+        stored.databases == wanted.databases && moving_steps(stored) == moving_steps(wanted)
+    })
+}
+
+/// The steps without the verification, which depends on whether the first command switched over.
+fn moving_steps(spec: &ProjectSpec) -> Option<Steps> {
+    spec.steps.map(|steps| Steps {
+        verification: false,
+        ..steps
+    })
 }
 
 /// Creates or updates a data source. One that is in use may change its credentials but not its server, because

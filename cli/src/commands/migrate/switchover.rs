@@ -7,7 +7,7 @@ use crate::commands::project::{DriverOptions, SwitchoverDriver, WriteStopArgs};
 
 #[derive(Args, Debug)]
 pub(super) struct SwitchoverArgs {
-    /// After the verdict "equal", switch over. It asks whether writes have stopped; --yes says that they have, and nothing else
+    /// Verify and switch over. It asks whether writes have stopped; --yes says that they have, and nothing else
     #[arg(long, group = "switch", conflicts_with_all = ["no_incremental", "release"])]
     pub(super) switch_over: bool,
     /// After a switchover, switch back. The URLs stay as they are; the options below then take the new database as the source

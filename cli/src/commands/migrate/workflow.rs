@@ -12,6 +12,7 @@ use super::{
     project::{self, follow_args},
     reconcile,
     report::{print_report, print_warnings},
+    verification,
 };
 use crate::{
     client::Context,
@@ -23,6 +24,9 @@ use crate::{
     exit::Exit,
     watch::{WatchCondition, follow, follow_resumed},
 };
+
+const DIFFERENCES_ADVICE: &str = "`omsnode project diff migration --sql` prints corrections; after them, the same command compares only \
+    these rows again. To use `omsnode project repair`, first run `omsnode migrate --cancel-switchover`";
 
 /// One run of `omsnode migrate` with URLs.
 pub(super) struct Workflow<'a> {
@@ -51,7 +55,7 @@ impl Workflow<'_> {
         Box::pin(self.keep_running()).await
     }
 
-    /// Migrates and verifies, and switches over if that is asked for.
+    /// Migrates, and then verifies or switches over.
     async fn before_switchover(&mut self, mut first: Project, route: &str) -> Result<Exit, CliError> {
         let context = self.context;
         let switches = self.must_drive(&first, self.arguments.switchover.switch_over, "--switch-over")?;
@@ -70,13 +74,23 @@ impl Workflow<'_> {
 
         let mut exit = Exit::Ok;
         if switchover_of(&first).is_none() {
-            let ended = follow_resumed(context, &first, &follow_args(WatchCondition::Verified)).await;
+            let ended = if switches {
+                Box::pin(verification::leave_to_switchover(context, &first)).await
+            } else {
+                Box::pin(verification::verdict(context, &first)).await
+            };
             exit = explain_prechecks(context, &first.id, ended).await?;
             print_warnings(context, &first.id).await?;
         }
         if exit == Exit::Ok && switches {
             self.repeat_blockers(route)?;
             exit = Box::pin(self.driver.run(context, &first.id)).await?;
+            if exit == Exit::Failure
+                && verification::has_found_differences(&context.project(&first.id).await?)
+            {
+                context.out.warning(DIFFERENCES_ADVICE)?;
+                return Ok(Exit::Differences);
+            }
             if exit != Exit::Ok {
                 return Ok(exit);
             }
@@ -160,7 +174,7 @@ impl Workflow<'_> {
 
     /// A project cannot be verified while its switchover waits. One that a running node has kept prepared is somebody's work.
     async fn cancel_for_verdict(&mut self, project: &Project) -> Result<(), CliError> {
-        if !self.has_started_node {
+        if !self.has_started_node && !verification::has_found_differences(project) {
             return Err(under_way_error("--switch-over"));
         }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use oms_proto::v1::{
     DecideSwitchoverRequest, Project, ProjectState, StartSwitchoverRequest, SwitchStepKind, SwitchStepState,
-    Switchover, SwitchoverDecision, SwitchoverState, TrafficState,
+    Switchover, SwitchoverDecision, SwitchoverPlan, SwitchoverState, TrafficState,
 };
 use oms_types::codes;
 
@@ -218,12 +218,29 @@ impl SwitchoverDriver {
         if !plan.missing.is_empty() {
             return Ok(false);
         }
+        self.announce_items(context, &plan)?;
 
         client
             .start_switchover(request(false))
             .await
             .map_err(context.failed())?;
         Ok(true)
+    }
+
+    /// Says before the verification, which may take a day, that `migrate` will end at these items.
+    fn announce_items(&self, context: &Context, plan: &SwitchoverPlan) -> Result<(), CliError> {
+        let items = plan.switchover.iter().flat_map(|switchover| &switchover.items);
+        let open = items.filter(|item| item.needs_user() && !self.options.accepted.contains(&item.name));
+        let names: Vec<&str> = open.map(|item| item.name.as_str()).collect();
+        if names.is_empty() || !self.options.is_migrate {
+            return Ok(());
+        }
+
+        context.out.warning(&format!(
+            "writes will not stop until these items are decided: {}. The rows are verified meanwhile; repeating the command with \
+             --accept ITEM continues that verification",
+            names.join(", ")
+        ))
     }
 
     /// Answers the switchover's questions until it ends. `is_unfinished`: it was not done when the command began.

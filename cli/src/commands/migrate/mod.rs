@@ -99,6 +99,11 @@ pub(crate) struct MigrateArgs {
 }
 
 impl MigrateArgs {
+    /// Whether the node outlives the command. Only a running node keeps a switchover prepared.
+    fn detaches(&self) -> bool {
+        self.detach || self.switchover.prepare
+    }
+
     /// Refuses options that would have no effect, which the parser's rules cannot express.
     fn check(&self) -> Result<(), CliError> {
         let write_stop = &self.switchover.write_stop;
@@ -156,7 +161,7 @@ async fn migrate(arguments: &MigrateArgs, context: &Context) -> Result<Exit, Cli
 
     let mut hangup = Hangup::listen()?;
     let mut node = Attachment::begin(data_dir, context).await?;
-    if arguments.detach {
+    if arguments.detaches() {
         background::detach(data_dir)?;
     }
 
@@ -258,7 +263,7 @@ impl Closing<'_> {
         let is_released = self.arguments.release && matches!(ended, Ok(Exit::Ok));
         let departure = if is_released {
             Departure::Stop
-        } else if self.arguments.detach || self.is_terminal_closed || are_writes_stopped {
+        } else if self.arguments.detaches() || self.is_terminal_closed || are_writes_stopped {
             Departure::Detach
         } else {
             Departure::StopIfUnused

@@ -1,9 +1,10 @@
 //! Creates, resumes and releases the projects and data sources of `omsnode migrate`.
 
 use oms_proto::v1::{
-    Connection, CreateDataSourceRequest, CreateProjectRequest, DecideObjectRequest, DeleteDataSourceRequest,
-    ListDataSourcesRequest, ObjectDecision, Project, ProjectRequest, ProjectSpec, ProjectState,
-    ReleaseProjectRequest, StepKind, StepState, Steps, UpdateDataSourceRequest,
+    Connection, CreateDataSourceRequest, CreateProjectRequest, DecideObjectRequest, DecideSwitchoverRequest,
+    DeleteDataSourceRequest, ListDataSourcesRequest, ObjectDecision, Project, ProjectRequest, ProjectSpec,
+    ProjectState, ReleaseProjectRequest, StepKind, StepState, Steps, SwitchoverDecision, SwitchoverState,
+    UpdateDataSourceRequest,
 };
 use oms_types::{ErrorCode, codes};
 
@@ -14,7 +15,7 @@ use super::{
 };
 use crate::{
     client::Context,
-    commands::project::{ResumeDecisionArgs, resume_confirmed},
+    commands::project::{ResumeDecisionArgs, resume_confirmed, switchover_of},
     confirm::{can_ask, confirm},
     error::CliError,
     exit::Exit,
@@ -309,6 +310,21 @@ async fn discard_project(context: &Context, project: &Project) -> Result<(), Cli
 async fn release(context: &Context, project: &Project) -> Result<Exit, CliError> {
     let mut client = context.projects().await?;
     let id = || project.id.clone();
+    // A switch back that was prepared and never needed.
+    if switchover_of(project)
+        .is_some_and(|s| s.state() == SwitchoverState::Running && !s.is_in_write_stop() && !s.forward_stopped)
+    {
+        let request = DecideSwitchoverRequest {
+            project: id(),
+            decision: SwitchoverDecision::Cancel as i32,
+            ..DecideSwitchoverRequest::default()
+        };
+        client
+            .decide_switchover(request)
+            .await
+            .map_err(context.failed())?;
+    }
+
     if project.state() == ProjectState::Running {
         client
             .pause_project(ProjectRequest { project: id() })

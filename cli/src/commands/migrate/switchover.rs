@@ -13,6 +13,9 @@ pub(super) struct SwitchoverArgs {
     /// After a switchover, switch back. The URLs stay as they are; the options below then take the new database as the source
     #[arg(long, group = "switch", conflicts_with_all = ["no_incremental", "release"])]
     pub(super) switch_back: bool,
+    /// Only verify, and leave the node running to keep that current. The same command without this option then reads no table again
+    #[arg(long, requires = "switch")]
+    pub(super) prepare: bool,
     /// Set the source's whole server read-only instead of asking
     #[arg(long, requires = "switch")]
     set_read_only: bool,
@@ -52,6 +55,7 @@ impl SwitchoverArgs {
             traffic: self.write_stop.traffic_command.clone(),
             accepted: self.accept.clone(),
             is_migrate: true,
+            only_prepares: self.prepare,
         })
     }
 }

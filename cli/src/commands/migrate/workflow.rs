@@ -91,7 +91,7 @@ impl Workflow<'_> {
                 context.out.warning(DIFFERENCES_ADVICE)?;
                 return Ok(Exit::Differences);
             }
-            if exit != Exit::Ok {
+            if exit != Exit::Ok || self.arguments.switchover.prepare {
                 return Ok(exit);
             }
             if self.arguments.switchover.switch_back {

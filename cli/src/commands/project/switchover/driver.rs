@@ -34,6 +34,8 @@ pub(crate) struct DriverOptions {
     pub(crate) accepted: Vec<String>,
     /// `migrate` has its own options for items and for cancelling, and its own word to confirm.
     pub(crate) is_migrate: bool,
+    /// The command ends when the switchover asks for the write stop.
+    pub(crate) only_prepares: bool,
 }
 
 /// The switchover that the command is working on.
@@ -117,7 +119,8 @@ impl SwitchoverDriver {
         self.driven.as_ref().is_some_and(|driven| driven.has_reached_stop)
     }
 
-    /// Begins or continues the project's switchover. `Exit::Ok` only when that is done, and traffic has moved.
+    /// Begins or continues the project's switchover. `Exit::Ok` only when that is done, and traffic has moved, or
+    /// when it is prepared and no more was asked for.
     pub(crate) async fn run(&mut self, context: &Context, name: &str) -> Result<Exit, CliError> {
         let project = context.project(name).await?;
         let state = switchover_of(&project).map(Switchover::state);
@@ -175,6 +178,17 @@ impl SwitchoverDriver {
     fn refuse_new_options(&self, project: &Project, switchover: &Switchover) -> Result<(), CliError> {
         let wanted = &self.options.request;
         let stops_by_itself = switchover.set_read_only && !switchover.ask_before_stop;
+        let has_reached_stop = switchover.is_in_write_stop()
+            || switchover.forward_stopped
+            || has_failed_step(switchover)
+                && switchover
+                    .current_step()
+                    .is_some_and(|step| step.kind() == SwitchStepKind::WritesStopped);
+        if self.options.only_prepares && (stops_by_itself || has_reached_stop) {
+            let message = "the switchover under way has reached its write stop, or will not wait before it; leave --prepare out";
+            return Err(CliError::Usage(message.to_owned()));
+        }
+
         let option = if wanted.set_read_only && !switchover.set_read_only {
             "--set-read-only"
         } else if wanted.move_accounts && !switchover.move_accounts {
@@ -277,6 +291,14 @@ impl SwitchoverDriver {
                 if !self.accept_items(context, &project, &switchover).await? {
                     return Ok(exit);
                 }
+            } else if self.options.only_prepares {
+                let message = format!(
+                    "switchover {} of project {} is prepared, and writes go on; repeat the command without --prepare to switch",
+                    switchover.number,
+                    name_of(&project)
+                );
+                context.out.done(&switchover, &message)?;
+                return Ok(Exit::Ok);
             } else if std::mem::replace(&mut has_confirmed, true) {
                 // The source was written again. Confirming until it is briefly idle would strand that writer.
                 let text = "writes have not stopped; stop that writer, and repeat the command";

@@ -394,6 +394,7 @@ async fn start_with_traffic(
         traffic: write_stop.traffic_command,
         accepted: Vec::new(),
         is_migrate: false,
+        only_prepares: false,
     });
 
     let ended = tokio::select! {

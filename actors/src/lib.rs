@@ -50,7 +50,7 @@ pub use components::{
     switchover::{DatabaseTimings, other_databases_item, reverse_missing, sub_step},
 };
 pub use components::{
-    full_verification::{FullVerification, FullVerificationSettings},
+    full_verification::{FullVerification, FullVerificationSettings, partial::partial_results_group},
     incr_sync::{IncrSync, IncrSyncSettings, SettleTarget, UserInterventions},
     store::{LogReaders, Store, StoreSettings, shared_store::SharedStore},
 };

@@ -152,6 +152,8 @@ pub enum Feature {
     WriteStopDeadline,
     /// A switchover that waits verifies altered tables again, and its preparation can be brought up to date.
     Reverification,
+    /// Single tables are verified on request.
+    PartialVerification,
 }
 
 impl Feature {
@@ -224,7 +226,8 @@ impl Feature {
             Self::ForgottenTables
             | Self::KeptObjectsInParts
             | Self::WriteStopDeadline
-            | Self::Reverification => 10,
+            | Self::Reverification
+            | Self::PartialVerification => 10,
         }
     }
 }

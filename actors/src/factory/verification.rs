@@ -25,6 +25,7 @@ use crate::{
         continuous::{ContinuousVerification, VerificationFactory},
         late_schema_changes::LateSchemaChanges,
         merged_columns::MergedColumnWatch,
+        partial::PartialRun,
         unsent_tables::UnsentTables,
     },
 };
@@ -175,6 +176,7 @@ impl VerificationInputs {
             }) as Arc<dyn TableComparer>
         });
         Ok(FullVerification::new(source, sink, settings)
+            .restricted_to(PartialRun::of(project))
             .comparing_by(comparer)
             .watching(shards)
             .with_shards(self.shard_access(project))

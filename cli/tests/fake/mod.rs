@@ -667,6 +667,13 @@ impl project_service_server::ProjectService for FakeDaemon {
             ProjectState::Running,
         )
     }
+    async fn verify_tables(
+        &self,
+        _: Request<oms_proto::v1::VerifyTablesRequest>,
+    ) -> Result<Response<Project>, Status> {
+        // As a node of an older release.
+        Err(Status::unimplemented(""))
+    }
     async fn skip_verification(&self, r: Request<ProjectRequest>) -> Result<Response<Project>, Status> {
         self.change("skip", &r.into_inner().project, ProjectState::Running)
     }

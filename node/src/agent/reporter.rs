@@ -238,6 +238,7 @@ fn verified_table(t: &TableResult) -> VerifiedTable {
         source_only: t.source_only,
         destination_only: t.destination_only,
         mismatched: t.mismatched,
+        partial_run: 0,
         error: t.error_code.as_ref().map(|code| {
             ErrorInfo {
                 code: code.clone(),

@@ -334,7 +334,7 @@ impl DataSourceService for DataSourceApi {
         &self,
         request: Request<UpdateDataSourceRequest>,
     ) -> Result<Response<DataSource>, Status> {
-        self.update(request.into_inner())
+        Box::pin(self.update(request.into_inner()))
             .await
             .map(Response::new)
             .map_err(status)

@@ -10,6 +10,7 @@ mod create;
 mod ddl;
 mod failed_change;
 mod group;
+mod partial_verification;
 mod preview;
 mod recopy;
 mod repair_scope;
@@ -44,7 +45,7 @@ use oms_proto::{
         RecopyTablesResponse, ReleaseProjectRequest, RemoveObjectsRequest, ResumeProjectRequest,
         SchemaObject, SetProjectRequest, SetProjectResponse, StartSwitchoverRequest, SwitchoverPlan,
         Template, TuneProjectRequest, ValidateProjectRequest, ValidateProjectResponse, VerifyProjectRequest,
-        VerifyScope, project_service_server::ProjectService,
+        VerifyScope, VerifyTablesRequest, project_service_server::ProjectService,
     },
 };
 use tonic::{Request, Response, Status};
@@ -589,6 +590,22 @@ impl ProjectService for ProjectApi {
             ..Default::default()
         };
         self.change(&r.project, change).await
+    }
+
+    async fn verify_tables(
+        &self,
+        request: Request<VerifyTablesRequest>,
+    ) -> Result<Response<Project>, Status> {
+        let request = request.into_inner();
+        let state = self.0.visible().await.map_err(status)?;
+        let record = find(&state, &request.project).map_err(status)?;
+
+        let change = ChangeProject {
+            change: ProjectChange::Verify as i32,
+            verify_tables: partial_verification::compared_tables(record, &request.tables).map_err(status)?,
+            ..Default::default()
+        };
+        self.change(&request.project, change).await
     }
 
     async fn skip_verification(&self, request: Request<ProjectRequest>) -> Result<Response<Project>, Status> {

@@ -157,6 +157,7 @@ pub fn level_of(body: &MetaCommand) -> u32 {
         {
             Feature::Reverification.level()
         }
+        Body::ChangeProject(c) if !c.verify_tables.is_empty() => Feature::PartialVerification.level(),
         Body::KeepObjects(_)
         | Body::StartSwitchover(StartSwitchover { emergency: true, .. })
         | Body::ReportSwitchover(ReportSwitchover {

@@ -36,6 +36,7 @@ pub use operations::{
 pub use project::changes::copied_addition;
 pub use project::copy_refusal::CopyRefusal;
 pub use project::destination::{direction_ended, may_have_ended};
+pub use project::partial_verification::running_partial_verification;
 pub use project::recopy::combined_recopy;
 pub use project::setting::{SETTINGS, SettingEffect};
 pub use project::stale_topics::stale_topic_command;

@@ -200,6 +200,7 @@ fn verified() -> v1::VerifiedTable {
         database: "d".into(),
         table: "t".into(),
         destination_database: "dd".into(),
+        partial_run: 0,
         destination_table: "tt".into(),
         state: v1::StepState::Finished as i32,
         rows: 1,
@@ -244,6 +245,7 @@ fn token() -> TokenRecord {
 fn project() -> ProjectRecord {
     ProjectRecord {
         site_repair: None,
+        partial_run: 0,
         stops: None,
         recopy: None,
         table_requests: Vec::new(),
@@ -294,6 +296,7 @@ fn project() -> ProjectRecord {
             version: 4,
             verification: Some(verification()),
             verification_expiry: None,
+            partial_verification: None,
             left_behind: vec!["the tables of omsnode_meta".into()],
             parent: String::new(),
             switchovers: Vec::new(),
@@ -484,6 +487,7 @@ fn commands() -> Vec<(&'static str, command::Body)> {
                 skip_transaction: 0,
                 ddl_applied: false,
                 accept_destination: false,
+                verify_tables: Vec::new(),
                 id: project_name(),
                 change: ProjectChange::Verify as i32,
                 verify_scope: v1::VerifyScope::All as i32,

@@ -3,6 +3,7 @@
 pub(crate) mod continuous;
 pub(crate) mod late_schema_changes;
 pub(crate) mod merged_columns;
+pub(crate) mod partial;
 mod reverification;
 pub(crate) mod shard;
 mod slot_hold;
@@ -27,7 +28,8 @@ use oms_verify::{
 };
 
 use self::{
-    late_schema_changes::LateSchemaChanges, merged_columns::MergedColumnWatch, shard::VerificationShardAccess,
+    late_schema_changes::LateSchemaChanges, merged_columns::MergedColumnWatch, partial::PartialRun,
+    shard::VerificationShardAccess,
 };
 use crate::{
     Behavior, Context, LiveOption, ProgressCell, ReportedFact, RunCompletion, pairs::load_pairs_each,
@@ -77,6 +79,7 @@ pub struct FullVerification {
     shards: Option<MergedColumnWatch>,
     late_changes: Option<Box<LateSchemaChanges>>,
     comparer: Option<Arc<dyn TableComparer>>,
+    partial: Option<PartialRun>,
 }
 
 /// The result of a verification run that has completed and been reported.
@@ -97,6 +100,7 @@ impl FullVerification {
             shards: None,
             late_changes: None,
             comparer: None,
+            partial: None,
         }
     }
 
@@ -117,6 +121,19 @@ impl FullVerification {
     pub(crate) fn with_late_changes(self, late_changes: Option<LateSchemaChanges>) -> Self {
         let late_changes = late_changes.map(Box::new);
         Self { late_changes, ..self }
+    }
+
+    /// Compares only the tables of the partial verification, if there is one.
+    #[must_use]
+    pub(crate) fn restricted_to(mut self, partial: Option<PartialRun>) -> Self {
+        if let Some(partial) = &partial {
+            self.settings
+                .tables
+                .retain(|mapping| partial.tables.contains(&mapping.source));
+            self.settings.run = partial.number;
+            self.settings.scope = RunScope::All;
+        }
+        Self { partial, ..self }
     }
 
     /// Lets other nodes compare chunks.
@@ -171,14 +188,23 @@ impl FullVerification {
         }
     }
 
+    async fn schema_findings(&self) -> Result<SchemaFindings, Failure> {
+        let mut found = self.settings.schema.compare().await?;
+
+        if let Some(partial) = &self.partial {
+            partial.restrict_findings(&mut found);
+        }
+        Ok(found)
+    }
+
     /// Compares the table lists and definitions. Like a row, a definition that differs is read again after the barrier.
     pub(super) async fn compare_schemas(&self, context: &Context) -> Result<SchemaFindings, Failure> {
-        let mut first = self.settings.schema.compare().await?;
+        let mut first = self.schema_findings().await?;
         if let Some(late_changes) = &self.late_changes
             && !first.differing.is_empty()
             && Box::pin(late_changes.apply(context)).await?
         {
-            first = self.settings.schema.compare().await?;
+            first = self.schema_findings().await?;
         }
         let Some(barrier) = self.barrier(context).filter(|_| first.differ()) else {
             return Ok(first);
@@ -186,7 +212,7 @@ impl FullVerification {
         if let Ok(settled) = tokio::time::timeout(DDL_APPLY_TIMEOUT, barrier.settled()).await {
             settled?;
         }
-        Ok(self.settings.schema.compare().await?.confirmed_by(&first))
+        Ok(self.schema_findings().await?.confirmed_by(&first))
     }
 
     /// The tables of the run that the project does not list. A run that is continued has those with which it began.
@@ -196,7 +222,7 @@ impl FullVerification {
         found: &SchemaFindings,
     ) -> Result<Vec<TableNameMapping>, Failure> {
         let s = &self.settings;
-        if !results.runs().await?.contains(&s.run) {
+        if self.partial.is_some() || !results.runs().await?.contains(&s.run) {
             return Ok(found.unlisted.iter().chain(&found.missing).cloned().collect());
         }
         let listed: BTreeSet<&TableName> = s.tables.iter().map(|m| &m.source).collect();
@@ -309,7 +335,11 @@ impl FullVerification {
         if let Some(barrier) = self.barrier(context) {
             plan.barrier = Some(Arc::new(barrier));
         }
-        Ok(plan)
+
+        match &self.partial {
+            Some(partial) => partial.restrict_plan(plan).await,
+            None => Ok(plan),
+        }
     }
 
     /// Runs the plan and reports its result; `None`: it was cancelled.
@@ -506,7 +536,11 @@ impl Behavior for FullVerification {
             Ok(verified) => Ok(verified.map_or(RunCompletion::Stopped, |v| RunCompletion::Done(v.line))),
             // Replicated DDL may have changed the set of tables since the run began. The expiry queues a new run and raises the
             // epoch, so the failure is not recorded.
-            Err(failure) if is_resumed && failure.code() == codes::verify::RESULTS_UNUSABLE => {
+            Err(failure)
+                if is_resumed
+                    && self.partial.is_none()
+                    && failure.code() == codes::verify::RESULTS_UNUSABLE =>
+            {
                 let reason = format!("an interrupted run cannot be continued: {}", failure.detail());
                 context
                     .reporter

@@ -1,12 +1,15 @@
 //! Streams the row differences that a verification found, and their correction statements.
 
-use std::sync::Arc;
+use std::{collections::HashMap, sync::Arc};
 
 use futures::StreamExt as _;
-use oms_actors::load_pairs_each;
-use oms_core::{ComponentId, ComponentKind, Failure, TableNameMapping, TablePair, codes};
+use oms_actors::{load_pairs_each, partial_results_group};
+use oms_core::{ComponentId, ComponentKind, Failure, TableName, TableNameMapping, TablePair, codes};
 use oms_plan::{mappings, server_charsets, transformed};
-use oms_proto::v1::{ColumnDifference, ColumnValue, Difference, DifferenceKind, ListDifferencesRequest};
+use oms_proto::{
+    meta::ProjectRecord,
+    v1::{ColumnDifference, ColumnValue, Difference, DifferenceKind, ListDifferencesRequest},
+};
 use oms_types::ProjectId;
 use oms_verify::{
     Difference as Recorded, DifferenceKind as Kind, InspectedDifference, Inspector, KeyValue, RunResults,
@@ -22,9 +25,47 @@ use crate::api::status;
 /// Differences that are read, inspected and sent together.
 const BATCH_SIZE: usize = 100;
 
+/// The runs that hold the differences of the project's verdict.
+pub(super) struct RecordedRuns {
+    last: Option<RunResults>,
+    /// The tables in which a partial verification has found differences since.
+    partial: HashMap<TableName, RunResults>,
+}
+
+impl RecordedRuns {
+    async fn load(results: &VerifyResults, record: &ProjectRecord) -> Result<Self, Failure> {
+        let last = match results.runs().await?.last() {
+            Some(number) => Some(results.run(*number).await?),
+            None => None,
+        };
+
+        let mut partial = HashMap::new();
+        for table in record
+            .verified_tables
+            .iter()
+            .filter(|table| table.partial_run != 0)
+        {
+            let of_run = results.within(&partial_results_group(table.partial_run));
+            partial.insert(
+                TableName::new(&table.database, &table.table),
+                of_run.run(table.partial_run).await?,
+            );
+        }
+        Ok(Self { last, partial })
+    }
+
+    /// `None` if the table was not compared, for example in a repetition of a few tables.
+    pub(super) fn of_table(&self, table: &TableName) -> Option<&RunResults> {
+        self.partial
+            .get(table)
+            .or(self.last.as_ref())
+            .filter(|run| run.holds(table))
+    }
+}
+
 /// Sends the differences of the chosen tables, batch by batch.
 struct DifferenceSender {
-    run: RunResults,
+    runs: RecordedRuns,
     inspector: Inspector,
     /// Comes before the first correction statement.
     preamble: &'static str,
@@ -61,22 +102,26 @@ impl ProjectApi {
             }
             false => VerifyResults::at(&*destination.sink()?, &component)?,
         };
-        let Some(number) = results.runs().await?.last().copied() else {
+        let runs = RecordedRuns::load(&results, record).await?;
+        if runs.last.is_none() && runs.partial.is_empty() {
             return Err(Failure::new(
                 codes::api::NOT_FOUND,
                 format!("no verification of project {:?} has begun yet", request.project),
             ));
-        };
+        }
         // A switchover's run expires by rows that change later, and no new run is queued.
         let is_switching = project.switchovers.last().is_some_and(|s| s.finished_at_ms == 0);
         // An empty list of an expired run would pass for "equal".
         if let Some(expiry) = &project.verification_expiry
-            && (number < record.verify_run || is_switching)
+            && (runs
+                .last
+                .as_ref()
+                .is_none_or(|run| run.number() < record.verify_run)
+                || is_switching)
             && record.verified_tables.is_empty()
         {
             return Err(Failure::new(codes::verify::EXPIRED, expiry.reason.clone()));
         }
-        let run = results.run(number).await?;
         let wanted: Vec<TableNameMapping> = mappings(record)
             .into_iter()
             .filter(|m| request.database.is_empty() || m.source.database == request.database)
@@ -90,7 +135,7 @@ impl ProjectApi {
             return Err(Failure::new(codes::api::NOT_FOUND, message));
         }
         if spec.publishes() {
-            return Ok(super::topic_differences::list(run, wanted, request));
+            return Ok(super::topic_differences::list(runs, wanted, request));
         }
         let (sink, dialect) = (destination.sink()?, destination.as_destination()?.dialect());
         let tables = load_pairs_each(&*source, &*sink, &wanted).await?;
@@ -101,7 +146,7 @@ impl ProjectApi {
         );
         let (out, receiver) = mpsc::channel(BATCH_SIZE);
         let listing = DifferenceSender {
-            run,
+            runs,
             inspector,
             preamble: dialect.preamble(),
             tables,
@@ -129,11 +174,10 @@ impl DifferenceSender {
         let mut preamble = self.request.with_correction;
         for (mapping, pair) in &self.tables {
             let Ok(pair) = pair else { continue };
-            if !self.run.holds(&mapping.source) {
-                // Not part of the last run, for example of a repetition of a few tables.
+            let Some(run) = self.runs.of_table(&mapping.source) else {
                 continue;
-            }
-            let mut reader = self.run.differences(&mapping.source).await?;
+            };
+            let mut reader = run.differences(&mapping.source).await?;
             loop {
                 let room = usize::try_from(left).unwrap_or(usize::MAX).min(BATCH_SIZE);
                 if room == 0 {

@@ -13,7 +13,7 @@ const NO_STATEMENT: &str = "-- no statement: a topic is corrected by `omsnode pr
 
 /// The keys of the rows that differ. A topic cannot be read by key, so there are no other values.
 pub(super) fn list(
-    run: RunResults,
+    runs: super::results::RecordedRuns,
     tables: Vec<TableNameMapping>,
     request: ListDifferencesRequest,
 ) -> Streaming<Difference> {
@@ -23,7 +23,14 @@ pub(super) fn list(
     };
     let correction = if request.with_correction { NO_STATEMENT } else { "" };
     stream::iter(tables)
-        .then(move |table| of_table(run.clone(), table.source, limit, correction))
+        .then(move |table| {
+            of_table(
+                runs.of_table(&table.source).cloned(),
+                table.source,
+                limit,
+                correction,
+            )
+        })
         .map_ok(|found| stream::iter(found).map(Ok::<Difference, Failure>))
         .try_flatten()
         .map_err(status)
@@ -33,15 +40,15 @@ pub(super) fn list(
 
 /// At most `verify.max_differences` are recorded for a table.
 async fn of_table(
-    run: RunResults,
+    run: Option<RunResults>,
     table: TableName,
     limit: usize,
     correction: &'static str,
 ) -> Result<Vec<Difference>, Failure> {
     let mut all = Vec::new();
-    if !run.holds(&table) {
+    let Some(run) = run else {
         return Ok(all);
-    }
+    };
     let mut reader = run.differences(&table).await?;
     for found in reader.take(limit).await? {
         let key = topic_key(&found.key).into_iter();

@@ -151,6 +151,7 @@ const TABLE: &[(AllowedRoles, CallEffect, &[&str])] = &[
             "DecideDdl",
             "RestoreConflict",
             "VerifyProject",
+            "VerifyTables",
             "SkipVerification",
             "RetryTicket",
             "SkipTicket",

@@ -15,7 +15,10 @@ use oms_types::{ComponentKind, codes};
 
 use crate::{
     cluster::{node::is_removed, recovery::RECOVERY_EPOCH_JUMP},
-    project::{bump, changes::note_removal, destination, recopy, touch, verification::verifies_failed},
+    project::{
+        bump, changes::note_removal, destination, partial_verification, recopy, touch,
+        verification::verifies_failed,
+    },
     replay::OldRule,
     state::{CommandResult, MetaState, refuse},
     switchover::{forward_stopped, is_cancelling},
@@ -221,6 +224,7 @@ impl MetaState {
                 }
             }
         }
+        partial_verification::end_with_component(record, now);
         let version = bump(record, now);
         if let Some(facts) = c.facts.as_ref().filter(|f| !f.verification_expired.is_empty()) {
             self.expire_verification(now, &c.project, &facts.verification_expired);

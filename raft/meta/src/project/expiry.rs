@@ -6,7 +6,7 @@ use oms_proto::{
     v1::{Project, ProjectState, Step, StepKind, StepState, VerificationExpiry, VerifiedTable},
 };
 
-use super::verification;
+use super::{partial_verification, verification};
 use crate::{
     project::bump,
     replay::OldRule,
@@ -107,11 +107,12 @@ fn mark_expired(project: &mut Project, now: i64, reason: &str) {
     project.verification.take_if(|result| result.consistent);
 }
 
-fn differs(t: &VerifiedTable) -> bool {
+pub(super) fn differs(t: &VerifiedTable) -> bool {
     t.error.is_some() || [t.source_only, t.destination_only, t.mismatched] != [0; 3]
 }
 
 fn expire(record: &mut ProjectRecord, now: i64, reason: &str) {
+    partial_verification::discard(record);
     let Some(project) = record.public.as_mut().filter(|p| can_expire(p)) else {
         return;
     };

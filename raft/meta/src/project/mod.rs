@@ -19,6 +19,7 @@ mod dry_run;
 pub(crate) mod expiry;
 mod object;
 mod overlap;
+pub(crate) mod partial_verification;
 pub(crate) mod recopy;
 mod reverse;
 pub(crate) mod setting;
@@ -135,6 +136,7 @@ impl MetaState {
         let Some(record) = self.project_mut(&c.id) else {
             return refuse(codes::api::NOT_FOUND, format!("project {} does not exist", c.id));
         };
+        let verifies_tables = partial_verification::running_partial_verification(record).is_some();
         let Some(project) = record.public.as_mut() else {
             return refuse(codes::api::INTERNAL, "the project's record is empty");
         };
@@ -196,12 +198,17 @@ impl MetaState {
                 resume(record);
             }
             ProjectChange::Release => {
+                partial_verification::discard(record);
                 abandon(record, now, level);
                 release(record, c.force);
+            }
+            ProjectChange::Verify if !c.verify_tables.is_empty() => {
+                partial_verification::begin(record, &c.verify_tables, now)?;
             }
             ProjectChange::Verify => {
                 verification::begin(record, c.verify_scope, verifies_late, now)?;
             }
+            ProjectChange::SkipVerification if verifies_tables => partial_verification::discard(record),
             ProjectChange::SkipVerification => {
                 let Some(step) = project
                     .steps

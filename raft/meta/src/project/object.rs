@@ -154,6 +154,9 @@ impl MetaState {
 
     pub(crate) fn set_verified_tables(&mut self, now: i64, c: &SetVerifiedTables) -> CommandResult {
         let record = self.owned(&c.project, ComponentKind::FullVerification, c.epoch)?;
+        if super::partial_verification::take_results(record, &c.tables) {
+            return bump(record, now);
+        }
         if c.replace {
             record.verified_tables.clear();
         }

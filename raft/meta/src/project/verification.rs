@@ -6,7 +6,7 @@ use oms_proto::{
 };
 use oms_types::{ComponentKind, codes};
 
-use super::{expiry::is_reverification, recopy::filters_dml, steps::is_passed};
+use super::{expiry::is_reverification, partial_verification, recopy::filters_dml, steps::is_passed};
 use crate::state::{CommandResult, refuse};
 
 /// Whether the project's verification was begun while it was FAILED, so without waiting for incremental synchronization.
@@ -17,10 +17,7 @@ pub fn verifies_failed(record: &ProjectRecord) -> bool {
 /// Begins a verification on request. With `is_late` also of a project that has skipped it or was made without one, such as a
 /// reverse project.
 pub(crate) fn begin(record: &mut ProjectRecord, scope: i32, is_late: bool, now: i64) -> CommandResult {
-    let spec = record.public.as_ref().and_then(|project| project.spec.as_ref());
-    if spec.is_some_and(|spec| spec.rocketmq.is_some()) {
-        return refuse(codes::verify::QUEUE_NOT_VERIFIED, "the project sends to RocketMQ");
-    }
+    refuse_unverifiable(record)?;
     if !(is_late && record.public.as_ref().is_some_and(may_add_step)) {
         return repeat(record, scope, is_late, now);
     }
@@ -37,6 +34,14 @@ pub(crate) fn begin(record: &mut ProjectRecord, scope: i32, is_late: bool, now: 
         .for_each(|project| project.steps.push(ended.clone()));
     repeat(&mut with_step, VerifyScope::All as i32, is_late, now)?;
     *record = with_step;
+    Ok(0)
+}
+
+pub(super) fn refuse_unverifiable(record: &ProjectRecord) -> CommandResult {
+    let spec = record.public.as_ref().and_then(|project| project.spec.as_ref());
+    if spec.is_some_and(|spec| spec.rocketmq.is_some()) {
+        return refuse(codes::verify::QUEUE_NOT_VERIFIED, "the project sends to RocketMQ");
+    }
     Ok(0)
 }
 
@@ -73,8 +78,9 @@ fn repeat(record: &mut ProjectRecord, scope: i32, runs_skipped: bool, now: i64) 
         .steps
         .iter()
         .any(|s| is_verifier(s) && s.state() == StepState::Skipped);
-    // A narrower scope would rely on the expired or skipped run for all other rows.
-    let scope = if project.verification_expiry.is_some() || is_skipped && runs_skipped {
+    let is_refuted = record.verified_tables.iter().any(|table| table.partial_run != 0);
+    // A narrower scope would rely for all other rows on a run that is expired, skipped, or refuted by a partial one.
+    let scope = if is_refuted || project.verification_expiry.is_some() || is_skipped && runs_skipped {
         VerifyScope::All as i32
     } else {
         scope
@@ -166,6 +172,12 @@ pub(crate) fn reopen_step(project: &mut Project, wanted: fn(&Step) -> bool) {
 fn next_run(record: &mut ProjectRecord, scope: i32) {
     record.verify_run = record.verify_run.saturating_add(1);
     record.verify_scope = scope;
+    partial_verification::discard(record);
+    stop_component(record);
+}
+
+/// Stops the component, so that its next assignment begins other work.
+pub(super) fn stop_component(record: &mut ProjectRecord) {
     for component in &mut record.components {
         if component.kind == ComponentKind::FullVerification.as_str() {
             component.set_state(ComponentState::Stopped);

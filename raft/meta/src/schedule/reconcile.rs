@@ -16,6 +16,7 @@ use crate::{
     project::{
         changes::{CopyState, copy_state, next_join},
         expiry::is_reverification,
+        partial_verification::running_partial_verification,
         steps::is_passed,
         verification::verifies_failed,
     },
@@ -140,6 +141,10 @@ fn running(plan: &mut SchedulerPass<'_>, record: &ProjectRecord, project: &Proje
     let Some(step) = steps.find(|s| !is_passed(s.state())) else {
         if under_way(project).is_some() {
             return None;
+        }
+        if running_partial_verification(record).is_some() {
+            let kind = ComponentKind::FullVerification;
+            return plan.start(record, project, kind, StepKind::Unspecified, find(record, kind));
         }
         let endless = record.keeps_log || project.steps.iter().any(|s| s.state() == StepState::Monitoring);
         let changes = project.state() != ProjectState::Running;

@@ -15,6 +15,7 @@ use crate::{
     project::{
         bump,
         expiry::{is_reverification, requeue},
+        partial_verification,
         steps::is_passed,
     },
     state::{CommandResult, MetaState, project_name, refuse},
@@ -215,6 +216,7 @@ impl MetaState {
             started_at_ms: now,
             ..Default::default()
         });
+        partial_verification::discard(record);
         requeue(record);
         match c.emergency {
             true => self.cut_over(now, &c.project),

@@ -365,6 +365,12 @@ fn properties(project: &Project, human: &TimeFormatter) -> Table {
         };
         table.property("Verification", message);
     }
+    if let Some(partial) = &project.partial_verification {
+        table.property(
+            "Partial verification",
+            super::partial_verification::summary(partial),
+        );
+    }
     if let Some(expiry) = &project.verification_expiry {
         table.property(
             "Verification expired",

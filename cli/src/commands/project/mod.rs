@@ -9,6 +9,7 @@ mod inspect;
 mod lifecycle;
 mod logs;
 mod objects;
+mod partial_verification;
 mod preview;
 mod recopy;
 mod several;
@@ -179,6 +180,9 @@ pub(crate) enum ProjectCommand {
         /// What to compare
         #[arg(long, value_parser = scope_parser(), default_value = "all")]
         scope: VerifyScope,
+        /// Compare only this table: DATABASE.TABLE at the source, names with dots in backquotes. May be repeated
+        #[arg(long, value_name = "NAME", conflicts_with = "scope")]
+        table: Vec<String>,
         /// Wait for the result: exit code 3 if both sides differ
         #[arg(short, long)]
         wait: bool,
@@ -376,9 +380,19 @@ async fn dispatch(command: ProjectCommand, context: &Context) -> Result<Exit, Cl
         } => wait::caught_up(context, name, timeout).await,
         C::Verify {
             name,
+            table,
+            wait,
+            timeout,
+            ..
+        } if !table.is_empty() => {
+            partial_verification::verify(context, name, &table, wait.then_some(timeout)).await
+        }
+        C::Verify {
+            name,
             scope,
             wait,
             timeout,
+            ..
         } => verify::verify(context, name, scope, wait.then_some(timeout)).await,
         C::Logs(arguments) => logs::run(context, &arguments).await,
         C::SkipVerification { name } => verify::skip(context, name).await,

@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::Args;
 use oms_proto::v1::{
     Difference, DifferenceKind, ErrorInfo, GetProjectRequest, ListDifferencesRequest, ProjectRequest,
-    ProjectState, StepKind, StepState, VerifyProjectRequest, VerifyScope,
+    ProjectState, StepKind, StepState, VerifiedTable, VerifyProjectRequest, VerifyScope,
 };
 use oms_types::codes;
 use tokio_stream::StreamExt as _;
@@ -22,7 +22,7 @@ use crate::{
 };
 
 /// Between two looks at a verification that is not watched.
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The filter and format options of the list of differences.
 #[derive(Args, Debug)]
@@ -163,6 +163,11 @@ pub(super) async fn tables(context: &Context, name: String) -> Result<Exit, CliE
             .note("no table has been verified yet, or the verification has expired")?;
         return Ok(Exit::Ok);
     }
+    print_tables(context, &list.tables)?;
+    Ok(Exit::Ok)
+}
+
+pub(super) fn print_tables(context: &Context, tables: &[VerifiedTable]) -> Result<(), CliError> {
     let header = [
         "TABLE",
         "STATE",
@@ -173,7 +178,7 @@ pub(super) async fn tables(context: &Context, name: String) -> Result<Exit, CliE
         "ERROR",
     ];
     let mut table = Table::new(&header);
-    for t in &list.tables {
+    for t in tables {
         let error = t
             .error
             .as_ref()
@@ -189,8 +194,7 @@ pub(super) async fn tables(context: &Context, name: String) -> Result<Exit, CliE
             error,
         ]);
     }
-    context.out.table(&table)?;
-    Ok(Exit::Ok)
+    context.out.table(&table)
 }
 
 pub(super) async fn diff(context: &Context, arguments: DiffArgs) -> Result<Exit, CliError> {

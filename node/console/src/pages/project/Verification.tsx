@@ -1,7 +1,7 @@
 /** Runs or skips a verification, and shows its results and row differences. */
 import { DifferenceKind, RecopyMode, StepKind, StepState, type Difference, type Project } from "@api/project_pb";
 import type { ReactNode } from "react";
-import { Link, useSearchParams } from "wouter";
+import { useSearchParams } from "wouter";
 import { isInPanel } from "../../api/actions";
 import { projects } from "../../api/clients";
 import { collect, useOnce, usePolled } from "../../api/queries";
@@ -15,6 +15,7 @@ import { Table } from "../../ui/Table";
 import { CorrectionSql } from "./CorrectionSql";
 import { Recopy } from "./Recopy";
 import { Verdict } from "./Verdict";
+import { VerifiedTables } from "./VerifiedTables";
 
 const LIMIT = 500;
 
@@ -133,52 +134,7 @@ export function Verification({ project }: { project: Project }): ReactNode {
             {t("The last verification has expired, and both sides may differ: {0}", project.verificationExpiry.reason)}
           </p>
         )}
-        <Loaded from={verified}>
-          {({ tables }) => {
-            const rows = tables.map((table) => ({
-              ...table,
-              differing: table.sourceOnly + table.destinationOnly + table.mismatched,
-            }));
-            return (
-              <Table
-                searchable
-                rows={rows.sort((a, b) => Number(!a.error) - Number(!b.error) || Number(b.differing - a.differing))}
-                id={objectName}
-                empty={t("No table has been verified yet.")}
-                columns={[
-                  [
-                    t("Table"),
-                    (row) => (
-                      <>
-                        {row.differing > 0n ? (
-                          <Link href={`?${new URLSearchParams({ database: row.database, table: row.table })}`}>
-                            {objectName(row)}
-                          </Link>
-                        ) : (
-                          objectName(row)
-                        )}
-                        <small>{row.error?.message}</small>
-                      </>
-                    ),
-                  ],
-                  [
-                    t("State"),
-                    (row) =>
-                      row.differing > 0n ? (
-                        <Status of={DifferenceKind} value={DifferenceKind.MISMATCHED} />
-                      ) : (
-                        <Status of={StepState} value={row.state} />
-                      ),
-                  ],
-                  [t("Rows"), (row) => count(row.rows), "number"],
-                  [t("Only at the source"), (row) => count(row.sourceOnly), "number"],
-                  [t("Only at the destination"), (row) => count(row.destinationOnly), "number"],
-                  [t("Different"), (row) => count(row.mismatched), "number"],
-                ]}
-              />
-            );
-          }}
-        </Loaded>
+        <Loaded from={verified}>{({ tables }) => <VerifiedTables tables={tables} />}</Loaded>
       </Card>
       {!isWorking && project.verification?.consistent === false && <Differences project={project} />}
     </>

@@ -280,6 +280,11 @@ test("a difference is shown and repaired", async ({ page }) => {
   const differences = region(page, "Differences");
   await expect(row(differences, TAG)).toContainText(new RegExp(`onerror=alert.*planted`));
   await expect(page.getByText("Equal", { exact: true })).toBeHidden();
+  await button(page, "Verify one table").click();
+  await page.getByLabel("Database at the source").fill("shop");
+  await page.getByLabel("Table at the source").fill(TAG);
+  await button(page.getByRole("dialog"), "Verify one table").click();
+  await expect(region(page, "Partial verification")).toContainText("Different, or not fully compared");
   await inspect(page, "project-verification");
   await row(region(page, "Last verification"), TAG).getByRole("link").click();
   await act(region(page, `Differences in shop.${TAG}`), "Repair", { confirm });

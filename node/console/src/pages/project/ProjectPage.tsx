@@ -37,8 +37,11 @@ const PARENT_TABS = new Map([
 function tabs(project: Project, snapshot: ProjectSnapshot, view: string): [string, string, ReactNode][] {
   const has = (kind: StepKind): boolean => project.steps.some((step) => step.kind === kind);
   const writesRows = !project.spec?.kafka && !project.spec?.rocketmq;
-  // A project to Kafka gets the step with its first verification.
-  const isVerifiable = has(StepKind.FULL_VERIFIER) || Boolean(project.spec?.kafka);
+  // A project that was made without the step, such as a reverse project, gets it with its first verification.
+  const isVerifiable =
+    has(StepKind.FULL_VERIFIER) ||
+    Boolean(project.spec?.kafka) ||
+    (writesRows && (has(StepKind.FULL_TRANSFER) || has(StepKind.INCR_TRANSFER)));
   const all: [string, string, ReactNode][] = [
     [
       "",

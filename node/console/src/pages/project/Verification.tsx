@@ -13,6 +13,7 @@ import { Loaded } from "../../ui/Loaded";
 import { Status } from "../../ui/Status";
 import { Table } from "../../ui/Table";
 import { CorrectionSql } from "./CorrectionSql";
+import { PartialVerification, VerifyTable } from "./PartialVerification";
 import { Recopy } from "./Recopy";
 import { Verdict } from "./Verdict";
 import { VerifiedTables } from "./VerifiedTables";
@@ -54,8 +55,9 @@ function SideBySide({ row: { columns, sourceCount, destinationCount } }: { row: 
 function Differences({ project }: { project: Project }): ReactNode {
   const [search] = useSearchParams();
   const only = { database: search.get("database") ?? "", table: search.get("table") ?? "" };
-  const listed = useOnce(["differences", project.id, project.verification?.run, only], () =>
-    collect(projects.listDifferences({ project: project.id, ...only, withValues: true, limit: BigInt(LIMIT) })),
+  const listed = useOnce(
+    ["differences", project.id, project.verification?.run, String(project.partialVerification?.finishedAtMs), only],
+    () => collect(projects.listDifferences({ project: project.id, ...only, withValues: true, limit: BigInt(LIMIT) })),
   );
   return (
     <Card
@@ -104,7 +106,7 @@ export function Verification({ project }: { project: Project }): ReactNode {
   const request = { project: project.id };
   const step = project.steps.find((step) => step.kind === StepKind.FULL_VERIFIER);
   const verified = usePolled(
-    ["verified", project.id, step?.state, project.verification?.run],
+    ["verified", project.id, step?.state, project.verification?.run, project.partialVerification?.state],
     () => projects.listVerifiedTables(request),
     5000,
   );
@@ -117,6 +119,7 @@ export function Verification({ project }: { project: Project }): ReactNode {
         (step?.state !== StepState.INIT || project.verificationExpiry) && (
           <Action label={step ? t("Verify again") : t("Verify")} run={() => projects.verifyProject(request)} />
         )}
+      {!isWorking && project.partialVerification?.state !== StepState.RUNNING && <VerifyTable project={project} />}
       {(isWorking || step?.state === StepState.FAILED) && (
         <Action
           label={t("Skip verification")}
@@ -128,6 +131,7 @@ export function Verification({ project }: { project: Project }): ReactNode {
   );
   return (
     <>
+      <PartialVerification project={project} />
       <Card title={t("Last verification")} actions={actions}>
         {project.verificationExpiry && (
           <p className="notice warn">

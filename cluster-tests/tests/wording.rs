@@ -203,6 +203,12 @@ phrases! {
         READ_COMPLETELY = "read completely",
         CHANGED_ROW = "changed row",
     }
+    "actors/src/components/full_verification/reverification.rs" {
+        VERIFIED_AGAIN = "verified again: ",
+    }
+    "actors/src/components/full_verification/tracking_session.rs" {
+        VERIFIED_UNDER_LOAD = "were verified under load",
+    }
     "actors/src/components/full_verification/shard.rs" {
         SHARD_COMPARES = "compares chunks too",
     }

@@ -10,6 +10,7 @@ pub(crate) mod haproxy;
 mod interrupted;
 mod late_writes;
 mod migration;
+mod passes;
 mod prepared;
 mod production;
 mod programs;

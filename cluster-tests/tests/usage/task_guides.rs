@@ -247,6 +247,7 @@ async fn verify_and_repair(user: GuideUser<'_>) {
     let load = user.unused.take(VERIFY, "Limit the load", "yaml", 0);
     user.start(&format!("databases: [shop]\n{load}")).await;
     user.follow(VERIFY, "Verify", 0).await;
+    user.follow(VERIFY, "Verify single tables", 0).await;
     // Nothing writes, and further rounds would take seconds.
     user.run("omsnode project set shop verify.recheck_rounds=1").await;
 

@@ -42,8 +42,8 @@ pub(crate) struct Agent {
 }
 
 /// A component that is assigned to this node, with its project.
-struct DesiredComponent {
-    project: ProjectRecord,
+struct DesiredComponent<'s> {
+    project: &'s ProjectRecord,
     component: ComponentRecord,
 }
 
@@ -166,7 +166,7 @@ impl Agent {
         }
     }
 
-    fn desired_components(&self, state: &MetaState) -> BTreeMap<ComponentId, DesiredComponent> {
+    fn desired_components<'s>(&self, state: &'s MetaState) -> BTreeMap<ComponentId, DesiredComponent<'s>> {
         let me = self.metadata.node_id();
         let mut wanted = BTreeMap::new();
         for project in state.projects() {
@@ -185,7 +185,7 @@ impl Agent {
                 wanted.insert(
                     key,
                     DesiredComponent {
-                        project: project.clone(),
+                        project,
                         component: component.clone(),
                     },
                 );
@@ -202,7 +202,7 @@ impl Agent {
         })
     }
 
-    async fn start(&self, id: &ComponentId, w: &DesiredComponent) -> Result<(), Failure> {
+    async fn start(&self, id: &ComponentId, w: &DesiredComponent<'_>) -> Result<(), Failure> {
         if !matches!(
             w.component.state(),
             ComponentState::Assigned | ComponentState::Running
@@ -218,7 +218,7 @@ impl Agent {
             return Ok(());
         }
         let reporter = self.reporter(id, &w.component);
-        let behavior = self.factory.build(id, &w.project, &w.component)?;
+        let behavior = self.factory.build(id, w.project, &w.component)?;
         if let Err(error) = self
             .host
             .run(id.clone(), Epoch(w.component.epoch), behavior, reporter)
@@ -230,7 +230,7 @@ impl Agent {
     }
 
     /// The owner that was asked to stop says so, also when it was not running at all.
-    async fn confirm_stopped(&self, id: &ComponentId, w: &DesiredComponent) -> Result<(), Failure> {
+    async fn confirm_stopped(&self, id: &ComponentId, w: &DesiredComponent<'_>) -> Result<(), Failure> {
         if matches!(
             w.component.state(),
             ComponentState::Assigned | ComponentState::Running
@@ -246,7 +246,7 @@ impl Agent {
         Ok(())
     }
 
-    async fn remove(&self, id: &ComponentId, w: &DesiredComponent) -> Result<(), Failure> {
+    async fn remove(&self, id: &ComponentId, w: &DesiredComponent<'_>) -> Result<(), Failure> {
         if w.component.removed || self.removals.is_busy(id) {
             return Ok(());
         }
@@ -272,7 +272,7 @@ impl Agent {
             context,
             component: w.component.clone(),
             forced: w.project.release_forced,
-            behavior: self.factory.build(id, &w.project, &w.component),
+            behavior: self.factory.build(id, w.project, &w.component),
         });
         Ok(())
     }

@@ -65,6 +65,9 @@ impl ShardAgent {
             status.borrow_and_update();
             let state = self.metadata.state().ok().filter(|_| permission.is_given());
             self.reconcile(state.as_deref(), &mut built_with).await;
+            // While a view is held, the next command copies its project.
+            drop(state);
+
             tokio::select! {
                 () = cancel.cancelled() => break,
                 () = permission.changed() => {}

@@ -68,6 +68,9 @@ impl ProjectApi {
                     };
                     return Some((Ok(snapshot), Some((projects, id, changes, version))));
                 }
+
+                // While a view is held, the next command copies its project.
+                drop(state);
                 tokio::select! {
                     changed = changes.changed() => if changed.is_err() { return None },
                     () = tokio::time::sleep_until(deadline) => {}

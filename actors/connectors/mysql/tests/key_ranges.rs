@@ -244,7 +244,9 @@ impl Fixture {
              WHERE (object_name = '{name}' OR object_name LIKE '{name}(%') AND operator LIKE '%TABLE%SCAN%'"
         );
         let scans = self.client.query_strings(&query).await.unwrap();
-        assert!(scans.iter().any(|scan| scan[0].contains("RANGE")), "{name}");
+        if !scans.iter().any(|scan| scan[0].contains("RANGE")) {
+            self.excesses.push(format!("{name}: no range scan"));
+        }
 
         for scan in scans {
             let is_excessive = if scan[0].contains("RANGE") {

@@ -196,8 +196,12 @@ impl<'t> KeyColumn<'t> {
             sql.push_str(" + 0e0");
         }
 
-        sql.push_str(&format!(" {operator} "));
-        literal::push(&mut sql, self.column, value)?;
-        Ok(sql)
+        let mut constant = String::new();
+        literal::push(&mut constant, self.column, value)?;
+        if self.flavor == Flavor::OceanBase && self.column.declared.scaled_float {
+            // OceanBase uses no index to compare a FLOAT(M,D) with a DOUBLE.
+            constant = format!("CAST({constant} AS FLOAT)");
+        }
+        Ok(format!("{sql} {operator} {constant}"))
     }
 }

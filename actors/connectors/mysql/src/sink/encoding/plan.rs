@@ -76,6 +76,8 @@ pub(crate) struct ColumnPlan {
     pub(crate) members: Option<Vec<Option<u32>>>,
     /// A key of ENUM or SET is looked up by its number: seekdb 1.4 answers a label with error 1210 where an index applies.
     pub(crate) key_by_number: bool,
+    /// A key is looked up as a FLOAT: OceanBase uses no index to compare a FLOAT(M,D) with a DOUBLE.
+    pub(crate) key_as_float: bool,
     pub(crate) negative_zero: bool,
     /// The server parses every double of a JSON text exactly.
     pub(crate) exact_json_doubles: bool,
@@ -306,6 +308,7 @@ impl ColumnPlan {
             text,
             negative_zero,
             key_by_number: server.flavor == crate::connection::Flavor::OceanBase,
+            key_as_float: server.flavor == crate::connection::Flavor::OceanBase && to.declared.scaled_float,
             exact_json_doubles: super::value::parses_doubles_exactly(server),
         })
     }

@@ -568,6 +568,11 @@ pub(crate) fn key_literal(
     };
     match labels {
         Some(labels) => literal::text(out, labels.as_bytes()),
+        None if column.key_as_float => {
+            out.extend_from_slice(b"CAST(");
+            compared(out, column, value)?;
+            out.extend_from_slice(b" AS FLOAT)");
+        }
         None => compared(out, column, value)?,
     }
     Ok(())

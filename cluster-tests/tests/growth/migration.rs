@@ -10,14 +10,14 @@ use super::{
     workload::Workload,
 };
 
-/// Small chunks stand for a large table, and the throttle keeps the import running until the changes are written.
+/// The throttle keeps the import running until the changes are written.
 const SPEC: &str = "
 name: test
 source: src
 destination: dst
 databases: [{name: app}]
 schema: {postpone_indexes: true}
-full: {workers: 2, chunk_rows: 100, max_rows_per_second: 1}
+full: {workers: 2, chunk_rows: CHUNK_ROWS, max_rows_per_second: 1}
 incremental: {ddl: follow}
 ";
 
@@ -38,7 +38,7 @@ pub(super) type Costs = BTreeMap<(Phase, Counter), u64>;
 pub(super) async fn run(server: ServerKind, workload: &Workload) -> Costs {
     let mut migration = Migration::prepare(server, workload).await;
 
-    migration.create_schema().await;
+    migration.create_schema(workload.chunk_rows()).await;
     migration.import(&workload.changes(0)).await;
     migration.apply_backlog(&workload.changes(1)).await;
     migration.find_differences(&workload.damage()).await;
@@ -80,9 +80,9 @@ impl Migration {
         migration
     }
 
-    async fn create_schema(&mut self) {
+    async fn create_schema(&mut self, chunk_rows: usize) {
         let file = self.scenario.node.data().with_extension("yaml");
-        std::fs::write(&file, SPEC).unwrap();
+        std::fs::write(&file, SPEC.replace("CHUNK_ROWS", &chunk_rows.to_string())).unwrap();
         self.command(&["create", "--start", "--file", file.to_str().unwrap()]);
 
         self.wait_for_import().await;

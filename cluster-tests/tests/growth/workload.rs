@@ -67,6 +67,11 @@ impl Workload {
         }
     }
 
+    /// Small chunks stand for a large table. A chunk must search each partition, so partitioned tables get the smallest preset.
+    pub(super) fn chunk_rows(&self) -> usize {
+        if self.partitions > 0 { 1_000 } else { 100 }
+    }
+
     pub(super) fn schema_and_rows(&self) -> Vec<String> {
         let owners: Vec<String> = (0..OWNERS).map(|id| format!("({id})")).collect();
         let mut statements = vec![

@@ -1,5 +1,6 @@
 //! Tests reading table definitions from real servers.
 
+use mysql_async::prelude::Queryable as _;
 use oms_core::{ColumnType, GeneratedKind, TableName, codes};
 use oms_mysql::{
     catalog::{Catalog, ObjectType},
@@ -173,4 +174,24 @@ async fn what_mariadb_adds() {
     let objects = catalog.objects("d").await.unwrap();
     let q = objects.iter().find(|o| o.name.table == "q").unwrap();
     assert_eq!(q.object_type, ObjectType::Other("SEQUENCE".into()));
+}
+
+#[tokio::test]
+async fn question_marks_in_a_definition_cost_no_scan() {
+    let statements = [
+        "CREATE TABLE t (id INT PRIMARY KEY, e ENUM('a','🍣') NOT NULL, link VARCHAR(20) DEFAULT '/find?q=🍣')",
+        "INSERT INTO t (id) SELECT seq FROM seq_1_to_5000",
+    ];
+    let (_server, mut conn, info) = start(ServerKind::MariaDb, &statements).await;
+
+    let mut catalog = Catalog::new(&mut conn, info.flavor, Side::Source);
+    let definition = catalog.create_table(&TableName::new("d", "t")).await.unwrap();
+    assert_eq!(definition.matches('🍣').count(), 2, "{definition}");
+
+    let counters: Vec<(String, u64)> = conn
+        .query("SHOW SESSION STATUS LIKE 'Handler_read%'")
+        .await
+        .unwrap();
+    let rows_read: u64 = counters.iter().map(|(_, count)| count).sum();
+    assert!(rows_read < 5_000, "{rows_read} rows were read");
 }

@@ -25,9 +25,10 @@ fn lossless_expression(value: &str) -> String {
     )
 }
 
-/// Joins a table as `t` so that there is one row, whatever it holds, and none is read.
-fn without_rows(table: &TableName) -> String {
-    format!("(SELECT 1) one LEFT JOIN {table} t ON FALSE")
+/// Joins a table's quoted column as `t` so that there is one row, whatever it holds, and none is read.
+fn without_rows(table: &TableName, column: &str) -> String {
+    // Without the LIMIT, MariaDB and MySQL 5.7 scan the table in spite of the condition.
+    format!("(SELECT 1) one LEFT JOIN (SELECT {column} FROM {table} LIMIT 0) t ON FALSE")
 }
 
 /// Whether a server would show the real text so.
@@ -83,7 +84,7 @@ impl Catalog<'_> {
         let made = format!(
             "WITH RECURSIVE m (n, v) AS (SELECT 0, t.{column} FROM {} UNION ALL SELECT 1, {number} FROM m WHERE n = 0) \
              SELECT {value} FROM m WHERE n = 1",
-            without_rows(table)
+            without_rows(table, &column)
         );
         let (has, part) = match set {
             true => (
@@ -167,7 +168,7 @@ impl Catalog<'_> {
                 let query = format!(
                     "SELECT CHARSET(t.{}) FROM {}",
                     quoted(column),
-                    without_rows(table)
+                    without_rows(table, &quoted(column))
                 );
                 let charset = self.query_bytes(&query).await?;
                 let charset = String::from_utf8_lossy(charset.as_deref().unwrap_or(b"utf8mb4"));
@@ -185,7 +186,7 @@ impl Catalog<'_> {
                 let query = format!(
                     "SELECT {} FROM (SELECT t.{name} FROM {} LIMIT 1) d",
                     lossless_expression(&format!("DEFAULT(d.{name})")),
-                    without_rows(table)
+                    without_rows(table, &name)
                 );
                 let real = match self.query_bytes(&query).await? {
                     Some(real) if *bytes => Some(literals::of_bytes(&real)),

@@ -156,6 +156,10 @@ impl ReplicatedTables {
         outdated
     }
 
+    pub(super) fn destination_count(&self) -> usize {
+        self.sources.len()
+    }
+
     /// Replaces the pairs of a destination table.
     pub(super) fn set_pairs(&mut self, destination: &TableName, pairs: Vec<TablePair>) {
         for name in self.sources.get(destination).into_iter().flatten() {

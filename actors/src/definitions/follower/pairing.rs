@@ -9,6 +9,9 @@ use parking_lot::MutexGuard;
 use super::DdlReplicator;
 use crate::{definitions::replicated_tables::ReplicatedTables, pairs::as_published};
 
+/// Asked for many tables at once, a sink reads the catalog of their whole databases. That pays if one in so many is wanted.
+const BULK_READ_SHARE: usize = 10;
+
 impl DdlReplicator {
     /// The replicated tables at the history's present position.
     pub(super) fn present_tables(&self) -> Result<MutexGuard<'_, ReplicatedTables>, Failure> {
@@ -51,7 +54,12 @@ impl DdlReplicator {
         if self.judge.announces || names.is_empty() {
             return Ok(BTreeMap::new());
         }
-        let read = self.parts.sink.load_tables(&names).await?;
+
+        let are_few = names.len() < self.tables.lock().destination_count() / BULK_READ_SHARE;
+        let mut read = Vec::with_capacity(names.len());
+        for batch in names.chunks(if are_few { 1 } else { names.len() }) {
+            read.extend(self.parts.sink.load_tables(batch).await?);
+        }
         let found: BTreeMap<_, _> = names
             .iter()
             .zip(read)

@@ -160,13 +160,26 @@ impl MetaState {
         if c.replace {
             record.verified_tables.clear();
         }
-        for table in &c.tables {
-            let same = |t: &VerifiedTable| t.database == table.database && t.table == table.table;
-            match record.verified_tables.iter_mut().find(|t| same(t)) {
-                Some(slot) => *slot = table.clone(),
-                None => record.verified_tables.push(table.clone()),
-            }
-        }
+        upsert_verified_tables(&mut record.verified_tables, &c.tables);
         bump(record, now)
+    }
+}
+
+/// Replaces the results of known tables, and appends the others in their order.
+fn upsert_verified_tables(stored: &mut Vec<VerifiedTable>, reported: &[VerifiedTable]) {
+    let mut places = BTreeMap::new();
+    for (place, table) in stored.iter().enumerate() {
+        places
+            .entry((table.database.clone(), table.table.clone()))
+            .or_insert(place);
+    }
+
+    for table in reported {
+        let name = (table.database.clone(), table.table.clone());
+        let place = *places.entry(name).or_insert(stored.len());
+        match stored.get_mut(place) {
+            Some(slot) => *slot = table.clone(),
+            None => stored.push(table.clone()),
+        }
     }
 }

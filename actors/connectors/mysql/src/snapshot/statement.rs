@@ -46,11 +46,27 @@ pub(super) fn select(table: &TableSchema, view: QueryContext) -> String {
 
 /// The beginning of a statement that reads a range of the key. For a row filter, OceanBase might take another index, and read
 /// all matching rows for each chunk.
-fn select_range(table: &TableSchema, view: QueryContext) -> String {
+fn select_range(key: &TableKey<'_>, view: QueryContext) -> String {
     match view.flavor {
-        Flavor::OceanBase => select_with_hint(table),
-        _ => select(table, view),
+        Flavor::OceanBase => select_with_hint(key.table),
+        _ if needs_dives(key, view) => "SELECT /*+ SET_VAR(eq_range_index_dive_limit = 0) */".to_owned(),
+        _ => select(key.table, view),
     }
+}
+
+/// Whether the server must be made to estimate each listed member by a dive into the index. MySQL otherwise assumes the mean
+/// number of rows for unused members too, and then prefers to scan the whole index.
+fn needs_dives(key: &TableKey<'_>, view: QueryContext) -> bool {
+    view.flavor == Flavor::Mysql && key.has_members()
+}
+
+/// The WHERE clause of a statement that begins with [`select_range`].
+fn range_clause(key: &TableKey<'_>, mut conditions: Vec<String>, view: QueryContext) -> String {
+    if needs_dives(key, view) && !conditions.is_empty() {
+        // MySQL 8 skips the dives into a forced index unless the statement has a subquery.
+        conditions.push("EXISTS (SELECT 1)".to_owned());
+    }
+    where_clause(conditions, view)
 }
 
 /// Names the key's index to OceanBase. Where rows lie in a heap, that of the primary key has the name of its first column.
@@ -118,7 +134,7 @@ fn within(
         sql.push_str(&force(key, view.flavor));
     }
     conditions.extend(only.map(str::to_owned));
-    Ok(sql + &where_clause(conditions, view))
+    Ok(sql + &range_clause(key, conditions, view))
 }
 
 /// The WHERE clause for all these conditions and the server's assertion; empty if there are none.
@@ -170,7 +186,7 @@ pub(super) fn chunk_of_small(
     let within = within(key, range, false, view, only)?;
     Ok(Some(format!(
         "{} {}, {size} FROM {}{within}",
-        select_range(table, view),
+        select_range(key, view),
         list.join(", "),
         place(table, view)
     )))
@@ -189,7 +205,7 @@ pub(super) fn chunk(
     let ordered = order == KeyOrder::Ordered;
     let mut sql = format!(
         "{} {} FROM {}",
-        select_range(table, view),
+        select_range(key, view),
         all_columns(table),
         place(table, view)
     );
@@ -210,7 +226,7 @@ pub(super) fn aggregate(
     let view = view.into();
     let table = key.table;
     let within = within(key, range, true, view, None)?;
-    let select = select_range(table, view);
+    let select = select_range(key, view);
     let place = place(table, view);
     Ok(format!("{select} {aggregates} FROM {place}{within}"))
 }
@@ -233,7 +249,10 @@ pub(super) fn estimate(
     let within = within(key, range, true, view, None)?;
     // MySQL since 8.0 does not dive into an index that is forced, unless rows are grouped.
     let name = &table.name;
-    Ok(Some(format!("EXPLAIN{form} SELECT COUNT(*) FROM {name}{within}")))
+    let select = select_range(key, view);
+    Ok(Some(format!(
+        "EXPLAIN{form} {select} COUNT(*) FROM {name}{within}"
+    )))
 }
 
 /// A scan of the key's index, to which a LIMIT is appended. It selects the key, and then `expression` if there is one.
@@ -250,10 +269,10 @@ pub(super) fn key_scan(
     }
     format!(
         "{} {list} FROM {}{}{}{order}",
-        select_range(key.table, view),
+        select_range(key, view),
         place(key.table, view),
         force(key, view.flavor),
-        where_clause(conditions, view)
+        range_clause(key, conditions, view)
     )
 }
 

@@ -78,6 +78,11 @@ impl<'t> TableKey<'t> {
         self.parts.iter().map(|part| part.column).collect()
     }
 
+    /// Whether a condition may list the values of an ENUM or SET.
+    pub(super) fn has_members(&self) -> bool {
+        self.parts.iter().any(|part| part.greatest_member().is_some())
+    }
+
     /// The number of leading columns by which the index finds ranges.
     pub(super) fn ranged_columns(&self) -> usize {
         if self.is_hash {
@@ -258,7 +263,7 @@ impl<'t> TableKey<'t> {
         if let Some(condition) = self.between_integers(after, through) {
             return Ok(vec![condition]);
         }
-        if self.parts.iter().all(|part| part.greatest_member().is_none()) {
+        if !self.has_members() {
             return Ok(vec![self.after(after, 0)?, self.through(through, 0)?]);
         }
 

@@ -178,7 +178,7 @@ pub(super) fn publish(context: &Context, importer: &Importer, left_out: Option<&
         p.held_back = held_back.is_some() && !running.is_empty();
         p.detail = match held_back.filter(|_| !running.is_empty()) {
             Some(reason) => format!("held back: {reason}"),
-            None => running.join(", ") + &left_out_summary(left_out),
+            None => oms_core::listed(&running) + &left_out_summary(left_out),
         };
         if p.retrying.is_some() != was_retrying {
             p.retried_at_ms = context.clock.now_ms();

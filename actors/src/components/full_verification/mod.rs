@@ -470,7 +470,7 @@ fn publish(context: &Context, progress: &VerifyProgress) {
         p.total_rows = tables.iter().map(total).sum();
         p.objects = tables.iter().filter(|t| t.stage == TableStage::Ended).count() as u64;
         p.total_objects = tables.len() as u64;
-        p.detail = active.join(", ");
+        p.detail = oms_core::listed(&active);
     });
 }
 

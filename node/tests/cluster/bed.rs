@@ -8,6 +8,7 @@ use oms_proto::v1::{
     Cluster, CreateTokenRequest, GetClusterRequest, ListNodesRequest, ListTokensRequest, Node as NodeInfo,
     node_service_client::NodeServiceClient, token_service_client::TokenServiceClient,
 };
+use oms_testbed::PortLease;
 use oms_types::codes;
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
@@ -25,10 +26,17 @@ pub(crate) struct Node {
     region: String,
 }
 
+/// An address that no other node gets while this process runs. With port 0, a node could get that of a stopped member,
+/// and the cluster would refuse it.
+fn unused_address() -> String {
+    let lease = Box::leak(Box::new(PortLease::take().unwrap()));
+    format!("127.0.0.1:{}", lease.port())
+}
+
 pub(crate) fn config(dir: &Path) -> NodeConfig {
     NodeConfig {
         data_dir: dir.to_owned(),
-        listen: "127.0.0.1:0".to_owned(),
+        listen: unused_address(),
         lease_ms: LEASE_MS,
         ..NodeConfig::default()
     }
@@ -137,7 +145,7 @@ impl Node {
     }
 
     pub(crate) async fn try_restart(&mut self) -> Result<(), DaemonError> {
-        self.restart_at("127.0.0.1:0").await
+        self.restart_at(&unused_address()).await
     }
 
     async fn restart_at(&mut self, listen: &str) -> Result<(), DaemonError> {

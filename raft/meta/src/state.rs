@@ -238,6 +238,14 @@ impl MetaState {
         self.projects.values().map(Arc::as_ref)
     }
 
+    /// A project's record for a holder that outlives this state. It is copied only if it is not this state's own.
+    pub fn shared_project(&self, record: &ProjectRecord) -> Arc<ProjectRecord> {
+        match self.projects.get(project_id(record)) {
+            Some(own) if std::ptr::eq(own.as_ref(), record) => own.clone(),
+            _ => Arc::new(record.clone()),
+        }
+    }
+
     /// A project by name or id.
     pub fn project(&self, name_or_id: &str) -> Option<&ProjectRecord> {
         self.projects

@@ -128,3 +128,18 @@ fn what_is_gone_takes_no_room() {
     assert_eq!(c.state.nodes().count(), 3 + 256);
     assert!(c.state.tokens().count() <= 100);
 }
+
+#[test]
+fn holders_share_a_project_record_unless_they_have_changed_it() {
+    let mut c = Cluster::in_zone("r", "z");
+    c.data_source("s", "");
+    c.data_source("d", "");
+    c.project("p", "s", "d");
+
+    let stored = c.state.project("p").unwrap();
+    assert!(std::ptr::eq(c.state.shared_project(stored).as_ref(), stored));
+
+    let mut changed = stored.clone();
+    changed.verify_run += 1;
+    assert_eq!(*c.state.shared_project(&changed), changed);
+}

@@ -3,7 +3,7 @@
 pub mod items;
 pub mod kept;
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 use oms_core::TableName;
 use oms_meta::{MetaState, switched_over};
@@ -18,8 +18,8 @@ use crate::{all_mappings, mappings};
 /// The metadata of a project that its switchover needs.
 #[derive(Clone, Debug)]
 pub struct SwitchoverScope {
-    /// The project.
-    pub record: ProjectRecord,
+    /// The project. Shared, because it holds the DDL of every object.
+    pub record: Arc<ProjectRecord>,
     /// For a reverse project: the items of the switchover that ended the other direction, with the routines that it saved.
     pub earlier: Vec<SwitchoverItem>,
     /// Whether a project reads the destination's log already.
@@ -34,7 +34,7 @@ impl SwitchoverScope {
         let public = record.public.as_ref();
         let forward = public.and_then(|p| state.project(&p.reverse_of)?.public.as_ref());
         Self {
-            record: record.clone(),
+            record: state.shared_project(record),
             applied: BTreeMap::new(),
             earlier: forward
                 .and_then(switched_over)

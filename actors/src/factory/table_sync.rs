@@ -8,9 +8,9 @@ use oms_copy::{ImportConfig, ImportTuning};
 use oms_core::{ComponentKind, Failure, LoopFilter, LoopPrevention, Sink, TableName};
 use oms_meta::copied_addition;
 use oms_plan::{
-    NewTables, ProjectRole, RemovalMessages, RouteRefusal, captured_tables, filtered, message_options,
+    NewTables, ProjectRole, RemovalMessages, RouteRefusal, captured_tables, filtered_by, message_options,
     options::{conflicts::conflict_rules, full, incremental},
-    transforms,
+    table_transforms, transforms,
 };
 use oms_proto::v1::ProjectSpec;
 use oms_verify::VerifyOptions;
@@ -162,13 +162,15 @@ impl AssignedComponent<'_> {
             lock_tables: full::resolved(&self.spec).lock_keyless_tables,
             ..self.source_options(&format!("{}.tables", self.id))
         };
-        let (source, project) = (self.source.clone(), self.project.clone());
+        let source = self.source.clone();
+        let choice = table_transforms(&self.spec, &self.project.selection);
+
         Box::new(move |as_of| {
             let options = SourceOptions {
                 as_of: as_of.cloned(),
                 ..options.clone()
             };
-            Ok(filtered(source.as_source()?.source(options)?, &project).0)
+            Ok(filtered_by(source.as_source()?.source(options)?, choice.clone()).0)
         })
     }
 }

@@ -62,7 +62,7 @@ pub use selection::{
 pub use support::{Operation, RouteRefusal, ignores_existing_rows, route_obstacle};
 pub use switchover::{SwitchoverScope, items, kept};
 pub use tables::{
-    all_mappings, captured_tables, filtered, mappings, merged, qualified_name, selected_table,
+    all_mappings, captured_tables, filtered, filtered_by, mappings, merged, qualified_name, selected_table,
     server_charsets, table_name, transformed,
 };
 pub use ties::{CascadeTie, cascade_ties, tied_tables, with_descendants};

@@ -8,7 +8,7 @@ use oms_proto::{
     meta::{ProjectRecord, QualifiedName, SelectedObject},
     v1::{ObjectKind, ObjectState},
 };
-use oms_transform::{FilterCounters, MergedSource, MergedTables, TransformedSource};
+use oms_transform::{FilterCounters, MergedSource, MergedTables, TableTransforms, TransformedSource};
 
 use crate::{NewTables, spec_of, table_transforms};
 
@@ -26,6 +26,15 @@ pub fn filtered(
     let choice = spec
         .map(|spec| table_transforms(spec, &project.selection))
         .unwrap_or_default();
+
+    filtered_by(source, choice)
+}
+
+/// As [`filtered`], for a caller that keeps only the project's transforms.
+pub fn filtered_by(
+    source: Arc<dyn Source>,
+    choice: TableTransforms,
+) -> (Arc<dyn Source>, Option<Arc<FilterCounters>>) {
     if choice.is_empty() {
         return (source, None);
     }

@@ -76,8 +76,8 @@ impl KeyRule {
             };
             with_key(schema, side, &columns)
         };
-        let (source, destination) = (view(Side::Source)?, view(Side::Destination)?);
-        let (source, destination) = (Arc::new(source), Arc::new(destination));
+        let source = view(Side::Source)?;
+        let destination = view(Side::Destination)?;
         let lookup = [
             foreign(&source, Side::Source, &columns),
             foreign(&destination, Side::Destination, &columns),
@@ -198,7 +198,11 @@ impl KeyRule {
 }
 
 /// The definition with the pair's key as its only key.
-fn with_key(schema: &TableSchema, side: Side, columns: &[ColumnRule]) -> Result<TableSchema, VerifyError> {
+fn with_key(
+    schema: &Arc<TableSchema>,
+    side: Side,
+    columns: &[ColumnRule],
+) -> Result<Arc<TableSchema>, VerifyError> {
     let wanted: Vec<usize> = columns.iter().map(|r| r.index(side)).collect();
     let mut sorted = wanted.clone();
     sorted.sort_unstable();
@@ -224,7 +228,7 @@ fn with_key(schema: &TableSchema, side: Side, columns: &[ColumnRule]) -> Result<
             table: schema.name.clone(),
             detail: "no unique key over the columns that identify a row".into(),
         })?;
-    let mut view = schema.clone();
+    let mut view = TableSchema::clone(schema);
     for index in &wanted {
         if let Some(column) = view.columns.get_mut(*index) {
             column.nullable = false;
@@ -241,7 +245,12 @@ fn with_key(schema: &TableSchema, side: Side, columns: &[ColumnRule]) -> Result<
             })
             .collect(),
     }];
-    Ok(view)
+
+    // Most tables are their own view, and a switchover keeps the views of all tables.
+    if view == **schema {
+        return Ok(schema.clone());
+    }
+    Ok(Arc::new(view))
 }
 
 /// The result of [`with_key`], with its key's columns in the order that the table's own definition gives them.

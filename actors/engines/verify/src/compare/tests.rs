@@ -1,9 +1,13 @@
 //! Tests which values compare as equal.
 
-use oms_core::{CivilDate, CivilDateTime, ColumnType, RowBuilder, Value};
+use std::sync::Arc;
+
+use oms_core::{
+    CivilDate, CivilDateTime, ColumnType, RowBuilder, TableName, TablePair, Value, testing::TableShape,
+};
 
 use super::{
-    Charsets, Utf8Charsets,
+    Charsets, TableRule, Utf8Charsets,
     column_rule::{ColumnRule, form},
 };
 
@@ -246,5 +250,19 @@ fn pairs_without_a_meaning_have_no_form() {
     ] {
         assert_eq!(form(a, b), None, "{a:?} {b:?}");
         assert_eq!(form(b, a), None, "{b:?} {a:?}");
+    }
+}
+
+#[test]
+fn a_definition_is_copied_only_if_it_has_further_keys() {
+    for (shape, is_shared) in [(TableShape::Keyed, true), (TableShape::KeyedAndUnique, false)] {
+        let schema = shape.schema(TableName::new("d", "t"));
+        let pair = TablePair::by_name(schema.clone(), schema.clone()).unwrap();
+        let rule = TableRule::new(pair, Arc::new(Utf8Charsets), true).unwrap();
+
+        let key = rule.key.unwrap();
+        let view = key.scan_view(crate::Side::Source);
+        assert_eq!(view.keys, schema.keys[..1]);
+        assert_eq!(Arc::ptr_eq(view, &schema), is_shared);
     }
 }

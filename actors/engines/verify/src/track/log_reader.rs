@@ -53,6 +53,16 @@ pub(super) struct LogReader {
     open: Option<LogConnection>,
 }
 
+/// The definition by which one side of a table is compared.
+fn compared_schema(rules: &[Option<TableRule>], place: usize, side: Side) -> Option<&Arc<TableSchema>> {
+    let pair = &rules.get(place)?.as_ref()?.pair;
+
+    Some(match side {
+        Side::Source => &pair.source,
+        Side::Destination => &pair.destination,
+    })
+}
+
 impl LogReader {
     /// A reader for these tables, by their places and the names that the log has for them.
     pub(super) async fn new(
@@ -102,13 +112,21 @@ impl LogReader {
         let side = self.side;
 
         self.drop_tables(keys, |table| {
-            let rule = rules.get(table.place).and_then(Option::as_ref);
-            let compared = rule.map(|rule| match side {
-                Side::Source => &rule.pair.source,
-                Side::Destination => &rule.pair.destination,
-            });
+            let compared = compared_schema(rules, table.place, side);
             compared.is_none_or(|schema| schema.columns != table.schema.columns)
         });
+    }
+
+    /// Frees the reader's own copy of each definition that the rules have too.
+    pub(super) fn share_schemas(&mut self, rules: &[Option<TableRule>]) {
+        for table in &mut self.tables {
+            if let Some(compared) = compared_schema(rules, table.place, self.side)
+                && *compared == table.schema
+                && compared.has_defaults_of(&table.schema)
+            {
+                table.schema = compared.clone();
+            }
+        }
     }
 
     /// Stops decoding and tracking the tables that DDL has changed.

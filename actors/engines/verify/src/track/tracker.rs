@@ -309,6 +309,7 @@ impl ChangeTracker {
         self.logs = vec![source, destination];
         for log in &mut self.logs {
             log.drop_redefined(&self.rules, &mut self.keys);
+            log.share_schemas(&self.rules);
             for place in &log.cascades.unseen {
                 self.keys.untrack(*place, &UntrackedReason::Cascade);
             }

@@ -40,25 +40,35 @@ pub(crate) struct ServerSession {
     pub(crate) side: Side,
 }
 
+/// The output of `SHOW CREATE TABLE` for some tables. It is kept as text, which is a fraction of the parsed size.
+pub(crate) struct PrintedTables(BTreeMap<TableName, Result<String, String>>);
+
+impl PrintedTables {
+    /// The definition of a table, or why it cannot be read; `None` if it was not requested.
+    pub(crate) fn parse(&self, name: &TableName) -> Option<Result<TableDefinition, String>> {
+        Some(match self.0.get(name)? {
+            Ok(text) => TableDefinition::parse(text).map_err(|error| error.to_string()),
+            Err(why) => Err(why.clone()),
+        })
+    }
+}
+
 impl ServerSession {
-    /// The definitions of tables, or for each why it cannot be read.
-    pub(crate) async fn definitions(
-        &mut self,
-        names: &[TableName],
-    ) -> Result<BTreeMap<TableName, Result<TableDefinition, String>>, Failure> {
+    /// Reads the definitions of tables.
+    pub(crate) async fn definitions(&mut self, names: &[TableName]) -> Result<PrintedTables, Failure> {
         let (mut found, mut catalog) = (BTreeMap::new(), self.catalog());
         catalog.prefetch_definitions(names).await?;
         for name in names {
             found.insert(
                 name.clone(),
                 match catalog.create_table(name).await {
-                    Ok(text) => TableDefinition::parse(&text).map_err(|error| error.to_string()),
+                    Ok(text) => Ok(text),
                     Err(failure) if failure.is_transient() => return Err(failure),
                     Err(failure) => Err(failure.text()),
                 },
             );
         }
-        Ok(found)
+        Ok(PrintedTables(found))
     }
 
     pub(crate) async fn open(endpoint: &Endpoint, side: Side) -> Result<Self, Failure> {

@@ -127,7 +127,7 @@ impl ProjectSchemaCheck {
             match server
                 .definitions(is_read.then(|| name.clone()).as_slice())
                 .await?
-                .remove(&name)
+                .parse(&name)
             {
                 None if has_baseline && request.scope == AlterScope::InPlace && !self.spec.merge_tables => {
                     continue;

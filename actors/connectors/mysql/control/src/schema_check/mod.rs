@@ -155,7 +155,7 @@ impl ProjectSchemaCheck {
             .map(|m| destination.folded(&m.destination))
             .collect();
         let existing: Vec<TableSchema> = destination.catalog().load_tables(&names).await?;
-        let mut printed = destination.definitions(&names).await?;
+        let printed = destination.definitions(&names).await?;
         let planned = plan
             .objects
             .iter()
@@ -181,7 +181,7 @@ impl ProjectSchemaCheck {
                 ));
                 continue;
             };
-            let printed = printed.remove(&existing.name).and_then(|read| {
+            let printed = printed.parse(&existing.name).and_then(|read| {
                 read.map_err(|why| {
                     found
                         .remarks

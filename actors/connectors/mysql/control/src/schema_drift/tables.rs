@@ -328,7 +328,7 @@ impl SchemaComparison<'_> {
             {
                 continue;
             }
-            let existing = definitions.get(&to).cloned().unwrap_or(Err(String::new()));
+            let existing = definitions.parse(&to).unwrap_or(Err(String::new()));
             for (loss, why) in losses {
                 if loss.kind == "default" && restores_default(&self.scope.earlier, &to, &loss.part, &why) {
                     continue;

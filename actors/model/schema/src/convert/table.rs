@@ -96,6 +96,7 @@ pub(crate) fn convert_existing_table(
     };
 
     table_options(&work, &mut new, &mut report);
+    new.columns.reserve_exact(definition.columns.len());
     for old in &definition.columns {
         column::convert(&work, old, &mut new, &mut report);
     }

@@ -29,6 +29,7 @@ pub fn plan(request: PlanRequest<'_>) -> MigrationPlan {
         request: &request,
         constraint_names: ConstraintNames::default(),
         tables: BTreeMap::new(),
+        created_by: BTreeMap::new(),
         deferred: BTreeSet::new(),
     };
     let (mut databases, mut tables, mut views) = (Vec::new(), Vec::new(), Vec::new());
@@ -59,6 +60,8 @@ pub fn plan(request: PlanRequest<'_>) -> MigrationPlan {
     objects.extend(later);
     objects.extend(parts.checks);
     objects.extend(last);
+
+    builder.move_definitions_to(&mut objects);
     MigrationPlan { objects }
 }
 
@@ -67,6 +70,8 @@ struct PlanBuilder<'a> {
     constraint_names: ConstraintNames,
     /// Planned tables by their destination names.
     tables: BTreeMap<TableName, TableDefinition>,
+    /// The name in `tables` of each source table that creates one.
+    created_by: BTreeMap<ObjectName, TableName>,
     /// Indexes that wait for the rows.
     deferred: BTreeSet<ObjectName>,
 }
@@ -197,6 +202,15 @@ impl PlanBuilder<'_> {
         list
     }
 
+    /// Gives the planned tables their definitions, which the builder has needed until now.
+    fn move_definitions_to(mut self, objects: &mut [PlannedObject]) {
+        for object in objects {
+            if let Some(name) = self.created_by.remove(&object.record.source) {
+                object.definition = self.tables.remove(&name);
+            }
+        }
+    }
+
     fn database_before(&self, name: &TableName) -> Vec<ObjectName> {
         vec![named(ObjectKind::Database, &name.database, "", "")]
     }
@@ -321,7 +335,9 @@ impl PlanBuilder<'_> {
                         .checks
                         .extend(self.zone_dependent(&record, statements));
                 }
-                self.tables.insert(name, wanted.clone());
+                self.created_by.insert(object.name.clone(), name.clone());
+                self.tables.insert(name, wanted);
+                return planned(record, after);
             }
         }
         PlannedObject {

@@ -29,5 +29,8 @@ pub use view::{NameMapping, ViewCheck, ViewDefinition};
 
 /// Compares the names of columns, indexes or constraints, as servers do.
 pub(crate) fn same_name(a: &str, b: &str) -> bool {
+    if a.is_ascii() && b.is_ascii() {
+        return a.eq_ignore_ascii_case(b);
+    }
     a.to_lowercase() == b.to_lowercase()
 }

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     CheckDefinition, ColumnDefinition, ForeignKeyDefinition, IndexDefinition, IndexKind, Partitioning,
-    PeriodDefinition,
+    PeriodDefinition, same_name,
 };
 
 /// The definition of a table.
@@ -33,8 +33,7 @@ pub struct TableDefinition {
 impl TableDefinition {
     /// The column of this name, compared without regard to case.
     pub fn column(&self, name: &str) -> Option<&ColumnDefinition> {
-        let lower = name.to_lowercase();
-        self.columns.iter().find(|c| c.name.to_lowercase() == lower)
+        self.columns.iter().find(|c| same_name(&c.name, name))
     }
 
     /// The primary key.

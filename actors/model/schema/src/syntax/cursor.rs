@@ -125,12 +125,16 @@ impl<'a> Cursor<'a> {
 
     /// Takes the words if all of them follow.
     pub(super) fn accept(&mut self, words: &str) -> bool {
-        let count = words.split(' ').count();
-        if words.split(' ').enumerate().all(|(i, w)| self.is_word(i, w)) {
-            self.at += count;
-            return true;
+        let mut count = 0;
+        for word in words.split_ascii_whitespace() {
+            if !self.is_word(count, word) {
+                return false;
+            }
+            count += 1;
         }
-        false
+
+        self.at += count;
+        count > 0
     }
 
     pub(super) fn expect(&mut self, words: &str) -> Result<()> {

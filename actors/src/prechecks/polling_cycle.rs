@@ -5,7 +5,10 @@
 use std::time::Duration;
 
 use oms_connector::DataSource;
-use oms_core::{Failure, PrecheckItem, PrecheckSide, PrecheckStatus, TableName, counted, listed};
+use oms_core::{
+    Failure, KeyAccess, PrecheckItem, PrecheckSide, PrecheckStatus, SnapshotReader, TableName, TableSchema,
+    counted, listed,
+};
 use oms_meta::has_step;
 use oms_plan::{Operation, route_obstacle};
 use oms_proto::v1::{ProjectSpec, StepKind};
@@ -23,7 +26,7 @@ const MAX_PAUSE: f64 = 60.0;
 /// A longer cycle gets a warning for its lag alone.
 const LONG_CYCLE_SECONDS: f64 = 60.0;
 
-/// A table without statistics is left out of the estimate if it has fewer rows. Only so many tables are asked.
+/// A table without statistics is counted if it has fewer rows. Only so many tables are asked.
 const FEW_ROWS: u64 = 10_000;
 const MAX_PROBED_TABLES: usize = 100;
 
@@ -48,19 +51,18 @@ impl TableSizes {
         let mut probes = 0;
 
         for table in source.load_tables(tables).await? {
-            sizes.add(table.estimated_rows, table.estimated_bytes);
-            if table.estimated_rows > 0 {
-                continue;
-            }
-
             // Statistics have no rows for an empty table, and also for one that was never analyzed.
-            let is_known = if table.row_key().is_some() && probes < MAX_PROBED_TABLES {
+            let rows = if table.estimated_rows > 0 {
+                Some(table.estimated_rows)
+            } else if table.row_key().is_some() && probes < MAX_PROBED_TABLES {
                 probes += 1;
-                matches!(reader.chunk_end(&table, None, FEW_ROWS).await, Ok(None))
+                count_if_small(reader.as_mut(), &table).await
             } else {
-                table.estimated_bytes > 0
+                (table.estimated_bytes > 0).then_some(0)
             };
-            if !is_known {
+
+            sizes.add(rows.unwrap_or(0), table.estimated_bytes);
+            if rows.is_none() {
                 sizes.unknown.push(table.name.to_string());
             }
         }
@@ -97,6 +99,19 @@ impl TableSizes {
         } else {
             format!("{unknown}; the rest takes {estimate}")
         }
+    }
+}
+
+/// The row count of a table with fewer than [`FEW_ROWS`] rows. `None` if it may have more.
+async fn count_if_small(reader: &mut dyn SnapshotReader, table: &TableSchema) -> Option<u64> {
+    // Without index ranges, a table of any size is one chunk.
+    if !matches!(reader.key_access(table).await, Ok(KeyAccess::Ranges)) {
+        return None;
+    }
+
+    match reader.chunk_end(table, None, FEW_ROWS).await {
+        Ok(None) => reader.count(table).await.ok(),
+        Ok(Some(_)) | Err(_) => None,
     }
 }
 

@@ -359,6 +359,7 @@ async fn a_polling_cycle_is_compared_with_the_undo_retention() {
         finding.severity() == Note && finding.title.contains("1800"),
         "{finding:?}"
     );
+    assert!(finding.title.contains("for 1 row "), "{finding:?}");
     let mut there = scenario.destination.client().await.unwrap();
     there
         .run_all(&["CREATE DATABASE fresh", "CREATE TABLE fresh.unseen (n INT)"])

@@ -108,6 +108,7 @@ fn names(text: &str) -> Result<(String, String, Option<String>), CliError> {
     match (parts.as_slice(), separators.as_slice()) {
         ([database, table], ['.']) => Ok((database.clone(), table.clone(), None)),
         ([database, table, new], ['.', '=']) => Ok((database.clone(), table.clone(), Some(new.clone()))),
+        (_, separators) if !separators.contains(&'=') => Err(wrong("DATABASE.TABLE is expected")),
         _ => Err(wrong("DATABASE.TABLE or DATABASE.TABLE=NAME is expected")),
     }
 }

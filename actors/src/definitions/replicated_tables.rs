@@ -74,7 +74,7 @@ impl ReplicatedTables {
     /// Derives the tables again that have changed in the history.
     ///
     /// # Errors
-    /// Those of [`HistoryState::shape`]. The call may be repeated.
+    /// Fails like [`HistoryState::shape`]. The call may be repeated.
     pub(super) fn update(&mut self, state: &HistoryState, planner: &DdlPlanner) -> Result<(), Failure> {
         let inputs = TableInputs::of(state);
         let changed = match &self.inputs {

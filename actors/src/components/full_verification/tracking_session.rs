@@ -156,7 +156,9 @@ impl TrackingSession<'_> {
         }
 
         plan.narrowed = self.left_by_last_attempt(&plan).await?;
-        let (results, run, asked) = (plan.results.clone(), plan.run, self.asked);
+        let results = plan.results.clone();
+        let run = plan.run;
+        let asked = self.asked;
         let verified = tokio::select! {
             verified = asked.verification.verify(self.context, plan, found) => verified?,
             lost = self.until_lost() => return lost.and(self.require_logs()).map(|()| None),
@@ -256,7 +258,8 @@ impl TrackingSession<'_> {
         else {
             return Ok(BTreeMap::new());
         };
-        let (last, mut left) = (plan.results.run(last).await?, self.tracker.left(plan));
+        let last = plan.results.run(last).await?;
+        let mut left = self.tracker.left(plan);
         let mut narrowed = BTreeMap::new();
         for table in last.tables().await? {
             let Some(mut keys) = left.remove(&table.source) else {

@@ -310,7 +310,8 @@ impl<'p> RowRefresher<'p> {
         mut reader: Box<dyn SnapshotReader>,
         steps: &mut Vec<RefreshStep<'_>>,
     ) -> Result<(), Failure> {
-        let (key, bytes) = (&member(plan, table)?.key, self.pass.config.batch_bytes);
+        let key = &member(plan, table)?.key;
+        let bytes = self.pass.config.batch_bytes;
         let mut keys = Vec::new();
         loop {
             let Some(batch) = reader.next_batch(bytes).await? else {
@@ -335,7 +336,8 @@ impl<'p> RowRefresher<'p> {
         lookup: &RowLookup,
         values: &[Row],
     ) -> Result<Vec<Row>, RefreshError> {
-        let (key, batch_bytes) = (&member(plan, lookup.table)?.key, self.pass.config.batch_bytes);
+        let key = &member(plan, lookup.table)?.key;
+        let batch_bytes = self.pass.config.batch_bytes;
         self.source.read_keys(lookup.source.clone(), values).await?;
         let (mut keys, mut bytes) = (Vec::new(), 0);
         while let Some(batch) = self.source.next_batch(batch_bytes).await? {
@@ -430,7 +432,8 @@ impl<'p> RowRefresher<'p> {
 
     /// Replaces the rows with these keys by the snapshot's, in one transaction.
     async fn write(&mut self, plan: &RefreshPlan, table: usize, keys: &[Row]) -> Result<(), RefreshError> {
-        let (pass, written) = (self.pass, member(plan, table)?);
+        let pass = self.pass;
+        let written = member(plan, table)?;
         let key = &written.key;
         let op = |before: Option<Row>, after: Option<Row>| RowOp {
             table: u32::try_from(table).unwrap_or(u32::MAX),

@@ -61,7 +61,8 @@ impl CorrectionFinder<'_> {
             });
             each.collect()
         };
-        let (at_source, at_destination) = (wanted(Side::Source)?, wanted(Side::Destination)?);
+        let at_source = wanted(Side::Source)?;
+        let at_destination = wanted(Side::Destination)?;
         let fetch = self.fetch(key);
         let source = fetch
             .rows(readers.get(Side::Source), Side::Source, &at_source)

@@ -95,7 +95,7 @@ impl Reconciler {
     /// Compares the table with several workers, which take turns at the writer.
     ///
     /// # Errors
-    /// Those of the databases and the writer; `OMS-VERIFY-0003` for a table that cannot be compared, or has no key.
+    /// Fails if a database or the writer does; with `OMS-VERIFY-0003` for a table that cannot be compared, or has no key.
     pub fn run<'a>(&'a self, writer: &'a mut dyn CorrectionWriter) -> BoxFuture<'a, Result<(), Failure>> {
         Box::pin(async move {
             let mut workers: Vec<_> = (0..self.options.workers.max(1)).map(|_| None).collect();
@@ -106,7 +106,7 @@ impl Reconciler {
     /// Like [`Self::run`], but one worker reads the source through a reader that is in a consistent snapshot. Gives that back.
     ///
     /// # Errors
-    /// Those of [`Self::run`].
+    /// Fails like [`Self::run`].
     pub fn run_in_snapshot<'a>(
         &'a self,
         source: Box<dyn SnapshotReader>,

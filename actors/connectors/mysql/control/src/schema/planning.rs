@@ -30,7 +30,7 @@ pub(crate) async fn plan_schema(
     spec: &ProjectSpec,
     selection: &[SelectedObject],
     refusals: RefusalHandling,
-) -> Result<(MigrationPlan, BTreeSet<TableName>), Failure> {
+) -> Result<(MigrationPlan, BTreeMap<TableName, TableSchema>), Failure> {
     let mut source = source.open().await?;
     let mut destination = ServerSession::open(destination, Side::Destination).await?;
     let traits = destination_traits_with(&mut destination.conn, &destination.info, refusals).await?;
@@ -111,7 +111,7 @@ pub(crate) async fn plan_schema(
             Box::pin(routines.add_to(&mut plan)).await?;
         }
     }
-    Ok((plan, existing_tables.into_keys().collect()))
+    Ok((plan, existing_tables))
 }
 
 /// The definitions that a MySQL-family source prints for the selected objects and their databases.

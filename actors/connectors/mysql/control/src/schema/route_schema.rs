@@ -32,7 +32,8 @@ impl RouteSchema {
         spec: &ProjectSpec,
         selection: &[SelectedObject],
     ) -> Result<(MigrationPlan, BTreeSet<TableName>), Failure> {
-        self.source.plan(&self.destination, spec, selection).await
+        let (plan, existing) = self.source.plan(&self.destination, spec, selection).await?;
+        Ok((plan, existing.into_keys().collect()))
     }
 
     /// `Route::plan_schema`.
@@ -51,7 +52,7 @@ impl RouteSchema {
         selection: &'f [SelectedObject],
     ) -> BoxFuture<'f, Result<(SchemaPlan, Option<PrecheckItem>), Failure>> {
         Box::pin(async move {
-            let mut planned = Box::pin(plan_schema(
+            let (plan, existing) = Box::pin(plan_schema(
                 &self.source,
                 &self.destination,
                 spec,
@@ -59,6 +60,8 @@ impl RouteSchema {
                 RefusalHandling::Ignored,
             ))
             .await?;
+            let mut planned = (plan, BTreeSet::from_iter(existing.into_keys()));
+
             let outcome = crate::rehearsal::rehearse(&self.destination, &spec.name, &planned.0).await;
             if outcome.outdates_plan {
                 planned = self.migration_plan(spec, selection).await?;

@@ -31,6 +31,7 @@ impl ProjectSchemaCheck {
             .source
             .plan(&self.destination, &self.spec, &self.selection)
             .await?;
+        let present: BTreeSet<TableName> = present.into_keys().collect();
         let of_source = self.source.open().await?.traits().await?;
         let recorded = converted_baselines(&plan, &of_source, &traits, options.clone(), |table| {
             self.recorded.get(table).map(String::as_str)

@@ -145,16 +145,12 @@ impl ProjectSchemaCheck {
         // Not needed: a converted definition names its collations.
         let collation = |charset: &str| format!("{charset}_general_ci");
         // A table that is missing is reported when its rows are to be compared.
-        let compared = self
+        let compared: Vec<(&TableNameMapping, &TableSchema)> = self
             .tables
             .iter()
-            .filter(|m| present.contains(&destination.folded(&m.destination)));
-        let compared: Vec<&TableNameMapping> = compared.collect();
-        let names: Vec<TableName> = compared
-            .iter()
-            .map(|m| destination.folded(&m.destination))
+            .filter_map(|m| Some((m, present.get(&destination.folded(&m.destination))?)))
             .collect();
-        let existing: Vec<TableSchema> = destination.catalog().load_tables(&names).await?;
+        let names: Vec<TableName> = compared.iter().map(|(_, table)| table.name.clone()).collect();
         let printed = destination.definitions(&names).await?;
         let planned = plan
             .objects
@@ -169,7 +165,7 @@ impl ProjectSchemaCheck {
             })
             .collect();
         let choices = convert_options(&self.spec, &self.selection).columns;
-        for (mapping, existing) in compared.into_iter().zip(&existing) {
+        for (mapping, existing) in compared {
             let name = &mapping.source;
             let wanted = planned.get(name).and_then(|object| {
                 let wanted: &TableDefinition = object.definition.as_ref()?;

@@ -1,8 +1,11 @@
 //! The source side of a schema check: a MySQL-family server or a [`ForeignSource`].
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
-use oms_core::{Failure, ObjectType, TableName};
+use oms_core::{Failure, ObjectType, TableName, TableSchema};
 use oms_mysql::connection::{Endpoint, Side};
 use oms_proto::{meta::SelectedObject, v1::ProjectSpec};
 use oms_schema::{MigrationPlan, SourceTraits};
@@ -35,7 +38,7 @@ impl SchemaSource {
         destination: &Endpoint,
         spec: &ProjectSpec,
         selection: &[SelectedObject],
-    ) -> Result<(MigrationPlan, BTreeSet<TableName>), Failure> {
+    ) -> Result<(MigrationPlan, BTreeMap<TableName, TableSchema>), Failure> {
         Box::pin(plan_schema(
             self,
             destination,

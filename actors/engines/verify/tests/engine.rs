@@ -8,9 +8,13 @@ mod resumed;
 
 use std::collections::BTreeSet;
 
-use oms_core::{TablePair, codes, testing::MemoryRecords};
+use oms_core::{
+    TableName, TablePair, codes,
+    testing::{MemoryRecords, TableShape},
+};
 use oms_verify::{
-    DifferenceKind, RunScope, Side, TableVerdict, Verifier, VerifyOutcome, testing::MemoryDatabases,
+    DifferenceKind, RunScope, Side, TableVerdict, Verifier, VerifyOutcome,
+    testing::{MemoryDatabases, MemoryTable},
 };
 use planted::*;
 use proptest::prelude::*;
@@ -199,6 +203,44 @@ proptest! {
         });
         prop_assert_eq!(records.len(), 3 + planted.len() + differences.count());
     }
+}
+
+#[test]
+fn writes_during_a_long_scan_of_a_keyless_table_cost_one_more_scan() {
+    let name = TableName::new("d", "journal");
+    let schema = TableShape::Keyless.schema(name.clone());
+    let mut table = MemoryTable::new(schema.clone());
+    for id in 0..20_000 {
+        table.put(TableShape::row(id, None, None));
+    }
+
+    let world = MemoryDatabases::new(vec![(table.clone(), table)]);
+    let pair = TablePair::by_name(schema.clone(), schema).unwrap();
+    let mut setup = RunSetup::new();
+    setup.barrier = true;
+    setup.options.max_candidates = 20;
+    let accesses_of_a_run = || {
+        let before = world.accesses();
+        let records = MemoryRecords::default();
+        let (_, outcome) = runtime().block_on(verify(&records, &world, vec![pair.clone()], &setup));
+        assert_eq!(
+            outcome[0].0.verdict,
+            TableVerdict::Consistent,
+            "{:?}",
+            outcome[0].0
+        );
+        world.accesses() - before
+    };
+    let at_rest = accesses_of_a_run();
+
+    // Each access inserts a row, so the second scan is a third longer.
+    let mut inserts = (20_000..).map(move |id| (name.clone(), None, Some(TableShape::row(id, None, None))));
+    world.write_with(Box::new(move |_| inserts.next()), 5);
+    let under_writes = accesses_of_a_run();
+    assert!(
+        under_writes < 3 * at_rest,
+        "{under_writes} accesses, {at_rest} at rest"
+    );
 }
 
 #[test]

@@ -6,8 +6,9 @@
 
 use std::collections::HashMap;
 
-use oms_core::{Spill, codes};
+use oms_core::{SnapshotReader, Spill, codes};
 use serde::{Deserialize, Serialize};
+use tokio::sync::Mutex;
 
 use super::{ReadThrottle, ReaderPair, RecheckRounds, readers::RowStream};
 use crate::{
@@ -150,14 +151,13 @@ struct MultisetComparison<'c> {
 impl MultisetComparison<'_> {
     async fn rows<'r>(
         &'r self,
-        readers: &'r mut ReaderPair,
+        reader: &'r mut dyn SnapshotReader,
         side: Side,
     ) -> Result<RowStream<'r>, VerifyError> {
         let table = match side {
             Side::Source => self.rule.pair.source.clone(),
             Side::Destination => self.rule.pair.destination.clone(),
         };
-        let reader = readers.get(side);
         reader.read_all(table).await?;
         Ok(RowStream::new(
             reader,
@@ -168,28 +168,36 @@ impl MultisetComparison<'_> {
         ))
     }
 
+    /// Starts the scans of the source and the destination together. If one followed the other, they would differ by all
+    /// writes during a scan, which grow with the table.
+    async fn start_scans<'r>(
+        &'r self,
+        readers: &'r mut ReaderPair,
+    ) -> Result<[RowStream<'r>; 2], VerifyError> {
+        let source = self.rows(readers.source.as_mut(), Side::Source).await?;
+        self.rounds.settle().await?;
+        let destination = self.rows(readers.destination.as_mut(), Side::Destination).await?;
+
+        Ok([source, destination])
+    }
+
     async fn for_each_digest(
         &self,
-        readers: &mut ReaderPair,
+        mut rows: RowStream<'_>,
         side: Side,
-        take: &mut (dyn FnMut(RowDigest) -> Result<(), VerifyError> + Send),
+        take: &mut (dyn FnMut(RowDigest) + Send),
     ) -> Result<(), VerifyError> {
-        let (mut rows, mut scratch) = (self.rows(readers, side).await?, Vec::new());
+        let mut scratch = Vec::new();
         while let Some(row) = rows.next().await? {
-            take(self.rule.digest(side, &row, &mut scratch))?;
+            take(self.rule.digest(side, &row, &mut scratch));
         }
         Ok(())
     }
 
-    async fn sums(
-        &self,
-        readers: &mut ReaderPair,
-        side: Side,
-        count: bool,
-    ) -> Result<Vec<RowSum>, VerifyError> {
+    async fn sums(&self, rows: RowStream<'_>, side: Side, count: bool) -> Result<Vec<RowSum>, VerifyError> {
         let mut sums = vec![RowSum::default(); BUCKETS];
         let mut unseen = 0u64;
-        self.for_each_digest(readers, side, &mut |digest| {
+        self.for_each_digest(rows, side, &mut |digest| {
             if let Some(sum) = sums.get_mut(bucket(&digest)) {
                 sum.add(&digest);
             }
@@ -197,7 +205,6 @@ impl MultisetComparison<'_> {
             if unseen >= 1_000 {
                 (self.seen)(std::mem::take(&mut unseen));
             }
-            Ok(())
         })
         .await?;
         (self.seen)(unseen);
@@ -217,9 +224,13 @@ impl MultisetComparison<'_> {
             if round > 1 {
                 self.rounds.pause_between_rounds().await;
             }
-            let source = self.sums(readers, Side::Source, round == 1).await?;
-            self.rounds.settle().await?;
-            let destination = self.sums(readers, Side::Destination, false).await?;
+
+            let [source, destination] = self.start_scans(readers).await?;
+            let (source, destination) = tokio::try_join!(
+                self.sums(source, Side::Source, round == 1),
+                self.sums(destination, Side::Destination, false),
+            )?;
+
             if round == 1 {
                 rows = source.iter().map(|s| s.rows).sum();
             }
@@ -241,6 +252,28 @@ impl MultisetComparison<'_> {
         }
     }
 
+    /// Spills the digests of one side's rows in the buckets that differ.
+    async fn spill_digests(
+        &self,
+        mut rows: RowStream<'_>,
+        side: Side,
+        differing: &[bool],
+        spill: &Mutex<Spill>,
+    ) -> Result<(), VerifyError> {
+        let mut scratch = Vec::new();
+        while let Some(row) = rows.next().await? {
+            let digest = self.rule.digest(side, &row, &mut scratch);
+            if differing.get(bucket(&digest)) != Some(&true) {
+                continue;
+            }
+
+            let record = [u8::from(side == Side::Source)].into_iter().chain(digest);
+            let part = bucket(&digest) % SPILL_PARTS;
+            spill.lock().await.push(part, |out| out.extend(record)).await?;
+        }
+        Ok(())
+    }
+
     /// Digests of the rows whose counts differ, in buckets that differ.
     async fn suspects(
         &self,
@@ -252,26 +285,19 @@ impl MultisetComparison<'_> {
             return Ok(suspects);
         }
         let memory = options.memory_bytes / options.workers.max(1) / 4;
-        let mut spill = Spill::new(
+        let spill = Mutex::new(Spill::new(
             options.spill_dir.clone(),
             memory,
             codes::verify::TABLE_NOT_COMPARABLE,
-        );
-        for side in [Side::Source, Side::Destination] {
-            if side == Side::Destination {
-                self.rounds.settle().await?;
-            }
-            let (mut rows, mut scratch) = (self.rows(readers, side).await?, Vec::new());
-            while let Some(row) = rows.next().await? {
-                let digest = self.rule.digest(side, &row, &mut scratch);
-                if differing.get(bucket(&digest)) == Some(&true) {
-                    let record = [u8::from(side == Side::Source)].into_iter().chain(digest);
-                    spill
-                        .push(bucket(&digest) % SPILL_PARTS, |out| out.extend(record))
-                        .await?;
-                }
-            }
-        }
+        ));
+
+        let [source, destination] = self.start_scans(readers).await?;
+        tokio::try_join!(
+            self.spill_digests(source, Side::Source, &differing, &spill),
+            self.spill_digests(destination, Side::Destination, &differing, &spill),
+        )?;
+
+        let mut spill = spill.into_inner();
         for part in 0..SPILL_PARTS {
             let slices = (spill.size(part) / RECORD_BYTES).div_ceil((memory / BYTES_PER_ENTRY).max(1_024));
             for slice in 0..slices {
@@ -300,11 +326,11 @@ impl MultisetComparison<'_> {
         suspects: &[RowDigest],
     ) -> Result<HashMap<RowDigest, u64>, VerifyError> {
         let mut counts: HashMap<RowDigest, u64> = suspects.iter().map(|d| (*d, 0)).collect();
-        self.for_each_digest(readers, side, &mut |digest| {
+        let rows = self.rows(readers.get(side), side).await?;
+        self.for_each_digest(rows, side, &mut |digest| {
             if let Some(count) = counts.get_mut(&digest) {
                 *count += 1;
             }
-            Ok(())
         })
         .await?;
         Ok(counts)

@@ -163,6 +163,7 @@ impl AssignedComponent<'_> {
                 false => spec.conflicts.as_ref().map(conflict_rules),
             },
             caught_up: Duration::from_secs(incremental::resolved(spec, source).caught_up_seconds.into()),
+            polled_since_ms: source.net_changes.then(|| self.factory.metadata.now_ms()),
             settle: match project.settle {
                 true => Some(SettleTarget {
                     position: position(Some(&project.settle_behind))?,

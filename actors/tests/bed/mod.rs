@@ -363,6 +363,7 @@ impl Node {
         let meta = self.meta.clone();
         until("the Store's start", || meta.start_position().is_some()).await;
         let settings = IncrSyncSettings {
+            polled_since_ms: None,
             tables: tables()
                 .iter()
                 .map(|t| TableNameMapping {

@@ -1,6 +1,7 @@
 //! Incremental synchronization: applies the change log to the destination.
 
 mod apply_run;
+mod catch_up;
 mod conflicts;
 mod ddl;
 mod destination_log;

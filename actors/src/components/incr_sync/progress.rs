@@ -8,7 +8,7 @@ use oms_proto::v1::TableCounts;
 use parking_lot::Mutex;
 use tokio::{sync::watch, time::Instant};
 
-use super::IncrSync;
+use super::{IncrSync, catch_up::CatchUpRule};
 use crate::{
     Context, ReportedFact,
     change_log::{followed_log::CurrentLogHandle, log_feed::PositionIndex},
@@ -75,6 +75,8 @@ impl IncrSync {
         let (mut tick, mut published) = (tokio::time::interval(PROGRESS_INTERVAL), 0);
         // A switchover waits for the first lag of its reverse project while writes are stopped.
         let (mut first_lag, mut awaits_lag) = (progress.clone(), !*caught_up);
+        let mut catch_up = CatchUpRule::new(self.settings.caught_up, self.settings.polled_since_ms);
+
         loop {
             let lag_is_known = async { first_lag.wait_for(|p| p.source_time_us.is_some()).await.is_ok() };
             tokio::select! {
@@ -134,8 +136,12 @@ impl IncrSync {
                 p.applied = Some(watermark.position.clone());
                 p.committed = committed;
             });
-            let within = lag_ms.is_some_and(|lag| u128::from(lag) <= self.settings.caught_up.as_millis());
-            if within && !*caught_up {
+
+            let is_busy = has_work || list.is_some_and(TableList::in_ddl);
+            if !*caught_up
+                && let Some(applied_us) = now.source_time_us
+                && catch_up.is_met(context.clock.now_ms(), applied_us / 1_000, is_busy)
+            {
                 context.reporter.facts(ReportedFact::CaughtUp).await?;
                 context.log.info(format!("caught up at {}", watermark.position));
                 *caught_up = true;

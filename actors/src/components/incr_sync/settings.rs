@@ -23,6 +23,8 @@ pub struct IncrSyncSettings {
     pub config: SyncConfig,
     /// Replication has caught up when the lag is below this.
     pub caught_up: Duration,
+    /// The component's start, if its source is polled.
+    pub polled_since_ms: Option<i64>,
     /// Tables of which not all kinds of changes are applied: always in safe mode, because the rows that a change
     /// expects may not be there, and others may be.
     pub always_safe: SafeModeTables,

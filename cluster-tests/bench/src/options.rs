@@ -16,7 +16,7 @@ pub struct BenchOptions {
     /// Only cases whose name contains one of these
     #[arg(long = "case", value_name = "TEXT")]
     pub cases: Vec<String>,
-    /// Another omsnode binary that takes turns, too (incr-sync, sysbench's workloads to MariaDB)
+    /// Another omsnode binary that takes turns, too (full-import; incr-sync, sysbench's workloads to MariaDB)
     #[arg(long, value_name = "FILE")]
     pub baseline: Option<PathBuf>,
     /// MariaDB does not sync at commit, as destination or as replica (incr-sync, application)

@@ -4,7 +4,7 @@ use anyhow::{Context, ensure};
 use oms_proto::v1::FullOptions;
 use oms_testbed::{OmsNode, Role, ServerKind, ServerOptions};
 
-use super::{DATABASE, ImportCase, OMSNODE, TABLES, fill};
+use super::{DATABASE, ImportCase, OMSNODE, TABLES, fill, run_project};
 use crate::{
     BenchOptions, BenchResult, BenchServer, BetterDirection, DatabaseChecksums, Measurements, RoundRobin,
 };
@@ -43,7 +43,7 @@ pub(super) async fn measure(
             ..Default::default()
         };
         let before = swaps(&case).await?;
-        let took = case.project(&format!("bulk{number}"), None, Some(full)).await?;
+        let took = run_project(&case.node, &format!("bulk{number}"), None, Some(full)).await?;
         let swapped = swaps(&case).await? > before;
         ensure!(
             swapped == full.direct_load,

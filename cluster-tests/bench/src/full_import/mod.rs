@@ -27,6 +27,7 @@ const TABLES: [&str; 8] = ["t1", "t2", "t3", "t4", "t5", "t6", "t7", "t8"];
 const CONNECTIONS: usize = 4;
 
 const OMSNODE: &str = "omsnode";
+const BASELINE: &str = "the baseline";
 const PEER: &str = "the peer";
 const DUMP: &str = "mariadb-dump | mariadb";
 const PEER_GOAL: f64 = 1.5;
@@ -111,9 +112,19 @@ pub async fn full_import(
             content: &content,
             folder: folder.path().join("dump"),
         };
-        results.push(case.contest(name, &replay, options.rounds, progress).await?);
+        let baseline = match &options.baseline {
+            Some(program) => Some(start_baseline(program, &folder.path().join(texts.name())).await?),
+            None => None,
+        };
+        let contest = case.contest(name, &replay, baseline.as_ref(), options.rounds, progress);
+        results.extend(contest.await?);
     }
     Ok(results)
+}
+
+async fn start_baseline(program: &Path, folder: &Path) -> anyhow::Result<OmsNode> {
+    let environment = [("OMSNODE_BIN", &*program.to_string_lossy())];
+    OmsNode::start_with(&folder.join("baseline"), &environment).await
 }
 
 /// The durations of a project.
@@ -137,15 +148,22 @@ impl ImportCase<'_> {
         &self,
         case: &str,
         replay: &PreparedPayloads,
+        baseline: Option<&OmsNode>,
         rounds: usize,
         progress: &mut dyn FnMut(String),
-    ) -> anyhow::Result<BenchResult> {
-        self.node.register("src", self.source).await?;
-        self.node.register("dst", &self.destination).await?;
+    ) -> anyhow::Result<Vec<BenchResult>> {
+        for node in std::iter::once(&self.node).chain(baseline) {
+            node.register("src", self.source).await?;
+            node.register("dst", &self.destination).await?;
+        }
+
         let limit = replay.texts().name();
+        let mut names = vec![OMSNODE, PEER, limit];
+        names.extend(baseline.map(|_| BASELINE));
         let peer = self.best_peer(case, progress).await?;
         let (mut figures, mut used) = (Measurements::new(), Vec::new());
-        for turn in RoundRobin::new(&[OMSNODE, PEER, limit], rounds).turns() {
+        for turn in RoundRobin::new(&names, rounds).turns() {
+            let node = baseline.filter(|_| turn.name == BASELINE).unwrap_or(&self.node);
             self.clear().await?;
             let meter = UsageMeter::start(&[
                 ("source", self.source.pid().context("the source has ended")?),
@@ -153,13 +171,14 @@ impl ImportCase<'_> {
                     "destination",
                     self.destination.pid().context("the destination has ended")?,
                 ),
-                (OMSNODE, self.node.pid().context("the node has ended")?),
+                (OMSNODE, node.pid().context("the node has ended")?),
             ])?;
             let (seconds, tools) = match turn.name {
-                OMSNODE => (
-                    self.ours(&format!("bulk{}", turn.round), None).await?.import,
-                    Vec::new(),
-                ),
+                OMSNODE | BASELINE => {
+                    let name = format!("bulk{}", turn.round);
+                    let took = Box::pin(run_project(node, &name, None, None)).await?;
+                    (took.import, Vec::new())
+                }
                 PEER => self.peer(peer).await?,
                 _ => {
                     empty_tables(&self.destination).await?;
@@ -212,7 +231,20 @@ impl ImportCase<'_> {
         .within(&figures, OMSNODE, limit, Some(LIMIT_GOAL))
         .with_processes(used, &[OMSNODE]);
         result.peer_name = Some(peer.name());
-        Ok(result)
+
+        let beside_baseline = baseline.map(|_| {
+            let case = format!("{case}, beside {BASELINE}");
+            BenchResult::new(
+                "full-import",
+                &case,
+                "rows/s",
+                BetterDirection::Higher,
+                ours,
+                rounds,
+            )
+            .against(&figures, OMSNODE, BASELINE, None)
+        });
+        Ok(std::iter::once(result).chain(beside_baseline).collect())
     }
 
     async fn best_peer(&self, case: &str, progress: &mut dyn FnMut(String)) -> anyhow::Result<DumpTool> {
@@ -241,57 +273,6 @@ impl ImportCase<'_> {
             .query_drop(&format!("DROP DATABASE IF EXISTS {DATABASE}"))
             .await?;
         Ok(client.close().await?)
-    }
-
-    /// A project of its own, released afterwards.
-    async fn ours(&self, name: &str, schema: Option<SchemaOptions>) -> anyhow::Result<ProjectSeconds> {
-        Box::pin(self.project(name, schema, None)).await
-    }
-
-    async fn project(
-        &self,
-        name: &str,
-        schema: Option<SchemaOptions>,
-        full: Option<FullOptions>,
-    ) -> anyhow::Result<ProjectSeconds> {
-        let project = ProjectClient {
-            name: name.to_owned(),
-        };
-        let spec = ProjectSpec {
-            steps: Some(Steps {
-                schema: true,
-                full: true,
-                ..Default::default()
-            }),
-            schema,
-            full,
-            ..project.spec(&[DATABASE])
-        };
-        let mut projects = self.node.projects().await?;
-        let begun = Instant::now();
-        self.node.launch(spec).await?;
-        let request = ProjectRequest {
-            project: name.to_owned(),
-        };
-        let done = project
-            .wait(&self.node, "the end", |p| p.state() == ProjectState::Finished)
-            .await?;
-        let whole = begun.elapsed().as_secs_f64();
-        let step = done.steps.iter().find(|s| s.kind() == StepKind::FullTransfer);
-        let step = step.context("a project with full import has that step")?;
-        let release = ReleaseProjectRequest {
-            project: name.to_owned(),
-            ..Default::default()
-        };
-        projects.release_project(release).await?;
-        project
-            .wait(&self.node, "the release", |p| p.state() == ProjectState::Released)
-            .await?;
-        projects.delete_project(request).await?;
-        Ok(ProjectSeconds {
-            import: (step.finished_at_ms - step.started_at_ms) as f64 / 1e3,
-            whole,
-        })
     }
 
     async fn mydumper(&self, threads: usize) -> anyhow::Result<(f64, Vec<ProcessUse>)> {
@@ -337,6 +318,53 @@ impl ImportCase<'_> {
         let run = ExternalTool::pipeline(DUMP, &script).run().await?;
         Ok((run.seconds, vec![run.used]))
     }
+}
+
+/// Runs a project of its own, and releases it.
+async fn run_project(
+    node: &OmsNode,
+    name: &str,
+    schema: Option<SchemaOptions>,
+    full: Option<FullOptions>,
+) -> anyhow::Result<ProjectSeconds> {
+    let project = ProjectClient {
+        name: name.to_owned(),
+    };
+    let spec = ProjectSpec {
+        steps: Some(Steps {
+            schema: true,
+            full: true,
+            ..Default::default()
+        }),
+        schema,
+        full,
+        ..project.spec(&[DATABASE])
+    };
+    let mut projects = node.projects().await?;
+    let begun = Instant::now();
+    node.launch(spec).await?;
+    let request = ProjectRequest {
+        project: name.to_owned(),
+    };
+    let done = project
+        .wait(node, "the end", |p| p.state() == ProjectState::Finished)
+        .await?;
+    let whole = begun.elapsed().as_secs_f64();
+    let step = done.steps.iter().find(|s| s.kind() == StepKind::FullTransfer);
+    let step = step.context("a project with full import has that step")?;
+    let release = ReleaseProjectRequest {
+        project: name.to_owned(),
+        ..Default::default()
+    };
+    projects.release_project(release).await?;
+    project
+        .wait(node, "the release", |p| p.state() == ProjectState::Released)
+        .await?;
+    projects.delete_project(request).await?;
+    Ok(ProjectSeconds {
+        import: (step.finished_at_ms - step.started_at_ms) as f64 / 1e3,
+        whole,
+    })
 }
 
 async fn empty_tables(server: &Server) -> anyhow::Result<()> {

@@ -4,7 +4,7 @@ use anyhow::Context;
 use oms_proto::v1::SchemaOptions;
 use oms_testbed::{OmsNode, Role, ServerKind, Sysbench};
 
-use super::{DATABASE, ImportCase, OMSNODE, PEER, PEER_GOAL};
+use super::{DATABASE, ImportCase, OMSNODE, PEER, PEER_GOAL, run_project};
 use crate::{
     BenchOptions, BenchResult, BenchServer, BetterDirection, DatabaseChecksums, Measurements, RoundRobin,
     UsageMeter,
@@ -58,7 +58,7 @@ pub(super) async fn measure(
                 indexes_with_tables: true,
                 ..Default::default()
             });
-            let took = case.ours(&format!("bulk{number}"), schema).await?;
+            let took = Box::pin(run_project(&case.node, &format!("bulk{number}"), schema, None)).await?;
             (took.whole, format!(", {:.2} s of them for rows", took.import))
         };
         let used = meter

@@ -10,8 +10,8 @@ use crate::{connection::Session, types::TypeKind};
 
 /// Fewer changes save less than the savepoint's round trips cost.
 const MIN_CHANGES: usize = 16;
-/// The most rows of one statement.
-const MAX_ROWS: usize = 4_096;
+/// The most rows of one statement. The server executes it while the next is encoded.
+const MAX_ROWS: usize = 1_000;
 
 /// Tries to write a batch. `false`: nothing was written, and its changes must be applied one by one, which also finds the cause.
 pub(super) async fn try_write(
@@ -39,6 +39,8 @@ pub(super) async fn try_write(
             Err(failure) => failure,
         };
 
+        // Unread answers would hold up those of the rollback.
+        drop(writer.statements);
         tracing::debug!("a batch is written again with simpler statements: {failure}");
         session.execute("ROLLBACK TO omsnode_batch").await?;
         if !writer.has_reordered {
@@ -69,7 +71,7 @@ impl<'w> BatchWriter<'w> {
                 let steps = Vec::from_iter(table.steps.into_iter().flat_map(|step| step.split(MAX_ROWS)));
                 for step in steps {
                     self.add(plan, step).await?;
-                    self.statements.send_if_full(self.session).await?;
+                    self.statements.send_ahead(self.session).await?;
                 }
             }
         }

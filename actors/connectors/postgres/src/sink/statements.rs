@@ -1,10 +1,10 @@
 //! Batches DML statements into one request, each with the number of rows that it must affect.
 
-use std::pin::pin;
+use std::pin::Pin;
 
 use futures::TryStreamExt as _;
 use oms_core::{ApplyMode, Failure, Row, RowOp, codes};
-use tokio_postgres::{SimpleQueryMessage, error::SqlState};
+use tokio_postgres::{SimpleQueryMessage, SimpleQueryStream, error::SqlState};
 
 use super::{
     impossible,
@@ -14,12 +14,23 @@ use crate::connection::{Session, failure};
 
 /// Bytes of SQL after which a request is sent.
 const REQUEST_BYTES: usize = 1 << 20;
+/// Bytes of SQL that are worth executing while more are encoded.
+const AHEAD_BYTES: usize = 32 << 10;
+
+type Answers = Pin<Box<SimpleQueryStream>>;
+
+/// Queues a request, without waiting for the server.
+async fn submit(session: &Session, request: &str) -> Result<Answers, Failure> {
+    let answers = session.client().simple_query_raw(request).await;
+    answers
+        .map(Box::pin)
+        .map_err(|error| failure(error, session.side))
+}
 
 /// The rows that each statement has found, up to the one that failed.
-async fn execute(session: &Session, request: &str) -> (Vec<u64>, Result<(), tokio_postgres::Error>) {
+async fn receive(mut answers: Answers) -> (Vec<u64>, Result<(), tokio_postgres::Error>) {
     let mut found = Vec::new();
     let ended = async {
-        let mut answers = pin!(session.client().simple_query_raw(request).await?);
         while let Some(answer) = answers.try_next().await? {
             if let SimpleQueryMessage::CommandComplete(rows) = answer {
                 found.push(rows);
@@ -33,7 +44,7 @@ async fn execute(session: &Session, request: &str) -> (Vec<u64>, Result<(), toki
 
 /// The rows that each of these statements has found.
 pub(super) async fn counts(session: &Session, request: &str) -> Result<Vec<u64>, Failure> {
-    let (found, ended) = execute(session, request).await;
+    let (found, ended) = receive(submit(session, request).await?).await;
     ended
         .map(|()| found)
         .map_err(|error| failure(error, session.side))
@@ -46,11 +57,19 @@ struct ExpectedRowCount<'p> {
     rows: Option<u64>,
 }
 
+/// A request whose answers have not been checked.
+struct PendingRequest<'p> {
+    answers: Answers,
+    expected: Vec<ExpectedRowCount<'p>>,
+    bytes: usize,
+}
+
 /// Collects the statements of changes, in their order.
 #[derive(Default)]
 pub(super) struct StatementBatch<'p> {
     sql: String,
     expected: Vec<ExpectedRowCount<'p>>,
+    pending: Vec<PendingRequest<'p>>,
     /// After a failure that a [`super::deferral::ConstraintDeferral`] may avoid: the number of its table.
     pub(super) deferrable: Option<u32>,
 }
@@ -182,19 +201,50 @@ impl<'p> StatementBatch<'p> {
 
     /// Sends what was collected, if that is enough for a request.
     pub(super) async fn send_if_full(&mut self, session: &Session) -> Result<(), Failure> {
-        match self.sql.len() >= REQUEST_BYTES {
-            true => self.send(session).await,
-            false => Ok(()),
+        let pending_bytes: usize = self.pending.iter().map(|request| request.bytes).sum();
+        if pending_bytes + self.sql.len() < REQUEST_BYTES {
+            return Ok(());
         }
+        self.send(session).await
+    }
+
+    /// Lets the server execute what was collected while the caller encodes more. It costs no round trip, since [`Self::send`] reads the answers.
+    pub(super) async fn send_ahead(&mut self, session: &Session) -> Result<(), Failure> {
+        if self.sql.len() >= AHEAD_BYTES {
+            self.submit(session).await?;
+            // The connection's task may be waiting for this thread.
+            tokio::task::yield_now().await;
+        }
+        self.send_if_full(session).await
     }
 
     /// Sends what was collected, and fails with the first statement that does not end as expected.
     pub(super) async fn send(&mut self, session: &Session) -> Result<(), Failure> {
-        let Self { sql, expected, .. } = std::mem::take(self);
-        if expected.is_empty() {
+        self.submit(session).await?;
+        for request in std::mem::take(&mut self.pending) {
+            self.check(session, request).await?;
+        }
+        Ok(())
+    }
+
+    async fn submit(&mut self, session: &Session) -> Result<(), Failure> {
+        if self.expected.is_empty() {
             return Ok(());
         }
-        let (found, ended) = execute(session, &sql).await;
+
+        let sql = std::mem::take(&mut self.sql);
+        let expected = std::mem::take(&mut self.expected);
+        self.pending.push(PendingRequest {
+            answers: submit(session, &sql).await?,
+            expected,
+            bytes: sql.len(),
+        });
+        Ok(())
+    }
+
+    async fn check(&mut self, session: &Session, request: PendingRequest<'p>) -> Result<(), Failure> {
+        let expected = request.expected;
+        let (found, ended) = receive(request.answers).await;
         for (found, ExpectedRowCount { plan, what, rows }) in found.iter().zip(&expected) {
             if let Some(rows) = rows.filter(|rows| rows != found) {
                 let detail = format!(

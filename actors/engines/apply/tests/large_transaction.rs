@@ -136,6 +136,10 @@ struct WriteCounters {
     written: AtomicUsize,
     committed: AtomicUsize,
     rolled_back: AtomicUsize,
+    writes: AtomicUsize,
+    /// The writes at whose end later rows had been read.
+    overlapped: AtomicUsize,
+    alive: Arc<LiveBytes>,
 }
 
 #[derive(Debug)]
@@ -185,6 +189,17 @@ impl Applier for CountingApplier {
             tokio::task::yield_now().await;
         }
         self.open += ops.len();
+
+        let own_bytes: usize = ops
+            .iter()
+            .flat_map(|op| &op.after)
+            .map(|row| row.as_bytes().len())
+            .sum();
+        let has_read_ahead = self.counting.alive.now.load(Ordering::Relaxed) > own_bytes;
+        self.counting.writes.fetch_add(1, Ordering::Relaxed);
+        self.counting
+            .overlapped
+            .fetch_add(has_read_ahead.into(), Ordering::Relaxed);
         self.counting.written.fetch_add(ops.len(), Ordering::Relaxed);
         Ok(())
     }
@@ -255,7 +270,10 @@ fn run(end: fn() -> LogEvent, stop_at: Option<Position>, large_rows: usize) -> R
         opened: Arc::default(),
         end,
     };
-    let counting = Arc::<WriteCounters>::default();
+    let counting = Arc::new(WriteCounters {
+        alive: generator.alive.clone(),
+        ..WriteCounters::default()
+    });
     let plan = SyncPlan {
         tables: Arc::new(vec![TablePair::by_name(table(), table()).unwrap()]),
         foreign_keys: Vec::new(),
@@ -302,6 +320,11 @@ fn two_million_rows_commit_at_once_in_bounded_memory() {
     assert_eq!(outcome.counting.committed.load(Ordering::Relaxed), ROWS);
     assert_eq!(outcome.counting.with_rows.load(Ordering::Relaxed), 1);
     assert_eq!(outcome.opened, 1);
+    assert_eq!(
+        outcome.counting.overlapped.load(Ordering::Relaxed),
+        outcome.counting.writes.load(Ordering::Relaxed) - 1,
+        "every part but the last is written while the next is read"
+    );
     println!("peak of live row bytes: {}", outcome.peak);
     assert!(outcome.peak < MEMORY_BOUND, "{} bytes", outcome.peak);
 }

@@ -5,7 +5,7 @@ use std::io;
 use mysql_async::{DriverError, Error, IoError, ServerError, TlsError};
 use oms_core::{ErrorCode, Failure, codes};
 
-use super::{ServerAssertion, Side};
+use super::{ServerAssertion, Side, oceanbase_errors};
 
 /// The class of an error, independent of whether it occurred at the source or the destination.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -175,6 +175,12 @@ pub(crate) fn server_meaning(e: &ServerError) -> ErrorClass {
             ErrorClass::Transient
         }
         1047 | 1213..=1214 if has("wsrep") => ErrorClass::Transient,
+        number if oceanbase_errors::is_transient(number, &text) => ErrorClass::Transient,
+        // TiDB: a write conflict, a schema that has just changed, or PD, TiKV or a region that does not answer.
+        8002 | 8005 | 8022 | 8027 | 8028 | 9007 if has("retry") || has("conflict") || has("schema") => {
+            ErrorClass::Transient
+        }
+        9001..=9005 | 9010 | 9011 if has("timeout") || has("tikv") || has("region") => ErrorClass::Transient,
         FIRST_PRODUCT_ERROR.. if announces_retry(&e.state, &text) => ErrorClass::Transient,
         _ => ErrorClass::StatementFailed,
     }
@@ -391,9 +397,6 @@ mod tests {
     #[test]
     fn what_passes_in_an_oceanbase_cluster_is_retried_at_both_ends() {
         for (code, message) in [
-            (4012, "Transaction result is unknown"),
-            (4669, "cluster not exist"),
-            (10018, "proxy execute internal request failed"),
             (8001, "Server is initializing"),
             (8002, "Server is stopping"),
             (4012, "RPC send error"),
@@ -433,17 +436,25 @@ mod tests {
                     message: message.into(),
                 };
                 let failure = failure(Error::Server(error), side);
-                assert!(
-                    failure.is_transient() || failure.is_unclassified(),
-                    "{code} {message}"
-                );
+                assert!(failure.is_transient(), "{code} {message}");
             }
         }
-        assert!(!server(1364, "Field 'a' doesn't have a default value").is_unclassified());
         // Other servers use some of the numbers for other things.
         for code in [8001, 4019, 4029, 4038, 4225, 4242, 4265, 6231] {
             assert!(!server(code, "Something else").is_transient(), "{code}");
         }
+    }
+
+    #[test]
+    fn an_unknown_error_is_unclassified() {
+        for (code, message) in [
+            (4012, "Transaction result is unknown"),
+            (4669, "cluster not exist"),
+            (10018, "proxy execute internal request failed"),
+        ] {
+            assert!(server(code, message).is_unclassified(), "{code} {message}");
+        }
+        assert!(!server(1364, "Field 'a' doesn't have a default value").is_unclassified());
     }
 
     #[test]

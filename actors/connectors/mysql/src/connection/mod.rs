@@ -7,6 +7,7 @@ mod facts;
 pub(crate) mod failure;
 mod greeting;
 mod identity;
+mod oceanbase_errors;
 mod open;
 pub mod pool;
 mod process_list;

@@ -5,6 +5,8 @@ use std::time::Duration;
 use oms_core::{Backoff, ErrorCode, Failure, Retry, RetryPolicy, codes};
 use tokio::time::Instant;
 
+use crate::Progress;
+
 /// A crashed component never stands still for a second.
 const MAX_PAUSE_AFTER_CRASH: Duration = Duration::from_millis(800);
 
@@ -60,6 +62,30 @@ pub(super) struct RestartCounter {
     retry: Option<Retry>,
     crashes: u32,
     unclassified: u32,
+    furthest: FurthestProgress,
+}
+
+/// The furthest point at which a run has failed. A run that only repeats the work of its predecessor does not pass it.
+#[derive(Debug, Default)]
+struct FurthestProgress {
+    position: String,
+    objects: u64,
+    rows: u64,
+}
+
+impl FurthestProgress {
+    /// Returns whether `progress` is further.
+    fn advance(&mut self, progress: &Progress) -> bool {
+        // Endless work also counts the rows that it reads again.
+        let rows = if progress.total_rows > 0 { progress.rows } else { 0 };
+        let is_further =
+            progress.position != self.position || progress.objects > self.objects || rows > self.rows;
+
+        self.position.clone_from(&progress.position);
+        self.objects = self.objects.max(progress.objects);
+        self.rows = self.rows.max(rows);
+        is_further
+    }
 }
 
 impl RestartCounter {
@@ -68,13 +94,14 @@ impl RestartCounter {
         &mut self,
         policy: &RestartPolicy,
         began: Instant,
+        progress: &Progress,
         failure: &Failure,
     ) -> RestartDecision {
         if began.elapsed() >= policy.healthy_after {
             (self.retry, self.crashes) = (None, 0);
         }
         // A permanent error may come only at the end of a long statement.
-        if began.elapsed() >= policy.stall_limit {
+        if self.furthest.advance(progress) || began.elapsed() >= policy.stall_limit {
             self.unclassified = 0;
         }
         self.unclassified += u32::from(failure.is_unclassified());
@@ -116,9 +143,34 @@ mod tests {
         let (policy, mut counter) = (RestartPolicy::default(), RestartCounter::default());
         let failure = Failure::new(codes::dst::STATEMENT_FAILED, "error 10018").unclassified(true);
         let mut waited = Duration::ZERO;
-        while let RestartDecision::Restart(pause) = counter.decide(&policy, Instant::now(), &failure) {
+        while let RestartDecision::Restart(pause) =
+            counter.decide(&policy, Instant::now(), &Progress::default(), &failure)
+        {
             waited += pause;
         }
         assert_eq!(waited.as_secs(), 63);
+    }
+
+    /// The restarts that unclassified errors get, of at most 100, if a run ends with so many rows copied.
+    fn restarts(rows_of_run: impl Fn(u64) -> u64) -> usize {
+        let mut counter = RestartCounter::default();
+        let failure = Failure::new(codes::dst::STATEMENT_FAILED, "error 10018").unclassified(true);
+        let decisions = (0..100).map(|run| {
+            let progress = Progress {
+                rows: rows_of_run(run),
+                total_rows: 1_000,
+                ..Progress::default()
+            };
+            counter.decide(&RestartPolicy::default(), Instant::now(), &progress, &failure)
+        });
+        decisions
+            .take_while(|decision| matches!(decision, RestartDecision::Restart(_)))
+            .count()
+    }
+
+    #[test]
+    fn progress_resets_the_count_and_repeated_work_does_not() {
+        assert_eq!(restarts(|run| run), 100);
+        assert_eq!(restarts(|run| 500 - run % 2), 24);
     }
 }

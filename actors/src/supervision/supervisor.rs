@@ -291,7 +291,8 @@ impl Supervisor {
         if self.context.cancel.is_cancelled() {
             return self.finish(myself, state, RunState::Stopped, String::new()).await;
         }
-        match state.restarts.decide(&self.policy, began, failure) {
+        let progress = self.context.progress.read().0;
+        match state.restarts.decide(&self.policy, began, &progress, failure) {
             RestartDecision::GiveUp(code, text) => {
                 self.finish(
                     myself,
@@ -303,9 +304,7 @@ impl Supervisor {
             }
             RestartDecision::Restart(pause) => {
                 let now_ms = self.context.clock.now_ms();
-                state
-                    .errors
-                    .note(failure, &self.context.progress.read().0, now_ms);
+                state.errors.note(failure, &progress, now_ms);
                 self.context
                     .log
                     .warn(format!("{failure}; trying again in {} ms", pause.as_millis()));

@@ -66,13 +66,17 @@ impl TaskSupervisor {
         };
         context.progress.update(|p| (p.work, p.retrying) = (None, None));
         let failure = match ended {
-            Err(failure) if failure.is_transient() => failure,
+            Err(failure) if failure.is_transient() || failure.is_unclassified() => failure,
             ended => return ended.map(Some),
         };
+        let progress = context.progress.read().0;
         self.errors
             .lock()
-            .note(&failure, &context.progress.read().0, context.clock.now_ms());
-        let RestartDecision::Restart(pause) = self.restarts.lock().decide(&self.policy, began, &failure)
+            .note(&failure, &progress, context.clock.now_ms());
+        let RestartDecision::Restart(pause) =
+            self.restarts
+                .lock()
+                .decide(&self.policy, began, &progress, &failure)
         else {
             return Err(failure);
         };

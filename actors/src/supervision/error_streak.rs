@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 use oms_core::{ErrorCode, Failure, codes};
 use tokio::time::Instant;
 
+use super::policy::is_refused_login;
 use crate::{ErrorStreakSummary, Progress, RetriedError};
 
 /// The errors after which a component was restarted.
@@ -61,8 +62,9 @@ impl ErrorStreak {
         self.retrying = Some(error.into());
         self.run = None;
         // A stall moves no component: on another node the watchdog's limit would begin short again.
-        // Nor does waiting for DDL, which no other node would end.
-        let moves = ![codes::apply::STALLED, codes::apply::DDL_AWAITED].contains(&error.code());
+        // Nor do waiting for DDL and a wrong password, which no other node would end.
+        let moves = ![codes::apply::STALLED, codes::apply::DDL_AWAITED].contains(&error.code())
+            && !is_refused_login(error);
         self.lasting = moves.then(|| {
             let noticed_late = now.checked_sub(error.lasting()).unwrap_or(now);
             (

@@ -2,13 +2,24 @@
 
 use std::time::Duration;
 
-use oms_core::{Backoff, ErrorCode, Failure, Retry, RetryPolicy, codes};
+use oms_core::{Backoff, ComponentKind, ErrorCode, Failure, Retry, RetryPolicy, codes};
 use tokio::time::Instant;
 
 use crate::Progress;
 
 /// A crashed component never stands still for a second.
 const MAX_PAUSE_AFTER_CRASH: Duration = Duration::from_millis(800);
+
+/// A refused login is retried this often and this long: slowly, because servers may lock an account after failed logins.
+const LOGIN_PAUSE: Duration = Duration::from_secs(30);
+const LOGIN_WINDOW: Duration = Duration::from_secs(600);
+
+/// Whether a database has refused the account, as between the change of its password and that of the data source.
+pub(super) fn is_refused_login(failure: &Failure) -> bool {
+    let is_denied = [codes::src::ACCESS_DENIED, codes::dst::ACCESS_DENIED].contains(&failure.code());
+    // The numbers of the MySQL family and PostgreSQL for a wrong password.
+    is_denied && (failure.is_server_error(1045) || failure.is_server_error("28P01"))
+}
 
 /// The back-off and the limits for restarting a component.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,6 +74,8 @@ pub(super) struct RestartCounter {
     crashes: u32,
     unclassified: u32,
     furthest: FurthestProgress,
+    /// `None` if a refused login is final.
+    logins: Option<Retry>,
 }
 
 /// The furthest point at which a run has failed. A run that only repeats the work of its predecessor does not pass it.
@@ -89,6 +102,19 @@ impl FurthestProgress {
 }
 
 impl RestartCounter {
+    pub(super) fn new(kind: ComponentKind) -> Self {
+        // A user waits for the outcome of these two.
+        let is_attended = matches!(kind, ComponentKind::Precheck | ComponentKind::Switchover);
+        let logins = RetryPolicy {
+            backoff: Backoff::new(LOGIN_PAUSE, LOGIN_PAUSE),
+            window: LOGIN_WINDOW,
+        };
+        Self {
+            logins: (!is_attended).then(|| Retry::new(logins)),
+            ..Self::default()
+        }
+    }
+
     /// Decides about a run that began at `began`. A fenced one comes here only if this node is still the owner.
     pub(super) fn decide(
         &mut self,
@@ -99,7 +125,15 @@ impl RestartCounter {
     ) -> RestartDecision {
         if began.elapsed() >= policy.healthy_after {
             (self.retry, self.crashes) = (None, 0);
+            self.logins.iter_mut().for_each(Retry::reset);
         }
+
+        if is_refused_login(failure)
+            && let Some(pause) = self.logins.as_mut().and_then(Retry::next_pause)
+        {
+            return RestartDecision::Restart(pause);
+        }
+
         // A permanent error may come only at the end of a long statement.
         if self.furthest.advance(progress) || began.elapsed() >= policy.stall_limit {
             self.unclassified = 0;
@@ -172,5 +206,29 @@ mod tests {
     fn progress_resets_the_count_and_repeated_work_does_not() {
         assert_eq!(restarts(|run| run), 100);
         assert_eq!(restarts(|run| 500 - run % 2), 24);
+    }
+
+    async fn seconds_of_retries(kind: ComponentKind, server_error: &str) -> u64 {
+        let mut counter = RestartCounter::new(kind);
+        let failure = Failure::new(codes::dst::ACCESS_DENIED, "").with_server_error(server_error, "");
+        let begun = Instant::now();
+        while let RestartDecision::Restart(pause) = counter.decide(
+            &RestartPolicy::default(),
+            Instant::now(),
+            &Progress::default(),
+            &failure,
+        ) {
+            assert_eq!(pause, LOGIN_PAUSE);
+            tokio::time::sleep(pause).await;
+        }
+        begun.elapsed().as_secs()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_wrong_password_is_retried_slowly_for_ten_minutes() {
+        assert_eq!(seconds_of_retries(ComponentKind::IncrSync, "1045").await, 600);
+        assert_eq!(seconds_of_retries(ComponentKind::Store, "28P01").await, 600);
+        assert_eq!(seconds_of_retries(ComponentKind::Switchover, "1045").await, 0);
+        assert_eq!(seconds_of_retries(ComponentKind::IncrSync, "3118").await, 0);
     }
 }

@@ -106,7 +106,7 @@ impl Actor for Supervisor {
         Ok(SupervisorState {
             phase: SupervisorPhase::Confirming(None),
             worker: None,
-            restarts: RestartCounter::default(),
+            restarts: RestartCounter::new(self.context.id.kind()),
             errors: ErrorStreak::new(self.policy.healthy_after),
             watchdog: Watchdog::new(self.policy.stall_limit),
             waiting: Vec::new(),

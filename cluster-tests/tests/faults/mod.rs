@@ -2,6 +2,7 @@
 
 mod bad_days;
 mod bounded;
+mod connections;
 mod disk;
 mod kill;
 mod precheck_retry;

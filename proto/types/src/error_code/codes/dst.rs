@@ -6,7 +6,7 @@ area! {
         "Check host, port and network. A running component continues by itself when the destination is back.";
     ACCESS_DENIED = "OMS-DST-0002", StopAndAsk, "the destination refuses the account",
         "User or password is wrong, or the account may not connect from this host.",
-        "Check the user name and the password. `omsnode datasource update` corrects a stored data source.";
+        "Check the user name and the password. `omsnode datasource update` corrects a stored data source. A running project retries a wrong password for ten minutes; resume it if it has failed.";
     TLS_REQUIRED = "OMS-DST-0003", StopAndAsk, "the destination wants an encrypted connection",
         "The server refuses connections without TLS, or TLS could not be established.",
         "Set `tls` in the data source (`prefer`, `require`, `verify`). If a private CA signed the server's certificate, name it with `--tls-ca FILE`.";

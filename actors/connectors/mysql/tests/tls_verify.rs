@@ -104,6 +104,8 @@ async fn certificates_and_host_names_are_checked() {
     let public = at("127.0.0.1", "");
     assert_eq!(answer(&bed, &address).await, Ok(()));
     assert_eq!(answer(&bed, &name).await, Ok(()));
+    let with_key = std::fs::read_to_string(folder.join("right.key")).unwrap() + &known;
+    assert_eq!(answer(&bed, &at("127.0.0.1", &with_key)).await, Ok(()));
     for refused in [&strangers, &public] {
         assert_eq!(answer(&bed, refused).await, Err(codes::src::CERTIFICATE_REFUSED));
     }

@@ -3,7 +3,7 @@
 use std::{panic::AssertUnwindSafe, time::Duration};
 
 use futures::FutureExt as _;
-use mysql_async::{Conn, Error, OptsBuilder, SslOpts};
+use mysql_async::{Conn, Error, OptsBuilder};
 use oms_core::Failure;
 use tokio::time::Instant;
 
@@ -14,7 +14,7 @@ use super::{
     greeting::{ProbeResult, ask},
     session, unless_lost,
 };
-use crate::wire::login;
+use crate::wire::{encryption, login};
 
 /// How long opening a connection may take, from name resolution to the end of the login.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -41,6 +41,10 @@ pub(super) async fn open_session(
     endpoint: &Endpoint,
     side: Side,
 ) -> Result<(Conn, String, LoginFacts), Failure> {
+    // A login would report an unreadable CA text as a failed handshake.
+    encryption::driver_options(endpoint.tls, &endpoint.tls_ca_pem)
+        .map_err(|error| encryption::unreadable(&error, side))?;
+
     let begun = Instant::now();
     let mut conn = match open(endpoint, endpoint.tls, side).await {
         Ok(conn) => conn,
@@ -102,7 +106,7 @@ async fn open(endpoint: &Endpoint, tls: TlsMode, side: Side) -> Result<Conn, Opt
 /// password is right, so that a wrong one is sent only once more.
 async fn log_in(endpoint: &Endpoint, tls: TlsMode, side: Side) -> Result<Conn, Error> {
     for _ in 0..MAX_LOGIN_ATTEMPTS {
-        let login = Conn::new(options(endpoint, tls, side));
+        let login = Conn::new(options(endpoint, tls, side)?);
         match AssertUnwindSafe(login).catch_unwind().await {
             Ok(Err(Error::Server(refusal))) if refusal.code == ACCESS_DENIED => {
                 let same = Endpoint {
@@ -121,18 +125,8 @@ async fn log_in(endpoint: &Endpoint, tls: TlsMode, side: Side) -> Result<Conn, E
     Err(Error::Other(message.into()))
 }
 
-fn options(endpoint: &Endpoint, tls: TlsMode, side: Side) -> OptsBuilder {
-    let ssl = match tls {
-        TlsMode::Disable => None,
-        TlsMode::Prefer | TlsMode::Require => Some(SslOpts::default().with_danger_accept_invalid_certs(true)),
-        TlsMode::Verify if endpoint.tls_ca_pem.trim().is_empty() => Some(SslOpts::default()),
-        TlsMode::Verify => Some(
-            SslOpts::default()
-                .with_root_certs(vec![endpoint.tls_ca_pem.clone().into_bytes().into()])
-                .with_disable_built_in_roots(true),
-        ),
-    };
-    OptsBuilder::default()
+fn options(endpoint: &Endpoint, tls: TlsMode, side: Side) -> Result<OptsBuilder, Error> {
+    let options = encryption::driver_options(tls, &endpoint.tls_ca_pem)?
         .ip_or_hostname(endpoint.host.clone())
         .tcp_port(endpoint.port)
         .user(Some(endpoint.user.clone()))
@@ -143,8 +137,8 @@ fn options(endpoint: &Endpoint, tls: TlsMode, side: Side) -> OptsBuilder {
         .max_allowed_packet(Some(PROTOCOL_PACKET_LIMIT))
         .wait_timeout(Some(86_400))
         .stmt_cache_size(PREPARED_STATEMENTS)
-        .client_found_rows(side == Side::Destination)
-        .ssl_opts(ssl)
+        .client_found_rows(side == Side::Destination);
+    Ok(options)
 }
 
 /// Finds the cause of a failed connection.

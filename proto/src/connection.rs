@@ -70,4 +70,17 @@ impl crate::v1::Connection {
     pub fn names_replicas(&self) -> bool {
         !self.failover_hosts.is_empty() || !self.standby_host.is_empty()
     }
+
+    /// Whether the connection has a CA, and a TLS mode that accepts any certificate. Kafka's CA also serves its registry.
+    pub fn ignores_ca(&self) -> bool {
+        let is_unchecked = matches!(self.tls(), TlsMode::Prefer | TlsMode::Require);
+        is_unchecked && !self.tls_ca_pem.trim().is_empty() && self.kind() != DataSourceKind::Kafka
+    }
+
+    /// Raises the TLS mode to `verify_ca` if the CA would be ignored, as the databases' own clients do.
+    pub fn enforce_ca(&mut self) {
+        if self.ignores_ca() {
+            self.set_tls(TlsMode::VerifyCa);
+        }
+    }
 }

@@ -192,7 +192,7 @@ pub static CONNECTION_SETTINGS: &[ConnectionSetting] = &[
     },
     ConnectionSetting {
         value_type: SettingType::Pem,
-        depends_on: Some(("tls", &["verify"])),
+        depends_on: Some(("tls", &["verify", "verify_ca"])),
         // These roots also sign the certificates of the schema registry and the token endpoint.
         independent_for: &[Kafka],
         label: ["TLS roots", "CA 证书"],

@@ -78,6 +78,7 @@ fn released_connection_settings_keep_their_levels() {
         ("kind", "tidb", 7),
         ("kind", "hbase", 7),
         ("tls", "verify", 1),
+        ("tls", "verify_ca", 10),
         ("sasl", "scram_sha_512", 1),
         ("sasl", "oauthbearer", 7),
         ("capture", "polling", 7),

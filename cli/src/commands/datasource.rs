@@ -340,6 +340,13 @@ fn properties(d: &DataSource) -> Table {
             table.property(label, value);
         }
     }
+    if c.ignores_ca() {
+        let warning = format!(
+            "the TLS roots are ignored, and any certificate is accepted; check it with `omsnode datasource update {} --tls verify_ca`",
+            d.name
+        );
+        table.property("Warning", warning);
+    }
     table.property("Region", &d.region);
     table.property("Remarks", &d.remarks);
     if let Some(f) = &d.facts {

@@ -89,6 +89,7 @@ impl DataSourceApi {
                 "remarks have at most 128 characters",
             ));
         }
+        connection.enforce_ca();
         let facts = self.try_connection(&connection, credentials.clone()).await?;
         capture_method::choose(&mut connection, &credentials).await?;
         let id = new_id()?;
@@ -120,6 +121,9 @@ impl DataSourceApi {
         let mut data_source = old.record;
         let mut connection = data_source.connection.clone().unwrap_or_default();
         connection.apply(&request);
+        if request.tls_ca_pem.is_some() {
+            connection.enforce_ca();
+        }
         if let Some(remarks) = request.remarks {
             data_source.remarks = remarks;
         }
@@ -251,10 +255,13 @@ impl DataSourceService for DataSourceApi {
         let began = Instant::now();
         let work = async {
             let (connection, credentials) = match r.connection {
-                Some(connection) => (
-                    connection,
-                    credentials(r.password, r.tls_key_pem, r.registry_password),
-                ),
+                Some(mut connection) => {
+                    connection.enforce_ca();
+                    (
+                        connection,
+                        credentials(r.password, r.tls_key_pem, r.registry_password),
+                    )
+                }
                 None => {
                     let state = self.0.visible().await?;
                     let stored = self.0.data_source(&state, &r.name)?;

@@ -117,6 +117,15 @@ async fn certificates_and_host_names_are_checked() {
     assert_eq!(answer(&bed, &address).await, Err(codes::src::CERTIFICATE_REFUSED));
     let text = connect(&address, Side::Source).await.unwrap_err().to_string();
     assert!(text.contains("127.0.0.1"), "{text}");
+    let any_host = |endpoint: &Endpoint| Endpoint {
+        tls: TlsMode::VerifyCa,
+        ..endpoint.clone()
+    };
+    assert_eq!(answer(&bed, &any_host(&address)).await, Ok(()));
+    assert_eq!(
+        answer(&bed, &any_host(&strangers)).await,
+        Err(codes::src::CERTIFICATE_REFUSED)
+    );
     // Encryption without the check still works.
     let unchecked = Endpoint {
         tls: TlsMode::Require,

@@ -210,6 +210,18 @@ async fn tls_is_required_on_both_sides() {
             "OMS-SRC-0017",
             &["certificate"],
         );
+        // A CA turns the check on.
+        for mode in [TlsMode::Prefer, TlsMode::Require] {
+            let wrong_ca = Connection {
+                tls_ca_pem: "no certificate".into(),
+                ..with(mode)
+            };
+            says(
+                create(&node, name, wrong_ca, server.password()).await,
+                "OMS-SRC-0017",
+                &[],
+            );
+        }
         let broken = Connection {
             tls_ca_pem: "no certificate".into(),
             ..with(TlsMode::Verify)

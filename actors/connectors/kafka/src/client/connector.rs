@@ -168,7 +168,10 @@ fn check(connection: &Connection, credentials: &Credentials) -> Result<(), Failu
 }
 
 fn check_certificate(connection: &Connection, key: &str) -> Result<(), &'static str> {
-    if !matches!(connection.tls(), TlsMode::Require | TlsMode::Verify) {
+    if !matches!(
+        connection.tls(),
+        TlsMode::Require | TlsMode::VerifyCa | TlsMode::Verify
+    ) {
         Err("tls_cert_pem: a client certificate needs --tls verify or require")
     } else if connection.tls_cert_pem.contains("PRIVATE KEY") {
         // Certificates are shown to whoever may see the data source.
@@ -214,7 +217,8 @@ pub(super) fn settings(connection: &Connection, credentials: &Credentials) -> Re
             any_host: true,
             ca_pem: None,
         }),
-        TlsMode::Verify => Some(Tls {
+        mode @ (TlsMode::VerifyCa | TlsMode::Verify) => Some(Tls {
+            any_host: mode == TlsMode::VerifyCa,
             ca_pem: settings.https_ca_pem.clone(),
             ..Tls::default()
         }),

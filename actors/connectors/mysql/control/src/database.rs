@@ -59,6 +59,7 @@ pub fn open(
             v1::TlsMode::Unspecified | v1::TlsMode::Disable => TlsMode::Disable,
             v1::TlsMode::Prefer => TlsMode::Prefer,
             v1::TlsMode::Require => TlsMode::Require,
+            v1::TlsMode::VerifyCa => TlsMode::VerifyCa,
             v1::TlsMode::Verify => TlsMode::Verify,
         },
         tls_ca_pem: connection.tls_ca_pem.clone(),

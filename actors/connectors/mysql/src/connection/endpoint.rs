@@ -19,7 +19,7 @@ pub struct Endpoint {
     pub password: Secret,
     /// Whether and how the connection is encrypted.
     pub tls: TlsMode,
-    /// PEM certificates that sign the server's, for [`TlsMode::Verify`]; empty: the system's roots.
+    /// PEM certificates that sign the server's, for the modes that check it; empty: the system's roots.
     pub tls_ca_pem: String,
     /// Must admit the server of each connection that executes statements.
     pub identity_check: Option<Arc<dyn IdentityCheck>>,
@@ -75,6 +75,8 @@ pub enum TlsMode {
     Prefer,
     /// Always; the certificate is not checked.
     Require,
+    /// Always; the certificate is checked, and its host name is not.
+    VerifyCa,
     /// Always; certificate and host name are checked.
     Verify,
 }

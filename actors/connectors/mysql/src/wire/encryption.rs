@@ -25,15 +25,17 @@ static DRIVER_OPTIONS: Mutex<BTreeMap<CertificateCheck, OptsBuilder>> = Mutex::n
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct CertificateCheck {
     checks_chain: bool,
+    checks_host: bool,
     /// Empty: the system's roots.
     ca_pem: String,
 }
 
 impl CertificateCheck {
     fn new(mode: TlsMode, ca_pem: &str) -> Self {
-        let checks_chain = mode == TlsMode::Verify;
+        let checks_chain = matches!(mode, TlsMode::VerifyCa | TlsMode::Verify);
         Self {
             checks_chain,
+            checks_host: mode == TlsMode::Verify,
             ca_pem: if checks_chain { ca_pem.trim() } else { "" }.to_owned(),
         }
     }
@@ -53,6 +55,7 @@ impl CertificateCheck {
 
         let mut builder = native_tls::TlsConnector::builder();
         builder.danger_accept_invalid_certs(!self.checks_chain);
+        builder.danger_accept_invalid_hostnames(!self.checks_host);
         builder.disable_built_in_roots(!self.ca_pem.is_empty());
         for certificate in self.roots()? {
             builder.add_root_certificate(certificate);
@@ -74,6 +77,7 @@ impl CertificateCheck {
         }
         let tls = SslOpts::default()
             .with_danger_accept_invalid_certs(!self.checks_chain)
+            .with_danger_skip_domain_validation(!self.checks_host)
             .with_disable_built_in_roots(!self.ca_pem.is_empty())
             .with_root_certs(roots);
 

@@ -208,10 +208,10 @@ async fn handshake(
     let encrypted = match endpoint.tls {
         TlsMode::Disable => false,
         TlsMode::Prefer => offered,
-        TlsMode::Require | TlsMode::Verify if !offered => {
+        TlsMode::Require | TlsMode::VerifyCa | TlsMode::Verify if !offered => {
             return Err(Failure::new(codes::src::TLS_REQUIRED, "the server offers no TLS"));
         }
-        TlsMode::Require | TlsMode::Verify => true,
+        TlsMode::Require | TlsMode::VerifyCa | TlsMode::Verify => true,
     };
     let mut head = Vec::with_capacity(128);
     if encrypted {

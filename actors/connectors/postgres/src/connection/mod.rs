@@ -27,7 +27,7 @@ pub(crate) struct Endpoint {
     pub(crate) password: Secret,
     pub(crate) database: String,
     pub(crate) tls: TlsMode,
-    /// For [`TlsMode::Verify`]; empty: the system's roots.
+    /// For the modes that check the certificate; empty: the system's roots.
     pub(crate) tls_ca_pem: String,
     /// The value policy of the project which uses the database.
     pub(crate) values: Arc<ValuePolicy>,

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use oms_core::{Failure, codes};
 use rcgen::{
     BasicConstraints, Certificate, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose,
-    IsCa, Issuer, KeyPair, KeyUsagePurpose, PKCS_ED25519, date_time_ymd,
+    IsCa, Issuer, KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, PKCS_ED25519, date_time_ymd,
 };
 use ring::hkdf;
 use rustls::{
@@ -32,7 +32,7 @@ const HTTP2: &[u8] = b"h2";
 /// The authority's key is derived from the cluster's key and id, so every member has the same authority without
 /// coordination, and a cluster restored under another id has a different one.
 pub(crate) struct ClusterAuthority {
-    issuer: Issuer<'static, KeyPair>,
+    pub(super) issuer: Issuer<'static, KeyPair>,
     certificate: Certificate,
 }
 
@@ -134,7 +134,8 @@ impl ClusterAuthority {
     }
 
     fn issue(&self, params: &CertificateParams) -> Result<IssuedCertificate, Failure> {
-        let key = KeyPair::generate_for(&PKCS_ED25519).map_err(internal)?;
+        // BoringSSL, which most gRPC libraries use, does not shake hands with Ed25519 keys. It does accept them in a CA.
+        let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(internal)?;
         let certificate = params.signed_by(&key, &self.issuer).map_err(internal)?;
         Ok(IssuedCertificate { certificate, key })
     }

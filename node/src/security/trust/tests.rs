@@ -160,3 +160,22 @@ async fn clients_are_known_for_a_while() {
     let expired = lists(connect(now - 2 * HOUR, now - HOUR).await).await;
     assert_ne!(expired.code(), Code::Unimplemented, "{expired:?}");
 }
+
+/// Releases up to 0.4.0 issued Ed25519 keys.
+#[tokio::test]
+async fn credentials_of_earlier_releases_stay_valid() {
+    let ours = ClusterAuthority::new("c1", &KEY).unwrap();
+    let port = port(&ours, true).await;
+    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ED25519).unwrap();
+    let params = rcgen::CertificateParams::new([super::authority::CLIENT.to_owned()]).unwrap();
+    let certificate = params.signed_by(&key, &ours.issuer).unwrap();
+
+    let tls = ClientTlsConfig::new()
+        .domain_name("node.omsnode")
+        .ca_certificate(Certificate::from_pem(ours.certificate().pem()))
+        .identity(Identity::from_pem(certificate.pem(), key.serialize_pem()));
+    let endpoint = Endpoint::from_shared(format!("https://{}", port.address)).unwrap();
+    let channel = endpoint.tls_config(tls).unwrap().connect_lazy();
+
+    assert_eq!(lists(channel).await.code(), Code::Unimplemented);
+}

@@ -42,8 +42,8 @@ struct Cli {
 /// The options that every command accepts.
 #[derive(Args, Debug)]
 struct GlobalOptions {
-    /// The daemon that commands talk to
-    #[arg(long, global = true, env = "OMSNODE_SERVER", value_name = "HOST:PORT", default_value = "127.0.0.1:7070", value_parser = address, help_heading = "Global options")]
+    /// The daemon that commands talk to; of several, separated by commas, the first that accepts a connection
+    #[arg(long, global = true, env = "OMSNODE_SERVER", value_name = "HOST:PORT", default_value = "127.0.0.1:7070", value_parser = addresses, help_heading = "Global options")]
     server: String,
     /// Talk to the node that runs in this data directory, as its owner [default without a daemon: ./omsnode-migrate]
     #[arg(long, global = true, value_name = "DIR", help_heading = "Global options")]
@@ -231,6 +231,12 @@ pub(crate) fn address(text: &str) -> Result<String, String> {
         Some((host, port)) if !host.is_empty() && port.parse::<u16>().is_ok() => Ok(bare.to_owned()),
         _ => Err("not HOST:PORT".to_owned()),
     }
+}
+
+/// Reads addresses that are separated by commas.
+fn addresses(text: &str) -> Result<String, String> {
+    let all: Result<Vec<String>, String> = text.split(',').map(|one| address(one.trim())).collect();
+    Ok(all?.join(","))
 }
 
 /// The command line's definition, for completions and tests.

@@ -33,6 +33,7 @@ const MAX_MESSAGE: usize = 64 << 20;
 /// The context of a command: the daemon's address, the output, and whether to ask for confirmation.
 #[derive(Debug)]
 pub(crate) struct Context {
+    /// One `HOST:PORT`, or those of several nodes of one cluster, separated by commas.
     pub(crate) server: String,
     /// Without them connections are in plain text, which nodes on other machines refuse unless they are set otherwise.
     pub(crate) credentials: Option<Credentials>,
@@ -98,29 +99,44 @@ impl Context {
         Ok(found.map_err(self.failed())?.into_inner())
     }
 
+    /// Connects to the first address that accepts a connection.
     async fn connect(&self) -> Result<Channel, CliError> {
-        let unreachable = |cause: String| CliError::Unreachable {
-            server: self.server.clone(),
-            cause,
-        };
+        let mut causes = Vec::new();
+        for address in self.server.split(',') {
+            match self.endpoint(address)?.connect().await {
+                Ok(channel) => return Ok(channel),
+                Err(error) => causes.push(root_cause(&error)),
+            }
+        }
+
+        causes.dedup();
+        Err(self.unreachable(causes.join("; ")))
+    }
+
+    fn endpoint(&self, address: &str) -> Result<Endpoint, CliError> {
         let scheme = if self.credentials.is_some() {
             "https"
         } else {
             "http"
         };
-        let mut endpoint = Endpoint::from_shared(format!("{scheme}://{}", self.server))
-            .map_err(|e| unreachable(root_cause(&e)))?;
+        let mut endpoint = Endpoint::from_shared(format!("{scheme}://{address}"))
+            .map_err(|e| self.unreachable(root_cause(&e)))?;
         if let Some(credentials) = &self.credentials {
             let tls = endpoint.tls_config(credentials.tls());
             endpoint = tls.map_err(|e| CliError::Usage(format!("--credentials: {}", root_cause(&e))))?;
         }
-        endpoint
+
+        Ok(endpoint
             .connect_timeout(CONNECT_TIMEOUT)
             .http2_keep_alive_interval(KEEP_ALIVE)
-            .keep_alive_timeout(KEEP_ALIVE)
-            .connect()
-            .await
-            .map_err(|e| unreachable(root_cause(&e)))
+            .keep_alive_timeout(KEEP_ALIVE))
+    }
+
+    fn unreachable(&self, cause: String) -> CliError {
+        CliError::Unreachable {
+            server: self.server.clone(),
+            cause,
+        }
     }
 
     /// Converts a gRPC status of this daemon into an error; for `map_err`.

@@ -366,3 +366,23 @@ fn joining_names_what_is_missing() {
     assert!(ran.code == 1 && ran.err.contains("error[OMS-"), "{ran:?}");
     assert!(!ran.err.contains("s3cret"), "{ran:?}");
 }
+
+#[test]
+fn the_first_server_that_accepts_is_asked() {
+    let daemon = RunningDaemon::start(cluster());
+    // Port 1 of this machine refuses.
+    let both = format!("127.0.0.1:1, http://{}", daemon.address);
+
+    let shown = daemon.run(&["--server", &both, "cluster", "show"]);
+    assert!(shown.code == 0 && shown.out.contains("c1"), "{shown:?}");
+
+    let refused = daemon.run(&["--server", "127.0.0.1:1,127.0.0.1:1", "cluster", "show"]);
+    assert_eq!(
+        refused.code,
+        daemon.run(&["--server", "127.0.0.1:1", "cluster", "show"]).code
+    );
+    assert_eq!(
+        daemon.run(&["--server", "127.0.0.1:1,", "cluster", "show"]).code,
+        2
+    );
+}

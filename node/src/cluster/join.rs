@@ -156,8 +156,8 @@ async fn ask_one(
     })
 }
 
-/// Fails when a seed answers and belongs to another cluster than this node. Seeds that do not answer say
-/// nothing: a node that has joined starts without them.
+/// Fails when a seed says that this node was removed, or when a cluster's founder is to join another one. Seeds that do not
+/// answer say nothing: a node that has joined starts without them.
 pub(crate) async fn check_cluster(
     seeds: &[String],
     identity: &Identity,
@@ -187,7 +187,19 @@ pub(crate) async fn check_cluster(
             None => Ok(()),
         }
     });
-    futures::future::try_join_all(probes).await.map(drop)
+
+    for outcome in futures::future::join_all(probes).await {
+        match outcome {
+            // The seed may have lost its disk and founded an empty cluster, and the majority may depend on this node.
+            Err(failure) if identity.joined && failure.code() == codes::cluster::WRONG_CLUSTER => {
+                tracing::warn!(
+                    "{failure}; this node stays in its cluster. To join that one, use an empty data directory"
+                );
+            }
+            other => other?,
+        }
+    }
+    Ok(())
 }
 
 /// Whether the connection failed because the other side could not prove that it belongs to the cluster.

@@ -188,7 +188,7 @@ impl Daemon {
     ///
     /// # Errors
     /// The cluster's refusal: `OMS-CLUSTER-0013` to `-0017` and `-0030`; `OMS-CLUSTER-0004` when the
-    /// directory belongs to another cluster than the seeds, `-0031` when something else lies in it, `-0032` when
+    /// directory has founded another cluster than that of the seeds, `-0031` when something else lies in it, `-0032` when
     /// no seed answers.
     pub async fn join(config: &NodeConfig, options: JoinOptions) -> Result<Self, DaemonError> {
         let place = NodeResources::take(config).await?;

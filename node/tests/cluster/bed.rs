@@ -270,7 +270,7 @@ impl Drop for Node {
     }
 }
 
-fn is_busy(error: &DaemonError) -> bool {
+pub(crate) fn is_busy(error: &DaemonError) -> bool {
     let code = error.code().as_str();
     // The lock of the directory, that of the metadata in it, or the port.
     [

@@ -5,7 +5,7 @@ use std::time::Duration;
 use oms_node::JoinOptions;
 use oms_types::codes::cluster as codes;
 
-use crate::cluster::bed::{Node, WAIT_TIMEOUT, config, launch, options};
+use crate::cluster::bed::{Node, WAIT_TIMEOUT, config, is_busy, launch, options};
 
 /// The code that a join ends with; the directory stays empty.
 async fn refused(options: JoinOptions) -> &'static str {
@@ -201,5 +201,33 @@ async fn a_member_joins_again_without_token_or_seed() {
     };
     let (runtime, daemon) = launch(config(second.dir.path()), Some(nobody)).await.unwrap();
     assert_eq!(daemon.node_id(), 2);
+    runtime.shutdown_background();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_restarts_although_its_seed_has_founded_another_cluster() {
+    let first = Node::first().await;
+    let mut member = first.another().await;
+    let wiped = Node::first().await;
+    member.crash();
+
+    let deadline = tokio::time::Instant::now() + WAIT_TIMEOUT;
+    let (runtime, daemon) = loop {
+        match launch(config(member.dir.path()), Some(options(wiped.address(), ""))).await {
+            Ok(running) => break running,
+            Err(error) => assert!(
+                is_busy(&error) && tokio::time::Instant::now() < deadline,
+                "{error}"
+            ),
+        }
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    };
+
+    let address = daemon.address().to_string();
+    first
+        .until_nodes("the member is back", |nodes| {
+            nodes.iter().any(|n| n.id == 2 && n.address == address)
+        })
+        .await;
     runtime.shutdown_background();
 }

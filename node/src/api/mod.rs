@@ -52,7 +52,7 @@ use tonic::{Request, Status, service::Routes};
 
 use crate::{
     agent::observer::ComponentObserver,
-    cluster::{liveness::LivenessTable, peer::PeerChannels},
+    cluster::{lease::Lease, liveness::LivenessTable, peer::PeerChannels},
     daemon::wiring::NodeMetadataStore,
     metadata::Metadata,
     observability::monitoring::NodeMonitor,
@@ -76,6 +76,7 @@ pub(crate) struct Backend {
     pub(crate) host: Arc<ComponentHost>,
     pub(crate) observer: Arc<ComponentObserver>,
     pub(crate) cluster_id: String,
+    pub(crate) lease: Arc<Lease>,
     /// The heartbeats that the leader has received; empty on other nodes.
     pub(crate) liveness: Arc<LivenessTable>,
     /// Connections for the calls of nodes among themselves.
@@ -93,6 +94,20 @@ impl Backend {
     /// The latest state, with the projects and data sources that the caller sees. Handlers look these up nowhere else.
     async fn visible(&self) -> Result<Arc<MetaState>, Failure> {
         Ok(visible_to(&Principal::current()?, self.metadata.latest().await?))
+    }
+
+    /// Whether this node is cut off from the majority, so that its metadata may be stale.
+    pub(crate) fn is_isolated(&self) -> bool {
+        self.lease.is_lost(tokio::time::Instant::now())
+    }
+
+    /// The state of consensus as users see it. An isolated node has no leader, although a Raft leader never steps down by itself.
+    pub(crate) fn consensus(&self) -> oms_raft::RaftMetrics {
+        let mut metrics = self.metadata.metrics();
+        if self.is_isolated() {
+            metrics.status.leader = None;
+        }
+        metrics
     }
 
     /// The stored data source of this name or id.

@@ -98,7 +98,7 @@ impl NodeApi {
         };
         Ok(ClusterSnapshot {
             loads: components(&state),
-            metrics: self.0.metadata.metrics(),
+            metrics: self.0.consensus(),
             state,
         })
     }

@@ -17,6 +17,7 @@ pub(crate) struct Lease {
     holds: watch::Sender<bool>,
     renewed: watch::Sender<u64>,
     length: Duration,
+    created: Instant,
     is_sole_voter: Box<dyn Fn() -> bool + Send + Sync>,
 }
 
@@ -28,6 +29,7 @@ impl Lease {
             holds: watch::Sender::new(false),
             renewed: watch::Sender::new(0),
             length,
+            created: Instant::now(),
             is_sole_voter: Box::new(is_sole_voter),
         }
     }
@@ -69,6 +71,12 @@ impl Lease {
     /// Whether components may run. A process that slept asks this before it acts.
     pub(crate) fn held(&self, now: Instant) -> bool {
         self.until(now).is_some_and(|until| now < until)
+    }
+
+    /// Whether the lease has expired, or the first one is overdue.
+    pub(crate) fn is_lost(&self, now: Instant) -> bool {
+        let until = self.until(now).unwrap_or(self.created + self.length);
+        until <= now
     }
 
     /// Ends the lease at once: the node was refused.

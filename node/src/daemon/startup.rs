@@ -79,7 +79,7 @@ pub(super) async fn run(
         connect.secure();
     }
 
-    let backend = backend(config, &identity, metadata.clone(), vault, connect.clone()).await?;
+    let backend = backend(config, &identity, metadata, vault, connect.clone()).await?;
     let address_file = AddressFile::publish(dir, place.address).map_err(|e| io_error(dir, &e))?;
     let cancel = CancellationToken::new();
     let incoming = ConnectionAcceptor {
@@ -93,7 +93,7 @@ pub(super) async fn run(
     let server = server::serve(connections, gate, backend.clone(), &raft, cancel.clone());
 
     let ending = FatalErrorSignal::default();
-    let lease = Arc::new(Lease::new(lease_length, move || metadata.is_sole_voter()));
+    let lease = backend.lease.clone();
     let heart = HeartbeatSender {
         metadata: backend.metadata.clone(),
         lease: lease.clone(),
@@ -194,7 +194,10 @@ async fn backend(
         peers.clone(),
         identity.cluster.clone(),
     ));
+    let lease_length = Duration::from_millis(config.lease_ms);
+    let voters = metadata.clone();
     Ok(Backend {
+        lease: Arc::new(Lease::new(lease_length, move || voters.is_sole_voter())),
         wiring: Arc::new(NodeMetadataStore {
             metadata: metadata.clone(),
             vault: vault.clone(),
@@ -205,10 +208,7 @@ async fn backend(
             elsewhere: elsewhere.clone(),
         }),
         cluster_id: identity.cluster.clone(),
-        liveness: Arc::new(LivenessTable::new(
-            identity.node,
-            Duration::from_millis(config.lease_ms),
-        )),
+        liveness: Arc::new(LivenessTable::new(identity.node, lease_length)),
         log_registry: Arc::new(LogRegistry::new(elsewhere)),
         shards: Arc::new(ShardRegistry::new(Arc::new(PeerShardTransport {
             metadata: metadata.clone(),

@@ -197,3 +197,17 @@ async fn an_old_folder_becomes_the_first_node() {
     let second = first.another().await;
     assert_eq!(second.id(), 2);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_without_a_majority_reports_no_leader() {
+    let mut nodes = three().await;
+    nodes[1].crash();
+    nodes[2].crash();
+
+    let alone = nodes[0].until_cluster("no leader", |c| c.leader == 0).await;
+    assert_eq!(alone.tolerates, 0);
+    assert!(nodes[0].list().await.iter().all(|node| !node.leader));
+
+    nodes[1].restart_in_place().await;
+    nodes[0].until_cluster("a leader", |c| c.leader != 0).await;
+}

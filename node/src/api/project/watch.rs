@@ -51,6 +51,14 @@ impl ProjectApi {
             // Wait for a change of this project or the next tick, whichever comes first.
             let deadline = tokio::time::Instant::now() + PROGRESS_INTERVAL;
             loop {
+                if projects.0.is_isolated() {
+                    let isolated = Failure::new(
+                        codes::api::UNAVAILABLE,
+                        "this node has lost its lease, so its view may be stale",
+                    );
+                    return Some((Err(status(isolated)), None));
+                }
+
                 let state = match projects.0.metadata.state() {
                     Ok(state) => state,
                     Err(failure) => return Some((Err(status(failure)), None)),

@@ -34,7 +34,7 @@ const METRICS: &[MetricDescription] = &[
     (
         "project_health",
         &["project", "state"],
-        "1 for the project's health, else 0. Every node reports all projects.",
+        "1 for the project's health, else 0. Every node with a lease reports all projects.",
     ),
     (
         "project_lag_seconds",
@@ -200,7 +200,9 @@ pub(crate) async fn metrics(backend: &Backend, state: &MetaState) -> Result<Stri
     let mut values = MetricValues::default();
     of_node(backend, state, &mut values);
     of_projects(state, &mut values);
-    of_health(backend, state, &mut values).await;
+    if !backend.is_isolated() {
+        of_health(backend, state, &mut values).await;
+    }
     of_components(backend, state, &mut values).await;
     let registry = Registry::new();
     registry.register(Box::new(backend.monitor.calls.clone()))?;
@@ -230,7 +232,7 @@ pub(crate) async fn metrics(backend: &Backend, state: &MetaState) -> Result<Stri
 }
 
 fn of_node(backend: &Backend, state: &MetaState, values: &mut MetricValues) {
-    let (raft, load) = (backend.metadata.metrics(), backend.monitor.load());
+    let (raft, load) = (backend.consensus(), backend.monitor.load());
     values.put(
         "build_info",
         &[

@@ -143,6 +143,7 @@ fn the_cluster_is_shown() {
         "1 voter at the same time",
         "level 3",
         "any region",
+        "losing region north",
     ] {
         assert!(shown.out.contains(word), "{word} is missing: {}", shown.out);
     }

@@ -85,6 +85,12 @@ fn show(context: &Context, cluster: &Cluster) -> Result<(), CliError> {
             n => format!("{} at the same time", amount(u64::from(n), "voter")),
         },
     );
+    for region in &cluster.critical_regions {
+        let warning = format!(
+            "losing region {region} stops all projects; have nodes in three regions, one of which may be a --witness"
+        );
+        table.property("Warning", warning);
+    }
     table.property("Features", format!("level {}", cluster.feature_level));
     table.property("Asked", format!("node {}", cluster.answered_by));
     context.out.table(&table)

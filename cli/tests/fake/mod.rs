@@ -844,6 +844,7 @@ impl node_service_server::NodeService for FakeDaemon {
             voters: with(&[NodeRole::Leader, NodeRole::Voter]),
             learners: with(&[NodeRole::Learner]),
             tolerates: 1,
+            critical_regions: vec!["north".into()],
             feature_level: 3,
             answered_by: nodes.first().map_or(0, |n| n.id),
             preferred_regions: self.script().preferred_regions.clone(),

@@ -85,6 +85,23 @@ pub(super) fn components(state: &MetaState) -> BTreeMap<u64, u64> {
     loads
 }
 
+/// The regions without which the other voters are no majority, if the nodes are in several regions.
+fn critical_regions(state: &MetaState, voters: &BTreeSet<u64>) -> Vec<String> {
+    let mut votes: BTreeMap<&str, usize> = BTreeMap::new();
+    for node in state.nodes().filter(|node| node.state() != NodeState::Removed) {
+        *votes.entry(&node.region).or_default() += usize::from(voters.contains(&node.id));
+    }
+    if votes.len() < 2 {
+        return Vec::new();
+    }
+
+    votes
+        .into_iter()
+        .filter(|(_, count)| count * 2 >= voters.len())
+        .map(|(region, _)| region.to_owned())
+        .collect()
+}
+
 impl NodeApi {
     /// Takes a snapshot that includes all committed changes, unless no majority is reachable.
     async fn cluster_snapshot(&self) -> Result<ClusterSnapshot, Failure> {
@@ -258,6 +275,7 @@ impl NodeApi {
                 .and_then(|id| scene.state.node(id))
                 .map(|n| n.region.clone())
                 .unwrap_or_default(),
+            critical_regions: critical_regions(&scene.state, &m.voters),
         })
     }
 

@@ -211,3 +211,19 @@ async fn a_leader_without_a_majority_reports_no_leader() {
     nodes[1].restart_in_place().await;
     nodes[0].until_cluster("a leader", |c| c.leader != 0).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_region_that_holds_the_majority_is_named() {
+    let first = Node::first_in("north").await;
+    let _second = first.another_in("north").await;
+    assert!(first.cluster().await.critical_regions.is_empty());
+
+    let _third = first.another_in("south").await;
+    let cluster = first.until_cluster("three voters", |c| c.voters.len() == 3).await;
+    assert_eq!(cluster.critical_regions, ["north"]);
+
+    let _fourth = first.another_in("west").await;
+    first
+        .until_cluster("a voter in each region", |c| c.critical_regions.is_empty())
+        .await;
+}

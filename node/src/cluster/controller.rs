@@ -1,8 +1,9 @@
 //! The controller: the leader's scheduling loop, which proposes the next changes to the metadata.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use oms_meta::schedule;
+use oms_meta::{Liveness, schedule};
+use oms_proto::v1::NodeState;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -18,10 +19,12 @@ const IDLE_INTERVAL: Duration = Duration::from_secs(2);
 /// are refused by what they expect.
 pub(crate) async fn run(metadata: Metadata, liveness: Arc<LivenessTable>, cancel: CancellationToken) {
     let mut status = metadata.watch();
+    let mut lost = BTreeSet::new();
     loop {
         let now = status.borrow_and_update().clone();
         let leads = liveness.observe(&now, Instant::now());
         if leads {
+            log_liveness(&metadata, &liveness, &mut lost);
             // One command per project and pass; repeat until nothing is left to do.
             while schedule_once(&metadata, &liveness).await && !cancel.is_cancelled() {}
         }
@@ -38,6 +41,21 @@ pub(crate) async fn run(metadata: Metadata, liveness: Arc<LivenessTable>, cancel
             () = cancel.cancelled() => return,
             changed = status.changed() => if changed.is_err() { return },
             () = tokio::time::sleep(pause) => {}
+        }
+    }
+}
+
+/// Logs the loss and the return of a node, once each. `lost` has the nodes whose loss was logged.
+fn log_liveness(metadata: &Metadata, liveness: &LivenessTable, lost: &mut BTreeSet<u64>) {
+    let Ok(state) = metadata.state() else { return };
+
+    for node in state.nodes().filter(|node| node.state() != NodeState::Removed) {
+        match liveness.liveness(node.id, Instant::now()) {
+            Liveness::Lost { .. } if lost.insert(node.id) => {
+                tracing::warn!(node = node.id, address = %node.address, "a node is down");
+            }
+            Liveness::Alive if lost.remove(&node.id) => tracing::info!(node = node.id, "a node is back"),
+            _ => {}
         }
     }
 }

@@ -69,10 +69,14 @@ impl Drop for TelemetryGuard {
     }
 }
 
+/// Ractor would put the number of an actor before every line that a component logs. ZooKeeper's client logs every session,
+/// and openraft every failed call of a member, which its events name `target`.
+const QUIET_LIBRARIES: &str =
+    "ractor=error,zookeeper_client=error,openraft::replication=off,openraft::core::raft_core[{target}]=off";
+
 /// Sets up logging, and tracing if a collector is named. Call once, inside a tokio runtime.
 pub fn start(options: &TelemetryOptions) -> Result<TelemetryGuard, TelemetryError> {
-    // Ractor would put the number of an actor before every line that a component logs; ZooKeeper's client logs every session.
-    let filter = EnvFilter::try_new(format!("ractor=error,zookeeper_client=error,{}", options.filter))
+    let filter = EnvFilter::try_new(format!("{QUIET_LIBRARIES},{}", options.filter))
         .map_err(|e| TelemetryError::Filter(options.filter.clone(), e.to_string()))?;
     let writer = match &options.file {
         None => BoxMakeWriter::new(|| SingleLineWriter(std::io::stderr())),
@@ -119,4 +123,19 @@ pub fn start(options: &TelemetryOptions) -> Result<TelemetryGuard, TelemetryErro
         .try_init()
         .map_err(|_| TelemetryError::Again)?;
     Ok(guard)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn failed_calls_of_members_are_not_logged() {
+        let filter = EnvFilter::try_new(format!("{QUIET_LIBRARIES},info,openraft=warn")).unwrap();
+        let _scope = tracing::subscriber::set_default(Registry::default().with(filter));
+
+        assert!(!tracing::event_enabled!(target: "openraft::replication", tracing::Level::ERROR));
+        assert!(!tracing::event_enabled!(target: "openraft::core::raft_core", tracing::Level::ERROR, target));
+        assert!(tracing::event_enabled!(target: "openraft::core::raft_core", tracing::Level::ERROR, error));
+    }
 }

@@ -8,6 +8,9 @@ use oms_raft::{RaftRole, RaftStatus};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+/// Leases for which a node may lag without applying an entry. Longer than a large entry takes over a slow link.
+const STALL_LEASES: u32 = 8;
+
 /// The last heartbeat received from a node.
 #[derive(Clone, Debug)]
 pub(crate) struct ReceivedHeartbeat {
@@ -46,6 +49,8 @@ pub(crate) struct LivenessTable {
 struct LivenessState {
     leading: Option<LeaderTerm>,
     heard: BTreeMap<u64, HeartbeatEntry>,
+    /// The applied index of each node that lags, and since when it stands there.
+    lagging: BTreeMap<u64, (u64, Instant)>,
 }
 
 #[derive(Debug)]
@@ -88,7 +93,7 @@ impl LivenessTable {
                     since: now,
                     confirmed: None,
                 }),
-                heard: BTreeMap::new(),
+                ..LivenessState::default()
             };
         }
         leads
@@ -114,6 +119,7 @@ impl LivenessTable {
         if slept {
             leading.since = now;
             table.heard.clear();
+            table.lagging.clear();
         }
         true
     }
@@ -126,6 +132,22 @@ impl LivenessTable {
         let confirmed = table.leading.as_ref()?.confirmed?;
         let left = self.lease.checked_sub(now.duration_since(confirmed))?;
         (left >= self.lease / 5).then_some(left)
+    }
+
+    /// Notes a node's applied index. True if it has long stood behind the leader's, as when the node's disk hangs.
+    pub(crate) fn is_stalled(&self, node: u64, applied: u64, leader_applied: u64, now: Instant) -> bool {
+        let mut table = self.table.lock();
+        if applied >= leader_applied {
+            table.lagging.remove(&node);
+            return false;
+        }
+
+        let (index, since) = table.lagging.entry(node).or_insert((applied, now));
+        if *index != applied {
+            *index = applied;
+            *since = now;
+        }
+        now.duration_since(*since) > self.lease * STALL_LEASES
     }
 
     /// A heartbeat arrived. Ignored unless this node leads.
@@ -431,5 +453,25 @@ mod tests {
         assert_eq!(view.me, 1);
         assert!(view.is_alive(1) && view.is_alive(2) && !view.is_alive(3));
         assert_eq!(view.nodes[&2].troubles[0].for_ms, 900);
+    }
+
+    #[test]
+    fn only_a_node_that_stands_behind_is_stalled() {
+        let t = Instant::now();
+        let table = leader(t, 0);
+        let is_stalled =
+            |applied, leader_applied, ms| table.is_stalled(2, applied, leader_applied, at(t, ms));
+
+        assert!(
+            !is_stalled(7, 7, 0) && !is_stalled(7, 7, 60_000),
+            "an idle cluster"
+        );
+        assert!(
+            !is_stalled(7, 9, 61_000) && !is_stalled(8, 12, 80_000),
+            "a slow node"
+        );
+        assert!(!is_stalled(8, 13, 100_000));
+        assert!(is_stalled(8, 13, 100_001));
+        assert!(!is_stalled(9, 13, 101_000));
     }
 }

@@ -60,6 +60,11 @@ pub(crate) async fn heartbeat(
         }
     };
     let registered = request.generation != 0;
+    // Without a lease the node stops its components, and then counts as lost.
+    let is_stalled = registered
+        && backend
+            .liveness
+            .is_stalled(request.node, request.applied_index, consensus.applied, now);
     if registered {
         backend.liveness.record_heartbeat(
             request.node,
@@ -77,7 +82,7 @@ pub(crate) async fn heartbeat(
     Ok(HeartbeatResponse {
         leader: backend.metadata.node_id(),
         term: consensus.term,
-        lease_ms: match registered && !request.leaving && !removed {
+        lease_ms: match registered && !request.leaving && !removed && !is_stalled {
             true => u64::try_from(lease.as_millis()).unwrap_or(u64::MAX),
             false => 0,
         },

@@ -7,7 +7,7 @@ use oms_changelog::{EncodedPosition, LogId, LogRecord, LogSeq, RecordFlags};
 use oms_core::{Backoff, Failure, Position, codes};
 use oms_types::ProjectId;
 use parking_lot::Mutex;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::{
     CONSUMER, failure_of,
@@ -20,6 +20,9 @@ use crate::ComponentLog;
 const MAX_PAUSE: Duration = Duration::from_secs(1);
 /// Pauses after errors.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), MAX_PAUSE);
+
+/// How long the log's node may be unreachable before the reader fails. A lost node's Store moves sooner.
+const MAX_OUTAGE: Duration = Duration::from_secs(10);
 
 /// Attempts to find a position in a log that others read, too, and that does not reach back to it.
 const MAX_OPEN_ATTEMPTS: u32 = 30;
@@ -100,6 +103,8 @@ pub(crate) struct ResumingLogReader {
     void: bool,
     stream: Option<(StoreSite, Box<dyn LogStream>)>,
     errors: u32,
+    /// The site that cannot be reached, and since when.
+    outage: Option<(StoreSite, Instant)>,
 }
 
 enum TransactionBoundary {
@@ -112,8 +117,8 @@ impl ResumingLogReader {
     /// began before the position may come first.
     ///
     /// # Errors
-    /// `OMS-APPLY-0006` when the log does not reach back to the position; others that do not pass by
-    /// themselves.
+    /// `OMS-APPLY-0006` when the log does not reach back to the position, `OMS-API-0009` when its node stays unreachable;
+    /// others that do not pass by themselves.
     pub(crate) async fn open(
         log_registry: Arc<LogRegistry>,
         project: ProjectId,
@@ -138,6 +143,7 @@ impl ResumingLogReader {
             void: false,
             stream: None,
             errors: 0,
+            outage: None,
         };
         followed.connect().await?;
         // A position that was found once and is gone means that the log was recreated meanwhile.
@@ -198,7 +204,7 @@ impl ResumingLogReader {
     /// The next records: at least one. Not cancel safe: the reader then reconnects.
     ///
     /// # Errors
-    /// As [`ResumingLogReader::open`]. Everything that passes by itself is waited for.
+    /// As [`ResumingLogReader::open`]. Everything else is waited for.
     pub(crate) async fn next_batch(&mut self, max_bytes: usize) -> Result<Vec<LogRecord>, Failure> {
         loop {
             if std::mem::take(&mut self.void) {
@@ -330,6 +336,16 @@ impl ResumingLogReader {
             self.log.info(format!("{}{recreated}", self.link.place()));
         }
         self.stream = Some((site, stream));
+        self.outage = None;
+    }
+
+    /// How long another node has been unreachable, if this failure says that it is.
+    fn outage_of(&mut self, site: StoreSite, failure: &Failure) -> Option<Duration> {
+        let is_unreachable =
+            matches!(site, StoreSite::On { .. }) && failure.code() == codes::api::UNAVAILABLE;
+        let earlier = self.outage.filter(|(known, _)| *known == site);
+        self.outage = is_unreachable.then(|| earlier.unwrap_or((site, Instant::now())));
+        self.outage.map(|(_, since)| since.elapsed())
     }
 
     /// Waits a while before the next attempt; gives back what no attempt can fix.
@@ -349,6 +365,14 @@ impl ResumingLogReader {
         }
         if !failure.is_transient() && failure.code() != codes::store::POSITION_PURGED {
             return Err(failure);
+        }
+        // The supervisor shows the error, and has the component moved to a node that may reach the log.
+        if let Some(lasting) = self
+            .outage_of(site, &failure)
+            .filter(|lasting| *lasting >= MAX_OUTAGE)
+        {
+            let context = format!("the change log of {}", owner(site));
+            return Err(failure.context(context).lasting_for(lasting));
         }
         if self.errors == 0 && failure.code() != codes::store::POSITION_AHEAD {
             self.log.warn(format!(

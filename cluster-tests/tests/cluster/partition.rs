@@ -80,6 +80,44 @@ async fn the_owner_is_cut_off() {
     d.settle_bank(bank, 1).await.unwrap();
 }
 
+/// The leader reaches both nodes, so neither is lost.
+#[tokio::test(flavor = "multi_thread")]
+async fn incr_sync_leaves_a_node_that_cannot_reach_the_change_log() {
+    let d = Deployment::start(DeploymentOptions::default()).await.unwrap();
+    let bank = d.follow_bank(&BankOptions::default()).await.unwrap();
+    let cluster = &d.cluster;
+    let leader = cluster.leader(1).await.unwrap();
+    let captures = cluster.other_than(&[leader]).unwrap();
+    let applies = cluster.other_than(&[leader, captures]).unwrap();
+    for (kind, number) in [("store", captures), ("incr-sync", applies)] {
+        let (owner, component) = cluster.owner(leader, kind).await.unwrap();
+        if owner != number {
+            let node = cluster.id_of(number, leader).await.unwrap().to_string();
+            cluster
+                .node(leader)
+                .client(&["component", "move", &component.id, &node])
+                .unwrap();
+        }
+    }
+    d.flows(&bank, TIMEOUT).await.unwrap();
+
+    cluster
+        .lan()
+        .cut_both(LinkEnd::Node(captures), LinkEnd::Node(applies))
+        .unwrap();
+    let moved = cluster.wait("incr-sync elsewhere", async || {
+        let (owner, component) = cluster.owner(leader, "incr-sync").await?;
+        ensure!(owner != applies, "{component:?}");
+        Ok(component.placed_because)
+    });
+    let because = moved.await.unwrap();
+    assert!(because.contains("OMS-API-0009"), "{because}");
+    d.flows(&bank, TIMEOUT).await.unwrap();
+
+    cluster.lan().heal().unwrap();
+    d.settle_bank(bank, leader).await.unwrap();
+}
+
 /// Without a majority nothing is decided, and nothing wrong either: no node writes when its lease is over, and everything goes
 /// on after healing.
 #[tokio::test(flavor = "multi_thread")]

@@ -109,6 +109,10 @@ pub(crate) fn diagnose(r: &DiagnosisInput) -> Diagnosis {
             Bottleneck::Destination,
             "The destination fails or cannot be reached; `omsnode explain` knows the error.",
         ),
+        Some("API") => (
+            Bottleneck::Network,
+            "Another node cannot be reached. Look at the link between the nodes, or bring the components to one with `omsnode component move`.",
+        ),
         _ if is_import => import(r, reading, writing),
         _ => incremental(r, writing),
     };

@@ -52,9 +52,10 @@ impl SchedulerPass<'_> {
             if !c.frozen_reason.is_empty() {
                 return None;
             }
-            let what = match code.starts_with("OMS-STORE-") {
-                true => "cannot keep the change log",
-                false => "cannot reach a database",
+            let what = match code.split('-').nth(1) {
+                Some("STORE") => "cannot keep the change log",
+                Some("API") => "cannot reach another node",
+                _ => "cannot reach a database",
             };
             let why = PlacementReason::CannotRun(format!("node {} {what} ({code})", c.node));
             let moved = self.assign(record, project, kind, c.step(), Some(c), &why);

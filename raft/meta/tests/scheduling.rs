@@ -7,7 +7,10 @@ use std::collections::BTreeMap;
 use made::Cluster;
 use oms_meta::{Liveness, NodeView};
 use oms_proto::{
-    meta::{AssignComponent, Desired, FreezeComponent, NodeRecord, ProjectChange, command::Body},
+    meta::{
+        AssignComponent, ComponentFacts, Desired, FreezeComponent, NodeRecord, ProjectChange,
+        ReportComponent, command::Body,
+    },
     v1::{ComponentState, NodeLoad, NodeState, ProjectState},
 };
 use proptest::prelude::*;
@@ -896,4 +899,92 @@ proptest! {
             }
         }
     }
+}
+
+/// Three nodes with a project whose Store has captured. Also returns that Store's node.
+fn captured() -> (Cluster, u64) {
+    let mut c = one_region(3);
+    c.project("p", "s", "d");
+    c.settle();
+
+    let store = c.component("p.store");
+    let report = ReportComponent {
+        project: "p".into(),
+        kind: "store".into(),
+        epoch: store.epoch,
+        facts: Some(ComponentFacts {
+            captured_on: store.node,
+            ..Default::default()
+        }),
+        ..Default::default()
+    };
+    c.propose(Body::ReportComponent(report)).unwrap();
+    (c, store.node)
+}
+
+#[test]
+fn a_drain_moves_a_store_only_when_its_log_is_applied() {
+    let (mut c, log_node) = captured();
+    c.change("p", ProjectChange::Pause).unwrap();
+    c.settle();
+
+    c.change_node(log_node, NodeState::Draining);
+    c.settle();
+    let store = c.component("p.store");
+    assert_eq!(store.node, log_node);
+    assert!(store.waiting.contains("change log"), "{}", store.waiting);
+
+    c.change("p", ProjectChange::Resume).unwrap();
+    c.settle();
+    assert_ne!(c.component("p.store").node, log_node);
+}
+
+#[test]
+fn a_store_returns_to_its_log_when_the_source_has_purged_it() {
+    for is_back_in_time in [true, false] {
+        let (mut c, log_node) = captured();
+        c.lose(log_node);
+        c.settle();
+        assert_ne!(c.component("p.store").node, log_node);
+
+        if is_back_in_time {
+            c.alive(log_node);
+        }
+        c.fail("p.store", "OMS-SRC-0008");
+        c.settle();
+        if !is_back_in_time {
+            assert_eq!(c.project_state("p"), ProjectState::Failed);
+            c.alive(log_node);
+            c.change("p", ProjectChange::Resume).unwrap();
+            c.settle();
+        }
+        assert_eq!(c.component("p.store").node, log_node);
+        assert_eq!(c.project_state("p"), ProjectState::Running);
+
+        c.fail("p.store", "OMS-SRC-0008");
+        c.settle();
+        assert_eq!(
+            c.project_state("p"),
+            ProjectState::Failed,
+            "its own log does not help either"
+        );
+    }
+}
+
+#[test]
+fn a_source_outage_ends_with_the_store_at_its_log() {
+    let (mut c, log_node) = captured();
+    let first_epoch = c.component("p.store").epoch;
+
+    for _ in 0..10 {
+        for node in 1..=3 {
+            c.alive(node);
+        }
+        c.trouble("p.store", 5_000);
+        c.settle();
+    }
+
+    let store = c.component("p.store");
+    assert_eq!(store.node, log_node);
+    assert_eq!(store.epoch, first_epoch + 3, "each other node is tried once");
 }

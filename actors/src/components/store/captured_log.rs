@@ -61,6 +61,20 @@ pub(crate) async fn note_capture(metadata: &Metadata, context: &Context) -> Resu
     metadata.propose(MetaCommand::ReportComponent(report)).await
 }
 
+/// Points from a purged position to the node that has captured last, whose change log may still hold it.
+pub(crate) fn with_log_node(failure: Failure, metadata: &Metadata, context: &Context) -> Failure {
+    let placed = metadata.state().ok().and_then(|state| nodes(&state, context));
+    let Some((_, other)) = placed.filter(|(node, other)| *other != 0 && other != node) else {
+        return failure;
+    };
+
+    let detail = format!(
+        "{}; node {other} may still hold these changes: start or uncordon it and resume, before you give them up",
+        failure.detail()
+    );
+    Failure::new(failure.code(), detail).with_fields_of(&failure)
+}
+
 fn missing(message: String) -> Failure {
     Failure::new(codes::switchover::CHANGE_LOG_MISSING, message)
 }

@@ -27,7 +27,7 @@ use tokio::{
 };
 
 use self::{
-    captured_log::note_capture,
+    captured_log::{note_capture, with_log_node},
     idle_log::IdleLog,
     primary_watch::PrimaryWatch,
     recorder::{BufferedRecord, CaptureWriter},
@@ -644,6 +644,12 @@ impl Behavior for Store {
             }
             _ => self.idle.close().await,
         }
+        let ended = ended.map_err(|failure| match &self.notes_node {
+            Some(metadata) if failure.code() == codes::src::LOG_PURGED => {
+                with_log_node(failure, metadata, context)
+            }
+            _ => failure,
+        });
         let captured = context.progress.read().0.position;
         ended.map_err(|failure| match failure.is_transient() || captured.is_empty() {
             true => failure,

@@ -4,7 +4,7 @@ use oms_proto::{
     meta::{AssignComponent, ComponentRecord, Desired, ProjectRecord, command::Body},
     v1::{ComponentState, NodeState, Project},
 };
-use oms_types::{ComponentKind, Disposition, ErrorCode};
+use oms_types::{ComponentKind, Disposition, ErrorCode, codes};
 
 use crate::{
     MetaCommand,
@@ -13,7 +13,10 @@ use crate::{
         view::Liveness,
     },
     component::is_live,
-    schedule::placement::{PlacementReason, SchedulerPass},
+    schedule::{
+        change_log::has_backlog,
+        placement::{PlacementReason, SchedulerPass},
+    },
 };
 
 impl SchedulerPass<'_> {
@@ -45,6 +48,14 @@ impl SchedulerPass<'_> {
     ) -> Option<MetaCommand> {
         let why = if let Some(gone) = self.unavailable_reason(c.node) {
             PlacementReason::Lost(format!("node {} {gone}", c.node))
+        } else if self.is_draining(c.node) && has_backlog(record, c) {
+            let reason = format!(
+                "node {} is drained; its change log is needed until the project runs and has caught up. \
+                 `omsnode component move` captures again from the source instead",
+                c.node
+            );
+            self.wait(project, kind, Some(reason));
+            return None;
         } else if self.is_draining(c.node) {
             PlacementReason::Drain(format!("node {} is drained", c.node))
         } else {
@@ -57,8 +68,11 @@ impl SchedulerPass<'_> {
                 Some("API") => "cannot reach another node",
                 _ => "cannot reach a database",
             };
-            let why = PlacementReason::CannotRun(format!("node {} {what} ({code})", c.node));
-            let moved = self.assign(record, project, kind, c.step(), Some(c), &why);
+            let cause = format!("node {} {what} ({code})", c.node);
+            let why = PlacementReason::CannotRun(cause.clone());
+            let moved = self
+                .assign(record, project, kind, c.step(), Some(c), &why)
+                .or_else(|| self.return_to_log(project, c, &cause));
             // The component is retried where it is: nothing waits.
             self.waiting
                 .retain(|(p, k), _| moved.is_some() || *p != project.id || *k != c.kind);
@@ -101,12 +115,17 @@ impl SchedulerPass<'_> {
     ) -> Option<MetaCommand> {
         let kind = c.kind.parse().ok()?;
         let code = ErrorCode::find(&c.error.as_ref()?.code)?;
+        let cause = format!("it failed on node {} ({code})", c.node);
+        if code == codes::src::LOG_PURGED && c.frozen_reason.is_empty() {
+            return self.return_to_log(project, c, &cause);
+        }
+
         let other_node_may_help = matches!(code.disposition(), Disposition::Bug | Disposition::Retry);
         let tried = self.avoided(Some(c)).len();
         if !other_node_may_help || tried >= self.policy.crash_moves || !c.frozen_reason.is_empty() {
             return None;
         }
-        let why = PlacementReason::CannotRun(format!("it failed on node {} ({code})", c.node));
+        let why = PlacementReason::CannotRun(cause);
         let moved = self.assign(record, project, kind, c.step(), Some(c), &why);
         self.waiting
             .retain(|(p, k), _| moved.is_some() || *p != project.id || *k != c.kind);

@@ -3,6 +3,7 @@
 //! The scheduler is a function of the replicated state, the leader's view and the time. It keeps no state of its own:
 //! what it needs to know about earlier moves is in the components' records.
 
+mod change_log;
 mod forced;
 mod placement;
 mod policy;

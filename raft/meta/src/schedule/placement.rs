@@ -201,6 +201,12 @@ impl<'a> SchedulerPass<'a> {
         if let Some(c) = current.filter(|c| !c.frozen_reason.is_empty() && c.epoch > 0) {
             return self.frozen(c, why);
         }
+        if matches!(why, PlacementReason::Start)
+            && let Some(decision) = current.and_then(|c| self.start_at_log(c))
+        {
+            return decision;
+        }
+
         let leaves = current
             .filter(|_| !matches!(why, PlacementReason::Start))
             .map(|c| c.node);

@@ -12,7 +12,10 @@ use crate::{
     MetaCommand,
     cluster::{node::state_of, view::Liveness},
     component::{elapsed, is_live},
-    schedule::placement::{PlacementReason, SchedulerPass},
+    schedule::{
+        change_log::is_caught_up,
+        placement::{PlacementReason, SchedulerPass},
+    },
 };
 
 /// The relative cost of moving a component; cheaper ones move first.
@@ -82,11 +85,7 @@ impl<'a> SchedulerPass<'a> {
         else {
             return Vec::new();
         };
-        let caught_up = record.components.iter().any(|c| {
-            c.kind == ComponentKind::IncrSync.as_str()
-                && c.state() == ComponentState::Running
-                && c.facts.as_ref().is_some_and(|f| f.caught_up)
-        });
+        let caught_up = is_caught_up(record);
         let look = |component: &'a ComponentRecord| {
             let kind: ComponentKind = component.kind.parse().ok()?;
             let owner = self.state.node(component.node)?;

@@ -107,6 +107,7 @@ impl AlertConditions {
                 all.unseen
                     .insert(format!("oms_verification_differences/{}", subject.id));
             }
+            let backlog_age_ms = health::backlog_age_ms(record, progress, now_ms).unwrap_or_default();
             for component in record
                 .components
                 .iter()
@@ -114,7 +115,10 @@ impl AlertConditions {
             {
                 let subject = subject.component(&component.kind);
                 match progress.get(&subject.id) {
-                    Some(p) => all.of_component(state, &subject, thresholds, project, component, p),
+                    Some(p) => {
+                        all.of_component(&subject, thresholds, project, component);
+                        all.of_retention(state, &subject, p, backlog_age_ms);
+                    }
                     None => drop(all.unseen.insert(subject.id)),
                 }
             }
@@ -365,12 +369,10 @@ impl AlertConditions {
 
     fn of_component(
         &mut self,
-        state: &MetaState,
         subject: &AlertSubject<'_>,
         thresholds: AlertThresholds,
         project: &Project,
         component: &ComponentRecord,
-        p: &StepProgress,
     ) {
         if component.desired() != Desired::Run && component.state() == ComponentState::Running {
             let message = format!(
@@ -385,7 +387,16 @@ impl AlertConditions {
                 message,
             );
         }
-        let used = health::retention_used_percent(p);
+    }
+
+    fn of_retention(
+        &mut self,
+        state: &MetaState,
+        subject: &AlertSubject<'_>,
+        p: &StepProgress,
+        backlog_age_ms: u64,
+    ) {
+        let used = health::retention_used_percent(p, backlog_age_ms);
         if let Some(percent) = used.filter(|percent| *percent >= state.parameter(Parameter::LogUsedPercent)) {
             let message = format!(
                 "{percent} % of the source's log retention is used by changes that are still needed. Raise the retention, or let the project catch up."
@@ -582,6 +593,49 @@ mod tests {
                 (Some(6), Some(10))),
             ["oms_source_log_expiring"]
         );
+    }
+
+    #[test]
+    fn the_retention_counts_from_the_applied_position() {
+        let store = StepProgress {
+            lag_ms: Some(0),
+            kept_ms: Some(10_000),
+            ..Default::default()
+        };
+        let step = |kind: StepKind, state: StepState| Step {
+            kind: kind as i32,
+            state: state as i32,
+            started_at_ms: 1_000,
+            ..Default::default()
+        };
+        let used_at_7_s = |incremental: StepState, lag_ms: u64| {
+            let record = ProjectRecord {
+                public: Some(Project {
+                    id: "p_1".into(),
+                    steps: vec![
+                        step(StepKind::TransferIncrLogPull, StepState::Finished),
+                        step(StepKind::IncrTransfer, incremental),
+                    ],
+                    ..Default::default()
+                }),
+                components: vec![ComponentRecord {
+                    kind: "incr-sync".into(),
+                    state: ComponentState::Running as i32,
+                    ..Default::default()
+                }],
+                ..Default::default()
+            };
+            let applying = StepProgress {
+                lag_ms: Some(lag_ms),
+                ..Default::default()
+            };
+            let progress = ProgressByComponent::from([("p_1.incr-sync".to_owned(), applying)]);
+            health::retention_used_percent(&store, health::backlog_age_ms(&record, &progress, 7_000).unwrap())
+        };
+
+        assert_eq!(used_at_7_s(StepState::Init, 0), Some(60), "during the import");
+        assert_eq!(used_at_7_s(StepState::Monitoring, 0), Some(0));
+        assert_eq!(used_at_7_s(StepState::Monitoring, 5_000), Some(50));
     }
 
     #[test]

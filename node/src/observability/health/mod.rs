@@ -18,7 +18,7 @@ use oms_proto::{meta::ProjectRecord, v1::Project};
 pub(crate) use self::{
     finding::{Finding, FindingCause, findings},
     group::group_health,
-    progress::{ProgressByComponent, observe, retention_used_percent},
+    progress::{ProgressByComponent, backlog_age_ms, observe, retention_used_percent},
     switchover::writes_stopped_at_ms,
 };
 use crate::api::Backend;

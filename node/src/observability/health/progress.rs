@@ -106,11 +106,28 @@ pub(super) fn completion(record: &ProjectRecord, all: &ProgressByComponent) -> O
     })
 }
 
-/// The share of the source's log retention, by time or by bytes, that is used by changes which a Store still needs.
-pub(crate) fn retention_used_percent(p: &StepProgress) -> Option<u64> {
+/// The age of the oldest change that is not applied. Until incremental synchronization begins, that is the first captured one.
+pub(crate) fn backlog_age_ms(record: &ProjectRecord, all: &ProgressByComponent, now_ms: i64) -> Option<u64> {
+    let project = record.public.as_ref()?;
+    if step_state(project, StepKind::IncrTransfer) != StepState::Init {
+        return lag_ms(record, all, now_ms);
+    }
+
+    let capture = project
+        .steps
+        .iter()
+        .find(|step| step.kind() == StepKind::TransferIncrLogPull)?;
+    let started_at_ms = Some(capture.started_at_ms).filter(|ms| *ms > 0)?;
+    u64::try_from(now_ms.saturating_sub(started_at_ms)).ok()
+}
+
+/// The share of the source's log retention, by time or by bytes, that is used by changes which a Store still needs, or
+/// would need again without its change log: those of the last `backlog_age_ms`.
+pub(crate) fn retention_used_percent(p: &StepProgress, backlog_age_ms: u64) -> Option<u64> {
     let behind_ms = p.lag_ms.unwrap_or_default();
     let shares = [
-        p.kept_ms.map(|kept| (behind_ms, behind_ms.saturating_add(kept))),
+        p.kept_ms
+            .map(|kept| (behind_ms.max(backlog_age_ms), behind_ms.saturating_add(kept))),
         p.retained_bytes.zip(p.retained_limit_bytes),
     ];
     shares

@@ -403,7 +403,7 @@ async fn of_components(backend: &Backend, state: &MetaState, values: &mut Metric
             ("source_retention_headroom_seconds", p.kept_ms, 1e3),
             (
                 "source_retention_used_ratio",
-                health::retention_used_percent(&p),
+                health::retention_used_percent(&p, 0),
                 100.0,
             ),
             ("source_retained_bytes", p.retained_bytes, 1.0),

@@ -51,6 +51,14 @@ impl MovableAddress {
         self.port
     }
 
+    /// Leads new connections to this port and keeps the open ones, as a DNS name does.
+    pub fn repoint_to(&self, port: u16) {
+        self.target.send_if_modified(|target| {
+            *target = port;
+            false
+        });
+    }
+
     /// Ends all connections, and leads new ones to this port.
     pub fn move_to(&self, port: u16) {
         self.target.send_replace(port);

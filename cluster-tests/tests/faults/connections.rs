@@ -1,8 +1,9 @@
 //! Tests that a project survives changes to its accounts and addresses without a command.
 
 use oms_proto::v1::UpdateDataSourceRequest;
-use oms_testbed::{Scenario, ServerKind};
+use oms_testbed::{MovableAddress, Scenario, Server, ServerKind, ServerOptions};
 
+use super::restored::destination::until;
 use crate::usage::stop_advice::sql;
 
 async fn scenario() -> Scenario {
@@ -50,4 +51,68 @@ async fn both_passwords_are_rotated() {
     sql(&s.source, &["INSERT INTO d.t VALUES (1)"]).await;
     s.project.wait_caught_up(&s.node).await.unwrap();
     assert_eq!(s.assert_equal("d", &["t"]).await.unwrap(), 1);
+}
+
+/// A blue/green switchover: the former primary stays up, read-only, and keeps sending heartbeats.
+#[tokio::test(flavor = "multi_thread")]
+async fn capture_follows_an_address_to_the_successor() {
+    let s = scenario().await;
+    let blue = &s.source;
+    let green = Server::start(
+        ServerKind::MariaDb,
+        ServerOptions::source().set("log_slave_updates", "ON"),
+    )
+    .await
+    .unwrap();
+    let same_password = format!(
+        "ALTER USER {} IDENTIFIED BY '{}'",
+        green.oms_user(),
+        blue.password()
+    );
+    let follow = format!(
+        "CHANGE MASTER TO master_host = '{}', master_port = {}, master_user = '{}', master_password = '{}', master_use_gtid = slave_pos",
+        blue.host(),
+        blue.port(),
+        blue.user(),
+        blue.password()
+    );
+    sql(
+        &green,
+        &["SET sql_log_bin = 0", &same_password, &follow, "START SLAVE"],
+    )
+    .await;
+
+    let address = MovableAddress::start(blue.port()).await.unwrap();
+    let through_address = UpdateDataSourceRequest {
+        name: "src".to_owned(),
+        port: Some(address.port().into()),
+        ..Default::default()
+    };
+    update(&s, through_address).await;
+    s.launch(s.spec(&["d"])).await.unwrap();
+    s.project.wait_caught_up(&s.node).await.unwrap();
+
+    sql(blue, &["SET GLOBAL read_only = ON"]).await;
+    let end = blue
+        .client()
+        .await
+        .unwrap()
+        .query_one("SELECT @@gtid_binlog_pos")
+        .await
+        .unwrap()
+        .unwrap();
+    let catch_up = format!("SELECT MASTER_GTID_WAIT('{end}')");
+    sql(
+        &green,
+        &[
+            &catch_up,
+            "STOP SLAVE",
+            "RESET SLAVE ALL",
+            "INSERT INTO d.t VALUES (1)",
+        ],
+    )
+    .await;
+    address.repoint_to(green.port());
+
+    until(&s.destination, "SELECT COUNT(*) FROM d.t").await;
 }

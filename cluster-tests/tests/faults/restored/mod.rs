@@ -1,7 +1,7 @@
 //! Tests restored destinations, and metadata backups that are older than a project's end.
 
 mod backup;
-mod destination;
+pub(crate) mod destination;
 mod queues;
 
 use std::path::Path;

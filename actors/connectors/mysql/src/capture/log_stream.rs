@@ -28,6 +28,9 @@ const SAME_SERVER_ID: u16 = 4052;
 /// reached.
 const START_SILENCE: Duration = Duration::from_secs(300);
 
+/// How often the dump's server is compared with that of the pool, in microseconds.
+const ADDRESS_CHECK_INTERVAL_US: u64 = 1_000_000;
+
 /// Where the events of a file begin.
 pub(super) const FIRST_EVENT: u64 = 4;
 
@@ -42,6 +45,9 @@ pub(super) struct LogStream {
     ready: VecDeque<CapturedRecord>,
     endpoint: Endpoint,
     place: String,
+    /// The identity of the server that sends the dump.
+    identity: String,
+    address_checked_us: i64,
     silence: Duration,
     started: bool,
     /// The dump began at the log's end, which the server would say only after a heartbeat interval.
@@ -101,6 +107,7 @@ impl LogStream {
         };
         let (info, start, clock_difference_us, is_idle) = unless_lost(endpoint, Side::Source, asked).await?;
         let dump = BinlogDump::start(endpoint, info.flavor, options, &start).await?;
+        let identity = conn.facts().identity.clone();
         drop(conn);
         let same_server = matches!(from, Position::Binlog(p) if p.server == start.server);
         let mut follower = LogFollower::new(start);
@@ -114,6 +121,8 @@ impl LogStream {
             ready: VecDeque::new(),
             endpoint: endpoint.clone(),
             place: format!("{}:{}", endpoint.host, endpoint.port),
+            identity,
+            address_checked_us: 0,
             silence: (options.heartbeat * 4).max(Duration::from_secs(5)),
             started: false,
             is_heartbeat_due: is_idle && same_server,
@@ -187,6 +196,23 @@ impl LogStream {
         })
     }
 
+    /// Fails if the address leads to a successor by now. The former primary would go on sending heartbeats.
+    fn check_address(&mut self, now_us: i64) -> Result<(), Failure> {
+        if now_us.abs_diff(self.address_checked_us) < ADDRESS_CHECK_INTERVAL_US {
+            return Ok(());
+        }
+        self.address_checked_us = now_us;
+
+        if self.endpoint.has_moved_from(&self.identity) {
+            let detail = format!(
+                "{} leads to another server now, at which capture continues",
+                self.place
+            );
+            return Err(Failure::new(codes::src::TRANSIENT, detail));
+        }
+        Ok(())
+    }
+
     fn dump_failure(&self, error: ServerError) -> Failure {
         let text = error.message.clone();
         let lower = text.to_ascii_lowercase();
@@ -255,6 +281,7 @@ impl LogStream {
             match packet {
                 DumpPacket::Event(event) => {
                     let now_us = now_us() + self.clock_difference_us;
+                    self.check_address(now_us)?;
                     let is_accepted = event.get(4) == Some(&event_kind::FORMAT_DESCRIPTION);
                     self.follower.accept(event, now_us, &mut self.ready)?;
                     let context = |r: &CapturedRecord| r.flags.has(oms_core::RecordFlags::CONTEXT);

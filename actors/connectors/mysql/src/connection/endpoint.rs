@@ -46,6 +46,12 @@ impl Endpoint {
         }
     }
 
+    /// Whether the pool's sessions have moved on from the server of this identity to another, writable one.
+    pub(crate) fn has_moved_from(&self, identity: &str) -> bool {
+        let facts = self.pool.known_facts(&self.pool_key());
+        facts.is_some_and(|facts| facts.identity != identity && !facts.is_read_only())
+    }
+
     pub(super) fn pool_key(&self) -> String {
         format!(
             "{:?}",

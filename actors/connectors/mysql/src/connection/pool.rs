@@ -102,6 +102,12 @@ impl<F: SessionFactory> SessionPool<F> {
         }
     }
 
+    /// The facts of the last login or check at the address of this key, if they are still valid. It asks no server.
+    pub fn known_facts(&self, key: &str) -> Option<Arc<F::Facts>> {
+        let address = self.0.lock().get(key)?.clone();
+        address.server.state.lock().facts.clone()
+    }
+
     /// Lends an idle session, or else a new one.
     ///
     /// # Errors

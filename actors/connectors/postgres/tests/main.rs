@@ -10,6 +10,7 @@ mod login;
 mod net_changes;
 mod page_ranges;
 mod plain_copy;
+mod poolers;
 mod side_effects;
 mod sink_contract;
 mod source_contract;

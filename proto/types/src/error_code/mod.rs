@@ -92,6 +92,7 @@ impl ErrorCode {
             (src::TRANSIENT, dst::TRANSIENT),
             (src::CERTIFICATE_REFUSED, dst::CERTIFICATE_REFUSED),
             (src::NOT_POSTGRES, dst::NOT_POSTGRES),
+            (src::SHARED_SESSION, dst::SHARED_SESSION),
         ];
         let found = pairs.into_iter().find(|(source, _)| *source == self);
         found.map_or(self, |(_, destination)| destination)

@@ -2,6 +2,7 @@
 
 pub(crate) mod failure;
 mod pooled;
+mod pooler;
 mod replication;
 mod session;
 mod stream;

@@ -16,7 +16,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::{
     Endpoint, Side,
     failure::{code_for_side, failure},
-    stream,
+    pooler, stream,
 };
 
 /// Settings under which values have one text, whatever the server, database or role has set; each with its first version.
@@ -80,12 +80,20 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    pub(super) async fn log_in(endpoint: &Endpoint, side: Side) -> Result<Self, Failure> {
+    /// Logs in with these startup options, and sets nothing.
+    pub(super) async fn open(
+        endpoint: &Endpoint,
+        side: Side,
+        options: Option<&str>,
+    ) -> Result<Self, Failure> {
         let mut config = Config::new();
         config
             .user(&endpoint.user)
             .password(endpoint.password.expose())
             .dbname(&endpoint.database);
+        if let Some(options) = options {
+            config.options(options);
+        }
         // The stream is encrypted already where that is wanted.
         config.ssl_mode(SslMode::Disable);
         let connected = config
@@ -110,7 +118,7 @@ impl Connection {
                 tracing::debug!(%error, "a connection to PostgreSQL ended");
             }
         }));
-        let mut session = Self {
+        Ok(Self {
             client,
             pins: AtomicUsize::new(0),
             side,
@@ -121,13 +129,27 @@ impl Connection {
             lists_partitions: false,
             lists_external_tables: false,
             _driver: driver,
+        })
+    }
+
+    pub(super) async fn log_in(endpoint: &Endpoint, side: Side) -> Result<Self, Failure> {
+        let mut session = match Self::open(endpoint, side, Some(pooler::STARTUP_OPTION)).await {
+            Err(failure) if pooler::has_refused_option(&failure) => Self::open(endpoint, side, None).await?,
+            opened => opened?,
         };
+
         // The namespace 11 is `pg_catalog`.
-        let query = "SELECT pg_catalog.current_setting('server_version_num'), pg_catalog.version(), \
+        let facts = "SELECT pg_catalog.current_setting('server_version_num'), pg_catalog.version(), \
  pg_catalog.current_setting('TimeZone'), '1'::pg_catalog.money, \
  EXISTS (SELECT 1 FROM pg_catalog.pg_class WHERE relname = 'pg_partition_rule' AND relnamespace = 11), \
  EXISTS (SELECT 1 FROM pg_catalog.pg_class WHERE relname = 'pg_exttable' AND relnamespace = 11)";
-        let [version, banner, time_zone, one, partitions, external] = session.texts(query).await?;
+        let query = format!("{facts}, {}", pooler::IS_DIRECT);
+        let [version, banner, time_zone, one, partitions, external, is_direct] =
+            session.texts(&query).await?;
+        if is_direct != "t" {
+            pooler::ensure_own_session(&session, endpoint, side).await?;
+        }
+
         (session.lists_partitions, session.lists_external_tables) = (partitions == "t", external == "t");
         session.version = version.parse().map_err(|_| stream::not_postgres(side))?;
         (session.banner, session.time_zone) = (banner, time_zone);

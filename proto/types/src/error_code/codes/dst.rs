@@ -48,4 +48,7 @@ area! {
     NOT_POSTGRES = "OMS-DST-0015", StopAndAsk, "this port does not speak the PostgreSQL protocol",
         "The answer of the server is not one of PostgreSQL.",
         "Check the port and the kind of the data source.";
+    SHARED_SESSION = "OMS-DST-0016", StopAndAsk, "a connection pooler shares the destination's sessions",
+        "In transaction or statement mode, a pooler such as PgBouncer lends one server session to many clients. omsnode's settings would reach the applications, and its own statements would run without them. Nothing was set.",
+        "Connect to the server itself, or to a pool in session mode.";
 }

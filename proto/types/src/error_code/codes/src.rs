@@ -124,4 +124,7 @@ area! {
     SPLIT_READS = "OMS-SRC-0043", StopAndAsk, "a proxy sends the source's reads to another server",
         "A query for rows was executed by another server than the one that reports the log position. A replica may lack rows that the log no longer brings.",
         "Give the data source the primary's own address with `omsnode datasource update NAME --host HOST --port PORT`, then resume. To read a replica safely, name it with `--standby-host`.";
+    SHARED_SESSION = "OMS-SRC-0044", StopAndAsk, "a connection pooler shares the source's sessions",
+        "In transaction or statement mode, a pooler such as PgBouncer lends one server session to many clients. omsnode's settings would reach the applications, and its own statements would run without them. Nothing was set.",
+        "Connect to the server itself, or to a pool in session mode.";
 }

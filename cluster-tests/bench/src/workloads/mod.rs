@@ -175,6 +175,10 @@ async fn from_source(
         progress,
     )
     .await?;
+    // Without GTIDs, MySQL needs it for the snapshot of a table without a key.
+    let grant = format!("GRANT PROCESS ON *.* TO {}", source.oms_user());
+    source.client().await?.query_drop(&grant).await?;
+
     let node = OmsNode::start(&folder.path().join("node")).await?;
     node.register("src", &source).await?;
 

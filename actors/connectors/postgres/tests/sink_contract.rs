@@ -208,6 +208,24 @@ const SAMPLES: [[&str; 3]; 22] = [
     ["known_mood", "high", "low"],
 ];
 
+/// The batch fits into one request, and its last row cannot be encoded. So whatever reaches the server was sent ahead.
+async fn a_batch_is_executed_while_it_is_encoded(bed: &PostgresSinkFixture, counted: &CountedSink) {
+    let table = batches::name("batched");
+    bed.create_table(&table, TableShape::Keyed).await;
+    let claim = counted.claim(&[TableShape::Keyed.schema(table)]).await;
+
+    let too_long = "x".repeat(41);
+    let inserts = Vec::from_iter((0..=5_000).map(|id| {
+        let text = if id == 5_000 { too_long.as_str() } else { "short" };
+        batches::change(None, Some(TableShape::row(id, Some(id), Some(text))))
+    }));
+    let refused = counted.apply(&*claim, &[&inserts]).await.unwrap_err();
+
+    assert_eq!(refused.code(), oms_core::codes::dst::VALUE_NOT_REPRESENTABLE);
+    assert_eq!(refused.fields().server_code, "", "{refused}");
+    assert!(counted.counter.take().writes > 0);
+}
+
 async fn batches_are_joined(release: u32) {
     let bed = PostgresSinkFixture::start(release).await;
     let counter = StatementCounter::to(bed.0.port()).await.unwrap();
@@ -216,6 +234,7 @@ async fn batches_are_joined(release: u32) {
         counter,
     };
     batches::all(&bed, &counted).await;
+    a_batch_is_executed_while_it_is_encoded(&bed, &counted).await;
 
     let columns = String::from_iter(
         SAMPLES

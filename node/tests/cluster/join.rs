@@ -209,7 +209,13 @@ async fn a_member_restarts_although_its_seed_has_founded_another_cluster() {
     let first = Node::first().await;
     let mut member = first.another().await;
     let wiped = Node::first().await;
-    member.crash();
+    // Until it has the log, a member knows no other node than its seed.
+    first
+        .until_nodes("the member has the log", |nodes| {
+            nodes.iter().any(|n| n.id == 2 && n.applied_index > 0)
+        })
+        .await;
+    member.stop().await;
 
     let deadline = tokio::time::Instant::now() + WAIT_TIMEOUT;
     let (runtime, daemon) = loop {

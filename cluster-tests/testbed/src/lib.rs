@@ -12,6 +12,7 @@ mod cluster;
 mod corpus;
 mod delayed_link;
 mod error;
+mod fault_proxy;
 mod load;
 mod movable_address;
 mod node;
@@ -37,6 +38,7 @@ pub use cluster::{
 pub use corpus::Corpus;
 pub use delayed_link::DelayedLink;
 pub use error::{Result, TestbedError};
+pub use fault_proxy::{FaultProxy, StatementFault, WireProtocol};
 pub use load::{LOAD_TABLES, Load, LoadCounters, LoadOptions};
 pub use movable_address::MovableAddress;
 pub use node::{CallResult, CorpusRun, JoinArguments, OmsNode, ProjectClient, Scenario, data_source_kind};

@@ -15,9 +15,11 @@ mod reach;
 mod server_assertion;
 mod server_info;
 mod session;
+pub mod silence;
+pub mod slow_reads;
 mod start_time;
 
-pub use crate::wire::encrypt;
+pub use crate::wire::{ClientCertificate, TlsSettings};
 pub use batch::{bound, query_batch};
 pub use conn::{Conn, ConnectionPool, connect};
 pub(crate) use conn::{Purpose, connect_for};

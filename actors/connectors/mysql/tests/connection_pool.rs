@@ -89,3 +89,20 @@ async fn each_query_of_a_batch_gets_its_own_result() {
         );
     }
 }
+
+/// Both outlast the server's timeout for a session that it does not hear from.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_idle_transaction_and_a_long_statement_keep_their_sessions() {
+    let bed = super::binlog_bed::BinlogFixture::start(
+        oms_testbed::ServerKind::MariaDb,
+        oms_testbed::ServerOptions::source(),
+    )
+    .await;
+    let mut idle = connect(&bed.endpoint, Side::Source).await.unwrap();
+    let mut busy = connect(&bed.endpoint, Side::Source).await.unwrap();
+    idle.query_drop("BEGIN").await.unwrap();
+
+    assert_eq!(busy.query_first("SELECT SLEEP(36)").await.unwrap(), Some(0));
+    let state = idle.query_first("SELECT @@in_transaction, @@wait_timeout").await;
+    assert_eq!(state.unwrap(), Some((1, 30)));
+}

@@ -1,6 +1,8 @@
 //! Sends several queries in one round trip.
 
-use mysql_async::{Error, Row, prelude::Queryable};
+use mysql_async::{Error, Row};
+
+use super::DriverConnection;
 
 /// Queries in one packet.
 const PACKET_QUERIES: usize = 200;
@@ -10,7 +12,7 @@ const PACKET_QUERIES: usize = 200;
 /// # Errors
 /// When the connection fails.
 pub async fn query_batch(
-    conn: &mut impl Queryable,
+    conn: &mut DriverConnection,
     queries: &[String],
 ) -> Result<Vec<Result<Vec<Row>, Error>>, Error> {
     let (mut results, mut limit) = (Vec::with_capacity(queries.len()), PACKET_QUERIES);
@@ -32,7 +34,7 @@ pub async fn query_batch(
 
 /// Appends results up to the first error, after which the server skips the rest of the packet.
 async fn send(
-    conn: &mut impl Queryable,
+    conn: &mut DriverConnection,
     packet: &[String],
     results: &mut Vec<Result<Vec<Row>, Error>>,
 ) -> Result<(), Error> {

@@ -1,21 +1,29 @@
-//! A pooled connection, which notes whether its statements leave state in the session.
+//! A connection from the pool.
 
-use std::{collections::HashMap, sync::Arc};
+use std::{
+    collections::HashMap,
+    ops::{Deref, DerefMut},
+    sync::Arc,
+    time::Duration,
+};
 
 use async_trait::async_trait;
-use futures::{FutureExt, future::BoxFuture};
-use mysql_async::{
-    BinaryProtocol, DriverError, Error, Params, QueryResult, Row, Statement, TextProtocol,
-    consts::StatusFlags,
-    prelude::{AsQuery, FromRow, Queryable, StatementLike},
-};
+use futures::future::BoxFuture;
+use mysql_async::{DriverError, Error, Row, prelude::FromRow};
 use oms_core::Failure;
 
 use super::{
     Endpoint, Flavor, Side,
+    driver::DriverConnection,
     facts::LoginFacts,
-    open::open_session,
+    failure,
+    open::{OpenSession, open_session},
     pool::{PooledSession, SessionFactory, SessionPool},
+    process_list::session_watch,
+    session::timeouts,
+    session_effect::SessionEffect,
+    silence::IDLE_TIMEOUT,
+    slow_reads::ReadTimeout,
 };
 
 /// The pool of an [`Endpoint`].
@@ -32,55 +40,14 @@ pub enum Purpose {
     Sink,
 }
 
-/// What statements have left in a session, from the least to the most.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum SessionEffect {
-    None,
-    /// Perhaps a transaction, which the server's status flags show.
-    Transaction,
-    /// Anything, so the session is not lent again.
-    Pinned,
-}
-
-impl SessionEffect {
-    /// Judges a packet by its first statement.
-    fn of(sql: &[u8]) -> Self {
-        let begins = |starts: &[&str]| starts.iter().any(|start| sql.starts_with(start.as_bytes()));
-        if begins(&["SELECT GET_LOCK"]) {
-            Self::Pinned
-        } else if begins(&[
-            "SELECT ",
-            "(SELECT ",
-            "SHOW ",
-            "EXPLAIN ",
-            "XA RECOVER",
-            "CALL mysql.rds_show",
-        ]) {
-            Self::None
-        } else if begins(&[
-            "BEGIN",
-            "START TRANSACTION",
-            "COMMIT",
-            "ROLLBACK",
-            "INSERT ",
-            "REPLACE ",
-            "UPDATE ",
-            "DELETE ",
-        ]) {
-            Self::Transaction
-        } else {
-            Self::Pinned
-        }
-    }
-}
-
 /// The driver's connection with what is known about its session.
 #[derive(Debug)]
 pub struct DriverSession {
-    driver: mysql_async::Conn,
+    driver: DriverConnection,
     version: String,
     flavor: Flavor,
-    effect: SessionEffect,
+    /// How long the server waits for this session.
+    timeout: Duration,
     /// The results of [`Conn::query_once`].
     executed: HashMap<String, Arc<[Row]>>,
 }
@@ -91,6 +58,14 @@ pub struct ConnectionFactory {
     endpoint: Endpoint,
     side: Side,
     purpose: Purpose,
+}
+
+impl ConnectionFactory {
+    /// `None` for writing sessions, which leave no result unread.
+    fn read_timeout(&self) -> Option<ReadTimeout> {
+        let key = format!("{} {:?} {:?}", self.endpoint.place(), self.side, self.purpose);
+        (self.purpose != Purpose::Sink).then(|| ReadTimeout::new(key))
+    }
 }
 
 #[async_trait]
@@ -104,17 +79,24 @@ impl SessionFactory for ConnectionFactory {
     }
 
     async fn log_in(&self) -> Result<(DriverSession, LoginFacts), Failure> {
-        let (driver, version, facts) = open_session(&self.endpoint, self.side).await?;
-        Ok((
-            DriverSession {
-                driver,
-                flavor: Flavor::of(&version),
-                version,
-                effect: SessionEffect::None,
-                executed: HashMap::new(),
-            },
+        let OpenSession {
+            mut driver,
+            version,
+            id,
             facts,
-        ))
+        } = open_session(&self.endpoint, self.side).await?;
+        let watch = session_watch(&self.endpoint, self.side, facts.identity.clone(), id);
+        driver.set_watch(watch, self.read_timeout());
+        driver.effect = SessionEffect::None;
+
+        let session = DriverSession {
+            driver,
+            flavor: Flavor::of(&version),
+            version,
+            timeout: IDLE_TIMEOUT,
+            executed: HashMap::new(),
+        };
+        Ok((session, facts))
     }
 
     async fn read_facts(session: &mut DriverSession) -> Option<LoginFacts> {
@@ -126,17 +108,7 @@ impl SessionFactory for ConnectionFactory {
     }
 
     fn is_reusable(session: &mut DriverSession) -> bool {
-        let driver = &mut session.driver;
-        // An error packet has no status.
-        let is_outside_transaction = driver
-            .last_ok_packet()
-            .map_or(session.effect == SessionEffect::None, |ok| {
-                !ok.status_flags().contains(StatusFlags::SERVER_STATUS_IN_TRANS)
-            });
-        session.effect != SessionEffect::Pinned
-            && is_outside_transaction
-            && !driver.is_disconnected()
-            && QueryResult::<TextProtocol>::new(driver).is_empty()
+        session.driver.is_reusable()
     }
 
     fn is_read_only(facts: &LoginFacts) -> bool {
@@ -154,8 +126,8 @@ pub struct Conn(PooledSession<ConnectionFactory>);
 /// Takes a connection from the endpoint's pool.
 ///
 /// On both sides: names and results are utf8mb4, the time zone is +00:00, autocommit is
-/// on, time limits on statements are lifted and the server does not give up a slow reader for a
-/// day. At a destination also: strict SQL mode without zero-date rules and with
+/// on, time limits on statements are lifted and the rule of [`super::silence`] holds.
+/// At a destination also: strict SQL mode without zero-date rules and with
 /// `NO_AUTO_VALUE_ON_ZERO`, foreign keys unchecked, unique keys checked, lock waits end after half
 /// a minute, and affected rows count rows *found*.
 ///
@@ -181,8 +153,19 @@ pub(crate) fn connect_for(
             side,
             purpose,
         };
+        let timeout = factory
+            .read_timeout()
+            .map_or(IDLE_TIMEOUT, |timeout| timeout.get());
         let mut session = endpoint.pool.get(factory).await?;
-        session.effect = SessionEffect::None;
+        session.driver.effect = SessionEffect::None;
+
+        if session.timeout != timeout {
+            let statement = timeouts(timeout);
+            let set = session.driver.query_unpinned(&statement).await;
+            set.map_err(|error| failure(error, side))?;
+            session.timeout = timeout;
+        }
+
         if let Some(check) = &endpoint.identity_check {
             let facts = session.facts().clone();
             check
@@ -214,35 +197,18 @@ impl Conn {
         self.0.facts()
     }
 
-    /// The connection id of the handshake.
-    pub fn id(&self) -> u32 {
-        self.0.driver.id()
-    }
-
-    /// The driver's connection. What is sent through it does not pin the session.
-    pub(crate) fn driver(&mut self) -> &mut mysql_async::Conn {
-        &mut self.0.driver
-    }
-
     /// Keeps the session from being lent again.
     pub fn pin(&mut self) {
-        self.0.effect = SessionEffect::Pinned;
+        self.0.driver.effect = SessionEffect::Pinned;
     }
 
     pub(crate) fn is_pinned(&self) -> bool {
-        self.0.effect == SessionEffect::Pinned
+        self.0.driver.effect == SessionEffect::Pinned
     }
 
     /// Declares that the caller has restored all that it changed since the checkout.
     pub(crate) fn unpin(&mut self) {
-        self.0.effect = SessionEffect::Transaction;
-    }
-
-    /// Closes the socket although a result is unread, which the driver would read to its end in the background.
-    pub(crate) fn abandon(mut self) {
-        self.pin();
-        // The driver takes a connection with a cancelled command for broken.
-        let _ = self.ping().now_or_never();
+        self.0.driver.effect = SessionEffect::Transaction;
     }
 
     /// Executes a statement once in the session's life, without pinning: a setting that suits all of its [`Purpose`], or a query about it.
@@ -253,7 +219,7 @@ impl Conn {
         if let Some(rows) = self.0.executed.get(sql) {
             return converted(rows);
         }
-        let rows: Vec<Row> = self.0.driver.query(sql).await?;
+        let rows = self.0.driver.query_unpinned(sql).await?;
         converted(self.0.executed.entry(sql.to_owned()).or_insert(rows.into()))
     }
 
@@ -265,7 +231,7 @@ impl Conn {
         if let Some(rows) = self.facts().constants.lock().get(sql) {
             return converted(rows);
         }
-        let rows: Vec<Row> = self.0.driver.query(sql).await?;
+        let rows = self.0.driver.query_unpinned(sql).await?;
         converted(
             self.facts()
                 .constants
@@ -288,50 +254,16 @@ impl Conn {
     }
 }
 
-impl Queryable for Conn {
-    fn ping(&mut self) -> BoxFuture<'_, Result<(), Error>> {
-        self.0.driver.ping()
-    }
+impl Deref for Conn {
+    type Target = DriverConnection;
 
-    fn query_iter<'a, Q: AsQuery + 'a>(
-        &'a mut self,
-        query: Q,
-    ) -> BoxFuture<'a, Result<QueryResult<'a, 'static, TextProtocol>, Error>> {
-        self.0.effect = self.0.effect.max(SessionEffect::of(&query.as_query()));
-        self.0.driver.query_iter(query)
+    fn deref(&self) -> &DriverConnection {
+        &self.0.driver
     }
+}
 
-    fn prep<'a, Q: AsQuery + 'a>(&'a mut self, query: Q) -> BoxFuture<'a, Result<Statement, Error>> {
-        self.0.driver.prep(query)
-    }
-
-    fn close(&mut self, statement: Statement) -> BoxFuture<'_, Result<(), Error>> {
-        self.0.driver.close(statement)
-    }
-
-    fn exec_iter<'a: 's, 's, Q, P>(
-        &'a mut self,
-        statement: Q,
-        params: P,
-    ) -> BoxFuture<'s, Result<QueryResult<'a, 'static, BinaryProtocol>, Error>>
-    where
-        Q: StatementLike + 's,
-        P: Into<Params>,
-    {
-        self.0.driver.exec_iter(statement, params)
-    }
-
-    fn exec_batch<'a: 'b, 'b, S, P, I>(
-        &'a mut self,
-        statement: S,
-        params: I,
-    ) -> BoxFuture<'b, Result<(), Error>>
-    where
-        S: StatementLike + 'b,
-        I: IntoIterator<Item = P> + Send + 'b,
-        I::IntoIter: Send,
-        P: Into<Params> + Send,
-    {
-        self.0.driver.exec_batch(statement, params)
+impl DerefMut for Conn {
+    fn deref_mut(&mut self) -> &mut DriverConnection {
+        &mut self.0.driver
     }
 }

@@ -9,7 +9,7 @@ use std::{
 use mysql_async::{Error, Row, from_row_opt};
 use parking_lot::Mutex;
 
-use super::{Flavor, identity, query_batch, server_info::variables_query};
+use super::{DriverConnection, Flavor, identity, query_batch, server_info::variables_query};
 
 /// The variables of [`super::ServerInfo`], those that show a demotion, and the defaults that sessions inherit.
 const VARIABLES: [&str; 18] = [
@@ -54,7 +54,7 @@ impl PartialEq for LoginFacts {
 }
 
 impl LoginFacts {
-    pub(super) async fn read(conn: &mut mysql_async::Conn, flavor: Flavor) -> Result<Self, Error> {
+    pub(super) async fn read(conn: &mut DriverConnection, flavor: Flavor) -> Result<Self, Error> {
         let mut queries = vec![variables_query(&VARIABLES), "SHOW GRANTS".to_owned()];
         queries.extend(identity::queries(flavor));
         let mut results = query_batch(conn, &queries).await?.into_iter();

@@ -21,7 +21,7 @@ const OCEANBASE_QUERIES: [&str; 2] = [
 const UNKNOWN_NAME: [u16; 4] = [1046, 1193, 1305, 1370];
 
 /// The query for [`PROCESS_IDENTITY`]. FOR UPDATE locks nothing here, and makes a proxy that splits reads ask its primary.
-pub(crate) fn process_query() -> String {
+fn process_query() -> String {
     format!("SELECT {PROCESS_IDENTITY} FOR UPDATE")
 }
 

@@ -2,11 +2,13 @@
 
 mod batch;
 mod conn;
+mod driver;
 mod endpoint;
 mod facts;
 pub(crate) mod failure;
 mod greeting;
 mod identity;
+pub(crate) mod keepalive;
 mod oceanbase_errors;
 mod open;
 pub mod pool;
@@ -15,6 +17,7 @@ mod reach;
 mod server_assertion;
 mod server_info;
 mod session;
+mod session_effect;
 pub mod silence;
 pub mod slow_reads;
 mod start_time;

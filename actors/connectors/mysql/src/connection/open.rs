@@ -20,7 +20,7 @@ use crate::wire::{encryption, login};
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How long the statements that set a session up may take together.
-const SETUP_TIMEOUT: Duration = Duration::from_secs(60);
+const SETUP_TIMEOUT: Duration = Duration::from_secs(40);
 
 /// The protocol's own limit. The driver otherwise refuses to *read* rows longer than the server's
 /// `max_allowed_packet`, which does not limit what a server sends. What may be *sent* is in
@@ -46,8 +46,8 @@ pub(super) async fn open_session(
         .map_err(|error| encryption::unreadable(&error, side))?;
 
     let begun = Instant::now();
-    let mut conn = match open(endpoint, endpoint.tls, side).await {
-        Ok(conn) => conn,
+    let mut driver = match open(endpoint, endpoint.tls, side).await {
+        Ok(conn) => DriverConnection::new(conn),
         Err(error) => {
             return Err(explain(endpoint, side, error, begun)
                 .await
@@ -56,14 +56,18 @@ pub(super) async fn open_session(
     };
     let to_failure = |error| failure(error, side).context(endpoint.place());
     let prepared = async {
-        let version = session::prepare(&mut conn, side).await.map_err(to_failure)?;
-        let facts = LoginFacts::read(&mut conn, Flavor::of(&version))
+        let (version, id) = session::prepare(&mut driver, side).await.map_err(to_failure)?;
+        let facts = LoginFacts::read(&mut driver, Flavor::of(&version))
             .await
             .map_err(to_failure)?;
-        Ok((version, facts))
+        Ok(OpenSession {
+            driver,
+            version,
+            id,
+            facts,
+        })
     };
-    let (version, facts) = Box::pin(set_up(endpoint, side, prepared)).await?;
-    Ok((conn, version, facts))
+    Box::pin(set_up(endpoint, side, prepared)).await
 }
 
 /// Waits for the statements that set a session up: long for a server that is slow, briefly for one that is lost.

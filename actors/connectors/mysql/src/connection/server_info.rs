@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use futures::future::BoxFuture;
-use mysql_async::{Error, Row, prelude::Queryable};
+use mysql_async::{Error, Row};
 use oms_core::Failure;
 
 use super::{Conn, Side, failure};

@@ -1,10 +1,10 @@
 //! The session variables that are set on every new connection.
 
-use std::collections::VecDeque;
+use std::{collections::VecDeque, time::Duration};
 
-use mysql_async::{Conn, Error, prelude::Queryable};
+use mysql_async::Error;
 
-use super::{Flavor, Side};
+use super::{DriverConnection, Flavor, Side, silence::IDLE_TIMEOUT};
 
 /// Source: nothing is written, and an empty mode keeps every statement's meaning the same on every
 /// server (no ANSI_QUOTES, no PIPES_AS_CONCAT, no NO_BACKSLASH_ESCAPES, no PAD_CHAR_TO_FULL_LENGTH,
@@ -17,18 +17,26 @@ const SOURCE_MODE: &str = "";
 /// [`crate::capture::OwnWrites`] knows its bits.
 const DESTINATION_MODE: &str = "STRICT_ALL_TABLES,ALLOW_INVALID_DATES,NO_AUTO_VALUE_ON_ZERO";
 
-/// Sets what [`super::connect`] promises, and returns the server's version.
-pub(super) async fn prepare(conn: &mut Conn, side: Side) -> Result<String, Error> {
-    let version: Option<String> = conn
-        .query_first("SELECT CONCAT(VERSION(), ' ', @@version_comment)")
-        .await?;
-    let version = version.unwrap_or_default();
+/// Sets what [`super::connect`] promises. Returns the server's version and the session's id.
+pub(super) async fn prepare(conn: &mut DriverConnection, side: Side) -> Result<(String, u64), Error> {
+    let first_query = "SELECT CONCAT(VERSION(), ' ', @@version_comment), CONNECTION_ID()";
+    let row: Option<(String, u64)> = conn.query_first(first_query).await?;
+    let (version, id) = row.unwrap_or_default();
+
     let mut setup = SessionSetup::new(Flavor::of(&version), side);
     while let Some(statement) = setup.statement() {
         let outcome = conn.query_drop(statement).await;
         setup.advance(outcome)?;
     }
-    Ok(version)
+    Ok((version, id))
+}
+
+/// The statement by which the server ends the session when it has been idle, or has not taken its rows, for this long.
+pub(super) fn timeouts(timeout: Duration) -> String {
+    let seconds = timeout.as_secs();
+    format!(
+        "SET SESSION net_write_timeout = {seconds}, net_read_timeout = {seconds}, wait_timeout = {seconds}"
+    )
 }
 
 /// One statement of a [`SessionSetup`].
@@ -36,7 +44,7 @@ pub(super) async fn prepare(conn: &mut Conn, side: Side) -> Result<String, Error
 enum SetupStep {
     Required(String),
     /// Skipped where the server lacks it.
-    Optional(&'static str),
+    Optional(String),
     /// The assignments of these steps in one statement. If the server refuses it, they are sent one by one.
     Combined(String, Vec<SetupStep>),
 }
@@ -44,8 +52,7 @@ enum SetupStep {
 impl SetupStep {
     fn statement(&self) -> &str {
         match self {
-            Self::Required(statement) | Self::Combined(statement, _) => statement.as_str(),
-            Self::Optional(statement) => statement,
+            Self::Required(statement) | Self::Optional(statement) | Self::Combined(statement, _) => statement,
         }
     }
 
@@ -74,14 +81,12 @@ impl SessionSetup {
             Flavor::OceanBase | Flavor::TiDb => steps.push_back(names),
         }
         together.push(required);
-        together.extend(
-            optional_settings(flavor, side)
-                .into_iter()
-                .map(SetupStep::Optional),
-        );
+        together.push(SetupStep::Optional(timeouts(IDLE_TIMEOUT)));
+        let optional = |statement: &str| SetupStep::Optional(statement.to_owned());
+        together.extend(optional_settings(flavor, side).into_iter().map(optional));
         steps.push_back(SetupStep::combined(together));
         if flavor == Flavor::Mysql && side == Side::Destination {
-            steps.extend(PRIMARY_KEY_SETTINGS.map(SetupStep::Optional));
+            steps.extend(PRIMARY_KEY_SETTINGS.map(optional));
         }
         Self(steps)
     }
@@ -147,8 +152,6 @@ const NO_CHAINED_TRANSACTIONS: &str = "SET SESSION completion_type = 0";
 /// Settings that not every server of a flavor knows, or not every account may change.
 fn optional_settings(flavor: Flavor, side: Side) -> Vec<&'static str> {
     let mut all = vec![
-        // A reader that is held back by a slow destination must not be cut off after a minute.
-        "SET SESSION net_write_timeout = 86400, net_read_timeout = 86400, wait_timeout = 86400",
         // Session defaults of the server that would change results.
         match flavor {
             // Its maximum; in strict mode it refuses a larger value.

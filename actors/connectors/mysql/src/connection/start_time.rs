@@ -1,6 +1,6 @@
 //! Reads a server's start time, to detect restarts.
 
-use mysql_async::{Error, prelude::Queryable as _};
+use mysql_async::Error;
 use oms_core::{Failure, codes};
 
 use super::{Conn, Endpoint, Flavor, Side, connect, failure};

@@ -4,11 +4,14 @@ use std::{borrow::Cow, io};
 
 use bytes::Bytes;
 use futures::{StreamExt as _, stream};
-use mysql_async::{Error, Params, Row, Value, prelude::Queryable};
+use mysql_async::{Error, Params, Row, Value, from_row_opt};
 use oms_core::Failure;
 
 use crate::{
-    connection::{self, CONNECT_TIMEOUT, Conn, Endpoint, Flavor, Purpose, SessionSetup, Side},
+    connection::{
+        self, CONNECT_TIMEOUT, Conn, Endpoint, Flavor, PROCESS_IDENTITY, Purpose, SessionSetup, Side,
+        keepalive::KeptAlive,
+    },
     wire::{BulkParameters, Client, StatementOutcome},
 };
 
@@ -18,7 +21,7 @@ pub(super) enum Connection {
     /// The driver.
     Driver(Conn),
     /// Our own client, which takes rows into the packet as they are: the driver makes an object of each value first.
-    Own(Box<Client>),
+    Own(KeptAlive<Client>),
 }
 
 impl Connection {
@@ -39,7 +42,7 @@ impl Connection {
     pub(super) async fn open_for_bulk(endpoint: &Endpoint, flavor: Flavor) -> Result<Self, Failure> {
         let own = tokio::time::timeout(CONNECT_TIMEOUT, open_own(endpoint, flavor));
         match own.await {
-            Ok(Ok(Some(client))) => return Ok(Self::Own(Box::new(client))),
+            Ok(Ok(Some(client))) => return Ok(Self::Own(client)),
             Ok(Ok(None)) => tracing::debug!("the server does not insert many rows at once"),
             // The driver knows more ways to log in, and says what is wrong.
             Ok(Err(error)) => tracing::debug!(%error, "no connection of our own"),
@@ -58,7 +61,11 @@ impl Connection {
         out: &mut Vec<StatementOutcome>,
     ) -> Result<(), Error> {
         let conn = match self {
-            Self::Own(client) => return client.run(sql, file, out).await,
+            Self::Own(client) => {
+                let mut locked = client.lock().await?;
+                let (client, guard) = locked.request();
+                return guard.answer(client.run(sql, file, out)).await;
+            }
             Self::Driver(conn) => conn,
         };
         if let Some((text, piece)) = file {
@@ -67,8 +74,7 @@ impl Connection {
                 .map(|at| Ok(text.slice(at..text.len().min(at + piece))))
                 .collect();
             conn.pin();
-            conn.driver()
-                .set_infile_handler(async move { Ok(stream::iter(pieces).boxed()) });
+            conn.set_file(stream::iter(pieces)).await?;
         }
         let done = drive(conn, sql, count, out).await;
         if done.is_err() {
@@ -79,13 +85,16 @@ impl Connection {
     }
 
     /// Makes these pieces the file that the next statement loads. Only the driver's connection takes one.
-    pub(super) fn stream_file(&mut self, mut pieces: tokio::sync::mpsc::Receiver<Bytes>) {
-        if let Self::Driver(conn) = self {
-            let file = stream::poll_fn(move |context| pieces.poll_recv(context));
-            conn.pin();
-            conn.driver()
-                .set_infile_handler(async move { Ok(file.map(Ok::<Bytes, io::Error>).boxed()) });
-        }
+    pub(super) async fn stream_file(
+        &mut self,
+        mut pieces: tokio::sync::mpsc::Receiver<Bytes>,
+    ) -> Result<(), Error> {
+        let Self::Driver(conn) = self else { return Ok(()) };
+        // A throttled file may pause for any time.
+        conn.query_drop("SET SESSION net_read_timeout = 86400").await?;
+
+        let file = stream::poll_fn(move |context| pieces.poll_recv(context));
+        conn.set_file(file.map(Ok::<Bytes, io::Error>)).await
     }
 
     /// The rows of the last statement of a packet.
@@ -99,7 +108,11 @@ impl Connection {
                 }
                 result.drop_result().await.map(|()| rows)
             }
-            Self::Own(client) => client.rows(sql).await,
+            Self::Own(client) => {
+                let mut locked = client.lock().await?;
+                let (client, guard) = locked.request();
+                guard.answer(client.rows(sql)).await
+            }
         }
     }
 
@@ -107,7 +120,7 @@ impl Connection {
     pub(crate) async fn rows_once(&mut self, sql: &str) -> Result<Vec<Row>, Error> {
         match self {
             Self::Driver(conn) => conn.query_once(sql).await,
-            Self::Own(client) => client.rows(sql.as_bytes()).await,
+            Self::Own(_) => self.rows(sql.as_bytes()).await,
         }
     }
 
@@ -135,17 +148,17 @@ impl Connection {
     /// Executes one statement with long values for its parameters.
     pub(super) async fn execute(&mut self, sql: &[u8], values: &[Bytes]) -> Result<StatementOutcome, Error> {
         let conn = match self {
-            Self::Own(client) => return client.execute(sql, values).await,
+            Self::Own(client) => {
+                let mut locked = client.lock().await?;
+                let (client, guard) = locked.request();
+                return guard.answer(client.execute(sql, values)).await;
+            }
             Self::Driver(conn) => conn,
         };
         let prepared = conn.prep(Cow::Borrowed(sql)).await?;
         let values: Vec<Value> = values.iter().map(|v| Value::Bytes(v.to_vec())).collect();
         let result = conn.exec_iter(&prepared, Params::Positional(values)).await?;
-        let outcome = StatementOutcome {
-            affected: result.affected_rows(),
-            warnings: result.warnings(),
-            info: result.info().into_owned(),
-        };
+        let outcome = result.outcome();
         result.drop_result().await?;
         Ok(outcome)
     }
@@ -158,7 +171,11 @@ impl Connection {
     ) -> Result<StatementOutcome, Error> {
         match self {
             Self::Driver(_) => Ok(StatementOutcome::default()),
-            Self::Own(client) => client.execute_for(sql, rows).await,
+            Self::Own(client) => {
+                let mut locked = client.lock().await?;
+                let (client, guard) = locked.request();
+                guard.answer(client.execute_for(sql, rows)).await
+            }
         }
     }
 
@@ -168,7 +185,7 @@ impl Connection {
     }
 }
 
-async fn open_own(endpoint: &Endpoint, flavor: Flavor) -> Result<Option<Client>, Failure> {
+async fn open_own(endpoint: &Endpoint, flavor: Flavor) -> Result<Option<KeptAlive<Client>>, Failure> {
     let Some(mut client) = Client::open_for_bulk(endpoint, CONNECT_TIMEOUT).await? else {
         return Ok(None);
     };
@@ -178,14 +195,23 @@ async fn open_own(endpoint: &Endpoint, flavor: Flavor) -> Result<Option<Client>,
         let outcome = client.rows(statement.as_bytes()).await;
         setup.advance(outcome.map(drop)).map_err(to_failure)?;
     }
+
+    let query = format!("SELECT {PROCESS_IDENTITY}, CONNECTION_ID() FOR UPDATE");
+    let row = client.rows(query.as_bytes()).await.map_err(to_failure)?.pop();
+    let Some(Ok((identity, id))) = row.map(from_row_opt::<(String, u64)>) else {
+        return Ok(None);
+    };
     if let Some(check) = &endpoint.identity_check {
-        let rows = client
-            .rows(connection::process_query().as_bytes())
-            .await
-            .map_err(to_failure)?;
-        let identity: Option<String> = rows.first().and_then(|row| row.get_opt(0)?.ok());
-        check.admit(&identity.unwrap_or_default()).await?;
+        check.admit(&identity).await?;
     }
+
+    let mut client = KeptAlive::new(client);
+    client.set_watch(connection::session_watch(
+        endpoint,
+        Side::Destination,
+        identity,
+        id,
+    ));
     Ok(Some(client))
 }
 
@@ -197,11 +223,7 @@ async fn drive(
 ) -> Result<(), Error> {
     let mut result = conn.query_iter(sql).await?;
     for n in 1..=count {
-        out.push(StatementOutcome {
-            affected: result.affected_rows(),
-            warnings: result.warnings(),
-            info: result.info().into_owned(),
-        });
+        out.push(result.outcome());
         if n < count {
             // None of the statements returns rows, so this steps to the next outcome.
             result.next().await?;

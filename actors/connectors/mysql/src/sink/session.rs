@@ -323,8 +323,12 @@ impl Session {
     }
 
     /// Makes these pieces the file that the next statement loads. Not for a session of [`Session::open_for_bulk`].
-    pub(crate) fn stream_file(&mut self, pieces: tokio::sync::mpsc::Receiver<Bytes>) {
-        self.conn.stream_file(pieces);
+    pub(crate) async fn stream_file(
+        &mut self,
+        pieces: tokio::sync::mpsc::Receiver<Bytes>,
+    ) -> Result<(), SqlError> {
+        let set = self.conn.stream_file(pieces).await;
+        set.map_err(|error| self.error(error, 0))
     }
 
     /// The longest packet that the server takes.

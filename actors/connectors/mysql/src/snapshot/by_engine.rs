@@ -115,13 +115,11 @@ async fn take(conn: &mut Conn, statement: &str) -> Result<Option<SnapshotAttempt
             Ok(rows) => answers.extend(rows),
             // The account may not (ER_SPECIFIC_ACCESS_DENIED_ERROR): the other method reports the missing privilege.
             Err(mysql_async::Error::Server(e)) if e.code == 1227 => {
-                drop(result);
                 return Ok(None);
             }
             Err(e) => return Err(at_source(e)),
         }
     }
-    drop(result);
     let [low, first, second, high] = answers.as_slice() else {
         return Err(unknown(format!(
             "{} answers came for the state of the log around a snapshot",

@@ -144,7 +144,6 @@ async fn take(conn: &mut Conn) -> Result<SnapshotAttempt, Failure> {
     while !result.is_empty() {
         answers.extend(result.collect::<Option<String>>().await.map_err(at_source)?);
     }
-    drop(result);
     let [executed_before, owned_before, owned_after, executed_after] = answers.as_slice() else {
         return Err(unknown(format!(
             "{} answers came for the state of GTIDs around a snapshot",

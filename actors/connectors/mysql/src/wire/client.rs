@@ -3,6 +3,7 @@
 use std::{io, sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use mysql_async::{Column, Error, IoError, Row, Value};
 use mysql_common::{io::ParseBuf, proto::MyDeserialize, row::new_row};
 use oms_core::Failure;
@@ -13,7 +14,7 @@ use super::{
     login::{self, ClientCapabilities},
     packet::PacketStream,
 };
-use crate::connection::Endpoint;
+use crate::connection::{Endpoint, keepalive::Ping};
 
 const FOUND_ROWS: u32 = 1 << 1;
 const LOCAL_FILES: u32 = 1 << 7;
@@ -23,6 +24,7 @@ const MULTI_RESULTS: u32 = 1 << 17;
 const BULK_CAPABILITY: u32 = 1 << 2;
 
 const COM_QUERY: u8 = 0x03;
+const COM_PING: u8 = 0x0e;
 const COM_STMT_PREPARE: u8 = 0x16;
 const COM_STMT_EXECUTE: u8 = 0x17;
 const COM_STMT_SEND_LONG_DATA: u8 = 0x18;
@@ -79,6 +81,18 @@ impl Drop for Client {
         if self.resting {
             self.packets.quit();
         }
+    }
+}
+
+impl Ping for Client {
+    fn ping_if_idle(&mut self) -> BoxFuture<'_, Result<(), Error>> {
+        Box::pin(async move {
+            if self.resting {
+                self.command(&[COM_PING], &[]).await?;
+                self.read_outcome().await?;
+            }
+            Ok(())
+        })
     }
 }
 

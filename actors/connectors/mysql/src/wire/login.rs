@@ -181,12 +181,7 @@ async fn handshake(
     wanted: ClientCapabilities,
 ) -> Result<(PacketStream<Stream>, ClientCapabilities, AuthMethod), Failure> {
     tcp.set_nodelay(true).map_err(broken)?;
-    let keepalive = socket2::TcpKeepalive::new()
-        .with_time(Duration::from_secs(30))
-        .with_interval(Duration::from_secs(10));
-    socket2::SockRef::from(&tcp)
-        .set_tcp_keepalive(&keepalive)
-        .map_err(broken)?;
+    set_tcp_keepalive(&tcp).map_err(broken)?;
     let mut packets = PacketStream::new(tcp, limit);
     let first = packets.read().await.map_err(broken)?;
     if first.first() == Some(&0xff) {

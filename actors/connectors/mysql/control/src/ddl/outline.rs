@@ -21,13 +21,13 @@ pub(crate) async fn outline(conn: &mut Conn, name: &TableName) -> Result<Option<
     if there.is_none() {
         return Ok(None);
     }
-    let columns = conn.exec_map(
-        of("column_name", "columns", " ORDER BY ordinal_position"),
-        names,
-        |name: String| ColumnDefinition::new(&name, DataType::Date),
-    );
+    let query = of("column_name", "columns", " ORDER BY ordinal_position");
+    let columns: Vec<String> = conn.exec(query, names).await.map_err(map)?;
     let mut table = TableDefinition {
-        columns: columns.await.map_err(map)?,
+        columns: columns
+            .iter()
+            .map(|name| ColumnDefinition::new(name, DataType::Date))
+            .collect(),
         ..TableDefinition::default()
     };
     let parts: Vec<(String, u64, Option<String>)> = conn

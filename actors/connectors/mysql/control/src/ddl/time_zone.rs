@@ -12,7 +12,11 @@ const YEARS: RangeInclusive<i32> = 1971..=2037;
 /// Asks about a zone and about times in it. The session stays in that zone.
 pub(super) async fn read(conn: &mut Conn, zone: &str, times: &[String]) -> Result<ZoneFacts, Error> {
     conn.pin();
-    match conn.exec_drop("SET time_zone = ?", (zone,)).await {
+    match conn
+        .exec::<mysql_async::Row, _, _>("SET time_zone = ?", (zone,))
+        .await
+        .map(drop)
+    {
         // The zone is unknown: its tables were removed since the statement ran.
         Err(Error::Server(error)) if error.code == 1298 => return Ok(ZoneFacts::default()),
         other => other?,

@@ -317,7 +317,7 @@ pub(crate) async fn files(conn: &mut Conn) -> Result<Vec<(String, u64)>, Failure
 async fn status(conn: &mut Conn) -> Result<(String, u64, String), Failure> {
     // MySQL 8.4 dropped the old statement; others do not know the new one.
     let mut statements = ["SHOW BINARY LOG STATUS", "SHOW MASTER STATUS"];
-    if conn.flavor() != Flavor::Mysql || conn.driver().server_version() < (8, 4, 0) {
+    if conn.flavor() != Flavor::Mysql || conn.server_version() < (8, 4, 0) {
         statements.reverse();
     }
     let row: Option<Row> = match conn.query_first(statements[0]).await {

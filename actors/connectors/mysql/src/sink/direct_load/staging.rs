@@ -70,7 +70,7 @@ impl MysqlStagingTable {
         let mut loading = loader.session().await?;
         loading.run(TIMEOUTS).await?;
         let (pieces, file) = mpsc::channel(MAX_QUEUED_PACKETS);
-        loading.stream_file(file);
+        loading.stream_file(file).await?;
         let mut statement = JoinSet::new();
         statement.spawn(async move { loading.run(&sql).await.map_err(Failure::from) });
         Ok(Self {

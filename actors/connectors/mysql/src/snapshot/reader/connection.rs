@@ -1,6 +1,6 @@
 //! Opens, reuses and abandons the snapshot reader's connection.
 
-use mysql_async::{BinaryProtocol, Error, QueryResult, prelude::Queryable};
+use mysql_async::Error;
 use oms_core::{Failure, Position, codes};
 
 use super::{KeyLayouts, MysqlSnapshotReader, ReaderSession};
@@ -76,14 +76,10 @@ impl MysqlSnapshotReader {
             return Ok(());
         };
         if self.consistent {
-            let result = QueryResult::<'_, '_, BinaryProtocol>::new(conn.driver())
-                .drop_result()
-                .await;
+            let result = conn.unread_rows().drop_result().await;
             result.map_err(|e| self.fail(e))?;
             conn.close(running).await.map_err(|e| self.fail(e))?;
             self.conn = Some(conn);
-        } else {
-            conn.abandon();
         }
         Ok(())
     }
@@ -98,13 +94,4 @@ pub(in crate::snapshot) async fn prepare(conn: &mut Conn) -> Result<Flavor, Erro
             .await?;
     }
     Ok(flavor)
-}
-
-impl Drop for MysqlSnapshotReader {
-    fn drop(&mut self) {
-        let is_reading = self.is_reading();
-        if let Some(conn) = self.conn.take_if(|_| is_reading) {
-            conn.abandon();
-        }
-    }
 }

@@ -103,7 +103,6 @@ async fn count_and_last(conn: &mut Conn, sql: String) -> Result<(u64, Option<mys
         last = Some(wire);
     }
 
-    drop(result);
     conn.close(prepared).await?;
     Ok((count, last))
 }

@@ -2,7 +2,7 @@
 
 use std::{collections::VecDeque, sync::Arc};
 
-use mysql_async::{BinaryProtocol, QueryResult, Statement, prelude::Queryable};
+use mysql_async::Statement;
 use oms_core::{Failure, Row, RowBatch, TableSchema, codes};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -88,10 +88,9 @@ impl MysqlSnapshotReader {
         let conn = self.conn().await?;
         let prepared = conn.prep(sql).await.map_err(|e| failure(e, side))?;
         // The result stays with the connection; `next_batch` takes it up again.
-        match conn.exec_iter(&prepared, ()).await {
-            Ok(result) => drop(result),
-            Err(e) => return Err(failure(e, side)),
-        }
+        conn.exec_iter(&prepared, ())
+            .await
+            .map_err(|e| failure(e, side))?;
         if let Some(reading) = &mut self.reading {
             reading.running = Some(prepared);
         }
@@ -131,7 +130,7 @@ impl MysqlSnapshotReader {
                 break;
             };
             let table = &reading.table;
-            let mut result = QueryResult::<'_, '_, BinaryProtocol>::new(conn.driver());
+            let mut result = conn.unread_rows();
             loop {
                 let wire = match result.next().await {
                     Ok(wire) => wire,

@@ -158,14 +158,12 @@ pub(super) async fn compare(
         }
     }
     emitter.flush().await?;
-    drop(result);
     rows.close(prepared).await.map_err(at_source)?;
     if let Some(earlier) = &mut earlier_result
         && earlier.next().await.map_err(at_source)?.is_some()
     {
         return Err(unpaired_images_failure(scope, between).into());
     }
-    drop(earlier_result);
     if let Some(prepared) = prepared_earlier {
         earlier.close(prepared).await.map_err(at_source)?;
     }
@@ -239,7 +237,6 @@ async fn delete(
         deleted += 1;
     }
     emitter.flush().await?;
-    drop(result);
     conn.close(prepared).await.map_err(at_source)?;
     Ok(deleted)
 }

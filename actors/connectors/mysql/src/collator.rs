@@ -1,7 +1,6 @@
 //! Sort keys of strings, computed by the source.
 
 use async_trait::async_trait;
-use mysql_async::prelude::Queryable as _;
 use oms_core::{Collator, Failure, codes};
 
 use crate::{

@@ -10,7 +10,6 @@ use std::{
 
 use async_trait::async_trait;
 use futures::TryFutureExt;
-use mysql_async::prelude::Queryable;
 use oms_core::{
     BackfillValues, Capture, Failure, LogDecoder, LogRetention, NamedPositions, Position, RetentionReport,
     SnapshotReader, Source, SourceExtensions, TableMap, TableName, TableSchema, TimeSearch,

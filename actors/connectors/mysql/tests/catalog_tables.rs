@@ -1,6 +1,5 @@
 //! Tests reading table definitions from real servers.
 
-use mysql_async::prelude::Queryable as _;
 use oms_core::{ColumnType, GeneratedKind, TableName, codes};
 use oms_mysql::{
     catalog::{Catalog, ObjectType},

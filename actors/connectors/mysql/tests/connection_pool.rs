@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use mysql_async::prelude::Queryable;
 use oms_mysql::connection::{Endpoint, Secret, Side, bound, connect, query_batch};
 use oms_testbed::{Server, ServerKind, ServerOptions};
 

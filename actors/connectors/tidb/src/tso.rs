@@ -1,6 +1,6 @@
 //! TiDB timestamps (TSOs).
 
-use mysql_async::{Row, prelude::Queryable as _};
+use mysql_async::Row;
 use oms_core::{Failure, Position, TsoPosition, codes};
 use oms_mysql::connection::{Conn, Side, failure};
 

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use async_trait::async_trait;
-use mysql_async::prelude::Queryable as _;
 use oms_connector::{Catalog, Routine};
 use oms_core::{CatalogObject, Failure, TableName, TableSchema};
 use oms_mysql::connection::{Side, connect, failure};

@@ -1,6 +1,6 @@
 //! Drops the hidden database when no project has state there any more.
 
-use mysql_async::{Error, prelude::Queryable as _};
+use mysql_async::Error;
 use oms_core::{Epoch, META_DATABASE, TableName};
 use oms_mysql::{
     connection::Conn,

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use async_trait::async_trait;
-use mysql_async::{Error, Row, Value, prelude::Queryable as _};
+use mysql_async::{Error, Row, Value};
 use oms_connector::LinkProbe;
 use oms_core::{Failure, TableName};
 use oms_mysql::{

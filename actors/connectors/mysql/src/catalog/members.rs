@@ -1,6 +1,6 @@
 //! Detects ENUM and SET members that DDL has renumbered.
 
-use mysql_async::{Row, prelude::Queryable as _};
+use mysql_async::Row;
 use oms_core::{Column, ColumnType, Failure, TableSchema, codes};
 
 use super::{Catalog, column_type, text};

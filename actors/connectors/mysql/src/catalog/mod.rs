@@ -20,7 +20,7 @@ pub use programs::{ProgramDefinition, StoredProgram, TRIGGER_GUARD};
 
 use std::collections::HashMap;
 
-use mysql_async::{Error, Row, prelude::Queryable};
+use mysql_async::{Error, Row};
 use oms_core::{Failure, codes};
 
 use crate::connection::{Conn, Flavor, Side, bound, catalog_failure, failure, query_batch};

@@ -1,6 +1,6 @@
 //! Reads stored programs: triggers, routines and events.
 
-use mysql_async::{Row, prelude::Queryable as _};
+use mysql_async::Row;
 use oms_core::{Failure, codes};
 
 use super::{Catalog, Trigger, number, quoted, text};

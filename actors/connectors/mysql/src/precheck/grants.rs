@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use futures::future::BoxFuture;
-use mysql_async::{Error, prelude::Queryable};
+use mysql_async::Error;
 use oms_core::TableName;
 
 use super::oceanbase_privileges;

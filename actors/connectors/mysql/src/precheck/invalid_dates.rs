@@ -1,6 +1,6 @@
 //! Checks whether new columns at an OceanBase destination can store invalid dates, such as February 30.
 
-use mysql_async::{Error, prelude::Queryable as _};
+use mysql_async::Error;
 use oms_core::{ColumnType, PrecheckSide, TableSchema};
 
 use super::ledger::PrecheckCollector;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use mysql_async::{Error, Row, prelude::Queryable};
+use mysql_async::{Error, Row};
 use oms_core::{Failure, PrecheckPlan, PrecheckSide, PrecheckStatus, codes};
 
 use super::ledger::{PrecheckCollector, listed};

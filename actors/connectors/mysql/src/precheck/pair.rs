@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use mysql_async::{Error, prelude::Queryable};
+use mysql_async::Error;
 use oms_core::{PrecheckPlan, PrecheckSide, TableSchema, codes};
 
 use super::ledger::PrecheckCollector;

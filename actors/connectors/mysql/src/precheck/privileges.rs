@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use mysql_async::{Error, Row, prelude::Queryable};
+use mysql_async::{Error, Row};
 use oms_core::{PrecheckPlan, PrecheckSide, TableName, TableSchema, codes};
 
 use super::{

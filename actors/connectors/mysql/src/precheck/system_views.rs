@@ -1,6 +1,6 @@
 //! Checks access to the system views that are queried while writing to an OceanBase destination.
 
-use mysql_async::{Error, prelude::Queryable as _};
+use mysql_async::Error;
 use oms_core::{PrecheckPlan, PrecheckSide};
 
 use super::ledger::PrecheckCollector;

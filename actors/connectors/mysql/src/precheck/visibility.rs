@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use mysql_async::{Error, prelude::Queryable as _};
+use mysql_async::Error;
 use oms_core::{Failure, PrecheckPlan, PrecheckSide, TableName};
 
 use super::{grants::Grants, ledger::PrecheckCollector, privileges::account_name};

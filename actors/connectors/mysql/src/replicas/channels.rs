@@ -1,6 +1,6 @@
 //! Reads a server's replication channels.
 
-use mysql_async::{Error, Row, prelude::Queryable as _};
+use mysql_async::{Error, Row};
 use oms_core::{Failure, codes};
 
 use crate::{

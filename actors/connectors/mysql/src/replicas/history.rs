@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use mysql_async::prelude::Queryable as _;
 use oms_core::{Failure, GtidState, MariaDbGtidPosition, MysqlGtidSet, codes};
 use tokio::time::{Instant, sleep};
 

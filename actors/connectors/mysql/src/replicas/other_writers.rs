@@ -1,6 +1,5 @@
 //! Recognizes a server whose tables other servers write, too.
 
-use mysql_async::prelude::Queryable as _;
 use oms_core::Failure;
 
 use super::channels::ReplicationChannels;

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use mysql_async::{Row, prelude::Queryable};
+use mysql_async::Row;
 use oms_core::{BinlogPosition, ContinuityProof, Failure, GtidState, Position};
 
 use super::{

@@ -2,7 +2,6 @@
 //!
 //! The argument is in `node/docs/design/snapshot-and-log.md`.
 
-use mysql_async::prelude::Queryable;
 use oms_core::{Failure, Gtid, GtidState, MysqlGtidSet, Position};
 
 use super::{

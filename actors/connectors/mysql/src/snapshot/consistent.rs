@@ -7,7 +7,6 @@ mod xa_commits;
 
 use std::sync::Arc;
 
-use mysql_async::prelude::Queryable;
 use oms_core::{
     BinlogPosition, ContinuityProof, Failure, GtidState, MariaDbGtidPosition, Position, Source,
     StorageEngineClass, TableMap, TableSchema, codes,

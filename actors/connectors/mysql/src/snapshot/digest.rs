@@ -4,7 +4,7 @@
 //! SHA-256 of its concatenated row hashes. Only functions that all servers have are used: MySQL 9.6 dropped MD5 and
 //! SHA1, and MariaDB's BIT_XOR has only 64 bits.
 
-use mysql_async::{Error, from_row_opt, prelude::Queryable};
+use mysql_async::{Error, from_row_opt};
 use oms_core::{ChunkDigest, ChunkRange, DigestColumn, DigestForm, Failure, Row, RowDigest, TableSchema};
 
 use super::{key_column::Direction, statement, table_key::TableKey};

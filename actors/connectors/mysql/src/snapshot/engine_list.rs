@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use mysql_async::{Row, prelude::Queryable};
+use mysql_async::Row;
 use oms_core::{Failure, Position};
 
 use super::{

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use mysql_async::{Value as Wire, prelude::Queryable};
+use mysql_async::Value as Wire;
 use oms_core::{
     Column, ColumnType, Failure, Row, RowBuilder, TableName, TableSchema, Value, codes,
     json::{self, JsonTypeCandidate},

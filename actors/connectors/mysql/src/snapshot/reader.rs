@@ -13,7 +13,6 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use async_trait::async_trait;
 use futures::future::BoxFuture;
-use mysql_async::prelude::Queryable;
 use oms_core::{
     ChunkDigester, ChunkRange, Failure, KeyAccess, KeyEstimator, KeyOrder, Position, RangeReader, Row,
     RowBatch, RowBuilder, RowCondition, SnapshotReader, Source, StorageEngineClass, TableName, TableRead,

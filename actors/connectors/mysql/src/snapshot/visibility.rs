@@ -4,7 +4,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use mysql_async::{Error, Row, prelude::Queryable as _};
+use mysql_async::{Error, Row};
 use oms_core::{BinlogPosition, Failure, GtidState, codes};
 use tokio::time::{sleep, timeout};
 

@@ -1,6 +1,6 @@
 //! Prechecks for capture by polling.
 
-use mysql_async::{Error, prelude::Queryable as _};
+use mysql_async::Error;
 use oms_core::{Failure, PrecheckItem, PrecheckPlan, codes};
 use oms_mysql::connection::{Conn, Endpoint, Side, failure};
 

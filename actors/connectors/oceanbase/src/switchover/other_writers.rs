@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use mysql_async::{Row, Value, prelude::Queryable as _};
+use mysql_async::{Row, Value};
 use oms_connector::ForeignWrites;
 use oms_core::{ContinuityProof, Failure, Position, ProjectId, ScnPosition, TableName, codes};
 use oms_mysql::{

@@ -4,7 +4,6 @@ mod changefeed;
 mod gc;
 mod keys;
 
-use mysql_async::{Error, prelude::Queryable as _};
 use oms_core::{Failure, PrecheckItem, PrecheckPlan, PrecheckSide, PrecheckStatus, TableName, TableSchema};
 use oms_mysql::{
     catalog::Catalog,

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use mysql_async::{Error, prelude::Queryable as _};
+use mysql_async::Error;
 use oms_connector::ForeignWrites;
 use oms_core::{Capture as _, CapturedTables, Failure, Position, ProjectId, TableName};
 use oms_mysql::{

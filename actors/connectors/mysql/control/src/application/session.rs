@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use mysql_async::{Error, Row, Value, consts::ColumnType, prelude::Queryable as _};
+use mysql_async::{Error, Row, Value, consts::ColumnType};
 use oms_core::{Failure, codes};
 use oms_mysql::connection::{Conn, Endpoint, Flavor, Side, failure};
 use oms_sql::{Dialect, quote_identifier};

@@ -9,7 +9,6 @@ use std::{
 };
 
 use async_trait::async_trait;
-use mysql_async::prelude::Queryable as _;
 use oms_connector::{DdlPorts, SchemaReader, SourceDefinitions, SourceFacts, ZoneFacts};
 use oms_core::{CatalogObject, Failure, Source, TableName, codes};
 use oms_mysql::{

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, ops::RangeInclusive};
 
-use mysql_async::{Error, prelude::Queryable as _};
+use mysql_async::Error;
 use oms_connector::ZoneFacts;
 use oms_mysql::connection::Conn;
 

@@ -3,7 +3,7 @@
 //! Schema migration, DDL replication and verification convert definitions at different times and on different nodes. They
 //! agree because all read this record, and none of them has to execute DDL for it.
 
-use mysql_async::{Error, prelude::Queryable as _};
+use mysql_async::Error;
 use oms_core::{Failure, META_DATABASE, TableName};
 use oms_mysql::connection::{Conn, Side, failure};
 use oms_schema::Construct;

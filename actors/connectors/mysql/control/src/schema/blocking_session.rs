@@ -1,6 +1,6 @@
 //! Detects a killed session that the destination fails to end and that blocks DDL.
 
-use mysql_async::{Row, prelude::Queryable as _};
+use mysql_async::Row;
 use oms_core::{Failure, codes};
 use oms_mysql::connection::{Endpoint, Side, connect};
 

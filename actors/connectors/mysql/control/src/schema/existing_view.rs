@@ -1,6 +1,6 @@
 //! Checks whether an existing destination view equals the one that would be created.
 
-use mysql_async::{Error, Row, prelude::Queryable as _};
+use mysql_async::{Error, Row};
 use oms_core::{Failure, TableName};
 use oms_mysql::connection::{Conn, Side, failure};
 use oms_proto::v1::SchemaObject;

@@ -1,7 +1,7 @@
 //! The destination session that executes the DDL of a schema migration.
 
 use async_trait::async_trait;
-use mysql_async::{Error, ServerError, prelude::Queryable as _};
+use mysql_async::{Error, ServerError};
 use oms_connector::{CreateError, SchemaSession};
 use oms_core::{Failure, codes};
 use oms_mysql::{

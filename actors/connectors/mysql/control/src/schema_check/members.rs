@@ -3,7 +3,6 @@
 //! Catalogues print characters beyond U+FFFF as `?`, and rows are compared by member number. So where a definition
 //! shows a question mark, the label is read from a row of each side.
 
-use mysql_async::prelude::Queryable as _;
 use oms_core::{ColumnType, Failure, TableName, TableSchema};
 use oms_mysql::connection::failure;
 use oms_schema::ColumnProjection;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use mysql_async::{Error, prelude::Queryable as _};
+use mysql_async::Error;
 use oms_connector::{FreezePreview, WriteFreeze};
 use oms_core::{Failure, codes};
 use oms_mysql::{

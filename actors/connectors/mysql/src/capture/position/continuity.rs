@@ -7,7 +7,6 @@ use std::{
     time::{Duration, Instant},
 };
 
-use mysql_async::prelude::Queryable as _;
 use oms_core::{
     BinlogPosition, BinlogProof, CapturedRecord, ContinuityProof, Failure, GtidState, MariaDbGtidPosition,
     MysqlGtidSet, Position, RecordFlags, codes,

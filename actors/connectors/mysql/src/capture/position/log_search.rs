@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mysql_async::{Row, prelude::Queryable as _};
+use mysql_async::Row;
 use oms_core::{BinlogPosition, CapturedRecord, ContinuityProof, Failure, GtidState, Position, RecordFlags};
 
 use super::place::{files, gtid_mode, parse, start_position};

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use mysql_async::{Row, prelude::Queryable};
+use mysql_async::Row;
 use oms_core::{BinlogPosition, ContinuityProof, Failure, GtidState, MysqlGtidSet, Position, codes};
 
 use tokio::time::sleep;

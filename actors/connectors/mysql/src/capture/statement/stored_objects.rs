@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use mysql_async::{Error, Row, prelude::Queryable};
+use mysql_async::{Error, Row};
 use oms_core::{Failure, TableName};
 
 use super::{

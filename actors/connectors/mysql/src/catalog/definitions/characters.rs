@@ -3,7 +3,7 @@
 //! MySQL and MariaDB print DDL in UTF-8 of up to three bytes: a character beyond U+FFFF in an ENUM or SET member or in
 //! a default is shown as `?`, and so are bytes that are not valid UTF-8. Queries return the real values.
 
-use mysql_async::{Error, Row, Value, prelude::Queryable};
+use mysql_async::{Error, Row, Value};
 use oms_core::{ColumnType, Failure, TableName, TableSchema, codes};
 
 use super::literals::{self, DdlLiteral, LiteralRole};

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use mysql_async::{Error, prelude::Queryable};
+use mysql_async::Error;
 use oms_core::{Failure, TableName};
 
 use crate::{

@@ -2,7 +2,6 @@
 
 use std::collections::HashSet;
 
-use mysql_async::{Error, prelude::Queryable as _};
 use oms_charset::Decoder;
 use oms_core::{Column, ColumnRule, ColumnType, Failure, TableName, Value, ValueRules};
 

@@ -1,7 +1,7 @@
 //! Queries single keys and row estimates, from which chunk bounds are chosen.
 
 use async_trait::async_trait;
-use mysql_async::{Error, prelude::Queryable};
+use mysql_async::Error;
 use oms_core::{ChunkRange, Failure, KeyEstimator, Row, TableSchema};
 
 use super::MysqlSnapshotReader;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mysql_async::{Error, prelude::Queryable as _};
+use mysql_async::Error;
 use oms_core::{Failure, TableName, codes};
 use tokio::{task::JoinSet, time::sleep};
 

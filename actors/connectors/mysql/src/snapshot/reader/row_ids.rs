@@ -5,7 +5,6 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use futures::future::BoxFuture;
-use mysql_async::prelude::Queryable;
 use oms_core::{ChunkRange, Failure, Row, RowBuilder, TableName, TableSchema, Value, codes};
 
 use super::MysqlSnapshotReader;

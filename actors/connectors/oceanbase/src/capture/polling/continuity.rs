@@ -3,7 +3,6 @@
 
 use std::time::{Duration, Instant};
 
-use mysql_async::prelude::Queryable as _;
 use oms_core::{CapturedTables, Failure, ScnPosition, ScnProof, TableName, codes};
 use oms_mysql::connection::{Conn, Side, failure};
 

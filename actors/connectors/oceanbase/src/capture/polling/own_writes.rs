@@ -3,7 +3,6 @@
 use std::{collections::HashMap, fmt::Write as _};
 
 use bytes::Bytes;
-use mysql_async::prelude::Queryable as _;
 use oms_core::{Failure, ProjectId, Row, RowBuilder, TableName, TableSchema, Value, codes};
 use oms_mysql::{
     connection::{Conn, Side, failure},

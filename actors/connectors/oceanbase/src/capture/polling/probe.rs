@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use mysql_async::{Value, prelude::Queryable as _};
+use mysql_async::Value;
 use oms_core::Failure;
 use oms_mysql::connection::{Conn, Side, failure};
 

@@ -1,6 +1,5 @@
 //! Computes a table's snapshot diff between the two SCNs of a polling cycle.
 
-use mysql_async::prelude::Queryable as _;
 use oms_core::{Failure, Row, RowBuilder, codes};
 use oms_mysql::{
     connection::{Conn, Side, failure},

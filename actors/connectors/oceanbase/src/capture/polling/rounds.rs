@@ -5,7 +5,6 @@ use std::{
     sync::Arc,
 };
 
-use mysql_async::prelude::Queryable as _;
 use oms_core::{
     CapturedRecord, CapturedTables, ContinuityProof, Failure, ProjectId, ScnPosition, ScnProof, ScnStatement,
     TableName, TableSchema, UNSEEN_WRITES, codes,

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use mysql_async::prelude::Queryable as _;
 use oms_core::{CapturedTables, Failure, ScnPosition, TableName, codes};
 use oms_mysql::{
     catalog::SYSTEM_DATABASES,

@@ -2,7 +2,6 @@
 //!
 //! A cycle with changes ends at the commit of an empty journal entry. That is later than any cycle in which a reader found none.
 
-use mysql_async::prelude::Queryable as _;
 use oms_core::{ComponentId, Failure, MERGED_CYCLES, ProjectId, site_component};
 use oms_mysql::{
     connection::{Conn, Side, failure},

@@ -1,6 +1,7 @@
 //! Connections for queries and for replication.
 
 pub(crate) mod failure;
+mod keepalive;
 mod pooled;
 mod pooler;
 mod replication;

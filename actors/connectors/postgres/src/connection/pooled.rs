@@ -38,7 +38,8 @@ impl SessionFactory for ConnectionFactory {
 
     async fn log_in(&self) -> Result<(Connection, LoginFacts), Failure> {
         let login = async {
-            let connection = Connection::log_in(&self.endpoint, self.side).await?;
+            let mut connection = Connection::log_in(&self.endpoint, self.side).await?;
+            connection.keep_alive(&self.endpoint)?;
             let facts = read_facts(&connection).await?;
             Ok((connection, facts))
         };
@@ -78,8 +79,11 @@ impl Session {
             },
             side,
         };
+        let mut connection = Box::pin(endpoint.pool.get(factory)).await?;
+        Box::pin(connection.update_send_timeout()).await?;
+
         Ok(Self {
-            connection: Box::pin(endpoint.pool.get(factory)).await?,
+            connection,
             values: endpoint.values.clone(),
         })
     }

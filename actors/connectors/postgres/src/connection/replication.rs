@@ -1,9 +1,10 @@
 //! A connection in logical replication mode, which tokio-postgres does not have.
 
-use std::io;
+use std::{io, time::Duration};
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use oms_core::{Failure, codes};
+use oms_mysql::connection::silence::SessionWatch;
 use postgres_protocol::{
     authentication::{
         md5_hash,
@@ -11,11 +12,15 @@ use postgres_protocol::{
     },
     message::frontend,
 };
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::{
+    io::{AsyncReadExt as _, AsyncWriteExt as _},
+    time::{Instant, timeout_at},
+};
 
 use super::{
     Endpoint, Side,
     failure::{refused, unreachable},
+    keepalive::{SESSION_IDENTITY, session_watch},
     session::settings,
     stream::{self, ByteStream},
 };
@@ -24,6 +29,9 @@ use super::{
 const READ_BYTES: usize = 256 << 10;
 /// The server allocates no message that is longer.
 const MAX_MESSAGE_BYTES: usize = 1 << 30;
+
+/// How long a running replication may be silent, unless `wal_sender_timeout` is raised. A busy server answers at half of that.
+const STREAM_SILENCE: Duration = Duration::from_secs(45);
 
 /// A message of a running replication.
 pub(crate) enum WalMessage {
@@ -36,6 +44,12 @@ pub(crate) enum WalMessage {
 pub(crate) struct ReplicationConnection {
     stream: Box<dyn ByteStream>,
     read: BytesMut,
+    /// `None` during the login, which has a deadline.
+    watch: Option<SessionWatch>,
+    /// `None` if `wal_sender_timeout` is off.
+    stream_silence: Option<Duration>,
+    /// Since when [`Self::fill`] has waited, over all of its cancelled calls.
+    waiting_since: Option<Instant>,
 }
 
 fn broken(error: io::Error) -> Failure {
@@ -56,15 +70,33 @@ impl ReplicationConnection {
             let mut connection = Self {
                 stream: stream::open(endpoint, Side::Source).await?,
                 read: BytesMut::new(),
+                watch: None,
+                stream_silence: None,
+                waiting_since: None,
             };
             connection.log_in(endpoint).await?;
             // Older WAL senders take one statement at a time.
             for statement in settings(version) {
                 connection.query(&statement).await?;
             }
+            connection.start_watch(endpoint).await?;
             Ok(connection)
         })
         .await
+    }
+
+    async fn start_watch(&mut self, endpoint: &Endpoint) -> Result<(), Failure> {
+        let query =
+            format!("SELECT {SESSION_IDENTITY}, setting FROM pg_settings WHERE name = 'wal_sender_timeout'");
+        let [server, id, sender_timeout_ms] = &self.query(&query).await?[..] else {
+            return Err(unexpected("no row for its session"));
+        };
+        let id = id.parse().map_err(unexpected)?;
+        let sender_timeout = Duration::from_millis(sender_timeout_ms.parse().map_err(unexpected)?);
+
+        self.watch = Some(session_watch(endpoint, Side::Source, server.clone(), id));
+        self.stream_silence = (!sender_timeout.is_zero()).then(|| STREAM_SILENCE.max(sender_timeout * 3 / 4));
+        Ok(())
     }
 
     async fn log_in(&mut self, endpoint: &Endpoint) -> Result<(), Failure> {
@@ -182,8 +214,31 @@ impl ReplicationConnection {
         }
     }
 
-    /// Waits for further bytes. Cancel safe.
+    /// Waits for further bytes of a running replication. The caller must ask for replies meanwhile. Cancel safe.
     pub(crate) async fn fill(&mut self) -> Result<(), Failure> {
+        let Some(limit) = self.stream_silence else {
+            return self.read_more().await;
+        };
+
+        let since = *self.waiting_since.get_or_insert_with(Instant::now);
+        let read = timeout_at(since + limit, self.read_more()).await;
+        self.waiting_since = None;
+        read.unwrap_or_else(|_| {
+            let detail = format!("the replication connection was silent for {} s", limit.as_secs());
+            Err(unreachable(Side::Source, detail))
+        })
+    }
+
+    /// Waits for further bytes of a command's answer.
+    async fn read_answer(&mut self) -> Result<(), Failure> {
+        let Some(watch) = self.watch.clone() else {
+            return self.read_more().await;
+        };
+        let answer = Box::pin(watch.answer(self.read_more())).await;
+        answer.map_err(|silence| unreachable(Side::Source, silence.to_string()))?
+    }
+
+    async fn read_more(&mut self) -> Result<(), Failure> {
         if self.read.capacity() - self.read.len() < READ_BYTES / 16 {
             self.read.reserve(READ_BYTES);
         }
@@ -225,7 +280,7 @@ impl ReplicationConnection {
         loop {
             match self.take()? {
                 Some(message) => return Ok(message),
-                None => self.fill().await?,
+                None => self.read_answer().await?,
             }
         }
     }

@@ -1,11 +1,18 @@
 //! A connection for queries.
 
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+    time::Duration,
+};
 
 use oms_core::{
     Failure,
     codes::{dst, src},
 };
+use oms_mysql::connection::{silence::IDLE_TIMEOUT, slow_reads::ReadTimeout};
 use tokio_postgres::{
     Client, Config, NoTls, Row, SimpleQueryMessage,
     config::SslMode,
@@ -16,11 +23,12 @@ use tokio_util::task::AbortOnDropHandle;
 use super::{
     Endpoint, Side,
     failure::{code_for_side, failure},
+    keepalive::{self, SESSION_IDENTITY},
     pooler, stream,
 };
 
 /// Settings under which values have one text, whatever the server, database or role has set; each with its first version.
-const SETTINGS: [(u32, &str); 16] = [
+const SETTINGS: [(u32, &str); 17] = [
     (0, "search_path = pg_catalog"),
     (0, "DateStyle = 'ISO, YMD'"),
     // The one zone that needs no time zone files.
@@ -36,10 +44,21 @@ const SETTINGS: [(u32, &str); 16] = [
     (90_100, "quote_all_identifiers = off"),
     // A policy then fails the query instead of hiding rows.
     (90_500, "row_security = off"),
-    (90_600, "idle_in_transaction_session_timeout = 0"),
-    (140_000, "idle_session_timeout = 0"),
+    // Releases without the timeouts below end a lost session by TCP alone.
+    (0, "tcp_keepalives_idle = 15"),
+    (0, "tcp_keepalives_interval = 5"),
+    (0, "tcp_keepalives_count = 4"),
     (170_000, "transaction_timeout = 0"),
 ];
+
+/// The settings that get [`IDLE_TIMEOUT`], each with its first version.
+const IDLE_SETTINGS: [(u32, &str); 2] = [
+    (90_600, "idle_in_transaction_session_timeout"),
+    (140_000, "idle_session_timeout"),
+];
+
+/// Ends the statement of a lost session, which holds its locks. Other systems than Linux may refuse it.
+const CONNECTION_CHECK: &str = "SET client_connection_check_interval = '5s';";
 
 /// Such a database may hold bytes that are not UTF-8. The server would fail the whole COPY or WAL stream at them, and name no table.
 const UNCHECKED_TEXT: &str = "SELECT set_config('client_encoding', 'SQL_ASCII', false) WHERE current_setting('server_encoding') = 'SQL_ASCII';";
@@ -48,7 +67,14 @@ const UNCHECKED_TEXT: &str = "SELECT set_config('client_encoding', 'SQL_ASCII', 
 pub(super) fn settings(version: u32) -> impl Iterator<Item = String> {
     let known = SETTINGS.iter().filter(move |(since, _)| version >= *since);
     let known = known.map(|(_, setting)| format!("SET {setting};"));
-    known.chain([UNCHECKED_TEXT.to_owned()])
+    let idle = IDLE_SETTINGS.iter().filter(move |(since, _)| version >= *since);
+    let idle = idle.map(|(_, name)| format!("SET {name} = {};", IDLE_TIMEOUT.as_millis()));
+    known.chain(idle).chain([UNCHECKED_TEXT.to_owned()])
+}
+
+/// The statement by which the server ends a session that has taken no rows for this long.
+fn send_timeout(timeout: Duration) -> String {
+    format!("SET tcp_user_timeout = {};", timeout.as_millis())
 }
 
 /// Also where a switchover has made the database read-only for applications. A commit that is reported and then lost would take
@@ -61,7 +87,7 @@ const STATEFUL: [&str; 4] = [";", "set_config", "advisory_lock", "_replication_s
 
 /// A connection with omsnode's settings. Dropping it closes it.
 pub(crate) struct Connection {
-    client: Client,
+    client: Arc<Client>,
     /// The requests that are unanswered or have left state. With any, the pool does not lend it again.
     pub(super) pins: AtomicUsize,
     pub(crate) side: Side,
@@ -76,7 +102,13 @@ pub(crate) struct Connection {
     /// Whether the catalogue has Greenplum's lists of partitions (releases 4 to 6), and of external tables.
     pub(crate) lists_partitions: bool,
     pub(crate) lists_external_tables: bool,
-    _driver: AbortOnDropHandle<()>,
+    /// See [`SESSION_IDENTITY`].
+    identity: [String; 2],
+    pub(crate) read_timeout: ReadTimeout,
+    /// The session's `tcp_user_timeout`.
+    send_timeout: Duration,
+    driver: AbortOnDropHandle<()>,
+    _keepalives: Option<AbortOnDropHandle<()>>,
 }
 
 impl Connection {
@@ -119,7 +151,7 @@ impl Connection {
             }
         }));
         Ok(Self {
-            client,
+            client: Arc::new(client),
             pins: AtomicUsize::new(0),
             side,
             version: 0,
@@ -128,7 +160,11 @@ impl Connection {
             money_scale: 0,
             lists_partitions: false,
             lists_external_tables: false,
-            _driver: driver,
+            identity: Default::default(),
+            read_timeout: ReadTimeout::new(format!("{} {side:?}", endpoint.address())),
+            send_timeout: IDLE_TIMEOUT,
+            driver,
+            _keepalives: None,
         })
     }
 
@@ -143,9 +179,18 @@ impl Connection {
  pg_catalog.current_setting('TimeZone'), '1'::pg_catalog.money, \
  EXISTS (SELECT 1 FROM pg_catalog.pg_class WHERE relname = 'pg_partition_rule' AND relnamespace = 11), \
  EXISTS (SELECT 1 FROM pg_catalog.pg_class WHERE relname = 'pg_exttable' AND relnamespace = 11)";
-        let query = format!("{facts}, {}", pooler::IS_DIRECT);
-        let [version, banner, time_zone, one, partitions, external, is_direct] =
-            session.texts(&query).await?;
+        let query = format!("{facts}, {}, {SESSION_IDENTITY}", pooler::IS_DIRECT);
+        let [
+            version,
+            banner,
+            time_zone,
+            one,
+            partitions,
+            external,
+            is_direct,
+            server,
+            id,
+        ] = session.texts(&query).await?;
         if is_direct != "t" {
             pooler::ensure_own_session(&session, endpoint, side).await?;
         }
@@ -153,9 +198,14 @@ impl Connection {
         (session.lists_partitions, session.lists_external_tables) = (partitions == "t", external == "t");
         session.version = version.parse().map_err(|_| stream::not_postgres(side))?;
         (session.banner, session.time_zone) = (banner, time_zone);
+        session.identity = [server, id];
         session.money_scale = u8::try_from(one.matches('0').count()).unwrap_or(2);
         let mut all: String = settings(session.version).collect();
         all.push_str(session.since(90_000, "SET application_name = 'omsnode';", ""));
+        all.push_str(session.since(120_000, &send_timeout(IDLE_TIMEOUT), ""));
+        if session.banner.contains("linux") {
+            all.push_str(session.since(140_000, CONNECTION_CHECK, ""));
+        }
         all.extend((side == Side::Destination).then_some(DESTINATION_SETTINGS));
         session
             .client
@@ -163,6 +213,36 @@ impl Connection {
             .await
             .map_err(|e| failure(e, side))?;
         Ok(session)
+    }
+
+    /// Sends keepalives from now on, and closes the connection when it is silent.
+    pub(super) fn keep_alive(&mut self, endpoint: &Endpoint) -> Result<(), Failure> {
+        let [server, id] = &self.identity;
+        let id = id.parse().map_err(|_| stream::not_postgres(self.side))?;
+        let watch = keepalive::session_watch(endpoint, self.side, server.clone(), id);
+
+        let client = self.client.clone();
+        let driver = self.driver.abort_handle();
+        let address = endpoint.address();
+        let task = tokio::spawn(async move {
+            if let Err(silence) = keepalive::keep_alive(&client, &watch).await {
+                tracing::warn!(server = address, "{silence}");
+                driver.abort();
+            }
+        });
+        self._keepalives = Some(AbortOnDropHandle::new(task));
+        Ok(())
+    }
+
+    /// Gives the session the present [`ReadTimeout`] of its address.
+    pub(super) async fn update_send_timeout(&mut self) -> Result<(), Failure> {
+        let timeout = self.read_timeout.get();
+        if timeout != self.send_timeout && self.version >= 120_000 {
+            let set = self.client.batch_execute(&send_timeout(timeout)).await;
+            set.map_err(|error| failure(error, self.side))?;
+            self.send_timeout = timeout;
+        }
+        Ok(())
     }
 
     /// The driver's client, for streams. The session is not lent again.

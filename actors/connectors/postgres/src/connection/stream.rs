@@ -50,12 +50,7 @@ pub(super) async fn open(endpoint: &Endpoint, side: Side) -> Result<Box<dyn Byte
         .await
         .map_err(broken)?;
     tcp.set_nodelay(true).map_err(broken)?;
-    let keepalive = socket2::TcpKeepalive::new()
-        .with_time(Duration::from_secs(15))
-        .with_interval(Duration::from_secs(5));
-    socket2::SockRef::from(&tcp)
-        .set_tcp_keepalive(&keepalive)
-        .map_err(broken)?;
+    set_tcp_keepalive(&tcp).map_err(broken)?;
     if endpoint.tls == TlsMode::Disable {
         return Ok(Box::new(tcp));
     }

@@ -4,6 +4,8 @@ use std::pin::Pin;
 
 use futures::StreamExt as _;
 use oms_core::{Failure, Row, RowBatch, RowBuilder, TableName, Value, codes};
+use oms_mysql::connection::slow_reads::ReadTimeout;
+use tokio::time::Instant;
 use tokio_postgres::CopyOutStream;
 
 use super::query::SelectStatement;
@@ -15,6 +17,8 @@ use crate::{
 pub(super) struct CopyRows {
     /// Each message is one row. `None` at the end.
     stream: Option<Pin<Box<CopyOutStream>>>,
+    began: Instant,
+    read_timeout: ReadTimeout,
     side: Side,
     table: TableName,
     kinds: Vec<(TypeKind, Substitution)>,
@@ -32,6 +36,8 @@ impl CopyRows {
         let stream = started.map_err(|e| failure(e, session.side).context(&select.table))?;
         Ok(Self {
             stream: Some(Box::pin(stream)),
+            began: Instant::now(),
+            read_timeout: session.read_timeout.clone(),
             side: session.side,
             table: select.table,
             kinds: select.kinds,
@@ -47,6 +53,9 @@ impl CopyRows {
 
     /// As [`oms_core::SnapshotReader::next_batch`].
     pub(super) async fn next_batch(&mut self, max_bytes: usize) -> Result<Option<RowBatch>, Failure> {
+        let took = self.began.elapsed();
+        self.read_timeout.note_read(took);
+
         let mut batch = RowBatch::default();
         while batch.rows.is_empty() || batch.bytes < max_bytes as u64 {
             let Some(stream) = &mut self.stream else { break };
@@ -54,6 +63,9 @@ impl CopyRows {
                 self.stream = None;
                 break;
             };
+            if line.as_ref().is_err_and(|error| error.as_db_error().is_none()) {
+                self.read_timeout.note_cut(took);
+            }
             let line = line.map_err(|e| failure(e, self.side).context(&self.table))?;
             let malformed =
                 || Failure::new(codes::src::STATEMENT_FAILED, "COPY sent a row with other columns");

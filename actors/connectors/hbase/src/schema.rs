@@ -3,7 +3,6 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use async_trait::async_trait;
-use mysql_async::prelude::Queryable as _;
 use oms_connector::SchemaPlan;
 use oms_core::{Failure, ObjectKind, ObjectName, TableName, codes};
 use oms_mysql::connection::{self, ServerInfo, Side, connect, failure};

@@ -1,6 +1,6 @@
 //! The prechecks that only the tables of column families need at a destination.
 
-use mysql_async::{Row, prelude::Queryable as _};
+use mysql_async::Row;
 use oms_core::{PrecheckItem, PrecheckSide, PrecheckStatus, TableName, listed};
 use oms_mysql::connection::{Endpoint, Side, connect};
 

@@ -6,7 +6,7 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-use mysql_async::{ServerError, prelude::Queryable};
+use mysql_async::ServerError;
 use oms_core::{BinlogPosition, CapturedRecord, ContinuityProof, Failure, GtidState, Position, codes};
 
 use super::{
@@ -27,6 +27,9 @@ const SAME_SERVER_ID: u16 = 4052;
 /// How long the server may look for the start, which it does in silence. Meanwhile it is looked whether it can be
 /// reached.
 const START_SILENCE: Duration = Duration::from_secs(300);
+
+/// How long the first packet may take. Servers send it before they look within a file.
+const FIRST_PACKET_SILENCE: Duration = Duration::from_secs(45);
 
 /// How often the dump's server is compared with that of the pool, in microseconds.
 const ADDRESS_CHECK_INTERVAL_US: u64 = 1_000_000;
@@ -50,6 +53,7 @@ pub(super) struct LogStream {
     address_checked_us: i64,
     silence: Duration,
     started: bool,
+    has_received: bool,
     /// The dump began at the log's end, which the server would say only after a heartbeat interval.
     is_heartbeat_due: bool,
     /// The source's clock minus ours, in microseconds.
@@ -125,6 +129,7 @@ impl LogStream {
             address_checked_us: 0,
             silence: (options.heartbeat * 4).max(Duration::from_secs(5)),
             started: false,
+            has_received: false,
             is_heartbeat_due: is_idle && same_server,
             clock_difference_us,
             follower,
@@ -178,7 +183,11 @@ impl LogStream {
     /// may be looking for the start, silently: then a server that cannot be reached is distinguished from a busy one by
     /// logins beside this connection.
     async fn packet(&mut self) -> Result<DumpPacket, Failure> {
-        let silence = if self.started { self.silence } else { START_SILENCE };
+        let silence = match (self.started, self.has_received) {
+            (true, _) => self.silence,
+            (false, true) => START_SILENCE,
+            (false, false) => FIRST_PACKET_SILENCE,
+        };
         let packet = match self.started {
             true => self.dump.next(silence).await,
             false => {
@@ -190,6 +199,7 @@ impl LogStream {
             }
         };
         let packet = packet.map_err(|e| login::broken(e).context(&self.place))?;
+        self.has_received = true;
         packet.ok_or_else(|| {
             let what = format!("{}: nothing came for {} s", self.place, silence.as_secs());
             Failure::new(codes::src::UNREACHABLE, what).lasting_for(silence)

@@ -13,7 +13,7 @@ use super::{Cell, malformed};
 /// `HBas`, version 0, simple authentication.
 pub(crate) const PREAMBLE: &[u8] = b"HBas\0\x50";
 /// Longest silence within a frame. A server that scans long says so every 30 s.
-const READ_TIMEOUT: Duration = Duration::from_secs(90);
+const READ_TIMEOUT: Duration = Duration::from_secs(55);
 /// Longest message or cell.
 const MAX_MESSAGE_BYTES: usize = 256 << 20;
 

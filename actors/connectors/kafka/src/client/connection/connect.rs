@@ -14,6 +14,8 @@ pub(crate) fn base(settings: &KafkaSettings) -> ClientConfig {
     config.set("allow.auto.create.topics", "false");
     // A broker that comes back is found again soon.
     config.set("reconnect.backoff.max.ms", "2000");
+    // A request without an answer closes its connection after a minute; this finds an idle one that is lost.
+    config.set("socket.keepalive.enable", "true");
     let protocol = match (&settings.tls, settings.sasl.is_some() || settings.oauth.is_some()) {
         (None, false) => "plaintext",
         (Some(_), false) => "ssl",

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use oms_core::{Failure, ShardSession, codes};
+use oms_core::{Failure, ShardSession, UnknownErrors, codes};
 use tokio::task::JoinSet;
 
 use super::ShardRegistry;
@@ -36,13 +36,13 @@ impl Behavior for ShardBehavior {
                 }
                 Some(session) = sessions.recv() => {
                     let (service, closing) = (self.service.clone(), session.closing());
-                    served.spawn(async move {
+                    served.spawn(UnknownErrors::inherit(async move {
                         tokio::select! {
                             biased;
                             () = closing => Ok(()),
                             ended = service.serve(session) => ended,
                         }
-                    });
+                    }));
                 }
                 Some(ended) = served.join_next() => match ended {
                     Ok(Ok(())) => {}

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use oms_core::{Backoff, ComponentKind, ErrorCode, Failure, Retry, RetryPolicy, codes};
+use oms_core::{Backoff, ComponentKind, ErrorCode, Failure, Retry, RetryPolicy, UnknownErrors, codes};
 use tokio::time::Instant;
 
 use crate::Progress;
@@ -72,7 +72,8 @@ pub(super) enum RestartDecision {
 pub(super) struct RestartCounter {
     retry: Option<Retry>,
     crashes: u32,
-    unclassified: u32,
+    /// The scope of the component's runs.
+    pub(super) unknown_errors: UnknownErrors,
     furthest: FurthestProgress,
     /// `None` if a refused login is final.
     logins: Option<Retry>,
@@ -134,12 +135,14 @@ impl RestartCounter {
             return RestartDecision::Restart(pause);
         }
 
-        // A permanent error may come only at the end of a long statement.
-        if self.furthest.advance(progress) || began.elapsed() >= policy.stall_limit {
-            self.unclassified = 0;
-        }
-        self.unclassified += u32::from(failure.is_unclassified());
-        let may_pass = failure.is_unclassified() && self.unclassified <= Retry::UNCLASSIFIED_ATTEMPTS;
+        let has_progressed = self.furthest.advance(progress);
+        let is_transient = self.unknown_errors.sync_scope(|| {
+            if has_progressed {
+                UnknownErrors::note_progress();
+            }
+            failure.is_transient()
+        });
+
         let code = failure.code();
         let has_crashed = code == codes::apply::CRASHED;
         self.crashes += u32::from(has_crashed);
@@ -149,7 +152,7 @@ impl RestartCounter {
                 format!("{}; {} times in a row", failure.text(), self.crashes),
             );
         }
-        if !(has_crashed || may_pass || failure.is_transient() || failure.is_fenced()) {
+        if !(has_crashed || is_transient || failure.is_fenced()) {
             return RestartDecision::GiveUp(code, failure.text());
         }
         let retry = self.retry.get_or_insert_with(|| policy.retry());
@@ -172,40 +175,36 @@ impl RestartCounter {
 mod tests {
     use super::*;
 
-    #[test]
-    fn an_unclassified_error_is_retried_for_about_a_minute() {
-        let (policy, mut counter) = (RestartPolicy::default(), RestartCounter::default());
-        let failure = Failure::new(codes::dst::STATEMENT_FAILED, "error 10018").unclassified(true);
-        let mut waited = Duration::ZERO;
-        while let RestartDecision::Restart(pause) =
-            counter.decide(&policy, Instant::now(), &Progress::default(), &failure)
-        {
-            waited += pause;
-        }
-        assert_eq!(waited.as_secs(), 63);
-    }
-
-    /// The restarts that unclassified errors get, of at most 100, if a run ends with so many rows copied.
-    fn restarts(rows_of_run: impl Fn(u64) -> u64) -> usize {
+    /// The pauses that unclassified errors get, of at most 100, if a run ends with so many rows copied.
+    async fn pauses(rows_of_run: impl Fn(u64) -> u64) -> Vec<Duration> {
         let mut counter = RestartCounter::default();
-        let failure = Failure::new(codes::dst::STATEMENT_FAILED, "error 10018").unclassified(true);
-        let decisions = (0..100).map(|run| {
+        let mut pauses = Vec::new();
+        for run in 0..100 {
+            let failure = Failure::new(codes::dst::STATEMENT_FAILED, "error 10018").unclassified(true);
             let progress = Progress {
                 rows: rows_of_run(run),
                 total_rows: 1_000,
                 ..Progress::default()
             };
-            counter.decide(&RestartPolicy::default(), Instant::now(), &progress, &failure)
-        });
-        decisions
-            .take_while(|decision| matches!(decision, RestartDecision::Restart(_)))
-            .count()
+            let decision = counter.decide(&RestartPolicy::default(), Instant::now(), &progress, &failure);
+            let RestartDecision::Restart(pause) = decision else {
+                break;
+            };
+            tokio::time::sleep(pause).await;
+            pauses.push(pause);
+        }
+        pauses
     }
 
-    #[test]
-    fn progress_resets_the_count_and_repeated_work_does_not() {
-        assert_eq!(restarts(|run| run), 100);
-        assert_eq!(restarts(|run| 500 - run % 2), 24);
+    #[tokio::test(start_paused = true)]
+    async fn an_unclassified_error_is_retried_for_about_a_minute() {
+        assert_eq!(pauses(|_| 0).await.iter().sum::<Duration>().as_secs(), 63);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn progress_resets_the_count_and_repeated_work_does_not() {
+        assert_eq!(pauses(|run| run).await.len(), 100);
+        assert_eq!(pauses(|run| 500 - run % 2).await.len(), 24);
     }
 
     async fn seconds_of_retries(kind: ComponentKind, server_error: &str) -> u64 {

@@ -219,7 +219,7 @@ impl Supervisor {
             .update(|p| (p.work, p.retrying) = (None, None));
         state.watchdog.check(None);
         state.errors.begin_run(self.context.progress.read().0);
-        let task = WorkerTask::Run(self.behavior.clone());
+        let task = WorkerTask::Run(self.behavior.clone(), state.restarts.unknown_errors.clone());
         self.spawn(myself, state, SupervisorPhase::Running(Instant::now()), task)
             .await
     }

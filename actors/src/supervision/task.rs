@@ -60,15 +60,17 @@ impl TaskSupervisor {
     ) -> Result<Option<T>, Failure> {
         let (context, began) = (&self.context, Instant::now());
         self.errors.lock().begin_run(context.progress.read().0);
+        let unknown_errors = self.restarts.lock().unknown_errors.clone();
         let ended = tokio::select! {
-            ended = work => ended,
+            ended = unknown_errors.scope(work) => ended,
             stall = self.stalled() => Err(stall),
         };
         context.progress.update(|p| (p.work, p.retrying) = (None, None));
         let failure = match ended {
-            Err(failure) if failure.is_transient() || failure.is_unclassified() => failure,
+            Err(failure) if unknown_errors.sync_scope(|| failure.is_transient()) => failure,
             ended => return ended.map(Some),
         };
+        context.connection_limit.note(&failure);
         let progress = context.progress.read().0;
         self.errors
             .lock()

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use oms_core::{Failure, Retry, TRACES};
+use oms_core::{Failure, Retry, TRACES, UnknownErrors};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tracing::{Instrument as _, field::Empty};
 
@@ -11,7 +11,7 @@ use crate::{Behavior, Context, RestartPolicy, RunCompletion, RunState};
 /// A task for a worker. Everything that may wait runs in a worker, so that the supervisor stays responsive.
 pub(super) enum WorkerTask {
     /// One run of the component.
-    Run(Arc<dyn Behavior>),
+    Run(Arc<dyn Behavior>, UnknownErrors),
     /// Asks the metadata whether this node still owns the component, by reporting that it runs.
     Confirm,
     /// Reports how the component has ended.
@@ -57,9 +57,10 @@ impl Worker {
     async fn execute(&self, task: WorkerTask) -> Result<TaskOutcome, Failure> {
         let context = &self.0;
         Ok(match task {
-            WorkerTask::Run(behavior) => {
+            WorkerTask::Run(behavior, unknown_errors) => {
                 let span = tracing::trace_span!(target: TRACES, parent: None, "step", component = %context.id, epoch = context.epoch.0, error = Empty);
-                let ended = behavior.run(context).instrument(span.clone()).await;
+                let run = unknown_errors.scope(behavior.run(context));
+                let ended = run.instrument(span.clone()).await;
                 TaskOutcome::Ran(ended.inspect_err(|failure| {
                     span.record("error", failure.code().as_str());
                 })?)

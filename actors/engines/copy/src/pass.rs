@@ -7,7 +7,7 @@ use std::{
 
 use oms_core::{
     ChunkWriter, Claim, ComponentId, Failure, ProgressCounters, Sink, SnapshotReader, Source, TablePair,
-    Throttle, codes,
+    Throttle, UnknownErrors, codes,
 };
 use tokio::sync::{Semaphore, watch};
 
@@ -181,7 +181,7 @@ impl ImportPass {
                 }
             };
             match done {
-                Ok(()) => {}
+                Ok(()) => UnknownErrors::note_progress(),
                 Err(CopyFailure::Table(failure)) => {
                     connections.drop_all();
                     self.progress.enter(table, TableState::Failed);

@@ -6,7 +6,7 @@ use std::{
 };
 
 use oms_apply::{AdaptiveConcurrency, AdaptiveConfig, OverloadLevel, ThroughputSample};
-use oms_core::{Failure, codes};
+use oms_core::{Failure, UnknownErrors, codes};
 use tokio::{sync::watch, task::JoinSet, time::MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 
@@ -154,7 +154,7 @@ impl WorkerPool {
         for (number, present) in self.present.iter_mut().enumerate().take(wanted) {
             if !*present && self.pass.work.has_more() {
                 *present = true;
-                let worker = self.pass.clone().worker(number);
+                let worker = UnknownErrors::inherit(self.pass.clone().worker(number));
                 self.workers.spawn(async move { (number, worker.await) });
             }
         }
@@ -163,7 +163,7 @@ impl WorkerPool {
             && let Some(present) = self.present.first_mut()
         {
             *present = true;
-            let worker = self.pass.clone().worker(0);
+            let worker = UnknownErrors::inherit(self.pass.clone().worker(0));
             self.workers.spawn(async move { (0, worker.await) });
         }
     }

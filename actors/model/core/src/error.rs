@@ -1,10 +1,10 @@
 //! The error that crosses connector traits.
 
-use std::{error::Error as StdError, fmt, time::Duration};
+use std::{error::Error as StdError, fmt, sync::OnceLock, time::Duration};
 
 use oms_types::{Disposition, ErrorCode, ErrorFields};
 
-use crate::TableName;
+use crate::{TableName, UnknownErrors};
 
 /// An error with a public error code and a message for users.
 ///
@@ -30,6 +30,8 @@ struct FailureSubject {
     batch: String,
     /// See [`Failure::is_unclassified`].
     is_unclassified: bool,
+    /// Whether this unclassified failure is retried. The first caller that asks has it counted.
+    is_retried: OnceLock<bool>,
 }
 
 impl Failure {
@@ -178,7 +180,24 @@ impl Failure {
 
     /// Whether trying again may help without anybody doing anything.
     pub fn is_transient(&self) -> bool {
-        self.disposition() == Disposition::Retry
+        self.disposition() == Disposition::Retry || self.has_retries_left()
+    }
+
+    fn has_retries_left(&self) -> bool {
+        let Some(subject) = self.subject.as_ref().filter(|subject| subject.is_unclassified) else {
+            return false;
+        };
+        if UnknownErrors::is_in_scope() {
+            let admit = || UnknownErrors::admit(&subject.fields.server_code);
+            return *subject.is_retried.get_or_init(admit);
+        }
+        subject.is_retried.get() == Some(&true)
+    }
+
+    /// Whether a server has refused a login because it, or the account, has too many connections.
+    pub fn is_connection_limit(&self) -> bool {
+        // Three numbers of the MySQL family, and PostgreSQL's SQLSTATE.
+        ["1040", "1203", "1226", "53300"].contains(&self.fields().server_code.as_str())
     }
 
     /// Sets [`Failure::is_unclassified`].
@@ -187,8 +206,8 @@ impl Failure {
         self
     }
 
-    /// Whether the failure is a server's error that is known neither as transient nor as permanent. It is retried for
-    /// about a minute.
+    /// Whether the failure is a server's error that is known neither as transient nor as permanent. See
+    /// [`UnknownErrors`].
     pub fn is_unclassified(&self) -> bool {
         self.subject
             .as_ref()

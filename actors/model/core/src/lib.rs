@@ -33,6 +33,7 @@ mod tables;
 #[cfg(feature = "testing")]
 pub mod testing;
 mod throttle;
+mod unknown_errors;
 
 pub use capabilities::{Capabilities, LoopPrevention, MessageSection};
 pub use cascade::{Cascade, CascadeAction, CascadeEdge, CascadeGraph, Collator, ParentChange};
@@ -106,6 +107,7 @@ pub use tables::name::{ObjectKind, ObjectName, TableName};
 pub use tables::postgres_column::{PostgresColumn, PostgresType, PostgresTypeClass};
 pub use tables::table::{Column, ColumnType, GeneratedKind, Key, KeyPart, TableSchema};
 pub use tables::table_pair::{ColumnPair, TablePair};
+pub use unknown_errors::UnknownErrors;
 
 pub use oms_types::{
     ClaimNumber, ComponentId, ComponentKind, Disposition, Epoch, ErrorCode, ErrorFields, ProjectId, TRACES,

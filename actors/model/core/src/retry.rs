@@ -43,9 +43,6 @@ pub struct Retry {
 }
 
 impl Retry {
-    /// How often an unclassified failure is retried.
-    pub const UNCLASSIFIED_ATTEMPTS: u32 = 24;
-
     /// An operation that has not failed yet.
     pub fn new(policy: RetryPolicy) -> Self {
         Self {
@@ -80,14 +77,12 @@ impl Retry {
         (self.since.get_or_insert_with(Instant::now).elapsed() < self.policy.window).then_some(pause)
     }
 
-    /// Reports a transient or unclassified failure, and waits until the next attempt is due.
+    /// Reports a transient failure, and waits until the next attempt is due.
     ///
     /// # Errors
     /// The failure, if it is permanent or the operation is given up.
     pub async fn pause(&mut self, failure: Failure, report: impl FnOnce(&Failure)) -> Result<(), Failure> {
-        let is_retried = failure.is_transient()
-            || failure.is_unclassified() && self.failures < Self::UNCLASSIFIED_ATTEMPTS;
-        let Some(pause) = self.next_pause().filter(|_| is_retried) else {
+        let Some(pause) = self.next_pause().filter(|_| failure.is_transient()) else {
             return Err(failure);
         };
         report(&failure);

@@ -2,7 +2,9 @@
 
 use std::{collections::VecDeque, future::Future, sync::Arc, time::Duration};
 
-use oms_core::{AppliedSet, Applier, Claim, Failure, LaneId, ProgressCounters, RowOp, TablePair, Watermark};
+use oms_core::{
+    AppliedSet, Applier, Claim, Failure, LaneId, ProgressCounters, RowOp, TablePair, UnknownErrors, Watermark,
+};
 use tokio::{
     sync::{mpsc, watch},
     task::JoinSet,
@@ -235,7 +237,7 @@ impl<'a> RunDispatcher<'a> {
             tally: UncommittedCounts::new(self.statistics.clone(), self.tables.clone()),
             turn: self.turn.clone(),
         };
-        self.tasks.spawn(lane.run());
+        self.tasks.spawn(UnknownErrors::inherit(lane.run()));
         self.lanes.push(LaneHandle {
             work,
             in_flight: VecDeque::new(),

@@ -4,6 +4,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use oms_core::{
     ChunkRange, ChunkReceipt, ChunkWriter, ExistingRows, Failure, Position, Retry, RowBatch, TablePair,
+    UnknownErrors,
 };
 
 use tokio::time::Instant;
@@ -322,6 +323,7 @@ impl ImportPass {
             match written {
                 Ok(took) => {
                     self.load.record_write(receipt.rows, receipt.bytes, took);
+                    UnknownErrors::note_progress();
                     break;
                 }
                 Err(failure) => {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use oms_core::{
     ChunkRange, ChunkReceipt, ErrorCode, ExistingRows, Failure, Position, RangeReader, Retry, Row,
-    StorageEngineClass, TablePair, codes,
+    StorageEngineClass, TablePair, UnknownErrors, codes,
 };
 use tracing::Instrument as _;
 
@@ -192,10 +192,10 @@ impl ImportPass {
             };
             let mut own = writers.reserve(self).await?;
             let (pass, copy) = (self.clone(), copy.clone());
-            writers.spawn(async move {
+            writers.spawn(UnknownErrors::inherit(async move {
                 let copied = Box::pin(pass.copy_one_range(&copy, number, &range, &mut own)).await;
                 copied.map(|()| own)
-            });
+            }));
         }
     }
 

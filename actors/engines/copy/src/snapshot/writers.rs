@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, atomic::Ordering};
 
-use oms_core::{ChunkReceipt, Failure, RowBatch, TablePair, codes};
+use oms_core::{ChunkReceipt, Failure, RowBatch, TablePair, UnknownErrors, codes};
 use tokio::task::{JoinError, JoinSet};
 
 use crate::pass::{CopyFailure, ImportPass, WorkerConnections};
@@ -44,7 +44,7 @@ impl SnapshotWriters {
         &mut self,
         task: impl Future<Output = Result<WorkerConnections, CopyFailure>> + Send + 'static,
     ) {
-        self.running.spawn(task);
+        self.running.spawn(UnknownErrors::inherit(task));
     }
 
     fn has_room_with(&mut self, pass: &ImportPass, more: usize) -> Result<bool, CopyFailure> {
@@ -68,12 +68,12 @@ impl SnapshotWriters {
     ) {
         let (pass, pair) = (pass.clone(), pair.clone());
         let mut connections = self.idle.pop().unwrap_or_default();
-        self.running.spawn(async move {
+        self.running.spawn(UnknownErrors::inherit(async move {
             let written = pass
                 .write_batch(table, &pair, &batch, &receipt, &mut connections)
                 .await;
             written.map(|()| connections)
-        });
+        }));
     }
 
     /// Waits for every write, also after one has failed: a late commit would survive the emptying of the table.

@@ -2,7 +2,7 @@
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
-use oms_core::{TableName, TablePair};
+use oms_core::{TableName, TablePair, UnknownErrors};
 use parking_lot::Mutex;
 use tokio::{
     sync::{OnceCell, Semaphore, mpsc},
@@ -285,7 +285,8 @@ async fn work(
             queue: queue.clone(),
         };
         let shard = shards.map(RunShards::add_worker);
-        workers.spawn(async move { worker.compare_chunks(shard).await.map(|()| false) });
+        let comparing = async move { worker.compare_chunks(shard).await.map(|()| false) };
+        workers.spawn(UnknownErrors::inherit(comparing));
     }
     let room = Arc::new(Semaphore::new(count));
     let mut ended = 0;
@@ -298,7 +299,7 @@ async fn work(
             },
             Some(ready) = scanned.recv() => {
                 let (plan, recorder, room) = (plan.clone(), recorder.clone(), room.clone());
-                workers.spawn(async move {
+                workers.spawn(UnknownErrors::inherit(async move {
                     let _permit = room.acquire().await.map_err(|_| VerifyError::Cancelled)?;
                     match ready {
                         FinishedTable::Scanned(run) => end_table(&plan, run).await?,
@@ -308,7 +309,7 @@ async fn work(
                         }
                     }
                     Ok(true)
-                });
+                }));
             }
         }
     }

@@ -3,7 +3,9 @@
 use std::{convert::Infallible, time::Duration};
 
 use async_trait::async_trait;
-use oms_core::{Capture, CapturedRecord, CapturedTables, Failure, Position, ProjectId, ScnPosition, codes};
+use oms_core::{
+    Capture, CapturedRecord, CapturedTables, Failure, Position, ProjectId, ScnPosition, UnknownErrors, codes,
+};
 use oms_mysql::connection::Endpoint;
 use tokio::{
     sync::mpsc,
@@ -45,13 +47,13 @@ impl PollingCapture {
         from: ScnPosition,
     ) -> Self {
         let (sender, records) = mpsc::channel(CHANNEL_CAPACITY);
-        let running = tokio::spawn(async move {
+        let running = tokio::spawn(UnknownErrors::inherit(async move {
             let Err(end) = poll_forever(&endpoint, &tables, own.as_ref(), &history, from, &sender).await;
             if let PollAbort::Failed(failure) = end {
                 // A dropped receiver does not need the error.
                 let _ = sender.send(Err(failure)).await;
             }
-        });
+        }));
         Self { records, running }
     }
 }

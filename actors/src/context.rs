@@ -5,7 +5,7 @@ use std::sync::Arc;
 use oms_core::{ComponentId, Epoch};
 use tokio_util::sync::CancellationToken;
 
-use crate::{Clock, ComponentLog, ProgressCell, Reporter};
+use crate::{Clock, ComponentLog, ConnectionLimit, ProgressCell, Reporter};
 
 /// The identity, cancellation token and services of a running component. Cheap to clone.
 #[derive(Clone)]
@@ -22,6 +22,8 @@ pub struct Context {
     pub log: Arc<ComponentLog>,
     /// The component's progress, which users watch.
     pub progress: Arc<ProgressCell>,
+    /// Whether servers have refused its connections lately.
+    pub connection_limit: Arc<ConnectionLimit>,
     /// The time of day.
     pub clock: Arc<dyn Clock>,
 }

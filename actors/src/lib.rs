@@ -77,7 +77,7 @@ pub use prechecks::{cycles::refuse_cycles, items::precheck_items, shared_topics:
 pub use project_ends::ProjectEnds;
 pub use reporter::{DdlTables, ReportedFact, Reporter, SyncBlocker};
 pub use shards::{ShardRegistry, ShardTransport};
-pub use supervision::{ComponentHost, HostError, RestartPolicy};
+pub use supervision::{ComponentHost, ConnectionLimit, HostError, RestartPolicy};
 pub use switchover_ends::SwitchoverDatabases;
 pub use table_sync::settings::{SafeModeTables, copy_component};
 pub use table_sync::{SkippedChange, failed_change::FailedChange};

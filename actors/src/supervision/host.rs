@@ -132,6 +132,7 @@ impl ComponentHost {
             reporter,
             log,
             progress: Arc::new(ProgressCell::default()),
+            connection_limit: Arc::default(),
             clock: self.clock.clone(),
         };
         context.log.info(format!("starting under epoch {epoch}"));

@@ -1,5 +1,6 @@
 //! The supervision tree: a root, a supervisor for each component, and under it a worker for each run.
 
+mod connection_limit;
 mod error_streak;
 mod host;
 mod policy;
@@ -8,6 +9,7 @@ mod task;
 mod watchdog;
 mod worker;
 
+pub use connection_limit::ConnectionLimit;
 pub use host::{ComponentHost, HostError};
 pub use policy::RestartPolicy;
 pub(crate) use task::TaskSupervisor;

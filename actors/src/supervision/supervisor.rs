@@ -291,6 +291,7 @@ impl Supervisor {
         if self.context.cancel.is_cancelled() {
             return self.finish(myself, state, RunState::Stopped, String::new()).await;
         }
+        self.context.connection_limit.note(failure);
         let progress = self.context.progress.read().0;
         match state.restarts.decide(&self.policy, began, &progress, failure) {
             RestartDecision::GiveUp(code, text) => {

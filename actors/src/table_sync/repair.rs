@@ -100,11 +100,14 @@ impl<'f> BatchRepair<'f> {
             *source_counts.entry(destination).or_default() += 1;
         }
 
+        let mut options = VerifyOptions::from_spec(&settings.with_project(spec_of)?, true);
+        options.workers = fill.context.connection_limit.workers(options.workers);
+
         Ok(Self {
             fill,
             checkpoints,
             state,
-            options: VerifyOptions::from_spec(&settings.with_project(spec_of)?, true),
+            options,
             pace: Pace::new(),
             with_own_rows,
             source_counts,

@@ -342,6 +342,7 @@ impl Node {
     /// Removes what the Store keeps, as a release does, and says what that was.
     pub async fn remove_store(&self, source: Arc<dyn Source>) -> String {
         let context = oms_actors::Context {
+            connection_limit: Arc::default(),
             id: id("store"),
             epoch: Epoch(1),
             cancel: Default::default(),

@@ -140,6 +140,7 @@ async fn ours(server: &Server, log: &LoggedFile) -> anyhow::Result<f64> {
         reporter: Arc::new(DiscardedFacts),
         log: Arc::new(ComponentLog::new(id.clone(), clock.clone())),
         progress: Arc::default(),
+        connection_limit: Arc::default(),
         clock,
     };
     let begun = Instant::now();

@@ -1,6 +1,6 @@
 //! Tests that a project survives changes to its accounts and addresses without a command.
 
-use oms_proto::v1::UpdateDataSourceRequest;
+use oms_proto::v1::{StepKind, StepState, UpdateDataSourceRequest};
 use oms_testbed::{MovableAddress, Scenario, Server, ServerKind, ServerOptions};
 
 use super::restored::destination::until;
@@ -115,4 +115,30 @@ async fn capture_follows_an_address_to_the_successor() {
     address.repoint_to(green.port());
 
     until(&s.destination, "SELECT COUNT(*) FROM d.t").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn few_allowed_connections_make_a_project_slower() {
+    let s = scenario().await;
+    for n in 0..20 {
+        let create = format!("CREATE TABLE t{n} (id INT PRIMARY KEY) SELECT seq id FROM seq_1_to_500");
+        sql(&s.source, &["USE d", &create]).await;
+    }
+    for server in [&s.source, &s.destination] {
+        let limit = format!("ALTER USER {} WITH MAX_USER_CONNECTIONS 10", server.oms_user());
+        sql(server, &["SET sql_log_bin = 0", &limit]).await;
+    }
+
+    s.launch(s.spec(&["d"])).await.unwrap();
+    let verified = s
+        .project
+        .wait_step(&s.node, StepKind::FullVerifier, &[StepState::Finished]);
+    verified.await.unwrap();
+    s.node
+        .client(&["project", "watch", "test", "--until", "verified"])
+        .unwrap();
+
+    sql(&s.source, &["INSERT INTO d.t VALUES (1)"]).await;
+    s.project.wait_caught_up(&s.node).await.unwrap();
+    assert_eq!(s.assert_equal("d", &["t", "t19"]).await.unwrap(), 501);
 }

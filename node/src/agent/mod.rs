@@ -266,6 +266,7 @@ impl Agent {
             reporter: self.reporter(id, &w.component),
             log,
             progress: Arc::new(ProgressCell::default()),
+            connection_limit: Arc::default(),
             clock,
         };
         self.removals.begin(ComponentRemoval {

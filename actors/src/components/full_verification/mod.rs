@@ -325,6 +325,7 @@ impl FullVerification {
         };
         plan.unpaired = unpaired;
         plan.options = s.options.clone();
+        plan.options.workers = context.connection_limit.workers(plan.options.workers);
         plan.charsets = s.charsets.clone();
         plan.unordered = s.unordered.clone();
         plan.comparer = self.comparer.clone();

@@ -35,7 +35,7 @@ phrases! {
     "actors/connectors/hbase/src/capture/batch.rs" {
         BATCH_RECEIVED = "a batch has come",
     }
-    "actors/connectors/kafka/src/client/connector.rs" {
+    "actors/connectors/api/src/registry.rs" {
         HOLDS_PRIVATE_KEY = "holds a private key",
     }
     "actors/connectors/kafka/src/client/connection/http.rs" {

@@ -29,11 +29,11 @@ pub struct ConnectionConventions {
 }
 
 impl Connection {
-    /// The name of the first setting that only Kafka takes, and only from feature level 7 on.
+    /// The name of the first setting that Kafka takes only from feature level 7 on.
     pub fn level_7_kafka_setting(&self) -> Option<&'static str> {
         let found = CONNECTION_SETTINGS
             .iter()
-            .find(|s| s.kinds == [DataSourceKind::Kafka] && s.level_of(&s.get(self)) == 7);
+            .find(|s| s.belongs_to(DataSourceKind::Kafka) && s.level_of(&s.get(self)) == 7);
         found.map(|setting| setting.name)
     }
 }

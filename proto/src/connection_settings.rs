@@ -55,6 +55,7 @@ const SASL: Codec<i32> = enum_codec!(SaslMechanism);
 const CAPTURE: Codec<i32> = enum_codec!(CaptureMethod);
 
 const ALL: &[DataSourceKind] = &[Mysql, Mariadb, Oceanbase, Postgres, Tidb, Hbase, Kafka, Rocketmq];
+const WITH_TLS: &[DataSourceKind] = &[Mysql, Mariadb, Oceanbase, Postgres, Tidb, Kafka];
 
 const BASE: ConnectionSetting = ConnectionSetting {
     name: "",
@@ -182,7 +183,7 @@ pub static CONNECTION_SETTINGS: &[ConnectionSetting] = &[
     ConnectionSetting {
         value_type: SettingType::Choice,
         choices: TlsMode::NAMES,
-        kinds: &[Mysql, Mariadb, Oceanbase, Postgres, Tidb, Kafka],
+        kinds: WITH_TLS,
         kind_default: Some(|kind| kind.conventions().tls.name().to_owned()),
         label: ["TLS", "TLS"],
         help: ["Encryption of connections", "连接的加密方式"],
@@ -266,20 +267,19 @@ pub static CONNECTION_SETTINGS: &[ConnectionSetting] = &[
     },
     ConnectionSetting {
         value_type: SettingType::Pem,
-        kinds: &[Kafka],
-        depends_on: Some(("tls", &["require", "verify"])),
+        kinds: WITH_TLS,
+        depends_on: Some(("tls", &["require", "verify_ca", "verify"])),
         label: ["TLS certificate", "客户端证书"],
         help: [
             "Our PEM certificate for mutual TLS, followed by its intermediate certificates",
             "用于双向 TLS 的客户端证书（PEM），其后附中间证书",
         ],
         flag: Some(("tls-cert", "FILE")),
-        heading: Some("Kafka"),
         ..bind!(changeable tls_cert_pem, TEXT)
     },
     ConnectionSetting {
         value_type: SettingType::Pem,
-        kinds: &[Kafka],
+        kinds: WITH_TLS,
         depends_on: Some(("tls_cert_pem", &[])),
         label: ["TLS key", "私钥"],
         help: [
@@ -287,7 +287,6 @@ pub static CONNECTION_SETTINGS: &[ConnectionSetting] = &[
             "该证书的私钥：PEM 格式，未加密",
         ],
         flag: Some(("tls-key", "FILE")),
-        heading: Some("Kafka"),
         ..bind!(secret tls_key_pem, TEXT)
     },
     ConnectionSetting {

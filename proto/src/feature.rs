@@ -154,6 +154,8 @@ pub enum Feature {
     Reverification,
     /// Single tables are verified on request.
     PartialVerification,
+    /// Databases take client certificates.
+    DatabaseCertificates,
 }
 
 impl Feature {
@@ -227,7 +229,8 @@ impl Feature {
             | Self::KeptObjectsInParts
             | Self::WriteStopDeadline
             | Self::Reverification
-            | Self::PartialVerification => 10,
+            | Self::PartialVerification
+            | Self::DatabaseCertificates => 10,
         }
     }
 }

@@ -98,6 +98,7 @@ impl BenchServer {
             password: Secret::new(server.password()),
             tls: TlsMode::Disable,
             tls_ca_pem: String::new(),
+            tls_certificate: None,
             identity_check: None,
             pool: Default::default(),
         }

@@ -253,3 +253,49 @@ async fn large_objects_move_or_are_named() {
         [["Contract|Contract"], ["Invoice"]]
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_project_logs_in_with_a_client_certificate() {
+    let mut f = PostgresFixture::usual("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)").await;
+    let folder = tempfile::tempdir().unwrap();
+    let path = |name: &str| folder.path().join(name).display().to_string();
+    let request =
+        "req -x509 -newkey rsa:2048 -nodes -days 1 -subj /CN=oms -keyout key.pem -out certificate.pem";
+    let mut openssl = std::process::Command::new("openssl");
+    let made = openssl
+        .args(request.split(' '))
+        .current_dir(folder.path())
+        .output();
+    assert!(made.unwrap().status.success());
+    for (file, name) in [("server.crt", "certificate.pem"), ("server.key", "key.pem")] {
+        let pem = std::fs::read_to_string(path(name)).unwrap();
+        f.source.write(&format!("data/{file}"), &pem).unwrap();
+    }
+    f.run_as_superuser("ALTER SYSTEM SET ssl = on").await;
+    f.run_as_superuser("ALTER SYSTEM SET ssl_ca_file = 'server.crt'")
+        .await;
+    let rules = "host all postgres 127.0.0.1/32 scram-sha-256\nhostssl all oms 127.0.0.1/32 cert";
+    f.source.write("data/pg_hba.conf", rules).unwrap();
+    f.source.restart().await.unwrap();
+
+    let update = ["datasource", "update", "src", "--tls", "require"];
+    assert!(f.node.client(&update).is_err());
+    let files = [
+        "--tls-cert",
+        &path("certificate.pem"),
+        "--tls-key",
+        &path("key.pem"),
+    ];
+    f.node.client(&[&update[..], &files].concat()).unwrap();
+
+    f.node.launch(super::spec("")).await.unwrap();
+    f.project.wait_caught_up(&f.node).await.unwrap();
+    let mut destination = f.destination.client().await.unwrap();
+    assert_eq!(
+        destination
+            .query_count("SELECT COUNT(*) FROM shop.t")
+            .await
+            .unwrap(),
+        1
+    );
+}

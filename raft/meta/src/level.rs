@@ -90,8 +90,12 @@ fn of_data_source(record: Option<&DataSourceRecord>) -> u32 {
         .as_ref()
         .map_or(BASE, |_| Feature::StoredCapabilities.level());
     let connection = record.public.as_ref().and_then(|p| p.connection.as_ref());
+    let certified = connection
+        .filter(|c| !c.tls_cert_pem.is_empty() && !capabilities_of(record).messages)
+        .map_or(BASE, |_| Feature::DatabaseCertificates.level());
     capabilities_of(record)
         .feature_level
+        .max(certified)
         .max(recorded)
         .max(connection.map_or(BASE, Connection::feature_level))
 }

@@ -91,6 +91,10 @@ impl ConnectorRegistry {
                     .to_owned(),
             ));
         }
+        if !connection.tls_cert_pem.is_empty() {
+            check_certificate(&connection, credentials.tls_key.expose())
+                .map_err(|why| invalid(why.to_owned()))?;
+        }
         if connection.registry_user.is_empty() && !credentials.registry_password.expose().is_empty() {
             return Err(invalid("registry_password: needs a registry_user".to_owned()));
         }
@@ -100,6 +104,25 @@ impl ConnectorRegistry {
             credentials,
             descriptor,
         })
+    }
+}
+
+fn check_certificate(connection: &v1::Connection, key: &str) -> Result<(), &'static str> {
+    if matches!(connection.tls(), v1::TlsMode::Unspecified | v1::TlsMode::Disable) {
+        Err("tls_cert_pem: a client certificate needs --tls verify or require")
+    } else if connection.tls_cert_pem.contains("PRIVATE KEY") {
+        // Certificates are shown to whoever may see the data source.
+        Err(
+            "tls_cert_pem: holds a private key; give certificates with --tls-cert and the key with --tls-key, each in a file of its own",
+        )
+    } else if !connection.tls_cert_pem.contains("-----BEGIN CERTIFICATE-----") {
+        Err("tls_cert_pem: holds no PEM certificate")
+    } else if key.contains("BEGIN ENCRYPTED") || key.contains("4,ENCRYPTED") {
+        Err("tls_key_pem: is encrypted; decrypt it with `openssl pkey -in FILE`")
+    } else if !key.contains("PRIVATE KEY-----") {
+        Err("tls_key_pem: holds no PEM private key")
+    } else {
+        Ok(())
     }
 }
 

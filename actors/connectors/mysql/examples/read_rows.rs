@@ -25,6 +25,7 @@ async fn main() -> Result<(), Failure> {
         password: Secret::new(password),
         tls: TlsMode::Disable,
         tls_ca_pem: String::new(),
+        tls_certificate: None,
         identity_check: None,
         pool: Default::default(),
     };

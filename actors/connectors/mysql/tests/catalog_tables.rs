@@ -24,6 +24,7 @@ async fn start(kind: ServerKind, statements: &[&str]) -> (Server, Conn, ServerIn
         password: Secret::new(server.password()),
         tls: TlsMode::Disable,
         tls_ca_pem: String::new(),
+        tls_certificate: None,
         identity_check: None,
         pool: Default::default(),
     };

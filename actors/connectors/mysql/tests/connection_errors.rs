@@ -19,6 +19,7 @@ fn endpoint(host: &str, port: u16, user: &str, password: &str, tls: TlsMode) -> 
         password: Secret::new(password),
         tls,
         tls_ca_pem: String::new(),
+        tls_certificate: None,
         identity_check: None,
         pool: Default::default(),
     }

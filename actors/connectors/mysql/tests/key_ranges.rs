@@ -171,6 +171,7 @@ impl Fixture {
             password: Secret::new(server.password()),
             tls: TlsMode::Disable,
             tls_ca_pem: String::new(),
+            tls_certificate: None,
             identity_check: None,
             pool: Default::default(),
         };

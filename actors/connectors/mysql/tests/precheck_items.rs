@@ -15,6 +15,7 @@ fn endpoint(server: &Server, user: &str) -> Endpoint {
         password: Secret::new(server.password()),
         tls: TlsMode::Disable,
         tls_ca_pem: String::new(),
+        tls_certificate: None,
         identity_check: None,
         pool: Default::default(),
     }

@@ -42,6 +42,7 @@ async fn chunks_add_up(kind: ServerKind) {
         password: Secret::new(server.password()),
         tls: TlsMode::Disable,
         tls_ca_pem: String::new(),
+        tls_certificate: None,
         identity_check: None,
         pool: Default::default(),
     };

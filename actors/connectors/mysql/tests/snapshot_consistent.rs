@@ -30,6 +30,7 @@ fn source(server: &Server) -> MysqlSource {
         password: Secret::new(server.password()),
         tls: TlsMode::Disable,
         tls_ca_pem: String::new(),
+        tls_certificate: None,
         identity_check: None,
         pool: Default::default(),
     };

@@ -98,6 +98,7 @@ async fn both_paths_agree(kind: ServerKind, options: ServerOptions) {
         password: Secret::new(server.password()),
         tls: TlsMode::Disable,
         tls_ca_pem: String::new(),
+        tls_certificate: None,
         identity_check: None,
         pool: Default::default(),
     };

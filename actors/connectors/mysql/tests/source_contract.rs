@@ -44,6 +44,7 @@ impl MysqlSourceFixture {
             password: Secret::new(server.password()),
             tls: TlsMode::Disable,
             tls_ca_pem: String::new(),
+            tls_certificate: None,
             identity_check: None,
             pool: Default::default(),
         };

@@ -47,6 +47,7 @@ async fn everything_captured_is_behind_the_start(kind: ServerKind) {
         password: Secret::new(server.password()),
         tls: TlsMode::Disable,
         tls_ca_pem: String::new(),
+        tls_certificate: None,
         identity_check: None,
         pool: Default::default(),
     };

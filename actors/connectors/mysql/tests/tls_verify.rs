@@ -3,10 +3,10 @@
 use std::{path::Path, process::Command};
 
 use super::binlog_bed::BinlogFixture;
-use oms_core::{ErrorCode, codes};
+use oms_core::{ErrorCode, Secret, codes};
 use oms_mysql::{
     capture::{BinlogCapture, CaptureOptions},
-    connection::{Endpoint, Side, TlsMode, connect},
+    connection::{ClientCertificate, Endpoint, Side, TlsMode, connect},
 };
 use oms_testbed::{ServerKind, ServerOptions};
 
@@ -167,4 +167,61 @@ async fn old_certificates_work_and_only_prefer_falls_back_to_plain_text() {
             "{kind}"
         );
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_intermediate_certificate_is_enough_and_a_client_certificate_is_sent() {
+    let folder = tempfile::tempdir().unwrap();
+    let folder = folder.path();
+    let read = |name: &str| std::fs::read_to_string(folder.join(name)).unwrap();
+    authority(folder, "known");
+    for (name, key) in [("issuing", "-newkey rsa:2048 -nodes"), ("sibling", KEY)] {
+        let issue = "-CA known.pem -CAkey known.key -days 30 -addext basicConstraints=CA:TRUE";
+        openssl(
+            folder,
+            &format!("req -x509 {key} -keyout {name}.key -out {name}.pem -subj /CN={name} {issue}"),
+        );
+    }
+    signed(folder, "issuing", "server", "IP:127.0.0.1");
+    signed(folder, "sibling", "client", "DNS:client");
+    let bed = BinlogFixture::start(ServerKind::MariaDb, with_certificate(folder, "server")).await;
+
+    let trusting = |ca: &str| Endpoint {
+        tls: TlsMode::Verify,
+        tls_ca_pem: read(ca),
+        ..bed.endpoint.unpooled()
+    };
+    assert_eq!(answer(&bed, &trusting("issuing.pem")).await, Ok(()));
+    assert_eq!(
+        answer(&bed, &trusting("sibling.pem")).await,
+        Err(codes::src::CERTIFICATE_REFUSED)
+    );
+
+    let mut admin = bed.server.client().await.unwrap();
+    let user = &bed.endpoint.user;
+    let without = trusting("issuing.pem");
+    let chain = read("client.pem") + &read("sibling.pem");
+    let certificate = |key: &str| ClientCertificate::from_pem(&chain, &Secret::new(read(key)));
+    let with = Endpoint {
+        tls_certificate: certificate("client.key").unwrap(),
+        ..without.unpooled()
+    };
+    let position = bed.position().await;
+    admin
+        .query_drop(&format!("ALTER USER {user} REQUIRE X509"))
+        .await
+        .unwrap();
+
+    let options = CaptureOptions {
+        server_id: 900_002,
+        ..CaptureOptions::default()
+    };
+    connect(&with, Side::Destination).await.unwrap();
+    BinlogCapture::open(&with, &options, &position).await.unwrap();
+    let refused = connect(&without, Side::Source).await.unwrap_err();
+    assert_eq!(refused.code(), codes::src::ACCESS_DENIED);
+    assert_eq!(
+        certificate("server.key").unwrap_err().code(),
+        codes::api::INVALID_ARGUMENT
+    );
 }

@@ -40,6 +40,7 @@ async fn main() -> Result<(), Box<dyn Error + Send + Sync>> {
         password: Secret::new(text(3)),
         tls: TlsMode::Disable,
         tls_ca_pem: String::new(),
+        tls_certificate: None,
         identity_check: None,
         pool: Default::default(),
     };

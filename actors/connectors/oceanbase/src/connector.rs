@@ -82,7 +82,7 @@ impl Connector for OceanBaseConnector {
         let member = TenantMember {
             has_service: connection.capture() == CaptureMethod::Binlog,
         };
-        open(Arc::new(member), connection, &credentials.password)
+        open(Arc::new(member), connection, credentials)
     }
 
     fn grants(&self, request: &GrantRequest) -> Option<Vec<String>> {

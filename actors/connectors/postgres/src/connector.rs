@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use oms_connector::{Connector, ConnectorDescriptor, Credentials, Database, GrantRequest};
 use oms_core::{Capabilities, Failure, LoopPrevention, META_DATABASE, codes};
-use oms_mysql::connection::pool::SessionPool;
+use oms_mysql::connection::{ClientCertificate, pool::SessionPool};
 use oms_proto::{
     Feature,
     v1::{self, Connection, DataSourceKind},
@@ -79,6 +79,7 @@ impl Connector for PostgresConnector {
                 v1::TlsMode::Verify => TlsMode::Verify,
             },
             tls_ca_pem: connection.tls_ca_pem.clone(),
+            tls_certificate: ClientCertificate::from_pem(&connection.tls_cert_pem, &credentials.tls_key)?,
             values: Arc::default(),
             pool: SessionPool::default(),
         };

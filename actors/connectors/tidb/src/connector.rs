@@ -89,7 +89,7 @@ impl Connector for SqlLayer {
     }
 
     fn open(&self, connection: &Connection, credentials: &Credentials) -> Result<Arc<dyn Database>, Failure> {
-        oms_mysql_control::open(Arc::new(Self), connection, &credentials.password)
+        oms_mysql_control::open(Arc::new(Self), connection, credentials)
     }
 }
 

@@ -43,7 +43,7 @@ impl Connector for KafkaConnector {
     }
 
     fn open(&self, connection: &Connection, credentials: &Credentials) -> Result<Arc<dyn Database>, Failure> {
-        check(connection, credentials)?;
+        check(connection)?;
         Ok(Arc::new(KafkaDatabase(settings(connection, credentials)?)))
     }
 }
@@ -128,7 +128,7 @@ impl Queue for KafkaDatabase {
 }
 
 /// Validates the Kafka-specific connection settings.
-fn check(connection: &Connection, credentials: &Credentials) -> Result<(), Failure> {
+fn check(connection: &Connection) -> Result<(), Failure> {
     let invalid = |message: String| Err(Failure::new(codes::api::INVALID_ARGUMENT, message));
     if connection.tls() == TlsMode::Prefer {
         return invalid(
@@ -153,9 +153,8 @@ fn check(connection: &Connection, credentials: &Credentials) -> Result<(), Failu
     if !connection.registry.is_empty() {
         registry_address(&connection.registry)?;
     }
-    if !connection.tls_cert_pem.is_empty() {
-        check_certificate(connection, credentials.tls_key.expose())
-            .or_else(|message| invalid(message.to_owned()))?;
+    if !connection.tls_cert_pem.is_empty() && connection.tls() == TlsMode::Prefer {
+        return invalid("tls_cert_pem: a client certificate needs --tls verify or require".to_owned());
     }
     match old_brokers(connection)? {
         Some(OldBrokers::V0_9) if !connection.user.is_empty() => invalid(
@@ -164,28 +163,6 @@ fn check(connection: &Connection, credentials: &Credentials) -> Result<(), Failu
         ),
         Some(_) if is_oauth => invalid("sasl: oauthbearer needs Kafka 2.0".to_owned()),
         _ => Ok(()),
-    }
-}
-
-fn check_certificate(connection: &Connection, key: &str) -> Result<(), &'static str> {
-    if !matches!(
-        connection.tls(),
-        TlsMode::Require | TlsMode::VerifyCa | TlsMode::Verify
-    ) {
-        Err("tls_cert_pem: a client certificate needs --tls verify or require")
-    } else if connection.tls_cert_pem.contains("PRIVATE KEY") {
-        // Certificates are shown to whoever may see the data source.
-        Err(
-            "tls_cert_pem: holds a private key; give certificates with --tls-cert and the key with --tls-key, each in a file of its own",
-        )
-    } else if !connection.tls_cert_pem.contains("-----BEGIN CERTIFICATE-----") {
-        Err("tls_cert_pem: holds no PEM certificate")
-    } else if key.contains("BEGIN ENCRYPTED") || key.contains("4,ENCRYPTED") {
-        Err("tls_key_pem: is encrypted; decrypt it with `openssl pkey -in FILE`")
-    } else if !key.contains("PRIVATE KEY-----") {
-        Err("tls_key_pem: holds no PEM private key")
-    } else {
-        Ok(())
     }
 }
 

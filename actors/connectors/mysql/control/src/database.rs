@@ -3,19 +3,18 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use mysql_async::prelude::Queryable as _;
 use oms_connector::{
-    Address, Catalog, DataSource, Database, DdlPorts, DdlWait, DestinationDatabase, ForeignWrites, LinkProbe,
-    OpenTransactions, PreparedTransactions, Route, SchemaReader, SchemaSession, SinkSettings, SourceDatabase,
-    SourceOptions, TableRebuilder, WriteFreeze,
+    Address, Catalog, Credentials, DataSource, Database, DdlPorts, DdlWait, DestinationDatabase,
+    ForeignWrites, LinkProbe, OpenTransactions, PreparedTransactions, Route, SchemaReader, SchemaSession,
+    SinkSettings, SourceDatabase, SourceOptions, TableRebuilder, WriteFreeze,
 };
 use oms_core::{
     Capabilities, ClaimToken, Failure, IdentityCheck, Position, PrecheckItem, PrecheckPlan, PrecheckSide,
-    ProjectId, Secret, Sink, Source, SqlDialect, TableName, ValueRules, are_connected, codes,
+    ProjectId, Sink, Source, SqlDialect, TableName, ValueRules, are_connected, codes,
 };
 use oms_mysql::{
     MysqlCollator, MysqlSql,
-    connection::{Endpoint, Flavor, Side, TlsMode, failure, identity, started_at},
+    connection::{ClientCertificate, Endpoint, Flavor, Side, TlsMode, failure, identity, started_at},
     precheck::{check_replicas, run_source},
     replicas::{Standby, find_primary},
     sink::MysqlValueRules,
@@ -42,7 +41,7 @@ pub(crate) struct MysqlFamilyDatabase {
 pub fn open(
     member: Arc<dyn MysqlFamilyMember>,
     connection: &Connection,
-    password: &Secret,
+    credentials: &Credentials,
 ) -> Result<Arc<dyn Database>, Failure> {
     let no_port = |_| {
         Failure::new(
@@ -54,7 +53,7 @@ pub fn open(
         host: connection.host.trim().to_owned(),
         port: connection.port.try_into().map_err(no_port)?,
         user: connection.user.clone(),
-        password: password.clone(),
+        password: credentials.password.clone(),
         tls: match connection.tls() {
             v1::TlsMode::Unspecified | v1::TlsMode::Disable => TlsMode::Disable,
             v1::TlsMode::Prefer => TlsMode::Prefer,
@@ -63,6 +62,7 @@ pub fn open(
             v1::TlsMode::Verify => TlsMode::Verify,
         },
         tls_ca_pem: connection.tls_ca_pem.clone(),
+        tls_certificate: ClientCertificate::from_pem(&connection.tls_cert_pem, &credentials.tls_key)?,
         identity_check: None,
         pool: Default::default(),
     }

@@ -63,7 +63,7 @@ impl Connector for MysqlConnector {
     }
 
     fn open(&self, connection: &Connection, credentials: &Credentials) -> Result<Arc<dyn Database>, Failure> {
-        open(Arc::new(*self), connection, &credentials.password)
+        open(Arc::new(*self), connection, credentials)
     }
 
     fn grants(&self, request: &GrantRequest) -> Option<Vec<String>> {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use oms_core::{IdentityCheck, Secret};
 
-use super::conn::ConnectionPool;
+use super::{ClientCertificate, TlsSettings, conn::ConnectionPool};
 
 /// A server's address and account.
 #[derive(Clone, Debug)]
@@ -21,6 +21,8 @@ pub struct Endpoint {
     pub tls: TlsMode,
     /// PEM certificates that sign the server's, for the modes that check it; empty: the system's roots.
     pub tls_ca_pem: String,
+    /// The client certificate.
+    pub tls_certificate: Option<ClientCertificate>,
     /// Must admit the server of each connection that executes statements.
     pub identity_check: Option<Arc<dyn IdentityCheck>>,
     /// The idle connections.
@@ -52,6 +54,14 @@ impl Endpoint {
         facts.is_some_and(|facts| facts.identity != identity && !facts.is_read_only())
     }
 
+    pub(crate) fn tls_settings(&self) -> TlsSettings<'_> {
+        TlsSettings {
+            mode: self.tls,
+            ca_pem: &self.tls_ca_pem,
+            certificate: self.tls_certificate.as_ref(),
+        }
+    }
+
     pub(super) fn pool_key(&self) -> String {
         format!(
             "{:?}",
@@ -60,7 +70,8 @@ impl Endpoint {
                 &self.user,
                 self.password.expose(),
                 self.tls,
-                &self.tls_ca_pem
+                &self.tls_ca_pem,
+                self.tls_certificate.as_ref().map(ClientCertificate::chain_pem)
             )
         )
     }

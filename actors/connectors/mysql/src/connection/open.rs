@@ -8,7 +8,7 @@ use oms_core::Failure;
 use tokio::time::Instant;
 
 use super::{
-    Endpoint, Flavor, Side, TlsMode,
+    DriverConnection, Endpoint, Flavor, Side, TlsMode, TlsSettings,
     facts::LoginFacts,
     failure::{ErrorClass, client_meaning, failure},
     greeting::{ProbeResult, ask},
@@ -36,13 +36,21 @@ const ACCESS_DENIED: u16 = 1045;
 /// How often a login that the driver spoils is tried; all fail once in 2^48 times.
 const MAX_LOGIN_ATTEMPTS: usize = 6;
 
-/// Logs in and sets the session up. Also returns the server's version.
-pub(super) async fn open_session(
-    endpoint: &Endpoint,
-    side: Side,
-) -> Result<(Conn, String, LoginFacts), Failure> {
+/// A session that is set up.
+pub(super) struct OpenSession {
+    pub(super) driver: DriverConnection,
+    pub(super) version: String,
+    /// The result of `CONNECTION_ID()`. Behind a proxy it differs from the id of the handshake.
+    pub(super) id: u64,
+    pub(super) facts: LoginFacts,
+}
+
+/// Logs in and sets the session up.
+pub(super) async fn open_session(endpoint: &Endpoint, side: Side) -> Result<OpenSession, Failure> {
     // A login would report an unreadable CA text as a failed handshake.
-    encryption::driver_options(endpoint.tls, &endpoint.tls_ca_pem)
+    endpoint
+        .tls_settings()
+        .driver_options()
         .map_err(|error| encryption::unreadable(&error, side))?;
 
     let begun = Instant::now();
@@ -130,7 +138,13 @@ async fn log_in(endpoint: &Endpoint, tls: TlsMode, side: Side) -> Result<Conn, E
 }
 
 fn options(endpoint: &Endpoint, tls: TlsMode, side: Side) -> Result<OptsBuilder, Error> {
-    let options = encryption::driver_options(tls, &endpoint.tls_ca_pem)?
+    let settings = TlsSettings {
+        mode: tls,
+        ..endpoint.tls_settings()
+    };
+    let options = settings
+        .driver_options()
+        .map_err(Error::Other)?
         .ip_or_hostname(endpoint.host.clone())
         .tcp_port(endpoint.port)
         .user(Some(endpoint.user.clone()))

@@ -125,6 +125,7 @@ mod tests {
             password: Secret::new("p"),
             tls: TlsMode::Disable,
             tls_ca_pem: String::new(),
+            tls_certificate: None,
             identity_check: None,
             pool: Default::default(),
         };

@@ -113,6 +113,7 @@ mod tests {
             password: Secret::default(),
             tls: TlsMode::Disable,
             tls_ca_pem: String::new(),
+            tls_certificate: None,
             identity_check: None,
             pool: Default::default(),
         });

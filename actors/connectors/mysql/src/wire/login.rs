@@ -7,13 +7,8 @@ use mysql_async::{Error, IoError, ServerError};
 use oms_core::{Failure, codes};
 use tokio::net::TcpStream;
 
-use super::{
-    auth::AuthMethod,
-    bytes_reader::BytesReader,
-    encryption::{Stream, encrypt},
-    packet::PacketStream,
-};
-use crate::connection::{Endpoint, Side, TlsMode, failure};
+use super::{auth::AuthMethod, bytes_reader::BytesReader, encryption::Stream, packet::PacketStream};
+use crate::connection::{Endpoint, Side, TlsMode, failure, silence::set_tcp_keepalive};
 
 const LONG_PASSWORD: u32 = 1;
 const PROTOCOL_41: u32 = 1 << 9;
@@ -229,14 +224,10 @@ async fn handshake(
     let (tcp, sequence) = packets.into_inner();
     let stream = match encrypted {
         true => Stream::Right(
-            encrypt(
-                tcp,
-                &endpoint.host,
-                endpoint.tls,
-                &endpoint.tls_ca_pem,
-                Side::Source,
-            )
-            .await?,
+            endpoint
+                .tls_settings()
+                .encrypt(tcp, &endpoint.host, Side::Source)
+                .await?,
         ),
         false => Stream::Left(tcp),
     };
@@ -324,6 +315,7 @@ mod tests {
             password: Secret::default(),
             tls: TlsMode::Disable,
             tls_ca_pem: String::new(),
+            tls_certificate: None,
             identity_check: None,
             pool: Default::default(),
         };
@@ -362,6 +354,7 @@ mod tests {
             password: Secret::default(),
             tls: TlsMode::Prefer,
             tls_ca_pem: String::new(),
+            tls_certificate: None,
             identity_check: None,
             pool: Default::default(),
         };
@@ -400,6 +393,7 @@ mod tests {
                 password: Secret::new(password),
                 tls,
                 tls_ca_pem: String::new(),
+                tls_certificate: None,
                 identity_check: None,
                 pool: Default::default(),
             }

@@ -7,7 +7,9 @@ pub(crate) mod login;
 pub(crate) mod packet;
 
 mod auth;
+mod certificates;
 mod client;
 
+pub use certificates::ClientCertificate;
 pub(crate) use client::{BulkParameters, Client, StatementOutcome};
-pub use encryption::encrypt;
+pub use encryption::TlsSettings;

@@ -11,7 +11,7 @@ mod stream;
 use std::sync::Arc;
 
 use oms_core::Secret;
-use oms_mysql::connection::pool::SessionPool;
+use oms_mysql::connection::{ClientCertificate, pool::SessionPool};
 pub(crate) use oms_mysql::connection::{Side, TlsMode};
 
 pub(crate) use failure::{concurrent_ddl, failure};
@@ -31,6 +31,8 @@ pub(crate) struct Endpoint {
     pub(crate) tls: TlsMode,
     /// For the modes that check the certificate; empty: the system's roots.
     pub(crate) tls_ca_pem: String,
+    /// The client certificate.
+    pub(crate) tls_certificate: Option<ClientCertificate>,
     /// The value policy of the project which uses the database.
     pub(crate) values: Arc<ValuePolicy>,
     pub(crate) pool: SessionPool<pooled::ConnectionFactory>,
@@ -46,7 +48,8 @@ impl Endpoint {
                 &self.user,
                 self.password.expose(),
                 self.tls,
-                &self.tls_ca_pem
+                &self.tls_ca_pem,
+                self.tls_certificate.as_ref().map(ClientCertificate::chain_pem)
             )
         )
     }

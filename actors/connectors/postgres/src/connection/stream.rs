@@ -7,7 +7,7 @@ use oms_core::{
     Failure,
     codes::{dst, src},
 };
-use oms_mysql::connection::encrypt;
+use oms_mysql::connection::{TlsSettings, silence::set_tcp_keepalive};
 use tokio::{
     io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _},
     net::TcpStream,
@@ -71,7 +71,12 @@ pub(super) async fn open(endpoint: &Endpoint, side: Side) -> Result<Box<dyn Byte
         b'E' => return Err(unreachable(side, "the server accepts no connection now")),
         _ => return Err(not_postgres(side)),
     }
-    match encrypt(tcp, &endpoint.host, endpoint.tls, &endpoint.tls_ca_pem, side).await {
+    let settings = TlsSettings {
+        mode: endpoint.tls,
+        ca_pem: &endpoint.tls_ca_pem,
+        certificate: endpoint.tls_certificate.as_ref(),
+    };
+    match settings.encrypt(tcp, &endpoint.host, side).await {
         Err(failure) if failure.code() == no_tls && endpoint.tls == TlsMode::Prefer => {
             tracing::warn!(server = endpoint.address(), %failure, "connecting unencrypted, as `prefer` allows");
             let plain = Endpoint {

@@ -36,6 +36,7 @@ fn endpoint(server: &Server) -> Endpoint {
         password: Secret::new(server.password()),
         tls: TlsMode::Disable,
         tls_ca_pem: String::new(),
+        tls_certificate: None,
         identity_check: None,
         pool: Default::default(),
     }

@@ -50,8 +50,8 @@ area! {
         "The type's values cannot be read exactly.",
         "Take the table out with `omsnode project objects remove PROJECT --table DB.TABLE` and resume, or leave it or its column out of the spec (`exclude`, `omit_columns`).";
     CERTIFICATE_REFUSED = "OMS-SRC-0017", StopAndAsk, "the source's certificate is not trusted",
-        "The data source asks for `tls: verify`, and the server's certificate is not signed by its certificate authority (`tls_ca_pem`, or the public ones), has expired, or is for another host name.",
-        "Give the authority's certificate in `tls_ca_pem`, and as `host` a name or address that the server's certificate holds; `tls: require` encrypts without checking.";
+        "The data source asks for `tls: verify` or `verify_ca`, and the server's certificate is not signed by its certificate authority (`tls_ca_pem`, or the public ones), has expired, or is for another host name.",
+        "Give the authority's certificate in `tls_ca_pem`, and as `host` a name or address that the server's certificate holds; `tls: verify_ca` accepts any host name, and `tls: require` without a CA encrypts without checking.";
     KEYS_COLLIDE = "OMS-SRC-0018", StopAndAsk, "keys are in several of the tables that are merged into one",
         "Rows of different source tables have the same key, and go to the same destination table: it can hold only one of them.",
         "Give the rows other keys at the source, then resume and verify: a row whose key another one gave up since the project began may be missing and is reported. Or create the project again, with separate destination tables or a `filter`.";

@@ -143,6 +143,7 @@ impl HeartbeatSender {
                 this.announce(),
                 this.refresh_report(&report),
                 this.send_heartbeats(generation, &report),
+                this.lease.disk.run(&this.data_dir),
                 this.lease.keep()
             );
         };

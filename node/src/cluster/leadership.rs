@@ -94,7 +94,7 @@ impl LeadershipTransfer {
         }
     }
 
-    /// Before this node stops: hands over to the best voter that is there, if this node leads and there is one.
+    /// Before this node stops, or when its disk hangs: hands over to the best voter that is there, if this node leads and there is one.
     pub(crate) async fn resign(&self) {
         let status = self.metadata.watch().borrow().clone();
         if !self.liveness.observe(&status, Instant::now()) {
@@ -107,8 +107,8 @@ impl LeadershipTransfer {
             return;
         };
         match self.hand_to(to).await {
-            Ok(()) => tracing::info!(to, "leadership was handed over, as this node stops"),
-            Err(failure) => tracing::info!(to, "this node stops as the leader: {failure}"),
+            Ok(()) => tracing::info!(to, "leadership was handed over, as this node cannot go on"),
+            Err(failure) => tracing::info!(to, "this node stays the leader: {failure}"),
         }
     }
 }
@@ -137,6 +137,11 @@ impl LeadershipBalancer {
 
     /// To be called often while this node leads: hands over when that is due.
     pub(crate) async fn rebalance(&mut self) {
+        // A leader never counts itself as lost, so its components would not move.
+        if self.transfer.lease.disk.hangs() {
+            return self.transfer.resign().await;
+        }
+
         let Some(HandoverTarget { to, because }) = self.due(Instant::now()) else {
             return;
         };

@@ -5,6 +5,8 @@ use std::time::Duration;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::{sync::watch, time::Instant};
 
+use super::disk_probe::DiskProbe;
+
 /// The time for which this node may run components without hearing from the leader again.
 ///
 /// A renewal counts from when the heartbeat was *sent*, not from when it was answered. The leader counts from when it
@@ -13,6 +15,8 @@ use tokio::{sync::watch, time::Instant};
 ///
 /// The lease of a sole voter does not expire: it is its own majority, so no other node can take over.
 pub(crate) struct Lease {
+    /// No renewal counts while the disk hangs.
+    pub(crate) disk: DiskProbe,
     until: Mutex<Option<Instant>>,
     holds: watch::Sender<bool>,
     renewed: watch::Sender<u64>,
@@ -25,6 +29,7 @@ impl Lease {
     /// A lease that is not held yet. `is_sole_voter` returns whether this node leads and no other has a vote.
     pub(crate) fn new(length: Duration, is_sole_voter: impl Fn() -> bool + Send + Sync + 'static) -> Self {
         Self {
+            disk: DiskProbe::default(),
             until: Mutex::new(None),
             holds: watch::Sender::new(false),
             renewed: watch::Sender::new(0),
@@ -48,7 +53,7 @@ impl Lease {
     pub(crate) fn renew(&self, sent: Instant, length: Duration, now: Instant) {
         let mut until = self.until(now);
         let end = sent + length;
-        if end <= now || until.is_some_and(|known| known >= end) {
+        if end <= now || self.disk.hangs() || until.is_some_and(|known| known >= end) {
             return;
         }
         let lapsed = until.is_some_and(|known| known <= now);

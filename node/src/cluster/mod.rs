@@ -2,6 +2,7 @@
 
 pub(crate) mod backup;
 pub(crate) mod controller;
+pub(crate) mod disk_probe;
 pub(crate) mod heartbeat;
 pub(crate) mod join;
 pub(crate) mod leadership;

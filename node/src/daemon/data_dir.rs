@@ -9,13 +9,14 @@ use std::{
 
 use oms_config::{ADDRESS_FILE, LOCAL_TOKEN_FILE};
 
-use crate::observability::monitoring::HISTORY_DIR;
+use crate::{cluster::disk_probe::PROBE_FILE, observability::monitoring::HISTORY_DIR};
 
 /// The logs of components.
 pub(crate) const LOGS_DIR: &str = "logs";
 /// The names of a node's own entries. Metadata that a recovery has put aside has `meta` and more.
-const NODE_ENTRIES: [&str; 15] = [
+const NODE_ENTRIES: [&str; 16] = [
     "lock",
+    PROBE_FILE,
     ADDRESS_FILE,
     // Of `omsnode migrate` and `omsnode assess`.
     "migrate.lock",

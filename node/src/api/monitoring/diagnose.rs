@@ -67,6 +67,14 @@ impl MonitoringApi {
             self.link(&state, reader, &record.source_id, false),
             self.link(&state, worker.1.node, &record.destination_id, true)
         );
+
+        let disk_waits = [(reader, source), (worker.1.node, destination)].map(|(node, link)| {
+            (
+                node,
+                Duration::from_millis(link.map_or(0, |link| link.disk_wait_ms)),
+            )
+        });
+        let is_measured = |link: &MeasureLinkResponse| link.bytes_per_second > 0;
         let spec = spec_of(record);
         Ok(diagnose(&DiagnosisInput {
             length,
@@ -76,8 +84,9 @@ impl MonitoringApi {
             is_throttled: spec
                 .full
                 .is_some_and(|full| full.max_rows_per_second > 0 || full.max_bytes_per_second > 0),
-            source,
-            destination,
+            source: source.filter(is_measured),
+            destination: destination.filter(is_measured),
+            disk_waits,
         }))
     }
 
@@ -108,6 +117,6 @@ impl MonitoringApi {
                 .ok()?
                 .into_inner()
         };
-        Some(measured).filter(|link| link.bytes_per_second > 0)
+        Some(measured)
     }
 }

@@ -27,10 +27,11 @@ pub(crate) async fn measure_link(
             ),
         )
     })??;
-    Ok(
-        speed.map_or_else(MeasureLinkResponse::default, |speed| MeasureLinkResponse {
-            round_trip_us: u64::try_from(speed.round_trip.as_micros()).unwrap_or(u64::MAX),
-            bytes_per_second: speed.bytes_per_second,
-        }),
-    )
+
+    let round_trip = speed.as_ref().map_or(Duration::ZERO, |speed| speed.round_trip);
+    Ok(MeasureLinkResponse {
+        round_trip_us: u64::try_from(round_trip.as_micros()).unwrap_or(u64::MAX),
+        bytes_per_second: speed.map_or(0, |speed| speed.bytes_per_second),
+        disk_wait_ms: u64::try_from(backend.lease.disk.wait().as_millis()).unwrap_or(u64::MAX),
+    })
 }

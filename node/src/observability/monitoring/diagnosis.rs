@@ -9,6 +9,8 @@ use oms_proto::{
 
 /// Incremental synchronization with less lag keeps up. An idle source's heartbeats alone make some seconds.
 const MAX_HEALTHY_LAG_MS: u64 = 5_000;
+/// A sync that takes longer holds the change log and the metadata back.
+const MAX_HEALTHY_SYNC: Duration = Duration::from_secs(2);
 /// A link that carries this share of what it was measured to carry is full.
 const SATURATED_SHARE: f64 = 0.6;
 /// Round trips of a chunk or a batch, at least.
@@ -40,6 +42,8 @@ pub(crate) struct DiagnosisInput {
     pub(crate) is_throttled: bool,
     pub(crate) source: Option<Link>,
     pub(crate) destination: Option<Link>,
+    /// The nodes that read and write, each with how long it has waited for a sync of its disk.
+    pub(crate) disk_waits: [(u64, Duration); 2],
 }
 
 type BottleneckVerdict = (Bottleneck, &'static str);
@@ -100,7 +104,15 @@ pub(crate) fn diagnose(r: &DiagnosisInput) -> Diagnosis {
         .chain([worker])
         .find_map(|interval| interval.after.retrying.as_ref());
     findings.extend(retrying.map(|error| format!("retrying after {} {}", error.code, error.message)));
+    let slow_disk = r.disk_waits.iter().find(|(_, wait)| *wait > MAX_HEALTHY_SYNC);
+    findings.extend(
+        slow_disk.map(|(node, wait)| format!("node {node} has waited {} s for its disk", wait.as_secs())),
+    );
     let (bottleneck, advice) = match retrying.and_then(|error| error.code.split('-').nth(1)) {
+        _ if slow_disk.is_some() => (
+            Bottleneck::Omsnode,
+            "The disk of a node's data directory hangs. Repair it; in a cluster the components move to another node.",
+        ),
         Some("SRC") => (
             Bottleneck::Source,
             "The source fails or cannot be reached; `omsnode explain` knows the error.",
@@ -210,6 +222,7 @@ mod tests {
     const NEAR: Link = Link {
         round_trip_us: 200,
         bytes_per_second: 500_000_000,
+        disk_wait_ms: 0,
     };
     const NARROW: Link = Link {
         bytes_per_second: 600_000,
@@ -290,5 +303,20 @@ mod tests {
                 "{lags:?} {writing_ms}"
             );
         }
+    }
+
+    #[test]
+    fn a_hanging_disk_is_named() {
+        let worker = interval(StepKind::IncrTransfer, (0, 0), 60_000);
+        let mut input = readings(worker, None, (NEAR, NEAR));
+        input.disk_waits = [(3, Duration::from_secs(12)), (1, Duration::ZERO)];
+
+        let diagnosis = diagnose(&input);
+        assert_eq!(diagnosis.bottleneck(), Bottleneck::Omsnode);
+        assert!(
+            diagnosis
+                .findings
+                .contains(&"node 3 has waited 12 s for its disk".to_owned())
+        );
     }
 }

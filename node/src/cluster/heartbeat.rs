@@ -46,6 +46,8 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 const SHUTDOWN_NOTICE_TIMEOUT: Duration = Duration::from_millis(500);
 /// The interval at which this node announces its address to Raft, until it is recorded.
 const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(5);
+/// How long a starting node waits for an address that is recorded for another.
+const ADDRESS_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The load and persistent errors that a heartbeat carries.
 #[derive(Default)]
@@ -155,6 +157,7 @@ impl HeartbeatSender {
 
     /// Tries to register until it is done, or until it is certain that it never will be: `None`.
     async fn register_with_retries(&self) -> Option<u64> {
+        let mut address_refused = None;
         loop {
             if self.is_removed_here() {
                 return self.end(&self.removed());
@@ -172,10 +175,84 @@ impl HeartbeatSender {
                     return Some(generation);
                 }
                 Err(failure) if failure.is_transient() => tracing::info!("not registered yet: {failure}"),
+                Err(failure) if failure.code() == codes::cluster::DUPLICATE_ADDRESS => {
+                    let since = *address_refused.get_or_insert_with(Instant::now);
+                    if let Err(failure) = self.wait_for_address(failure, since).await {
+                        return self.end(&failure);
+                    }
+                }
                 Err(failure) => return self.end(&failure),
             }
             tokio::time::sleep(self.tick()).await;
         }
+    }
+
+    /// Handles the refusal of an address that is recorded for another node, which may have moved too.
+    ///
+    /// This node gives up its former address, which the other may need. It votes while it waits.
+    ///
+    /// # Errors
+    /// The refusal after [`ADDRESS_TIMEOUT`]: if consensus does not reach this node at the address, since the other is still
+    /// there; and if this node leads, since it grants no leases before it is registered.
+    async fn wait_for_address(&self, refusal: Failure, since: Instant) -> Result<(), Failure> {
+        let me = self.metadata.node_id();
+        loop {
+            let metrics = self.metadata.metrics();
+            let leads = metrics.status.leader == Some(me);
+            let is_reached = metrics
+                .members
+                .get(&me)
+                .is_some_and(|member| member.address == self.record.address);
+            if (leads || !is_reached) && since.elapsed() > ADDRESS_TIMEOUT {
+                return Err(refusal);
+            }
+
+            let outcome = match (is_reached, leads) {
+                (true, _) => self.release_former_address(&refusal).await,
+                (false, true) => self.metadata.announce().await.map(drop),
+                (false, false) => self.send_to_all(&self.heartbeat_request(0)).await,
+            };
+            outcome.or_else(|failure| {
+                if failure.is_transient() {
+                    Ok(())
+                } else {
+                    Err(failure)
+                }
+            })?;
+
+            tokio::time::sleep(REQUEST_TIMEOUT).await;
+            if !self.is_address_taken() || self.is_removed_here() {
+                return Ok(());
+            }
+        }
+    }
+
+    fn is_address_taken(&self) -> bool {
+        let holds = |node: &NodeRecord| {
+            node.id != self.record.id
+                && node.state() != NodeState::Removed
+                && node.address.eq_ignore_ascii_case(&self.record.address)
+        };
+        self.metadata.state().is_ok_and(|state| state.nodes().any(holds))
+    }
+
+    async fn release_former_address(&self, refusal: &Failure) -> Result<(), Failure> {
+        let state = self.metadata.state()?;
+        if state
+            .node(self.record.id)
+            .is_none_or(|known| known.address.is_empty())
+        {
+            return Ok(());
+        }
+
+        tracing::warn!(
+            "{refusal}; this node votes, and runs components once that node has restarted elsewhere or is removed"
+        );
+        let without_address = NodeRecord {
+            address: String::new(),
+            ..self.record.clone()
+        };
+        Self::register(&self.metadata, &without_address).await.map(drop)
     }
 
     fn end(&self, failure: &Failure) -> Option<u64> {
@@ -399,11 +476,14 @@ impl HeartbeatSender {
     async fn send_to_all(&self, request: &HeartbeatRequest) -> Result<(), Failure> {
         let me = self.metadata.node_id();
         let mut addresses = BTreeSet::new();
-        for (id, node) in self.metadata.metrics().members {
-            if id != me {
-                addresses.insert(node.address);
-            }
-        }
+        // This node's own former address may lead to another by now.
+        addresses.extend(
+            self.metadata
+                .metrics()
+                .members
+                .into_values()
+                .map(|node| node.address),
+        );
         if let Ok(state) = self.metadata.state() {
             let others = state
                 .nodes()

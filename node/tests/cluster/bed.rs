@@ -148,7 +148,7 @@ impl Node {
         self.restart_at(&unused_address()).await
     }
 
-    async fn restart_at(&mut self, listen: &str) -> Result<(), DaemonError> {
+    pub(crate) async fn restart_at(&mut self, listen: &str) -> Result<(), DaemonError> {
         let config = NodeConfig {
             listen: listen.to_owned(),
             region: self.region.clone(),

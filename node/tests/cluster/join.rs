@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use oms_node::JoinOptions;
+use oms_proto::v1::{ListNodesRequest, Node as NodeInfo, NodeHealth};
 use oms_types::codes::cluster as codes;
 
 use crate::cluster::bed::{Node, WAIT_TIMEOUT, config, is_busy, launch, options};
@@ -236,4 +237,44 @@ async fn a_member_restarts_although_its_seed_has_founded_another_cluster() {
         })
         .await;
     runtime.shutdown_background();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn two_members_swap_their_addresses() {
+    // With the leader among them, and without.
+    for stays in [1, 0] {
+        let mut nodes = super::bed::three().await;
+        let third = nodes.remove(stays);
+        third
+            .until_nodes("all are registered", |nodes| {
+                nodes.iter().all(|n| n.generation > 0)
+            })
+            .await;
+        let mut addresses = Vec::from_iter(nodes.iter().map(|node| node.address().to_owned()));
+        addresses.reverse();
+
+        nodes.iter_mut().for_each(Node::crash);
+        for (node, address) in nodes.iter_mut().zip(&addresses) {
+            node.restart_at(address).await.unwrap();
+        }
+
+        let client = third.nodes().await;
+        let deadline = tokio::time::Instant::now() + WAIT_TIMEOUT;
+        loop {
+            let listed = client.clone().list_nodes(ListNodesRequest { all: false }).await;
+            let listed = listed.map(|answer| answer.into_inner().nodes).unwrap_or_default();
+            let is_back = |node: &Node| {
+                let is_online = |n: &&NodeInfo| n.health() == NodeHealth::Online;
+                listed
+                    .iter()
+                    .filter(is_online)
+                    .any(|n| n.id == node.id() && n.address == node.address())
+            };
+            if nodes.iter().all(is_back) {
+                break;
+            }
+            assert!(tokio::time::Instant::now() < deadline, "{listed:?}");
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    }
 }

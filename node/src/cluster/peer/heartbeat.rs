@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use oms_core::{Failure, codes};
-use oms_meta::MetaState;
+use oms_meta::{Liveness, MetaState};
 use oms_proto::{
     peer::{HeartbeatRequest, HeartbeatResponse},
     v1::NodeState,
@@ -124,7 +124,9 @@ fn correct_address(backend: &Backend, request: &HeartbeatRequest) {
     };
     let taken = |address: &str| {
         let mut others = metrics.members.iter().filter(|(id, _)| **id != request.node);
-        others.any(|(_, node)| node.address == address)
+        // A member that is not heard may have moved too, as when two have swapped their addresses.
+        let is_alive = |id: u64| backend.liveness.liveness(id, Instant::now()) == Liveness::Alive;
+        others.any(|(id, node)| node.address == address && is_alive(*id))
     };
     if request.address.is_empty() || known.address == request.address || taken(&request.address) {
         return;

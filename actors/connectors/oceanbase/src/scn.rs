@@ -1,8 +1,8 @@
 //! System change numbers (SCNs): reads the current one, and checks that the source still retains an earlier one.
 
-use mysql_async::{Error, Row, prelude::Queryable as _};
+use mysql_async::{Error, Row};
 use oms_core::{Failure, Position, ScnPosition, TableName, codes};
-use oms_mysql::connection::{Conn, ServerInfo, Side, failure};
+use oms_mysql::connection::{Conn, ServerInfo, Side, failure, is_refusal};
 
 /// The SCN of a position.
 pub(crate) fn from_position(position: &Position) -> Result<&ScnPosition, Failure> {
@@ -55,7 +55,7 @@ pub(crate) async fn current(conn: &mut Conn) -> Result<u64, Failure> {
 pub(crate) async fn undo_retention(conn: &mut Conn) -> Result<Option<u64>, Failure> {
     let row: Option<Row> = match conn.query_first("SHOW PARAMETERS LIKE 'undo_retention'").await {
         Ok(row) => row,
-        Err(Error::Server(_)) => return Ok(None),
+        Err(error) if is_refusal(&error) => return Ok(None),
         Err(e) => return Err(failure(e, Side::Source).context("undo_retention")),
     };
     // The columns before and after it differ between releases.

@@ -2,9 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use mysql_async::prelude::Queryable as _;
 use oms_core::Failure;
-use oms_mysql::connection::{Conn, Flavor, ServerInfo, Side, failure};
+use oms_mysql::connection::{Conn, Flavor, ServerInfo, Side, failure, is_refusal};
 use oms_schema::{DestinationTraits, Flavor as Dialect, SourceTraits};
 
 use crate::rehearsal::recorded_refusals;
@@ -84,7 +83,7 @@ async fn has_explicit_timestamp_defaults(
             .query_once::<mysql_async::Row>("SET SESSION explicit_defaults_for_timestamp = ON")
             .await
         {
-            Err(mysql_async::Error::Server(_)) => {}
+            Err(error) if is_refusal(&error) => {}
             set => return set.map(|_| true),
         },
         Flavor::Mysql => {}

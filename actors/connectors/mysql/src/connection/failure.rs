@@ -80,6 +80,11 @@ pub fn failure(error: Error, side: Side) -> Failure {
     }
 }
 
+/// Whether the server has refused a statement for good. Only then does a failed probe show that something is missing.
+pub fn is_refusal(error: &Error) -> bool {
+    matches!(error, Error::Server(refusal) if !failure(Error::Server(refusal.clone()), Side::Source).is_transient())
+}
+
 /// [`failure`] for a query of the catalog. After DDL on its table, a view with an ENUM column fails seekdb's
 /// `information_schema.columns` with 1210, and that query has the view compiled in the background.
 pub fn catalog_failure(error: Error, side: Side) -> Failure {

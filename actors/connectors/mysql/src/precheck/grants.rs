@@ -7,7 +7,7 @@ use mysql_async::Error;
 use oms_core::TableName;
 
 use super::oceanbase_privileges;
-use crate::connection::{Conn, ServerInfo};
+use crate::connection::{Conn, ServerInfo, is_refusal};
 
 /// The object to which a line of `SHOW GRANTS` applies.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -98,7 +98,7 @@ impl Grants {
             let roles: Option<Option<String>> = match conn.query_constant("SELECT CURRENT_ROLE()").await {
                 Ok(mut roles) => roles.pop(),
                 // Servers without roles do not know the function.
-                Err(Error::Server(_)) => None,
+                Err(error) if is_refusal(&error) => None,
                 Err(e) => return Err(e),
             };
             let roles = roles
@@ -109,7 +109,7 @@ impl Grants {
                 let using = format!("SHOW GRANTS FOR CURRENT_USER() USING {roles}");
                 match conn.query::<String, _>(using).await {
                     Ok(more) => lines.extend(more),
-                    Err(Error::Server(_)) => {}
+                    Err(error) if is_refusal(&error) => {}
                     Err(e) => return Err(e),
                 }
             }

@@ -4,7 +4,7 @@ use mysql_async::Error;
 use oms_core::{ColumnType, PrecheckSide, TableSchema};
 
 use super::ledger::PrecheckCollector;
-use crate::connection::Conn;
+use crate::connection::{Conn, is_refusal};
 
 /// Warns if they do not, and the source's tables have dates.
 pub(super) async fn check(
@@ -20,7 +20,7 @@ pub(super) async fn check(
         .query_first("SELECT CAST(CAST('2021-02-30' AS DATE) AS CHAR)")
         .await
     {
-        Err(Error::Server(_)) => None,
+        Err(error) if is_refusal(&error) => None,
         answer => answer?,
     };
     if kept.flatten().as_deref() != Some("2021-02-30") {

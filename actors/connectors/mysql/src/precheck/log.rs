@@ -8,7 +8,7 @@ use oms_core::{Failure, PrecheckPlan, PrecheckSide, PrecheckStatus, codes};
 use super::ledger::{PrecheckCollector, listed};
 use crate::{
     capture::position::managed_retention::{self, ManagedRetention},
-    connection::{Conn, Flavor, ServerInfo, Side, failure, variables},
+    connection::{Conn, Flavor, ServerInfo, Side, failure, is_refusal, variables},
 };
 
 const KEY: &str = "DB_INCR_LOG";
@@ -73,7 +73,7 @@ pub(super) async fn check(
             ledger.not_checked(KEY, SOURCE, "the account may not ask for the end of the log");
             return Ok(());
         }
-        Err(Error::Server(_)) => None,
+        Err(error) if is_refusal(&error) => None,
         Err(e) => return Err(e),
     };
     let replicates = match filters.is_some() && !logs_updates(&v) {
@@ -305,7 +305,7 @@ async fn replicates(conn: &mut Conn, v: &BTreeMap<String, String>) -> Result<Rep
         match conn.query::<Row, _>(statement).await {
             Ok(channels) if channels.is_empty() => return Ok(ReplicaStatus::No),
             Ok(_) => return Ok(ReplicaStatus::Yes),
-            Err(Error::Server(_)) => {}
+            Err(error) if is_refusal(&error) => {}
             Err(e) => return Err(e),
         }
     }

@@ -6,7 +6,7 @@ use mysql_async::Error;
 use oms_core::{PrecheckPlan, PrecheckSide, TableSchema, codes};
 
 use super::ledger::PrecheckCollector;
-use crate::connection::{Conn, ServerInfo};
+use crate::connection::{Conn, ServerInfo, is_refusal};
 
 const BOTH: PrecheckSide = PrecheckSide::Both;
 
@@ -49,7 +49,7 @@ impl ServerFacts {
                         (name,),
                     )
                     .await
-                    .or_else(|e| if matches!(e, Error::Server(_)) { Ok(None) } else { Err(e) })?,
+                    .or_else(|e| if is_refusal(&e) { Ok(None) } else { Err(e) })?,
             }
         };
         Ok(Self {

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     catalog::quoted,
-    connection::{Conn, Flavor, ServerInfo, variables},
+    connection::{Conn, Flavor, ServerInfo, is_refusal, variables},
 };
 
 /// Tables on which a privilege that the grants do not show is tried.
@@ -291,7 +291,7 @@ async fn version(conn: &mut Conn) -> Result<String, Error> {
 async fn may_select(conn: &mut Conn, name: &TableName) -> Result<bool, Error> {
     match conn.query_drop(format!("SELECT * FROM {name} LIMIT 0")).await {
         Ok(()) => Ok(true),
-        Err(Error::Server(_)) => Ok(false),
+        Err(error) if is_refusal(&error) => Ok(false),
         Err(e) => Err(e),
     }
 }
@@ -300,7 +300,7 @@ async fn may_ask_status(conn: &mut Conn) -> Result<bool, Error> {
     for statement in ["SHOW MASTER STATUS", "SHOW BINARY LOG STATUS"] {
         match conn.query_first::<Row, _>(statement).await {
             Ok(_) => return Ok(true),
-            Err(Error::Server(_)) => {}
+            Err(error) if is_refusal(&error) => {}
             Err(e) => return Err(e),
         }
     }

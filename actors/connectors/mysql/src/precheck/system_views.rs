@@ -4,7 +4,10 @@ use mysql_async::Error;
 use oms_core::{PrecheckPlan, PrecheckSide};
 
 use super::ledger::PrecheckCollector;
-use crate::{catalog::TABLES_UNDER_TASKS, connection::Conn};
+use crate::{
+    catalog::TABLES_UNDER_TASKS,
+    connection::{Conn, is_refusal},
+};
 
 /// Ask OceanBase for the used bytes, the freeze trigger and the limit of its memstores. Each release knows one of them.
 pub const MEMSTORE_QUERIES: [&str; 3] = [
@@ -51,7 +54,7 @@ async fn answers_one(conn: &mut Conn, queries: &[&str]) -> Result<bool, Error> {
     for query in queries {
         match conn.query_drop(*query).await {
             Ok(()) => return Ok(true),
-            Err(Error::Server(_)) => {}
+            Err(error) if is_refusal(&error) => {}
             Err(e) => return Err(e),
         }
     }

@@ -8,7 +8,7 @@ use oms_core::{Failure, PrecheckPlan, PrecheckSide, TableName};
 use super::{grants::Grants, ledger::PrecheckCollector, privileges::account_name};
 use crate::{
     catalog::quoted,
-    connection::{Conn, Flavor, ServerInfo, Side, failure},
+    connection::{Conn, Flavor, ServerInfo, Side, failure, is_refusal},
 };
 
 /// The item about it.
@@ -126,7 +126,7 @@ async fn has_no_events(conn: &mut Conn, database: &str) -> Result<bool, Error> {
     let query = "SELECT COUNT(*) FROM mysql.event WHERE db = ?";
     match conn.exec_first::<u64, _, _>(query, (database,)).await {
         Ok(count) => Ok(count == Some(0)),
-        Err(Error::Server(_)) => Ok(false),
+        Err(error) if is_refusal(&error) => Ok(false),
         Err(e) => Err(e),
     }
 }

@@ -7,7 +7,7 @@ mod keys;
 use oms_core::{Failure, PrecheckItem, PrecheckPlan, PrecheckSide, PrecheckStatus, TableName, TableSchema};
 use oms_mysql::{
     catalog::Catalog,
-    connection::{Conn, Endpoint, Flavor, Side, failure},
+    connection::{Conn, Endpoint, Flavor, Side, failure, is_refusal},
 };
 
 use crate::{capture::changefeed::Changefeed, source::open, tso};
@@ -72,7 +72,7 @@ async fn readable(conn: &mut Conn, plan: &PrecheckPlan) -> Result<Vec<TableSchem
 async fn value(conn: &mut Conn, query: &str) -> Result<Option<String>, Failure> {
     match conn.query_first::<mysql_async::Row, _>(query).await {
         Ok(row) => Ok(row.and_then(|row| row.get_opt(0)?.ok())),
-        Err(Error::Server(_)) => Ok(None),
+        Err(error) if is_refusal(&error) => Ok(None),
         Err(error) => Err(failure(error, Side::Source)),
     }
 }

@@ -1,8 +1,7 @@
 //! Reads the names of a destination table's parts, which all MySQL-family servers report alike, even if its definition cannot be parsed.
 
-use mysql_async::prelude::Queryable as _;
 use oms_core::{Failure, TableName};
-use oms_mysql::connection::{Conn, Side, failure};
+use oms_mysql::connection::{Conn, Side, failure, is_refusal};
 use oms_schema::{
     CheckDefinition, ColumnDefinition, DataType, ForeignKeyDefinition, IndexDefinition, IndexKind, IndexPart,
     PartitionDefinition, PartitionMethod, PartitionValues, Partitioning, TableDefinition,
@@ -89,7 +88,7 @@ pub(crate) async fn outline(conn: &mut Conn, name: &TableName) -> Result<Option<
         let of_table = format!("{conditions} AND table_name = ?");
         let found: Vec<(String, String)> = match conn.exec(of_table, names).await {
             Ok(found) => found,
-            Err(mysql_async::Error::Server(_)) => conn.exec(conditions, (names.0,)).await.map_err(map)?,
+            Err(error) if is_refusal(&error) => conn.exec(conditions, (names.0,)).await.map_err(map)?,
             Err(error) => return Err(map(error)),
         };
         for check in &mut table.checks {

@@ -7,7 +7,7 @@ use mysql_async::Error;
 use oms_connector::{FreezePreview, WriteFreeze};
 use oms_core::{Failure, codes};
 use oms_mysql::{
-    connection::{Conn, Side, connect, failure},
+    connection::{Conn, Side, connect, failure, is_refusal},
     replicas::{is_running_replica, multi_primary_cluster},
 };
 use oms_proto::v1::SourceWrites;
@@ -22,6 +22,7 @@ const READ_ONLY: u16 = 1290;
 const UNKNOWN_VARIABLE: u16 = 1193;
 /// `ER_SPECIFIC_ACCESS_DENIED_ERROR`.
 const PRIVILEGE_MISSING: u16 = 1227;
+const ER_LOCK_WAIT_TIMEOUT: u16 = 1205;
 /// `ER_PARSE_ERROR`.
 const SYNTAX_ERROR: u16 = 1064;
 
@@ -164,7 +165,11 @@ async fn set(conn: &mut Conn, name: &str, on: bool, lock_wait: Duration) -> Resu
     };
     match tokio::time::timeout(2 * LOCK_WAIT_TIMEOUT, conn.query_drop(statement.as_str())).await {
         Ok(Ok(())) => Ok(()),
-        Ok(Err(Error::Server(e))) => Err(refused(format!("{} {}", e.code, e.message))),
+        Ok(Err(Error::Server(e)))
+            if e.code == ER_LOCK_WAIT_TIMEOUT || is_refusal(&Error::Server(e.clone())) =>
+        {
+            Err(refused(format!("{} {}", e.code, e.message)))
+        }
         Ok(Err(e)) => Err(failure(e, Side::Source)),
         Err(_) => Err(refused("it waits for transactions or locks of others".to_owned())),
     }

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use mysql_async::{Error, Row, prelude::Queryable as _};
+use mysql_async::{Error, Row};
 
-use crate::connection::Conn;
+use crate::connection::{Conn, is_refusal};
 
 /// The variables by which services are recognised.
 pub(crate) const VARIABLES: [&str; 3] = ["basedir", "aurora_version", "rds_release_date"];
@@ -27,7 +27,7 @@ pub(crate) async fn query_retention(
 ) -> Result<Option<ManagedRetention>, Error> {
     let rows: Vec<Row> = match conn.query("CALL mysql.rds_show_configuration").await {
         Ok(rows) => rows,
-        Err(Error::Server(_)) => Vec::new(),
+        Err(error) if is_refusal(&error) => Vec::new(),
         Err(error) => return Err(error),
     };
     let text = |row: &Row, at: usize| row.get_opt::<Option<String>, _>(at)?.ok()?;

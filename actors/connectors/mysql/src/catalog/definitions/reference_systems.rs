@@ -7,7 +7,7 @@ use oms_core::{Failure, TableName};
 
 use crate::{
     catalog::{Catalog, number, quoted, text},
-    connection::{Flavor, failure},
+    connection::{Flavor, failure, is_refusal},
 };
 
 /// A geometry column.
@@ -73,7 +73,7 @@ impl Catalog<'_> {
                     .map(|srid| srid as u32)
                     .collect(),
             )),
-            Err(Error::Server(_)) => Ok(None),
+            Err(error) if is_refusal(&error) => Ok(None),
             Err(error) => Err(failure(error, self.side)),
         }
     }

@@ -11,7 +11,7 @@ use super::{
     value,
 };
 use crate::{
-    connection::{Endpoint, Flavor, ServerInfo, Side, connect, failure},
+    connection::{Endpoint, Flavor, ServerInfo, Side, connect, failure, is_refusal},
     sink::{Dialect as _, MysqlDialect},
 };
 
@@ -35,7 +35,7 @@ impl MysqlValueRules {
         if server.flavor == Flavor::OceanBase {
             let query = "SELECT CAST(CAST('2021-02-30' AS DATE) AS CHAR)";
             let kept: Option<Option<String>> = match conn.query_first(query).await {
-                Err(Error::Server(_)) => None,
+                Err(error) if is_refusal(&error) => None,
                 answer => answer.map_err(|e| failure(e, Side::Destination))?,
             };
             invalid_dates = kept.flatten().as_deref() == Some("2021-02-30");

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use mysql_async::{Error, Row, prelude::Queryable as _};
+use mysql_async::{Error, Row};
 use oms_core::{BinlogPosition, ContinuityProof, Failure, GtidState, Position, codes};
-use oms_mysql::connection::{Conn, ServerInfo, Side, failure};
+use oms_mysql::connection::{Conn, ServerInfo, Side, failure, is_refusal};
 
 /// ODP knows of a service and cannot reach it, or the service has no log of this tenant.
 const NOT_CONNECTED: u16 = 10102;
@@ -38,7 +38,7 @@ async fn files(conn: &mut Conn, statement: &str) -> Result<Vec<(String, u64)>, E
 pub(crate) async fn has_tenant_log(conn: &mut Conn) -> Result<bool, Failure> {
     match files(conn, "SHOW MASTER STATUS").await {
         Ok(found) => Ok(!found.is_empty()),
-        Err(Error::Server(_)) => Ok(false),
+        Err(error) if is_refusal(&error) => Ok(false),
         Err(e) => Err(failure(e, Side::Source)),
     }
 }

@@ -1,9 +1,8 @@
 //! Reads the server's DDL history: the statements, and the operations that each of them performed.
 
-use mysql_async::prelude::Queryable as _;
 use oms_core::{DDL_MARKER, Failure, ScnStatement, TableName};
 use oms_mysql::{
-    connection::{Conn, Side, failure},
+    connection::{Conn, Side, failure, is_refusal},
     sink::LOOKUP_INDEX,
 };
 use oms_schema::{AlterClause, DdlStatement, Flavor, StatementContext};
@@ -171,7 +170,7 @@ impl DdlWatermark {
         );
         match conn.query_first::<(u64, u64), _>(query).await {
             Ok(found) => Ok(found.map(|(steps, newest)| Self { since, steps, newest })),
-            Err(mysql_async::Error::Server(_)) => Ok(None),
+            Err(error) if is_refusal(&error) => Ok(None),
             Err(e) => Err(failure(e, Side::Source).context("DDL statements")),
         }
     }

@@ -11,7 +11,7 @@ use oms_core::{
 };
 use oms_mysql::{
     catalog::Catalog,
-    connection::{Conn, Endpoint, Flavor, ServerInfo, Side, failure},
+    connection::{Conn, Endpoint, Flavor, ServerInfo, Side, failure, is_refusal},
     snapshot::{MysqlSnapshotReader, connect_for_images},
 };
 use tokio::sync::mpsc;
@@ -631,7 +631,7 @@ async fn detect_diff_method(conn: &mut Conn, table: Option<&TableName>) -> Resul
     let scn = scn::current(conn).await?;
     let reading = match conn.query_drop(delta_probe(table, scn)).await {
         Ok(()) => DiffMethod::Delta,
-        Err(mysql_async::Error::Server(_)) => DiffMethod::Difference,
+        Err(error) if is_refusal(&error) => DiffMethod::Difference,
         Err(e) => return Err(at(e)),
     };
     tracing::info!(?reading, "how changed rows are found");

@@ -2,8 +2,6 @@
 
 mod values;
 
-use std::time::Duration;
-
 use async_trait::async_trait;
 use oms_connector::DataSource;
 use oms_core::{ClaimToken, Failure, PrecheckSide, TableName, codes, counted};
@@ -20,7 +18,7 @@ use crate::{
         auto_increment::two_way_auto_increment,
         cycles::refuse_cycles,
         items::{api_item, precheck_items},
-        retry::PrecheckRetries,
+        retry::repeat_item,
         shared_topics::shared_topics_item,
     },
     trigger_watch::guard_link,
@@ -110,20 +108,14 @@ impl Precheck {
             };
             tables.extend(name.as_ref().map(table_name));
         }
-        let mut retries = PrecheckRetries::default();
-        loop {
-            let writer = ClaimToken {
-                component: context.id.clone(),
-                epoch: context.epoch,
-            };
-            let item = end.as_source()?.loop_test(writer, side, &tables).await;
-            if !retries
-                .should_repeat(std::slice::from_ref(&item), Duration::ZERO)
-                .await
-            {
-                return Ok(api_item(&item, &[]));
-            }
-        }
+
+        let database = end.as_source()?;
+        let writer = ClaimToken {
+            component: context.id.clone(),
+            epoch: context.epoch,
+        };
+        let item = repeat_item(|| database.loop_test(writer.clone(), side, &tables)).await;
+        Ok(api_item(&item, &[]))
     }
 }
 

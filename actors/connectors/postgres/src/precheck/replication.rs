@@ -90,6 +90,9 @@ async fn privileges(
     let (mut missing, mut statements) = (Vec::new(), Vec::new());
     // Tried, because managed services grant it by roles of their own, and pg_hba.conf may refuse it.
     if let Err(failure) = ReplicationConnection::open(endpoint, session.version).await {
+        if failure.is_transient() && !failure.is_connection_limit() {
+            return Err(failure);
+        }
         missing.push(format!("a replication connection ({})", failure.detail()));
         statements.push(match session.rows(RDS_ROLE, &[]).await?.is_empty() {
             true => format!("ALTER ROLE {role} REPLICATION;"),

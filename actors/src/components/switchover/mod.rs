@@ -260,6 +260,7 @@ impl Switchover {
                 let report = report?;
                 let destination_end = match end {
                     Ok(end) => end.encode(),
+                    Err(failure) if failure.is_transient() => return Err(failure),
                     Err(failure) => {
                         let detail = "the destination's log cannot be read; its changes cannot come back";
                         context.log.warn(format!("{detail}: {failure}"));

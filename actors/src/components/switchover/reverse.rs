@@ -21,6 +21,7 @@ use oms_proto::{
 };
 
 use super::{SubStepReport, end_names::swapped, reverse_check::ReverseCheck};
+use crate::prechecks::retry::repeat_item;
 use crate::{
     Context, Metadata,
     prechecks::items::{api_item, precheck_items},
@@ -37,33 +38,46 @@ const MAX_INHERITED_NAME_CHARS: usize = 100;
 
 /// The obstacles to creating or running a reverse project that can be found before the write stop.
 pub async fn missing(state: &MetaState, ends: &SwitchoverDatabases, now_us: i64) -> Vec<String> {
-    Box::pin(checked(state, ends, now_us))
-        .await
-        .err()
-        .unwrap_or_default()
+    match Box::pin(checked(state, ends, now_us)).await {
+        Ok(checked) => checked.err().unwrap_or_default(),
+        Err(failure) => vec![failure.text()],
+    }
 }
 
 /// The reverse project with the items of its precheck, or the obstacles that [`missing`] lists. `None`: there is one already.
+///
+/// # Errors
+/// Only transient ones, which are no obstacle.
 pub(super) async fn checked(
     state: &MetaState,
     ends: &SwitchoverDatabases,
     now_us: i64,
-) -> Result<Option<ProjectRecord>, Vec<String>> {
+) -> Result<Result<Option<ProjectRecord>, Vec<String>>, Failure> {
     let project = ends.scope.record.public.clone().unwrap_or_default();
     if state.opposite_project(&project).is_some() {
-        return Ok(None);
+        return Ok(Ok(None));
     }
+
     let from = match ends.destination_end().await {
         Ok(position) => ReverseStart::At(position),
-        Err(failure) => return Err(vec![format!("the destination's log cannot be read: {failure}")]),
+        Err(failure) if failure.is_transient() => return Err(failure),
+        Err(failure) => {
+            return Ok(Err(vec![format!(
+                "the destination's log cannot be read: {failure}"
+            )]));
+        }
     };
-    let record = Box::pin(build_record(state, ends, 0, from, None, now_us)).await;
-    let mut record = record.map_err(|failure| vec![failure.text()])?;
+    let mut record = match Box::pin(build_record(state, ends, 0, from, None, now_us)).await {
+        Ok(record) => record,
+        Err(failure) if failure.is_transient() => return Err(failure),
+        Err(failure) => return Ok(Err(vec![failure.text()])),
+    };
+
     let failed = Box::pin(failed_checks(state, ends, &mut record, now_us)).await;
-    match failed.is_empty() {
+    Ok(match failed.is_empty() {
         true => Ok(Some(record)),
         false => Err(failed),
-    }
+    })
 }
 
 /// The failed prechecks of a reverse project, except those that the switchover resolves itself. The record keeps the items, and
@@ -124,7 +138,8 @@ pub(super) async fn loop_tests(context: &Context, ends: &SwitchoverDatabases) ->
                 component: context.id.clone(),
                 epoch: context.epoch,
             };
-            items.push(api_item(&database.loop_test(writer, side, &[]).await, &[]));
+            let item = repeat_item(|| database.loop_test(writer.clone(), side, &[])).await;
+            items.push(api_item(&item, &[]));
         }
     }
     items

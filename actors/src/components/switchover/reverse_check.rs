@@ -86,7 +86,7 @@ impl Switchover {
     pub(super) async fn check_reverse(&self, ends: &SwitchoverDatabases) -> Result<Vec<String>, Failure> {
         let (state, at) = (self.metadata.latest().await?, Instant::now());
         let now_us = self.metadata.now_ms().saturating_mul(1_000);
-        let (record, missing) = match Box::pin(reverse::checked(&state, ends, now_us)).await {
+        let (record, missing) = match Box::pin(reverse::checked(&state, ends, now_us)).await? {
             Ok(record) => (record, Vec::new()),
             Err(missing) => (None, missing),
         };

@@ -219,6 +219,7 @@ phrases! {
         OWN_COLUMNS = "columns that only the destination has",
     }
     "actors/src/table_sync/states.rs" {
+        PARKED = "is parked",
         WAITS_FOR_COPY = "waits to be copied",
         WAITS_FOR_COMPARISON = "waits to be compared",
     }

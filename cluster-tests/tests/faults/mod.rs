@@ -9,4 +9,6 @@ mod precheck_retry;
 mod release;
 pub(crate) mod restored;
 mod retrying;
+mod silence;
 mod starved;
+mod sweep;

@@ -92,6 +92,7 @@ async fn clients_elsewhere_need_credentials() {
     assert!(cluster.lan().is_isolated(), "this test needs network namespaces");
     let refused = node.client(&["node", "list"]).unwrap_err().to_string();
     assert!(refused.contains("OMS-API-0011"), "{refused}");
+    crate::usage::other_clients::assert_other_clients_connect(node);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -152,6 +152,7 @@ pub(super) async fn open_directories(release: Release) -> BTreeSet<String> {
     let credentials = folder.path().join(CREDENTIALS);
     let shell = Shell::at(&node).with("OMSNODE_CREDENTIALS", credentials.to_str().unwrap());
     assert_eq!(shell.list("project list", "projects").len(), 1);
+    crate::usage::other_clients::assert_other_clients_connect(&node);
     node.kill().unwrap();
 
     for name in ["importing", "verified", "switched"] {

@@ -28,6 +28,8 @@ pub enum FaultKind {
     Mute,
     /// A node does not receive what the others send; they receive from it.
     Deaf,
+    /// A firewall forgets a node's connections, to databases and to other nodes. They stay silent, and new ones work.
+    ForgetConnections,
     /// A node's links are slow and narrow, and stall again and again: to other nodes, to databases, or to all.
     SlowLink,
     /// There is no byte left on the disk of a node, for some time.
@@ -40,7 +42,7 @@ pub enum FaultKind {
 
 impl FaultKind {
     /// All of them.
-    pub const ALL: [Self; 11] = [
+    pub const ALL: [Self; 12] = [
         Self::Kill,
         Self::Vanish,
         Self::Freeze,
@@ -48,6 +50,7 @@ impl FaultKind {
         Self::CutFromDatabases,
         Self::Mute,
         Self::Deaf,
+        Self::ForgetConnections,
         Self::SlowLink,
         Self::FullDisk,
         Self::KillDestination,
@@ -59,11 +62,16 @@ impl FaultKind {
         !matches!(self, Self::KillDestination | Self::KillSource)
     }
 
+    /// Whether the node's process may end.
+    pub fn may_end_node(self) -> bool {
+        matches!(self, Self::Kill | Self::Vanish | Self::FullDisk)
+    }
+
     /// Why this cannot happen in a deployment; `None`: it can.
     pub fn obstacle(self, deployment: &Deployment) -> Option<String> {
         let cluster = &deployment.cluster;
         match self {
-            Self::SlowLink => cluster.lan().obstacle_to_delay().map(str::to_owned),
+            Self::SlowLink | Self::ForgetConnections => cluster.lan().obstacle_to_delay().map(str::to_owned),
             Self::FullDisk => cluster.obstacle_to_full_disks().map(str::to_owned),
             _ => None,
         }
@@ -182,6 +190,13 @@ impl Fault {
                 }
                 Ok(())
             }
+            FaultKind::ForgetConnections => {
+                let peers = cluster.numbers().into_iter().map(LinkEnd::Node);
+                for other in peers.chain(cluster.lan().databases()) {
+                    cluster.lan().links().silence(LinkEnd::Node(victim), other);
+                }
+                Ok(())
+            }
             FaultKind::SlowLink => {
                 if let Some(slow) = self.slowness.clone() {
                     let (end, links) = (LinkEnd::Node(victim), Arc::clone(cluster.lan().links()));
@@ -206,6 +221,7 @@ impl Fault {
             FaultKind::Kill => cluster.node_mut(self.victim).wait_ready().await,
             FaultKind::Vanish => cluster.revive(self.victim).await,
             FaultKind::Freeze => cluster.node_mut(self.victim).thaw(),
+            FaultKind::ForgetConnections => Ok(()),
             FaultKind::CutFromPeers | FaultKind::CutFromDatabases | FaultKind::Mute | FaultKind::Deaf => {
                 cluster.lan().heal()
             }

@@ -1,6 +1,7 @@
 //! Fault injection: applies random faults to a cluster, one after the other, under the bank workload.
 
 mod fault;
+mod footprint;
 pub mod phases;
 mod report;
 
@@ -12,6 +13,7 @@ use rand::{Rng, SeedableRng};
 use tokio::time::{Instant, sleep};
 
 pub use fault::{Fault, FaultKind};
+pub use footprint::Footprint;
 pub use report::{FaultOutcome, NemesisReport};
 
 use oms_testbed::Auditor;
@@ -20,6 +22,10 @@ use oms_testbed::{Deployment, DeploymentOptions};
 
 /// How long work may stand still after everything was healed.
 const RECOVERY: Duration = Duration::from_secs(60);
+
+/// A run of this length never kills one node, so that a leak in it shows.
+const SOAK: Duration = Duration::from_secs(1_200);
+const SURVIVOR: u8 = 1;
 
 /// The options of a fault injection run.
 #[derive(Debug, Clone)]
@@ -74,10 +80,12 @@ pub async fn run(
     let auditor = Auditor::start(&deployment.destination, bank.database()).await?;
     let mut rng = StdRng::seed_from_u64(options.seed);
     let (mut outcomes, mut deck) = (Vec::new(), Vec::new());
+    let mut footprint = (options.duration >= SOAK).then(Footprint::default);
     let end = Instant::now() + options.duration;
     while Instant::now() < end {
         let kind = draw(&mut deck, &kinds, &mut rng);
-        let outcome = inject_fault(&mut deployment, &bank, kind, &mut rng).await;
+        let spared = (footprint.is_some() && kind.may_end_node()).then_some(SURVIVOR);
+        let outcome = inject_fault(&mut deployment, &bank, kind, spared, &mut rng).await;
         let outcome = outcome.with_context(|| {
             let before: Vec<String> = outcomes.iter().map(FaultOutcome::to_string).collect();
             format!(
@@ -89,6 +97,9 @@ pub async fn run(
         })?;
         progress(&outcome);
         outcomes.push(outcome);
+        if let Some(footprint) = &mut footprint {
+            footprint.sample(deployment.cluster.node(SURVIVOR))?;
+        }
         sleep(Duration::from_millis(rng.random_range(0..1_500))).await;
     }
     let audit = auditor.stop().await?;
@@ -101,12 +112,14 @@ pub async fn run(
         options.seed,
         audit.findings
     );
+    footprint.iter().try_for_each(Footprint::ensure_flat)?;
     Ok(NemesisReport {
         seed: options.seed,
         outcomes,
         transfers,
         audit,
         refused,
+        footprint,
         left_out,
     })
 }
@@ -136,6 +149,7 @@ async fn inject_fault(
     deployment: &mut Deployment,
     bank: &Bank,
     kind: FaultKind,
+    spared: Option<u8>,
     rng: &mut StdRng,
 ) -> anyhow::Result<FaultOutcome> {
     let asked = deployment.cluster.other_than(&[])?;
@@ -144,7 +158,10 @@ async fn inject_fault(
         .cluster
         .wait("a leader", async || deployment.cluster.leader(asked).await)
         .await?;
-    let victim = victim(deployment, &before, leader, rng)?;
+    let victim = match victim(deployment, &before, leader, rng)? {
+        victim if Some(victim) == spared => deployment.cluster.other_than(&[victim])?,
+        victim => victim,
+    };
     let mut fault = Fault::new(kind, victim, deployment, rng);
     let start = Instant::now();
     let begun = fault.begin(deployment).await;

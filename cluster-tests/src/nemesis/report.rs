@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use oms_types::codes;
 
-use super::fault::FaultKind;
+use super::{Footprint, fault::FaultKind};
 use oms_testbed::AuditReport;
 use oms_testbed::Deployment;
 
@@ -61,6 +61,8 @@ pub struct NemesisReport {
     pub audit: AuditReport,
     /// How often a former owner was refused, as the nodes' logs have it.
     pub refused: usize,
+    /// Of a long run.
+    pub footprint: Option<Footprint>,
     /// Faults that were wanted and are not possible here, and why.
     pub left_out: Vec<(FaultKind, String)>,
 }
@@ -92,6 +94,9 @@ impl fmt::Display for NemesisReport {
             self.audit.longest_standstill.as_secs_f64(),
             self.refused
         )?;
+        if let Some(footprint) = &self.footprint {
+            write!(f, "\n{footprint}")?;
+        }
         for (kind, why) in &self.left_out {
             write!(f, "\nleft out: {kind:?}, because {why}")?;
         }

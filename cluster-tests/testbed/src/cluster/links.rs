@@ -40,6 +40,8 @@ struct LinkTable {
     ways: BTreeMap<(LinkEnd, LinkEnd), LinkDirection>,
     /// How often the connections between two ends were broken off.
     resets: BTreeMap<(LinkEnd, LinkEnd), u64>,
+    /// How often they were silenced.
+    silences: BTreeMap<(LinkEnd, LinkEnd), u64>,
     /// By node.
     caps: BTreeMap<LinkEnd, Arc<SharedRate>>,
 }
@@ -126,6 +128,12 @@ impl Links {
             .send_modify(|state| *state.resets.entry((a.min(b), a.max(b))).or_default() += 1);
     }
 
+    /// Lets no byte pass any connection between two ends that exists now, as a firewall that has forgotten them. New ones work.
+    pub fn silence(&self, a: LinkEnd, b: LinkEnd) {
+        self.state
+            .send_modify(|state| *state.silences.entry((a.min(b), a.max(b))).or_default() += 1);
+    }
+
     /// No direction is cut any more; delays and rates stay.
     pub fn heal(&self) {
         self.state
@@ -202,8 +210,17 @@ impl DirectionWatch {
 
     /// Returns when connections between the two ends are broken off.
     pub(super) async fn reset(&mut self) {
+        self.counted(|state| &state.resets).await;
+    }
+
+    /// Returns when connections between the two ends are silenced.
+    pub(super) async fn silenced(&mut self) {
+        self.counted(|state| &state.silences).await;
+    }
+
+    async fn counted(&mut self, counts: fn(&LinkTable) -> &BTreeMap<(LinkEnd, LinkEnd), u64>) {
         let pair = (self.from.min(self.to), self.from.max(self.to));
-        let count = |state: &LinkTable| state.resets.get(&pair).copied().unwrap_or_default();
+        let count = |state: &LinkTable| counts(state).get(&pair).copied().unwrap_or_default();
         let before = count(&self.state.borrow());
         let _ = self.state.wait_for(|state| count(state) != before).await;
     }

@@ -12,6 +12,8 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::links::{DirectionWatch, LinkEnd, Links};
 
+/// How long the sockets of a silenced connection stay open.
+const SILENCE: Duration = Duration::from_secs(600);
 const BUFFER_BYTES: usize = 16 << 10;
 // With pieces of 16 KiB and 80 ms of delay: 50 MB/s.
 const UNDER_WAY: usize = 256;
@@ -35,6 +37,7 @@ pub(super) async fn serve(listener: TcpListener, end: LinkEnd, target: String, l
 
 async fn carry(client: TcpStream, target: String, mut there: DirectionWatch, mut back: DirectionWatch) {
     let mut broken = there.clone();
+    let mut forgotten = there.clone();
     let work = async {
         // A connection is made by packets in both directions.
         there.passable().await;
@@ -49,9 +52,11 @@ async fn carry(client: TcpStream, target: String, mut there: DirectionWatch, mut
             pass(server_in, client_out, back)
         );
     };
+    let mut work = Box::pin(work);
     tokio::select! {
-        () = work => {}
+        () = &mut work => {}
         () = broken.reset() => {}
+        () = forgotten.silenced() => sleep(SILENCE).await,
     }
 }
 

@@ -5,8 +5,9 @@ use std::{env, os::unix::process::CommandExt as _, process::Command};
 /// Names and values of mimalloc, which reads them when the first byte is allocated, before `main`, and of the MySQL driver, which has no
 /// other place for them.
 const SETTINGS: [(&str, &str); 5] = [
-    // What is larger is taken from the system each time, and given back at once.
-    ("MIMALLOC_ARENA_MAX_OBJECT_SIZE", "2M"),
+    // What is larger is taken from the system each time, and given back at once. The zstd context that gRPC makes for each message
+    // of a remote change log is just below it.
+    ("MIMALLOC_ARENA_MAX_OBJECT_SIZE", "4M"),
     // Large pages make it half as much again, and nothing faster.
     ("MIMALLOC_ALLOW_THP", "0"),
     // Milliseconds until what is free goes back to the system. Meanwhile each new thread takes such memory for pages of its own, of

@@ -108,7 +108,7 @@ async fn memory_of_large_values_is_not_kept_long() {
     let pid = node.pid().unwrap();
     let settings = fs::read_to_string(format!("/proc/{pid}/environ")).unwrap();
     for setting in [
-        "MIMALLOC_ARENA_MAX_OBJECT_SIZE=2M",
+        "MIMALLOC_ARENA_MAX_OBJECT_SIZE=4M",
         "MIMALLOC_ALLOW_THP=0",
         "MIMALLOC_PURGE_DELAY=10",
         "MYSQL_ASYNC_BUFFER_POOL_CAP=16",

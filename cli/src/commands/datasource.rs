@@ -359,3 +359,28 @@ fn properties(d: &DataSource) -> Table {
     table.property("Version", d.version.to_string());
     table
 }
+
+#[cfg(test)]
+mod tests {
+    use oms_proto::v1::{Connection, TlsMode};
+
+    use super::*;
+
+    #[test]
+    fn a_stored_ca_that_is_ignored_gets_a_warning() {
+        let warns = |tls: TlsMode| {
+            let connection = Connection {
+                tls: tls as i32,
+                tls_ca_pem: "a certificate".to_owned(),
+                ..Connection::default()
+            };
+            let stored = DataSource {
+                connection: Some(connection),
+                ..DataSource::default()
+            };
+            format!("{:?}", properties(&stored)).contains("--tls verify_ca")
+        };
+        let modes = [TlsMode::Prefer, TlsMode::Require, TlsMode::VerifyCa];
+        assert_eq!(modes.map(warns), [true, true, false]);
+    }
+}

@@ -125,9 +125,23 @@ async fn everybody_is_alone_long() {
     let d = Deployment::start(DeploymentOptions::default()).await.unwrap();
     let bank = d.follow_bank(&BankOptions::default()).await.unwrap();
     let auditor = Auditor::start(&d.destination, bank.database()).await.unwrap();
+    let leader = d.cluster.leader(1).await.unwrap();
+    let mut projects = d.cluster.node(leader).projects().await.unwrap();
+    let request = oms_proto::v1::ProjectRequest {
+        project: d.project.name.clone(),
+    };
+    let mut watch = projects.watch_project(request).await.unwrap().into_inner();
     for node in d.cluster.numbers() {
         d.cluster.lan().cut_from_peers(node).unwrap();
     }
+
+    let watched = async {
+        while watch.message().await?.is_some() {}
+        Ok::<(), tonic::Status>(())
+    };
+    let ended = tokio::time::timeout(TIMEOUT, watched).await.unwrap();
+    assert_eq!(ended.unwrap_err().code(), tonic::Code::Unavailable);
+
     // When the last lease is over nothing arrives any more.
     let mut client = d.destination.client().await.unwrap();
     let mut last = (0, Instant::now());

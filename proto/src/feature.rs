@@ -156,6 +156,8 @@ pub enum Feature {
     PartialVerification,
     /// Databases take client certificates.
     DatabaseCertificates,
+    /// A site's epoch rises when it was restored.
+    SiteEpochs,
 }
 
 impl Feature {
@@ -230,7 +232,8 @@ impl Feature {
             | Self::WriteStopDeadline
             | Self::Reverification
             | Self::PartialVerification
-            | Self::DatabaseCertificates => 10,
+            | Self::DatabaseCertificates
+            | Self::SiteEpochs => 10,
         }
     }
 }

@@ -86,31 +86,35 @@ impl VersionedApplier {
 
     /// Takes up the link's stored state, and adapts it if the checkpoint has moved without it.
     async fn resume(&mut self, at: &Position) -> Result<(), Failure> {
-        let (source, start) = (self.versioning.source, self.versioning.start);
-        let (stored, passed) = (
-            self.site.links.get(&source).cloned(),
-            VersionVector::before(source, at),
-        );
+        let source = self.versioning.source;
+        let start = self.versioning.start;
+        let stored = self.site.links.get(&source).cloned();
         let capture = checksum([self.versioning.capture.as_bytes()]) as u64;
         let has_run = stored.is_some();
         self.own = stored.unwrap_or_default();
         self.site.serial += 1;
         if std::mem::replace(&mut self.own.capture, capture) != capture {
+            if start == CaptureStart::NewSource || start == CaptureStart::Unversioned && has_run {
+                self.read_source_state().await?;
+            } else if start == CaptureStart::NewDestination {
+                self.own.epoch = self.versioning.topology.source_state().await?.epoch;
+            }
+
+            let passed = VersionVector::before(source, self.own.epoch, at);
             self.own.previous = None;
             match start {
                 // The source may have been a site before, with a log that was reset since.
                 CaptureStart::NewSource => self.own.passed = self.site.vector.clone(),
                 CaptureStart::Promotion => {
-                    passed.dots.iter().for_each(|dot| self.own.seen.set(*dot));
-                    self.own.passed = VersionVector::default();
+                    for dot in &passed.dots {
+                        self.own.seen.set(*dot);
+                        self.own.passed.set(*dot);
+                    }
                 }
                 CaptureStart::Unversioned => {
-                    self.own.previous = passed.dots.iter().copied().max_by_key(|dot| dot.file_time)
+                    self.own.previous = passed.dots.iter().copied().max_by_key(|dot| dot.file)
                 }
                 CaptureStart::NewDestination | CaptureStart::Restore => {}
-            }
-            if start == CaptureStart::NewSource || start == CaptureStart::Unversioned && has_run {
-                self.read_source_state().await?;
             }
             if has_run {
                 self.site.suspect(TableName::new("", ""));
@@ -137,6 +141,7 @@ impl VersionedApplier {
 
     fn note_source_state(&mut self, state: &SiteState) {
         self.own.seen.add_all(&state.vector);
+        self.own.epoch = state.epoch;
         self.own.is_versioned = state.links.contains_key(&self.versioning.history.site);
         self.seen = Arc::new(self.own.seen.clone());
     }
@@ -161,7 +166,7 @@ impl VersionedApplier {
         }
         self.advance_source(end);
         let site = self.versioning.source;
-        let dot = Dot::of_transaction(site, origin.id.as_ref(), end);
+        let dot = Dot::of_transaction(site, origin.id.as_ref(), end).in_epoch(self.own.epoch);
         let previous = self.own.previous.replace(dot);
         if previous.is_some_and(|previous| previous.origin != dot.origin) {
             self.seen = Arc::new(self.own.seen.clone());
@@ -181,6 +186,7 @@ impl VersionedApplier {
             seen: self.own.is_versioned.then(|| self.seen.clone()),
             previous,
             since: Dot::after_cycle(site, &origin.behind),
+            is_reused: route == Route::OutOfOrder,
         });
         self.stamped = Some((origin.number, stamp.clone(), route));
         (stamp, route)
@@ -257,6 +263,32 @@ impl VersionedApplier {
         Ok(())
     }
 
+    /// Raises the site's epoch if `known`, which the source has, includes transactions that the site's log has lost. They then count
+    /// as older than all that the site writes from now on.
+    async fn detect_restore(&mut self, known: &VersionVector) -> Result<(), Failure> {
+        let history = &self.versioning.history;
+        if history.find_unread(known, self.site.epoch).is_none() {
+            return Ok(());
+        }
+
+        history.catch_up_under_locks().await?;
+        let Some(lost) = history.find_unread(known, self.site.epoch) else {
+            return Ok(());
+        };
+
+        self.site.vector.add(lost);
+        if self.versioning.has_epochs {
+            self.site.epoch = lost.epoch + 1;
+            self.site.serial += 1;
+            self.site.vector.add(Dot {
+                origin: lost.origin,
+                epoch: self.site.epoch,
+                ..Dot::default()
+            });
+        }
+        Ok(())
+    }
+
     /// The candidates that the site lacks.
     async fn select(&mut self, candidates: Vec<Candidate>) -> Result<Vec<Transaction>, Failure> {
         let (history, mut lacking) = (self.versioning.history.clone(), Vec::new());
@@ -270,6 +302,11 @@ impl VersionedApplier {
         };
         if candidates.iter().any(is_unknown_echo) {
             history.catch_up_under_locks().await?;
+            let mut arriving = VersionVector::default();
+            for candidate in &candidates {
+                arriving.add(candidate.transaction.stamp.dot);
+            }
+            self.detect_restore(&arriving).await?;
         }
         let vector = &mut self.site.vector;
         vector.add_all(&history.lock().local);
@@ -370,6 +407,8 @@ impl Applier for VersionedApplier {
                 .as_ref()
                 .map_or(&state.watermark.position, |(_, end)| end),
         );
+        self.detect_restore(&self.own.seen.clone()).await?;
+
         let history = self.versioning.history.clone();
         self.own.checked = history.lock().serial;
         let changes = self.resolver.finish().await?;

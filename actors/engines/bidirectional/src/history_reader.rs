@@ -66,12 +66,12 @@ fn read_event(file: &mut BufReader<File>) -> Result<PendingEvent, Failure> {
 }
 
 impl HistoryReader {
-    /// A reader of the events after `position`.
-    pub fn new(history: Arc<SiteHistory>, tables: SiteTables, position: Position) -> Self {
-        history
-            .lock()
-            .local
-            .add_all(&VersionVector::before(history.site, &position));
+    /// A reader of the events after `position`, at which the site had this [`crate::SiteState::epoch`].
+    pub fn new(history: Arc<SiteHistory>, tables: SiteTables, position: Position, epoch: u32) -> Self {
+        let earlier = VersionVector::before(history.site, epoch, &position);
+        history.lock().local.add_all(&earlier);
+        history.lock().epoch = epoch;
+
         let mut reader = Self {
             history,
             tables,
@@ -81,6 +81,11 @@ impl HistoryReader {
         };
         reader.advance(position);
         reader
+    }
+
+    /// The site's epoch after the events so far.
+    pub fn epoch(&self) -> u32 {
+        self.history.lock().epoch
     }
 
     /// Takes the next event.
@@ -152,7 +157,7 @@ impl HistoryReader {
 
     fn commit(&mut self, end: &Position, time_us: i64) -> Result<(), Failure> {
         let (open, site) = (std::mem::take(&mut self.open), self.history.site);
-        let dot = Dot::of_transaction(site, open.id.as_ref(), end);
+        let dot = Dot::of_transaction(site, open.id.as_ref(), end).in_epoch(self.epoch());
         let mut stamp = Stamp {
             dot,
             site,
@@ -200,6 +205,7 @@ impl HistoryReader {
         match self.notes.push(&note)? {
             Some(Note::State(site)) => {
                 state.committed.add_all(&site.vector);
+                state.epoch = site.epoch;
                 (state.logged, state.serial) = (site.vector, site.serial);
             }
             Some(Note::Batch(batch)) if batch.history != self.history.id => {

@@ -238,6 +238,7 @@ impl RelayBatch {
                 seen: logged.seen.and_then(|at| vectors.get(at as usize).cloned()),
                 previous: logged.previous,
                 since: logged.since,
+                is_reused: false,
             };
             let mut changes = Vec::new();
             for change in logged.changes {

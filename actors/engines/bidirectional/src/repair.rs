@@ -93,7 +93,8 @@ impl SiteSession {
                 ),
             );
         }
-        let local = || async { Ok(VersionVector::before(site, &log.current_position().await?)) };
+        let epoch = state.epoch;
+        let local = || async { Ok(VersionVector::before(site, epoch, &log.current_position().await?)) };
         let (changes, known) = read_corrections(&mut *self.writer, &self.tables, keys, |_| local()).await?;
         state.vector.add_all(&known);
         let repair = Transaction::new(state.stamp(site, WriteKind::Repair), changes);

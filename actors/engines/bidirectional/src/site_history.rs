@@ -10,7 +10,7 @@ use tokio::sync::Notify;
 use crate::{
     history::History,
     transaction::Transaction,
-    vector::{SiteId, VersionVector},
+    vector::{Dot, SiteId, VersionVector},
 };
 
 /// How long a link waits for the log while it holds row locks. A delayed log may take a whole polling cycle.
@@ -31,6 +31,8 @@ pub trait LogEnd: Send + Sync {
 pub(crate) struct HistoryState {
     pub(crate) writes: History,
     pub(crate) position: Option<Position>,
+    /// The site's epoch there.
+    pub(crate) epoch: u32,
     /// The applications' writes up to there.
     pub(crate) local: VersionVector,
     /// The vector and serial of the last state that was read.
@@ -63,6 +65,7 @@ impl SiteHistory {
         let state = HistoryState {
             writes: History::new(site, priority, dir.clone()),
             position: None,
+            epoch: 0,
             local: VersionVector::default(),
             logged: VersionVector::default(),
             serial: 0,
@@ -99,8 +102,17 @@ impl SiteHistory {
     }
 
     /// Reports that the log before this position could not be read.
-    pub fn note_gap(&self, end: &Position) {
-        self.lock().gap.add_all(&VersionVector::before(self.site, end));
+    pub fn note_gap(&self, end: &Position, epoch: u32) {
+        self.lock()
+            .gap
+            .add_all(&VersionVector::before(self.site, epoch, end));
+    }
+
+    /// A transaction of `known` that the site's present server has committed, and that lies beyond the log as far as it was read.
+    pub(crate) fn find_unread(&self, known: &VersionVector, epoch: u32) -> Option<Dot> {
+        let read = VersionVector::before(self.site, epoch, self.lock().position.as_ref()?);
+        let mut own = read.dots.iter().filter(|dot| dot.file != 0);
+        own.find_map(|end| known.get(end.origin).filter(|dot| !end.is_at_least(*dot)))
     }
 
     /// Marks a table for verification.
@@ -153,15 +165,15 @@ impl SiteHistory {
             .iter()
             .flat_map(|transaction| &transaction.stamp.seen)
             .for_each(|vector| seen.add_all(vector));
-        let is_read = |position: &Position| {
-            let read = VersionVector::before(self.site, position);
+        let is_read = |position: &Position, epoch: u32| {
+            let read = VersionVector::before(self.site, epoch, position);
             read.dots
                 .iter()
                 .all(|dot| seen.get(dot.origin).is_none_or(|last| read.contains(last)))
         };
         tokio::select! {
             biased;
-            read = self.wait_until(|state| state.position.as_ref().is_some_and(is_read)) => read,
+            read = self.wait_until(|state| state.position.as_ref().is_some_and(|at| is_read(at, state.epoch))) => read,
             // The site may have lost them.
             read = self.catch_up_under_locks() => read,
         }

@@ -29,6 +29,9 @@ pub struct SiteState {
     /// The tables that need a verification.
     #[prost(message, repeated, tag = 4)]
     pub suspects: Vec<SuspectTable>,
+    /// Rises when a link finds that the site's log has gone back, as after a restore.
+    #[prost(uint32, tag = 5)]
+    pub epoch: u32,
 }
 
 /// A link's knowledge of its source at its checkpoint.
@@ -52,6 +55,9 @@ pub(crate) struct LinkState {
     /// The serial up to which the link has read its destination's log, and made the corrections that were due.
     #[prost(uint64, tag = 6)]
     pub(crate) checked: u64,
+    /// The source's [`SiteState::epoch`].
+    #[prost(uint32, tag = 7)]
+    pub(crate) epoch: u32,
 }
 
 /// A table that may differ between the sites.
@@ -119,7 +125,7 @@ impl SiteState {
 
     /// Stamps a write of omsnode's own, which has seen all that the site has.
     pub(crate) fn stamp(&mut self, site: SiteId, kind: WriteKind) -> Stamp {
-        // By the clock, so that a restored site reuses no number.
+        // The time is only a lower bound, so that a site that has lost commits reuses no number.
         let now = SystemTime::now()
             .duration_since(UNIX_EPOCH)
             .unwrap_or_default()
@@ -127,8 +133,9 @@ impl SiteState {
         let sequence = now.max(self.vector.get(site).map_or(0, |last| last.sequence + 1));
         let dot = Dot {
             origin: site,
-            file_time: 0,
             sequence,
+            epoch: self.epoch,
+            file: 0,
         };
         self.vector.add(dot);
         Stamp {

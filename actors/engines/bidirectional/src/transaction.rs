@@ -33,6 +33,8 @@ pub(crate) struct Stamp {
     pub(crate) previous: Option<Dot>,
     /// For a polling cycle: its start.
     pub(crate) since: Option<Dot>,
+    /// An earlier transaction had its dot, so its own site takes it for seen by all.
+    pub(crate) is_reused: bool,
 }
 
 impl Stamp {

@@ -32,20 +32,25 @@ pub(crate) struct Dot {
     /// The site, with the server or domain that numbers its transactions. The site alone numbers its links' own writes.
     #[prost(fixed64, tag = 1)]
     pub(crate) origin: u64,
-    /// When the transaction's log file was created, which tells a restored server's transactions from those whose
-    /// numbers they reuse. 0 if it was read from another server's log.
-    #[prost(uint32, tag = 2)]
-    pub(crate) file_time: u32,
+    // Tag 2 was the creation time of the log file up to feature level 9. Without it, such dots compare by sequence.
     #[prost(uint64, tag = 3)]
     pub(crate) sequence: u64,
+    /// The [`crate::SiteState::epoch`] that precedes the transaction in its site's log.
+    #[prost(uint32, tag = 4)]
+    pub(crate) epoch: u32,
+    /// The number of the transaction's log file; 0 if it was read from another server's log. A server that has lost commits in a
+    /// crash reuses their sequence numbers, but in a new file.
+    #[prost(uint64, tag = 5)]
+    pub(crate) file: u64,
 }
 
 impl Dot {
     fn new(site: SiteId, origin: &str, sequence: u64, own_log: Option<&BinlogPosition>) -> Self {
         Self {
             origin: checksum([&site.to_le_bytes(), origin.as_bytes()]) as u64,
-            file_time: own_log.and_then(|at| at.proof.0?.created).unwrap_or_default(),
             sequence,
+            epoch: 0,
+            file: own_log.and_then(BinlogPosition::file_number).unwrap_or_default(),
         }
     }
 
@@ -105,11 +110,14 @@ impl Dot {
         }
     }
 
-    fn is_at_least(self, other: Self) -> bool {
-        match self.file_time == 0 || other.file_time == 0 {
-            true => self.sequence >= other.sequence,
-            false => (self.file_time, self.sequence) >= (other.file_time, other.sequence),
-        }
+    pub(crate) fn in_epoch(self, epoch: u32) -> Self {
+        Self { epoch, ..self }
+    }
+
+    pub(crate) fn is_at_least(self, other: Self) -> bool {
+        let has_files = self.file != 0 && other.file != 0;
+        let order = |dot: Self| (dot.epoch, if has_files { dot.file } else { 0 }, dot.sequence);
+        order(self) >= order(other)
     }
 }
 
@@ -123,7 +131,7 @@ pub struct VersionVector {
 
 impl VersionVector {
     /// A site's own transactions before a position of its log.
-    pub(crate) fn before(site: SiteId, position: &Position) -> Self {
+    pub(crate) fn before(site: SiteId, epoch: u32, position: &Position) -> Self {
         let mut vector = Self::default();
         if let Position::Binlog(at) = position {
             match &at.gtid {
@@ -143,6 +151,8 @@ impl VersionVector {
         if vector.dots.is_empty() {
             vector.add(Dot::of_transaction(site, None, position));
         }
+
+        vector.dots.iter_mut().for_each(|dot| dot.epoch = epoch);
         vector
     }
 
@@ -189,5 +199,66 @@ impl VersionVector {
         Self {
             dots: self.dots.iter().filter_map(earlier).collect(),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use oms_core::{BinlogProof, ContinuityProof};
+
+    use super::*;
+
+    fn dot(file: u64, created: u32, sequence: u64) -> Dot {
+        let end = BinlogPosition {
+            server: "7@host".into(),
+            file: format!("binlog.{file:06}"),
+            offset: 4,
+            gtid: GtidState::None,
+            proof: ContinuityProof(Some(BinlogProof {
+                created: Some(created),
+                last: None,
+            })),
+        };
+        Dot::of_mariadb(1, &end, (0, 7, sequence))
+    }
+
+    #[track_caller]
+    fn assert_ordered(earlier: Dot, later: Dot) {
+        assert!(later.is_at_least(earlier) && !earlier.is_at_least(later));
+    }
+
+    #[test]
+    fn a_file_that_is_dated_before_its_predecessor_is_later() {
+        assert_ordered(dot(2, 1_003, 10), dot(3, 1_000, 11));
+    }
+
+    #[test]
+    fn reused_numbers_are_later_after_a_crash_or_a_restore() {
+        assert_ordered(dot(2, 1_000, 10), dot(3, 900, 8));
+        assert_ordered(dot(9, 1_000, 50), dot(3, 900, 8).in_epoch(1));
+    }
+
+    #[test]
+    fn a_vector_of_feature_level_9_is_ordered_by_sequence() {
+        #[derive(Message)]
+        struct ReleasedDot {
+            #[prost(fixed64, tag = 1)]
+            origin: u64,
+            #[prost(uint32, tag = 2)]
+            file_time: u32,
+            #[prost(uint64, tag = 3)]
+            sequence: u64,
+        }
+        let released = ReleasedDot {
+            origin: dot(1, 0, 0).origin,
+            file_time: 1_003,
+            sequence: 10,
+        };
+
+        let dots = vec![Dot::decode(&released.encode_to_vec()[..]).unwrap()];
+        let vector = VersionVector { dots };
+
+        assert!(vector.contains(dot(2, 1_003, 10)));
+        assert!(!vector.contains(dot(3, 1_000, 11)));
     }
 }

@@ -101,3 +101,30 @@ async fn a_correction_counts_although_an_application_has_overtaken_it() {
     group.settle().await;
     assert!(group.sites.iter().all(|site| site.get(POSTS, 2).is_none()));
 }
+
+#[tokio::test]
+async fn conflicts_are_decided_after_a_restore() {
+    let mut group = group(ConflictRule::LastWriter).await;
+    let backup = group.back_up(1);
+    for lost in 1..20 {
+        group.sites[1].lock().rotate();
+        group.sites[1].write(lost, &[(ITEMS, 2, Some([0, lost]))]);
+        group.settle().await;
+    }
+    group.restore(backup);
+
+    // The first writes precede the detection of the restore, and the others follow it.
+    group.sites[1].write(20, &[(ITEMS, 2, Some([0, 20]))]);
+    for (time, winner, loser) in [(30, 1, 0), (40, 1, 0), (50, 0, 1)] {
+        group.sites[loser].write(time, &[(ITEMS, 1, Some([0, time]))]);
+        group.sites[winner].write(time + 1, &[(ITEMS, 1, Some([0, time + 1]))]);
+        group.settle().await;
+
+        for site in &group.sites {
+            assert_eq!(site.get(ITEMS, 1), Some([1, 0, time + 1]), "at {}", site.id);
+            assert_eq!(site.get(ITEMS, 2), Some([2, 0, 20]), "at {}", site.id);
+        }
+    }
+    let state = SiteState::decode(&group.sites[1].lock().state[1..]).unwrap();
+    assert_eq!(state.epoch, 1);
+}

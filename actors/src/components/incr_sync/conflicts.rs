@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use oms_bidirectional::{CaptureStart, Link, LinkTopology as _, SiteTables, Versioning, site_id};
-use oms_core::{Claim, Failure, Position, TablePair, TableSchema, codes};
+use oms_core::{Claim, ComponentId, Failure, Position, TablePair, TableSchema, codes, site_component};
+use oms_proto::Feature;
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -99,14 +100,15 @@ impl IncrSync {
         let log = match log {
             Some(log) => log,
             None => {
-                let records = self
-                    .sink
-                    .records(&context.id)
-                    .ok_or_else(|| Failure::new(codes::api::INTERNAL, "the destination keeps no records"))?;
-                let (site, dir) = (
-                    topology.destination_site(&context.log)?,
-                    topology.logs_dir.join(HISTORY_SPILL_DIR),
-                );
+                let records_of = |component: &ComponentId| {
+                    let records = self.sink.records(component);
+                    records
+                        .ok_or_else(|| Failure::new(codes::api::INTERNAL, "the destination keeps no records"))
+                };
+                let records = records_of(&context.id)?;
+                let site_records = records_of(&site_component(context.id.project()))?;
+                let site = topology.destination_site(site_records, &context.log)?;
+                let dir = topology.logs_dir.join(HISTORY_SPILL_DIR);
                 let is_new = matches!(start, CaptureStart::NewSource | CaptureStart::NewDestination);
                 log.insert(
                     DestinationLog::open(
@@ -129,6 +131,7 @@ impl IncrSync {
             topology: topology.clone(),
             capture,
             start,
+            has_epochs: topology.metadata.state()?.supports(Feature::SiteEpochs),
         })
     }
 

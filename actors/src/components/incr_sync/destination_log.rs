@@ -3,7 +3,7 @@
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use oms_bidirectional::{HistoryReader, LogEnd, SiteHistory, SiteId, SiteTables, VersionVector};
+use oms_bidirectional::{HistoryReader, LogEnd, SiteHistory, SiteId, SiteState, SiteTables, VersionVector};
 use oms_core::{
     ConflictRules, DecodeProgress, ErrorCode, Failure, LogDecoder, LogEvent, Position, RecordReader,
     RecordWriter, TableMap, codes,
@@ -42,6 +42,8 @@ const UNREADABLE_CODES: [ErrorCode; 8] = [
 pub(super) struct DestinationSite {
     pub(super) id: SiteId,
     pub(super) catalog: SiteCatalog,
+    /// The records of [`oms_core::site_component`].
+    pub(super) state: Arc<dyn RecordReader>,
     /// By the site's own names.
     pub(super) rules: Option<ConflictRules>,
     pub(super) is_delayed: bool,
@@ -65,6 +67,8 @@ impl LogEnd for DestinationSite {
 struct StoredStart {
     scope: String,
     position: Position,
+    #[serde(default)]
+    epoch: u32,
     follows_gap: bool,
 }
 
@@ -72,6 +76,8 @@ struct StoredStart {
 #[derive(Clone)]
 struct LogCursor {
     position: Position,
+    /// The [`SiteState::epoch`] there.
+    epoch: u32,
     definitions: Arc<SiteDefinitions>,
     /// Writes before it may be unstable.
     follows_gap: bool,
@@ -82,6 +88,7 @@ impl DestinationSite {
         let position = self.catalog.server.start_position().await?;
         Ok(LogCursor {
             position,
+            epoch: SiteState::read(&*self.state).await?.epoch,
             definitions: Arc::new(self.catalog.read().await?),
             follows_gap,
         })
@@ -92,20 +99,12 @@ impl DestinationSite {
             .await?
             .filter(|start| start.scope == self.scope);
         let both = start.zip(joined(records, DEFINITIONS_LIST).await?);
-        Ok(both.map(
-            |(
-                StoredStart {
-                    position,
-                    follows_gap,
-                    ..
-                },
-                definitions,
-            )| LogCursor {
-                position,
-                definitions,
-                follows_gap,
-            },
-        ))
+        Ok(both.map(|(start, definitions)| LogCursor {
+            position: start.position,
+            epoch: start.epoch,
+            definitions,
+            follows_gap: start.follows_gap,
+        }))
     }
 
     async fn store(
@@ -117,6 +116,7 @@ impl DestinationSite {
         let start = StoredStart {
             scope: self.scope.clone(),
             position: cursor.position.clone(),
+            epoch: cursor.epoch,
             follows_gap: cursor.follows_gap,
         };
         let mut records = compressed_parts(START_LIST, &start)?;
@@ -158,10 +158,10 @@ impl DestinationSite {
         server.check_position(&start.position).await?;
         let mut capture = server.open_capture(&start.position).await?;
         if start.follows_gap {
-            history.note_gap(&start.position);
+            history.note_gap(&start.position, start.epoch);
         }
         let (mut decoder, tables) = self.decoder(&start)?;
-        let mut reader = HistoryReader::new(history.clone(), tables, start.position);
+        let mut reader = HistoryReader::new(history.clone(), tables, start.position, start.epoch);
         let (mut definitions, mut events, mut has_ddl) = (start.definitions, Vec::new(), false);
         loop {
             let record = capture.next().await?;
@@ -186,6 +186,7 @@ impl DestinationSite {
                 reader.advance(position.clone());
                 let reached = LogCursor {
                     position,
+                    epoch: reader.epoch(),
                     definitions: definitions.clone(),
                     follows_gap: false,
                 };

@@ -76,7 +76,11 @@ impl ProjectTopology {
         Ok(self.peer(&*self.metadata.state()?).map(scope_of))
     }
 
-    pub(super) fn destination_site(&self, log: &Arc<ComponentLog>) -> Result<DestinationSite, Failure> {
+    pub(super) fn destination_site(
+        &self,
+        site_records: Arc<dyn RecordReader>,
+        log: &Arc<ComponentLog>,
+    ) -> Result<DestinationSite, Failure> {
         let state = self.metadata.state()?;
         let (own, peer) = (self.record(&state)?, self.peer(&state).ok_or_else(changed)?);
         let (connector, capabilities) = (self.destination.as_source()?, self.destination.capabilities());
@@ -97,6 +101,7 @@ impl ProjectTopology {
                 server,
                 selection: captured_tables(peer),
             },
+            state: site_records,
             rules: spec_of(own)
                 .conflicts
                 .map(|options| conflict_rules(&reversed_conflicts(&options, &own.selection))),

@@ -223,6 +223,7 @@ impl Resolver {
         let drops_increments = row.is_none() && write.after.is_some() && !table.counters.is_empty();
         if outcome == Outcome::Keep && drops_increments
             || outcome == Outcome::Replace && is_crossed && lacks_columns
+            || is_crossed && stamp.is_reused
         {
             self.correct(write.id, None)?;
         }

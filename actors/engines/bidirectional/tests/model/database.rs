@@ -84,13 +84,26 @@ impl Rows {
     }
 }
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Database {
     pub(crate) rows: Rows,
     pub(crate) conflicts: Vec<LostRow>,
     pub(crate) state: Bytes,
     /// Each transaction's time and events.
     pub(crate) log: Vec<(i64, Vec<LogEvent>)>,
+    /// The lengths of the log at which new files began.
+    rotations: Vec<usize>,
+}
+
+impl Database {
+    pub(crate) fn rotate(&mut self) {
+        self.rotations.push(self.log.len());
+    }
+
+    /// The number of the file in which so many transactions end.
+    pub(super) fn file_at(&self, transactions: usize) -> usize {
+        1 + self.rotations.iter().filter(|at| **at < transactions).count()
+    }
 }
 
 #[derive(Clone)]

@@ -28,7 +28,7 @@ impl LogCursor {
     fn position(&self) -> Position {
         BinlogPosition {
             server: "s".into(),
-            file: "log.000001".into(),
+            file: format!("log.{:06}", self.site.lock().file_at(self.read)),
             offset: self.read as u64,
             gtid: GtidState::None,
             proof: ContinuityProof::default(),
@@ -124,7 +124,9 @@ impl Drop for LinkRun {
 pub(crate) struct ModelLink {
     topology: Arc<Topology>,
     checkpoint: LogCursor,
-    history_start: LogCursor,
+    /// With the site's epoch there.
+    history_start: (LogCursor, u32),
+    capture: (String, CaptureStart),
     run: Option<LinkRun>,
 }
 
@@ -133,17 +135,16 @@ impl ModelLink {
         Self {
             topology,
             checkpoint: LogCursor { site: from, read: 0 },
-            history_start: LogCursor { site: to, read: 0 },
+            history_start: (LogCursor { site: to, read: 0 }, 0),
+            capture: (String::new(), CaptureStart::NewDestination),
             run: None,
         }
     }
 
     async fn open(&self) -> LinkRun {
-        let (topology, start, rules) = (
-            &self.topology,
-            self.history_start.clone(),
-            Some(&self.topology.rules),
-        );
+        let topology = &self.topology;
+        let (start, epoch) = self.history_start.clone();
+        let rules = Some(&topology.rules);
         let log = Arc::new(DestinationLog {
             reader: Mutex::default(),
             is_delayed: topology.algorithm == Algorithm::DelayedVersions,
@@ -158,6 +159,7 @@ impl ModelLink {
             history.clone(),
             SiteTables::of_site(&SCHEMAS, rules).unwrap(),
             start.position(),
+            epoch,
         );
         *log.reader.lock() = Some((reader, start.clone()));
         log.read();
@@ -165,8 +167,9 @@ impl ModelLink {
             source: self.checkpoint.site.id as u64,
             history: history.clone(),
             topology: topology.clone(),
-            capture: String::new(),
-            start: CaptureStart::NewDestination,
+            capture: self.capture.0.clone(),
+            start: self.capture.1,
+            has_epochs: true,
         };
         let pairs = SCHEMAS
             .iter()
@@ -199,11 +202,31 @@ impl ModelLink {
         }
     }
 
+    /// The link as a backup of its destination has it.
+    pub(super) fn backup(&self) -> Self {
+        Self {
+            topology: self.topology.clone(),
+            checkpoint: self.checkpoint.clone(),
+            history_start: self.history_start.clone(),
+            capture: self.capture.clone(),
+            run: None,
+        }
+    }
+
+    /// Captures from the end of the restored source's log.
+    pub(super) fn restart_capture(&mut self) {
+        self.run = None;
+        let end = self.checkpoint.site.lock().log.len();
+        self.checkpoint.read = end;
+        self.capture = (format!("{} restored", self.capture.0), CaptureStart::Restore);
+    }
+
     pub(crate) fn read_history(&mut self) {
         if let Some(run) = &self.run {
             let read = run.log.read();
             if run.history.can_forget(&run.history.writes()) {
-                self.history_start = read;
+                let epoch = run.log.reader.lock().as_ref().unwrap().0.epoch();
+                self.history_start = (read, epoch);
             }
         }
     }

@@ -11,7 +11,10 @@ use oms_bidirectional::{LinkTopology, Membership, SiteState};
 use oms_core::{ConflictRule, ConflictRules, Failure, LostRow, TableResolution};
 use parking_lot::Mutex;
 
-use self::{database::Site, link::ModelLink};
+use self::{
+    database::{Database, Site},
+    link::ModelLink,
+};
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Algorithm {
@@ -44,6 +47,13 @@ impl LinkTopology for Topology {
     async fn source_state(&self) -> Result<SiteState, Failure> {
         Ok(SiteState::default())
     }
+}
+
+/// A site's database, with the checkpoints of the links to it.
+pub(crate) struct Backup {
+    site: usize,
+    database: Database,
+    links: Vec<((usize, usize), ModelLink)>,
 }
 
 /// A site's id is its index, and the first has the highest priority.
@@ -104,6 +114,26 @@ impl Group {
             }
         }
         panic!("the links never become idle");
+    }
+
+    pub(crate) fn back_up(&self, site: usize) -> Backup {
+        let arriving = self.links.iter().filter(|((_, to), _)| *to == site);
+        Backup {
+            site,
+            database: self.sites[site].lock().clone(),
+            links: arriving.map(|(ends, link)| (*ends, link.backup())).collect(),
+        }
+    }
+
+    pub(crate) fn restore(&mut self, mut backup: Backup) {
+        backup.database.rotate();
+        *self.sites[backup.site].lock() = backup.database;
+        self.links.extend(backup.links);
+        for ((from, _), link) in &mut self.links {
+            if *from == backup.site {
+                link.restart_capture();
+            }
+        }
     }
 
     pub(crate) fn remove(&mut self, site: usize) {

@@ -81,6 +81,7 @@ impl AssignedComponent<'_> {
             dialect,
             reconciles: self.reconciles(),
             failure_memory: FailureMemory::default(),
+            ..Recovery::default()
         };
         Ok(Arc::new(IncrSync {
             schema,
@@ -184,6 +185,7 @@ impl AssignedComponent<'_> {
             destination: self.destination.clone(),
             source_records: source.records(&site_component(self.id.project()))?,
             logs_dir: self.factory.logs_dir.clone(),
+            reserve_bytes: self.factory.reserve_bytes,
         })
     }
 }

@@ -11,7 +11,7 @@ use prost::Message as _;
 
 use crate::{
     damaged,
-    history::Arrival,
+    history::{Arrival, Durability},
     link::{CaptureStart, Link, LinkRole, Membership, Versioning},
     note::RelayBatch,
     resolver::Resolver,
@@ -65,6 +65,8 @@ impl VersionedApplier {
         resolver: Resolver,
         checkpoint: &LaneState,
     ) -> Result<Self, Failure> {
+        versioning.history.roll_back()?;
+
         let mut applier = Self {
             link,
             versioning,
@@ -302,11 +304,8 @@ impl VersionedApplier {
         };
         if candidates.iter().any(is_unknown_echo) {
             history.catch_up_under_locks().await?;
-            let mut arriving = VersionVector::default();
-            for candidate in &candidates {
-                arriving.add(candidate.transaction.stamp.dot);
-            }
-            self.detect_restore(&arriving).await?;
+            let arriving = candidates.iter().map(|candidate| candidate.transaction.stamp.dot);
+            self.detect_restore(&VersionVector::from_iter(arriving)).await?;
         }
         let vector = &mut self.site.vector;
         vector.add_all(&history.lock().local);
@@ -366,6 +365,7 @@ impl VersionedApplier {
                 &stamp,
                 change,
                 Arrival::Knowing(known),
+                Durability::Open,
             )?;
         }
         self.publish(&[Transaction::new(stamp, changes)]).await
@@ -427,12 +427,18 @@ impl Applier for VersionedApplier {
             .retain(|site, _| self.membership.sites.contains(site));
         self.site.links.insert(self.versioning.source, self.own.clone());
         self.site.save(&mut *self.resolver.writer).await?;
-        self.resolver.writer.commit(state).await?;
+
+        history.lock().is_in_doubt = true;
+        if let Err(failure) = self.resolver.writer.commit(state).await {
+            history.lock().is_in_doubt = failure.code() == codes::apply::COMMIT_UNKNOWN;
+            return Err(failure);
+        }
         (self.is_locked, self.delivered) = (false, None);
 
         let (mut history, mut progress) = (history.lock(), self.link.progress.lock());
         (progress.committed_at, progress.checked) = (Some(Instant::now()), self.own.checked);
-        history.is_uncommitted = false;
+        history.is_in_doubt = false;
+        history.writes.commit();
         history.suspects.retain(|table| !suspects.contains(table));
         history.committed.add_all(&self.site.vector);
         let stable = self
@@ -449,7 +455,7 @@ impl Applier for VersionedApplier {
         }
         Err(Failure::new(
             codes::dst::TRANSIENT,
-            "a transaction was rolled back, so the link reads its versions again",
+            "a transaction was rolled back, so the link starts again at its checkpoint",
         ))
     }
 }

@@ -1,6 +1,6 @@
 //! The writes at a site that some other site may not have seen, and the decision between concurrent ones.
 
-use std::{cmp::Reverse, collections::BTreeMap, path::PathBuf, sync::Arc};
+use std::{cmp::Reverse, collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
 use oms_core::{ConflictRule, Failure, Row, TableSchema};
@@ -9,7 +9,7 @@ use prost::Message;
 use crate::{
     counters::Counts,
     note::{decode_row, encode_row},
-    spill::SpillMap,
+    spill::{SpillDirectory, SpillMap},
     table::{RowId, SiteTable, is_equal_at, project},
     transaction::{Change, RowWrite, Stamp, WriteKind},
     vector::{Dot, SiteId, VersionVector, checksum},
@@ -68,6 +68,11 @@ impl Chain {
         self.versions.last().is_some_and(|last| !stamp.has_seen(last.dot))
     }
 
+    /// The transactions with which the chain becomes stable.
+    fn latest(&self) -> VersionVector {
+        self.versions.last().map(|last| last.dot).into_iter().collect()
+    }
+
     /// The last write of an application.
     pub(crate) fn author(&self) -> Option<&Version> {
         self.versions.iter().rfind(|version| version.is_application())
@@ -97,6 +102,47 @@ struct WriteEffect {
     after: Option<Bytes>,
 }
 
+impl WriteEffect {
+    fn new(
+        table: &SiteTable,
+        version: Version,
+        increments: &Counts,
+        images: Option<[Option<Row>; 2]>,
+    ) -> Self {
+        let layout = images.as_ref().map_or(0, |_| layout_of(table));
+        let [before, after] = images.unwrap_or_default().map(|row| encode_row(row.as_ref()));
+        Self {
+            version,
+            increments: increments.0.iter().map(ToString::to_string).collect(),
+            layout,
+            before,
+            after,
+        }
+    }
+
+    /// `None` if the write of a row with a key changes no counter and no unique value.
+    fn of(table: &SiteTable, version: &Version, write: &RowWrite<'_>) -> Result<Option<Self>, Failure> {
+        let increments = write
+            .after
+            .map(|after| Counts::between(table, write.before, after))
+            .unwrap_or_default();
+        let changes = |at: &usize| {
+            write
+                .before
+                .zip(write.after)
+                .is_none_or(|(old, new)| !is_equal_at(old, new, *at))
+        };
+        let unique = |row: Option<&Row>| row.map(|row| project(row, &table.unique)).transpose();
+
+        let images = match table.unique.iter().any(changes) {
+            true => Some([unique(write.before)?, unique(write.after)?]),
+            false if increments.is_zero() => return Ok(None),
+            false => None,
+        };
+        Ok(Some(Self::new(table, version.clone(), &increments, images)))
+    }
+}
+
 /// A write with its images: the unique values, or in a table without a key all.
 pub(crate) struct PastChange {
     pub(crate) version: Version,
@@ -117,17 +163,47 @@ pub(crate) enum Arrival<'v> {
     Lost,
 }
 
+/// Whether a write's transaction has committed at this site.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Durability {
+    /// The write was read from the site's log.
+    Committed,
+    /// The write belongs to the open transaction of the history's link.
+    Open,
+}
+
+/// The keys of rows, with the definitions that they were logged with.
+pub(crate) type Races = BTreeMap<RowId, (Arc<TableSchema>, Row)>;
+
+/// Takes the link's open transaction out of the history again.
+struct UndoLog {
+    /// The chains as they would be without it, and the keys of its effects.
+    records: SpillMap,
+    added: VersionVector,
+    /// The races that it corrects.
+    races: Races,
+}
+
+impl UndoLog {
+    fn clear(&mut self) {
+        self.records.clear();
+        self.added = VersionVector::default();
+        self.races.clear();
+    }
+}
+
 pub(crate) struct History {
     site: SiteId,
     /// The sites, the highest priority first.
     pub(crate) priority: Vec<SiteId>,
     records: SpillMap,
     effects: u64,
-    /// All writes that were added, and those that every site has seen.
+    undo: UndoLog,
+    /// All committed writes that were added, and those that every site has seen.
     pub(crate) added: VersionVector,
     pub(crate) stable: VersionVector,
     /// The keys of rows that were decided without a local write that mattered.
-    pub(crate) races: BTreeMap<RowId, (Arc<TableSchema>, Row)>,
+    pub(crate) races: Races,
 }
 
 fn layout_of(table: &SiteTable) -> u64 {
@@ -135,12 +211,17 @@ fn layout_of(table: &SiteTable) -> u64 {
 }
 
 impl History {
-    pub(crate) fn new(site: SiteId, priority: Vec<SiteId>, dir: PathBuf) -> Self {
+    pub(crate) fn new(site: SiteId, priority: Vec<SiteId>, dir: SpillDirectory) -> Self {
         Self {
             site,
             priority,
-            records: SpillMap::new(dir),
+            records: SpillMap::new(dir.clone()),
             effects: 0,
+            undo: UndoLog {
+                records: SpillMap::new(dir),
+                added: VersionVector::default(),
+                races: Races::new(),
+            },
             added: VersionVector::default(),
             stable: VersionVector::default(),
             races: BTreeMap::new(),
@@ -174,7 +255,7 @@ impl History {
     }
 
     pub(crate) fn chain(&self, row: RowId) -> Result<Chain, Failure> {
-        self.records.first(row)
+        Ok(self.records.first(row)?.unwrap_or_default())
     }
 
     /// Adds a change that was decided already.
@@ -184,24 +265,17 @@ impl History {
         stamp: &Stamp,
         change: &Change,
         arrival: Arrival<'_>,
+        durability: Durability,
     ) -> Result<(), Failure> {
         for (write, has_lost) in change.writes(table).zip(change.has_lost) {
             if table.key.is_some() {
-                self.add(
-                    table,
-                    stamp,
-                    &write,
-                    if has_lost { Arrival::Lost } else { arrival },
-                )?;
+                let arrival = if has_lost { Arrival::Lost } else { arrival };
+                self.add(table, stamp, &write, arrival, durability)?;
             } else if write.before.is_some() || !table.schema.cascades.is_empty() {
                 let version = Version::new(table, stamp, change.after.as_ref());
-                self.add_effect(
-                    table,
-                    write.id,
-                    version,
-                    Counts::default(),
-                    Some([write.before.cloned(), change.after.clone()]),
-                )?;
+                let images = [write.before.cloned(), change.after.clone()];
+                let effect = WriteEffect::new(table, version, &Counts::default(), Some(images));
+                self.add_effect(write.id, &effect, durability)?;
             }
         }
         Ok(())
@@ -214,22 +288,80 @@ impl History {
         stamp: &Stamp,
         write: &RowWrite<'_>,
         arrival: Arrival<'_>,
+        durability: Durability,
     ) -> Result<(Chain, bool), Failure> {
-        let (chain, version) = (self.chain(write.id)?, Version::new(table, stamp, write.after));
+        let chain = self.chain(write.id)?;
+        let version = Version::new(table, stamp, write.after);
         if version.is_application() {
-            self.add_effects_of(table, &version, write)?;
+            if let Some(effect) = WriteEffect::of(table, &version, write)? {
+                self.add_effect(write.id, &effect, durability)?;
+            }
             if table.is_increment(write) {
                 return Ok((chain, false));
             }
         }
+
+        let extend = |chain: &Chain| self.extend(chain, table, stamp, &version, write, arrival);
+        let (next, loses) = extend(&chain);
+        // The server frees a deadlock victim's locks at once, so others may write its rows before the link has rolled back.
+        match (durability, self.undo.records.first::<Chain>(write.id)?) {
+            (Durability::Open, None) => self.undo.records.put((write.id, 0), &chain.latest(), &chain)?,
+            (Durability::Committed, Some(committed)) => {
+                let (committed, _) = extend(&committed);
+                self.undo
+                    .records
+                    .put((write.id, 0), &committed.latest(), &committed)?;
+            }
+            _ => {}
+        }
+        self.note_added(stamp.dot, durability);
+        self.records.put((write.id, 0), &next.latest(), &next)?;
+
+        if table.rule.is_some() && self.has_raced(&chain, stamp, &version, arrival, loses) {
+            let key = project(write.image, table.identifying())?;
+            self.races.insert(write.id, (table.schema.clone(), key));
+        }
+        Ok((chain, loses))
+    }
+
+    /// The chain after a write, and whether the write loses.
+    fn extend(
+        &self,
+        chain: &Chain,
+        table: &SiteTable,
+        stamp: &Stamp,
+        version: &Version,
+        write: &RowWrite<'_>,
+        arrival: Arrival<'_>,
+    ) -> (Chain, bool) {
         let higher = chain
             .versions
-            .partition_point(|other| self.outranks(table, other, &version));
+            .partition_point(|other| self.outranks(table, other, version));
         let higher = &chain.versions[..higher];
         let loses =
             matches!(arrival, Arrival::Lost) || higher.last().is_some_and(|other| !stamp.has_seen(other.dot));
-        // A link's row overwrites a local write that it has missed. That is wrong if the local one wins, or if there was no row.
-        let has_raced = match arrival {
+
+        let next = Chain {
+            has_reset: chain.has_reset || !version.has_row || !version.is_application(),
+            is_inserted_here: chain.is_inserted_here || write.before.is_none() && stamp.site == self.site,
+            versions: match loses {
+                true => chain.versions.clone(),
+                false => [higher, std::slice::from_ref(version)].concat(),
+            },
+        };
+        (next, loses)
+    }
+
+    /// A link's row overwrites a local write that it has missed. That is wrong if the local one wins, or if there was no row.
+    fn has_raced(
+        &self,
+        chain: &Chain,
+        stamp: &Stamp,
+        version: &Version,
+        arrival: Arrival<'_>,
+        loses: bool,
+    ) -> bool {
+        match arrival {
             Arrival::Local => {
                 chain.crosses(stamp) && !(loses && chain.versions.last().is_some_and(|last| last.has_row))
             }
@@ -238,74 +370,55 @@ impl History {
                 chain.author().is_some_and(is_missed) && (loses || !version.has_row)
             }
             Arrival::Locked | Arrival::Lost => false,
-        };
-        if has_raced && table.rule.is_some() {
-            self.races.insert(
-                write.id,
-                (table.schema.clone(), project(write.image, table.identifying())?),
-            );
         }
-        let next = Chain {
-            has_reset: chain.has_reset || !version.has_row || !version.is_application(),
-            is_inserted_here: chain.is_inserted_here || write.before.is_none() && stamp.site == self.site,
-            versions: if loses {
-                chain.versions.clone()
-            } else {
-                [higher, &[version]].concat()
-            },
-        };
-        if let Some(last) = next.versions.last() {
-            self.added.add(last.dot);
-            self.records.put((write.id, 0), last.dot, &next)?;
-        }
-        Ok((chain, loses))
-    }
-
-    fn add_effects_of(
-        &mut self,
-        table: &SiteTable,
-        version: &Version,
-        write: &RowWrite<'_>,
-    ) -> Result<(), Failure> {
-        let increments = write
-            .after
-            .map(|after| Counts::between(table, write.before, after))
-            .unwrap_or_default();
-        let changes = |at: &usize| {
-            write
-                .before
-                .zip(write.after)
-                .is_none_or(|(old, new)| !is_equal_at(old, new, *at))
-        };
-        let unique = |row: Option<&Row>| row.map(|row| project(row, &table.unique)).transpose();
-        let images = match table.unique.iter().any(changes) {
-            true => Some([unique(write.before)?, unique(write.after)?]),
-            false if increments.is_zero() => return Ok(()),
-            false => None,
-        };
-        self.add_effect(table, write.id, version.clone(), increments, images)
     }
 
     fn add_effect(
         &mut self,
-        table: &SiteTable,
         row: RowId,
-        version: Version,
-        increments: Counts,
-        images: Option<[Option<Row>; 2]>,
+        effect: &WriteEffect,
+        durability: Durability,
     ) -> Result<(), Failure> {
-        let layout = images.as_ref().map_or(0, |_| layout_of(table));
-        let [before, after] = images.unwrap_or_default().map(|row| encode_row(row.as_ref()));
-        let effect = WriteEffect {
-            version,
-            increments: increments.0.iter().map(ToString::to_string).collect(),
-            layout,
-            before,
-            after,
-        };
         self.effects += 1;
-        self.added.add(effect.version.dot);
-        self.records.put((row, self.effects), effect.version.dot, &effect)
+        let key = (row, self.effects);
+        if durability == Durability::Open {
+            self.undo.records.put(key, &VersionVector::default(), &())?;
+        }
+
+        self.note_added(effect.version.dot, durability);
+        self.records
+            .put(key, &VersionVector::from_iter([effect.version.dot]), effect)
+    }
+
+    fn note_added(&mut self, dot: Dot, durability: Durability) {
+        match durability {
+            Durability::Committed => self.added.add(dot),
+            Durability::Open => self.undo.added.add(dot),
+        }
+    }
+
+    /// Hands the races to the link's open transaction.
+    pub(crate) fn take_races(&mut self) -> Races {
+        self.undo.races.extend(self.races.clone());
+        std::mem::take(&mut self.races)
+    }
+
+    pub(crate) fn has_races(&self) -> bool {
+        !self.races.is_empty() || !self.undo.races.is_empty()
+    }
+
+    /// Keeps the writes of the link's transaction.
+    pub(crate) fn commit(&mut self) {
+        self.added.add_all(&self.undo.added);
+        self.undo.clear();
+    }
+
+    /// Removes the writes of the link's transaction.
+    pub(crate) fn roll_back(&mut self) -> Result<(), Failure> {
+        self.records.revert(&self.undo.records)?;
+        self.races.append(&mut self.undo.races);
+        self.undo.clear();
+        Ok(())
     }
 
     /// Adds the row's increments that this transaction had not seen.
@@ -357,7 +470,7 @@ impl History {
         Ok(found)
     }
 
-    /// Forgets writes that all later arrivals have seen.
+    /// Forgets writes that all later arrivals have seen. The link must have no open transaction.
     pub(crate) fn forget(&mut self, stable: &VersionVector) -> Result<(), Failure> {
         self.stable.add_all(stable);
         if self.stable.covers(&self.added) {

@@ -12,7 +12,7 @@ use prost::Message;
 
 use crate::{
     damaged,
-    history::Arrival,
+    history::{Arrival, Durability},
     note::{Note, NoteDecoder, decode_row, encode_row},
     site_history::SiteHistory,
     spill::disk_failure,
@@ -97,12 +97,10 @@ impl HistoryReader {
                     ..OpenTransaction::default()
                 }
             }
-            LogEvent::Note(note) => self
-                .hold(PendingEvent {
-                    note: Some(note),
-                    ..PendingEvent::default()
-                })
-                .map_err(disk_failure)?,
+            LogEvent::Note(note) => self.hold(PendingEvent {
+                note: Some(note),
+                ..PendingEvent::default()
+            })?,
             LogEvent::Row(change) => {
                 let (before, after) = (
                     encode_row(change.before.as_ref()),
@@ -113,8 +111,7 @@ impl HistoryReader {
                     table: change.table,
                     before,
                     after,
-                })
-                .map_err(disk_failure)?;
+                })?;
             }
             LogEvent::Commit {
                 position,
@@ -137,22 +134,31 @@ impl HistoryReader {
         self.position = position;
     }
 
-    fn hold(&mut self, event: PendingEvent) -> std::io::Result<()> {
-        self.open.bytes += event.encoded_len() + size_of::<PendingEvent>();
-        if self.open.bytes <= MEMORY_BYTES {
+    fn hold(&mut self, event: PendingEvent) -> Result<(), Failure> {
+        let size = event.encoded_len() + size_of::<PendingEvent>();
+        let earlier_blocks = self.open.bytes / MEMORY_BYTES;
+        self.open.bytes += size;
+        if self.open.bytes < MEMORY_BYTES {
             self.open.events.push(event);
             return Ok(());
+        }
+
+        let dir = &self.history.dir;
+        if self.open.bytes / MEMORY_BYTES > earlier_blocks {
+            dir.reserve(size.max(MEMORY_BYTES))?;
         }
         let (file, count) = match &mut self.open.overflow {
             Some(open) => open,
             none => {
-                std::fs::create_dir_all(&self.history.dir)?;
-                none.insert((BufWriter::new(tempfile::tempfile_in(&self.history.dir)?), 0))
+                let file = tempfile::tempfile_in(&dir.path).map_err(disk_failure)?;
+                none.insert((BufWriter::new(file), 0))
             }
         };
+
         *count += 1;
-        file.write_all(&event.encoded_len().to_ne_bytes())?;
-        file.write_all(&event.encode_to_vec())
+        file.write_all(&event.encoded_len().to_ne_bytes())
+            .map_err(disk_failure)?;
+        file.write_all(&event.encode_to_vec()).map_err(disk_failure)
     }
 
     fn commit(&mut self, end: &Position, time_us: i64) -> Result<(), Failure> {
@@ -198,9 +204,13 @@ impl HistoryReader {
                 after: decode_row(event.after)?,
                 ..Change::default()
             };
-            return state
-                .writes
-                .add_change(&self.tables[event.table], stamp, &change, Arrival::Local);
+            return state.writes.add_change(
+                &self.tables[event.table],
+                stamp,
+                &change,
+                Arrival::Local,
+                Durability::Committed,
+            );
         };
         match self.notes.push(&note)? {
             Some(Note::State(site)) => {
@@ -216,6 +226,7 @@ impl HistoryReader {
                             &transaction.stamp,
                             change,
                             Arrival::Knowing(&batch.known),
+                            Durability::Committed,
                         )?;
                     }
                 }
@@ -225,7 +236,9 @@ impl HistoryReader {
                 state.gap.add(stamp.dot);
                 stamp.dot = Dot::after_cycle(stamp.site, &self.position).unwrap_or(stamp.dot);
             }
-            Some(Note::Batch(_)) | None => {}
+            // The link has added these writes, but may not know yet that they are committed.
+            Some(Note::Batch(batch)) => state.writes.added.add_all(&batch.dots),
+            None => {}
         }
         Ok(())
     }

@@ -29,6 +29,7 @@ pub use history_reader::HistoryReader;
 pub use link::{CaptureStart, Link, LinkRole, LinkTopology, Membership, Versioning};
 pub use repair::SiteSession;
 pub use site_history::{LogEnd, SiteHistory};
+pub use spill::SpillDirectory;
 pub use state::{SiteState, SuspectTable};
 pub use tables::SiteTables;
 pub use vector::{SiteId, VersionVector, site_id};

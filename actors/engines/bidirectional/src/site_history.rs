@@ -1,6 +1,6 @@
 //! A site's history as its reader and a link share it, and the link's waits for the reader.
 
-use std::{collections::BTreeSet, path::PathBuf, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use oms_core::{Failure, Position, TableName, codes};
@@ -9,6 +9,7 @@ use tokio::sync::Notify;
 
 use crate::{
     history::History,
+    spill::SpillDirectory,
     transaction::Transaction,
     vector::{Dot, SiteId, VersionVector},
 };
@@ -43,8 +44,8 @@ pub(crate) struct HistoryState {
     /// Local writes that could not be read.
     pub(crate) gap: VersionVector,
     pub(crate) suspects: BTreeSet<TableName>,
-    /// The history has writes of a transaction that has not committed.
-    pub(crate) is_uncommitted: bool,
+    /// It is not known whether the link's last transaction has committed.
+    pub(crate) is_in_doubt: bool,
     pub(crate) failure: Option<Failure>,
 }
 
@@ -53,7 +54,7 @@ pub struct SiteHistory {
     pub(crate) site: SiteId,
     /// Marks the batches that its link has added itself.
     pub(crate) id: u64,
-    pub(crate) dir: PathBuf,
+    pub(crate) dir: SpillDirectory,
     pub(crate) log: Arc<dyn LogEnd>,
     pub(crate) advanced: Notify,
     state: Mutex<HistoryState>,
@@ -61,7 +62,7 @@ pub struct SiteHistory {
 
 impl SiteHistory {
     /// An empty history. What does not fit into memory goes to temporary files in `dir`.
-    pub fn new(site: SiteId, priority: Vec<SiteId>, log: Arc<dyn LogEnd>, dir: PathBuf) -> Self {
+    pub fn new(site: SiteId, priority: Vec<SiteId>, log: Arc<dyn LogEnd>, dir: SpillDirectory) -> Self {
         let state = HistoryState {
             writes: History::new(site, priority, dir.clone()),
             position: None,
@@ -72,7 +73,7 @@ impl SiteHistory {
             committed: VersionVector::default(),
             gap: VersionVector::default(),
             suspects: BTreeSet::new(),
-            is_uncommitted: false,
+            is_in_doubt: false,
             failure: None,
         };
         Self {
@@ -92,7 +93,19 @@ impl SiteHistory {
     /// Whether another run of the link may use it. Otherwise it must be read again.
     pub fn is_usable(&self) -> bool {
         let state = self.lock();
-        !state.is_uncommitted && state.failure.is_none()
+        !state.is_in_doubt && state.failure.is_none()
+    }
+
+    /// Removes the writes of a transaction that an earlier run of the link has not committed.
+    pub(crate) fn roll_back(&self) -> Result<(), Failure> {
+        let mut state = self.lock();
+        if state.is_in_doubt {
+            return Err(Failure::new(
+                codes::dst::TRANSIENT,
+                "the link's last commit is in doubt",
+            ));
+        }
+        state.writes.roll_back()
     }
 
     /// Reports that the log can no longer be read, which ends the link's run.
@@ -120,7 +133,7 @@ impl SiteHistory {
         self.lock().suspects.insert(table);
     }
 
-    /// The writes so far.
+    /// The committed writes so far.
     pub fn writes(&self) -> VersionVector {
         self.lock().writes.added.clone()
     }
@@ -128,7 +141,7 @@ impl SiteHistory {
     /// Whether a history that lacks these writes would decide the same.
     pub fn can_forget(&self, writes: &VersionVector) -> bool {
         let state = self.lock();
-        state.writes.stable.covers(writes) && state.writes.races.is_empty()
+        state.writes.stable.covers(writes) && !state.writes.has_races()
     }
 
     pub(crate) async fn wait_until(&self, is_reached: impl Fn(&HistoryState) -> bool) -> Result<(), Failure> {

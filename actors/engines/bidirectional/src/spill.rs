@@ -1,17 +1,16 @@
 //! An ordered map of records about writes, which moves to disk when it outgrows memory.
 
-use std::{collections::BTreeMap, path::PathBuf};
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+};
 
 use oms_core::{Failure, codes};
 use oms_kv::TemporaryMap;
 use prost::Message;
 use tempfile::TempDir;
 
-use crate::{
-    damaged,
-    table::RowId,
-    vector::{Dot, VersionVector},
-};
+use crate::{damaged, table::RowId, vector::VersionVector};
 
 const MEMORY_BYTES: usize = 16 << 20;
 /// A record's size without its content.
@@ -20,11 +19,38 @@ const RECORD_OVERHEAD: usize = 96;
 /// A row, and the record's number among that row's.
 type RecordKey = (RowId, u64);
 
-/// Each value begins with the dot with which it becomes stable.
+/// The place of the temporary files of a history.
+#[derive(Clone, Debug)]
+pub struct SpillDirectory {
+    /// Created when it is needed.
+    pub path: PathBuf,
+    /// The space that must stay free on its disk.
+    pub reserve_bytes: u64,
+}
+
+impl SpillDirectory {
+    /// The directory, ready to take so many bytes.
+    ///
+    /// # Errors
+    /// `OMS-STORE-0001` if they would use the reserve.
+    pub(crate) fn reserve(&self, bytes: usize) -> Result<&Path, Failure> {
+        std::fs::create_dir_all(&self.path).map_err(disk_failure)?;
+        let disk = rustix::fs::statvfs(&self.path).map_err(disk_failure)?;
+
+        if disk.f_bavail.saturating_mul(disk.f_frsize) < self.reserve_bytes.saturating_add(bytes as u64) {
+            let message = "the history of writes that some site still lacks would use `disk_reserve_mb`; free space on this node, \
+                           or remove a site that is gone for good";
+            return Err(Failure::new(codes::store::DISK_FULL, message));
+        }
+        Ok(&self.path)
+    }
+}
+
+/// Each value begins with the transactions with which it becomes stable.
 pub(crate) struct SpillMap {
     memory: BTreeMap<RecordKey, Vec<u8>>,
     bytes: usize,
-    dir: PathBuf,
+    dir: SpillDirectory,
     disk: Option<(TemporaryMap, TempDir)>,
     /// The records that the last sweep left, and those written since.
     kept: usize,
@@ -42,14 +68,22 @@ fn disk_key((row, number): RecordKey) -> Vec<u8> {
     [&row.to_be_bytes()[..], &number.to_be_bytes()].concat()
 }
 
+fn record_key(key: &[u8]) -> Option<RecordKey> {
+    let (row, number) = key.split_first_chunk()?;
+    Some((
+        RowId::from_be_bytes(*row),
+        u64::from_be_bytes(number.try_into().ok()?),
+    ))
+}
+
 fn content<T: Message + Default>(mut value: &[u8]) -> Result<T, Failure> {
-    Dot::decode_length_delimited(&mut value)
+    VersionVector::decode_length_delimited(&mut value)
         .and_then(|_| T::decode(value))
         .map_err(damaged)
 }
 
 impl SpillMap {
-    pub(crate) fn new(dir: PathBuf) -> Self {
+    pub(crate) fn new(dir: SpillDirectory) -> Self {
         Self {
             memory: BTreeMap::new(),
             bytes: 0,
@@ -61,14 +95,14 @@ impl SpillMap {
     }
 
     /// A row's record 0.
-    pub(crate) fn first<T: Message + Default>(&self, row: RowId) -> Result<T, Failure> {
+    pub(crate) fn first<T: Message + Default>(&self, row: RowId) -> Result<Option<T>, Failure> {
         match (self.memory.get(&(row, 0)), &self.disk) {
-            (Some(value), _) => content(value),
-            (None, Some((disk, _))) => disk
-                .get(&disk_key((row, 0)))
-                .map_err(disk_failure)?
-                .map_or_else(|| Ok(T::default()), |value| content(&value)),
-            (None, None) => Ok(T::default()),
+            (Some(value), _) => content(value).map(Some),
+            (None, Some((disk, _))) => {
+                let value = disk.get(&disk_key((row, 0))).map_err(disk_failure)?;
+                value.map(|value| content(&value)).transpose()
+            }
+            (None, None) => Ok(None),
         }
     }
 
@@ -90,8 +124,19 @@ impl SpillMap {
         in_memory.chain(on_disk.map(|entry| content(&entry.map_err(disk_failure)?.1)))
     }
 
-    pub(crate) fn put(&mut self, key: RecordKey, dot: Dot, record: &impl Message) -> Result<(), Failure> {
-        let value = [dot.encode_length_delimited_to_vec(), record.encode_to_vec()].concat();
+    pub(crate) fn put(
+        &mut self,
+        key: RecordKey,
+        writes: &VersionVector,
+        record: &impl Message,
+    ) -> Result<(), Failure> {
+        self.put_value(
+            key,
+            [writes.encode_length_delimited_to_vec(), record.encode_to_vec()].concat(),
+        )
+    }
+
+    fn put_value(&mut self, key: RecordKey, value: Vec<u8>) -> Result<(), Failure> {
         self.written += 1;
         self.bytes += value.len() + RECORD_OVERHEAD;
         self.bytes -= self
@@ -99,28 +144,63 @@ impl SpillMap {
             .insert(key, value)
             .map_or(0, |old| old.len() + RECORD_OVERHEAD);
         match self.bytes > MEMORY_BYTES {
-            true => self.spill().map_err(disk_failure),
+            true => self.spill(),
             false => Ok(()),
         }
     }
 
-    fn spill(&mut self) -> std::io::Result<()> {
+    fn remove(&mut self, key: RecordKey) -> Result<(), Failure> {
+        self.bytes -= self
+            .memory
+            .remove(&key)
+            .map_or(0, |old| old.len() + RECORD_OVERHEAD);
+        match &self.disk {
+            Some((disk, _)) => disk.remove(&disk_key(key)).map_err(disk_failure),
+            None => Ok(()),
+        }
+    }
+
+    /// Takes the first records of `undo` in place of its own, and removes the records that have its other keys.
+    pub(crate) fn revert(&mut self, undo: &Self) -> Result<(), Failure> {
+        let mut revert = |key: RecordKey, value: &[u8]| match key {
+            (_, 0) => self.put_value(key, value.to_vec()),
+            _ => self.remove(key),
+        };
+
+        for entry in undo.disk.iter().flat_map(|(disk, _)| disk.range(..)) {
+            let (key, value) = entry.map_err(disk_failure)?;
+            revert(
+                record_key(&key).ok_or_else(|| damaged("a key of another length"))?,
+                &value,
+            )?;
+        }
+        undo.memory
+            .iter()
+            .try_for_each(|(key, value)| revert(*key, value))
+    }
+
+    fn spill(&mut self) -> Result<(), Failure> {
+        let parent = self.dir.reserve(self.bytes)?;
         let (disk, _) = match &mut self.disk {
             Some(open) => open,
             none => {
-                std::fs::create_dir_all(&self.dir)?;
-                let dir = TempDir::new_in(&self.dir)?;
-                none.insert((TemporaryMap::create(dir.path(), MEMORY_BYTES as u64)?, dir))
+                let dir = TempDir::new_in(parent).map_err(disk_failure)?;
+                let map = TemporaryMap::create(dir.path(), MEMORY_BYTES as u64).map_err(disk_failure)?;
+                none.insert((map, dir))
             }
         };
+
+        for (key, value) in &self.memory {
+            disk.insert(&disk_key(*key), value.clone())
+                .map_err(disk_failure)?;
+        }
+        self.memory.clear();
         self.bytes = 0;
-        std::mem::take(&mut self.memory)
-            .into_iter()
-            .try_for_each(|(key, value)| disk.insert(&disk_key(key), value))
+        Ok(())
     }
 
     pub(crate) fn clear(&mut self) {
-        *self = Self::new(std::mem::take(&mut self.dir));
+        *self = Self::new(self.dir.clone());
     }
 
     /// Removes the stable records, once enough were written to pay for reading all.
@@ -128,8 +208,9 @@ impl SpillMap {
         if self.written <= self.kept {
             return Ok(());
         }
-        let is_stable =
-            |value: &[u8]| Dot::decode_length_delimited(value).is_ok_and(|dot| stable.contains(dot));
+        let is_stable = |value: &[u8]| {
+            VersionVector::decode_length_delimited(value).is_ok_and(|writes| stable.covers(&writes))
+        };
         (self.kept, self.written) = (0, 0);
         if let Some((disk, _)) = &self.disk {
             // An outdated copy on disk must not outlive the record in memory.
@@ -158,34 +239,76 @@ impl SpillMap {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::vector::Dot;
+
+    fn map_in(dir: &TempDir, reserve_bytes: u64) -> SpillMap {
+        let path = dir.path().into();
+        SpillMap::new(SpillDirectory { path, reserve_bytes })
+    }
+
+    fn write(sequence: u64) -> VersionVector {
+        VersionVector::from_iter([Dot {
+            sequence,
+            ..Dot::default()
+        }])
+    }
+
+    fn record(number: u64) -> Vec<u8> {
+        vec![number as u8; 1 << 18]
+    }
+
+    fn has_others(map: &SpillMap, numbers: std::ops::Range<u64>) -> bool {
+        map.others::<Vec<u8>>(7)
+            .map(Result::unwrap)
+            .eq(numbers.rev().map(record))
+    }
 
     #[test]
     fn records_beyond_memory_stay_until_they_are_stable() {
         let dir = tempfile::tempdir().unwrap();
-        let mut map = SpillMap::new(dir.path().into());
-        let dot = |sequence| Dot {
-            sequence,
-            ..Dot::default()
-        };
-        let record = |number: u64| vec![number as u8; 1 << 18];
+        let mut map = map_in(&dir, 0);
         for number in 0..100 {
-            map.put((7, number), dot(100 - number), &record(number)).unwrap();
+            map.put((7, number), &write(100 - number), &record(number))
+                .unwrap();
         }
         assert!(map.disk.is_some() && map.bytes <= MEMORY_BYTES);
-        assert!(map.first::<Vec<u8>>(7).unwrap() == record(0));
-        assert!(
-            map.others::<Vec<u8>>(7)
-                .map(Result::unwrap)
-                .eq((1..100).rev().map(record))
-        );
+        assert!(map.first(7).unwrap() == Some(record(0)));
+        assert!(has_others(&map, 1..100));
 
-        map.put((7, 0), dot(1), &record(1)).unwrap();
-        map.sweep(&VersionVector { dots: vec![dot(90)] }).unwrap();
-        assert!(map.first::<Vec<u8>>(7).unwrap().is_empty());
-        assert!(
-            map.others::<Vec<u8>>(7)
-                .map(Result::unwrap)
-                .eq((1..10).rev().map(record))
-        );
+        map.put((7, 0), &write(1), &record(1)).unwrap();
+        map.sweep(&write(90)).unwrap();
+        assert!(map.first::<Vec<u8>>(7).unwrap().is_none());
+        assert!(has_others(&map, 1..10));
+    }
+
+    #[test]
+    fn records_beyond_memory_are_reverted() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut map = map_in(&dir, 0);
+        let mut undo = map_in(&dir, 0);
+        undo.put((7, 0), &write(1), &record(9)).unwrap();
+        for number in 0..100 {
+            map.put((7, number), &write(1), &record(number)).unwrap();
+        }
+        for number in 5..100 {
+            undo.put((7, number), &write(1), &record(number)).unwrap();
+        }
+
+        map.revert(&undo).unwrap();
+
+        assert!(undo.disk.is_some());
+        assert!(map.first(7).unwrap() == Some(record(9)));
+        assert!(has_others(&map, 1..5));
+    }
+
+    #[test]
+    fn records_leave_the_reserve_free() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut map = map_in(&dir, u64::MAX);
+
+        let written = (0..100).try_for_each(|number| map.put((7, number), &write(1), &record(number)));
+
+        assert_eq!(written.unwrap_err().code(), codes::store::DISK_FULL);
+        assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0);
     }
 }

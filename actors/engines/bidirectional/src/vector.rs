@@ -129,6 +129,14 @@ pub struct VersionVector {
     pub(crate) dots: Vec<Dot>,
 }
 
+impl FromIterator<Dot> for VersionVector {
+    fn from_iter<I: IntoIterator<Item = Dot>>(dots: I) -> Self {
+        let mut vector = Self::default();
+        dots.into_iter().for_each(|dot| vector.add(dot));
+        vector
+    }
+}
+
 impl VersionVector {
     /// A site's own transactions before a position of its log.
     pub(crate) fn before(site: SiteId, epoch: u32, position: &Position) -> Self {

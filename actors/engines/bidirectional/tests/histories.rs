@@ -1,4 +1,4 @@
-//! Random histories with late links, kills, wrong clocks and a forced removal.
+//! Random histories with late links, deadlocks, kills, wrong clocks and a forced removal.
 
 use std::collections::BTreeSet;
 
@@ -6,7 +6,7 @@ use oms_core::ConflictRule;
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 
 use crate::model::{
-    Algorithm, Group,
+    Algorithm, BatchEnd, Group,
     database::{COUNTS, ITEMS, POSTS, Site, USERS},
     oracle::{KEYS, Oracle, Violation},
 };
@@ -59,7 +59,14 @@ impl History {
             }
             80..95 => link.read_history(),
             _ if chosen == *late => {}
-            other => drop(link.step(random.random_range(1..8), other < 190).await),
+            other => {
+                let end = match other {
+                    ..180 => BatchEnd::Commit,
+                    180..190 => BatchEnd::Deadlock,
+                    _ => BatchEnd::Kill,
+                };
+                link.step(random.random_range(1..8), end).await;
+            }
         }
         None
     }

@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use oms_bidirectional::{CaptureStart, Link, LinkTopology as _, SiteTables, Versioning, site_id};
+use oms_bidirectional::{
+    CaptureStart, Link, LinkTopology as _, SiteTables, SpillDirectory, Versioning, site_id,
+};
 use oms_core::{Claim, ComponentId, Failure, Position, TablePair, TableSchema, codes, site_component};
 use oms_proto::Feature;
 use tokio_util::sync::CancellationToken;
@@ -17,10 +19,10 @@ use crate::{Context, table_sync::run_input::ApplyRunInput};
 
 /// How the present run resolves conflicts.
 #[derive(Default)]
-pub(super) struct ConflictResolution {
+pub(crate) struct ConflictResolution {
     /// The run applies changes that the destination may have already, and so resolves none.
     pub(super) is_replay: bool,
-    /// Kept between runs, because reading it again may take long.
+    /// Kept between runs and after transient errors, because reading it again may take long.
     log: Option<DestinationLog>,
 }
 
@@ -108,7 +110,10 @@ impl IncrSync {
                 let records = records_of(&context.id)?;
                 let site_records = records_of(&site_component(context.id.project()))?;
                 let site = topology.destination_site(site_records, &context.log)?;
-                let dir = topology.logs_dir.join(HISTORY_SPILL_DIR);
+                let dir = SpillDirectory {
+                    path: topology.logs_dir.join(HISTORY_SPILL_DIR),
+                    reserve_bytes: topology.reserve_bytes,
+                };
                 let is_new = matches!(start, CaptureStart::NewSource | CaptureStart::NewDestination);
                 log.insert(
                     DestinationLog::open(

@@ -1,9 +1,11 @@
 //! Reads the log of a link's destination into its history, and stores the position from which that can be rebuilt.
 
-use std::{path::PathBuf, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use oms_bidirectional::{HistoryReader, LogEnd, SiteHistory, SiteId, SiteState, SiteTables, VersionVector};
+use oms_bidirectional::{
+    HistoryReader, LogEnd, SiteHistory, SiteId, SiteState, SiteTables, SpillDirectory, VersionVector,
+};
 use oms_core::{
     ConflictRules, DecodeProgress, ErrorCode, Failure, LogDecoder, LogEvent, Position, RecordReader,
     RecordWriter, TableMap, codes,
@@ -221,7 +223,7 @@ impl DestinationLog {
     pub(super) async fn open(
         site: DestinationSite,
         priority: Vec<SiteId>,
-        dir: PathBuf,
+        dir: SpillDirectory,
         records: &dyn RecordReader,
         writer: &dyn RecordWriter,
         is_new: bool,

@@ -88,6 +88,8 @@ pub(crate) struct Recovery {
     /// Whether all tables are repaired after a gap in the log.
     pub(crate) reconciles: Option<LiveOption<bool>>,
     pub(crate) failure_memory: FailureMemory,
+    /// What the last run has left after a transient error.
+    pub(crate) resolution: Mutex<conflicts::ConflictResolution>,
 }
 
 /// The counters that accumulate over all runs.

@@ -223,10 +223,23 @@ impl IncrSync {
             coordinator: None,
             synchronizer: None,
             caught_up: false,
-            resolution: ConflictResolution::default(),
+            resolution: std::mem::take(&mut self.recovery.resolution.lock()),
         };
+
+        let result = self.apply_until_done(context, &mut session).await;
+        if result.as_ref().is_err_and(Failure::is_transient) {
+            *self.recovery.resolution.lock() = session.resolution;
+        }
+        result
+    }
+
+    async fn apply_until_done(
+        &self,
+        context: &Context,
+        session: &mut ApplySession,
+    ) -> Result<RunCompletion, Failure> {
         loop {
-            match Box::pin(self.apply(context, &mut session)).await {
+            match Box::pin(self.apply(context, session)).await {
                 Err(failure) if session.coordinator.is_some() => {
                     Box::pin(self.recover(context, failure)).await?
                 }

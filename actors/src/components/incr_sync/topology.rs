@@ -32,6 +32,8 @@ pub(crate) struct ProjectTopology {
     /// The records of [`oms_core::site_component`] at the source.
     pub(crate) source_records: Arc<dyn RecordReader>,
     pub(crate) logs_dir: PathBuf,
+    /// The space that histories leave free there.
+    pub(crate) reserve_bytes: u64,
 }
 
 /// Names the tables that a project captures.

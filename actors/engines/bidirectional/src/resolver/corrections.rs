@@ -84,8 +84,7 @@ impl Resolver {
         let Some(mut history) = self.history.as_ref().map(|history| history.lock()) else {
             return Ok(());
         };
-        history.is_uncommitted |= !history.writes.races.is_empty();
-        for (schema, key) in std::mem::take(&mut history.writes.races).into_values() {
+        for (schema, key) in history.writes.take_races().into_values() {
             let Some(number) = self.tables.find(&schema.name) else {
                 continue;
             };

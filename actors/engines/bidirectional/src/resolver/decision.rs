@@ -7,7 +7,7 @@ use oms_core::{ChangeKind, ConflictCause, ConflictRule, Failure, Row, codes};
 use super::Resolver;
 use crate::{
     counters::Counts,
-    history::{Arrival, Chain},
+    history::{Arrival, Chain, Durability},
     table::{SiteTable, is_equal_at, overlay},
     transaction::{Change, RowWrite, Stamp, WriteKind},
     vector::Dot,
@@ -132,7 +132,11 @@ impl Resolver {
                 Some(_) => Arrival::Locked,
                 None => Arrival::Knowing(&self.known),
             };
-            (met.chain, met.loses) = history.lock().writes.add(table, stamp, write, arrival)?;
+            (met.chain, met.loses) =
+                history
+                    .lock()
+                    .writes
+                    .add(table, stamp, write, arrival, Durability::Open)?;
             *has_lost = met.loses;
         }
         let outcome = match stamp.kind {

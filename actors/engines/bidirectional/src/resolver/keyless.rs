@@ -6,7 +6,7 @@ use oms_core::{ChangeKind, ConflictCause, Failure, LostRow, Row, RowOp, codes};
 
 use super::{Resolver, decision::stopped, is_refusal, strict_op};
 use crate::{
-    history::{Arrival, PastChange, Version},
+    history::{Arrival, Durability, PastChange, Version},
     transaction::{Change, Stamp},
     vector::SiteId,
 };
@@ -26,7 +26,7 @@ impl Resolver {
             history
                 .lock()
                 .writes
-                .add_change(table, stamp, change, Arrival::Locked)
+                .add_change(table, stamp, change, Arrival::Locked, Durability::Open)
         })
     }
 

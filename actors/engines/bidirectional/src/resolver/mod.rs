@@ -225,9 +225,6 @@ impl Resolver {
         if !self.is_delayed() {
             self.catch_up().await?;
         }
-        if let Some(history) = &self.history {
-            history.lock().is_uncommitted = true;
-        }
         Ok(())
     }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use oms_apply::{EventFeed, EventSource};
 use oms_bidirectional::{
-    CaptureStart, HistoryReader, Link, LinkFeed, LogEnd, SiteHistory, SiteTables, Versioning,
+    CaptureStart, HistoryReader, Link, LinkFeed, LogEnd, SiteHistory, SiteTables, SpillDirectory, Versioning,
 };
 use oms_core::{
     AppliedSet, Applier, ApplyMode, BinlogPosition, ContinuityProof, Failure, GtidState, LaneState, LogEvent,
@@ -105,17 +105,30 @@ impl LogEnd for DestinationLog {
     }
 }
 
+/// The end of a batch.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum BatchEnd {
+    Commit,
+    /// The link's run ends before the commit, and its history stays.
+    Deadlock,
+    Kill,
+}
+
 /// The state that a kill loses.
+struct LinkHistory {
+    history: Arc<SiteHistory>,
+    log: Arc<DestinationLog>,
+}
+
+/// The state that any error loses.
 struct LinkRun {
     applier: Box<dyn Applier>,
     source: LinkFeed,
     feed: Box<dyn EventFeed>,
     reached: LogCursor,
-    history: Arc<SiteHistory>,
-    log: Arc<DestinationLog>,
 }
 
-impl Drop for LinkRun {
+impl Drop for LinkHistory {
     fn drop(&mut self) {
         self.log.reader.lock().take();
     }
@@ -127,6 +140,7 @@ pub(crate) struct ModelLink {
     /// With the site's epoch there.
     history_start: (LogCursor, u32),
     capture: (String, CaptureStart),
+    history: Option<LinkHistory>,
     run: Option<LinkRun>,
 }
 
@@ -137,11 +151,12 @@ impl ModelLink {
             checkpoint: LogCursor { site: from, read: 0 },
             history_start: (LogCursor { site: to, read: 0 }, 0),
             capture: (String::new(), CaptureStart::NewDestination),
+            history: None,
             run: None,
         }
     }
 
-    async fn open(&self) -> LinkRun {
+    fn open_history(&self) -> LinkHistory {
         let topology = &self.topology;
         let (start, epoch) = self.history_start.clone();
         let rules = Some(&topology.rules);
@@ -153,7 +168,10 @@ impl ModelLink {
             start.site.id as u64,
             topology.members.lock().clone(),
             log.clone(),
-            std::env::temp_dir(),
+            SpillDirectory {
+                path: std::env::temp_dir(),
+                reserve_bytes: 0,
+            },
         ));
         let reader = HistoryReader::new(
             history.clone(),
@@ -161,8 +179,18 @@ impl ModelLink {
             start.position(),
             epoch,
         );
-        *log.reader.lock() = Some((reader, start.clone()));
-        log.read();
+        *log.reader.lock() = Some((reader, start));
+        LinkHistory { history, log }
+    }
+
+    async fn open(&mut self) -> LinkRun {
+        let kept = self.history.take().unwrap_or_else(|| self.open_history());
+        let LinkHistory { history, log } = self.history.insert(kept);
+        assert!(history.is_usable());
+        let destination = log.read().site;
+
+        let topology = &self.topology;
+        let rules = Some(&topology.rules);
         let versioning = Versioning {
             source: self.checkpoint.site.id as u64,
             history: history.clone(),
@@ -183,7 +211,7 @@ impl ModelLink {
         let applier = link
             .clone()
             .applier(
-                Box::new(Writer::new(start.site)),
+                Box::new(Writer::new(destination)),
                 Some(self.checkpoint.checkpoint()),
             )
             .await
@@ -197,8 +225,6 @@ impl ModelLink {
             feed: source.open(&self.checkpoint.position()).await.unwrap(),
             source,
             reached: self.checkpoint.clone(),
-            history,
-            log,
         }
     }
 
@@ -209,6 +235,7 @@ impl ModelLink {
             checkpoint: self.checkpoint.clone(),
             history_start: self.history_start.clone(),
             capture: self.capture.clone(),
+            history: None,
             run: None,
         }
     }
@@ -222,7 +249,7 @@ impl ModelLink {
     }
 
     pub(crate) fn read_history(&mut self) {
-        if let Some(run) = &self.run {
+        if let Some(run) = &self.history {
             let read = run.log.read();
             if run.history.can_forget(&run.history.writes()) {
                 let epoch = run.log.reader.lock().as_ref().unwrap().0.epoch();
@@ -231,8 +258,9 @@ impl ModelLink {
         }
     }
 
-    /// Applies a batch of transactions, or is killed before its commit. Returns whether it wrote.
-    pub(crate) async fn step(&mut self, transactions: usize, commits: bool) -> bool {
+    /// Applies a batch of transactions, or fails before its commit. Returns whether it wrote.
+    pub(crate) async fn step(&mut self, transactions: usize, end: BatchEnd) -> bool {
+        let commits = end == BatchEnd::Commit;
         let (mut run, is_new) = match self.run.take() {
             Some(run) => (run, false),
             None => (self.open().await, true),
@@ -290,6 +318,7 @@ impl ModelLink {
             self.checkpoint = run.reached.clone();
         }
         self.run = commits.then_some(run);
+        self.history.take_if(|_| end == BatchEnd::Kill);
         writes || is_new
     }
 }

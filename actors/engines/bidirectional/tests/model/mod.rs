@@ -11,6 +11,7 @@ use oms_bidirectional::{LinkTopology, Membership, SiteState};
 use oms_core::{ConflictRule, ConflictRules, Failure, LostRow, TableResolution};
 use parking_lot::Mutex;
 
+pub(crate) use self::link::BatchEnd;
 use self::{
     database::{Database, Site},
     link::ModelLink,
@@ -97,7 +98,7 @@ impl Group {
         self.links
             .get_mut(&(from, to))
             .unwrap()
-            .step(usize::MAX, true)
+            .step(usize::MAX, BatchEnd::Commit)
             .await;
     }
 
@@ -107,7 +108,7 @@ impl Group {
             let mut has_written = false;
             for link in self.links.values_mut() {
                 link.read_history();
-                has_written |= link.step(usize::MAX, true).await;
+                has_written |= link.step(usize::MAX, BatchEnd::Commit).await;
             }
             if !has_written {
                 return;

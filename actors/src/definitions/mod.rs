@@ -22,6 +22,7 @@ mod replicated_tables;
 mod selection;
 pub(crate) mod settings;
 mod site_definitions;
+mod site_details;
 mod stop_policy;
 mod table_list;
 #[cfg(test)]

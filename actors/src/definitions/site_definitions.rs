@@ -2,12 +2,17 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use oms_bidirectional::{SiteDetails, TableDetails};
 use oms_connector::{SchemaReader, SourceFacts};
 use oms_core::{CapturedTables, Failure, LoggedDdl, Source, TableName, TableSchema, UNSEEN_WRITES};
 use oms_schema::{DdlStatement, SchemaTracker};
 use serde::{Deserialize, Serialize};
 
-use super::{ParsedDdl, baseline::databases_of};
+use super::{
+    ParsedDdl,
+    baseline::databases_of,
+    site_details::{AddedColumns, ties},
+};
 
 /// A site's replicated tables at a position of its log.
 #[derive(Clone, Serialize, Deserialize)]
@@ -15,6 +20,22 @@ pub(crate) struct SiteDefinitions {
     #[serde(with = "super::archive::pairs")]
     pub(crate) schemas: BTreeMap<TableName, Arc<TableSchema>>,
     parsed: Option<(SourceFacts, SchemaTracker)>,
+    #[serde(default)]
+    added: AddedColumns,
+}
+
+impl SiteDefinitions {
+    pub(crate) fn details(&self) -> SiteDetails {
+        let details_of = |name: &TableName| {
+            let definition = self.parsed.as_ref().and_then(|(_, tracker)| tracker.table(name));
+            let details = TableDetails {
+                ties: definition.map(ties),
+                added: self.added.of(name),
+            };
+            (name.clone(), details)
+        };
+        self.schemas.keys().map(details_of).collect()
+    }
 }
 
 /// Reads and updates [`SiteDefinitions`].
@@ -53,6 +74,7 @@ impl SiteCatalog {
         Ok(SiteDefinitions {
             schemas: names.into_iter().zip(schemas).collect(),
             parsed,
+            added: AddedColumns::default(),
         })
     }
 
@@ -62,7 +84,11 @@ impl SiteCatalog {
         definitions: &mut SiteDefinitions,
         ddl: LoggedDdl,
     ) -> Result<Vec<TableName>, Failure> {
-        let SiteDefinitions { schemas, parsed } = definitions;
+        let SiteDefinitions {
+            schemas,
+            parsed,
+            added,
+        } = definitions;
         let ddl = ParsedDdl::new(ddl, parsed.as_ref().map(|(facts, _)| facts));
         let changed = ddl.changed_objects(schemas.keys()).unwrap_or_else(|| {
             schemas
@@ -71,6 +97,12 @@ impl SiteCatalog {
                 .cloned()
                 .collect()
         });
+        if let Some(statement) = &ddl.statement {
+            added.apply(statement, |table| {
+                let columns = schemas.get(table).into_iter().flat_map(|schema| &schema.columns);
+                columns.map(|column| column.name.clone()).collect()
+            });
+        }
         if let Some((_, tracker)) = parsed
             && ddl
                 .statement
@@ -100,6 +132,12 @@ impl SiteCatalog {
                 schemas.insert(name, Arc::new(schema));
             }
         }
+
+        added.retain(|table, column| {
+            schemas
+                .get(table)
+                .is_some_and(|schema| schema.column_index(column).is_some())
+        });
         Ok(suspects)
     }
 

@@ -26,7 +26,7 @@ fn lane_state(
 #[async_trait]
 impl ApplierLayer for Link {
     async fn applier(self: Arc<Self>, claim: &dyn Claim, _: LaneId) -> Result<Box<dyn Applier>, Failure> {
-        let writer = claim.site_writer(self.tables.for_writer()?).await?;
+        let writer = claim.site_writer(self.writer_tables()?).await?;
         let checkpoint = claim.checkpoint().await?.map(lane_state);
         Link::applier(self, writer, checkpoint).await
     }

@@ -12,6 +12,7 @@ use prost::Message;
 
 use crate::{
     damaged,
+    details::SiteDetails,
     history::{Arrival, Durability},
     note::{Note, NoteDecoder, decode_row, encode_row},
     site_history::SiteHistory,
@@ -51,7 +52,7 @@ struct OpenTransaction {
 pub struct HistoryReader {
     history: Arc<SiteHistory>,
     /// In the order of the decoder's tables.
-    pub tables: SiteTables,
+    tables: SiteTables,
     position: Position,
     open: OpenTransaction,
     notes: NoteDecoder,
@@ -67,10 +68,18 @@ fn read_event(file: &mut BufReader<File>) -> Result<PendingEvent, Failure> {
 
 impl HistoryReader {
     /// A reader of the events after `position`, at which the site had this [`crate::SiteState::epoch`].
-    pub fn new(history: Arc<SiteHistory>, tables: SiteTables, position: Position, epoch: u32) -> Self {
+    pub fn new(
+        history: Arc<SiteHistory>,
+        mut tables: SiteTables,
+        details: SiteDetails,
+        position: Position,
+        epoch: u32,
+    ) -> Self {
         let earlier = VersionVector::before(history.site, epoch, &position);
         history.lock().local.add_all(&earlier);
         history.lock().epoch = epoch;
+        tables.refine(&details);
+        history.lock().details = details;
 
         let mut reader = Self {
             history,
@@ -83,12 +92,19 @@ impl HistoryReader {
         reader
     }
 
+    /// Takes the tables as DDL has left them. Must precede the [`HistoryReader::advance`] past that DDL.
+    pub fn redefine(&mut self, mut tables: SiteTables, details: SiteDetails) {
+        tables.refine(&details);
+        self.tables = tables;
+        self.history.lock().details = details;
+    }
+
     /// The site's epoch after the events so far.
     pub fn epoch(&self) -> u32 {
         self.history.lock().epoch
     }
 
-    /// Takes the next event.
+    /// Takes the next event. DDL is left to [`HistoryReader::redefine`].
     pub fn push(&mut self, event: LogEvent) -> Result<(), Failure> {
         match event {
             LogEvent::Begin { id } => {
@@ -121,8 +137,7 @@ impl HistoryReader {
                 self.advance(position);
             }
             LogEvent::Heartbeat { position, .. } => self.advance(position),
-            LogEvent::Ddl(ddl) => self.advance(ddl.position),
-            LogEvent::Abort | LogEvent::Coordinates(_) => {}
+            LogEvent::Ddl(_) | LogEvent::Abort | LogEvent::Coordinates(_) => {}
         }
         Ok(())
     }

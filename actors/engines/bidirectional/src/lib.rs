@@ -6,8 +6,10 @@
 
 mod applier;
 mod claim;
+mod column_sets;
 mod convert;
 mod counters;
+mod details;
 mod feed;
 mod history;
 mod history_reader;
@@ -24,6 +26,7 @@ mod tables;
 mod transaction;
 mod vector;
 
+pub use details::{AddedColumn, InitialValue, SiteDetails, TableDetails};
 pub use feed::LinkFeed;
 pub use history_reader::HistoryReader;
 pub use link::{CaptureStart, Link, LinkRole, LinkTopology, Membership, Versioning};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use oms_core::{Applier, Failure, LaneState, RowOp, SiteWriter};
+use oms_core::{Applier, Failure, LaneState, RowOp, SiteWriter, TablePair};
 use parking_lot::Mutex;
 
 use crate::{
@@ -94,13 +94,22 @@ pub struct Link {
 
 impl Link {
     /// Without `versioning`, a row that differs from a change's before image is a conflict. `logs_cascades` is the source's.
-    pub fn new(tables: SiteTables, logs_cascades: bool, versioning: Option<Versioning>) -> Arc<Self> {
+    pub fn new(mut tables: SiteTables, logs_cascades: bool, versioning: Option<Versioning>) -> Arc<Self> {
+        if let Some(versioning) = &versioning {
+            tables.refine(&versioning.history.lock().details);
+        }
+
         Arc::new(Self {
             tables: Arc::new(tables),
             logs_cascades,
             versioning,
             progress: Mutex::default(),
         })
+    }
+
+    /// The tables of the writer that [`Link::applier`] takes.
+    pub fn writer_tables(&self) -> Result<Arc<Vec<TablePair>>, Failure> {
+        self.tables.for_writer()
     }
 
     /// The applier that continues at `checkpoint`. It takes all transactions, in log order.

@@ -8,6 +8,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
 use crate::{
+    details::SiteDetails,
     history::History,
     spill::SpillDirectory,
     transaction::Transaction,
@@ -32,8 +33,9 @@ pub trait LogEnd: Send + Sync {
 pub(crate) struct HistoryState {
     pub(crate) writes: History,
     pub(crate) position: Option<Position>,
-    /// The site's epoch there.
+    /// The site's epoch and the details of its tables there.
     pub(crate) epoch: u32,
+    pub(crate) details: SiteDetails,
     /// The applications' writes up to there.
     pub(crate) local: VersionVector,
     /// The vector and serial of the last state that was read.
@@ -67,6 +69,7 @@ impl SiteHistory {
             writes: History::new(site, priority, dir.clone()),
             position: None,
             epoch: 0,
+            details: SiteDetails::default(),
             local: VersionVector::default(),
             logged: VersionVector::default(),
             serial: 0,

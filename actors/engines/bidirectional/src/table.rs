@@ -4,10 +4,18 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use oms_core::{
-    ColumnType, ConflictRule, Failure, Row, RowBuilder, TablePair, TableResolution, TableSchema, Value,
+    ColumnType, ConflictRule, Failure, FilledColumn, Row, RowBuilder, TablePair, TableResolution,
+    TableSchema, Value,
 };
 
-use crate::{damaged, precedence, transaction::RowWrite, vector::checksum};
+use crate::{
+    column_sets::{ColumnSet, column_sets, ties},
+    damaged,
+    details::{InitialValue, TableDetails},
+    precedence,
+    transaction::RowWrite,
+    vector::checksum,
+};
 
 /// The checksum of a table's name and a row's key; without a key, of all its values.
 pub(crate) type RowId = u128;
@@ -27,6 +35,14 @@ pub struct SiteTable {
     /// `None`: the sites may differ on purpose, and only crossing updates are decided.
     pub(crate) rule: Option<ConflictRule>,
     deciding: Option<usize>,
+    /// All columns but the key and the counters.
+    pub(crate) sets: Vec<ColumnSet>,
+    /// As [`TablePair::is_redefinable`].
+    pub(crate) is_redefinable: bool,
+    /// As [`TablePair::filled`].
+    pub(crate) filled: Vec<FilledColumn>,
+    /// Added columns in which older rows may have other values at each site.
+    uncertain: Vec<usize>,
 }
 
 /// Builds a row from the value of each column.
@@ -99,7 +115,7 @@ impl SiteTable {
             .iter()
             .map(|column| (&column.name, &column.ty))
             .collect();
-        Self {
+        let mut table = Self {
             layout: serde_json::to_vec(&layout).unwrap_or_default().into(),
             counters: resolution
                 .iter()
@@ -116,7 +132,46 @@ impl SiteTable {
             written,
             unique,
             rule,
+            sets: Vec::new(),
+            is_redefinable: pair.is_redefinable,
+            filled: pair.filled.clone(),
+            uncertain: Vec::new(),
+        };
+        table.refine(&TableDetails::default());
+        table
+    }
+
+    /// Takes up what the site's DDL says about the table.
+    pub(crate) fn refine(&mut self, details: &TableDetails) {
+        let excluded: Vec<usize> = self.key.iter().flatten().chain(&self.counters).copied().collect();
+        let ties = ties(&self.schema, details.ties.as_deref());
+        self.sets = column_sets(&self.schema, &ties, &excluded);
+
+        for added in details.added.iter().filter(|_| self.is_redefinable) {
+            let Some(column) = self.schema.column_index(&added.name) else {
+                continue;
+            };
+            let value = match &added.value {
+                InitialValue::Null if self.schema.columns[column].nullable => Some("NULL".to_owned()),
+                InitialValue::Implicit => None,
+                InitialValue::Literal(sql) => Some(sql.clone()),
+                InitialValue::Expression(sql) => {
+                    self.uncertain.push(column);
+                    Some(sql.clone())
+                }
+                InitialValue::Null | InitialValue::Unknown => {
+                    self.uncertain.push(column);
+                    continue;
+                }
+            };
+            self.filled.retain(|filled| filled.column != column);
+            self.filled.push(FilledColumn { column, value });
         }
+    }
+
+    /// Whether an insert of this row may give an added column another value than other sites have.
+    pub(crate) fn is_filled_uncertainly(&self, row: &Row) -> bool {
+        self.uncertain.iter().any(|at| row.get(*at).is_absent())
     }
 
     /// Why the rule cannot be kept for this table.

@@ -10,6 +10,7 @@ use oms_core::{
 use crate::{
     convert::RowConverter,
     damaged,
+    details::SiteDetails,
     table::SiteTable,
     transaction::{Change, KeyChecks},
 };
@@ -172,6 +173,15 @@ impl SiteTables {
         }
     }
 
+    /// Takes up what the site's DDL says about its tables.
+    pub(crate) fn refine(&mut self, details: &SiteDetails) {
+        for table in &mut self.tables {
+            if let Some(details) = details.of(&table.schema.name) {
+                table.refine(details);
+            }
+        }
+    }
+
     /// The tables of a [`oms_core::SiteWriter`].
     pub(crate) fn for_writer(&self) -> Result<Arc<Vec<TablePair>>, Failure> {
         let mut all = Vec::new();
@@ -184,7 +194,7 @@ impl SiteTables {
                 .map(|key| key.iter().filter_map(place).collect());
             all.push(TablePair {
                 is_redefinable: pair.is_redefinable,
-                filled: pair.filled.clone(),
+                filled: table.filled.clone(),
                 ..own
             });
         }

@@ -7,7 +7,7 @@ use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 
 use crate::model::{
     Algorithm, BatchEnd, Group,
-    database::{COUNTS, ITEMS, POSTS, Site, USERS},
+    database::{COUNTS, FIRST_DEFAULT, ITEMS, NOTES, POSTS, Site, USERS},
     oracle::{KEYS, Oracle, Violation},
 };
 
@@ -182,4 +182,39 @@ async fn unique_values_children_and_counters_converge() {
 #[tokio::test]
 async fn they_converge_with_delayed_logs() {
     constrained_tables_converge(Algorithm::DelayedVersions).await;
+}
+
+/// Rows 0 to 2 are written at all sites, and the others are inserted once.
+#[tokio::test]
+async fn older_rows_get_the_first_default_of_an_added_column() {
+    for seed in seeds() {
+        let mut history = History::new(seed, Algorithm::Versions).await;
+        let altered_at = history.random.random_range(10..STEPS / 2);
+        let mut older = Vec::new();
+        for now in 0..STEPS {
+            if now == altered_at {
+                history.group.sites[0].lock().alter();
+            }
+            let Some((site, time)) = history.step(now).await else {
+                continue;
+            };
+
+            let is_altered = site.lock().is_altered();
+            let [id, n] = [5, 4].map(|end| history.random.random_range(0..end));
+            let id = if id < 3 { id } else { now + 3 };
+            let kept = site.get(NOTES, id).map_or(0, |row| row[2]);
+            let v = if is_altered && n > 1 { now + 100 } else { kept };
+            site.write(time, &[(NOTES, id, (n > 0).then_some([n, v]))]);
+            older.extend((!is_altered && id >= 3).then_some(id));
+        }
+        history.group.settle().await;
+
+        let first = history.group.sites[0].clone();
+        let rows = first.lock().rows.clone();
+        for site in &history.group.sites {
+            assert_eq!(site.lock().rows, rows, "seed {seed}");
+        }
+        let mut older = older.into_iter().filter_map(|id| first.get(NOTES, id));
+        assert!(older.all(|row| row[2] == FIRST_DEFAULT), "seed {seed}");
+    }
 }

@@ -163,7 +163,8 @@ impl DestinationSite {
             history.note_gap(&start.position, start.epoch);
         }
         let (mut decoder, tables) = self.decoder(&start)?;
-        let mut reader = HistoryReader::new(history.clone(), tables, start.position, start.epoch);
+        let details = start.definitions.details();
+        let mut reader = HistoryReader::new(history.clone(), tables, details, start.position, start.epoch);
         let (mut definitions, mut events, mut has_ddl) = (start.definitions, Vec::new(), false);
         loop {
             let record = capture.next().await?;
@@ -185,7 +186,6 @@ impl DestinationSite {
                 }
             }
             if let Some(position) = record.position {
-                reader.advance(position.clone());
                 let reached = LogCursor {
                     position,
                     epoch: reader.epoch(),
@@ -193,8 +193,11 @@ impl DestinationSite {
                     follows_gap: false,
                 };
                 if std::mem::take(&mut has_ddl) {
-                    (decoder, reader.tables) = self.decoder(&reached)?;
+                    let (next, tables) = self.decoder(&reached)?;
+                    decoder = next;
+                    reader.redefine(tables, definitions.details());
                 }
+                reader.advance(reached.position.clone());
                 *cursor.lock() = reached;
             }
         }

@@ -3,7 +3,9 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use oms_apply::EventSource;
-use oms_core::{Failure, LoggedDdl, Position, TableName, TablePair, TableSchema, UNSEEN_WRITES, codes};
+use oms_core::{
+    Failure, FilledColumn, LoggedDdl, Position, TableName, TablePair, TableSchema, UNSEEN_WRITES, codes,
+};
 use oms_schema::{DdlSelection as _, DdlStatement};
 use tokio::time::{Instant, sleep};
 
@@ -353,7 +355,11 @@ impl DdlReplicator {
                     .collect();
                 filled.retain(|index| required.contains(index));
             }
-            pair.filled = filled;
+            pair.filled = Vec::from_iter(
+                filled
+                    .into_iter()
+                    .map(|column| FilledColumn { column, value: None }),
+            );
         }
         Ok(pairs)
     }

@@ -109,7 +109,7 @@ impl Lineage {
 }
 
 /// The name that a clause gives a column: empty if it drops it, `None` if it is about something else.
-fn new_name(clause: &AlterClause, column: &str) -> Option<String> {
+pub(in crate::definitions) fn new_name(clause: &AlterClause, column: &str) -> Option<String> {
     let (old, new) = match clause {
         AlterClause::DropColumn { name, .. } => (name, ""),
         AlterClause::RenameColumn { old, new, .. } => (old, new.as_str()),

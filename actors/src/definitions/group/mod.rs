@@ -11,11 +11,11 @@ use std::{
     time::Duration,
 };
 
-use oms_core::{ComponentId, Failure, RecordReader, Sink, TableName, TableSchema};
+use oms_core::{ComponentId, Failure, RecordReader, Sink, TableName, TableSchema, codes};
 use parking_lot::Mutex;
 
 pub(super) use self::{
-    lineage::{Lineage, fitting_pairs},
+    lineage::{Lineage, fitting_pairs, new_name},
     lookahead::Lookahead,
     mark::{DROP_NOTICE, GroupMark},
 };
@@ -77,7 +77,8 @@ impl GroupLink {
     /// Whether DDL has changed the destination since the run was paired, which may explain its failure. True once for each run.
     pub(crate) async fn is_outdated(&self, sink: &dyn Sink, failure: &Failure) -> Result<bool, Failure> {
         let paired = std::mem::take(&mut *self.paired.lock());
-        if paired.is_empty() || failure.is_transient() || failure.is_fenced() {
+        let is_unrelated = failure.is_transient() && failure.code() != codes::apply::DDL_AWAITED;
+        if paired.is_empty() || is_unrelated || failure.is_fenced() {
             return Ok(false);
         }
         Ok(read_catalog(sink, paired.keys().cloned().collect()).await? != paired)

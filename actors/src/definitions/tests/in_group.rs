@@ -139,7 +139,8 @@ async fn a_group_link_finds_the_ddl_of_its_destination_later_in_its_log() {
     let pairs = pairs(&world).await.unwrap();
     assert_eq!(pairs.len(), 1);
     assert_eq!(pairs[0].columns.len(), 2);
-    assert_eq!(pairs[0].filled, [pairs[0].destination.column_index("n").unwrap()]);
+    let column = pairs[0].destination.column_index("n").unwrap();
+    assert_eq!(pairs[0].filled, [oms_core::FilledColumn { column, value: None }]);
 }
 
 #[tokio::test]

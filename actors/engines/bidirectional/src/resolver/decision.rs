@@ -231,6 +231,9 @@ impl Resolver {
         {
             self.correct(write.id, None)?;
         }
+        if row.is_none() && outcome == Outcome::Replace && table.is_filled_uncertainly(write.image) {
+            self.correct(write.id, None)?;
+        }
         if row.is_none() && write.before.is_some() && outcome == Outcome::Replace {
             self.note_revival(met.change);
         }

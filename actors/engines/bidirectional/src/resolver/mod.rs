@@ -7,7 +7,7 @@ mod keyless;
 mod refusals;
 
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, BTreeSet, HashMap},
     sync::Arc,
 };
 
@@ -224,6 +224,33 @@ impl Resolver {
         self.is_current = false;
         if !self.is_delayed() {
             self.catch_up().await?;
+        }
+        self.check_added_columns(transactions)
+    }
+
+    /// Refuses to write a table that has gained a column since the run began. An insert would give that its present default.
+    fn check_added_columns(&self, transactions: &[Transaction]) -> Result<(), Failure> {
+        let Some(history) = self.history.as_ref().map(|history| history.lock()) else {
+            return Ok(());
+        };
+        let changes = transactions.iter().flat_map(|transaction| &transaction.changes);
+        let numbers: BTreeSet<u32> = changes.map(|change| change.table).collect();
+
+        for table in numbers
+            .into_iter()
+            .map(|number| &self.tables[number])
+            .filter(|table| table.is_redefinable)
+        {
+            let schema = &table.schema;
+            let mut added = history
+                .details
+                .of(&schema.name)
+                .into_iter()
+                .flat_map(|details| &details.added);
+            if let Some(column) = added.find(|column| schema.column_index(&column.name).is_none()) {
+                let message = format!("{} has gained the column {}", schema.name, column.name);
+                return Err(Failure::new(codes::apply::DDL_AWAITED, message));
+            }
         }
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! A database with unique keys, a cascading foreign key and a log. Every table has three integer columns.
+//! A database with unique keys, a cascading foreign key and a log. Every table has three integer columns, once DDL has added the last of `notes`.
 
 use std::{
     collections::BTreeMap,
@@ -7,9 +7,10 @@ use std::{
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use oms_bidirectional::{AddedColumn, InitialValue, SiteDetails, TableDetails};
 use oms_core::{
     Applier, ErrorCode, Failure, LaneState, LogEvent, LostRow, Row, RowBuilder, RowChange, RowOp, SiteWriter,
-    TableName, TableSchema, Value, codes,
+    TableName, TablePair, TableSchema, Value, codes,
 };
 use oms_schema::TableDefinition;
 use parking_lot::{Mutex, MutexGuard};
@@ -19,42 +20,79 @@ pub(crate) const MARKS: u32 = 1;
 pub(crate) const COUNTS: u32 = 2;
 pub(crate) const USERS: u32 = 3;
 pub(crate) const POSTS: u32 = 4;
+pub(crate) const NOTES: u32 = 5;
 
-pub(crate) static SCHEMAS: LazyLock<Vec<Arc<TableSchema>>> = LazyLock::new(|| {
-    let parent = ", CONSTRAINT `f` FOREIGN KEY (`n`) REFERENCES users (`id`) ON DELETE CASCADE";
+/// The default with which `notes.v` is added, and the one that it gets right afterwards.
+pub(crate) const FIRST_DEFAULT: i64 = 7;
+const LATER_DEFAULT: i64 = 8;
+
+fn schema(name: &str, columns: &str, constraints: &str) -> Arc<TableSchema> {
+    let sql =
+        format!("CREATE TABLE {name} (`id` bigint NOT NULL, {columns}, PRIMARY KEY (`id`){constraints})");
+    let definition = TableDefinition::parse(&sql).unwrap();
+    Arc::new(
+        definition
+            .to_schema(TableName::new("d", name), &str::to_owned)
+            .unwrap(),
+    )
+}
+
+static SCHEMAS: LazyLock<Vec<Arc<TableSchema>>> = LazyLock::new(|| {
+    let cascade = ", CONSTRAINT `f` FOREIGN KEY (`n`) REFERENCES users (`id`) ON DELETE CASCADE";
     let tables = [
         ("items", ""),
         ("marks", ""),
         ("counts", ""),
         ("users", ", UNIQUE KEY `u` (`n`)"),
-        ("posts", parent),
+        ("posts", cascade),
+        ("notes", ""),
     ];
-    let schema = |(name, more)| {
-        let sql = format!(
-            "CREATE TABLE {name} (`id` bigint NOT NULL, `n` bigint, `v` bigint, PRIMARY KEY (`id`){more})"
-        );
-        Arc::new(
-            TableDefinition::parse(&sql)
-                .unwrap()
-                .to_schema(TableName::new("d", name), &str::to_owned)
-                .unwrap(),
-        )
-    };
-    tables.map(schema).into()
+    tables
+        .map(|(name, constraints)| schema(name, "`n` bigint, `v` bigint", constraints))
+        .into()
 });
+
+/// A site's tables before or after it has added `notes.v`.
+pub(super) fn schemas(is_altered: bool) -> Vec<Arc<TableSchema>> {
+    static FIRST_NOTES: LazyLock<Arc<TableSchema>> = LazyLock::new(|| schema("notes", "`n` bigint", ""));
+
+    let mut schemas = SCHEMAS.clone();
+    if !is_altered {
+        schemas[NOTES as usize] = FIRST_NOTES.clone();
+    }
+    schemas
+}
+
+pub(super) fn details(is_altered: bool) -> SiteDetails {
+    let added = is_altered.then(|| AddedColumn {
+        name: "v".into(),
+        value: InitialValue::Literal(FIRST_DEFAULT.to_string()),
+    });
+    let details = TableDetails {
+        ties: None,
+        added: added.into_iter().collect(),
+    };
+    SiteDetails::from_iter([(TableName::new("d", "notes"), details)])
+}
 
 /// `id`, `n` and `v`.
 pub(crate) type Values = [i64; 3];
 
-fn row(values: &Values) -> Row {
-    RowBuilder::build(values.iter().map(|n| Value::Int(*n))).unwrap()
+fn row(values: &Values, width: usize) -> Row {
+    RowBuilder::build(values[..width].iter().map(|n| Value::Int(*n))).unwrap()
 }
 
-pub(crate) fn values(row: &Row) -> Values {
+fn values_or(row: &Row, absent: i64) -> Values {
     [0, 1, 2].map(|at| match row.get(at) {
         Value::Int(n) => n,
+        Value::Absent => absent,
         other => panic!("{other:?}"),
     })
+}
+
+/// Absent values are -1.
+pub(crate) fn values(row: &Row) -> Values {
+    values_or(row, -1)
 }
 
 /// By table and id.
@@ -93,9 +131,38 @@ pub(crate) struct Database {
     pub(crate) log: Vec<(i64, Vec<LogEvent>)>,
     /// The lengths of the log at which new files began.
     rotations: Vec<usize>,
+    /// The length of the log before the DDL that added `notes.v`.
+    altered_at: Option<usize>,
 }
 
 impl Database {
+    /// Adds `notes.v`, unless the site has it. The statement is an empty transaction.
+    pub(crate) fn alter(&mut self) {
+        if self.altered_at.is_none() {
+            self.altered_at = Some(self.log.len());
+            self.log.push((0, Vec::new()));
+            let notes = self.rows.0.range_mut((NOTES, 0)..(NOTES + 1, 0));
+            notes.for_each(|(_, row)| row[2] = FIRST_DEFAULT);
+        }
+    }
+
+    /// Whether the DDL is among the first so many transactions.
+    pub(super) fn is_altered_at(&self, transactions: usize) -> bool {
+        self.altered_at.is_some_and(|at| at < transactions)
+    }
+
+    pub(crate) fn is_altered(&self) -> bool {
+        self.altered_at.is_some()
+    }
+
+    fn width(&self, table: u32) -> usize {
+        if table == NOTES && !self.is_altered() {
+            2
+        } else {
+            3
+        }
+    }
+
     pub(crate) fn rotate(&mut self) {
         self.rotations.push(self.log.len());
     }
@@ -144,8 +211,8 @@ impl Site {
             }
             events.push(LogEvent::Row(RowChange {
                 table,
-                before: before.as_ref().map(row),
-                after: after.as_ref().map(row),
+                before: before.map(|old| row(&old, database.width(table))),
+                after: after.map(|new| row(&new, database.width(table))),
                 cascades: true,
             }));
         }
@@ -158,17 +225,36 @@ impl Site {
 /// Works on a copy, because nothing else runs during a link's transaction.
 pub(super) struct Writer {
     site: Site,
+    tables: Arc<Vec<TablePair>>,
     open: Database,
     notes: Vec<LogEvent>,
 }
 
 impl Writer {
-    pub(super) fn new(site: Site) -> Self {
+    pub(super) fn new(site: Site, tables: Arc<Vec<TablePair>>) -> Self {
         Self {
             site,
+            tables,
             open: Database::default(),
             notes: Vec::new(),
         }
+    }
+
+    fn row(&self, table: u32, values: &Values) -> Row {
+        row(values, self.tables[table as usize].destination.columns.len())
+    }
+
+    /// The value of the last column after a write that lacks it.
+    fn absent_value(&self, op: &RowOp) -> i64 {
+        let stored = op
+            .before
+            .as_ref()
+            .and_then(|old| self.open.rows.0.get(&(op.table, values(old)[0])));
+        let filled = self.tables[op.table as usize].filled.first();
+        let inserted = filled.map_or(LATER_DEFAULT, |filled| {
+            filled.value.as_ref().unwrap().parse().unwrap()
+        });
+        stored.map_or(inserted, |row| row[2])
     }
 }
 
@@ -186,10 +272,11 @@ impl Applier for Writer {
 
     async fn write(&mut self, ops: &[RowOp]) -> Result<(), Failure> {
         ops.iter().try_for_each(|op| {
+            let absent = self.absent_value(op);
             self.open.rows.change(
                 op.table,
                 op.before.as_ref().map(values),
-                op.after.as_ref().map(values),
+                op.after.as_ref().map(|new| values_or(new, absent)),
             )
         })
     }
@@ -253,12 +340,16 @@ impl SiteWriter for Writer {
             .of(table)
             .filter(matches)
             .take(limit)
-            .map(row)
+            .map(|found| self.row(table, found))
             .collect())
     }
 
     async fn lock_duplicate(&mut self, table: u32, new: &Row) -> Result<Option<Row>, Failure> {
-        Ok(self.open.rows.duplicate(table, &values(new)).map(row))
+        Ok(self
+            .open
+            .rows
+            .duplicate(table, &values(new))
+            .map(|found| self.row(table, found)))
     }
 
     async fn record(&mut self, rows: &[LostRow]) -> Result<(), Failure> {

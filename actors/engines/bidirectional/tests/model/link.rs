@@ -8,14 +8,14 @@ use oms_bidirectional::{
     CaptureStart, HistoryReader, Link, LinkFeed, LogEnd, SiteHistory, SiteTables, SpillDirectory, Versioning,
 };
 use oms_core::{
-    AppliedSet, Applier, ApplyMode, BinlogPosition, ContinuityProof, Failure, GtidState, LaneState, LogEvent,
-    Position, RowChange, RowOp, TablePair, TransactionOrigin, Watermark,
+    AppliedSet, Applier, ApplyMode, BinlogPosition, ConflictRules, ContinuityProof, Failure, GtidState,
+    LaneState, LogEvent, Position, RowChange, RowOp, TablePair, TransactionOrigin, Watermark, codes,
 };
 use parking_lot::Mutex;
 
 use super::{
     Algorithm, Topology,
-    database::{SCHEMAS, Site, Writer},
+    database::{Site, Writer, details, schemas},
 };
 
 #[derive(Clone)]
@@ -34,6 +34,10 @@ impl LogCursor {
             proof: ContinuityProof::default(),
         }
         .into()
+    }
+
+    fn is_altered(&self) -> bool {
+        self.site.lock().is_altered_at(self.read)
     }
 
     fn checkpoint(&self) -> LaneState {
@@ -80,6 +84,7 @@ impl EventFeed for LogCursor {
 
 struct DestinationLog {
     reader: Mutex<Option<(HistoryReader, LogCursor)>>,
+    rules: ConflictRules,
     is_delayed: bool,
 }
 
@@ -87,9 +92,16 @@ impl DestinationLog {
     fn read(&self) -> LogCursor {
         let mut locked = self.reader.lock();
         let (reader, cursor) = locked.as_mut().unwrap();
-        std::iter::from_fn(|| cursor.transaction())
-            .flatten()
-            .for_each(|event| reader.push(event).unwrap());
+        let mut was_altered = cursor.is_altered();
+        while let Some(events) = cursor.transaction() {
+            if !std::mem::replace(&mut was_altered, cursor.is_altered()) && was_altered {
+                reader.redefine(
+                    SiteTables::of_site(&schemas(true), Some(&self.rules)).unwrap(),
+                    details(true),
+                );
+            }
+            events.into_iter().for_each(|event| reader.push(event).unwrap());
+        }
         cursor.clone()
     }
 }
@@ -162,6 +174,7 @@ impl ModelLink {
         let rules = Some(&topology.rules);
         let log = Arc::new(DestinationLog {
             reader: Mutex::default(),
+            rules: topology.rules.clone(),
             is_delayed: topology.algorithm == Algorithm::DelayedVersions,
         });
         let history = Arc::new(SiteHistory::new(
@@ -175,7 +188,8 @@ impl ModelLink {
         ));
         let reader = HistoryReader::new(
             history.clone(),
-            SiteTables::of_site(&SCHEMAS, rules).unwrap(),
+            SiteTables::of_site(&schemas(start.is_altered()), rules).unwrap(),
+            details(start.is_altered()),
             start.position(),
             epoch,
         );
@@ -199,10 +213,13 @@ impl ModelLink {
             start: self.capture.1,
             has_epochs: true,
         };
-        let pairs = SCHEMAS
-            .iter()
-            .map(|table| TablePair::by_name(table.clone(), table.clone()).unwrap())
-            .collect();
+        let sources = schemas(self.checkpoint.is_altered());
+        let destinations = schemas(destination.lock().is_altered());
+        let pair = |(source, destination)| TablePair {
+            is_redefinable: true,
+            ..TablePair::by_name(source, destination).unwrap()
+        };
+        let pairs = sources.into_iter().zip(destinations).map(pair).collect();
         let link = Link::new(
             SiteTables::of_link(pairs, rules).unwrap(),
             false,
@@ -211,7 +228,7 @@ impl ModelLink {
         let applier = link
             .clone()
             .applier(
-                Box::new(Writer::new(destination)),
+                Box::new(Writer::new(destination, link.writer_tables().unwrap())),
                 Some(self.checkpoint.checkpoint()),
             )
             .await
@@ -266,7 +283,11 @@ impl ModelLink {
             None => (self.open().await, true),
         };
         let mut ops = Vec::new();
+        let is_at_ddl = |cursor: &LogCursor| cursor.is_altered() != self.checkpoint.is_altered();
         for _ in 0..transactions {
+            if is_at_ddl(&run.reached) {
+                break;
+            }
             let Some(events) = run.feed.next(0).await.unwrap() else {
                 break;
             };
@@ -306,18 +327,24 @@ impl ModelLink {
             }
         }
         let reached = run.reached.checkpoint();
+        let ends_at_ddl = is_at_ddl(&run.reached);
         let writes = !ops.is_empty()
+            || ends_at_ddl
             || run
                 .source
                 .needs_checkpoint(&self.checkpoint.checkpoint().watermark, &reached.watermark);
-        if writes {
-            run.applier.begin_writing(&ops).await.unwrap();
+        if writes && let Err(failure) = run.applier.begin_writing(&ops).await {
+            assert_eq!(failure.code(), codes::apply::DDL_AWAITED, "{failure}");
+            return true;
         }
         if writes && commits {
             run.applier.commit(&reached).await.unwrap();
             self.checkpoint = run.reached.clone();
+            if ends_at_ddl {
+                self.history_start.0.site.lock().alter();
+            }
         }
-        self.run = commits.then_some(run);
+        self.run = (commits && !ends_at_ddl).then_some(run);
         self.history.take_if(|_| end == BatchEnd::Kill);
         writes || is_new
     }

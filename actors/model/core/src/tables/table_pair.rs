@@ -22,8 +22,17 @@ pub struct TablePair {
     pub key: Option<Vec<usize>>,
     /// The destination may get DDL before the rows that precede it have arrived, as in a replication group.
     pub is_redefinable: bool,
-    /// Indexes of the destination's columns that have no pair and no default. An insert gives them their type's implicit one.
-    pub filled: Vec<usize>,
+    /// The destination's columns to which an insert that lacks them gives something other than their present default.
+    pub filled: Vec<FilledColumn>,
+}
+
+/// The value of a column in rows that were written before it was added.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FilledColumn {
+    /// Index into the destination's columns.
+    pub column: usize,
+    /// An SQL expression; `None`: the implicit default of the column's type.
+    pub value: Option<String>,
 }
 
 /// A source column and its destination column.

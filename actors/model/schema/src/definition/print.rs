@@ -81,15 +81,22 @@ fn now(fraction: u8) -> String {
     }
 }
 
+impl DefaultValue {
+    /// The value as an expression, for a session with the default SQL mode.
+    pub fn to_sql(&self) -> String {
+        match self {
+            Self::Null => "NULL".to_owned(),
+            Self::Text(value) => text(value),
+            Self::Number(value) | Self::Bits(value) => value.clone(),
+            Self::Now(fraction) => now(*fraction),
+            Self::Expression(expression) => format!("({expression})"),
+        }
+    }
+}
+
 /// DEFAULT and its value.
 pub(crate) fn default_clause(value: &DefaultValue) -> String {
-    match value {
-        DefaultValue::Null => "DEFAULT NULL".to_owned(),
-        DefaultValue::Text(value) => format!("DEFAULT {}", text(value)),
-        DefaultValue::Number(value) | DefaultValue::Bits(value) => format!("DEFAULT {value}"),
-        DefaultValue::Now(fraction) => format!("DEFAULT {}", now(*fraction)),
-        DefaultValue::Expression(expression) => format!("DEFAULT ({expression})"),
-    }
+    format!("DEFAULT {}", value.to_sql())
 }
 
 /// A column as part of `CREATE TABLE` or after `ADD`.

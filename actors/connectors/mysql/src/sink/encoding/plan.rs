@@ -68,7 +68,7 @@ pub(crate) struct ColumnPlan {
     /// As [`TablePair::is_redefinable`].
     pub(crate) is_redefinable: bool,
     /// The SQL that an insert writes for an absent value. `None`: that is an error.
-    pub(crate) default: Option<&'static str>,
+    pub(crate) default: Option<String>,
 }
 
 /// The way a column's text is encoded for the server.

@@ -8,8 +8,9 @@ use super::plan::TablePlans;
 pub(crate) fn allow_absent(plans: &mut TablePlans) {
     for (plan, pair) in plans.iter_mut() {
         for column in &mut plan.columns {
-            let implicit = implicit_default(&column.to).filter(|_| pair.filled.contains(&column.source));
-            column.default = implicit.or(Some("DEFAULT"));
+            let filled = pair.filled.iter().find(|filled| filled.column == column.source);
+            let value = filled.and_then(|filled| filled.value.as_deref().or(implicit_default(&column.to)));
+            column.default = Some(value.unwrap_or("DEFAULT").to_owned());
         }
     }
 }

@@ -155,7 +155,7 @@ impl RowsStatement {
                 self.sql.push(b',');
             }
             let value = row.get(column.source);
-            if let (Value::Absent, Some(default)) = (value, column.default) {
+            if let (Value::Absent, Some(default)) = (value, &column.default) {
                 self.sql.extend_from_slice(default.as_bytes());
                 continue;
             }

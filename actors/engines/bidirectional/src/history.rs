@@ -132,7 +132,7 @@ impl WriteEffect {
                 .zip(write.after)
                 .is_none_or(|(old, new)| !is_equal_at(old, new, *at))
         };
-        let unique = |row: Option<&Row>| row.map(|row| project(row, &table.unique)).transpose();
+        let unique = |row: Option<&Row>| row.map(|row| project(row, &table.tied_to_unique())).transpose();
 
         let images = match table.unique.iter().any(changes) {
             true => Some([unique(write.before)?, unique(write.after)?]),

@@ -169,6 +169,18 @@ impl SiteTable {
         }
     }
 
+    /// The columns that a row takes back with its unique values, such as the inputs of a generated one.
+    pub(crate) fn tied_to_unique(&self) -> Vec<usize> {
+        let sets = self
+            .sets
+            .iter()
+            .filter(|set| set.columns.iter().any(|at| self.unique.contains(at)));
+        sets.flat_map(|set| &set.columns)
+            .chain(&self.unique)
+            .copied()
+            .collect()
+    }
+
     /// Whether an insert of this row may give an added column another value than other sites have.
     pub(crate) fn is_filled_uncertainly(&self, row: &Row) -> bool {
         self.uncertain.iter().any(|at| row.get(*at).is_absent())

@@ -5,6 +5,7 @@ mod decision;
 mod foreign_keys;
 mod keyless;
 mod refusals;
+mod unique_values;
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -31,6 +32,8 @@ use crate::{
 /// A row that the open transaction has read.
 struct LockedRow {
     table: u32,
+    /// The row as it was read. The constraints hold if all rows return to these versions.
+    original: Option<Row>,
     /// The row as stored, and as it is to be stored.
     stored: Option<Row>,
     decided: Option<Row>,
@@ -48,6 +51,7 @@ impl LockedRow {
     fn absent(number: u32, table: &SiteTable, image: &Row) -> Self {
         Self {
             table: number,
+            original: None,
             stored: None,
             decided: None,
             image: image.clone(),
@@ -59,7 +63,9 @@ impl LockedRow {
 
     fn set_stored(&mut self, table: &SiteTable, row: Row) {
         self.counts = Counts::of(table, Some(&row));
-        (self.stored, self.decided) = (Some(row.clone()), Some(row));
+        self.original = Some(row.clone());
+        self.stored = Some(row.clone());
+        self.decided = Some(row);
     }
 }
 
@@ -379,15 +385,8 @@ impl Resolver {
         let (ids, ops): (Vec<RowId>, Vec<RowOp>) = pending.into_iter().unzip();
         let refused = self.write_accepted(&ops).await?;
         if !refused.is_empty() {
-            Box::pin(
-                self.settle_refused(
-                    refused
-                        .into_iter()
-                        .map(|at| (ids[at], ops[at].before.clone()))
-                        .collect(),
-                ),
-            )
-            .await?;
+            let refused = refused.into_iter().map(|at| (ids[at], ops[at].before.clone()));
+            Box::pin(self.settle_refused(refused.collect())).await?;
         }
         self.flush_keyless().await
     }

@@ -17,6 +17,7 @@ use crate::{
 
 /// A foreign key between two replicated tables.
 pub(crate) struct ForeignKey {
+    pub(crate) parent: u32,
     pub(crate) child: u32,
     pub(crate) columns: Vec<usize>,
     pub(crate) referenced: Vec<usize>,
@@ -162,6 +163,7 @@ impl SiteTables {
                         .any(|other| other.child == child && other.columns == columns)
                 {
                     known.push(ForeignKey {
+                        parent: parent as u32,
                         child,
                         columns,
                         referenced,
@@ -205,13 +207,18 @@ impl SiteTables {
         &self.foreign_keys[parent as usize]
     }
 
+    pub(crate) fn parents(&self, child: u32) -> impl Iterator<Item = &ForeignKey> {
+        self.foreign_keys
+            .iter()
+            .flatten()
+            .filter(move |key| key.child == child)
+    }
+
     /// The columns of a table's foreign keys that have actions.
     pub(crate) fn cascaded_columns(&self, child: u32) -> Vec<usize> {
         let keys = self
-            .foreign_keys
-            .iter()
-            .flatten()
-            .filter(|key| key.child == child && key.on_delete.or(key.on_update).is_some());
+            .parents(child)
+            .filter(|key| key.on_delete.or(key.on_update).is_some());
         keys.flat_map(|key| key.columns.clone()).collect()
     }
 

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use oms_core::ConflictRule;
+use oms_core::{ConflictCause, ConflictRule};
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 
 use crate::model::{
     Algorithm, BatchEnd, Group,
-    database::{COUNTS, FIRST_DEFAULT, ITEMS, NOTES, POSTS, Site, USERS},
+    database::{COUNTS, FIRST_DEFAULT, INVOICES, ITEMS, NOTES, POSTS, REPLIES, Site, USERS, values},
     oracle::{KEYS, Oracle, Violation},
 };
 
@@ -22,6 +22,8 @@ struct History {
     random: StdRng,
     rule: ConflictRule,
     late: usize,
+    /// The last step has let all links catch up.
+    is_settled: bool,
 }
 
 impl History {
@@ -37,11 +39,13 @@ impl History {
             random: StdRng::seed_from_u64(seed),
             rule,
             late: 0,
+            is_settled: false,
         }
     }
 
     /// Lets a link or a fault happen, or returns a site to write at, with its time.
     async fn step(&mut self, now: i64) -> Option<(Site, i64)> {
+        self.is_settled = false;
         let Self {
             group, random, late, ..
         } = self;
@@ -49,7 +53,10 @@ impl History {
         let link = group.links.values_mut().nth(chosen).unwrap();
         match random.random_range(0..200) {
             0 if sites > 2 => group.remove(sites - 1),
-            1..4 => group.settle().await,
+            1..4 => {
+                group.settle().await;
+                self.is_settled = true;
+            }
             4..10 => *late = chosen,
             10..80 => {
                 return Some((
@@ -182,6 +189,76 @@ async fn unique_values_children_and_counters_converge() {
 #[tokio::test]
 async fn they_converge_with_delayed_logs() {
     constrained_tables_converge(Algorithm::DelayedVersions).await;
+}
+
+/// Describes what breaks the fifth guarantee in a history of deletes, references and unique values.
+async fn lost_older_rows(seed: u64, algorithm: Algorithm) -> Option<String> {
+    let mut history = History::new(seed, algorithm).await;
+    for id in 0..3 {
+        let rows = [USERS, POSTS, INVOICES].map(|table| (table, id, Some([id, 0])));
+        history.group.sites[0].write(0, &rows[..3 - id as usize]);
+    }
+    history.group.settle().await;
+
+    // The rows that all sites have had, and that no application has deleted since. The schema cascades to posts.
+    let present = |site: &Site| -> BTreeSet<(u32, i64)> {
+        let rows = site.lock().rows.0.clone();
+        rows.into_keys().filter(|(table, _)| *table != POSTS).collect()
+    };
+    let mut older = present(&history.group.sites[0]);
+    for now in 0..=STEPS {
+        if now == STEPS {
+            history.group.settle().await;
+        } else if let Some((site, time)) = history.step(now).await {
+            let [table, id, n, v] = [5, 4, 4, 4].map(|end| history.random.random_range(0..end));
+            let table = [USERS, USERS, POSTS, INVOICES, REPLIES][table as usize];
+            let n = site.get(table, id).filter(|_| v == 1).map_or(n, |row| row[1]);
+            if site.write(time, &[(table, id, (v > 0).then_some([n, now]))]) && v == 0 {
+                older.remove(&(table, id));
+            }
+        } else if history.is_settled {
+            older.append(&mut present(&history.group.sites[0]));
+        }
+
+        for site in &history.group.sites {
+            if let Some(lost) = older.difference(&present(site)).next() {
+                return Some(format!("site {} lacks {lost:?} at step {now}", site.id));
+            }
+        }
+    }
+
+    let all: Vec<_> = history
+        .group
+        .sites
+        .iter()
+        .map(|site| site.lock().rows.clone())
+        .collect();
+    if all.iter().any(|rows| *rows != all[0]) {
+        return Some(format!("the sites differ: {all:?}"));
+    }
+
+    let conflicts = history.group.conflicts();
+    let kept = conflicts
+        .iter()
+        .filter(|conflict| conflict.cause == ConflictCause::Orphan && conflict.lost == conflict.kept);
+    let recorded: BTreeSet<(u32, i64)> = kept
+        .map(|conflict| (conflict.table, values(&conflict.key)[0]))
+        .collect();
+    let orphans = all[0].orphans();
+    let unrecorded = orphans.difference(&recorded).next();
+    unrecorded.map(|orphan| format!("the orphan {orphan:?} is not recorded"))
+}
+
+#[tokio::test]
+async fn no_older_row_is_the_price_of_a_constraint() {
+    let mut failed = Vec::new();
+    for seed in seeds() {
+        for algorithm in [Algorithm::Versions, Algorithm::DelayedVersions] {
+            let fault = lost_older_rows(seed, algorithm).await;
+            failed.extend(fault.map(|fault| format!("seed {seed}, {algorithm:?}: {fault}")));
+        }
+    }
+    assert!(failed.is_empty(), "{}", failed.join("\n"));
 }
 
 /// Rows 0 to 2 are written at all sites, and the others are inserted once.

@@ -1,12 +1,14 @@
 //! Single histories whose exact results matter.
 
+use std::collections::BTreeSet;
+
 use oms_bidirectional::SiteState;
-use oms_core::{ConflictRule, TableName};
+use oms_core::{ConflictCause, ConflictRule, TableName};
 use prost::Message as _;
 
 use crate::model::{
     Algorithm, Group,
-    database::{ITEMS, POSTS, USERS},
+    database::{INVOICES, ITEMS, POSTS, REPLIES, USERS},
 };
 
 async fn group(rule: ConflictRule) -> Group {
@@ -127,4 +129,60 @@ async fn conflicts_are_decided_after_a_restore() {
     }
     let state = SiteState::decode(&group.sites[1].lock().state[1..]).unwrap();
     assert_eq!(state.epoch, 1);
+}
+
+#[tokio::test]
+async fn a_reference_refuses_a_crossing_delete_and_its_cascade() {
+    let mut group = group(ConflictRule::LastWriter).await;
+    group.sites[1].write(1, &[(REPLIES, 1, Some([1, 0]))]);
+    group.sites[2].write(2, &[(USERS, 1, None)]);
+    group.settle().await;
+
+    for site in &group.sites {
+        assert!(
+            [USERS, POSTS, REPLIES]
+                .iter()
+                .all(|table| site.get(*table, 1).is_some())
+        );
+    }
+    let conflicts = group.conflicts();
+    assert!(
+        conflicts
+            .iter()
+            .all(|conflict| conflict.cause == ConflictCause::Orphan && conflict.lost.is_none())
+    );
+    // Each site that has the reply before the delete records that.
+    let tables = BTreeSet::from_iter(conflicts.iter().map(|conflict| conflict.table));
+    assert_eq!(tables, BTreeSet::from([USERS, POSTS]));
+}
+
+#[tokio::test]
+async fn rows_stay_below_a_new_row_that_loses_its_unique_value() {
+    let mut group = group(ConflictRule::LastWriter).await;
+    group.sites[0].write(1, &[(INVOICES, 1, Some([1, 0]))]);
+    group.settle().await;
+    group.sites[1].write(2, &[(USERS, 2, Some([5, 0])), (INVOICES, 1, Some([2, 0]))]);
+    group.sites[2].write(3, &[(USERS, 3, Some([5, 0]))]);
+    group.settle().await;
+
+    for site in &group.sites {
+        assert_eq!(site.get(USERS, 2), None);
+        assert_eq!(site.get(INVOICES, 1), Some([1, 2, 0]));
+    }
+    let is_kept = |conflict: &oms_core::LostRow| conflict.table == INVOICES && conflict.lost == conflict.kept;
+    assert!(group.conflicts().iter().any(is_kept));
+}
+
+#[tokio::test]
+async fn an_older_row_whose_former_unique_value_is_taken_stays() {
+    let mut group = group(ConflictRule::LastWriter).await;
+    group.sites[0].write(1, &[(USERS, 2, Some([2, 0])), (USERS, 3, Some([3, 0]))]);
+    group.settle().await;
+    group.sites[1].write(2, &[(USERS, 1, Some([9, 0])), (USERS, 2, Some([1, 0]))]);
+    group.sites[2].write(3, &[(USERS, 3, Some([9, 0]))]);
+    group.settle().await;
+
+    let rows = group.sites[0].lock().rows.clone();
+    assert_eq!(rows.of(USERS).count(), 3);
+    assert!(group.sites.iter().all(|site| site.lock().rows == rows));
 }

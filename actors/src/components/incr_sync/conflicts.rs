@@ -77,7 +77,7 @@ impl IncrSync {
         )))
     }
 
-    /// Orphans are removed also under keys without actions, and where the source logs the actions.
+    /// Orphans are settled also under keys without actions, and where the source logs the actions.
     async fn with_foreign_keys(&self, pairs: &[TablePair]) -> Result<Vec<TablePair>, Failure> {
         let mut tables: Vec<TableSchema> = pairs.iter().map(|pair| (*pair.destination).clone()).collect();
         self.sink.load_foreign_keys(&mut tables).await?;

@@ -117,8 +117,13 @@ fn describe(c: &RowConflict) -> String {
         ConflictCause::UniqueKey => "another row has its unique value".to_owned(),
         ConflictCause::Orphan => "its parent row is gone".to_owned(),
         ConflictCause::Divergence => "the sites differed".to_owned(),
+        ConflictCause::Referenced => "other rows refer to it".to_owned(),
+        ConflictCause::KeptOrphan => "it refers to a row that is gone".to_owned(),
     };
-    let mut parts = vec![decision, format!("given up: {}", losing_row(c))];
+    let mut parts = vec![decision];
+    if c.cause() != ConflictCause::KeptOrphan {
+        parts.push(format!("given up: {}", losing_row(c)));
+    }
     if !c.kept.is_empty() {
         parts.push(format!("kept: {}", values(&c.kept)));
     }

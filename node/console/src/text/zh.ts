@@ -656,6 +656,8 @@ export const zh = {
   "Written at several sites": "多个站点均有写入",
   "Another row has its unique value": "唯一键值已被其他行占用",
   "Its parent row is gone": "父行已不存在",
+  "Other rows refer to it": "仍被其他行引用",
+  "Kept, but its parent row is gone": "已保留，但父行已不存在",
   "The sites differed": "站点间数据不一致",
   "Too long to be restored": "过长，无法还原",
   Restore: "还原",

@@ -242,6 +242,14 @@ fn to_row_conflict(list: &ConflictList<'_>, number: u64, decided: Decided) -> Ro
         cells.into_iter().map(value).collect()
     };
     let incomplete = !decided.is_complete();
+    let cause = match decided.cause {
+        Cause::Row => ConflictCause::Unspecified,
+        Cause::UniqueKey => ConflictCause::UniqueKey,
+        Cause::Orphan if decided.is_refused_delete() => ConflictCause::Referenced,
+        Cause::Orphan if decided.is_kept_orphan() => ConflictCause::KeptOrphan,
+        Cause::Orphan => ConflictCause::Orphan,
+        Cause::Divergence => ConflictCause::Divergence,
+    };
     RowConflict {
         number,
         at_ms: i64::try_from(decided.at_us / 1_000).unwrap_or(i64::MAX),
@@ -261,12 +269,7 @@ fn to_row_conflict(list: &ConflictList<'_>, number: u64, decided: Decided) -> Ro
         kept: values(decided.kept.unwrap_or_default()),
         site: list.site.clone(),
         id: format!("{}/{number}", list.id_prefix),
-        cause: match decided.cause {
-            Cause::Row => ConflictCause::Unspecified,
-            Cause::UniqueKey => ConflictCause::UniqueKey,
-            Cause::Orphan => ConflictCause::Orphan,
-            Cause::Divergence => ConflictCause::Divergence,
-        } as i32,
+        cause: cause as i32,
         incomplete,
     }
 }

@@ -1,10 +1,10 @@
-//! Reproduces the actions of foreign keys, and removes the orphans that concurrent writes leave.
+//! Runs the actions of foreign keys that the source did not log.
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use oms_core::{CascadeAction, ChangeKind, ConflictCause, ConflictRule, Failure, LostRow, Row, Value};
+use oms_core::{CascadeAction, ChangeKind, ConflictCause, Failure, LostRow, Row, Value};
 
-use super::{Resolver, decision::stopped, strict_op};
+use super::{Resolver, strict_op};
 use crate::{
     counters::Counts,
     table::{RowId, build_row, is_equal_at, overlay},
@@ -13,18 +13,20 @@ use crate::{
 };
 
 /// The most children that one query reads.
-const PAGE_ROWS: usize = 10_000;
+pub(super) const PAGE_ROWS: usize = 10_000;
 
 /// A change of a row that others may refer to.
 #[derive(Clone)]
 pub(super) struct ParentChange {
-    table: u32,
-    before: Row,
-    after: Option<Row>,
+    pub(super) table: u32,
+    pub(super) before: Row,
+    pub(super) after: Option<Row>,
     /// The stamp of an application's write, or else of a correction.
-    stamp: Arc<Stamp>,
+    pub(super) stamp: Arc<Stamp>,
     /// The change has lost here, but its actions have run at its site.
     is_undone: bool,
+    /// A unique key demands the change, so no foreign key can refuse it.
+    pub(super) is_eviction: bool,
 }
 
 impl ParentChange {
@@ -41,11 +43,28 @@ impl ParentChange {
             })
     }
 
-    fn action(&self, key: &ForeignKey) -> Option<CascadeAction> {
+    pub(super) fn action(&self, key: &ForeignKey) -> Option<CascadeAction> {
         if self.after.is_some() {
             key.on_update
         } else {
             key.on_delete
+        }
+    }
+
+    /// What an action makes of a child.
+    pub(super) fn acted_on(
+        &self,
+        child: &Row,
+        key: &ForeignKey,
+        action: CascadeAction,
+    ) -> Result<Option<Row>, Failure> {
+        match (action, &self.after) {
+            (CascadeAction::SetNull, _) => with_null(child, key).map(Some),
+            (_, Some(new)) => {
+                let reference = transpose(new, &key.referenced, &key.columns, child.len())?;
+                overlay(child, &reference, |_| true).map(Some)
+            }
+            (_, None) => Ok(None),
         }
     }
 
@@ -58,13 +77,15 @@ impl ParentChange {
             && (own.kind, own.dot.origin, &own.seen) == (stamp.kind, stamp.dot.origin, &stamp.seen)
     }
 
-    fn is_like(&self, other: &Self) -> bool {
-        self.is_undone == other.is_undone && self.goes_with(other.table, other.after.is_none(), &other.stamp)
+    pub(super) fn is_like(&self, other: &Self) -> bool {
+        self.is_undone == other.is_undone
+            && self.is_eviction == other.is_eviction
+            && self.goes_with(other.table, other.after.is_none(), &other.stamp)
     }
 }
 
 /// A row of `width` columns that has only the values of `row` in `from`, in the columns `to`.
-fn transpose(row: &Row, from: &[usize], to: &[usize], width: usize) -> Result<Row, Failure> {
+pub(super) fn transpose(row: &Row, from: &[usize], to: &[usize], width: usize) -> Result<Row, Failure> {
     build_row(width, |at| {
         to.iter()
             .zip(from)
@@ -74,7 +95,7 @@ fn transpose(row: &Row, from: &[usize], to: &[usize], width: usize) -> Result<Ro
 }
 
 impl Resolver {
-    fn parent_change(
+    pub(super) fn parent_change(
         &self,
         table: u32,
         before: Option<&Row>,
@@ -88,6 +109,7 @@ impl Resolver {
             after: after.cloned(),
             stamp: stamp.clone(),
             is_undone: false,
+            is_eviction: false,
         };
         keys.iter().any(|key| change.concerns(key)).then_some(change)
     }
@@ -118,20 +140,31 @@ impl Resolver {
         before: Option<&Row>,
         after: Option<&Row>,
     ) {
-        if change.checks != KeyChecks::Off && stamp.kind != WriteKind::Repair {
-            self.note_removed_parent(self.parent_change(change.table, before, after, stamp));
+        if change.checks == KeyChecks::Off || stamp.kind == WriteKind::Repair {
+            return;
         }
+
+        // A row whose key changes is removed, but its foreign keys see an update.
+        let after = after.or(change.after.as_ref());
+        let parent = self.parent_change(change.table, before, after, stamp);
+        self.note_removed_parent(parent, change.cause == Some(ConflictCause::UniqueKey));
     }
 
     /// Notes that the link has taken a row or its unique values by itself.
     pub(super) fn note_eviction(&mut self, table: u32, before: &Row, after: Option<&Row>) {
-        self.note_removed_parent(self.parent_change(table, Some(before), after, &Arc::default()));
+        self.note_removed_parent(
+            self.parent_change(table, Some(before), after, &Arc::default()),
+            true,
+        );
     }
 
-    fn note_removed_parent(&mut self, parent: Option<ParentChange>) {
-        let removes_orphans = self.history.is_some() && !self.is_joining;
-        self.removed_parents
-            .extend(parent.filter(|parent| removes_orphans && self.tables[parent.table].rule.is_some()));
+    pub(super) fn note_removed_parent(&mut self, parent: Option<ParentChange>, is_eviction: bool) {
+        let settles_orphans = self.history.is_some() && !self.is_joining;
+        let parent = parent.filter(|parent| settles_orphans && self.tables[parent.table].rule.is_some());
+        self.removed_parents.extend(parent.map(|parent| ParentChange {
+            is_eviction,
+            ..parent
+        }));
     }
 
     /// A row that moves away from a deleted parent comes back, but without the children that the cascade took from it.
@@ -171,7 +204,7 @@ impl Resolver {
         self.removed_parents.len() > PAGE_ROWS
     }
 
-    async fn lock_children(
+    pub(super) async fn lock_children(
         &mut self,
         key: &ForeignKey,
         parents: &[ParentChange],
@@ -224,19 +257,11 @@ impl Resolver {
         }
         let (is_full, mut has_changed) = (children.len() == PAGE_ROWS, false);
         for child in children {
-            let after = match (action, &parent.after) {
-                (CascadeAction::SetNull, _) => Some(with_null(&child, key)?),
-                (_, Some(new)) => Some(overlay(
-                    &child,
-                    &transpose(new, &key.referenced, &key.columns, child.len())?,
-                    |_| true,
-                )?),
-                (_, None) => None,
-            };
+            let after = parent.acted_on(&child, key, action)?;
             has_changed |= after.as_ref() != Some(&child);
             let next = self.parent_change(key.child, Some(&child), after.as_ref(), &parent.stamp);
             self.cascading.extend(next.clone());
-            self.note_removed_parent(next);
+            self.note_removed_parent(next, parent.is_eviction);
             let is_lost = action == CascadeAction::SetNull || after.is_none();
             self.change_child(key.child, child, after, &parent.stamp, is_lost)?;
         }
@@ -278,67 +303,8 @@ impl Resolver {
         Ok(())
     }
 
-    /// Removes the children whose parents are gone, if replication has made them orphans.
-    pub(super) async fn remove_orphans(&mut self) -> Result<(), Failure> {
-        let tables = self.tables.clone();
-        while !self.removed_parents.is_empty() {
-            let mut level = std::mem::take(&mut self.removed_parents);
-            level.sort_by_key(|parent| parent.table);
-            for parents in level.chunk_by(ParentChange::is_like) {
-                for key in tables.children(parents[0].table) {
-                    while Box::pin(self.remove_page_of_orphans(key, parents)).await? {}
-                }
-            }
-        }
-        Ok(())
-    }
-
-    /// Returns whether more orphans may be left.
-    async fn remove_page_of_orphans(
-        &mut self,
-        key: &ForeignKey,
-        parents: &[ParentChange],
-    ) -> Result<bool, Failure> {
-        let (children, ParentChange { table, stamp, .. }) =
-            (self.lock_children(key, parents).await?, &parents[0]);
-        let (is_full, width) = (
-            children.len() == PAGE_ROWS,
-            self.tables[*table].schema.columns.len(),
-        );
-        let (mut orphans, mut last) = (Vec::new(), None::<(Row, bool)>);
-        for child in children {
-            // The parent may have been inserted again, perhaps in another spelling.
-            let wanted = [transpose(&child, &key.columns, &key.referenced, width)?];
-            let is_orphan = match last.take().filter(|(known, _)| *known == wanted[0]) {
-                Some((_, is_orphan)) => is_orphan,
-                None => self
-                    .writer
-                    .lock_rows(*table, &key.referenced, &wanted, 1)
-                    .await?
-                    .is_empty(),
-            };
-            last = wanted.into_iter().next().map(|wanted| (wanted, is_orphan));
-            orphans.extend(is_orphan.then_some(child));
-        }
-        if !orphans.is_empty() {
-            self.catch_up().await?;
-        }
-        let mut has_changed = false;
-        for child in orphans {
-            if self.is_crossed(key.child, &child, stamp)? {
-                let after = (key.on_delete == Some(CascadeAction::SetNull))
-                    .then(|| with_null(&child, key))
-                    .transpose()?;
-                self.note_eviction(key.child, &child, after.as_ref());
-                self.change_child(key.child, child, after, stamp, true)?;
-                has_changed = true;
-            }
-        }
-        Ok(is_full && has_changed)
-    }
-
     /// Whether the site of the parent's change may have had another version of the child.
-    fn is_crossed(&self, number: u32, child: &Row, stamp: &Stamp) -> Result<bool, Failure> {
+    pub(super) fn is_crossed(&self, number: u32, child: &Row, stamp: &Stamp) -> Result<bool, Failure> {
         let (table, Some(history)) = (&self.tables[number], &self.history) else {
             return Ok(false);
         };
@@ -354,7 +320,7 @@ impl Resolver {
     }
 
     /// `is_lost`: the child loses its row or its reference.
-    fn change_child(
+    pub(super) fn change_child(
         &mut self,
         number: u32,
         child: Row,
@@ -369,13 +335,7 @@ impl Resolver {
             && is_lost
             && (chain.rival(stamp).is_some() || stamp.kind != WriteKind::Application || table.key.is_none())
         {
-            if table.rule == Some(ConflictRule::Stop) && !self.is_joining {
-                return Err(stopped(
-                    table,
-                    &child,
-                    "one end has written a row whose parent the other has removed",
-                ));
-            }
+            self.check_orphan_rule(number, &child)?;
             self.losses.push(LostRow {
                 table: number,
                 key: child.clone(),

@@ -4,6 +4,7 @@ mod corrections;
 mod decision;
 mod foreign_keys;
 mod keyless;
+mod orphans;
 mod refusals;
 mod unique_values;
 
@@ -193,7 +194,7 @@ impl Resolver {
         }
         self.run_cascades().await?;
         if self.has_many_removed_parents() {
-            self.remove_orphans().await?;
+            self.settle_orphans().await?;
         }
         self.end_part().await
     }
@@ -405,7 +406,7 @@ impl Resolver {
 
     /// Follows the last part of a transaction. Returns the changes that other sites must apply like an application's.
     pub(crate) async fn finish(&mut self) -> Result<Vec<Change>, Failure> {
-        self.remove_orphans().await?;
+        self.settle_orphans().await?;
         self.end_part().await?;
         self.correct_races()?;
         Ok(std::mem::take(&mut self.own_changes))

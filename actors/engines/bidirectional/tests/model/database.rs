@@ -1,7 +1,7 @@
-//! A database with unique keys, a cascading foreign key and a log. Every table has three integer columns, once DDL has added the last of `notes`.
+//! A database with unique keys, foreign keys and a log. Every table has three integer columns, once DDL has added the last of `notes`.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::{Arc, LazyLock},
 };
 
@@ -9,8 +9,8 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use oms_bidirectional::{AddedColumn, InitialValue, SiteDetails, TableDetails};
 use oms_core::{
-    Applier, ErrorCode, Failure, LaneState, LogEvent, LostRow, Row, RowBuilder, RowChange, RowOp, SiteWriter,
-    TableName, TablePair, TableSchema, Value, codes,
+    Applier, Cascade, ErrorCode, Failure, LaneState, LogEvent, LostRow, Row, RowBuilder, RowChange, RowOp,
+    SiteWriter, TableName, TablePair, TableSchema, Value, codes,
 };
 use oms_schema::TableDefinition;
 use parking_lot::{Mutex, MutexGuard};
@@ -21,6 +21,11 @@ pub(crate) const COUNTS: u32 = 2;
 pub(crate) const USERS: u32 = 3;
 pub(crate) const POSTS: u32 = 4;
 pub(crate) const NOTES: u32 = 5;
+pub(crate) const INVOICES: u32 = 6;
+pub(crate) const REPLIES: u32 = 7;
+
+/// The tables whose `n` refers to a parent, with that parent's table. Only `posts` cascades.
+pub(crate) const REFERENCES: [(u32, u32); 3] = [(POSTS, USERS), (INVOICES, USERS), (REPLIES, POSTS)];
 
 /// The default with which `notes.v` is added, and the one that it gets right afterwards.
 pub(crate) const FIRST_DEFAULT: i64 = 7;
@@ -46,10 +51,24 @@ static SCHEMAS: LazyLock<Vec<Arc<TableSchema>>> = LazyLock::new(|| {
         ("users", ", UNIQUE KEY `u` (`n`)"),
         ("posts", cascade),
         ("notes", ""),
+        ("invoices", ""),
+        ("replies", ""),
     ];
-    tables
-        .map(|(name, constraints)| schema(name, "`n` bigint, `v` bigint", constraints))
-        .into()
+    let mut schemas = tables.map(|(name, constraints)| schema(name, "`n` bigint, `v` bigint", constraints));
+
+    for (child, parent) in [(INVOICES, "users"), (REPLIES, "posts")] {
+        Arc::make_mut(&mut schemas[child as usize])
+            .cascades
+            .push(Cascade {
+                name: "restrict".into(),
+                columns: vec!["n".into()],
+                parent: TableName::new("d", parent),
+                parent_columns: vec!["id".into()],
+                on_delete: None,
+                on_update: None,
+            });
+    }
+    schemas.into()
 });
 
 /// A site's tables before or after it has added `notes.v`.
@@ -102,6 +121,17 @@ pub(crate) struct Rows(pub(crate) BTreeMap<(u32, i64), Values>);
 impl Rows {
     pub(crate) fn of(&self, table: u32) -> impl Iterator<Item = &Values> {
         self.0.range((table, 0)..(table + 1, 0)).map(|(_, row)| row)
+    }
+
+    /// The tables and ids of the rows whose parents are missing.
+    pub(crate) fn orphans(&self) -> BTreeSet<(u32, i64)> {
+        let orphans_of = |(child, parent): (u32, u32)| {
+            let orphans = self
+                .of(child)
+                .filter(move |row| !self.0.contains_key(&(parent, row[1])));
+            orphans.map(move |row| (child, row[0]))
+        };
+        REFERENCES.into_iter().flat_map(orphans_of).collect()
     }
 
     fn duplicate(&self, table: u32, new: &Values) -> Option<&Values> {
@@ -201,13 +231,15 @@ impl Site {
         let (mut rows, mut events) = (database.rows.clone(), Vec::new());
         for &(table, id, new) in writes {
             let (before, after) = (rows.0.get(&(table, id)).copied(), new.map(|[n, v]| [id, n, v]));
-            let lacks_parent =
-                table == POSTS && after.is_some_and(|post| !rows.0.contains_key(&(USERS, post[1])));
-            if before == after || lacks_parent || rows.change(table, before, after).is_err() {
+            if before == after || rows.change(table, before, after).is_err() {
                 return false;
             }
             if table == USERS && after.is_none() {
                 rows.0.retain(|(table, _), row| *table != POSTS || row[1] != id);
+            }
+            let orphans = rows.orphans();
+            if orphans.contains(&(table, id)) || !orphans.is_subset(&database.rows.orphans()) {
+                return false;
             }
             events.push(LogEvent::Row(RowChange {
                 table,

@@ -107,7 +107,8 @@ pub enum ConflictCause {
     Row,
     /// Another row has its value of a unique key.
     UniqueKey,
-    /// The parent row is gone.
+    /// A concurrent write has removed the parent row; see also [`RowConflict::is_refused_delete`] and [`RowConflict::is_kept_orphan`],
+    /// which have no variants so that earlier releases can read their records.
     Orphan,
     /// The row differed, and the known writes do not explain why.
     Divergence,
@@ -131,6 +132,16 @@ impl RowConflict {
     pub fn is_complete(&self) -> bool {
         let mut cells = self.key.iter().chain(self.lost.iter().flatten());
         !cells.any(|(_, value)| Self::is_omitted(value))
+    }
+
+    /// Whether a delete was undone, because rows refer to its row.
+    pub fn is_refused_delete(&self) -> bool {
+        self.cause == ConflictCause::Orphan && self.lost.is_none()
+    }
+
+    /// Whether the row was kept although its parent is gone.
+    pub fn is_kept_orphan(&self) -> bool {
+        self.cause == ConflictCause::Orphan && !self.source_won && self.lost.is_some()
     }
 
     /// The least number that the record of a decision at this time has, in microseconds since the epoch.

@@ -28,6 +28,8 @@ const CAUSES: Partial<Record<ConflictCause, Text>> = {
   [ConflictCause.UNIQUE_KEY]: "Another row has its unique value",
   [ConflictCause.ORPHAN]: "Its parent row is gone",
   [ConflictCause.DIVERGENCE]: "The sites differed",
+  [ConflictCause.REFERENCED]: "Other rows refer to it",
+  [ConflictCause.KEPT_ORPHAN]: "Kept, but its parent row is gone",
 };
 
 function Row({ values, none }: { values: ColumnValue[]; none: string }): ReactNode {

@@ -42,7 +42,7 @@ pub use change_log::{
 pub use clock::{Clock, SystemClock};
 pub use components::{
     anti_entropy::{DIVERGENCE_ALERT_MS, owns_conflict},
-    incr_sync::HISTORY_SPILL_DIR,
+    incr_sync::{CONFLICT_ALERT_MS, HISTORY_SPILL_DIR},
 };
 pub use components::{
     full_verification::tracked_logs::untracked_plan,

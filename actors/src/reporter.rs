@@ -2,6 +2,7 @@
 
 use async_trait::async_trait;
 use oms_core::{Failure, Position, TableName, TableNameMapping};
+use oms_proto::meta::RecentTables;
 use oms_verify::{RunSummary, TableResult};
 
 use crate::{RunState, definitions::manual_ddl::DdlPosition};
@@ -38,6 +39,10 @@ pub enum ReportedFact {
     },
     /// Incremental synchronization: these tables are gone, and neither side has their names any more.
     TablesDropped(Vec<TableName>),
+    /// Incremental synchronization: conflicts have just discarded writes in one of these tables, and lately in the others.
+    WritesDiscarded(RecentTables),
+    /// The same for rows that were kept without their parents.
+    OrphansKept(RecentTables),
     /// Incremental synchronization is about to fail at this.
     Blocked(SyncBlocker),
     /// Incremental synchronization has caught up once, or a switchover's verification has opened the logs.

@@ -158,6 +158,8 @@ pub enum Feature {
     DatabaseCertificates,
     /// A site's epoch rises when it was restored.
     SiteEpochs,
+    /// Links report the tables that have had conflicts.
+    ConflictAlerts,
 }
 
 impl Feature {
@@ -233,7 +235,8 @@ impl Feature {
             | Self::Reverification
             | Self::PartialVerification
             | Self::DatabaseCertificates
-            | Self::SiteEpochs => 10,
+            | Self::SiteEpochs
+            | Self::ConflictAlerts => 10,
         }
     }
 }

@@ -328,6 +328,14 @@ impl Reporter for MetaReporter {
                 verification_expired: reason,
                 ..Default::default()
             },
+            ReportedFact::WritesDiscarded(tables) => ComponentFacts {
+                discarded_writes: Some(tables),
+                ..Default::default()
+            },
+            ReportedFact::OrphansKept(tables) => ComponentFacts {
+                orphans: Some(tables),
+                ..Default::default()
+            },
             ReportedFact::CaughtUp => ComponentFacts {
                 caught_up: true,
                 ..Default::default()

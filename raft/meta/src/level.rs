@@ -203,6 +203,13 @@ pub fn level_of(body: &MetaCommand) -> u32 {
         {
             Feature::VerificationExpiry.level()
         }
+        Body::ReportComponent(r)
+            if r.facts
+                .as_ref()
+                .is_some_and(|f| f.discarded_writes.is_some() || f.orphans.is_some()) =>
+        {
+            Feature::ConflictAlerts.level()
+        }
         Body::ReportComponent(r) if r.facts.as_ref().is_some_and(|f| f.shares_log) => {
             Feature::SharedLog.level()
         }

@@ -143,6 +143,8 @@ fn facts() -> ComponentFacts {
         shares_log: false,
         captured_on: 0,
         anti_entropy: None,
+        discarded_writes: None,
+        orphans: None,
     }
 }
 

@@ -7,6 +7,7 @@
 mod applier;
 mod claim;
 mod column_sets;
+mod conflict_tables;
 mod convert;
 mod counters;
 mod details;
@@ -26,6 +27,7 @@ mod tables;
 mod transaction;
 mod vector;
 
+pub use conflict_tables::ConflictTables;
 pub use details::{AddedColumn, InitialValue, SiteDetails, TableDetails};
 pub use feed::LinkFeed;
 pub use history_reader::HistoryReader;

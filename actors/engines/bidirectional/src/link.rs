@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 
 use crate::{
     applier::VersionedApplier,
+    conflict_tables::ConflictTables,
     feed::LinkProgress,
     resolver::Resolver,
     site_history::SiteHistory,
@@ -90,6 +91,7 @@ pub struct Link {
     logs_cascades: bool,
     pub(crate) versioning: Option<Versioning>,
     pub(crate) progress: Mutex<LinkProgress>,
+    conflict_tables: Arc<Mutex<ConflictTables>>,
 }
 
 impl Link {
@@ -104,7 +106,13 @@ impl Link {
             logs_cascades,
             versioning,
             progress: Mutex::default(),
+            conflict_tables: Arc::default(),
         })
+    }
+
+    /// The tables that have had conflicts since the last call.
+    pub fn take_conflict_tables(&self) -> ConflictTables {
+        std::mem::take(&mut self.conflict_tables.lock())
     }
 
     /// The tables of the writer that [`Link::applier`] takes.
@@ -122,7 +130,7 @@ impl Link {
             .versioning
             .as_ref()
             .map(|versioning| versioning.history.clone());
-        let resolver = Resolver::new(writer, self.tables.clone(), history);
+        let resolver = Resolver::new(writer, self.tables.clone(), history, self.conflict_tables.clone());
         Ok(match self.versioning.clone().zip(checkpoint) {
             Some((versioning, checkpoint)) => {
                 Box::new(VersionedApplier::open(self, versioning, resolver, &checkpoint).await?)

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use oms_core::{ConflictCause, ConflictRule};
+use oms_core::ConflictRule;
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 
 use crate::model::{
@@ -238,9 +238,7 @@ async fn lost_older_rows(seed: u64, algorithm: Algorithm) -> Option<String> {
     }
 
     let conflicts = history.group.conflicts();
-    let kept = conflicts
-        .iter()
-        .filter(|conflict| conflict.cause == ConflictCause::Orphan && conflict.lost == conflict.kept);
+    let kept = conflicts.iter().filter(|conflict| conflict.is_kept_orphan());
     let recorded: BTreeSet<(u32, i64)> = kept
         .map(|conflict| (conflict.table, values(&conflict.key)[0]))
         .collect();

@@ -169,7 +169,7 @@ async fn rows_stay_below_a_new_row_that_loses_its_unique_value() {
         assert_eq!(site.get(USERS, 2), None);
         assert_eq!(site.get(INVOICES, 1), Some([1, 2, 0]));
     }
-    let is_kept = |conflict: &oms_core::LostRow| conflict.table == INVOICES && conflict.lost == conflict.kept;
+    let is_kept = |conflict: &oms_core::LostRow| conflict.table == INVOICES && conflict.is_kept_orphan();
     assert!(group.conflicts().iter().any(is_kept));
 }
 

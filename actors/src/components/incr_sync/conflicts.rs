@@ -11,6 +11,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     IncrSync,
+    conflict_alerts::ConflictAlerts,
     destination_log::DestinationLog,
     progress::PROGRESS_INTERVAL,
     topology::{HISTORY_SPILL_DIR, ProjectTopology},
@@ -24,6 +25,17 @@ pub(crate) struct ConflictResolution {
     pub(super) is_replay: bool,
     /// Kept between runs and after transient errors, because reading it again may take long.
     log: Option<DestinationLog>,
+    link: Option<Arc<Link>>,
+    alerts: ConflictAlerts,
+}
+
+impl ConflictResolution {
+    fn note_conflicts(&mut self, context: &Context) {
+        if let Some(link) = &self.link {
+            self.alerts
+                .note(link.take_conflict_tables(), context.clock.now_ms());
+        }
+    }
 }
 
 impl IncrSync {
@@ -55,6 +67,9 @@ impl IncrSync {
         resolution: &mut ConflictResolution,
     ) -> Result<Option<Arc<Link>>, Failure> {
         let (scope, rules) = (self.version_scope()?, self.settings.conflicts.as_ref());
+        // The last run's link would keep a discarded history alive.
+        resolution.note_conflicts(context);
+        resolution.link = None;
         resolution
             .log
             .take_if(|log| Some(&log.site.scope) != scope.as_ref() || !log.history.is_usable());
@@ -70,11 +85,26 @@ impl IncrSync {
             None if rules.is_some() => (run.pairs.to_vec(), None),
             None => return Ok(None),
         };
-        Ok(Some(Link::new(
-            SiteTables::of_link(pairs, rules)?,
-            self.source.logs_cascades().await?,
-            versioning,
-        )))
+
+        let tables = SiteTables::of_link(pairs, rules)?;
+        let link = Link::new(tables, self.source.logs_cascades().await?, versioning);
+        resolution.link = Some(link.clone());
+        Ok(Some(link))
+    }
+
+    /// Reports the conflicts that the link has recorded, if that is due.
+    pub(super) async fn report_conflicts(
+        &self,
+        context: &Context,
+        resolution: &mut ConflictResolution,
+    ) -> Result<(), Failure> {
+        resolution.note_conflicts(context);
+        match &self.topology {
+            Some(topology) if topology.metadata.state()?.supports(Feature::ConflictAlerts) => {
+                resolution.alerts.report(context).await
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Orphans are settled also under keys without actions, and where the source logs the actions.
@@ -140,9 +170,10 @@ impl IncrSync {
         })
     }
 
-    /// Runs beside the engine, and drains it when the link must begin or cease to keep versions.
+    /// Runs beside the engine, reports its conflicts, and drains it when the link must begin or cease to keep versions.
     pub(super) async fn watch_topology(
         &self,
+        context: &Context,
         resolution: &mut ConflictResolution,
         claim: &dyn Claim,
         drain: &CancellationToken,
@@ -163,6 +194,7 @@ impl IncrSync {
             if let Some((log, writer)) = resolution.log.as_mut().zip(writer.as_deref()) {
                 log.advance_start(writer).await?;
             }
+            self.report_conflicts(context, resolution).await?;
         }
     }
 }

@@ -2,6 +2,7 @@
 
 mod apply_run;
 mod catch_up;
+mod conflict_alerts;
 mod conflicts;
 mod ddl;
 mod destination_log;
@@ -27,8 +28,8 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 pub use self::settings::{IncrSyncSettings, SettleTarget, UserInterventions};
-pub use self::topology::HISTORY_SPILL_DIR;
 pub(crate) use self::topology::ProjectTopology;
+pub use self::{conflict_alerts::CONFLICT_ALERT_MS, topology::HISTORY_SPILL_DIR};
 use self::{kept_objects::ObjectKeeper, truncation::Truncation};
 use crate::definitions::settings::DdlReplicationSettings;
 use crate::{

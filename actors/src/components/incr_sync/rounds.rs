@@ -227,6 +227,11 @@ impl IncrSync {
         };
 
         let result = self.apply_until_done(context, &mut session).await;
+        if let Err(failure) = self.report_conflicts(context, &mut session.resolution).await {
+            context
+                .log
+                .warn(format!("the last conflicts raise no alert: {failure}"));
+        }
         if result.as_ref().is_err_and(Failure::is_transient) {
             *self.recovery.resolution.lock() = session.resolution;
         }
@@ -388,7 +393,7 @@ impl IncrSync {
             let claim = round.claim.clone();
             let end = tokio::select! {
                 end = Box::pin(self.round(context, next, round, &definitions, coordinator.as_ref(), &drain, caught_up)) => end,
-                failed = Box::pin(self.watch_topology(resolution, &*claim, &drain)) => failed.map(|()| None),
+                failed = Box::pin(self.watch_topology(context, resolution, &*claim, &drain)) => failed.map(|()| None),
             };
             let end = match end {
                 Ok(end) => end,

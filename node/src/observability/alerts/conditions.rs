@@ -323,6 +323,17 @@ impl AlertConditions {
                     format!("{summary} `omsnode project conflicts` has the rows that were replaced.");
                 self.add("oms_sites_diverged", subject, AT_ONCE, message);
             }
+            FindingCause::WritesDiscarded => {
+                let message = format!(
+                    "{summary} `omsnode group conflicts` or `project conflicts` lists and restores them."
+                );
+                self.add("oms_writes_discarded", subject, AT_ONCE, message);
+            }
+            FindingCause::OrphansKept => {
+                let message =
+                    format!("{summary} `omsnode group conflicts` or `project conflicts` lists them.");
+                self.add("oms_orphans_kept", subject, AT_ONCE, message);
+            }
             // Data lost in a restart raises an alert once it is found.
             FindingCause::SiteRestarted => {}
             // Replication is not affected.

@@ -46,6 +46,9 @@ pub(crate) enum FindingCause {
     /// A site may have lost commits, and the scan for them has not ended.
     SiteRestarted,
     DivergenceRepaired,
+    WritesDiscarded,
+    /// Conflicts have left rows without their parents.
+    OrphansKept,
     /// An emergency cut-over would lack routines or constraints.
     ObjectsNotKept,
     ReleaseRetries,
@@ -107,10 +110,12 @@ impl Finding {
             | FindingCause::Differences
             | FindingCause::AntiEntropyFailed
             | FindingCause::SitesDiffer
+            | FindingCause::OrphansKept
             | FindingCause::AdditionFailed => HealthState::NeedsYou,
-            FindingCause::SiteRestarted | FindingCause::DivergenceRepaired | FindingCause::ObjectsNotKept => {
-                HealthState::Healthy
-            }
+            FindingCause::SiteRestarted
+            | FindingCause::DivergenceRepaired
+            | FindingCause::WritesDiscarded
+            | FindingCause::ObjectsNotKept => HealthState::Healthy,
             FindingCause::OldDatabaseUnwatched
             | FindingCause::ReleaseRetries
             | FindingCause::Retrying(_)
@@ -181,6 +186,7 @@ pub(crate) fn findings(
         found.extend(failed_addition(project));
         found.extend(unkept_objects(record, project));
         found.extend(anti_entropy::findings(state, record, now_ms));
+        found.extend(super::conflicts::findings(record, now_ms));
     }
     found.extend(components(record, project, progress, now_ms));
     found.extend(delay(state, record, progress, now_ms));

@@ -2,6 +2,7 @@
 //! from here, and derive nothing themselves.
 
 mod anti_entropy;
+mod conflicts;
 mod finding;
 mod group;
 mod judge;

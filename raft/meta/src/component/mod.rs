@@ -376,6 +376,12 @@ fn merge_facts(into: &mut ComponentFacts, from: &ComponentFacts) {
     if from.captured_on != 0 {
         into.captured_on = from.captured_on;
     }
+    if from.discarded_writes.is_some() {
+        into.discarded_writes.clone_from(&from.discarded_writes);
+    }
+    if from.orphans.is_some() {
+        into.orphans.clone_from(&from.orphans);
+    }
     if from.anti_entropy.is_some() {
         into.anti_entropy.clone_from(&from.anti_entropy);
     }

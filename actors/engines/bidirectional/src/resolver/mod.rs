@@ -17,9 +17,12 @@ use oms_core::{
     ApplyMode, ChangeKind, ConflictCause, ErrorCode, Failure, LostRow, Row, RowOp, SiteWriter, codes,
 };
 
+use parking_lot::Mutex;
+
 pub(crate) use self::corrections::read_corrections;
 use self::{corrections::DueCorrections, foreign_keys::ParentChange};
 use crate::{
+    conflict_tables::ConflictTables,
     counters::Counts,
     history::Chain,
     site_history::SiteHistory,
@@ -91,6 +94,7 @@ pub(crate) struct Resolver {
     cascading: Vec<ParentChange>,
     removed_parents: Vec<ParentChange>,
     losses: Vec<LostRow>,
+    conflict_tables: Arc<Mutex<ConflictTables>>,
     corrections: DueCorrections,
     /// Changes that other sites must apply like an application's.
     own_changes: Vec<Change>,
@@ -140,6 +144,7 @@ impl Resolver {
         writer: Box<dyn SiteWriter>,
         tables: Arc<SiteTables>,
         history: Option<Arc<SiteHistory>>,
+        conflict_tables: Arc<Mutex<ConflictTables>>,
     ) -> Self {
         Self {
             writer,
@@ -156,6 +161,7 @@ impl Resolver {
             cascading: Vec::new(),
             removed_parents: Vec::new(),
             losses: Vec::new(),
+            conflict_tables,
             corrections: BTreeMap::new(),
             own_changes: Vec::new(),
         }
@@ -398,10 +404,21 @@ impl Resolver {
         self.pass_counts_on().await?;
         self.rows.clear();
         let losses = std::mem::take(&mut self.losses);
-        match losses.is_empty() || self.is_joining {
-            true => Ok(()),
-            false => self.writer.record(&losses).await,
+        if losses.is_empty() || self.is_joining {
+            return Ok(());
         }
+        self.writer.record(&losses).await?;
+
+        // Before the commit, after which a crash would lose the alert. A retry meets the same conflicts.
+        let mut noted = self.conflict_tables.lock();
+        for loss in &losses {
+            let tables = match loss.is_kept_orphan() {
+                true => &mut noted.orphaned,
+                false => &mut noted.discarded,
+            };
+            tables.insert(self.tables[loss.table].schema.name.clone());
+        }
+        Ok(())
     }
 
     /// Follows the last part of a transaction. Returns the changes that other sites must apply like an application's.

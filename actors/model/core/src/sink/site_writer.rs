@@ -38,6 +38,13 @@ pub struct LostRow {
     pub losing_site: Option<u64>,
 }
 
+impl LostRow {
+    /// As [`RowConflict::is_kept_orphan`](crate::RowConflict::is_kept_orphan).
+    pub fn is_kept_orphan(&self) -> bool {
+        self.cause == ConflictCause::Orphan && !self.source_won && self.lost.is_some()
+    }
+}
+
 /// An applier that also reads under locks. All calls need an open transaction, and locks last until it ends.
 ///
 /// Rows have the destination's columns and types. An absent value is left as it is, or in an insert gets its default.

@@ -1,0 +1,97 @@
+//! Reports the tables that have had conflicts to the metadata, from which the alerts are raised.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use oms_bidirectional::ConflictTables;
+use oms_core::{Failure, TableName};
+use oms_proto::meta::RecentTables;
+
+use crate::{Context, ReportedFact};
+
+/// For how long after a conflict its alert fires.
+pub const CONFLICT_ALERT_MS: i64 = 3_600_000;
+/// The interval between reports that name no further table.
+const REPORT_INTERVAL_MS: i64 = 60_000;
+/// Tables that the metadata names.
+const LISTED_TABLES: usize = 20;
+
+/// The tables of one alert.
+#[derive(Default)]
+struct AlertTables {
+    /// The time of each table's last conflict.
+    times: BTreeMap<String, i64>,
+    reported: RecentTables,
+}
+
+impl AlertTables {
+    fn note(&mut self, tables: BTreeSet<TableName>, now_ms: i64) {
+        self.times.retain(|_, at_ms| now_ms - *at_ms <= CONFLICT_ALERT_MS);
+        for TableName { database, table } in tables {
+            self.times.insert(format!("{database}.{table}"), now_ms);
+        }
+    }
+
+    fn due_report(&self) -> Option<RecentTables> {
+        let report = RecentTables {
+            at_ms: *self.times.values().max()?,
+            tables: self.times.keys().take(LISTED_TABLES).cloned().collect(),
+        };
+        let is_due =
+            report.tables != self.reported.tables || report.at_ms - self.reported.at_ms >= REPORT_INTERVAL_MS;
+        is_due.then_some(report)
+    }
+}
+
+/// The conflicts of a link, over all of its runs.
+#[derive(Default)]
+pub(super) struct ConflictAlerts {
+    discarded: AlertTables,
+    orphaned: AlertTables,
+}
+
+impl ConflictAlerts {
+    pub(super) fn note(&mut self, tables: ConflictTables, now_ms: i64) {
+        self.discarded.note(tables.discarded, now_ms);
+        self.orphaned.note(tables.orphaned, now_ms);
+    }
+
+    pub(super) async fn report(&mut self, context: &Context) -> Result<(), Failure> {
+        if let Some(report) = self.discarded.due_report() {
+            context
+                .reporter
+                .facts(ReportedFact::WritesDiscarded(report.clone()))
+                .await?;
+            self.discarded.reported = report;
+        }
+        if let Some(report) = self.orphaned.due_report() {
+            context
+                .reporter
+                .facts(ReportedFact::OrphansKept(report.clone()))
+                .await?;
+            self.orphaned.reported = report;
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn continuous_conflicts_cost_a_report_a_minute_and_one_for_each_table() {
+        let mut alert = AlertTables::default();
+        let mut reports = 0;
+        for second in 1..=600 {
+            let table = TableName::new("d", if second == 90 { "u" } else { "t" });
+            alert.note([table].into(), second * 1_000);
+            if let Some(report) = alert.due_report() {
+                alert.reported = report;
+                reports += 1;
+            }
+        }
+
+        assert_eq!(reports, 11);
+        assert_eq!(alert.reported.tables, ["d.t", "d.u"]);
+    }
+}

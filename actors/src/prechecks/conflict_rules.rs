@@ -65,6 +65,17 @@ fn obstacles(
         };
         found.push((format!("the counter {name}.`{counter}` {why}"), COUNTER_ADVICE));
     }
+    for unknown in rule
+        .column_sets
+        .iter()
+        .flat_map(|set| &set.columns)
+        .filter(|name| column(name).is_none())
+    {
+        found.push((
+            format!("{name} has no column `{unknown}`"),
+            "Name only existing columns in `column_sets`.",
+        ));
+    }
     if let Some(site) = polled {
         if rule.winner() == ConflictWinner::LastWriter {
             found.push((
@@ -181,6 +192,7 @@ mod tests {
                 winner: winner as i32,
                 column: column.to_owned(),
                 counters: counters.iter().map(|c| (*c).to_owned()).collect(),
+                ..Default::default()
             };
             let found = obstacles(&table(), &rule, polled).into_iter();
             found.map(|(problem, _)| problem).collect::<Vec<_>>().join("; ")

@@ -114,7 +114,7 @@ pub async fn group_prechecks(
             item.skippable &= item.code != Some(codes::src::ROW_IMAGE);
             item.action = item
                 .action
-                .replace("run `omsnode project verify`", "let the group's scan repair it");
+                .replace("run `omsnode project verify`", "run `omsnode group repair`");
             item.message = format!("site {name}: {}", item.message);
             items.push(item);
         }

@@ -17,6 +17,8 @@ ddl_site: east
 conflicts:
   # last_writer, priority, newest or stop. Default: last_writer, or priority if a site is a polled OceanBase.
   winner: last_writer
+  # With `column`, writes to different columns of a row both stay. Default: row.
+  granularity: column
   tables:
     # Every site's increments of these columns count.
     - table: shop.stock
@@ -25,6 +27,10 @@ conflicts:
     - table: shop.notes
       winner: newest
       column: changed_at
+    # These columns come from one write, as do those of a key or a CHECK.
+    - table: shop.customers
+      column_sets:
+        - columns: [street, city]
 
 # The comparison of all rows, which always repeats. These are the defaults.
 verify:

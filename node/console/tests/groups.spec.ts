@@ -19,6 +19,7 @@ test("a group is created, drawn, and a losing row is restored", async ({ page })
   await inChinese(page, "group-form", () => expect(page.getByLabel("east")).toBeVisible());
   await fill(page, { Name: "shop", "Winner of a conflict": "The site with priority" });
   for (const name of ["east", "west", "shop"]) await page.getByRole("checkbox", { name }).check();
+  await expect(page.getByLabel("Keep writes to different columns of a row")).toBeChecked();
   await inspect(page, "group-form");
   await button(page, "Create the group").click();
   await page.locator(".notice.good").getByRole("link", { name: "shop" }).click();

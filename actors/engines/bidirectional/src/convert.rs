@@ -67,6 +67,16 @@ impl RowConverter {
         }
     }
 
+    /// The site's indexes of these columns of the layout.
+    pub(crate) fn convert_columns(&self, indexes: &[u32]) -> Vec<usize> {
+        let is_named = |at: &usize| {
+            self.columns[*at]
+                .as_ref()
+                .is_some_and(|column| indexes.contains(&(column.from as u32)))
+        };
+        (0..self.columns.len()).filter(is_named).collect()
+    }
+
     /// # Errors
     /// `OMS-DST-0008` for a value that would change. The writer refuses those that are merely too large.
     pub(crate) fn convert(&self, row: Option<&Row>) -> Result<Option<Row>, Failure> {

@@ -1,90 +1,20 @@
-//! The writes at a site that some other site may not have seen, and the decision between concurrent ones.
+//! The writes at a site that some other site may not have seen.
 
-use std::{cmp::Reverse, collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
-use oms_core::{ConflictRule, Failure, Row, TableSchema};
+use oms_core::{Failure, Row, TableSchema};
 use prost::Message;
 
 use crate::{
+    chain::{Defeat, Ranking, RowVersions, Version},
     counters::Counts,
     note::{decode_row, encode_row},
     spill::{SpillDirectory, SpillMap},
     table::{RowId, SiteTable, is_equal_at, project},
-    transaction::{Change, RowWrite, Stamp, WriteKind},
+    transaction::{Change, RowWrite, Stamp},
     vector::{Dot, SiteId, VersionVector, checksum},
 };
-
-/// The attributes of a write that conflict rules compare.
-#[derive(Clone, Message)]
-pub(crate) struct Version {
-    #[prost(message, required, tag = 1)]
-    pub(crate) dot: Dot,
-    #[prost(fixed64, tag = 2)]
-    pub(crate) site: SiteId,
-    #[prost(int64, tag = 3)]
-    time_us: i64,
-    #[prost(enumeration = "WriteKind", tag = 4)]
-    kind: i32,
-    #[prost(bool, tag = 5)]
-    has_row: bool,
-    #[prost(bytes, tag = 6)]
-    precedence: Vec<u8>,
-}
-
-impl Version {
-    pub(crate) fn new(table: &SiteTable, stamp: &Stamp, row: Option<&Row>) -> Self {
-        Self {
-            dot: stamp.dot,
-            site: stamp.site,
-            time_us: stamp.time_us,
-            kind: stamp.kind.into(),
-            has_row: row.is_some(),
-            precedence: table.precedence(row),
-        }
-    }
-
-    pub(crate) fn is_application(&self) -> bool {
-        self.kind() == WriteKind::Application
-    }
-}
-
-/// The versions of one row.
-#[derive(Message)]
-pub(crate) struct Chain {
-    /// Each has seen those before it, which outrank it. The last is the row.
-    #[prost(message, repeated, tag = 1)]
-    pub(crate) versions: Vec<Version>,
-    /// A delete or a correction was among its writes, so its counters are not the sum of all increments.
-    #[prost(bool, tag = 2)]
-    pub(crate) has_reset: bool,
-    #[prost(bool, tag = 3)]
-    pub(crate) is_inserted_here: bool,
-}
-
-impl Chain {
-    /// Whether the row has a version that this transaction had not seen.
-    pub(crate) fn crosses(&self, stamp: &Stamp) -> bool {
-        self.versions.last().is_some_and(|last| !stamp.has_seen(last.dot))
-    }
-
-    /// The transactions with which the chain becomes stable.
-    fn latest(&self) -> VersionVector {
-        self.versions.last().map(|last| last.dot).into_iter().collect()
-    }
-
-    /// The last write of an application.
-    pub(crate) fn author(&self) -> Option<&Version> {
-        self.versions.iter().rfind(|version| version.is_application())
-    }
-
-    /// That write's site, if this transaction had not seen it.
-    pub(crate) fn rival(&self, stamp: &Stamp) -> Option<SiteId> {
-        self.author()
-            .filter(|version| !stamp.has_seen(version.dot))
-            .map(|version| version.site)
-    }
-}
 
 /// A write's effect on counters, unique values, or a row without a key. It counts even if the write has lost.
 #[derive(Message)]
@@ -159,8 +89,6 @@ pub(crate) enum Arrival<'v> {
     Locked,
     /// A link decides it, knowing only these local writes.
     Knowing(&'v VersionVector),
-    /// The write has lost at this or another site.
-    Lost,
 }
 
 /// Whether a write's transaction has committed at this site.
@@ -228,33 +156,14 @@ impl History {
         }
     }
 
-    pub(crate) fn outranks(&self, table: &SiteTable, a: &Version, b: &Version) -> bool {
-        self.rank(table, a) > self.rank(table, b)
+    pub(crate) fn ranking<'r>(&'r self, table: &'r SiteTable) -> Ranking<'r> {
+        Ranking {
+            table,
+            priority: &self.priority,
+        }
     }
 
-    fn rank<'v>(&self, table: &SiteTable, version: &'v Version) -> impl Ord + use<'v> {
-        let by_rule = match &table.rule {
-            _ if !version.is_application() => (version.has_row, &[][..], 0),
-            Some(ConflictRule::Newest { .. }) => (version.has_row, &version.precedence[..], 0),
-            Some(ConflictRule::LastWriter) => (true, &[][..], version.time_us),
-            _ => (true, &[][..], 0),
-        };
-        let priority = self
-            .priority
-            .iter()
-            .position(|site| *site == version.site)
-            .map(Reverse);
-        (
-            version.kind,
-            by_rule,
-            priority,
-            version.site,
-            version.time_us,
-            version.dot.sequence,
-        )
-    }
-
-    pub(crate) fn chain(&self, row: RowId) -> Result<Chain, Failure> {
+    pub(crate) fn versions(&self, row: RowId) -> Result<RowVersions, Failure> {
         Ok(self.records.first(row)?.unwrap_or_default())
     }
 
@@ -267,9 +176,8 @@ impl History {
         arrival: Arrival<'_>,
         durability: Durability,
     ) -> Result<(), Failure> {
-        for (write, has_lost) in change.writes(table).zip(change.has_lost) {
+        for write in change.writes(table) {
             if table.key.is_some() {
-                let arrival = if has_lost { Arrival::Lost } else { arrival };
                 self.add(table, stamp, &write, arrival, durability)?;
             } else if write.before.is_some() || !table.schema.cascades.is_empty() {
                 let version = Version::new(table, stamp, change.after.as_ref());
@@ -281,7 +189,7 @@ impl History {
         Ok(())
     }
 
-    /// Adds a write after all that it had seen. Returns the row's chain before it, and whether the write loses.
+    /// Adds a write after all that it had seen. Returns the row's versions before it, and where the write loses.
     pub(crate) fn add(
         &mut self,
         table: &SiteTable,
@@ -289,87 +197,79 @@ impl History {
         write: &RowWrite<'_>,
         arrival: Arrival<'_>,
         durability: Durability,
-    ) -> Result<(Chain, bool), Failure> {
-        let chain = self.chain(write.id)?;
+    ) -> Result<(RowVersions, Defeat), Failure> {
+        let earlier = self.versions(write.id)?;
         let version = Version::new(table, stamp, write.after);
         if version.is_application() {
             if let Some(effect) = WriteEffect::of(table, &version, write)? {
                 self.add_effect(write.id, &effect, durability)?;
             }
             if table.is_increment(write) {
-                return Ok((chain, false));
+                return Ok((earlier, Defeat::default()));
             }
         }
 
-        let extend = |chain: &Chain| self.extend(chain, table, stamp, &version, write, arrival);
-        let (next, loses) = extend(&chain);
+        let ranking = Ranking {
+            table,
+            priority: &self.priority,
+        };
+        let is_inserted_here = write.before.is_none() && stamp.site == self.site;
+        let with_write = |mut versions: RowVersions| {
+            versions.is_inserted_here |= is_inserted_here;
+            let defeat = versions.add(ranking, stamp, &version, write, write.defeat);
+            (versions, defeat)
+        };
+        let (versions, defeat) = with_write(earlier.clone());
+
         // The server frees a deadlock victim's locks at once, so others may write its rows before the link has rolled back.
-        match (durability, self.undo.records.first::<Chain>(write.id)?) {
-            (Durability::Open, None) => self.undo.records.put((write.id, 0), &chain.latest(), &chain)?,
-            (Durability::Committed, Some(committed)) => {
-                let (committed, _) = extend(&committed);
-                self.undo
-                    .records
-                    .put((write.id, 0), &committed.latest(), &committed)?;
-            }
-            _ => {}
+        let committed = match (durability, self.undo.records.first(write.id)?) {
+            (Durability::Open, None) => Some(earlier.clone()),
+            (Durability::Committed, Some(committed)) => Some(with_write(committed).0),
+            _ => None,
+        };
+        if let Some(committed) = committed {
+            self.undo
+                .records
+                .put((write.id, 0), &committed.latest(), &committed)?;
         }
         self.note_added(stamp.dot, durability);
-        self.records.put((write.id, 0), &next.latest(), &next)?;
+        self.records.put((write.id, 0), &versions.latest(), &versions)?;
 
-        if table.rule.is_some() && self.has_raced(&chain, stamp, &version, arrival, loses) {
+        let may_differ = self.has_raced(table, &earlier, stamp, write, arrival, &defeat)
+            || earlier.has_crossed_former_set(table, stamp);
+        if table.rule.is_some() && may_differ {
             let key = project(write.image, table.identifying())?;
             self.races.insert(write.id, (table.schema.clone(), key));
         }
-        Ok((chain, loses))
-    }
-
-    /// The chain after a write, and whether the write loses.
-    fn extend(
-        &self,
-        chain: &Chain,
-        table: &SiteTable,
-        stamp: &Stamp,
-        version: &Version,
-        write: &RowWrite<'_>,
-        arrival: Arrival<'_>,
-    ) -> (Chain, bool) {
-        let higher = chain
-            .versions
-            .partition_point(|other| self.outranks(table, other, version));
-        let higher = &chain.versions[..higher];
-        let loses =
-            matches!(arrival, Arrival::Lost) || higher.last().is_some_and(|other| !stamp.has_seen(other.dot));
-
-        let next = Chain {
-            has_reset: chain.has_reset || !version.has_row || !version.is_application(),
-            is_inserted_here: chain.is_inserted_here || write.before.is_none() && stamp.site == self.site,
-            versions: match loses {
-                true => chain.versions.clone(),
-                false => [higher, std::slice::from_ref(version)].concat(),
-            },
-        };
-        (next, loses)
+        Ok((earlier, defeat))
     }
 
     /// A link's row overwrites a local write that it has missed. That is wrong if the local one wins, or if there was no row.
     fn has_raced(
         &self,
-        chain: &Chain,
+        table: &SiteTable,
+        earlier: &RowVersions,
         stamp: &Stamp,
-        version: &Version,
+        write: &RowWrite<'_>,
         arrival: Arrival<'_>,
-        loses: bool,
+        defeat: &Defeat,
     ) -> bool {
         match arrival {
             Arrival::Local => {
-                chain.crosses(stamp) && !(loses && chain.versions.last().is_some_and(|last| last.has_row))
+                let is_overwritten = !table.is_by_column
+                    && defeat.is_in_row
+                    && earlier.row.last().is_some_and(|last| last.has_row);
+                earlier.crosses(stamp) && !is_overwritten
             }
+            Arrival::Knowing(_) if write.defeat.is_in_row && !table.is_by_column => false,
             Arrival::Knowing(known) => {
                 let is_missed = |other: &Version| other.site == self.site && !known.contains(other.dot);
-                chain.author().is_some_and(is_missed) && (loses || !version.has_row)
+                let has_missed = earlier
+                    .chains()
+                    .any(|chain| chain.author().is_some_and(is_missed));
+                has_missed && (defeat.is_in_any() || write.after.is_none())
             }
-            Arrival::Locked | Arrival::Lost => false,
+            Arrival::Locked => false,
         }
     }
 

@@ -5,6 +5,7 @@
 //! the site's own log.
 
 mod applier;
+mod chain;
 mod claim;
 mod column_sets;
 mod conflict_tables;

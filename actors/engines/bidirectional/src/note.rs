@@ -7,6 +7,7 @@ use oms_core::{ConflictCause, Failure, MERGED_CYCLES, Row, SiteWriter, TableName
 use prost::Message;
 
 use crate::{
+    chain::Defeat,
     damaged,
     state::SiteState,
     tables::SiteTables,
@@ -127,6 +128,16 @@ struct LoggedChange {
     has_first_lost: bool,
     #[prost(bool, tag = 7)]
     has_second_lost: bool,
+    /// [`Defeat::columns`] of the write that has the after image, if the change has lost anywhere.
+    #[prost(message, optional, tag = 8)]
+    lost_columns: Option<LoggedColumns>,
+}
+
+#[derive(PartialEq, Message)]
+struct LoggedColumns {
+    /// Indexes into the table's layout.
+    #[prost(uint32, repeated, tag = 1)]
+    indexes: Vec<u32>,
 }
 
 pub(crate) fn encode_row(row: Option<&Row>) -> Option<Bytes> {
@@ -153,6 +164,8 @@ impl BatchBody {
                 table: table.schema.name.table.clone(),
                 layout: table.layout.clone(),
             });
+            let mut defeats = change.defeats.iter().filter(|defeat| defeat.is_in_any());
+            let lost_columns = defeats.find_map(|defeat| defeat.columns.as_ref());
             LoggedChange {
                 table: change.table,
                 before: encode_row(change.before.as_ref()),
@@ -162,8 +175,11 @@ impl BatchBody {
                     .iter()
                     .position(|cause| Some(*cause) == change.cause)
                     .map(|at| at as u32),
-                has_first_lost: change.has_lost[0],
-                has_second_lost: change.has_lost[1],
+                has_first_lost: change.defeats[0].is_in_row,
+                has_second_lost: change.defeats[1].is_in_row,
+                lost_columns: lost_columns.map(|columns| LoggedColumns {
+                    indexes: columns.iter().map(|at| *at as u32).collect(),
+                }),
             }
         };
         self.transactions.push(LoggedTransaction {
@@ -243,13 +259,21 @@ impl RelayBatch {
             let mut changes = Vec::new();
             for change in logged.changes {
                 if let Some(Some((table, converter))) = converters.get(&change.table) {
+                    let columns = change
+                        .lost_columns
+                        .as_ref()
+                        .map(|lost| converter.convert_columns(&lost.indexes));
+                    let defeat = |is_in_row: bool| Defeat {
+                        is_in_row,
+                        columns: columns.clone(),
+                    };
                     changes.push(Change {
                         table: *table,
                         checks: change.checks(),
                         before: converter.convert(decode_row(change.before)?.as_ref())?,
                         after: converter.convert(decode_row(change.after)?.as_ref())?,
                         cause: change.cause.and_then(|at| CAUSES.get(at as usize).copied()),
-                        has_lost: [change.has_first_lost, change.has_second_lost],
+                        defeats: [change.has_first_lost, change.has_second_lost].map(defeat),
                         is_replayed: false,
                     });
                 }

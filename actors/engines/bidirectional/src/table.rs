@@ -13,7 +13,7 @@ use crate::{
     damaged,
     details::{InitialValue, TableDetails},
     precedence,
-    transaction::RowWrite,
+    transaction::{RowWrite, Stamp, WriteKind},
     vector::checksum,
 };
 
@@ -34,7 +34,12 @@ pub struct SiteTable {
     pub(crate) counters: Vec<usize>,
     /// `None`: the sites may differ on purpose, and only crossing updates are decided.
     pub(crate) rule: Option<ConflictRule>,
-    deciding: Option<usize>,
+    /// The column that `newest` compares.
+    pub(crate) deciding: Option<usize>,
+    /// Whether each of its `sets` is decided by itself.
+    pub(crate) is_by_column: bool,
+    /// The columns that the rule ties together.
+    named_ties: Vec<Vec<usize>>,
     /// All columns but the key and the counters.
     pub(crate) sets: Vec<ColumnSet>,
     /// As [`TablePair::is_redefinable`].
@@ -122,6 +127,12 @@ impl SiteTable {
                 .flat_map(|r| &r.counters)
                 .filter_map(column)
                 .collect(),
+            is_by_column: resolution.is_some_and(|r| r.is_by_column),
+            named_ties: resolution
+                .iter()
+                .flat_map(|r| &r.column_sets)
+                .map(|set| set.iter().filter_map(column).collect())
+                .collect(),
             deciding: match &rule {
                 Some(ConflictRule::Newest { column: name, .. }) => column(name),
                 _ => None,
@@ -144,7 +155,8 @@ impl SiteTable {
     /// Takes up what the site's DDL says about the table.
     pub(crate) fn refine(&mut self, details: &TableDetails) {
         let excluded: Vec<usize> = self.key.iter().flatten().chain(&self.counters).copied().collect();
-        let ties = ties(&self.schema, details.ties.as_deref());
+        let mut ties = ties(&self.schema, details.ties.as_deref());
+        ties.extend_from_slice(&self.named_ties);
         self.sets = column_sets(&self.schema, &ties, &excluded);
 
         for added in details.added.iter().filter(|_| self.is_redefinable) {
@@ -167,6 +179,21 @@ impl SiteTable {
             self.filled.retain(|filled| filled.column != column);
             self.filled.push(FilledColumn { column, value });
         }
+    }
+
+    /// The sets to which a write gives values: all, unless it is an application's update.
+    pub(crate) fn sets_written_by<'t>(
+        &'t self,
+        stamp: &Stamp,
+        write: &RowWrite<'t>,
+    ) -> impl Iterator<Item = &'t ColumnSet> + use<'t> {
+        let update = write
+            .before
+            .zip(write.after)
+            .filter(|_| stamp.kind == WriteKind::Application);
+        self.sets.iter().filter(move |set| {
+            update.is_none_or(|(old, new)| set.columns.iter().any(|at| !is_equal_at(old, new, *at)))
+        })
     }
 
     /// The columns that a row takes back with its unique values, such as the inputs of a generated one.

@@ -5,6 +5,7 @@ use std::{collections::HashMap, sync::Arc};
 use oms_core::{ChangeKind, ConflictCause, Row};
 
 use crate::{
+    chain::Defeat,
     table::{RowId, SiteTable},
     tables::SiteTables,
     vector::{Dot, SiteId, VersionVector},
@@ -108,8 +109,8 @@ pub(crate) struct Change {
     pub(crate) checks: KeyChecks,
     /// For a correction or repair: the cause with which a replaced row is recorded, if it is.
     pub(crate) cause: Option<ConflictCause>,
-    /// By [`Change::writes`]: it has lost at some site, and so loses at all.
-    pub(crate) has_lost: [bool; 2],
+    /// By [`Change::writes`]: where it has lost at some site, and so loses at all.
+    pub(crate) defeats: [Defeat; 2],
     /// The change is applied in safe mode.
     pub(crate) is_replayed: bool,
 }
@@ -122,6 +123,8 @@ pub(crate) struct RowWrite<'r> {
     pub(crate) after: Option<&'r Row>,
     /// The later of the two.
     pub(crate) image: &'r Row,
+    /// Its entry of [`Change::defeats`].
+    pub(crate) defeat: &'r Defeat,
 }
 
 impl RowWrite<'_> {
@@ -137,20 +140,21 @@ impl RowWrite<'_> {
 impl Change {
     /// One write, or a delete and an insert if the key changes.
     pub(crate) fn writes(&self, table: &SiteTable) -> impl Iterator<Item = RowWrite<'_>> + use<'_> {
-        let write = |before, after, image| {
+        let write = |before, after, image, number: usize| {
             Some(RowWrite {
                 id: table.id(image),
                 before,
                 after,
                 image,
+                defeat: &self.defeats[number],
             })
         };
         let writes = match (self.before.as_ref(), self.after.as_ref()) {
             (Some(old), Some(new)) if table.moves(old, new) => {
-                [write(Some(old), None, old), write(None, Some(new), new)]
+                [write(Some(old), None, old, 0), write(None, Some(new), new, 1)]
             }
             (before, after) => [
-                after.or(before).and_then(|image| write(before, after, image)),
+                after.or(before).and_then(|image| write(before, after, image, 0)),
                 None,
             ],
         };

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use oms_core::ConflictRule;
+use oms_core::{ConflictRule, TableResolution};
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 
 use crate::model::{
@@ -13,8 +13,16 @@ use crate::model::{
 
 const STEPS: i64 = 120;
 
+/// `MODEL_SEEDS` of them, from `MODEL_FIRST_SEED`.
 fn seeds() -> std::ops::Range<u64> {
-    0..std::env::var("MODEL_SEEDS").map_or(90, |count| count.parse().unwrap())
+    let number = |name, default| std::env::var(name).map_or(default, |text| text.parse().unwrap());
+    let first = number("MODEL_FIRST_SEED", 0);
+    first..first + number("MODEL_SEEDS", 90)
+}
+
+/// Each seed with whole rows, and by column.
+fn cases() -> impl Iterator<Item = (u64, bool)> {
+    seeds().flat_map(|seed| [(seed, false), (seed, true)])
 }
 
 struct History {
@@ -27,13 +35,17 @@ struct History {
 }
 
 impl History {
-    async fn new(seed: u64, algorithm: Algorithm) -> Self {
+    async fn new(seed: u64, is_by_column: bool, algorithm: Algorithm) -> Self {
         let newest = ConflictRule::Newest {
             column: "v".into(),
             source_wins_ties: true,
         };
         let rule = [ConflictRule::Source, ConflictRule::LastWriter, newest][seed as usize % 3].clone();
-        let group = Group::new(2 + seed as usize / 3 % 3, rule.clone(), algorithm).await;
+        let resolution = TableResolution {
+            is_by_column,
+            ..rule.clone().into()
+        };
+        let group = Group::new(2 + seed as usize / 3 % 3, resolution, algorithm).await;
         Self {
             group,
             random: StdRng::seed_from_u64(seed),
@@ -79,9 +91,9 @@ impl History {
     }
 }
 
-async fn violations(seed: u64, algorithm: Algorithm) -> BTreeSet<Violation> {
-    let mut history = History::new(seed, algorithm).await;
-    let mut oracle = Oracle::new(&history.group, history.rule.clone());
+async fn violations(seed: u64, is_by_column: bool, algorithm: Algorithm) -> BTreeSet<Violation> {
+    let mut history = History::new(seed, is_by_column, algorithm).await;
+    let mut oracle = Oracle::new(&history.group, history.rule.clone(), is_by_column);
     for now in 0..STEPS {
         if let Some((site, time)) = history.step(now).await {
             match (
@@ -89,6 +101,7 @@ async fn violations(seed: u64, algorithm: Algorithm) -> BTreeSet<Violation> {
                 history.random.random_range(0..4),
             ) {
                 (KEYS, v) => drop(history.group.sites[0].write(time, &[(ITEMS, KEYS, Some([0, v]))])),
+                (id, v) if is_by_column => oracle.write_columns(&site, time, id, v),
                 (id, v) => oracle.write(&site, time, id, (v > 0).then_some(v)),
             }
         }
@@ -103,22 +116,22 @@ async fn violations(seed: u64, algorithm: Algorithm) -> BTreeSet<Violation> {
 
 #[tokio::test]
 async fn the_four_guarantees_hold() {
-    for seed in seeds() {
+    for (seed, is_by_column) in cases() {
         assert_eq!(
-            violations(seed, Algorithm::Versions).await,
+            violations(seed, is_by_column, Algorithm::Versions).await,
             BTreeSet::new(),
-            "seed {seed}"
+            "seed {seed}, {is_by_column}"
         );
     }
 }
 
 #[tokio::test]
 async fn delayed_logs_weaken_only_the_decision() {
-    for seed in seeds() {
-        let found = violations(seed, Algorithm::DelayedVersions).await;
+    for (seed, is_by_column) in cases() {
+        let found = violations(seed, is_by_column, Algorithm::DelayedVersions).await;
         assert!(
             found.iter().all(|violation| *violation == Violation::Decision),
-            "seed {seed}: {found:?}"
+            "seed {seed}, {is_by_column}: {found:?}"
         );
     }
 }
@@ -127,15 +140,16 @@ async fn delayed_logs_weaken_only_the_decision() {
 async fn deciding_by_before_images_breaks_each_guarantee() {
     let mut found = BTreeSet::new();
     for seed in 0..9 {
-        found.extend(violations(seed, Algorithm::Values).await);
+        found.extend(violations(seed, false, Algorithm::Values).await);
     }
     assert_eq!(found.len(), 5, "{found:?}");
 }
 
 async fn constrained_tables_converge(algorithm: Algorithm) {
     let mut failed = Vec::new();
-    for seed in seeds() {
-        let (mut history, mut sum) = (History::new(seed, algorithm).await, 0);
+    for (seed, is_by_column) in cases() {
+        let mut history = History::new(seed, is_by_column, algorithm).await;
+        let mut sum = 0;
         for now in 0..STEPS {
             let Some((site, time)) = history.step(now).await else {
                 continue;
@@ -174,7 +188,7 @@ async fn constrained_tables_converge(algorithm: Algorithm) {
                 .map(|site| site.lock().rows.clone())
                 .collect();
             failed.push(format!(
-                "seed {seed}: equal {is_equal}, parents {has_parents}, sum {sum}: {all:?}"
+                "seed {seed}, {is_by_column}: equal {is_equal}, parents {has_parents}, sum {sum}: {all:?}"
             ));
         }
     }
@@ -192,8 +206,8 @@ async fn they_converge_with_delayed_logs() {
 }
 
 /// Describes what breaks the fifth guarantee in a history of deletes, references and unique values.
-async fn lost_older_rows(seed: u64, algorithm: Algorithm) -> Option<String> {
-    let mut history = History::new(seed, algorithm).await;
+async fn lost_older_rows(seed: u64, is_by_column: bool, algorithm: Algorithm) -> Option<String> {
+    let mut history = History::new(seed, is_by_column, algorithm).await;
     for id in 0..3 {
         let rows = [USERS, POSTS, INVOICES].map(|table| (table, id, Some([id, 0])));
         history.group.sites[0].write(0, &rows[..3 - id as usize]);
@@ -250,10 +264,10 @@ async fn lost_older_rows(seed: u64, algorithm: Algorithm) -> Option<String> {
 #[tokio::test]
 async fn no_older_row_is_the_price_of_a_constraint() {
     let mut failed = Vec::new();
-    for seed in seeds() {
+    for (seed, is_by_column) in cases() {
         for algorithm in [Algorithm::Versions, Algorithm::DelayedVersions] {
-            let fault = lost_older_rows(seed, algorithm).await;
-            failed.extend(fault.map(|fault| format!("seed {seed}, {algorithm:?}: {fault}")));
+            let fault = lost_older_rows(seed, is_by_column, algorithm).await;
+            failed.extend(fault.map(|fault| format!("seed {seed}, {is_by_column}, {algorithm:?}: {fault}")));
         }
     }
     assert!(failed.is_empty(), "{}", failed.join("\n"));
@@ -262,8 +276,8 @@ async fn no_older_row_is_the_price_of_a_constraint() {
 /// Rows 0 to 2 are written at all sites, and the others are inserted once.
 #[tokio::test]
 async fn older_rows_get_the_first_default_of_an_added_column() {
-    for seed in seeds() {
-        let mut history = History::new(seed, Algorithm::Versions).await;
+    for (seed, is_by_column) in cases() {
+        let mut history = History::new(seed, is_by_column, Algorithm::Versions).await;
         let altered_at = history.random.random_range(10..STEPS / 2);
         let mut older = Vec::new();
         for now in 0..STEPS {
@@ -287,9 +301,12 @@ async fn older_rows_get_the_first_default_of_an_added_column() {
         let first = history.group.sites[0].clone();
         let rows = first.lock().rows.clone();
         for site in &history.group.sites {
-            assert_eq!(site.lock().rows, rows, "seed {seed}");
+            assert_eq!(site.lock().rows, rows, "seed {seed}, {is_by_column}");
         }
         let mut older = older.into_iter().filter_map(|id| first.get(NOTES, id));
-        assert!(older.all(|row| row[2] == FIRST_DEFAULT), "seed {seed}");
+        assert!(
+            older.all(|row| row[2] == FIRST_DEFAULT),
+            "seed {seed}, {is_by_column}"
+        );
     }
 }

@@ -3,15 +3,15 @@
 use std::collections::BTreeSet;
 
 use oms_bidirectional::SiteState;
-use oms_core::{ConflictCause, ConflictRule, TableName};
+use oms_core::{ConflictCause, ConflictRule, TableName, TableResolution};
 use prost::Message as _;
 
 use crate::model::{
-    Algorithm, Group,
+    Algorithm, Group, by_column,
     database::{INVOICES, ITEMS, POSTS, REPLIES, USERS},
 };
 
-async fn group(rule: ConflictRule) -> Group {
+async fn group(rule: impl Into<TableResolution>) -> Group {
     let mut group = Group::new(3, rule, Algorithm::Versions).await;
     group.sites[0].write(
         0,
@@ -185,4 +185,31 @@ async fn an_older_row_whose_former_unique_value_is_taken_stays() {
     let rows = group.sites[0].lock().rows.clone();
     assert_eq!(rows.of(USERS).count(), 3);
     assert!(group.sites.iter().all(|site| site.lock().rows == rows));
+}
+
+/// Site 1 changes `n`, and site 2 changes `v`. Returns the row and the number of conflicts.
+async fn cross_columns(rule: TableResolution) -> ([i64; 3], usize) {
+    let mut group = group(rule).await;
+    group.sites[1].write(1, &[(ITEMS, 1, Some([5, 0]))]);
+    group.sites[2].write(2, &[(ITEMS, 1, Some([0, 6]))]);
+    group.settle().await;
+
+    let row = group.sites[0].get(ITEMS, 1);
+    assert!(group.sites.iter().all(|site| site.get(ITEMS, 1) == row));
+    (row.unwrap(), group.conflicts().len())
+}
+
+#[tokio::test]
+async fn writes_to_different_columns_both_stay_unless_they_are_one_set() {
+    let tied = TableResolution {
+        column_sets: vec![vec!["n".into(), "V".into()]],
+        ..by_column(ConflictRule::LastWriter)
+    };
+
+    assert_eq!(cross_columns(by_column(ConflictRule::Stop)).await, ([1, 5, 6], 0));
+    assert_eq!(cross_columns(tied).await, ([1, 0, 6], 1));
+    assert_eq!(
+        cross_columns(ConflictRule::LastWriter.into()).await,
+        ([1, 0, 6], 1)
+    );
 }

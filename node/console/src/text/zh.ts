@@ -766,6 +766,7 @@ export const zh = {
   "The rows of {0} are copied to the other sites. Priority: {1}.": "{0} 的数据将复制到其他站点。优先级：{1}。",
   "First tick the site that has the rows.": "请先勾选已有数据的站点。",
   "Winner of a conflict": "冲突时保留",
+  "Keep writes to different columns of a row": "同一行不同列的写入均予保留",
   "The last writer": "最后写入者",
   "The site with priority": "优先级高的站点",
   "The greater value of a column": "某列的值较大者",

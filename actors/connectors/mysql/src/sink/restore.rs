@@ -21,6 +21,8 @@ struct Restoration {
     change: String,
     /// For a row that is not found.
     insert: Option<String>,
+    /// Only some columns have lost, so there must be a row.
+    needs_row: bool,
 }
 
 /// Implements [`oms_core::Sink::restore`]. After an error the session must be dropped.
@@ -50,6 +52,12 @@ pub(super) async fn write(
         session.run(b"ROLLBACK").await?;
         return Err(refused("the recorded key finds several rows"));
     }
+    if outcome.affected == 0 && statements.needs_row {
+        session.run(b"ROLLBACK").await?;
+        return Err(refused(
+            "the row is gone, and the record has only some of its columns",
+        ));
+    }
     session.run(b"COMMIT").await?;
     Ok(())
 }
@@ -77,6 +85,7 @@ fn restoration(conflict: &RowConflict, counters: &[String]) -> Result<Restoratio
         return Ok(Restoration {
             change: format!("DELETE FROM {table} WHERE {key}"),
             insert: None,
+            needs_row: false,
         });
     };
     let is_counter = |column: &str| counters.iter().any(|c| c.eq_ignore_ascii_case(column));
@@ -93,11 +102,17 @@ fn restoration(conflict: &RowConflict, counters: &[String]) -> Result<Restoratio
         return Ok(Restoration {
             change: insert,
             insert: None,
+            needs_row: false,
         });
     }
+    let has_key = conflict
+        .key
+        .iter()
+        .all(|(key, _)| lost.iter().any(|(column, _)| column == key));
     Ok(Restoration {
         change: format!("UPDATE {table} SET {} WHERE {key}", assigned.join(",")),
-        insert: Some(insert),
+        insert: has_key.then_some(insert),
+        needs_row: !has_key,
     })
 }
 

@@ -361,8 +361,8 @@ async fn counters(bed: &MysqlSinkFixture) {
     for (rule, source_wins) in [(ConflictRule::Source, true), (ConflictRule::Destination, false)] {
         let (name, pair) = prepare(bed, TableShape::Keyed).await;
         let resolution = TableResolution {
-            rule,
             counters: vec!["U".to_owned()],
+            ..rule.into()
         };
         let rules = ConflictRules::new(ConflictRule::Stop).with_table("sink_contract.conflicts", resolution);
         let claimed = claim_all(bed, vec![pair], COMPONENT, rules).await;

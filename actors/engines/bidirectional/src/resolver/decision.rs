@@ -6,8 +6,9 @@ use oms_core::{ChangeKind, ConflictCause, ConflictRule, Failure, Row, codes};
 
 use super::Resolver;
 use crate::{
+    chain::{Defeat, RowVersions},
     counters::Counts,
-    history::{Arrival, Chain, Durability},
+    history::{Arrival, Durability},
     table::{SiteTable, is_equal_at, overlay},
     transaction::{Change, RowWrite, Stamp, WriteKind},
     vector::Dot,
@@ -26,15 +27,17 @@ enum Outcome {
 }
 
 /// A write, and the row that it meets.
-struct Encounter<'e> {
-    table: &'e SiteTable,
-    stamp: &'e Stamp,
-    change: &'e Change,
-    write: &'e RowWrite<'e>,
-    row: Option<&'e Row>,
+pub(super) struct Encounter<'e> {
+    pub(super) table: &'e SiteTable,
+    pub(super) stamp: &'e Stamp,
+    pub(super) change: &'e Change,
+    pub(super) write: &'e RowWrite<'e>,
+    pub(super) row: Option<&'e Row>,
     /// Before the write.
-    chain: Chain,
-    loses: bool,
+    pub(super) versions: RowVersions,
+    pub(super) defeat: Defeat,
+    /// If the write is merged into the row: the columns that it sets. Its outcome then concerns only the counters.
+    pub(super) merged: Option<Vec<usize>>,
 }
 
 impl Encounter<'_> {
@@ -46,7 +49,19 @@ impl Encounter<'_> {
     }
 
     fn has_result(&self) -> bool {
-        self.table.is_alike(self.row, self.write.after, &[])
+        match (&self.merged, self.row, self.write.after) {
+            (Some(columns), Some(row), Some(after)) => columns.iter().all(|at| is_equal_at(row, after, *at)),
+            _ => self.table.is_alike(self.row, self.write.after, &[]),
+        }
+    }
+
+    /// The outcome that the chain of the whole row gives an application's write.
+    fn by_version(&self) -> Outcome {
+        if self.defeat.is_in_row {
+            Outcome::Keep
+        } else {
+            Outcome::Replace
+        }
     }
 
     /// The decision if the row is a local write of unknown time.
@@ -84,12 +99,13 @@ impl Resolver {
         if self.is_current || self.is_joining {
             return Ok(false);
         }
-        let (locked, chain) = (&self.rows[&write.id], self.chain(write.id)?);
+        let locked = &self.rows[&write.id];
+        let versions = self.versions(write.id)?;
         let (table, row) = (&self.tables[locked.table], locked.decided.as_ref());
         Ok(match stamp.kind {
             WriteKind::Application
                 if !table.counters.is_empty()
-                    && (chain.has_reset || row.is_none() && chain.crosses(stamp)) =>
+                    && (versions.has_reset || row.is_none() && versions.crosses(stamp)) =>
             {
                 true
             }
@@ -98,14 +114,14 @@ impl Resolver {
         })
     }
 
-    /// Returns whether the write is applied. `has_lost` says whether it loses to a known write.
+    /// Returns whether the write is applied. `defeat` is set to where it loses to known writes.
     pub(super) fn decide(
         &mut self,
         stamp: &Arc<Stamp>,
         change: &Change,
         write: &RowWrite<'_>,
         overlaps: bool,
-        has_lost: &mut bool,
+        defeat: &mut Defeat,
     ) -> Result<bool, Failure> {
         let (tables, row) = (self.tables.clone(), self.rows[&write.id].decided.clone());
         let table = &tables[change.table];
@@ -115,39 +131,49 @@ impl Resolver {
             change,
             write,
             row: row.as_ref(),
-            chain: Chain::default(),
-            loses: false,
+            versions: RowVersions::default(),
+            defeat: Defeat::default(),
+            merged: None,
         };
         let is_outdated = stamp.kind == WriteKind::Correction && self.precedes_stable(stamp);
         if is_outdated || overlaps && !met.is_expected() {
             if !met.has_result() {
                 self.suspect(change.table);
             }
-            *has_lost = true;
+            *defeat = Defeat::TOTAL;
             return Ok(met.has_result());
         }
         if let Some(history) = &self.history {
             let arrival = match self.rows[&write.id].stored {
-                _ if *has_lost => Arrival::Lost,
                 Some(_) => Arrival::Locked,
                 None => Arrival::Knowing(&self.known),
             };
-            (met.chain, met.loses) =
+            (met.versions, met.defeat) =
                 history
                     .lock()
                     .writes
                     .add(table, stamp, write, arrival, Durability::Open)?;
-            *has_lost = met.loses;
+            defeat.clone_from(&met.defeat);
         }
+
         let outcome = match stamp.kind {
             WriteKind::Application if change.is_replayed => Outcome::Reset,
             WriteKind::Application if table.rule.is_none() => self.judge_without_rule(&met)?,
-            WriteKind::Application => self.judge(&met, overlaps)?,
-            _ => self.judge_correction(&met),
+            WriteKind::Application => self.judge(&mut met, overlaps)?,
+            _ => self.judge_correction(&mut met)?,
         };
         let decided = self.result(&met, outcome)?;
+        let is_written = met
+            .merged
+            .as_ref()
+            .map_or(outcome != Outcome::Keep, |columns| !columns.is_empty());
+        // The values of an absent row's columns are not kept, so its sites may revive it differently.
+        if row.is_none() && decided.is_some() && met.versions.has_crossed_set(stamp) {
+            self.correct(write.id, None)?;
+        }
+
         if let Some(locked) = self.rows.get_mut(&write.id) {
-            if outcome != Outcome::Keep || locked.writer.is_none() {
+            if is_written || locked.writer.is_none() {
                 locked.writer = Some(stamp.clone());
             }
             if let Some(image) = write.after.or(met.row) {
@@ -160,8 +186,12 @@ impl Resolver {
             };
         }
         self.note_removal(stamp, change, met.row, decided.as_ref());
+        let is_applied = match (&met.merged, &decided) {
+            (Some(_), Some(decided)) => self.has_referenced_values(change.table, decided, write.image),
+            _ => is_written || met.has_result(),
+        };
         self.set(write.id, decided);
-        Ok(outcome != Outcome::Keep || met.has_result())
+        Ok(is_applied)
     }
 
     /// Whether the transaction's site has gone back, to before writes that the history has forgotten.
@@ -178,52 +208,57 @@ impl Resolver {
         !history.lock().writes.stable.dots.iter().all(is_known)
     }
 
-    fn judge(&mut self, met: &Encounter<'_>, overlaps: bool) -> Result<Outcome, Failure> {
+    fn judge(&mut self, met: &mut Encounter<'_>, overlaps: bool) -> Result<Outcome, Failure> {
         let Encounter {
             table,
             stamp,
             write,
             row,
-            chain,
             ..
-        } = met;
+        } = *met;
         let is_increment = table.is_increment(write);
         if is_increment && (row.is_some() || Counts::between(table, write.before, write.image).is_zero()) {
             return Ok(Outcome::Keep);
         }
-        let is_crossed = met.loses || chain.crosses(stamp);
+        let is_crossed = met.defeat.is_in_any() || met.versions.crosses(stamp);
         if !is_crossed && !met.is_expected() && !self.is_joining && !self.awaits_correction(write.id) {
             return self.judge_unexplained(met);
         }
-        let outcome = if met.loses || is_increment {
+
+        let outcome = if is_increment {
             Outcome::Keep
         } else {
-            Outcome::Replace
+            met.by_version()
         };
+        met.merged = met.won_columns();
         // Equal updates may each have been meant to count, unlike equal inserts or deletes.
-        let is_agreed = write.kind() != ChangeKind::Update && met.has_result();
-        if let Some(rival) = chain.rival(stamp).filter(|_| !is_agreed && !overlaps) {
-            self.record_conflict(
-                met,
-                outcome,
-                ConflictCause::Row,
-                Some(if outcome == Outcome::Keep {
-                    stamp.site
-                } else {
-                    rival
-                }),
-            )?;
+        let is_agreed = write.kind() != ChangeKind::Update && table.is_alike(row, write.after, &[]);
+        let own_site = self.history.as_ref().map(|history| history.site);
+        let rival = met
+            .versions
+            .rival(stamp, own_site)
+            .filter(|_| !is_agreed && !overlaps);
+        if rival.is_some() && met.merged.is_some() {
+            self.record_column_conflicts(met)?;
+        } else if let Some(rival) = rival {
+            let loser = if outcome == Outcome::Keep {
+                stamp.site
+            } else {
+                rival
+            };
+            self.record_conflict(met, outcome, ConflictCause::Row, Some(loser))?;
         } else if outcome == Outcome::Replace
             && write.after.is_none()
             && row.is_some_and(|row| !Counts::between(table, write.before, row).is_zero())
         {
-            self.record(write.id, *row, None, true, ConflictCause::Row, None);
+            self.record(write.id, row, None, true, ConflictCause::Row, None);
         }
         if outcome == Outcome::Replace && write.kind() == ChangeKind::Insert {
             self.cancel_orphan_correction(write.id);
         }
         // Other sites have the default in a column that the winner lacks. An insert may yet meet increments that found no row.
-        let lacks_columns = write.after.is_some_and(|after| table.lacks_columns(after));
+        let is_whole = met.merged.is_none() || write.kind() == ChangeKind::Insert;
+        let lacks_columns = is_whole && write.after.is_some_and(|after| table.lacks_columns(after));
         let drops_increments = row.is_none() && write.after.is_some() && !table.counters.is_empty();
         if outcome == Outcome::Keep && drops_increments
             || outcome == Outcome::Replace && is_crossed && lacks_columns
@@ -241,7 +276,7 @@ impl Resolver {
     }
 
     /// The row is not as the write expects, and no known write has changed it.
-    fn judge_unexplained(&mut self, met: &Encounter<'_>) -> Result<Outcome, Failure> {
+    fn judge_unexplained(&mut self, met: &mut Encounter<'_>) -> Result<Outcome, Failure> {
         let Encounter {
             table,
             stamp,
@@ -249,7 +284,7 @@ impl Resolver {
             row,
             change,
             ..
-        } = met;
+        } = *met;
         let has_history = stamp.seen.is_some()
             && self
                 .history
@@ -259,7 +294,7 @@ impl Resolver {
         let cascaded = self.tables.cascaded_columns(change.table);
         if self.history.is_some()
             && !cascaded.is_empty()
-            && (row.is_none() || table.is_alike(*row, write.before, &cascaded))
+            && (row.is_none() || table.is_alike(row, write.before, &cascaded))
         {
             self.note_revival(change);
             return Ok(if table.is_increment(write) {
@@ -268,10 +303,16 @@ impl Resolver {
                 Outcome::ChangedColumns
             });
         }
+        if table.is_by_column && !has_history && write.kind() == ChangeKind::Update && row.is_some() {
+            let outcome = met.by_value();
+            self.merge_by_value(met, outcome != Outcome::Keep)?;
+            return Ok(outcome);
+        }
+
         let outcome = match (write.kind(), row) {
             _ if !has_history => met.by_value(),
             // The row was deleted just now, and a link at the write's site has missed that.
-            (ChangeKind::Update, None) if met.chain.has_reset && !table.is_increment(write) => {
+            (ChangeKind::Update, None) if met.versions.has_reset && !table.is_increment(write) => {
                 Outcome::Replace
             }
             (ChangeKind::Update, None) => Outcome::Keep,
@@ -281,7 +322,7 @@ impl Resolver {
         };
         self.suspect(change.table);
         if !met.has_result()
-            || outcome == Outcome::Reset && Counts::of(table, *row) != Counts::of(table, write.after)
+            || outcome == Outcome::Reset && Counts::of(table, row) != Counts::of(table, write.after)
         {
             self.record_conflict(
                 met,
@@ -303,7 +344,7 @@ impl Resolver {
             stamp,
             write,
             row,
-            chain,
+            versions,
             ..
         } = met;
         if row.is_some() != write.before.is_some() {
@@ -319,56 +360,61 @@ impl Resolver {
                 format!("{name}: the row with key {key} {what}; {hint}"),
             ));
         }
-        if write.kind() != ChangeKind::Update || table.is_increment(write) || !chain.crosses(stamp) {
+        if write.kind() != ChangeKind::Update || table.is_increment(write) || !versions.crosses(stamp) {
             return Ok(Outcome::ChangedColumns);
         }
-        let outcome = if met.loses {
-            Outcome::Keep
+        let outcome = met.by_version();
+        let loser = if met.defeat.is_in_row {
+            Some(stamp.site)
         } else {
-            Outcome::Replace
+            versions.row.rival(stamp)
         };
-        self.record_conflict(
-            met,
-            outcome,
-            ConflictCause::Row,
-            if met.loses {
-                Some(stamp.site)
-            } else {
-                chain.rival(stamp)
-            },
-        )?;
+        self.record_conflict(met, outcome, ConflictCause::Row, loser)?;
         Ok(outcome)
     }
 
-    fn judge_correction(&mut self, met: &Encounter<'_>) -> Outcome {
-        if met.loses {
-            return Outcome::Keep;
+    fn judge_correction(&mut self, met: &mut Encounter<'_>) -> Result<Outcome, Failure> {
+        met.merged = met.won_columns();
+        let outcome = if met.defeat.is_in_row {
+            Outcome::Keep
+        } else {
+            Outcome::Reset
+        };
+        if outcome == Outcome::Keep && met.merged.is_none() {
+            return Ok(outcome);
         }
+
         let Encounter {
             table, write, row, ..
-        } = met;
-        let (is_repair, has_other_counts) = (
-            met.stamp.kind == WriteKind::Repair,
-            Counts::of(table, *row) != Counts::of(table, write.after),
-        );
+        } = *met;
+        let is_repair = met.stamp.kind == WriteKind::Repair;
+        let replaces_counts =
+            outcome == Outcome::Reset && Counts::of(table, row) != Counts::of(table, write.after);
         if let Some(cause) = met.change.cause
             && (row.is_some() || is_repair)
-            && (!met.has_result() || is_repair && has_other_counts)
+            && (!met.has_result() || is_repair && replaces_counts)
         {
-            let author = met
-                .chain
-                .author()
-                .filter(|_| matches!(cause, ConflictCause::UniqueKey | ConflictCause::Orphan));
+            let author = met.versions.row.author();
+            let author = author.filter(|_| matches!(cause, ConflictCause::UniqueKey | ConflictCause::Orphan));
+            let kept = self.result(met, outcome)?;
             self.record(
                 write.id,
-                *row,
-                write.after,
+                row,
+                kept.as_ref(),
                 true,
                 cause,
                 author.map(|version| version.site),
             );
         }
-        Outcome::Reset
+        Ok(outcome)
+    }
+
+    /// Fails if the table's rule is to stop.
+    pub(super) fn check_conflict_rule(&self, table: &SiteTable, row: &Row) -> Result<(), Failure> {
+        match table.rule == Some(ConflictRule::Stop) && !self.is_joining {
+            true => Err(stopped(table, row, "a row was changed at both ends")),
+            false => Ok(()),
+        }
     }
 
     fn record_conflict(
@@ -381,9 +427,8 @@ impl Resolver {
         let Encounter {
             table, write, row, ..
         } = met;
-        if table.rule == Some(ConflictRule::Stop) && !self.is_joining {
-            return Err(stopped(table, write.image, "a row was changed at both ends"));
-        }
+        self.check_conflict_rule(table, write.image)?;
+
         let wins = outcome != Outcome::Keep;
         let (lost, kept) = if wins {
             (*row, write.after)
@@ -403,6 +448,9 @@ impl Resolver {
             ..
         } = met;
         let result = match (outcome, row, write.before, write.after) {
+            (_, Some(row), _, Some(after)) if met.merged.is_some() => Some(overlay(row, after, |at| {
+                met.merged.iter().flatten().any(|won| *won == at)
+            })?),
             (Outcome::Keep, ..) => row.cloned(),
             (Outcome::ChangedColumns, Some(row), Some(before), Some(after)) => {
                 Some(overlay(row, after, |at| !is_equal_at(before, after, at))?)
@@ -417,7 +465,7 @@ impl Resolver {
         };
         let own = Counts::of(table, Some(after));
         let sums = if outcome == Outcome::Keep
-            || outcome != Outcome::Reset && row.is_some() && !met.chain.has_reset
+            || outcome != Outcome::Reset && row.is_some() && !met.versions.has_reset
         {
             Counts::between(table, write.before, after).plus(&Counts::of(table, *row))
         } else if let Some(history) = &self.history {

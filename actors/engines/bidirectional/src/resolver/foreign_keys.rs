@@ -311,7 +311,7 @@ impl Resolver {
         let (id, history) = (table.id(child), history.lock());
         Ok(stamp.kind != WriteKind::Application
             || self.corrections.contains_key(&id)
-            || history.writes.chain(id)?.crosses(stamp)
+            || history.writes.versions(id)?.crosses(stamp)
             || table.key.is_none()
                 && history
                     .writes
@@ -330,10 +330,12 @@ impl Resolver {
     ) -> Result<(), Failure> {
         let (tables, is_crossed) = (self.tables.clone(), self.is_crossed(number, &child, stamp)?);
         let (table, id) = (&tables[number], tables[number].id(&child));
-        let chain = self.chain(id)?;
+        let versions = self.versions(id)?;
         if is_crossed
             && is_lost
-            && (chain.rival(stamp).is_some() || stamp.kind != WriteKind::Application || table.key.is_none())
+            && (versions.rival(stamp, None).is_some()
+                || stamp.kind != WriteKind::Application
+                || table.key.is_none())
         {
             self.check_orphan_rule(number, &child)?;
             self.losses.push(LostRow {
@@ -348,7 +350,7 @@ impl Resolver {
                 lost: Some(child.clone()),
                 kept: after.clone(),
                 cause: ConflictCause::Orphan,
-                losing_site: chain.author().map(|version| version.site),
+                losing_site: versions.row.author().map(|version| version.site),
             });
         }
         if table.key.is_none() {

@@ -6,7 +6,8 @@ use oms_core::{ChangeKind, ConflictCause, Failure, LostRow, Row, RowOp, codes};
 
 use super::{Resolver, decision::stopped, is_refusal, strict_op};
 use crate::{
-    history::{Arrival, Durability, PastChange, Version},
+    chain::Version,
+    history::{Arrival, Durability, PastChange},
     transaction::{Change, Stamp},
     vector::SiteId,
 };
@@ -130,7 +131,8 @@ impl Resolver {
         }
         let wins = history
             .writes
-            .outranks(table, &Version::new(table, stamp, op.after.as_ref()), &version);
+            .ranking(table)
+            .outranks(&Version::new(table, stamp, op.after.as_ref()), &version);
         Ok(Some((version.site, after, wins)))
     }
 }

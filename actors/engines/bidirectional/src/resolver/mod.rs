@@ -1,5 +1,6 @@
 //! Applies transactions to rows that others write too: locks the rows, decides in memory, and writes the net result.
 
+mod columns;
 mod corrections;
 mod decision;
 mod foreign_keys;
@@ -22,9 +23,9 @@ use parking_lot::Mutex;
 pub(crate) use self::corrections::read_corrections;
 use self::{corrections::DueCorrections, foreign_keys::ParentChange};
 use crate::{
+    chain::RowVersions,
     conflict_tables::ConflictTables,
     counters::Counts,
-    history::Chain,
     site_history::SiteHistory,
     state::LinkState,
     table::{RowId, SiteTable},
@@ -186,15 +187,17 @@ impl Resolver {
                     self.add_keyless(stamp, change)?;
                     continue;
                 }
-                let (mut has_lost, mut is_applied) = (change.has_lost, None);
-                for (write, has_lost) in change.writes(table).zip(&mut has_lost) {
+
+                let mut defeats = change.defeats.clone();
+                let mut is_applied = None;
+                for (write, defeat) in change.writes(table).zip(&mut defeats) {
                     if self.is_surprising(stamp, &write)? {
                         self.catch_up().await?;
                     }
-                    let applied = self.decide(stamp, change, &write, *overlaps, has_lost)?;
+                    let applied = self.decide(stamp, change, &write, *overlaps, defeat)?;
                     is_applied.get_or_insert(applied);
                 }
-                change.has_lost = has_lost;
+                change.defeats = defeats;
                 self.note_cascade(stamp, change, is_applied == Some(true));
             }
         }
@@ -283,10 +286,10 @@ impl Resolver {
         }
     }
 
-    fn chain(&self, row: RowId) -> Result<Chain, Failure> {
+    fn versions(&self, row: RowId) -> Result<RowVersions, Failure> {
         self.history.as_ref().map_or_else(
-            || Ok(Chain::default()),
-            |history| history.lock().writes.chain(row),
+            || Ok(RowVersions::default()),
+            |history| history.lock().writes.versions(row),
         )
     }
 

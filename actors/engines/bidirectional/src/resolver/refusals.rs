@@ -49,7 +49,7 @@ impl Resolver {
                 Some(refusal) if refusal.code() == codes::apply::ROW_EXISTS => {
                     displaced.extend(self.settle_duplicate(id, refusal).await?);
                 }
-                Some(refusal) => self.settle_sums(id, original.take().as_ref(), refusal)?,
+                Some(refusal) => self.settle_values(id, original.take().as_ref(), refusal)?,
             }
         }
 
@@ -75,24 +75,35 @@ impl Resolver {
         Ok(refusal)
     }
 
-    /// Gives the row its former counters, or else the last image that arrived, which was valid at its site.
-    fn settle_sums(&mut self, id: RowId, former: Option<&Row>, refusal: Failure) -> Result<(), Failure> {
+    /// Gives a row whose sums or merged columns are refused its former counters, or else the last image that arrived, which was valid
+    /// at its site.
+    fn settle_values(&mut self, id: RowId, former: Option<&Row>, refusal: Failure) -> Result<(), Failure> {
         let locked = &self.rows[&id];
-        let (table, image) = (&self.tables[locked.table], locked.image.clone());
-        let Some(row) = locked
-            .decided
-            .as_ref()
-            .filter(|row| Counts::of(table, Some(row)) != Counts::of(table, Some(&image)))
-        else {
+        let table = &self.tables[locked.table];
+        let image = locked.image.clone();
+        let Some(row) = locked.decided.clone() else {
             return Err(refusal);
         };
+
+        let has_sums = Counts::of(table, Some(&row)) != Counts::of(table, Some(&image));
+        let is_merged = table.is_by_column && !table.is_alike(Some(&row), Some(&image), &[]);
+        let what = match (has_sums, is_merged) {
+            (true, _) => "the sum of a counter is refused",
+            (_, true) => "the columns that both ends have changed are refused together",
+            _ => return Err(refusal),
+        };
         if table.rule == Some(ConflictRule::Stop) {
-            return Err(stopped(table, row, "the sum of a counter is refused"));
+            return Err(stopped(table, &row, what));
         }
-        let kept = overlay(row, former.unwrap_or(&image), |at| {
-            former.is_none() || table.counters.contains(&at)
-        })?;
-        self.record(id, Some(&image), Some(&kept), false, ConflictCause::Row, None);
+
+        let (lost, kept) = match former.filter(|_| has_sums) {
+            Some(former) => (&image, overlay(&row, former, |at| table.counters.contains(&at))?),
+            None => (
+                if is_merged { &row } else { &image },
+                overlay(&row, &image, |_| true)?,
+            ),
+        };
+        self.record(id, Some(lost), Some(&kept), false, ConflictCause::Row, None);
         self.set(id, Some(kept));
         self.correct(id, None)
     }

@@ -179,7 +179,7 @@ impl Resolver {
 
     /// Records and publishes that a row has given up its values.
     fn note_lost_value(&mut self, loser: &Claimant, winner: &Row, is_holder: bool) -> Result<(), Failure> {
-        let author = self.chain(loser.id)?.author().map(|version| version.site);
+        let author = self.versions(loser.id)?.row.author().map(|version| version.site);
         self.record(
             loser.id,
             Some(&loser.row),
@@ -209,8 +209,8 @@ impl Resolver {
         self.is_current = false;
         self.catch_up().await?;
         let wins = self
-            .chain(id)?
-            .versions
+            .versions(id)?
+            .row
             .last()
             .is_some_and(|last| last.site != site);
         let (lost, kept) = if wins { (&local, &row) } else { (&row, &local) };
@@ -245,7 +245,7 @@ impl Resolver {
         else {
             return Ok(Keeper::Unexplained);
         };
-        let is_explained = self.chain(holder.id)?.crosses(stamp)
+        let is_explained = self.versions(holder.id)?.crosses(stamp)
             || self.rows[&holder.id].writer.is_some()
             || [arriving.id, holder.id]
                 .iter()
@@ -259,7 +259,8 @@ impl Resolver {
             (Some(claim), Some(held)) => history
                 .lock()
                 .writes
-                .outranks(table, &claim.version, &held.version),
+                .ranking(table)
+                .outranks(&claim.version, &held.version),
             (claim, _) => claim.is_none(),
         };
         Ok(if arriving_keeps {
@@ -279,7 +280,7 @@ impl Resolver {
             .map(|(id, row)| (*id, row.table, row.image.clone(), row.counts.clone()))
             .collect();
         for (id, number, image, counts) in gone {
-            if self.chain(id)?.is_inserted_here
+            if self.versions(id)?.is_inserted_here
                 && let Some(winner) = self.writer.lock_duplicate(number, &image).await?
             {
                 let table = &tables[number];

@@ -50,6 +50,13 @@ impl LinkTopology for Topology {
     }
 }
 
+pub(crate) fn by_column(rule: ConflictRule) -> TableResolution {
+    TableResolution {
+        is_by_column: true,
+        ..rule.into()
+    }
+}
+
 /// A site's database, with the checkpoints of the links to it.
 pub(crate) struct Backup {
     site: usize,
@@ -65,12 +72,19 @@ pub(crate) struct Group {
 }
 
 impl Group {
-    pub(crate) async fn new(count: usize, rule: ConflictRule, algorithm: Algorithm) -> Self {
+    pub(crate) async fn new(count: usize, rule: impl Into<TableResolution>, algorithm: Algorithm) -> Self {
+        let rule = rule.into();
         let counted = TableResolution {
-            rule: rule.clone(),
             counters: vec!["n".into()],
+            ..rule.clone()
         };
-        let rules = ConflictRules::new(rule).with_table("d.counts", counted);
+        let altered = TableResolution {
+            rule: ConflictRule::LastWriter,
+            ..rule.clone()
+        };
+        let rules = ConflictRules::new(rule)
+            .with_table("d.counts", counted)
+            .with_table("d.notes", altered);
         let topology = Arc::new(Topology {
             members: Mutex::new((0..count as u64).collect()),
             rules,

@@ -33,6 +33,22 @@ pub struct TableResolution {
     pub rule: ConflictRule,
     /// Columns, by their names at the source, that are not compared, and to which a strict change adds its difference.
     pub counters: Vec<String>,
+    /// Whether each set of columns is decided by itself, and not the whole row.
+    pub is_by_column: bool,
+    /// Columns, by their names at the source, that are one set although no constraint ties them.
+    pub column_sets: Vec<Vec<String>>,
+}
+
+impl From<ConflictRule> for TableResolution {
+    /// The rule for whole rows without counters.
+    fn from(rule: ConflictRule) -> Self {
+        Self {
+            rule,
+            counters: Vec::new(),
+            is_by_column: false,
+            column_sets: Vec::new(),
+        }
+    }
 }
 
 /// The conflict rules of a project's tables.
@@ -45,12 +61,9 @@ pub struct ConflictRules {
 
 impl ConflictRules {
     /// One rule for all tables.
-    pub fn new(rule: ConflictRule) -> Self {
+    pub fn new(rule: impl Into<TableResolution>) -> Self {
         Self {
-            default: TableResolution {
-                rule,
-                counters: Vec::new(),
-            },
+            default: rule.into(),
             tables: BTreeMap::new(),
         }
     }
@@ -85,7 +98,8 @@ pub struct RowConflict {
     pub source_won: bool,
     /// Columns of the key with their values as literals.
     pub key: Vec<(String, String)>,
-    /// The row that lost, in the destination's columns, with literals. `None`: it was a deletion that lost.
+    /// The row that lost, in the destination's columns, with literals; without the key if only these columns lost. `None`: it was a
+    /// deletion that lost.
     pub lost: Option<Vec<(String, String)>>,
     /// The row that stayed instead, likewise. `None`: there is none, or a release before feature level 8 made the record.
     #[serde(default)]

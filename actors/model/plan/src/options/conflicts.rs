@@ -6,17 +6,25 @@ use oms_core::{ConflictRule, ConflictRules, Failure, TableResolution, codes};
 use oms_meta::has_step;
 use oms_proto::{
     meta::{QualifiedName, SelectedObject},
-    v1::{ConflictOptions, ConflictWinner, PartialRows, ProjectSpec, StepKind, TableConflictRule},
+    v1::{
+        ConflictGranularity, ConflictOptions, ConflictWinner, PartialRows, ProjectSpec, StepKind,
+        TableConflictRule,
+    },
 };
 
 /// The rules by which a project with a checked spec writes its changes.
 pub fn conflict_rules(options: &ConflictOptions) -> ConflictRules {
     let named = options.tables.iter().map(|table| with_inherited(options, table));
-    let default = link_rule(options, options.winner(), &options.column);
+    let default = TableResolution {
+        is_by_column: options.granularity() == ConflictGranularity::Column,
+        ..link_rule(options, options.winner(), &options.column).into()
+    };
     named.fold(ConflictRules::new(default), |rules, table| {
         let resolution = TableResolution {
             rule: link_rule(options, table.winner(), &table.column),
+            is_by_column: table.granularity() == ConflictGranularity::Column,
             counters: table.counters,
+            column_sets: table.column_sets.into_iter().map(|set| set.columns).collect(),
         };
         rules.with_table(&table.table, resolution)
     })
@@ -50,6 +58,9 @@ fn with_inherited(options: &ConflictOptions, table: &TableConflictRule) -> Table
     let mut rule = table.clone();
     if rule.winner == 0 {
         rule.winner = options.winner;
+    }
+    if rule.granularity == 0 {
+        rule.granularity = options.granularity;
     }
     if rule.winner() == ConflictWinner::Newest && rule.column.is_empty() {
         rule.column.clone_from(&options.column);
@@ -107,6 +118,7 @@ pub fn reversed_conflicts(options: &ConflictOptions, selection: &[SelectedObject
         winner: other(options.winner()) as i32,
         column: options.column.clone(),
         ties: ties as i32,
+        granularity: options.granularity,
         tables: options.tables.iter().map(reversed).collect(),
     }
 }
@@ -157,6 +169,9 @@ fn check_rules(options: &ConflictOptions, problem: &mut impl FnMut(&str)) {
     if !options.column.is_empty() && !has_winner(options, W::Newest) {
         problem(".column: has a meaning with `newest` only");
     }
+    if ConflictGranularity::try_from(options.granularity).is_err() {
+        problem(".granularity: row or column");
+    }
     // The links of a group name the site with priority here, whatever their rules are.
     if !matches!(
         W::try_from(options.ties),
@@ -205,6 +220,28 @@ fn check_rules(options: &ConflictOptions, problem: &mut impl FnMut(&str)) {
                 problem("the column that decides cannot be a counter");
             }
         }
+        check_column_sets(&rule, &mut problem);
+    }
+}
+
+fn check_column_sets(rule: &TableConflictRule, problem: &mut impl FnMut(&str)) {
+    match ConflictGranularity::try_from(rule.granularity) {
+        Err(_) => problem("granularity: row or column"),
+        Ok(ConflictGranularity::Column) => {}
+        Ok(_) if rule.column_sets.is_empty() => {}
+        Ok(_) => problem("`column_sets` has a meaning with `granularity: column` only"),
+    }
+
+    for set in &rule.column_sets {
+        if set.columns.len() < 2 || set.columns.iter().any(String::is_empty) {
+            problem("column_sets: name two or more columns in each");
+        } else if set
+            .columns
+            .iter()
+            .any(|column| rule.counters.iter().any(|counter| is_same(counter, column)))
+        {
+            problem("column_sets: a counter is in no set");
+        }
     }
 }
 
@@ -217,7 +254,8 @@ fn renames_rule_column(spec: &ProjectSpec, options: &ConflictOptions) -> bool {
             .filter(|table| !table.rename_columns.is_empty())
             .any(|table| {
                 let rule = table_conflict_rule(options, &database.name, &table.name);
-                let mut columns = rule.counters.iter().chain([&rule.column]);
+                let tied = rule.column_sets.iter().flat_map(|set| &set.columns);
+                let mut columns = rule.counters.iter().chain([&rule.column]).chain(tied);
                 columns.any(|column| table.rename_columns.iter().any(|r| is_same(&r.from, column)))
             })
     })
@@ -251,7 +289,7 @@ pub(crate) fn check_conflicts(spec: &ProjectSpec, rule: &ConflictOptions, proble
         problem(": not with `merge_tables`");
     }
     if renames_rule_column(spec, rule) {
-        problem(".column and counters: must have the same names at both ends");
+        problem(".column, counters and column_sets: must have the same names at both ends");
     }
 }
 
@@ -288,7 +326,7 @@ mod tests {
             winner: winner as i32,
             column: column.into(),
             ties: ties as i32,
-            tables: Vec::new(),
+            ..Default::default()
         };
         use ConflictWinner as W;
         for (wrong, named) in [
@@ -318,6 +356,48 @@ mod tests {
             winner: winner as i32,
             column: column.into(),
             counters: counters.iter().map(|c| (*c).to_owned()).collect(),
+            ..Default::default()
+        }
+    }
+
+    #[test]
+    fn tables_inherit_the_granularity_in_both_directions() {
+        use ConflictGranularity as G;
+        let own = |name, granularity: G, columns: &[&str]| TableConflictRule {
+            granularity: granularity as i32,
+            column_sets: Vec::from_iter((!columns.is_empty()).then(|| oms_proto::v1::ColumnSet {
+                columns: columns.iter().map(|c| (*c).to_owned()).collect(),
+            })),
+            ..table(name, ConflictWinner::Unspecified, "", &["n"])
+        };
+        let with = |tables| ConflictOptions {
+            winner: ConflictWinner::LastWriter as i32,
+            granularity: G::Column as i32,
+            tables,
+            ..Default::default()
+        };
+
+        let options = with(vec![
+            own("d.rows", G::Row, &[]),
+            own("d.sets", G::Unspecified, &["a", "b"]),
+        ]);
+        assert!(told(options.clone(), ProjectSpec::default()).is_empty());
+        for rules in [
+            conflict_rules(&options),
+            conflict_rules(&reversed_conflicts(&options, &[])),
+        ] {
+            let [rows, sets, other] =
+                ["rows", "sets", "other"].map(|name| rules.of(&oms_core::TableName::new("d", name)));
+            assert!(!rows.is_by_column && sets.is_by_column && other.is_by_column);
+            assert_eq!(sets.column_sets, [["a", "b"]]);
+        }
+
+        for wrong in [
+            own("d.t", G::Row, &["a", "b"]),
+            own("d.t", G::Column, &["a"]),
+            own("d.t", G::Column, &["a", "N"]),
+        ] {
+            assert_eq!(told(with(vec![wrong]), ProjectSpec::default()).len(), 1);
         }
     }
 

@@ -450,7 +450,7 @@ fn conflicts_are_decided_alike_in_both_directions() {
             winner: rule as i32,
             column: "at".into(),
             ties: ties as i32,
-            tables: Vec::new(),
+            ..Default::default()
         };
         let mirrored = reversed_conflicts(&options, &[]);
         assert_eq!(

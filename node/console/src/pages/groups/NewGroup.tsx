@@ -1,5 +1,5 @@
 /** The form that creates a replication group. */
-import { ConflictWinner, GroupSpecSchema } from "@api/spec_pb";
+import { ConflictGranularity, ConflictWinner, GroupSpecSchema } from "@api/spec_pb";
 import { create } from "@bufbuild/protobuf";
 import { useState, type ReactNode } from "react";
 import { dataSources } from "../../api/clients";
@@ -53,6 +53,7 @@ export function NewGroup(): ReactNode {
   const [databases, setDatabases] = useState<string[]>([]);
   const [winner, setWinner] = useState<ConflictWinner>(UNSPECIFIED);
   const [column, setColumn] = useState("");
+  const [isByColumn, setByColumn] = useState(true);
   const [first] = sites;
   const changeSites = (ticked: string[]): void => {
     if (ticked[0] !== first) setDatabases([]);
@@ -62,7 +63,11 @@ export function NewGroup(): ReactNode {
     name: name.trim(),
     sites,
     databases: databases.map((name) => ({ name })),
-    conflicts: { winner, column: winner === NEWEST ? column.trim() : "" },
+    conflicts: {
+      winner,
+      column: winner === NEWEST ? column.trim() : "",
+      granularity: isByColumn ? ConflictGranularity.COLUMN : ConflictGranularity.UNSPECIFIED,
+    },
   });
   return (
     <GroupEditor title={t("New group")} yaml={groupYaml(spec)}>
@@ -90,6 +95,11 @@ export function NewGroup(): ReactNode {
         onChange={({ target }) => setWinner(Number(target.value))}
       />
       {winner === NEWEST && <Field label={t("Column")} value={column} onChange={setColumn} />}
+      <Check
+        label={t("Keep writes to different columns of a row")}
+        checked={isByColumn}
+        onChange={({ target }) => setByColumn(target.checked)}
+      />
     </GroupEditor>
   );
 }

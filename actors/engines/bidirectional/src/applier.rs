@@ -80,7 +80,7 @@ impl VersionedApplier {
             is_locked: false,
             is_streamed: false,
         };
-        applier.lock().await?;
+        applier.lock(&[]).await?;
         applier.resume(&checkpoint.watermark.position).await?;
         applier.commit(checkpoint).await?;
         Ok(applier)
@@ -243,20 +243,21 @@ impl VersionedApplier {
     }
 
     /// Begins the transaction. From here on no other link writes at the site.
-    async fn lock(&mut self) -> Result<(), Failure> {
+    async fn lock(&mut self, candidates: &[Candidate]) -> Result<(), Failure> {
         if std::mem::replace(&mut self.is_locked, true) {
             return Ok(());
         }
         self.membership = self.versioning.topology.membership()?;
         self.resolver.is_joining = self.membership.role != LinkRole::Deciding;
-        let (history, writer) = (&self.versioning.history, &mut self.resolver.writer);
+        let history = &self.versioning.history;
         history.wait_until(|_| true).await?;
         history.lock().writes.priority.clone_from(&self.membership.sites);
-        match self.is_streamed {
-            true => writer.begin_streamed().await?,
-            false => writer.begin().await?,
-        }
-        let state = SiteState::from_note(&writer.lock_state().await?)?;
+
+        let changes: Vec<&Change> = candidates
+            .iter()
+            .flat_map(|candidate| &candidate.transaction.changes)
+            .collect();
+        let state = SiteState::from_note(&self.resolver.begin(self.is_streamed, &changes).await?)?;
         if state.serial != self.site.serial {
             self.resolver.foreign_serial = state.serial;
         }
@@ -389,7 +390,7 @@ impl Applier for VersionedApplier {
         if self.follow_donor(&candidates).await? {
             return Ok(());
         }
-        self.lock().await?;
+        self.lock(&candidates).await?;
         let mut transactions = self.select(candidates).await?;
         if transactions.is_empty() {
             return Ok(());
@@ -399,7 +400,7 @@ impl Applier for VersionedApplier {
     }
 
     async fn commit(&mut self, state: &LaneState) -> Result<(), Failure> {
-        self.lock().await?;
+        self.lock(&[]).await?;
         self.advance_source(
             state
                 .newest

@@ -44,8 +44,8 @@ impl SiteSession {
     }
 
     async fn lock(&mut self) -> Result<SiteState, Failure> {
-        self.writer.begin().await?;
-        SiteState::from_note(&self.writer.lock_state().await?)
+        let (state, _) = self.writer.begin_locking(false, &[]).await?;
+        SiteState::from_note(&state)
     }
 
     async fn commit(&mut self, mut state: SiteState) -> Result<(), Failure> {

@@ -83,7 +83,7 @@ pub use sink::direct_load::{DirectLoader, StagingTable, direct_load_obstacle};
 pub use sink::layered_claim::{ApplierLayer, LayeredClaim};
 pub use sink::pressure::{Memstore, PressureGauge, ReplicaLag};
 pub use sink::records::{Record, RecordReader, RecordWriter};
-pub use sink::site_writer::{LostRow, MERGED_CYCLES, SITE_STATE, SiteWriter, site_component};
+pub use sink::site_writer::{KeyedRows, LostRow, MERGED_CYCLES, SITE_STATE, SiteWriter, site_component};
 pub use sink::value_rules::{ColumnRule, ValueRules};
 pub use sink::{
     Applier, ApplyMode, ChunkReceipt, ChunkWriter, Claim, ClaimToken, DdlAnnouncement, DdlExecutor,

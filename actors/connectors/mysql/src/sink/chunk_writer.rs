@@ -326,7 +326,7 @@ impl ChunkWriter for MysqlChunkWriter {
             return Err(impossible("a commit outside a chunk"));
         }
         let sql = receipt::write(&self.session, &self.holder, receipt);
-        self.fence.commit(&mut self.session, None, Some(&sql)).await?;
+        self.fence.commit(&mut self.session, None, &[sql]).await?;
         self.void = false;
         Ok(())
     }

@@ -435,6 +435,8 @@ impl Claim for MysqlClaim {
             conflicts: ConflictLog::new(self.holder.clone(), LaneId(0)),
             component: fence::component_literal(&site),
             journal: journal(&site),
+            deferred: Vec::new(),
+            is_at_savepoint: false,
         }))
     }
 
@@ -499,7 +501,7 @@ impl Claim for MysqlClaim {
                 .run(&delete)
                 .await
                 .map_err(|e| e.failure.context(&plan.name))?;
-            fence.commit(&mut session, None, None).await?;
+            fence.commit(&mut session, None, &[]).await?;
             if outcome.affected < CLEAR_ROWS {
                 break;
             }
@@ -510,7 +512,7 @@ impl Claim for MysqlClaim {
         let mut sql = format!("DELETE FROM {} WHERE ", session.meta().receipt()).into_bytes();
         sql.extend_from_slice(&receipt::of_table(&self.holder, &pair.source.name));
         session.run(&sql).await?;
-        fence.commit(&mut session, None, None).await?;
+        fence.commit(&mut session, None, &[]).await?;
         Ok(())
     }
 
@@ -529,7 +531,7 @@ impl Claim for MysqlClaim {
         let (mut fence, _row) = self.writer_row(&mut session).await?;
         fence.begin_for(&mut session, plans.get(0)?).await?;
         Box::pin(applier::execute(&mut session, &plans, &ops, None)).await?;
-        fence.commit(&mut session, None, None).await
+        fence.commit(&mut session, None, &[]).await
     }
 }
 

@@ -133,16 +133,27 @@ impl Connection {
         }
     }
 
-    /// The rows of one query in the binary protocol, which only the driver reads.
-    pub(super) async fn binary_rows(&mut self, sql: &[u8]) -> Result<Vec<Row>, Error> {
+    /// The outcome and the rows of each of `count` statements sent together, which only the driver reads.
+    pub(super) async fn results(
+        &mut self,
+        sql: &[u8],
+        count: usize,
+    ) -> Result<Vec<(StatementOutcome, Vec<Row>)>, Error> {
         let Self::Driver(conn) = self else {
-            return Err(Error::Other("this connection reads no binary rows".into()));
+            return Err(Error::Other("this connection reads one result at a time".into()));
         };
-        let prepared = conn.prep(Cow::Borrowed(sql)).await?;
-        let rows = conn.exec(&prepared, Params::Empty).await?;
-        // The statement's literals make it useless for another call.
-        conn.close(prepared).await?;
-        Ok(rows)
+
+        let mut result = conn.query_iter(sql).await?;
+        let mut results = Vec::with_capacity(count);
+        for _ in 0..count {
+            let outcome = result.outcome();
+            let mut rows = Vec::new();
+            while let Some(row) = result.next().await? {
+                rows.push(row);
+            }
+            results.push((outcome, rows));
+        }
+        result.drop_result().await.map(|()| results)
     }
 
     /// Executes one statement with long values for its parameters.

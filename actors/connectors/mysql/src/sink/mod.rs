@@ -26,6 +26,7 @@ mod mysql_sink;
 mod restore;
 mod session;
 mod site_writer;
+mod stored_row;
 
 pub use applier::lookup_index::LOOKUP_INDEX;
 pub(crate) use collision::is_no_pad;

@@ -479,10 +479,19 @@ impl Session {
             })
     }
 
-    /// The rows of a query in the binary protocol. Not for a session of [`Session::open_for_bulk`].
-    pub(crate) async fn binary_rows(&mut self, sql: &[u8]) -> Result<Vec<mysql_async::Row>, SqlError> {
-        let rows = unless_lost(&self.shared.endpoint, self.deadline, self.conn.binary_rows(sql)).await?;
-        rows.map_err(|e| self.error(e, 0))
+    /// The outcome and the rows of each statement, in one round trip. Not for a session of [`Session::open_for_bulk`].
+    pub(crate) async fn results(
+        &mut self,
+        statements: &[Vec<u8>],
+    ) -> Result<Vec<(StatementOutcome, Vec<mysql_async::Row>)>, SqlError> {
+        let sql = statements.join(&b';');
+        let results = unless_lost(
+            &self.shared.endpoint,
+            self.deadline,
+            self.conn.results(&sql, statements.len()),
+        )
+        .await?;
+        results.map_err(|e| self.error(e, 0))
     }
 
     /// The server's sessions that the account can see.

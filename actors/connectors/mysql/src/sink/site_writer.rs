@@ -5,21 +5,18 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 use oms_core::{
-    Applier, Column, ColumnType, ErrorCode, Failure, LaneState, LostRow, Row, RowBuilder, RowOp, SITE_STATE,
-    SiteWriter, TablePair, codes,
+    Applier, ErrorCode, Failure, KeyedRows, LaneState, LostRow, Row, RowOp, SITE_STATE, SiteWriter,
+    TablePair, codes,
 };
 
 use super::{
-    applier::{MysqlApplier, padded},
+    applier::{MysqlApplier, TRY_SAVEPOINT, padded},
     collision,
     encoding::{literal, plan::ColumnPlan, statement},
     journal::Journal,
     meta::conflict_log::{self, ConflictLog},
     session::impossible,
-};
-use crate::{
-    connection::Side,
-    snapshot::{image, image_list},
+    stored_row,
 };
 
 /// The list whose only record is overwritten by each note. Notes are read from the binary log.
@@ -27,6 +24,9 @@ const NOTES: &str = "note";
 
 /// The epoch rises because servers do not log a row that stays as it was.
 const OVERWRITE: &str = "content=VALUES(content),epoch=epoch+1";
+
+/// The bytes of notes that wait for the commit.
+const MAX_DEFERRED_BYTES: usize = 128 << 10;
 
 /// The [`SiteWriter`] of a claim.
 #[derive(Debug)]
@@ -38,6 +38,10 @@ pub(super) struct MysqlSiteWriter {
     pub(super) component: String,
     /// Takes the notes at a polled site.
     pub(super) journal: Option<Journal>,
+    /// The statements that write notes and the state, and are not sent yet.
+    pub(super) deferred: Vec<Vec<u8>>,
+    /// The last statement was [`TRY_SAVEPOINT`].
+    pub(super) is_at_savepoint: bool,
 }
 
 impl MysqlSiteWriter {
@@ -46,14 +50,72 @@ impl MysqlSiteWriter {
         pair.ok_or_else(|| impossible(format!("table number {table} was not announced")))
     }
 
-    async fn put(&mut self, list: &str, content: &[u8], assignment: &str) -> Result<(), Failure> {
-        let session = &mut self.applier.session;
-        let (table, component) = (session.meta().record(), &self.component);
+    /// The applier, for a further statement.
+    fn advance(&mut self) -> &mut MysqlApplier {
+        self.is_at_savepoint = false;
+        &mut self.applier
+    }
+
+    fn record_statement(&self, list: &str, content: &[u8], assignment: &str) -> Vec<u8> {
+        let table = self.applier.session.meta().record();
+        let component = &self.component;
         let mut sql = format!("INSERT INTO {table} (component, list_name, item, epoch, content) VALUES ({component},'{list}',0,0,").into_bytes();
         literal::bytes(&mut sql, content);
         sql.extend_from_slice(format!(") ON DUPLICATE KEY UPDATE {assignment}").as_bytes());
-        session.run(&sql).await?;
+        sql
+    }
+
+    async fn defer(&mut self, statements: Vec<Vec<u8>>) -> Result<(), Failure> {
+        self.deferred.extend(statements);
+        if self.deferred.iter().map(Vec::len).sum::<usize>() > MAX_DEFERRED_BYTES {
+            let deferred = std::mem::take(&mut self.deferred);
+            self.advance()
+                .session
+                .run_all(&deferred.join(&b';'), deferred.len())
+                .await?;
+        }
         Ok(())
+    }
+
+    fn state_query(&self) -> String {
+        format!(
+            "SELECT content FROM {} WHERE component={} AND list_name='{SITE_STATE}' AND item=0 FOR UPDATE",
+            self.applier.session.meta().record(),
+            self.component
+        )
+    }
+
+    /// Creates the state's row, unless another link just has, and locks it.
+    async fn create_state(&mut self) -> Result<Vec<u8>, Failure> {
+        let insert = self.record_statement(SITE_STATE, b"", "epoch=epoch");
+        let query = self.state_query();
+        let session = &mut self.advance().session;
+
+        session.run(&insert).await?;
+        let state = session.rows::<Vec<u8>>(query).await?.pop();
+        state.ok_or_else(|| impossible("the site's state is gone"))
+    }
+
+    /// The condition for the rows that equal one of `images` in `columns`.
+    fn any_of(&self, table: u32, columns: &[usize], images: &[Row]) -> Result<Vec<u8>, Failure> {
+        let plan = self.applier.plans.get(table)?;
+        let dialect = self.applier.session.dialect();
+        let columns: Vec<&ColumnPlan> = plan
+            .columns
+            .iter()
+            .filter(|c| columns.contains(&c.source))
+            .collect();
+        let images = padded(images, dialect.padded_key_count(images.len()));
+
+        let mut condition = Vec::new();
+        statement::any_of(
+            &mut condition,
+            plan,
+            &columns,
+            images,
+            dialect.indexes_row_constructors(),
+        )?;
+        Ok(condition)
     }
 
     async fn lock_where(
@@ -62,51 +124,70 @@ impl MysqlSiteWriter {
         condition: &[u8],
         limit: usize,
     ) -> Result<Vec<Row>, Failure> {
-        let (name, columns) = (&pair.destination.name, &pair.destination.columns);
-        let list: Vec<String> = columns.iter().map(stored_value).collect();
-        let mut sql = format!("SELECT {} FROM {name} t WHERE ", list.join(",")).into_bytes();
-        sql.extend_from_slice(condition);
-        sql.extend_from_slice(format!(" LIMIT {limit} FOR UPDATE").as_bytes());
-        let found = self.applier.session.binary_rows(&sql).await;
-        let (found, mut builder) = (found.map_err(|e| e.failure.context(name))?, RowBuilder::new());
-        found
-            .iter()
-            .map(|row| image(&mut builder, columns, row, 0, Side::Destination))
-            .collect()
+        let found = self
+            .advance()
+            .session
+            .rows(locking_query(pair, condition, limit))
+            .await;
+        let found = found.map_err(|e| e.failure.context(&pair.destination.name))?;
+        stored_row::decode(&pair.destination.columns, found)
     }
 }
 
-/// Selects a column of table `t` as [`image`] reads it. This session would convert text to UTF-8.
-fn stored_value(column: &Column) -> String {
-    let value = image_list(std::slice::from_ref(column), "t");
-    match column.ty {
-        ColumnType::Char { .. } | ColumnType::VarChar { .. } | ColumnType::Text { .. }
-            if !column.ty.charset().is_some_and(oms_charset::is_utf8_family) =>
-        {
-            format!("CAST({value} AS BINARY)")
-        }
-        _ => value,
-    }
+fn locking_query(pair: &TablePair, condition: &[u8], limit: usize) -> Vec<u8> {
+    let table = &pair.destination;
+    let head = format!(
+        "SELECT {} FROM {} t WHERE ",
+        stored_row::select_list(&table.columns),
+        table.name
+    );
+    [
+        head.as_bytes(),
+        condition,
+        format!(" LIMIT {limit} FOR UPDATE").as_bytes(),
+    ]
+    .concat()
 }
 
 #[async_trait]
 impl SiteWriter for MysqlSiteWriter {
-    async fn lock_state(&mut self) -> Result<Bytes, Failure> {
-        let sql = format!(
-            "SELECT content FROM {} WHERE component={} AND list_name='{SITE_STATE}' AND item=0 FOR UPDATE",
-            self.applier.session.meta().record(),
-            self.component
-        );
-        loop {
-            if let Some((state,)) = self.applier.session.rows::<(Vec<u8>,)>(sql.clone()).await?.pop() {
-                return Ok(state.into());
-            }
-            self.put(SITE_STATE, b"", "epoch=epoch").await?;
+    async fn begin_locking(
+        &mut self,
+        is_streamed: bool,
+        rows: &[KeyedRows<'_>],
+    ) -> Result<(Bytes, Vec<Vec<Row>>), Failure> {
+        let mut reads = vec![self.state_query().into_bytes()];
+        for wanted in rows {
+            let condition = self.any_of(wanted.table, wanted.columns, wanted.images)?;
+            reads.push(locking_query(
+                &self.pair(wanted.table)?,
+                &condition,
+                wanted.images.len(),
+            ));
         }
+        // The write of these rows then needs no round trip for its savepoint.
+        reads.extend((!rows.is_empty()).then(|| TRY_SAVEPOINT.to_vec()));
+
+        let mut results = self.applier.begin_reading(is_streamed, reads).await?.into_iter();
+        self.is_at_savepoint = !rows.is_empty();
+
+        let stored = results.next().unwrap_or_default().pop();
+        let state = match stored.and_then(|mut row| row.take_opt::<Vec<u8>, _>(0)?.ok()) {
+            Some(state) => state,
+            None => self.create_state().await?,
+        };
+        let decoded = |(wanted, found): (&KeyedRows<'_>, _)| {
+            stored_row::decode(&self.pair(wanted.table)?.destination.columns, found)
+        };
+        Ok((
+            state.into(),
+            rows.iter().zip(results).map(decoded).collect::<Result<_, _>>()?,
+        ))
     }
 
     async fn save_state(&mut self, state: &[u8]) -> Result<(), Failure> {
-        self.put(SITE_STATE, state, OVERWRITE).await?;
+        self.defer(vec![self.record_statement(SITE_STATE, state, OVERWRITE)])
+            .await?;
         match self.journal {
             Some(_) => self.publish(state).await,
             None => Ok(()),
@@ -114,13 +195,11 @@ impl SiteWriter for MysqlSiteWriter {
     }
 
     async fn publish(&mut self, note: &[u8]) -> Result<(), Failure> {
-        let Some(journal) = &mut self.journal else {
-            return self.put(NOTES, note, OVERWRITE).await;
+        let statements = match &mut self.journal {
+            Some(journal) => journal.append(note),
+            None => vec![self.record_statement(NOTES, note, OVERWRITE)],
         };
-        for sql in journal.append(note) {
-            self.applier.session.run(&sql).await?;
-        }
-        Ok(())
+        self.defer(statements).await
     }
 
     async fn lock_rows(
@@ -130,26 +209,13 @@ impl SiteWriter for MysqlSiteWriter {
         images: &[Row],
         limit: usize,
     ) -> Result<Vec<Row>, Failure> {
-        let (pair, plans) = (self.pair(table)?, self.applier.plans.clone());
-        let plan = plans.get(table)?;
+        let pair = self.pair(table)?;
         // Creating a lookup index would wait for these locks.
-        self.applier.has_written |= plan.key.is_none();
-        let columns: Vec<&ColumnPlan> = plan
-            .columns
-            .iter()
-            .filter(|c| columns.contains(&c.source))
-            .collect();
+        self.applier.has_written |= self.applier.plans.get(table)?.key.is_none();
+
         let mut rows = Vec::new();
         for part in images.chunks(self.applier.session.dialect().keys_per_delete()) {
-            let (dialect, mut condition) = (self.applier.session.dialect(), Vec::new());
-            let part = padded(part, dialect.padded_key_count(part.len()));
-            statement::any_of(
-                &mut condition,
-                plan,
-                &columns,
-                part,
-                dialect.indexes_row_constructors(),
-            )?;
+            let condition = self.any_of(table, columns, part)?;
             rows.extend(self.lock_where(&pair, &condition, limit - rows.len()).await?);
         }
         Ok(rows)
@@ -178,6 +244,7 @@ impl SiteWriter for MysqlSiteWriter {
         for row in rows {
             conflicts.push(conflict_log::describe(self.applier.plans.get(row.table)?, row));
         }
+        self.is_at_savepoint = false;
         self.conflicts
             .record_all(&mut self.applier.session, &conflicts)
             .await
@@ -195,7 +262,7 @@ impl Applier for MysqlSiteWriter {
     }
 
     async fn write(&mut self, ops: &[RowOp]) -> Result<(), Failure> {
-        self.applier.write(ops).await
+        self.advance().write(ops).await
     }
 
     async fn try_write(
@@ -203,14 +270,19 @@ impl Applier for MysqlSiteWriter {
         ops: &[RowOp],
         is_refusal: fn(ErrorCode) -> bool,
     ) -> Result<Option<Failure>, Failure> {
-        self.applier.try_write(ops, is_refusal).await
+        let is_at_savepoint = self.is_at_savepoint;
+        self.advance()
+            .try_write_from(is_at_savepoint, ops, is_refusal)
+            .await
     }
 
     async fn commit(&mut self, state: &LaneState) -> Result<(), Failure> {
-        self.applier.commit(state).await
+        let deferred = std::mem::take(&mut self.deferred);
+        self.advance().commit_after(&deferred, state).await
     }
 
     async fn rollback(&mut self) -> Result<(), Failure> {
-        self.applier.rollback().await
+        self.deferred.clear();
+        self.advance().rollback().await
     }
 }

@@ -7,7 +7,7 @@ use std::{
 
 use oms_core::{ConflictCause, Failure, Row, SiteWriter};
 
-use super::{Resolver, lock_keys};
+use super::{Resolver, locking::lock_keys};
 use crate::{
     SiteHistory,
     convert::RowConverter,

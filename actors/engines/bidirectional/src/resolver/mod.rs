@@ -5,12 +5,13 @@ mod corrections;
 mod decision;
 mod foreign_keys;
 mod keyless;
+mod locking;
 mod orphans;
 mod refusals;
 mod unique_values;
 
 use std::{
-    collections::{BTreeMap, BTreeSet, HashMap},
+    collections::{BTreeMap, HashMap},
     sync::Arc,
 };
 
@@ -88,6 +89,8 @@ pub(crate) struct Resolver {
     pub(crate) known: VersionVector,
     /// The history has all writes of the locked rows.
     is_current: bool,
+    /// The rows that were locked as the transaction began, until its first changes take them.
+    first_rows: HashMap<RowId, Option<Row>>,
     rows: HashMap<RowId, LockedRow>,
     changed: Vec<RowId>,
     keyless: Vec<(RowOp, Arc<Stamp>)>,
@@ -123,23 +126,6 @@ fn is_refusal(code: ErrorCode) -> bool {
     .contains(&code)
 }
 
-/// Locks the rows with the keys of these images, table by table.
-async fn lock_keys(
-    writer: &mut dyn SiteWriter,
-    tables: &SiteTables,
-    images: BTreeMap<u32, Vec<Row>>,
-) -> Result<Vec<(RowId, Row)>, Failure> {
-    let mut found = Vec::new();
-    for (number, images) in images {
-        let table = &tables[number];
-        let rows = writer
-            .lock_rows(number, table.identifying(), &images, images.len())
-            .await?;
-        found.extend(rows.into_iter().map(|row| (table.id(&row), row)));
-    }
-    Ok(found)
-}
-
 impl Resolver {
     pub(crate) fn new(
         writer: Box<dyn SiteWriter>,
@@ -156,6 +142,7 @@ impl Resolver {
             links: BTreeMap::new(),
             known: VersionVector::default(),
             is_current: false,
+            first_rows: HashMap::new(),
             rows: HashMap::new(),
             changed: Vec::new(),
             keyless: Vec::new(),
@@ -206,69 +193,6 @@ impl Resolver {
             self.settle_orphans().await?;
         }
         self.end_part().await
-    }
-
-    async fn lock_rows_of(&mut self, transactions: &[Transaction]) -> Result<(), Failure> {
-        let (tables, mut images) = (self.tables.clone(), BTreeMap::<u32, Vec<Row>>::new());
-        for change in transactions.iter().flat_map(|transaction| &transaction.changes) {
-            let table = &tables[change.table];
-            for write in change.writes(table).filter(|_| table.key.is_some()) {
-                self.rows.entry(write.id).or_insert_with(|| {
-                    images.entry(change.table).or_default().push(write.image.clone());
-                    LockedRow {
-                        is_written: true,
-                        ..LockedRow::absent(change.table, table, write.image)
-                    }
-                });
-            }
-        }
-        if let Some(history) = &self.history {
-            // Even a delayed log must be read as far as the other links' writes, and the local ones that these have seen.
-            if history.lock().serial < self.foreign_serial {
-                history.catch_up_under_locks().await?;
-            }
-            if history.log.is_delayed() {
-                history.catch_up_with(transactions).await?;
-            }
-            self.known = history.lock().local.clone();
-        }
-        for (id, row) in lock_keys(&mut *self.writer, &tables, images).await? {
-            if let Some(locked) = self.rows.get_mut(&id) {
-                locked.set_stored(&tables[locked.table], row);
-            }
-        }
-        self.is_current = false;
-        if !self.is_delayed() {
-            self.catch_up().await?;
-        }
-        self.check_added_columns(transactions)
-    }
-
-    /// Refuses to write a table that has gained a column since the run began. An insert would give that its present default.
-    fn check_added_columns(&self, transactions: &[Transaction]) -> Result<(), Failure> {
-        let Some(history) = self.history.as_ref().map(|history| history.lock()) else {
-            return Ok(());
-        };
-        let changes = transactions.iter().flat_map(|transaction| &transaction.changes);
-        let numbers: BTreeSet<u32> = changes.map(|change| change.table).collect();
-
-        for table in numbers
-            .into_iter()
-            .map(|number| &self.tables[number])
-            .filter(|table| table.is_redefinable)
-        {
-            let schema = &table.schema;
-            let mut added = history
-                .details
-                .of(&schema.name)
-                .into_iter()
-                .flat_map(|details| &details.added);
-            if let Some(column) = added.find(|column| schema.column_index(&column.name).is_none()) {
-                let message = format!("{} has gained the column {}", schema.name, column.name);
-                return Err(Failure::new(codes::apply::DDL_AWAITED, message));
-            }
-        }
-        Ok(())
     }
 
     fn is_delayed(&self) -> bool {

@@ -9,8 +9,8 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use oms_bidirectional::{AddedColumn, InitialValue, SiteDetails, TableDetails};
 use oms_core::{
-    Applier, Cascade, ErrorCode, Failure, LaneState, LogEvent, LostRow, Row, RowBuilder, RowChange, RowOp,
-    SiteWriter, TableName, TablePair, TableSchema, Value, codes,
+    Applier, Cascade, ErrorCode, Failure, KeyedRows, LaneState, LogEvent, LostRow, Row, RowBuilder,
+    RowChange, RowOp, SiteWriter, TableName, TablePair, TableSchema, Value, codes,
 };
 use oms_schema::TableDefinition;
 use parking_lot::{Mutex, MutexGuard};
@@ -340,8 +340,21 @@ impl Applier for Writer {
 
 #[async_trait]
 impl SiteWriter for Writer {
-    async fn lock_state(&mut self) -> Result<Bytes, Failure> {
-        Ok(self.open.state.clone())
+    async fn begin_locking(
+        &mut self,
+        _: bool,
+        rows: &[KeyedRows<'_>],
+    ) -> Result<(Bytes, Vec<Vec<Row>>), Failure> {
+        self.begin().await?;
+
+        let mut found = Vec::new();
+        for wanted in rows {
+            found.push(
+                self.lock_rows(wanted.table, wanted.columns, wanted.images, usize::MAX)
+                    .await?,
+            );
+        }
+        Ok((self.open.state.clone(), found))
     }
 
     async fn save_state(&mut self, state: &[u8]) -> Result<(), Failure> {

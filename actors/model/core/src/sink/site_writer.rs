@@ -45,18 +45,40 @@ impl LostRow {
     }
 }
 
-/// An applier that also reads under locks. All calls need an open transaction, and locks last until it ends.
+/// The rows of a table that equal one of `images` in `columns`, which are its key.
+#[derive(Clone, Copy, Debug)]
+pub struct KeyedRows<'r> {
+    /// Index in the writer's tables.
+    pub table: u32,
+    /// Indexes into the images.
+    pub columns: &'r [usize],
+    /// At most [`KeyedRows::MAX_IMAGES`].
+    pub images: &'r [Row],
+}
+
+impl KeyedRows<'_> {
+    /// The rows that a transaction may lock as it begins.
+    pub const MAX_IMAGES: usize = 64;
+}
+
+/// An applier that also reads under locks. All calls but the first need an open transaction, and locks last until it ends.
 ///
 /// Rows have the destination's columns and types. An absent value is left as it is, or in an insert gets its default.
 #[async_trait]
 pub trait SiteWriter: Applier {
-    /// Locks and returns the site's state, which is empty at first.
-    async fn lock_state(&mut self) -> Result<Bytes, Failure>;
+    /// Begins a transaction, and locks the site's state and then these rows, in one round trip. Returns the state, which is empty at
+    /// first, and the rows that were found for each entry. `is_streamed`: as [`Applier::begin_streamed`].
+    async fn begin_locking(
+        &mut self,
+        is_streamed: bool,
+        rows: &[KeyedRows<'_>],
+    ) -> Result<(Bytes, Vec<Vec<Row>>), Failure>;
 
     /// Replaces the locked state. Readers of the site's log get it as a [`LogEvent::Note`](crate::LogEvent::Note).
     async fn save_state(&mut self, state: &[u8]) -> Result<(), Failure>;
 
-    /// Gives readers of the site's log a note of 1 byte to 256 KiB. The state must be locked.
+    /// Gives readers of the site's log a note of 1 byte to 256 KiB. The state must be locked. Notes and states may be
+    /// sent as late as the commit, which then has their errors.
     async fn publish(&mut self, note: &[u8]) -> Result<(), Failure>;
 
     /// Locks and returns up to `limit` rows that equal one of `images` in `columns`, by the server's collations.

@@ -34,6 +34,8 @@ use crate::connection::DESTINATION_LOCK_WAITS;
 
 /// A block that waited could commit long after its owner has stopped.
 const NO_LOCK_WAITS: &str = "SET SESSION innodb_lock_wait_timeout = 0, lock_wait_timeout = 0";
+/// Precedes the changes that may be refused.
+pub(super) const TRY_SAVEPOINT: &[u8] = b"SAVEPOINT omsnode_try";
 /// `ER_LOCK_WAIT_TIMEOUT` and `ER_LOCK_DEADLOCK`.
 const LOCK_ERRORS: [u16; 2] = [1205, 1213];
 
@@ -132,6 +134,62 @@ impl MysqlApplier {
         self.bound(streamed).await?;
         self.fence.begin(&mut self.session).await?;
         (self.stage, self.has_written) = (TransactionState::Open, false);
+        Ok(())
+    }
+
+    /// Begins a transaction with statements that change nothing, and returns their rows.
+    pub(super) async fn begin_reading(
+        &mut self,
+        streamed: bool,
+        reads: Vec<Vec<u8>>,
+    ) -> Result<Vec<Vec<mysql_async::Row>>, Failure> {
+        self.leave_state(TransactionState::Idle)?;
+        self.bound(streamed).await?;
+        let results = self.fence.begin_reading(&mut self.session, reads).await?;
+
+        self.stage = TransactionState::Open;
+        self.has_written = false;
+        Ok(results)
+    }
+
+    /// As [`Applier::try_write`]. `is_at_savepoint`: the last statement was [`TRY_SAVEPOINT`].
+    pub(super) async fn try_write_from(
+        &mut self,
+        is_at_savepoint: bool,
+        ops: &[RowOp],
+        is_refusal: fn(oms_core::ErrorCode) -> bool,
+    ) -> Result<Option<Failure>, Failure> {
+        self.leave_state(TransactionState::Open)?;
+        let begins = !std::mem::replace(&mut self.has_written, true);
+        self.index_for(ops, begins).await?;
+        if !is_at_savepoint {
+            self.session.run(TRY_SAVEPOINT).await?;
+        }
+
+        let refusal = match self.write_within(ops).await {
+            Err(failure) if is_refusal(failure.code()) => {
+                self.session
+                    .run(&[b"ROLLBACK TO ", TRY_SAVEPOINT].concat())
+                    .await?;
+                Some(failure)
+            }
+            written => written.map(|()| None)?,
+        };
+        self.stage = TransactionState::Open;
+        Ok(refusal)
+    }
+
+    /// Commits, in one round trip with these statements.
+    pub(super) async fn commit_after(
+        &mut self,
+        statements: &[Vec<u8>],
+        state: &LaneState,
+    ) -> Result<(), Failure> {
+        self.leave_state(TransactionState::Open)?;
+        self.fence
+            .commit(&mut self.session, Some(state), statements)
+            .await?;
+        self.stage = TransactionState::Idle;
         Ok(())
     }
 
@@ -332,26 +390,11 @@ impl Applier for MysqlApplier {
         ops: &[RowOp],
         is_refusal: fn(oms_core::ErrorCode) -> bool,
     ) -> Result<Option<Failure>, Failure> {
-        self.leave_state(TransactionState::Open)?;
-        let begins = !std::mem::replace(&mut self.has_written, true);
-        self.index_for(ops, begins).await?;
-        self.session.run(b"SAVEPOINT omsnode_try").await?;
-        let refusal = match self.write_within(ops).await {
-            Err(failure) if is_refusal(failure.code()) => {
-                self.session.run(b"ROLLBACK TO SAVEPOINT omsnode_try").await?;
-                Some(failure)
-            }
-            written => written.map(|()| None)?,
-        };
-        self.stage = TransactionState::Open;
-        Ok(refusal)
+        self.try_write_from(false, ops, is_refusal).await
     }
 
     async fn commit(&mut self, state: &LaneState) -> Result<(), Failure> {
-        self.leave_state(TransactionState::Open)?;
-        self.fence.commit(&mut self.session, Some(state), None).await?;
-        self.stage = TransactionState::Idle;
-        Ok(())
+        self.commit_after(&[], state).await
     }
 
     async fn rollback(&mut self) -> Result<(), Failure> {

@@ -51,7 +51,7 @@ impl MysqlDirectLoader {
         for statement in statements {
             session.run(statement).await?;
         }
-        fence.commit(session, None, None).await
+        fence.commit(session, None, &[]).await
     }
 
     /// Ends the loads of this claim and of earlier ones. Returns the replaced tables that are kept because they hold rows.

@@ -220,6 +220,30 @@ impl Fence {
         Ok(())
     }
 
+    /// As [`Fence::begin`], and returns the rows of these statements, which change nothing, from the same round trip.
+    pub(crate) async fn begin_reading(
+        &mut self,
+        session: &mut Session,
+        reads: Vec<Vec<u8>>,
+    ) -> Result<Vec<Vec<mysql_async::Row>>, Failure> {
+        self.check_others(session).await?;
+        self.turn += 1;
+        let take = format!(
+            "UPDATE {} SET turn={} WHERE {}",
+            session.meta().fence(),
+            self.turn,
+            self.row()
+        );
+        let statements = [vec![b"BEGIN".to_vec(), take.into_bytes()], reads].concat();
+
+        let mut results = session.results(&statements).await?.into_iter().skip(1);
+        if results.next().is_none_or(|(taken, _)| taken.affected != 1) {
+            session.run(b"ROLLBACK").await?;
+            return Err(self.holder.fenced());
+        }
+        Ok(results.map(|(_, rows)| rows).collect())
+    }
+
     /// Begins a transaction that locks the row without changing it, so that it may write tables without transactions. It must
     /// do so before it writes any other, and set no savepoint.
     ///
@@ -314,7 +338,7 @@ impl Fence {
         }
     }
 
-    /// Commits, with the lane's state and a chunk's receipt if there are such.
+    /// Commits, after some last statements such as a chunk's receipt, and with the lane's state if there is one.
     ///
     /// The statement before COMMIT fails by itself (NULL for a NOT NULL column) unless the row still
     /// shows what [`Fence::begin`] wrote in this very transaction; then the server does not reach
@@ -326,15 +350,14 @@ impl Fence {
         &mut self,
         session: &mut Session,
         state: Option<&LaneState>,
-        receipt: Option<&[u8]>,
+        last_statements: &[Vec<u8>],
     ) -> Result<(), Failure> {
         let ClaimHolder { epoch, claim, .. } = *self.holder;
         let mut sql = Vec::new();
-        let mut statements = 2;
-        if let Some(receipt) = receipt {
-            sql.extend_from_slice(receipt);
+        let statements = last_statements.len() + 2;
+        for statement in last_statements {
+            sql.extend_from_slice(statement);
             sql.push(b';');
-            statements = 3;
         }
         sql.extend_from_slice(
             format!(

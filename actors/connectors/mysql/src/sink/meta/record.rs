@@ -167,7 +167,7 @@ impl MysqlRecordWriter {
                 .last()
                 .map_or(0, |last| last.affected);
         }
-        fence.commit(session, None, None).await?;
+        fence.commit(session, None, &[]).await?;
         open.used = Instant::now();
         *slot = Some(open);
         Ok(affected)

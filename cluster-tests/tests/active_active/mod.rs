@@ -3,6 +3,7 @@
 mod conflicts;
 mod crossing_writes;
 mod cycles;
+mod group_application;
 pub(crate) mod group_bed;
 mod group_oceanbase_ddl;
 mod group_triggers;

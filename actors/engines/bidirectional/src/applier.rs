@@ -144,6 +144,7 @@ impl VersionedApplier {
     fn note_source_state(&mut self, state: &SiteState) {
         self.own.seen.add_all(&state.vector);
         self.own.epoch = state.epoch;
+        self.own.sources = state.links.keys().copied().collect();
         self.own.is_versioned = state.links.contains_key(&self.versioning.history.site);
         self.seen = Arc::new(self.own.seen.clone());
     }
@@ -442,6 +443,12 @@ impl Applier for VersionedApplier {
         history.writes.commit();
         history.suspects.retain(|table| !suspects.contains(table));
         history.committed.add_all(&self.site.vector);
+
+        // A site that has left no longer holds writes back from being stable, but others may still relay its own.
+        let mut sources = self.site.links.values().flat_map(|link| &link.sources);
+        if sources.any(|site| !self.membership.sites.contains(site)) {
+            return Ok(());
+        }
         let stable = self
             .site
             .links

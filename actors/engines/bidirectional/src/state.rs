@@ -58,6 +58,9 @@ pub(crate) struct LinkState {
     /// The source's [`SiteState::epoch`].
     #[prost(uint32, tag = 7)]
     pub(crate) epoch: u32,
+    /// The sites that had links to the source.
+    #[prost(fixed64, repeated, tag = 8)]
+    pub(crate) sources: Vec<SiteId>,
 }
 
 /// A table that may differ between the sites.

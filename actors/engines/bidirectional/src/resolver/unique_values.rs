@@ -24,6 +24,14 @@ struct Claimant {
     row: Row,
     /// The unstable write that gave the row its unique values.
     claim: Option<PastChange>,
+    /// The other row's write had seen that claim.
+    is_older: bool,
+}
+
+impl Claimant {
+    fn crossing_claim(&self) -> Option<&PastChange> {
+        self.claim.as_ref().filter(|_| !self.is_older)
+    }
 }
 
 fn has_unique_values(table: &SiteTable, row: &Row, other: &Row) -> bool {
@@ -88,8 +96,8 @@ impl Resolver {
             return self.try_store(holder).await?.map_or(Ok(None), Err);
         }
 
-        let arriving = self.claimant(table, id, row)?;
-        let holder = self.claimant(table, holder, held)?;
+        let arriving = self.claimant(table, id, row, holder)?;
+        let holder = self.claimant(table, holder, held, id)?;
         match [&arriving, &holder].map(|claimant| self.has_original_values(table, claimant)) {
             [true, true] => Err(refusal),
             [true, false] => self.displace(table, &holder, &arriving.row).await.map(Some),
@@ -153,13 +161,15 @@ impl Resolver {
         self.note_lost_value(arriving, &holder.row, false)
     }
 
-    /// Stores the row with the values before its claim, or deletes it if that was its insert. Returns whether that is accepted.
+    /// Stores the row with the values before its claim, or deletes it if that was a crossing insert. Returns whether that is accepted.
     async fn try_undo_claim(&mut self, table: &SiteTable, claimant: &Claimant) -> Result<bool, Failure> {
         let Some(claim) = &claimant.claim else {
             return Ok(false);
         };
         let former = claim.before.as_ref();
-        if former.is_some_and(|former| has_unique_values(table, &claimant.row, former)) {
+        if former.map_or(claimant.is_older, |former| {
+            has_unique_values(table, &claimant.row, former)
+        }) {
             return Ok(false);
         }
 
@@ -226,18 +236,35 @@ impl Resolver {
         self.correct(id, None)
     }
 
-    fn claimant(&self, table: &SiteTable, id: RowId, row: Row) -> Result<Claimant, Failure> {
+    fn claimant(&self, table: &SiteTable, id: RowId, row: Row, other: RowId) -> Result<Claimant, Failure> {
         let is_claim = |change: &PastChange| {
             change
                 .after
                 .as_ref()
                 .is_some_and(|after| has_unique_values(table, &row, after))
         };
-        let claim = match &self.history {
-            Some(history) => history.lock().writes.last_change(table, id, is_claim)?,
-            None => None,
+        let Some(history) = self.history.as_ref().map(|history| history.lock()) else {
+            return Ok(Claimant {
+                id,
+                row,
+                claim: None,
+                is_older: true,
+            });
         };
-        Ok(Claimant { id, row, claim })
+
+        let claim = history.writes.last_change(table, id, is_claim)?;
+        let is_older = claim
+            .as_ref()
+            .is_none_or(|claim| match &self.rows[&other].writer {
+                Some(stamp) => stamp.has_seen(claim.version.dot),
+                None => history.committed.contains(claim.version.dot),
+            });
+        Ok(Claimant {
+            id,
+            row,
+            claim,
+            is_older,
+        })
     }
 
     fn keeper(&self, table: &SiteTable, arriving: &Claimant, holder: &Claimant) -> Result<Keeper, Failure> {
@@ -254,8 +281,8 @@ impl Resolver {
             return Ok(Keeper::Unexplained);
         }
 
-        // A row without a claim has had its values for longer.
-        let arriving_keeps = match (&arriving.claim, &holder.claim) {
+        // A row without a crossing claim has had its values for longer.
+        let arriving_keeps = match (arriving.crossing_claim(), holder.crossing_claim()) {
             (Some(claim), Some(held)) => history
                 .lock()
                 .writes

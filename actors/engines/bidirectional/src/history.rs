@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
-use oms_core::{Failure, Row, TableSchema};
+use oms_core::{ChangeKind, Failure, Row, TableSchema};
 use prost::Message;
 
 use crate::{
@@ -256,7 +256,10 @@ impl History {
     ) -> bool {
         match arrival {
             Arrival::Local => {
+                // The link has counted neither the insert's increments nor the delete's reset.
+                let changes_counts = !table.counters.is_empty() && write.kind() != ChangeKind::Update;
                 let is_overwritten = !table.is_by_column
+                    && !changes_counts
                     && defeat.is_in_row
                     && earlier.row.last().is_some_and(|last| last.has_row);
                 earlier.crosses(stamp) && !is_overwritten

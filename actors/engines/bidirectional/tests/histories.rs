@@ -251,7 +251,8 @@ async fn lost_older_rows(seed: u64, is_by_column: bool, algorithm: Algorithm) ->
         return Some(format!("the sites differ: {all:?}"));
     }
 
-    let conflicts = history.group.conflicts();
+    let sites = history.group.sites.iter().chain(&history.group.removed);
+    let conflicts: Vec<_> = sites.flat_map(|site| site.lock().conflicts.clone()).collect();
     let kept = conflicts.iter().filter(|conflict| conflict.is_kept_orphan());
     let recorded: BTreeSet<(u32, i64)> = kept
         .map(|conflict| (conflict.table, values(&conflict.key)[0]))

@@ -387,6 +387,15 @@ impl Resolver {
         let Encounter {
             table, write, row, ..
         } = *met;
+        // A site that still lacked a column has its default there.
+        let lacks_columns = write.after.is_some_and(|after| table.lacks_columns(after));
+        if lacks_columns && table.is_redefinable && met.versions.crosses(met.stamp) {
+            self.correct(write.id, None)?;
+        }
+        if met.change.cause == Some(ConflictCause::Row) && write.after.is_some() {
+            self.note_restated_child(met.change.table, write.image);
+        }
+
         let is_repair = met.stamp.kind == WriteKind::Repair;
         let replaces_counts =
             outcome == Outcome::Reset && Counts::of(table, row) != Counts::of(table, write.after);

@@ -201,7 +201,7 @@ impl Resolver {
     }
 
     pub(super) fn has_many_removed_parents(&self) -> bool {
-        self.removed_parents.len() > PAGE_ROWS
+        self.removed_parents.len() + self.restated_children.len() > PAGE_ROWS
     }
 
     pub(super) async fn lock_children(

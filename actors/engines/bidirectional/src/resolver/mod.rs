@@ -97,6 +97,8 @@ pub(crate) struct Resolver {
     /// Changes whose actions are to be reproduced, and those that may have left orphans.
     cascading: Vec<ParentChange>,
     removed_parents: Vec<ParentChange>,
+    /// The tables and images of corrections whose own site may have had an orphan.
+    restated_children: Vec<(u32, Row)>,
     losses: Vec<LostRow>,
     conflict_tables: Arc<Mutex<ConflictTables>>,
     corrections: DueCorrections,
@@ -148,6 +150,7 @@ impl Resolver {
             keyless: Vec::new(),
             cascading: Vec::new(),
             removed_parents: Vec::new(),
+            restated_children: Vec::new(),
             losses: Vec::new(),
             conflict_tables,
             corrections: BTreeMap::new(),
@@ -303,17 +306,23 @@ impl Resolver {
     async fn flush(&mut self) -> Result<(), Failure> {
         let mut pending = Vec::new();
         for id in self.changed.drain(..) {
-            if let Some(row) = self.rows.get_mut(&id).filter(|row| row.stored != row.decided) {
-                pending.push((
-                    id,
-                    strict_op(
-                        row.table,
-                        std::mem::replace(&mut row.stored, row.decided.clone()),
-                        row.decided.clone(),
-                    ),
-                ));
+            let Some(row) = self.rows.get_mut(&id).filter(|row| row.stored != row.decided) else {
+                continue;
+            };
+            let mut before = std::mem::replace(&mut row.stored, row.decided.clone());
+
+            // A row that was deleted and inserted again must not inherit the values of added columns.
+            let table = &self.tables[row.table];
+            if table.is_redefinable && row.decided.as_ref().is_some_and(|new| table.lacks_columns(new)) {
+                pending.extend(
+                    before
+                        .take()
+                        .map(|old| (id, RowOp::strict_delete(row.table, old))),
+                );
             }
+            pending.push((id, strict_op(row.table, before, row.decided.clone())));
         }
+
         // Deletes free unique values.
         pending.sort_by_key(|(_, op)| op.after.is_some());
         let (ids, ops): (Vec<RowId>, Vec<RowOp>) = pending.into_iter().unzip();

@@ -26,6 +26,7 @@ impl Resolver {
     pub(super) async fn settle_orphans(&mut self) -> Result<(), Failure> {
         let tables = self.tables.clone();
         let mut removed: Vec<ParentChange> = Vec::new();
+        self.note_missing_parents().await?;
 
         while !self.removed_parents.is_empty() {
             let start = removed.len();
@@ -46,6 +47,33 @@ impl Resolver {
                             _ => {}
                         }
                     }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// A correction after a race states a row as its site had it, which may be before a parent's removal had acted on it.
+    pub(super) fn note_restated_child(&mut self, table: u32, row: &Row) {
+        self.restated_children.push((table, row.clone()));
+    }
+
+    /// Treats the missing parents of those rows as removed, where their keys have actions.
+    async fn note_missing_parents(&mut self) -> Result<(), Failure> {
+        let tables = self.tables.clone();
+        for (table, child) in std::mem::take(&mut self.restated_children) {
+            self.flush().await?;
+            for key in tables
+                .parents(table)
+                .filter(|key| key.on_delete.is_some() && refers(key, &child))
+            {
+                if !self.has_parent(key, &child, &mut None).await? {
+                    let width = tables[key.parent].schema.columns.len();
+                    self.note_eviction(
+                        key.parent,
+                        &transpose(&child, &key.columns, &key.referenced, width)?,
+                        None,
+                    );
                 }
             }
         }
@@ -183,10 +211,10 @@ impl Resolver {
                     .iter()
                     .all(|at| is_equal_at(&change.before, &wanted, *at))
         };
-        let removal = removed.iter().rfind(is_wanted);
-        let Some(delete) =
-            removal.filter(|change| change.after.is_none() && !change.is_eviction && table.key.is_some())
-        else {
+        let deletes = removed
+            .iter()
+            .filter(|change| change.after.is_none() && !change.is_eviction);
+        let Some(delete) = deletes.filter(|_| table.key.is_some()).rfind(is_wanted) else {
             return Ok(None);
         };
 

@@ -68,6 +68,7 @@ pub(crate) struct Backup {
 pub(crate) struct Group {
     pub(crate) sites: Vec<Site>,
     pub(crate) links: BTreeMap<(usize, usize), ModelLink>,
+    pub(crate) removed: Vec<Site>,
     topology: Arc<Topology>,
 }
 
@@ -102,6 +103,7 @@ impl Group {
         let mut group = Self {
             sites,
             links,
+            removed: Vec::new(),
             topology,
         };
         group.settle().await;
@@ -152,7 +154,8 @@ impl Group {
     }
 
     pub(crate) fn remove(&mut self, site: usize) {
-        self.sites.retain(|other| other.id != site);
+        self.removed
+            .extend(self.sites.extract_if(.., |other| other.id == site));
         self.links.retain(|(from, to), _| *from != site && *to != site);
         self.topology.members.lock().retain(|other| *other != site as u64);
     }

@@ -137,7 +137,9 @@ impl Strategy {
     fn reinserts(&self, rules: &TableRules, net: &NetChange) -> bool {
         match self.unique_updates {
             UniqueUpdates::Reinserted => {
-                net.changes_unique(rules) || net.was_vacated && self.has_inexact_transient
+                // An update would keep the values that the new row lacks.
+                let is_partial = net.last.as_ref().is_some_and(|row| !rules.is_full(row));
+                net.changes_unique(rules) || net.was_vacated && (self.has_inexact_transient || is_partial)
             }
             _ => net.was_vacated,
         }

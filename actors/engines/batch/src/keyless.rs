@@ -104,7 +104,9 @@ fn merge(rules: &TableRules, changes: &[IndexedChange<'_>]) -> Result<Vec<NetCha
 
         match &after {
             Some(after) => written.entry(rules.identity(after)).or_default().push(place),
-            None if rules.may_reinsert => deleted.entry(identity).or_default().push(place),
+            None if rules.may_reinsert && rules.is_full(image) => {
+                deleted.entry(identity).or_default().push(place)
+            }
             None => {}
         }
         nets[place].after = after;

@@ -91,7 +91,7 @@ fn checked<'r>(rules: &TableRules, at: usize, op: &'r RowOp) -> Result<Change<'r
     let partial = |detail| Err(rules.failure(codes::apply::PARTIAL_IMAGE, at, detail));
     match (&op.before, &op.after) {
         (None, None) => Err(rules.failure(codes::apply::INTERNAL, at, "a change without rows")),
-        (None, Some(after)) if !rules.is_full(after) => partial("an insert without all columns"),
+        (None, Some(after)) if !rules.can_insert(after) => partial("an insert without all columns"),
         (Some(before), _) if !rules.identifies(before) => partial(match rules.has_key() {
             true => "the key columns of the row before",
             false => "all columns of the row before, as the table has no key",

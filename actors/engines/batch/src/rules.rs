@@ -52,6 +52,8 @@ pub struct TableRules {
     pub has_opaque_constraint: bool,
     /// An update and a delete with an insert may stand for each other. They may not where the destination has columns of its own.
     pub may_reinsert: bool,
+    /// Images may lack columns outside the key: an insert fills them, and a lookup ignores them.
+    pub allows_absent: bool,
 }
 
 impl TableRules {
@@ -93,6 +95,7 @@ impl TableRules {
             unique_columns: unique_parts.into_iter().flatten().collect(),
             has_opaque_constraint,
             may_reinsert: !has_own_columns && !has_opaque_constraint,
+            allows_absent: false,
         }
     }
 
@@ -114,7 +117,7 @@ impl TableRules {
     }
 
     pub(crate) fn identifies(&self, row: &Row) -> bool {
-        has_all(row, self.identifying_columns())
+        has_all(row, self.identifying_columns()) || self.allows_absent && !self.has_key()
     }
 
     /// The bytes of the identifying columns.
@@ -148,6 +151,10 @@ impl TableRules {
     /// Whether an image has all written columns.
     pub fn is_full(&self, row: &Row) -> bool {
         !row.is_partial() || has_all(row, &self.written)
+    }
+
+    pub(crate) fn can_insert(&self, row: &Row) -> bool {
+        self.is_full(row) || self.allows_absent && self.identifies(row)
     }
 
     /// Whether an update changes the bytes of the key.

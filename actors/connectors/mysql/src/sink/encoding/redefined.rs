@@ -7,6 +7,7 @@ use super::plan::TablePlans;
 /// Lets inserts fill the columns that their rows lack.
 pub(crate) fn allow_absent(plans: &mut TablePlans) {
     for (plan, pair) in plans.iter_mut() {
+        plan.rules.allows_absent = true;
         for column in &mut plan.columns {
             let filled = pair.filled.iter().find(|filled| filled.column == column.source);
             let value = filled.and_then(|filled| filled.value.as_deref().or(implicit_default(&column.to)));

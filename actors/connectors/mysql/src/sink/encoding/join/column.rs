@@ -75,6 +75,7 @@ pub(super) fn can_keep(column: &ColumnPlan, row: &Row) -> bool {
 pub(super) fn can_match(column: &ColumnPlan, row: &Row) -> bool {
     let value = row.get(column.source);
     if !can_assign(column, row)
+        || value.is_absent()
         || column.key_as_float
         || is_full_set(&column.to)
         || invalid_dates::is_invalid(value)

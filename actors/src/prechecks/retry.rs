@@ -12,7 +12,7 @@ use oms_core::{
 const BUSY_RETRIES: u32 = 30;
 const LOST_RETRIES: u32 = 10;
 const SLOW_LOGIN_RETRIES: u32 = 2;
-const UNKNOWN_RETRIES: u32 = 3;
+const UNKNOWN_RETRIES: u32 = 10;
 /// The retries for all errors together.
 const MAX_RETRIES: u32 = 40;
 /// A login that fails only after this long has timed out.
@@ -105,7 +105,7 @@ mod tests {
             (dst::UNREACHABLE, "db:3306: connection refused", 0),
             (dst::UNREACHABLE, "db:3306: timed out", 0),
             (dst::TRANSIENT, "error 4225 (HY000)", 30),
-            (dst::STATEMENT_FAILED, "error 9999 (HY000)", 3),
+            (dst::STATEMENT_FAILED, "error 9999 (HY000)", 10),
             (dst::STATEMENT_FAILED, "the destination is read-only", 0),
             (dst::ACCESS_DENIED, "the account is closed", 0),
         ] {

@@ -3,15 +3,36 @@
 use std::{fmt, fs, io, path::Path};
 
 use anyhow::{Context as _, ensure};
-use oms_testbed::OmsNode;
+use oms_proto::v1::LabelProjectRequest;
+use oms_testbed::{Deployment, OmsNode};
 
 const MIB: u64 = 1 << 20;
-/// Each measure's name, its unit, and the growth that counts as noise beside a quarter of its value.
+/// Each measure's name, its unit, and the growth that counts as noise.
 const MEASURES: [(&str, u64, u64); 3] = [
-    ("MiB of memory", MIB, 16 * MIB),
-    ("descriptors", 1, 10),
-    ("MiB of metadata", MIB, 4 * MIB),
+    ("MiB of memory", MIB, 6 * MIB),
+    ("descriptors", 1, 4),
+    ("MiB of metadata", MIB, 2 * MIB),
 ];
+/// Commands after each fault. The audit log is then full after a hundred faults, and Raft takes a snapshot every fifty.
+const COMMANDS_PER_FAULT: usize = 100;
+
+/// Sends commands that leave the metadata as large as it is.
+///
+/// The faults alone would not reach Raft's first snapshot in an hour, so its log would grow for the whole run.
+pub(super) async fn age_metadata(deployment: &Deployment, asked: u8) -> anyhow::Result<()> {
+    let projects = deployment.cluster.node(asked).projects().await?;
+
+    for number in 0..COMMANDS_PER_FAULT {
+        let request = LabelProjectRequest {
+            project: deployment.project.name.clone(),
+            add: vec![format!("of-{}", number % 2)],
+            remove: vec![format!("of-{}", (number + 1) % 2)],
+        };
+        let label = async || Ok(projects.clone().label_project(request.clone()).await?);
+        deployment.cluster.wait("a label", label).await?;
+    }
+    Ok(())
+}
 
 /// Samples of one process, in the order of [`MEASURES`].
 #[derive(Debug, Clone, Default)]
@@ -37,7 +58,7 @@ impl Footprint {
     pub(super) fn ensure_flat(&self) -> anyhow::Result<()> {
         for (measure, (name, _, noise)) in MEASURES.into_iter().enumerate() {
             let [_, early, _, late] = self.medians(measure);
-            ensure!(late <= early + early / 4 + noise, "the {name} have grown: {self}");
+            ensure!(late <= early + noise, "the {name} have grown: {self}");
         }
         Ok(())
     }

@@ -98,6 +98,7 @@ pub async fn run(
         progress(&outcome);
         outcomes.push(outcome);
         if let Some(footprint) = &mut footprint {
+            footprint::age_metadata(&deployment, SURVIVOR).await?;
             footprint.sample(deployment.cluster.node(SURVIVOR))?;
         }
         sleep(Duration::from_millis(rng.random_range(0..1_500))).await;

@@ -34,6 +34,7 @@ const POLLING_DESCRIPTOR: ConnectorDescriptor = ConnectorDescriptor {
         product: "OceanBase",
         net_changes: true,
         seek_by_position: true,
+        seek_by_time: true,
         as_of_reads: true,
         ddl_replication: true,
         executes_ddl: true,
@@ -49,6 +50,7 @@ const BINLOG_DESCRIPTOR: ConnectorDescriptor = ConnectorDescriptor {
     capabilities: Capabilities {
         product: "OceanBase",
         seek_by_position: true,
+        seek_by_time: true,
         shared_log: true,
         ddl_replication: true,
         executes_ddl: true,
@@ -143,8 +145,9 @@ impl MysqlFamilyMember for TenantMember {
                 tables: options.tables,
             }));
         }
-        let mut source =
-            OceanBaseSource::new(endpoint, options.tables).with_selection_changes(options.selection_changes);
+        let mut source = OceanBaseSource::new(endpoint, options.tables)
+            .with_selection_changes(options.selection_changes)
+            .for_messages(options.for_messages);
         if let Some(position) = &options.as_of {
             source = source.reading_as_of(position)?;
         }

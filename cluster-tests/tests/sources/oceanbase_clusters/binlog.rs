@@ -224,6 +224,35 @@ async fn rows_and_ddl_arrive(profile: ServiceProfile) {
     follows(project, node).await;
     project.wait_caught_up(node).await.unwrap();
     scenario.assert_equal("shop", &TABLES).await.unwrap();
+
+    // A change from before the start time is left out, and one from after it arrives.
+    for command in ["pause", "release --watch --yes", "delete --yes"] {
+        shell(node, source).ok(&format!("project {command} {name}"));
+    }
+    let early = "INSERT INTO shop.added (id) VALUES (901)";
+    application.run_all(&[early, "DO SLEEP(2)"]).await.unwrap();
+    let start_ms = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis();
+    application
+        .query_drop("INSERT INTO shop.added (id) VALUES (902)")
+        .await
+        .unwrap();
+    let spec = ProjectSpec {
+        steps: Some(Steps {
+            incremental: true,
+            ..Steps::default()
+        }),
+        incremental: Some(IncrementalOptions {
+            start_at: i64::try_from(start_ms).unwrap(),
+            ..IncrementalOptions::default()
+        }),
+        ..scenario.spec(&["shop"])
+    };
+    scenario.launch(spec).await.unwrap();
+    follows(project, node).await;
+    project.wait_caught_up(node).await.unwrap();
+    let mut destination = scenario.destination.client().await.unwrap();
+    let arrived = destination.query_strings("SELECT id FROM shop.added").await;
+    assert_eq!(arrived.unwrap(), [["902"]]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -39,3 +39,4 @@ pub(crate) use position::place::shared_position;
 pub use position::place::{check_position, current_position, log_end, start_position};
 pub(crate) use position::place::{gtid_mode, parse as parse_gtids, variable as global_variable};
 pub(crate) use position::start_time::position_at;
+pub use position::start_time::time_not_logged;

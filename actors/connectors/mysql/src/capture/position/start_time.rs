@@ -91,14 +91,7 @@ impl LogSearch<'_> {
         if earliest <= time_us {
             return Ok(());
         }
-        Err(Failure::new(
-            codes::src::LOG_PURGED,
-            format!(
-                "the log does not reach back to {}; the earliest time to start at is {}",
-                text(time_us),
-                text(earliest)
-            ),
-        ))
+        Err(time_not_logged(time_us, earliest))
     }
 
     /// The position before the first transaction of the wanted date, from the beginning of a file on.
@@ -112,6 +105,16 @@ impl LogSearch<'_> {
             }
         }
     }
+}
+
+/// The error of a time that precedes the earliest one from which on a log has all changes.
+pub fn time_not_logged(time_us: i64, earliest_us: i64) -> Failure {
+    let message = format!(
+        "the log does not reach back to {}; the earliest time to start at is {}",
+        text(time_us),
+        text(earliest_us)
+    );
+    Failure::new(codes::src::LOG_PURGED, message)
 }
 
 /// A time as users write it. Part of a second counts as a whole one: starting there must be possible.

@@ -7,6 +7,7 @@ mod dropped_ddl;
 mod marker;
 mod named_position;
 pub(crate) mod service;
+mod start_time;
 mod stream;
 
 use std::{collections::BTreeSet, sync::Arc};
@@ -19,7 +20,7 @@ use dropped_ddl::DdlAudit;
 pub(crate) use marker::missing_privileges;
 use oms_core::{
     BackfillValues, Capture, CapturedTables, Failure, LogDecoder, LoopFilter, NamedPositions, Position,
-    SnapshotReader, Source, SourceExtensions, TableMap, TableName, TableSchema, codes,
+    SnapshotReader, Source, SourceExtensions, TableMap, TableName, TableSchema, TimeSearch, codes,
 };
 use oms_mysql::{
     capture::{BinlogDecoder, OwnWrites, check_proof},
@@ -130,6 +131,7 @@ impl Source for BinlogSource {
     fn extensions(&self) -> SourceExtensions<'_> {
         SourceExtensions {
             named_positions: Some(self),
+            time_search: Some(self),
             ..SourceExtensions::default()
         }
     }
@@ -139,5 +141,12 @@ impl Source for BinlogSource {
 impl NamedPositions for BinlogSource {
     async fn position_named(&self, text: &str) -> Result<Position, Failure> {
         Box::pin(named_position::position_named(&self.endpoint, text)).await
+    }
+}
+
+#[async_trait]
+impl TimeSearch for BinlogSource {
+    async fn position_at(&self, time_us: i64) -> Result<Position, Failure> {
+        Box::pin(start_time::position_at(&self.endpoint, time_us)).await
     }
 }

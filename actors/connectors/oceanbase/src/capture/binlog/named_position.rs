@@ -13,7 +13,7 @@ use super::{
 use crate::connection::open;
 
 /// The offset of a file's first event.
-const FIRST_EVENT: u64 = 4;
+pub(super) const FIRST_EVENT: u64 = 4;
 
 /// See [`oms_core::NamedPositions::position_named`].
 pub(super) async fn position_named(endpoint: &Endpoint, text: &str) -> Result<Position, Failure> {

@@ -3,10 +3,7 @@
 use std::{convert::Infallible, time::Duration};
 
 use async_trait::async_trait;
-use oms_core::{
-    Capture, CapturedRecord, CapturedTables, Failure, Position, ProjectId, ScnPosition, UnknownErrors, codes,
-};
-use oms_mysql::connection::Endpoint;
+use oms_core::{Capture, CapturedRecord, Failure, Position, ScnPosition, UnknownErrors, codes};
 use tokio::{
     sync::mpsc,
     task::JoinHandle,
@@ -14,10 +11,10 @@ use tokio::{
 };
 
 use super::{
+    OceanBaseSource,
     record_encoder::RecordEncoder,
     round::PollAbort,
     rounds::{PollOutcome, SnapshotPoller},
-    selection::SelectionHistory,
 };
 
 /// Records that may wait to be taken; each has about 256 KiB.
@@ -39,16 +36,10 @@ pub(super) struct PollingCapture {
 
 impl PollingCapture {
     /// Begins after a position that was checked.
-    pub(super) fn start(
-        endpoint: Endpoint,
-        tables: CapturedTables,
-        own: Option<ProjectId>,
-        history: SelectionHistory,
-        from: ScnPosition,
-    ) -> Self {
+    pub(super) fn start(source: OceanBaseSource, from: ScnPosition) -> Self {
         let (sender, records) = mpsc::channel(CHANNEL_CAPACITY);
         let running = tokio::spawn(UnknownErrors::inherit(async move {
-            let Err(end) = poll_forever(&endpoint, &tables, own.as_ref(), &history, from, &sender).await;
+            let Err(end) = poll_forever(&source, from, &sender).await;
             if let PollAbort::Failed(failure) = end {
                 // A dropped receiver does not need the error.
                 let _ = sender.send(Err(failure)).await;
@@ -80,14 +71,11 @@ impl Capture for PollingCapture {
 }
 
 async fn poll_forever(
-    endpoint: &Endpoint,
-    tables: &CapturedTables,
-    own: Option<&ProjectId>,
-    history: &SelectionHistory,
+    source: &OceanBaseSource,
     from: ScnPosition,
     records: &mpsc::Sender<Result<CapturedRecord, Failure>>,
 ) -> Result<Infallible, PollAbort> {
-    let mut rounds = SnapshotPoller::open(endpoint, tables, own, history, from.clone(), records).await?;
+    let mut rounds = SnapshotPoller::open(source, from.clone(), records).await?;
     // A new reverse project then knows its lag, and writes need not stay stopped for its first cycle.
     if from.proof.is_none() && from.defined.is_none() {
         RecordEncoder::new(records, from.scn).finish(from).await?;

@@ -32,9 +32,10 @@ use oms_connector::SelectionChange;
 use oms_core::{
     BackfillValues, Capture, CapturedTables, ContinuityProof, Failure, LayoutHistory, LogDecoder,
     NamedPositions, Position, ProjectId, RetentionReport, ScnPosition, SnapshotReader, Source,
-    SourceExtensions, TableMap, TableName, TableSchema, codes,
+    SourceExtensions, TableMap, TableName, TableSchema, TimeSearch, codes,
 };
 use oms_mysql::{
+    capture::time_not_logged,
     catalog::Catalog,
     connection::{Conn, Endpoint, ServerInfo, Side},
     snapshot::MysqlSnapshotReader,
@@ -63,6 +64,7 @@ pub struct OceanBaseSource {
     history: SelectionHistory,
     as_of: Option<ScnPosition>,
     own: Option<ProjectId>,
+    for_messages: bool,
 }
 
 impl OceanBaseSource {
@@ -74,6 +76,7 @@ impl OceanBaseSource {
             history: SelectionHistory::default(),
             as_of: None,
             own: None,
+            for_messages: false,
         }
     }
 
@@ -102,6 +105,12 @@ impl OceanBaseSource {
     pub fn leaving_out(mut self, project: &ProjectId) -> Self {
         self.own = Some(project.clone());
         self
+    }
+
+    /// Sets whether the changes become messages. An update then stays one, whatever it does to a unique key.
+    #[must_use]
+    pub fn for_messages(self, for_messages: bool) -> Self {
+        Self { for_messages, ..self }
     }
 
     async fn open(&self) -> Result<(Conn, ServerInfo), Failure> {
@@ -230,14 +239,7 @@ impl Source for OceanBaseSource {
     async fn open_capture(&self, from: &Position) -> Result<Box<dyn Capture>, Failure> {
         let from = scn::from_position(from)?.clone();
         self.check_resumable(&from).await?;
-        let capture = PollingCapture::start(
-            self.endpoint.clone(),
-            self.tables.clone(),
-            self.own.clone(),
-            self.history.clone(),
-            from,
-        );
-        Ok(Box::new(capture))
+        Ok(Box::new(PollingCapture::start(self.clone(), from)))
     }
 
     fn decoder(&self, tables: Arc<TableMap>, _: &Position) -> Result<Box<dyn LogDecoder>, Failure> {
@@ -263,6 +265,7 @@ impl Source for OceanBaseSource {
     fn extensions(&self) -> SourceExtensions<'_> {
         SourceExtensions {
             named_positions: Some(self),
+            time_search: Some(self),
             retention: Some(self),
             layout_history: Some(self),
             ..SourceExtensions::default()
@@ -278,6 +281,37 @@ impl NamedPositions for OceanBaseSource {
             let message = format!("{text:?} is no SCN of the past; the present one is {}", now.scn);
             return Err(Failure::new(codes::api::INVALID_ARGUMENT, message));
         };
+        self.position_of(scn, now).await
+    }
+}
+
+#[async_trait]
+impl TimeSearch for OceanBaseSource {
+    /// An SCN is a commit time in nanoseconds.
+    async fn position_at(&self, time_us: i64) -> Result<Position, Failure> {
+        let now = scn::from_position(&self.current_position().await?)?.clone();
+        let time_ns = u64::try_from(time_us).unwrap_or_default().saturating_mul(1_000);
+        let scn = time_ns.saturating_sub(1).min(now.scn);
+
+        match self.position_of(scn, now.clone()).await {
+            Err(failure) if failure.code() == codes::src::LOG_PURGED => {
+                let retention = self.log_retention().await?.age.unwrap_or_default();
+                let earliest_us = (now.scn / 1_000).saturating_sub(retention.as_secs() * 1_000_000);
+                let earliest_us = i64::try_from(earliest_us).unwrap_or(i64::MAX);
+                // A table that was renamed since is refused within `undo_retention` too.
+                if time_us >= earliest_us {
+                    return Err(failure);
+                }
+                Err(time_not_logged(time_us, earliest_us).context("`undo_retention`"))
+            }
+            found => found,
+        }
+    }
+}
+
+impl OceanBaseSource {
+    /// The position of an SCN of the past, if polling can begin there.
+    async fn position_of(&self, scn: u64, now: ScnPosition) -> Result<Position, Failure> {
         // The position gets the present checksum of the tables, so that must be the one of then.
         let (mut conn, _) = self.open().await?;
         let mut layouts = Vec::new();
@@ -296,9 +330,10 @@ impl NamedPositions for OceanBaseSource {
             let message = format!("a table was created, truncated or redefined after SCN {scn}");
             return Err(Failure::new(codes::src::REDEFINED, message));
         }
-        let named = ScnPosition { scn, ..now };
-        self.check_resumable(&named).await?;
-        Ok(named.into())
+
+        let position = ScnPosition { scn, ..now };
+        self.check_resumable(&position).await?;
+        Ok(position.into())
     }
 }
 

@@ -61,7 +61,7 @@ pub(super) struct PollConnections {
 /// is gone.
 ///
 /// A row that stays and passes a value of a unique key on is given as a delete and an insert, so that every such value
-/// is free when it is taken.
+/// is free when it is taken, unless the scope is [without moves](DiffScope::without_moves).
 ///
 /// # Errors
 /// `OMS-SRC-0020` when the numbers of rows do not add up; `OMS-SRC-0008` and `-0019` when an SCN cannot be read.

@@ -11,13 +11,13 @@ use oms_core::{
 };
 use oms_mysql::{
     catalog::Catalog,
-    connection::{Conn, Endpoint, Flavor, ServerInfo, Side, failure, is_refusal},
+    connection::{Conn, Flavor, ServerInfo, Side, failure, is_refusal},
     snapshot::{MysqlSnapshotReader, connect_for_images},
 };
 use tokio::sync::mpsc;
 
 use super::{
-    continuity,
+    OceanBaseSource, continuity,
     crossing::DdlCrossing,
     definition::DdlPayload,
     operations::{self, DdlOperation, DdlWatermark},
@@ -52,6 +52,8 @@ pub(super) struct SnapshotPoller<'s> {
     added: BTreeSet<TableName>,
     /// The project, if what its family writes there is left out.
     own: Option<&'s ProjectId>,
+    /// Changes become messages. No unique key refuses those, and consumers act on deletes.
+    for_messages: bool,
     shared: Option<SharedCycles>,
     records: &'s RecordSender,
     connections: PollConnections,
@@ -79,13 +81,18 @@ pub(super) enum PollOutcome {
 impl<'s> SnapshotPoller<'s> {
     /// Begins after a position that was checked.
     pub(super) async fn open(
-        endpoint: &Endpoint,
-        tables: &'s CapturedTables,
-        own: Option<&'s ProjectId>,
-        history: &'s SelectionHistory,
+        source: &'s OceanBaseSource,
         from: ScnPosition,
         records: &'s RecordSender,
     ) -> Result<Self, Failure> {
+        let OceanBaseSource {
+            endpoint,
+            tables,
+            history,
+            ..
+        } = source;
+        let own = source.own.as_ref();
+
         let mut connections = PollConnections {
             rows: connect_for_images(endpoint, Side::Source).await?,
             earlier: connect_for_images(endpoint, Side::Source).await?,
@@ -106,6 +113,7 @@ impl<'s> SnapshotPoller<'s> {
             history,
             added,
             own,
+            for_messages: source.for_messages,
             shared: own.map(SharedCycles::new),
             records,
             connections,
@@ -162,6 +170,11 @@ impl<'s> SnapshotPoller<'s> {
         let mut all = Vec::new();
         for schema in schemas {
             for scope in scopes(schema, &shape.partitions(&schema.name), self.reading)? {
+                let scope = if self.for_messages {
+                    scope.without_moves()
+                } else {
+                    scope
+                };
                 all.push(PolledScope::from(scope));
             }
         }

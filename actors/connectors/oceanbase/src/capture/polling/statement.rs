@@ -252,6 +252,11 @@ impl DiffScope {
         format!("(SELECT {hint}{number}, {}, {rest})", fact as u8)
     }
 
+    /// Gives every row that stays as an update, also one that passes on a value of a unique key.
+    pub(super) fn without_moves(self) -> Self {
+        Self { moves: None, ..self }
+    }
+
     /// Whether rows that stay may pass values of unique keys among each other.
     pub(super) fn has_moves(&self) -> bool {
         self.moves.is_some() && !self.is_new()

@@ -251,7 +251,7 @@ async fn used(
                 format!("the note of topic `{topic}` cannot be read"),
             )
         })?;
-    if there < used {
+    if there < used && !queue.has_partitions(topic, used).await? {
         return Err(missing(format!(
             "topic `{topic}` has {there} partitions, and messages were written to {used}"
         )));

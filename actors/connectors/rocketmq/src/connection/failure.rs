@@ -24,6 +24,10 @@ fn code_of(response: &Response) -> ErrorCode {
         code::NO_PERMISSION | code::SYSTEM_ERROR if REFUSED_ACCOUNT.iter().any(|w| says(w)) => {
             codes::dst::ACCESS_DENIED
         }
+        // A broker is drained for maintenance.
+        code::NO_PERMISSION if says("the broker") && says("sending message is forbidden") => {
+            codes::dst::TRANSIENT
+        }
         code::NO_PERMISSION => codes::dst::PRIVILEGE_MISSING,
         code::SYSTEM_ERROR if says("aclexception") => codes::dst::PRIVILEGE_MISSING,
         code::INVALID_PARAMETER | code::REQUEST_UNKNOWN => codes::message::BROKER_REFUSED,
@@ -84,7 +88,12 @@ mod tests {
             (16, "username cannot be null.".into(), codes::dst::ACCESS_DENIED),
             (
                 16,
-                "the broker sending message is forbidden".into(),
+                "the broker[10.0.0.1] sending message is forbidden".into(),
+                codes::dst::TRANSIENT,
+            ),
+            (
+                16,
+                "the topic[t] sending message is forbidden".into(),
                 codes::dst::PRIVILEGE_MISSING,
             ),
             (1, "create mapped file failed".into(), codes::dst::TRANSIENT),

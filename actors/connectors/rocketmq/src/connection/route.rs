@@ -58,6 +58,15 @@ impl Route {
     /// The queues that are written to: in the order that was set for the topic (`broker-a:4;broker-b:4`), else by broker and
     /// number.
     pub(crate) fn queues(&self) -> Vec<Queue> {
+        self.queues_with(MAY_WRITE)
+    }
+
+    /// Also the queues of brokers that are drained for maintenance. They keep their messages, and come back.
+    pub(crate) fn all_queues(&self) -> Vec<Queue> {
+        self.queues_with(0)
+    }
+
+    fn queues_with(&self, permissions: u32) -> Vec<Queue> {
         let queues = |broker: &str, count: u32| -> Vec<Queue> {
             let queue = |id| Queue {
                 broker: broker.to_owned(),
@@ -79,7 +88,7 @@ impl Route {
         let mut all: Vec<_> = self
             .queue_datas
             .iter()
-            .filter(|q| q.perm & MAY_WRITE != 0)
+            .filter(|q| q.perm & permissions == permissions)
             .flat_map(|q| queues(&q.broker_name, q.write_queue_nums))
             .collect();
         all.sort();
@@ -107,6 +116,7 @@ mod tests {
             {"brokerName":"a","perm":6,"readQueueNums":4,"topicSysFlag":0,"writeQueueNums":1}]}"#;
         let mut route: Route = serde_json::from_str(text).unwrap();
         assert_eq!(route.queues(), [queue("a", 0), queue("b", 0), queue("b", 1)]);
+        assert_eq!(route.all_queues()[3..], [queue("c", 0), queue("c", 1)]);
         route.order_topic_conf = Some("b:1;a:2".into());
         assert_eq!(route.queues(), [queue("b", 0), queue("a", 0), queue("a", 1)]);
     }

@@ -37,7 +37,7 @@ pub(crate) async fn find(
         return Ok(None);
     };
     let mut latest: Option<(QueueJournal, JournalState)> = None;
-    for queue in route.queues().into_iter().filter(|q| q.id == 0) {
+    for queue in route.all_queues().into_iter().filter(|q| q.id == 0) {
         let journal = QueueJournal {
             cluster: cluster.clone(),
             topic: topic.clone(),

@@ -7,7 +7,10 @@ use oms_core::{Failure, codes};
 use oms_publish::journal::{JournalWriter, note_entry};
 use parking_lot::Mutex;
 
-use crate::connection::{cluster::Cluster, route::Queue};
+use crate::connection::{
+    cluster::Cluster,
+    route::{Queue, Route},
+};
 
 /// The name prefix of the notes that hold a topic's queues. No topic's name has a slash.
 const QUEUE_NOTE_PREFIX: &str = "partitions/queues/";
@@ -20,6 +23,18 @@ pub(crate) struct QueueLayouts(Mutex<BTreeMap<String, Arc<Vec<Queue>>>>);
 fn with_new_queues(known: &[Queue], now: Vec<Queue>) -> Vec<Queue> {
     let new: Vec<_> = now.into_iter().filter(|q| !known.contains(q)).collect();
     known.iter().cloned().chain(new).collect()
+}
+
+/// The known queues, then the new ones, then the drained ones if there would be fewer than `at_least`.
+fn layout(known: &[Queue], route: Option<&Route>, at_least: usize) -> Vec<Queue> {
+    let Some(route) = route else {
+        return known.to_vec();
+    };
+    let usable = with_new_queues(known, route.queues());
+    if usable.len() >= at_least {
+        return usable;
+    }
+    with_new_queues(&usable, route.all_queues())
 }
 
 /// The queues that notes hold, by topic.
@@ -59,22 +74,30 @@ impl QueueLayouts {
         self.0.lock().get(topic).cloned()
     }
 
-    /// How many queues a topic has, those included whose broker is away; `None` if there is no such topic.
-    pub(crate) async fn count(&self, cluster: &Cluster, topic: &str) -> Result<Option<u32>, Failure> {
-        let now = cluster.route(topic).await?.map(|r| r.queues());
+    /// How many queues a topic has, those included whose broker is away; `None` if there is no such topic. Of the drained ones
+    /// only those count that were written to, unless the topic has no others or `at_least` needs them.
+    pub(crate) async fn count(
+        &self,
+        cluster: &Cluster,
+        topic: &str,
+        at_least: usize,
+    ) -> Result<Option<u32>, Failure> {
+        let route = cluster.route(topic).await?;
+        let known = self.cached_queues(topic);
         // With no broker at all nothing can be said of a topic.
-        let masters = if now.is_none() || self.cached_queues(topic).is_some() {
+        let masters = if route.is_none() || known.is_some() {
             cluster.masters().await?
         } else {
             BTreeMap::new()
         };
-        let known = self.cached_queues(topic).unwrap_or_default();
-        let here = now.unwrap_or_default();
-        let is_gone = |q: &&Queue| !here.contains(q) && masters.contains_key(&q.broker);
-        let count = if known.iter().any(|q| is_gone(&q)) {
-            here.len()
+        let known = known.unwrap_or_default();
+
+        let existing = route.as_ref().map(Route::all_queues).unwrap_or_default();
+        let is_gone = |queue: &Queue| !existing.contains(queue) && masters.contains_key(&queue.broker);
+        let count = if known.iter().any(is_gone) {
+            existing.len()
         } else {
-            with_new_queues(&known, here).len()
+            layout(&known, route.as_ref(), at_least).len()
         };
         Ok(u32::try_from(count).ok().filter(|n| *n > 0))
     }
@@ -92,12 +115,8 @@ impl QueueLayouts {
         if let Some(found) = find(&known) {
             return Ok(found);
         }
-        let now = cluster
-            .route(topic)
-            .await?
-            .map(|r| r.queues())
-            .unwrap_or_default();
-        let all = with_new_queues(&known, now);
+        let route = cluster.route(topic).await?;
+        let all = layout(&known, route.as_ref(), partition as usize + 1);
         let found = find(&all).ok_or_else(|| {
             let what = format!("topic `{topic}` has {} queues, not number {partition}", all.len());
             Failure::new(codes::message::TOPIC_MISSING, what)
@@ -151,5 +170,19 @@ mod tests {
         assert_eq!(layouts.cached_queues("new").unwrap()[0].broker, "b");
         layouts.load(&BTreeMap::new()).unwrap();
         assert!(layouts.cached_queues("new").is_none());
+    }
+
+    #[test]
+    fn drained_queues_keep_their_places_and_get_no_new_topics() {
+        let text = r#"{"queueDatas":[{"brokerName":"a","perm":4,"writeQueueNums":1},{"brokerName":"b","perm":6,"writeQueueNums":1}]}"#;
+        let route: Route = serde_json::from_str(text).unwrap();
+        let brokers = |known: &[Queue], at_least| -> Vec<String> {
+            let queues = layout(known, Some(&route), at_least).into_iter();
+            queues.map(|queue| queue.broker).collect()
+        };
+
+        assert_eq!(brokers(&route.all_queues(), 1), ["a", "b"]);
+        assert_eq!(brokers(&[], 1), ["b"]);
+        assert_eq!(brokers(&[], 2), ["b", "a"]);
     }
 }

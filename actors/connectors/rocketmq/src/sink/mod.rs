@@ -107,7 +107,7 @@ impl RocketmqSink {
         let missing = || Failure::new(codes::message::TOPIC_MISSING, format!("topic `{topic}`"));
         let route = self.cluster.route(topic).await?.ok_or_else(missing)?;
         let mut queues = Vec::new();
-        for queue in route.queues() {
+        for queue in route.all_queues() {
             let (mut from, _) = self.cluster.bounds(topic, &queue).await?;
             let mut all = Vec::new();
             while let Some((messages, next)) = self.cluster.read(topic, &queue, from).await? {
@@ -153,7 +153,16 @@ impl RocketmqSink {
 #[async_trait]
 impl MessageSink for RocketmqSink {
     async fn partitions(&self, topic: &str) -> Result<Option<u32>, Failure> {
-        self.layouts.count(&self.cluster, topic).await
+        self.layouts.count(&self.cluster, topic, 1).await
+    }
+
+    async fn has_partitions(&self, topic: &str, count: u32) -> Result<bool, Failure> {
+        let found = self.layouts.count(&self.cluster, topic, count as usize).await?;
+        Ok(found >= Some(count))
+    }
+
+    async fn delete_topic(&self, topic: &str) -> Result<(), Failure> {
+        self.cluster.delete_topic(topic).await
     }
 
     /// With so many queues on each broker. Copies are a matter of brokers, and topics have no settings of their own.
@@ -229,7 +238,7 @@ impl MessageSink for RocketmqSink {
     async fn end_offsets(&self, topic: &str) -> Result<BTreeMap<String, u64>, Failure> {
         let mut ends = BTreeMap::<String, u64>::new();
         let route = self.cluster.route(topic).await?;
-        for queue in route.map(|route| route.queues()).unwrap_or_default() {
+        for queue in route.map(|route| route.all_queues()).unwrap_or_default() {
             let end = self.cluster.end(topic, &queue).await?;
             let sum = ends.entry(queue.broker).or_default();
             *sum = sum.saturating_add(u64::try_from(end).unwrap_or_default());

@@ -18,6 +18,20 @@ pub trait MessageSink: Send + Sync + std::fmt::Debug {
     /// Returns the number of partitions of a topic, or `None` if there is no such topic.
     async fn partitions(&self, topic: &str) -> Result<Option<u32>, Failure>;
 
+    /// Whether a topic has at least so many partitions, counting those that take no writes at present.
+    async fn has_partitions(&self, topic: &str, count: u32) -> Result<bool, Failure> {
+        Ok(self.partitions(topic).await? >= Some(count))
+    }
+
+    /// Deletes a topic with all its messages. It need not exist.
+    ///
+    /// # Errors
+    /// `OMS-MESSAGE-0006` if topics of this queue cannot be deleted.
+    async fn delete_topic(&self, topic: &str) -> Result<(), Failure> {
+        let message = format!("topic `{topic}` cannot be deleted through these brokers");
+        Err(Failure::new(codes::message::BROKER_REFUSED, message))
+    }
+
     /// Creates a topic. One that exists already is left as it is.
     async fn create_topic(&self, topic: &TopicPlan) -> Result<(), Failure>;
 

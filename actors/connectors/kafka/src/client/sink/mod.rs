@@ -497,7 +497,10 @@ impl MessageSink for KafkaSink {
     }
 
     async fn forget(&self, component: &ComponentId) -> Result<(), Failure> {
-        let topic = positions::topic_of(component);
+        self.delete_topic(&positions::topic_of(component)).await
+    }
+
+    async fn delete_topic(&self, topic: &str) -> Result<(), Failure> {
         let doing = format!("removing topic `{topic}`");
         let options = AdminOptions::new()
             .request_timeout(Some(CALL_TIMEOUT))
@@ -505,7 +508,7 @@ impl MessageSink for KafkaSink {
         let results = self
             .admin()
             .await?
-            .delete_topics(&[&topic], &options)
+            .delete_topics(&[topic], &options)
             .await
             .map_err(|e| failure(&doing, e))?;
         for result in results {

@@ -30,13 +30,26 @@ pub(super) fn noted_position(record: &ProjectRecord) -> Result<Option<Position>,
     )
 }
 
-/// The project's topics, sorted.
+/// The project's topics, sorted. One whose tables are parked because it is missing is left out: their rebuild fills its successor.
 fn topics_of(record: &ProjectRecord) -> Result<Vec<String>, Failure> {
     let spec = spec_of(record);
     let Some(options) = message_options(&spec) else {
         return Ok(Vec::new());
     };
-    let tables = project_topics(&spec, &options, mappings(record))?;
+    let states = record.public.iter().flat_map(|project| &project.table_states);
+    let without_topic: BTreeSet<TableName> = states
+        .filter(|status| {
+            status
+                .error
+                .as_ref()
+                .is_some_and(|e| e.code == codes::message::TOPIC_MISSING.as_str())
+        })
+        .filter_map(|status| status.table.as_ref())
+        .map(|name| TableName::new(&name.database, &name.table))
+        .collect();
+
+    let mut tables = project_topics(&spec, &options, mappings(record))?;
+    tables.retain(|table| !without_topic.contains(&table.source));
     Ok(topics(&options, &tables).into_keys().map(str::to_owned).collect())
 }
 

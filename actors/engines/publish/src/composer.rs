@@ -74,9 +74,16 @@ impl MessageComposer {
         self.largest.clear();
     }
 
-    /// Names the table of a message that was too large, so that it can be parked. Brokers name at most the topic, and the
-    /// largest change sent there is taken for it.
+    /// Names the table of a message that was too large or has no topic, so that it can be parked. Brokers name at most the
+    /// topic, and the largest change sent there is taken for it.
     pub(crate) fn with_table(&self, failure: Failure) -> Failure {
+        if failure.code() == codes::message::TOPIC_MISSING {
+            let mut tables = self.context.tables.iter();
+            return match tables.find(|table| failure.detail().contains(&format!("`{}`", table.topic))) {
+                Some(table) => failure.of_table(&table.source),
+                None => failure,
+            };
+        }
         if failure.code() != codes::message::TOO_LARGE {
             return failure;
         }

@@ -41,7 +41,10 @@ impl IncrSync {
             lanes: self.settings.config.lanes,
         };
         context.progress.advance();
-        let claim = self.sink.claim(Self::token(context), options).await?;
+        let claim = match self.sink.claim(Self::token(context), options).await {
+            Ok(claim) => claim,
+            Err(failure) => return Err(self.reclaim_after(context, failure).await),
+        };
         if let Some(states) = &self.table_states {
             states.renew(context, claim.clone());
         }
@@ -78,6 +81,30 @@ impl IncrSync {
             checkpoint,
             link: None,
         })
+    }
+
+    /// Claims without tables after a table has failed a claim, and gives that failure back. The failed claim may have fenced the
+    /// one under which the table would be parked.
+    async fn reclaim_after(&self, context: &Context, failure: Failure) -> Failure {
+        let passes = failure.is_transient() || failure.is_fenced();
+        let Some(states) = self.table_states.as_ref().filter(|_| !passes) else {
+            return failure;
+        };
+
+        let options = SinkOptions {
+            tables: Arc::default(),
+            lanes: self.settings.config.lanes,
+        };
+        match self.sink.claim(Self::token(context), options).await {
+            Ok(claim) => {
+                states.renew(context, claim);
+                failure
+            }
+            Err(other) => {
+                context.log.warn(format!("the claim has failed: {failure}"));
+                other
+            }
+        }
     }
 
     /// The checkpoint's position, if it has settled there.

@@ -146,7 +146,8 @@ impl TableStates {
         self.record_alterations(&tried, at).await?;
         if let Some((table, refusal)) = tried
             .into_iter()
-            .filter(|t| is_needed(&t.table, &t.change))
+            // An index that is not unique refuses no row, so it may stay.
+            .filter(|t| is_needed(&t.table, &t.change) && t.change.difference.part != TablePart::Index)
             .find_map(|t| Some((t.table, t.refusal?)))
         {
             let refusal = refusal.of_table(&table);

@@ -226,6 +226,7 @@ impl ParsedDdl {
         description: String,
     ) -> SchemaChange {
         SchemaChange {
+            backfills: false,
             objects,
             are_views,
             effect: match self.may_remove() {

@@ -215,10 +215,18 @@ impl TableStates {
             // Filters name columns, and merged tables must agree on them.
             let breaks_names = change.may_rename && (self.is_filtered(name) || self.settings.merges);
             if change.effect == SchemaEffect::Values && self.settings.publishes() {
-                if !self.resend(change, name, CopyMode::Rebuild).await? {
+                let mode = if change.backfills {
+                    CopyMode::Recopy
+                } else {
+                    CopyMode::Rebuild
+                };
+                if !self.resend(change, name, mode).await? {
                     self.report_stale([(name.clone(), change.description.clone())].into())
                         .await?;
                 }
+            } else if change.backfills {
+                self.report_stale([(name.clone(), change.description.clone())].into())
+                    .await?;
             } else if (change.effect == SchemaEffect::Values || breaks_names) && is_due(change) {
                 let change = SchemaChange {
                     effect: if breaks_names {

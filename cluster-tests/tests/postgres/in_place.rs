@@ -1,5 +1,7 @@
 //! Tests the schema changes of PostgreSQL that cost no copy, and those that have a table compared.
 
+use oms_testbed::{Postgres, ServerKind};
+
 use super::{PostgresFixture, reverse::omsnode};
 use crate::wording::{WAITS_FOR_COMPARISON, WAITS_FOR_COPY};
 
@@ -122,4 +124,63 @@ async fn rows_of_definitions_in_between_do_not_stop_the_project() {
         bed.caught_up().await;
         bed.assert_same("*", "customer").await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_changed_type_counts_wherever_it_is_used() {
+    let bed = PostgresFixture::usual(
+        "CREATE TYPE permit AS ENUM ('read', 'admin'); CREATE DOMAIN permits AS permit[];
+        CREATE TYPE permit_range AS RANGE (subtype = permit); CREATE TYPE pair AS (n int, permit permit);
+        CREATE DOMAIN positive AS int NOT NULL CHECK (VALUE > 0);
+        CREATE TABLE listed (id int PRIMARY KEY, v permit[]); INSERT INTO listed VALUES (1, '{admin}');
+        CREATE TABLE named (id int PRIMARY KEY, v permits); INSERT INTO named VALUES (1, '{admin}');
+        CREATE TABLE ranged (id int PRIMARY KEY, v permit_range); INSERT INTO ranged VALUES (1, '[read,admin]');
+        CREATE TABLE paired (id int PRIMARY KEY, v pair); INSERT INTO paired VALUES (1, (1, 'admin'));
+        CREATE TABLE counted (id int PRIMARY KEY, v positive)",
+    )
+    .await;
+    bed.migrate("incremental: {ddl: follow}").await;
+    let value = async |table: &str| {
+        bed.at_destination(&format!("SELECT v FROM shop.{table}"))
+            .await
+            .concat()
+            .concat()
+    };
+
+    for harmless in [
+        "ALTER TYPE permit ADD VALUE 'write' BEFORE 'admin'",
+        "ALTER TYPE pair RENAME ATTRIBUTE n TO m",
+        "ALTER DOMAIN positive DROP NOT NULL; ALTER DOMAIN positive DROP CONSTRAINT positive_check",
+        "INSERT INTO counted VALUES (1, NULL), (2, -1)",
+    ] {
+        bed.run(harmless).await;
+        bed.caught_up().await;
+    }
+    bed.assert_same("*", "counted").await;
+    assert!(!bed.node.log().contains(WAITS_FOR_COPY));
+
+    bed.run("ALTER TYPE permit RENAME VALUE 'admin' TO 'owner'").await;
+    bed.caught_up().await;
+    for table in ["listed", "named", "ranged", "paired"] {
+        assert!(value(table).await.contains("owner"), "{table}");
+    }
+
+    bed.run("ALTER TYPE pair ADD ATTRIBUTE more int").await;
+    bed.caught_up().await;
+    assert_eq!(value("paired").await, "(1,owner,)");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_index_that_oceanbase_keeps_for_a_foreign_key_costs_no_copy_long() {
+    let tables = "CREATE TABLE shelf (id int PRIMARY KEY); INSERT INTO shelf VALUES (1);
+        CREATE TABLE book (id int PRIMARY KEY, shelf int NOT NULL REFERENCES shelf, place int);
+        CREATE INDEX book_shelf ON book (shelf); CREATE INDEX book_shelf_place ON book (shelf, place)";
+    let bed = PostgresFixture::start(Postgres::USUAL, ServerKind::SeekDb, tables).await;
+    bed.migrate("incremental: {ddl: follow}").await;
+
+    bed.run("DROP INDEX book_shelf; INSERT INTO book VALUES (1, 1, 1)")
+        .await;
+    bed.caught_up().await;
+    bed.assert_same("*", "book").await;
+    assert!(!bed.node.log().contains(WAITS_FOR_COPY));
 }

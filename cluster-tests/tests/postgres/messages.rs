@@ -99,9 +99,8 @@ async fn send(queue: Connection, formats: &[&str]) {
     )
     .await
     .unwrap();
-    assert!(omsnode(&node, 1, "project watch emptied --timeout 2m").contains("OMS-APPLY-0003"));
-    omsnode(&node, 0, "project rebuild emptied --table emptied.t");
     omsnode(&node, 0, "project wait emptied");
+    assert!(omsnode(&node, 0, "project show emptied").contains("emptied.t"));
 
     sql.execute(
         "CREATE SCHEMA keyed; CREATE TABLE keyed.t (id int PRIMARY KEY, u int UNIQUE, body text); \

@@ -37,6 +37,8 @@ pub struct SchemaChange {
     pub effect: SchemaEffect,
     /// Rows or values of one of them may now have the name of another, or a new one.
     pub may_rename: bool,
+    /// It gives existing rows values in a new column, which earlier messages lack. Only reported for a queue.
+    pub backfills: bool,
     /// A position at or after the change. `None` if only its consequence was seen.
     pub position: Option<Position>,
     /// For people.
@@ -51,6 +53,7 @@ impl SchemaChange {
             are_views: false,
             effect,
             may_rename: false,
+            backfills: false,
             position: None,
             description,
         }

@@ -97,6 +97,7 @@ impl EarlyDdl {
             (views, true, None),
         ] {
             let mut change = SchemaChange {
+                backfills: false,
                 effect: match objects.is_disjoint(&self.removed) {
                     true => SchemaEffect::Definition,
                     false => SchemaEffect::Removal,

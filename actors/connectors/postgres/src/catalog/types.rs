@@ -1,6 +1,6 @@
 //! Reads types from `pg_type` and resolves their domains.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use oms_core::{Failure, PostgresType, PostgresTypeClass};
 
@@ -24,6 +24,30 @@ struct TypeEntry {
     labels: Option<Vec<String>>,
     /// Whether this is a base type, unlike a composite type or a range.
     is_base: bool,
+    /// The types of a composite type's attributes, a range's subtype, or a multirange's range type.
+    members: Vec<u32>,
+    /// A composite type's attributes, each with its number, type and modifier.
+    attributes: Option<String>,
+}
+
+impl TypeEntry {
+    /// The types that this one is built from.
+    fn parts(&self) -> impl Iterator<Item = u32> {
+        let members = self.members.iter().copied();
+        [self.base, self.element]
+            .into_iter()
+            .chain(members)
+            .filter(|oid| *oid != 0)
+    }
+}
+
+/// What the text of a type's values depends on, in the type itself and in those that it is built from.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct TypeLayout {
+    /// The labels of each enum and the attributes of each composite type. Values keep their text while entries are only added.
+    pub(crate) entries: Vec<String>,
+    /// The types that users can alter.
+    pub(crate) types: BTreeSet<u32>,
 }
 
 /// A column's type with its domains resolved.
@@ -35,6 +59,7 @@ pub(crate) struct ResolvedType {
     pub(crate) name: String,
     /// The domains above it, from the outside in.
     pub(crate) domains: Vec<u32>,
+    pub(crate) layout: TypeLayout,
     pub(super) native: PostgresType,
     pub(super) default: Option<String>,
     pub(super) not_null: bool,
@@ -62,10 +87,23 @@ impl TypeCatalog {
         let labels = session.since(90_100,
 "ARRAY(SELECT e.enumlabel::text FROM pg_enum e WHERE e.enumtypid = t.oid ORDER BY e.enumsortorder)",
 session.since(80_300, "ARRAY(SELECT e.enumlabel::text FROM pg_enum e WHERE e.enumtypid = t.oid ORDER BY e.oid)", "NULL::text[]"));
+        let attributes = "FROM pg_attribute a WHERE a.attrelid = t.typrelid AND a.attnum > 0 AND NOT a.attisdropped ORDER BY a.attnum";
+        let subtype = session.since(
+            90_200,
+            "|| ARRAY(SELECT r.rngsubtype FROM pg_range r WHERE r.rngtypid = t.oid)",
+            "",
+        );
+        let range = session.since(
+            140_000,
+            "|| ARRAY(SELECT r.rngtypid FROM pg_range r WHERE r.rngmultitypid = t.oid)",
+            "",
+        );
         let query = format!(
             "SELECT t.oid, n.nspname, t.typname, t.typbasetype, t.typtypmod, pg_get_expr(t.typdefaultbin, 0), t.typnotnull, \
  CASE WHEN t.typoutput = 'array_out'::regproc THEN t.typelem ELSE 0::oid END, t.typdelim, \
- CASE WHEN t.typtype = 'e' THEN {labels} END, t.typtype = 'b' \
+ CASE WHEN t.typtype = 'e' THEN {labels} END, t.typtype = 'b', \
+ ARRAY(SELECT a.atttypid {attributes}) {subtype} {range}, \
+ CASE WHEN t.typtype = 'c' THEN array_to_string(ARRAY(SELECT a.attnum::text || ' ' || a.atttypid::text || ' ' || a.atttypmod::text {attributes}), ',') END \
  FROM pg_type t JOIN pg_namespace n ON n.oid = t.typnamespace WHERE t.oid = ANY ($1::oid[])"
         );
         let mut entries = BTreeMap::new();
@@ -84,8 +122,10 @@ session.since(80_300, "ARRAY(SELECT e.enumlabel::text FROM pg_enum e WHERE e.enu
                     delimiter: session.get(row, 8)?,
                     labels: session.get(row, 9)?,
                     is_base: session.get(row, 10)?,
+                    members: session.get(row, 11)?,
+                    attributes: session.get(row, 12)?,
                 };
-                wanted.extend([entry.base, entry.element]);
+                wanted.extend(entry.parts());
                 entries.insert(session.get(row, 0)?, entry);
             }
             wanted.retain(|oid| *oid != 0 && !entries.contains_key(oid));
@@ -102,6 +142,7 @@ session.since(80_300, "ARRAY(SELECT e.enumlabel::text FROM pg_enum e WHERE e.enu
         if entry.base != 0 {
             let mut base = self.resolve(entry.base, modifier.max(entry.modifier))?;
             base.domains.insert(0, oid);
+            base.layout.types.insert(oid);
             base.native.is_domain = true;
             return Some(ResolvedType {
                 default: entry.default.clone().or(base.default),
@@ -124,8 +165,12 @@ session.since(80_300, "ARRAY(SELECT e.enumlabel::text FROM pg_enum e WHERE e.enu
             None if ["geometry", "geography"].contains(&entry.name.as_str()) => TypeKind::PostGis,
             None => TypeKind::Text(None),
         };
+        let mut layout = TypeLayout::default();
+        self.add_layout(oid, &mut layout);
+
         Some(ResolvedType {
             kind,
+            layout,
             schema: entry.schema.clone(),
             name: entry.name.clone(),
             domains: Vec::new(),
@@ -133,6 +178,30 @@ session.since(80_300, "ARRAY(SELECT e.enumlabel::text FROM pg_enum e WHERE e.enu
             default: None,
             not_null: false,
         })
+    }
+
+    fn add_layout(&self, oid: u32, layout: &mut TypeLayout) {
+        let Some(entry) = self
+            .entries
+            .get(&oid)
+            .filter(|entry| entry.schema != "pg_catalog")
+        else {
+            return;
+        };
+        if !layout.types.insert(oid) {
+            return;
+        }
+
+        layout.entries.extend(entry.labels.iter().flatten().cloned());
+        layout.entries.extend(
+            entry
+                .attributes
+                .iter()
+                .map(|attributes| format!("{oid}({attributes})")),
+        );
+        for part in entry.parts() {
+            self.add_layout(part, layout);
+        }
     }
 
     /// Describes a type that is no domain.

@@ -89,7 +89,9 @@ impl Slot {
                     let (_, present) = self.recorded_and_present(session).await?;
                     present.iter().all(|table| {
                         record.tables.iter().all(|known| {
-                            known.oid != table.relation.oid || known.storage_change(table).is_none()
+                            known.oid != table.relation.oid
+                                || known.storage_change(table).is_none()
+                                    && !(record.is_for_messages && known.lacks_columns_of(table))
                         })
                     })
                 }
@@ -127,6 +129,17 @@ impl Slot {
                     let changes = changes
                         .into_iter()
                         .filter_map(|(lsn, effect, how)| change(&table.name, lsn, effect, how));
+                    let backfills = [
+                        (table.backfilled, SchemaEffect::Columns),
+                        (table.rewritten_with, SchemaEffect::Values),
+                    ];
+                    let backfills = backfills.into_iter().filter_map(|(found, effect)| {
+                        let (lsn, how) = found?;
+                        Some(SchemaChange {
+                            backfills: true,
+                            ..change(&table.name, Some(lsn), effect, &how)?
+                        })
+                    });
                     CapturedTable {
                         changes: renamed
                             .map(|change| SchemaChange {
@@ -134,6 +147,7 @@ impl Slot {
                                 ..change
                             })
                             .into_iter()
+                            .chain(backfills)
                             .chain(changes)
                             .collect(),
                         name: table.name,
@@ -179,16 +193,17 @@ impl Slot {
     ) -> Result<BTreeMap<u32, FormerDefinition>, Failure> {
         let record = PublicationRecord::read(session, self).await?.unwrap_or_default();
         let former = |table: PublishedTable| {
-            let (until, added) = match record.is_for_messages {
-                true => (table.redefined_at.unwrap_or_default(), BTreeSet::new()),
-                false => (0, table.added_columns),
-            };
+            let rewritten_at = table.rewritten_with.map(|(at, _)| at);
+            let until = table
+                .redefined_at
+                .max(rewritten_at)
+                .filter(|_| record.is_for_messages);
             (
                 table.oid,
                 FormerDefinition {
-                    until,
+                    until: until.unwrap_or_default(),
                     names: table.former_names,
-                    added,
+                    added: table.added_columns,
                 },
             )
         };
@@ -271,6 +286,22 @@ impl Slot {
     }
 }
 
+/// Why a database cannot give its rows the values that they have in a new column at the source.
+fn unlogged_values(column: &Attribute, followed: Followed, is_rewritten: bool) -> Option<&'static str> {
+    if column.generated.is_some() || column.missing.is_some() {
+        return None;
+    }
+    let in_place = followed == Followed::InPlace;
+
+    match column.in_older_rows() {
+        None if is_rewritten || !in_place => Some("with a default whose values were not logged"),
+        Some(_) if is_rewritten && (in_place || column.not_null) => Some(
+            "and was rewritten or truncated at the same time, so rows may have values that were not logged",
+        ),
+        _ => None,
+    }
+}
+
 /// Records the changes that are `followed`, as of an LSN, and describes any other.
 pub(super) fn compare(
     record: &mut PublishedTable,
@@ -332,18 +363,20 @@ pub(super) fn compare(
                 }
             }
             None => {
-                let is_unlogged = column.generated.is_none()
-                    && column.missing.is_none()
-                    && (is_rewritten || !in_place && column.in_older_rows().is_none());
-                if is_unlogged
-                    && (followed != Followed::Columns || column.not_null || column.in_older_rows().is_none())
-                {
-                    let cause = match column.in_older_rows() {
-                        None => "with a default whose values were not logged",
-                        Some(_) => {
-                            "and was rewritten or truncated at the same time, so rows may have values that were not logged"
-                        }
-                    };
+                // Only a rewrite gives older rows values that the catalog does not have.
+                let is_unlogged = column.missing.is_none() && is_rewritten;
+                if followed == Followed::Widening {
+                    if is_unlogged {
+                        let how = format!(
+                            "has the new column `{name}`, and its rows may have values that were not logged"
+                        );
+                        record.rewritten_with = Some((at, how));
+                        unexplained = None;
+                    } else if column.missing.is_some() || column.generated.is_some() {
+                        let how = format!("has the new column `{name}`, whose value no earlier message has");
+                        record.backfilled = Some((at, how));
+                    }
+                } else if let Some(cause) = unlogged_values(column, followed, is_rewritten) {
                     return Some(format!("has the new column `{name}` {cause}"));
                 }
                 if namesake.is_some() || in_place && was_renamed {
@@ -365,7 +398,9 @@ pub(super) fn compare(
             .flatten()
             .all(|label| present.any(|other| other == label))
         {
-            return Some(format!("has other enum labels in its column `{name}`"));
+            return Some(format!(
+                "has other enum labels or attributes in the type of its column `{name}`"
+            ));
         }
     }
     record.dropped_columns = record
@@ -374,6 +409,7 @@ pub(super) fn compare(
         .filter(|number| table.column_index(**number).is_none())
         .copied()
         .collect();
+    record.user_types = published::user_types(table);
     if known.0 != record.columns || known.1 != record.dropped_columns.len() {
         record.columns_changed_at = Some(at);
     }

@@ -116,6 +116,15 @@ async fn redefinition(
     }))
 }
 
+/// The domains of a table's columns, whose constraints are the table's too.
+fn domains(table: &Table) -> impl Iterator<Item = u32> {
+    table
+        .columns
+        .iter()
+        .flat_map(|column| &column.ty.domains)
+        .copied()
+}
+
 /// Changes with a table's defaults, indexes and constraints. It only tells the main stream to compare the definitions.
 fn checksum(table: &Table, constraints: &[catalog::Constraint]) -> u32 {
     let columns = table.columns.iter().map(|c| {
@@ -143,9 +152,10 @@ fn checksum(table: &Table, constraints: &[catalog::Constraint]) -> u32 {
             )
         })
         .collect();
+    let owners: BTreeSet<u32> = domains(table).chain([table.relation.oid]).collect();
     let own = constraints
         .iter()
-        .filter(|c| c.owner == table.relation.oid)
+        .filter(|c| owners.contains(&c.owner))
         .map(|c| c.definition.clone());
     oms_plan::server_id(&format!("{indexes:?}{}", String::from_iter(columns.chain(own))))
 }
@@ -197,7 +207,7 @@ pub(super) async fn update(
             catalog::constraints(
                 session,
                 &Vec::from_iter(tables.iter().map(|t| t.relation.oid)),
-                &[],
+                &Vec::from_iter(tables.iter().flat_map(domains)),
             )
             .await?,
             views::definitions(session, selected).await?,

@@ -10,7 +10,6 @@ use crate::{
     catalog::{Attribute, Relation, RelationKind, Table},
     connection::Session,
     sql,
-    types::TypeKind,
 };
 
 /// The contents of the publication's comment. The format is persistent: add fields with defaults, and change none.
@@ -82,9 +81,18 @@ pub(super) struct PublishedTable {
     /// For each leaf: [`Relation::column_version`] and [`Relation::attachment`].
     #[serde(default)]
     pub(super) versions: BTreeMap<u32, (i64, i64)>,
-    /// The checksums of the enum labels of each column that has some.
+    /// The checksums of the enum labels and composite types in each column that has some, at any depth.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) labels: BTreeMap<i16, Vec<u32>>,
+    /// The types of its columns, and those that they are built from, as far as users can alter them.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) user_types: BTreeSet<u32>,
+    /// To a queue: the last column that was added with a constant default, which older rows show. With the LSN.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) backfilled: Option<(u64, String)>,
+    /// To a queue: the last column that was added while the table was rewritten, so that older rows may have any value.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) rewritten_with: Option<(u64, String)>,
     /// The last change after which values may differ without having been logged, with its LSN.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) unexplained: Option<(u64, String)>,
@@ -161,6 +169,9 @@ impl PublishedTable {
             checksum: 0,
             unexplained: None,
             labels: labels(table),
+            user_types: user_types(table),
+            backfilled: None,
+            rewritten_with: None,
             versions: table
                 .leaves
                 .iter()
@@ -190,6 +201,12 @@ impl PublishedTable {
         })
     }
 
+    /// Whether the table has columns that the Store has yet to record.
+    pub(super) fn lacks_columns_of(&self, table: &Table) -> bool {
+        let is_new = |column: &Attribute| !self.columns.contains_key(&column.number);
+        self.redefined.is_none() && table.columns.iter().any(is_new)
+    }
+
     /// Records the present storage.
     pub(super) fn note_storage(&mut self, table: &Table) {
         for leaf in &table.leaves {
@@ -201,17 +218,22 @@ impl PublishedTable {
 }
 
 pub(super) fn labels(table: &Table) -> BTreeMap<i16, Vec<u32>> {
-    table
-        .columns
-        .iter()
-        .filter_map(|column| match &column.ty.kind {
-            TypeKind::Enum(labels) => Some((
+    let mut labels = BTreeMap::new();
+    for column in &table.columns {
+        let entries = &column.ty.layout.entries;
+        if !entries.is_empty() {
+            labels.insert(
                 column.number,
-                labels.iter().map(|label| oms_plan::server_id(label)).collect(),
-            )),
-            _ => None,
-        })
-        .collect()
+                entries.iter().map(|entry| oms_plan::server_id(entry)).collect(),
+            );
+        }
+    }
+    labels
+}
+
+pub(super) fn user_types(table: &Table) -> BTreeSet<u32> {
+    let types = table.columns.iter().flat_map(|column| &column.ty.layout.types);
+    types.copied().collect()
 }
 
 /// Name, type and modifier.

@@ -49,6 +49,9 @@ pub(super) async fn fingerprint(session: &Session, record: &PublicationRecord) -
  WHERE $3 AND n.nspname::text = ANY ($2::text[]) \
  UNION ALL SELECT d.xmin FROM pg_description d JOIN pg_publication p ON p.oid = d.objoid WHERE NOT $3 \
  UNION ALL SELECT xmin FROM pg_enum UNION ALL SELECT xmin FROM pg_auth_members WHERE $3 \
+ UNION ALL SELECT xmin FROM pg_type WHERE oid = ANY ($4::oid[]) \
+ UNION ALL SELECT a.xmin FROM pg_type t JOIN pg_attribute a ON a.attrelid = t.typrelid WHERE t.oid = ANY ($4::oid[]) \
+ UNION ALL SELECT xmin FROM pg_constraint WHERE $3 AND contypid = ANY ($4::oid[]) \
  UNION ALL SELECT xmin FROM pg_attrdef WHERE $3 AND adrelid = ANY ($1::oid[]) \
  UNION ALL SELECT xmin FROM pg_constraint WHERE $3 AND conrelid = ANY ($1::oid[])) AS versions";
     let relations = |table: &PublishedTable| {
@@ -60,9 +63,23 @@ pub(super) async fn fingerprint(session: &Session, record: &PublicationRecord) -
             .collect::<Vec<_>>()
     };
     let oids: Vec<u32> = record.tables.iter().flat_map(relations).collect();
+    let types: BTreeSet<u32> = record
+        .tables
+        .iter()
+        .flat_map(|table| &table.user_types)
+        .copied()
+        .collect();
     let schemas = record.compared.as_ref().map(|c| c.schemas.as_slice());
     let rows = session
-        .rows(query, &[&oids, &schemas.unwrap_or_default(), &schemas.is_some()])
+        .rows(
+            query,
+            &[
+                &oids,
+                &schemas.unwrap_or_default(),
+                &schemas.is_some(),
+                &Vec::from_iter(types),
+            ],
+        )
         .await?;
     Ok(rows
         .first()

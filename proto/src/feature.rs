@@ -160,6 +160,8 @@ pub enum Feature {
     SiteEpochs,
     /// Links report the tables that have had conflicts.
     ConflictAlerts,
+    /// A stale topic can need a new one, which a rebuild creates.
+    NewTopics,
 }
 
 impl Feature {
@@ -236,7 +238,8 @@ impl Feature {
             | Self::PartialVerification
             | Self::DatabaseCertificates
             | Self::SiteEpochs
-            | Self::ConflictAlerts => 10,
+            | Self::ConflictAlerts
+            | Self::NewTopics => 10,
         }
     }
 }

@@ -34,6 +34,48 @@ impl TopicCreation {
         })
     }
 
+    /// Creates a topic of its tables that is missing, or `deletes` the one that is there and creates it with as many partitions.
+    /// Says whether the topic is new.
+    pub(crate) async fn renew(
+        mut self,
+        context: &Context,
+        topic: &str,
+        deletes: bool,
+    ) -> Result<bool, Failure> {
+        if let Some(partitions) = self.queue.partitions(topic).await? {
+            if !deletes || self.options.existing_topics_only {
+                return Ok(false);
+            }
+            self.options.partitions = partitions;
+            self.queue.delete_topic(topic).await?;
+            self.wait_until_gone(topic).await?;
+            context.log.info(format!("deleted topic {topic}"));
+        }
+
+        match self.run(context).await? {
+            RunCompletion::Stopped => Err(Failure::new(
+                codes::dst::TRANSIENT,
+                "the creation of a topic was interrupted",
+            )),
+            _ => Ok(true),
+        }
+    }
+
+    /// Brokers forget a topic shortly after it was deleted.
+    async fn wait_until_gone(&self, topic: &str) -> Result<(), Failure> {
+        let deadline = tokio::time::Instant::now() + PROPAGATION_TIMEOUT;
+        while self.queue.partitions(topic).await?.is_some() {
+            if tokio::time::Instant::now() > deadline {
+                let what = format!(
+                    "topic `{topic}` was deleted, and is still there; stop the consumers that create it"
+                );
+                return Err(Failure::new(codes::dst::TRANSIENT, what));
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        Ok(())
+    }
+
     /// Brokers learn of a new topic shortly after it was created.
     async fn wait_for(&self, topic: &str) -> Result<(), Failure> {
         let deadline = tokio::time::Instant::now() + PROPAGATION_TIMEOUT;

@@ -1,8 +1,10 @@
-//! Treats a Kafka topic that was deleted or shortened as the fault of its tables alone.
+//! Creates topics again: those that were lost, which is the fault of their tables alone, and those that a rebuild replaces.
 
-use oms_core::Failure;
+use std::collections::BTreeMap;
+
+use oms_core::{Failure, TableNameMapping};
 use oms_plan::{mappings, message_options, project_topics, spec_of};
-use oms_proto::meta::DestinationState;
+use oms_proto::meta::{DestinationState, ProjectRecord};
 
 use super::{
     TableStates,
@@ -36,6 +38,7 @@ impl TableStates {
                 .reporter
                 .facts(ReportedFact::VerificationExpired(reason.clone()))
                 .await?;
+            self.forget_message_keys(name).await?;
             self.report_stale([(name.clone(), reason.clone())].into()).await?;
             let creation = TopicCreation::new(queue.clone(), &spec, options.clone(), vec![table.clone()])?;
             let is_parked = self
@@ -44,7 +47,9 @@ impl TableStates {
                 .get(name)
                 .is_some_and(DetachedTable::is_parked);
             match creation.run(&context).await {
-                _ if is_parked => {}
+                _ if is_parked
+                    || self.is_rebuilt(name)
+                        && !self.record().members().any(|(member, _)| member == name) => {}
                 Err(failure) => self.park(failure.of_table(name)).await?,
                 Ok(_)
                     if self.rebuild_obstacle(&[name.clone()].into()).await?.is_some()
@@ -61,18 +66,80 @@ impl TableStates {
             }
         }
         self.report().await?;
-        let (mut topic_ends, _) = guard.destination.read_topics(&project).await?;
+        self.note_topic_ends(guard, &project).await?;
+        Ok(true)
+    }
+
+    /// Gives the tables whose rebuild was requested the topics that they need: deleted first if that was asked for, and created
+    /// if they are missing. Those tables have left the main stream.
+    pub(crate) async fn renew_topics(&self, guard: &DestinationGuard) -> Result<(), Failure> {
+        let requested = self.record().renewed_topics.clone();
+        let Some(queue) = guard.destination.queue().filter(|_| !requested.is_empty()) else {
+            return Ok(());
+        };
+        let project = self.settings.with_project(Clone::clone)?;
+        let spec = spec_of(&project);
+        let mut options = message_options(&spec).unwrap_or_default();
+        options.existing_topics_only |= !self.settings.plan.creates_tables;
+        let (context, _) = self.owner()?;
+
+        let mut by_topic: BTreeMap<String, Vec<TableNameMapping>> = BTreeMap::new();
+        for table in mappings(&project)
+            .into_iter()
+            .filter(|table| requested.contains_key(&table.source))
+        {
+            for published in project_topics(&spec, &options, vec![table.clone()])? {
+                by_topic.entry(published.topic).or_default().push(table.clone());
+            }
+        }
+
+        let mut is_any_new = false;
+        for (topic, tables) in by_topic {
+            let deletes = tables
+                .iter()
+                .any(|table| requested.get(&table.source) == Some(&true));
+            let creation = TopicCreation::new(queue.clone(), &spec, options.clone(), tables.clone())?;
+
+            match creation.renew(&context, &topic, deletes).await {
+                Ok(false) => continue,
+                Ok(true) => is_any_new = true,
+                Err(failure) if failure.is_transient() => return Err(failure),
+                // The rebuild meets a missing topic itself, and an old one stays stale.
+                Err(failure) => {
+                    context
+                        .log
+                        .error(format!("topic `{topic}` is not created again: {failure}"));
+                    continue;
+                }
+            }
+            for table in &tables {
+                self.forget_message_keys(&table.source).await?;
+            }
+        }
+
+        if is_any_new {
+            self.note_topic_ends(guard, &project).await?;
+        }
+        self.update(|record| record.renewed_topics.clear())
+            .await
+            .map(drop)
+    }
+
+    /// Notes the present ends of all topics, so that the guard takes new topics for no loss.
+    async fn note_topic_ends(
+        &self,
+        guard: &DestinationGuard,
+        project: &ProjectRecord,
+    ) -> Result<(), Failure> {
+        let (context, _) = self.owner()?;
+        let (mut topic_ends, _) = guard.destination.read_topics(project).await?;
         // An empty list would leave the noted ends as they are.
         topic_ends.extend(topic_ends.is_empty().then(Default::default));
-        guard
-            .report(
-                &context,
-                DestinationState {
-                    topic_ends,
-                    ..Default::default()
-                },
-            )
-            .await?;
-        Ok(true)
+
+        let state = DestinationState {
+            topic_ends,
+            ..Default::default()
+        };
+        guard.report(&context, state).await
     }
 }

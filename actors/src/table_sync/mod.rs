@@ -19,6 +19,7 @@ mod join;
 mod lost_changes;
 mod lost_topics;
 mod merged;
+mod message_keys;
 mod pace;
 pub(crate) mod policy;
 mod queue;

@@ -6,7 +6,7 @@ use std::{
 };
 
 use oms_connector::{SchemaChange, SchemaEffect};
-use oms_core::{ErrorCode, Failure, Position, TableName, TablePair, codes};
+use oms_core::{ErrorCode, Failure, Position, TableName, TablePair, TableSchema, codes};
 use oms_plan::{CascadeTie, with_descendants};
 use oms_proto::{
     meta::ProjectRecord,
@@ -67,6 +67,12 @@ impl StreamingTables {
             has_ties,
             extended: OnceLock::new(),
         }
+    }
+
+    /// The source's definition of a table.
+    pub(super) fn definition(&self, name: &TableName) -> Option<Arc<TableSchema>> {
+        let pair = self.pairs.iter().find(|pair| pair.source.name == *name)?;
+        Some(pair.source.clone())
     }
 
     pub(super) fn ties(&self) -> Vec<CascadeTie> {

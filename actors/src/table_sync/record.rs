@@ -70,6 +70,9 @@ pub(crate) struct TableStateRecord {
     /// For a source that logs no DDL: the columns that only some of the merged tables have.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) backfills: Vec<super::merged::Backfill>,
+    /// To a queue: the rebuilt tables whose topics must be created if they are missing, each with whether it is deleted first.
+    #[serde(default, with = "pairs", skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) renewed_topics: BTreeMap<TableName, bool>,
     /// To a queue: the foreign keys whose actions the source does not log.
     #[serde(default, with = "pairs", skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) unlogged_keys: super::cascade_watch::UnloggedKeys,

@@ -146,6 +146,11 @@ impl TableStates {
             .collect();
         self.update(|record| {
             record.last_request = last;
+            for request in requests.iter().filter(|_| self.settings.publishes()) {
+                for name in request.rebuilt.iter().map(table_name) {
+                    *record.renewed_topics.entry(name).or_default() |= request.deletes_topics;
+                }
+            }
             for (name, table) in &requested {
                 if table.is_added() || !added.contains(name) && table.mode != CopyMode::Changes {
                     record.kept.remove(name);

@@ -6,6 +6,7 @@ use oms_core::{Failure, TableName, TableNameMapping};
 use oms_meta::{MetaCommand, stale_topic_command};
 use oms_plan::{DestinationKind, RemovalMessages, spec_of, table_name};
 use oms_proto::{
+    Feature,
     meta::{ProjectRecord, ReportStaleTopics},
     v1::{ObjectName, StaleTopic},
 };
@@ -20,13 +21,13 @@ pub(crate) type StaleTables = BTreeMap<TableName, String>;
 pub(super) const TRUNCATED: &str = "it was truncated, and no message says so";
 const REPLACED: &str = "its name was given to another table, and no message says so";
 
-/// The listed tables, each with the time since when.
-fn listed(project: &ProjectRecord) -> BTreeMap<TableName, i64> {
+/// The entries of the listed tables.
+fn listed(project: &ProjectRecord) -> BTreeMap<TableName, StaleTopic> {
     let topics = project.public.iter().flat_map(|p| &p.stale_topics);
     topics
         .filter_map(|stale| {
             let name = stale.table.as_ref()?;
-            Some((TableName::new(&name.database, &name.table), stale.since_ms))
+            Some((TableName::new(&name.database, &name.table), stale.clone()))
         })
         .collect()
 }
@@ -60,7 +61,7 @@ impl TableStates {
             return Ok(());
         }
         let known = settings.with_project(listed)?;
-        corrected.retain(|name| known.contains_key(name));
+        corrected.retain(|name| known.get(name).is_some_and(|entry| !entry.needs_new_topic));
         // A DML filter without deletes asks for rows that the source no longer has.
         let keeps_rows = |name: &TableName| {
             settings
@@ -77,24 +78,65 @@ impl TableStates {
         if stale.is_empty() && corrected.is_empty() {
             return Ok(());
         }
-        let (context, spec) = (self.owner()?.0, settings.with_project(spec_of)?);
-        let topic = |(name, reason): (&TableName, &String)| StaleTopic {
+        self.propose_topics(&stale, &corrected, false).await
+    }
+
+    /// Lists a table whose topic has rows under former keys, whatever it was listed for.
+    pub(super) async fn report_former_keys(&self, name: &TableName, reason: &str) -> Result<(), Failure> {
+        let stale = StaleTables::from([(name.clone(), reason.to_owned())]);
+        if !self.settings.metadata.state()?.supports(Feature::NewTopics) {
+            return self.report_stale(stale).await;
+        }
+
+        let known = self.settings.with_project(listed)?;
+        if known.get(name).is_some_and(|entry| entry.needs_new_topic) {
+            return Ok(());
+        }
+        self.propose_topics(&stale, std::slice::from_ref(name), true)
+            .await
+    }
+
+    /// Takes a table off the list whose topic has lost its messages, and with them any former keys.
+    pub(super) async fn forget_former_keys(&self, name: &TableName) -> Result<(), Failure> {
+        let known = self.settings.with_project(listed)?;
+        if !known.get(name).is_some_and(|entry| entry.needs_new_topic) {
+            return Ok(());
+        }
+        self.propose_topics(&StaleTables::new(), std::slice::from_ref(name), false)
+            .await
+    }
+
+    /// Removes the entries of the `corrected` tables, and then adds the `stale` ones.
+    async fn propose_topics(
+        &self,
+        stale: &StaleTables,
+        corrected: &[TableName],
+        needs_new_topic: bool,
+    ) -> Result<(), Failure> {
+        let settings = &self.settings;
+        let (context, _) = self.owner()?;
+        let entry = |(name, reason): (&TableName, &String)| StaleTopic {
             table: Some(object_name(name)),
             reason: reason.clone(),
             since_ms: 0,
+            needs_new_topic,
         };
+
         let report = ReportStaleTopics {
             project: settings.project.to_string(),
             epoch: context.epoch.0,
-            stale: stale.iter().map(topic).collect(),
+            stale: stale.iter().map(entry).collect(),
             corrected: corrected.iter().map(object_name).collect(),
         };
         settings
             .metadata
             .propose(MetaCommand::ReportStaleTopics(report))
             .await?;
-        for (name, reason) in &stale {
-            let command = stale_topic_command(&spec, &[format!("{}.{}", name.database, name.table)]);
+
+        let spec = settings.with_project(spec_of)?;
+        for (name, reason) in stale {
+            let table = format!("{}.{}", name.database, name.table);
+            let command = stale_topic_command(&spec, &[table], needs_new_topic);
             context
                 .log
                 .warn(format!("the topic of {name} is stale: {reason}. Run `{command}`"));
@@ -119,7 +161,7 @@ impl TableStates {
                 && table.requested_at.is_some()
                 && known
                     .get(name)
-                    .is_some_and(|since_ms| *since_ms <= table.since_ms);
+                    .is_some_and(|entry| entry.since_ms <= table.since_ms);
             match table.mode {
                 CopyMode::Changes | CopyMode::Import | CopyMode::Recopy => {}
                 CopyMode::Rebuild
@@ -170,6 +212,9 @@ fn reason(effect: UnloggedRows, sent: RemovalMessages, was_gone: bool) -> Option
         UnloggedRows::PartlyReplaced => {
             Some("a partition or tablespace came or went, and the source does not log its rows")
         }
+        UnloggedRows::NewColumn => (!sent.statements)
+            .then_some("a column was added or renamed, and earlier messages lack its values"),
+        UnloggedRows::Computed => Some("a statement gave its rows values that the source does not log"),
         UnloggedRows::Created if !was_gone => None,
         UnloggedRows::Created | UnloggedRows::Replaced => (!sent.statements).then_some(REPLACED),
     }
@@ -178,10 +223,15 @@ fn reason(effect: UnloggedRows, sent: RemovalMessages, was_gone: bool) -> Option
 impl TableStates {
     /// To a queue: the topics that a statement leaves stale. `follows`: the project sends the statements that it passes.
     pub(crate) fn stale_after(&self, parsed: &ParsedDdl, follows: bool) -> Result<StaleTables, Failure> {
-        let (ddl, effects) = (&parsed.logged, parsed.unlogged_rows());
-        if effects.is_empty() || !self.settings.publishes() {
+        if !self.settings.publishes() {
             return Ok(StaleTables::new());
         }
+        let ddl = &parsed.logged;
+        let effects = parsed.unlogged_rows(|name| self.streaming.lock().definition(name));
+        if effects.is_empty() {
+            return Ok(StaleTables::new());
+        }
+
         let settings = &self.settings;
         let mut sent = match follows || !ddl.context.truncated.is_empty() {
             true => settings.removals,
@@ -221,5 +271,14 @@ mod tests {
         assert_eq!(stale(true, true, true), [false, true, false, false]);
         assert_eq!(stale(false, true, false), [false, true, true, false]);
         assert_eq!(stale(false, false, true), [true; 4]);
+
+        for statements in [false, true] {
+            let sent = RemovalMessages {
+                statements,
+                ..RemovalMessages::default()
+            };
+            assert_eq!(reason(U::NewColumn, sent, false).is_some(), !statements);
+            assert!(reason(U::Computed, sent, false).is_some());
+        }
     }
 }

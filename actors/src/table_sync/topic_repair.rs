@@ -39,10 +39,7 @@ impl BatchFill {
     }
 
     /// At Kafka: deletes the stale rows of the rebuilt tables that have a key. Returns the tables of which none is left.
-    pub(super) async fn delete_stale_rows(
-        &self,
-        pairs: &[TablePair],
-    ) -> Result<BTreeSet<TableName>, Failure> {
+    async fn delete_stale_rows(&self, pairs: &[TablePair]) -> Result<BTreeSet<TableName>, Failure> {
         let (settings, mut cleared) = (&self.settings, BTreeSet::new());
         for (pair, (name, table)) in pairs.iter().zip(&self.batch.tables) {
             let has_all_changes = settings
@@ -80,7 +77,10 @@ impl TableWorker {
     ) -> Result<(), Failure> {
         for (pair, (name, table)) in pairs.iter().zip(&fill.batch.tables) {
             if table.is_compared() && !self.repair_checkpoints.is_finished(name).await? {
-                fill.repair_topic(pair, false).await?;
+                if fill.repair_topic(pair, false).await?.has_former_keys {
+                    let reason = "rows have messages in several partitions or under several keys";
+                    self.states.report_former_keys(name, reason).await?;
+                }
                 let claim = fill.claim(Arc::default()).await?;
                 self.repair_checkpoints
                     .finish(name, &*claim.record_writer()?)

@@ -185,8 +185,6 @@ impl TableWorker {
             safe_until: self.batch.from.clone(),
         };
         if !is_compared {
-            // Only the new messages show that the key of a rebuilt table has changed.
-            Box::pin(fill.delete_stale_rows(&catch_up.pairs)).await?;
             let claim = match tied.children.is_empty() {
                 true => fill.claim(Arc::default()).await?,
                 false => Box::pin(self.repair_tied(&fill, catch_up.clone(), &tied)).await?,

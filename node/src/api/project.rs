@@ -20,6 +20,7 @@ mod several;
 mod switchover;
 mod tables;
 mod take_action;
+mod topic_deletion;
 mod topic_differences;
 mod watch;
 

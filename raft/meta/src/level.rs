@@ -222,6 +222,12 @@ pub fn level_of(body: &MetaCommand) -> u32 {
             Feature::CaptureRestart.level()
         }
         Body::StartRecopy(_) | Body::ReportRecopy(_) => Feature::Recopy.level(),
+        Body::ReportStaleTopics(c) if c.stale.iter().any(|stale| stale.needs_new_topic) => {
+            Feature::NewTopics.level()
+        }
+        Body::RequestTableCopy(c) if c.request.as_ref().is_some_and(|r| r.deletes_topics) => {
+            Feature::NewTopics.level()
+        }
         Body::ReportStaleTopics(_) => Feature::TableStates.level(),
         Body::RequestShards(_) | Body::AssignShards(_) => Feature::Shards.level(),
         Body::ReportBlocker(c) if c.blocker.as_ref().is_some_and(|b| b.statement != 0) => {

@@ -778,6 +778,7 @@ fn commands() -> Vec<(&'static str, command::Body)> {
                     rebuilt: vec![name("a", "d")],
                     added: vec![name("a", "e")],
                     streamed: vec![name("a", "f")],
+                    deletes_topics: false,
                 }),
                 import_epoch: 3,
             }),
@@ -834,6 +835,7 @@ fn commands() -> Vec<(&'static str, command::Body)> {
                 project: "p_1".into(),
                 epoch: 2,
                 stale: vec![v1::StaleTopic {
+                    needs_new_topic: false,
                     table: Some(v1::ObjectName {
                         database: "a".into(),
                         table: "b".into(),

@@ -87,8 +87,8 @@ pub(crate) fn insert(table: &TableSchema, sequence: u64) -> Result<RowOp, Failur
     })
 }
 
-/// A row of which every value is made up from its column's type.
-fn example_row(table: &TableSchema) -> Result<Row, Failure> {
+/// A row of which every value is made up from its column's type. Stored key layouts depend on these values.
+pub(crate) fn example_row(table: &TableSchema) -> Result<Row, Failure> {
     let wrong = |what: String| Failure::new(codes::message::TABLE, format!("{}: {what}", table.name));
     let columns = u16::try_from(table.columns.len()).map_err(|e| wrong(e.to_string()))?;
     let mut row = RowBuilder::new();

@@ -12,6 +12,7 @@ mod envelope;
 mod example;
 mod header_names;
 pub mod journal;
+mod key_layout;
 mod largest_row;
 mod note_records;
 mod receipt_note;

@@ -119,6 +119,13 @@ impl IncrSync {
         }
     }
 
+    pub(super) async fn renew_topics(&self) -> Result<(), Failure> {
+        match (&self.table_states, &self.guard) {
+            (Some(states), Some(guard)) => Box::pin(states.renew_topics(guard)).await,
+            _ => Ok(()),
+        }
+    }
+
     /// Gets past a failure without stopping the project, where tables can be repaired, rebuilt or parked.
     async fn recover(&self, context: &Context, failure: Failure) -> Result<(), Failure> {
         let redefined = [codes::apply::DDL_NOT_FOLLOWED, codes::dst::COLUMN_MISSING];
@@ -288,6 +295,7 @@ impl IncrSync {
         loop {
             if let Some(states) = &self.table_states {
                 Box::pin(states.take_requests()).await?;
+                self.renew_topics().await?;
             }
             let reading = Box::pin(self.run_tables(context, &mut definitions, &start));
             let Some(tables) = context.cancel.run_until_cancelled(reading).await else {
@@ -322,6 +330,9 @@ impl IncrSync {
             }
             if let Some(tables) = unsaved {
                 tables.save(&*round.claim.record_writer()?).await?;
+            }
+            if let Some(states) = &self.table_states {
+                Box::pin(states.check_message_keys(&pairs)).await?;
             }
             let ddl = self.ddl_handler(&round, &definitions, manual);
             if let SchemaOrigin::Replicated(_, list) = &definitions {

@@ -112,6 +112,7 @@ impl IncrSync {
         if let Some(states) = self.table_states.clone().filter(|_| coordinator.is_none()) {
             claimed = Some(self.claim(context, Arc::default()).await?);
             *coordinator = Some(Box::pin(TableCoordinator::open(states, context)).await?);
+            self.renew_topics().await?;
             self.restore_topics().await?;
         }
         let start = |checkpoint: Watermark| RunStart {

@@ -56,6 +56,9 @@ pub(crate) struct RebuildArgs {
     /// DATABASE.TABLE at the source, names with dots in backquotes. May be repeated
     #[arg(long, value_name = "NAME", required = true)]
     table: Vec<String>,
+    /// To Kafka: first delete the tables' topics with all their messages, and create them again
+    #[arg(long)]
+    delete_topic: bool,
     #[command(flatten)]
     watching: WatchArgs,
 }
@@ -79,7 +82,7 @@ pub(super) async fn restart_capture(
         true => RecopyMode::Resend,
         false => RecopyMode::RestartCapture,
     };
-    run(context, arguments.name, mode, &[], &arguments.watching).await
+    run(context, request(arguments.name, mode, &[])?, &arguments.watching).await
 }
 
 pub(super) async fn recopy(context: &Context, arguments: RecopyArgs) -> Result<Exit, CliError> {
@@ -88,14 +91,8 @@ pub(super) async fn recopy(context: &Context, arguments: RecopyArgs) -> Result<E
     } else {
         RecopyMode::Tables
     };
-    run(
-        context,
-        arguments.name,
-        mode,
-        &arguments.table,
-        &arguments.watching,
-    )
-    .await
+    let request = request(arguments.name, mode, &arguments.table)?;
+    run(context, request, &arguments.watching).await
 }
 
 pub(super) async fn repair(context: &Context, arguments: RepairArgs) -> Result<Exit, CliError> {
@@ -103,40 +100,44 @@ pub(super) async fn repair(context: &Context, arguments: RepairArgs) -> Result<E
         true => RecopyMode::RepairAll,
         false => RecopyMode::Repair,
     };
-    run(
-        context,
-        arguments.name,
-        mode,
-        &arguments.table,
-        &arguments.watching,
-    )
-    .await
+    let request = request(arguments.name, mode, &arguments.table)?;
+    run(context, request, &arguments.watching).await
 }
 
 pub(super) async fn rebuild(context: &Context, arguments: RebuildArgs) -> Result<Exit, CliError> {
-    let (mode, watching) = (RecopyMode::Rebuild, &arguments.watching);
-    run(context, arguments.name, mode, &arguments.table, watching).await
+    let request = RecopyTablesRequest {
+        delete_topics: arguments.delete_topic,
+        ..request(arguments.name, RecopyMode::Rebuild, &arguments.table)?
+    };
+    run(context, request, &arguments.watching).await
+}
+
+fn request(project: String, mode: RecopyMode, tables: &[String]) -> Result<RecopyTablesRequest, CliError> {
+    Ok(RecopyTablesRequest {
+        project,
+        mode: mode as i32,
+        tables: source_tables(tables)?,
+        ..RecopyTablesRequest::default()
+    })
 }
 
 async fn run(
     context: &Context,
-    name: String,
-    mode: RecopyMode,
-    tables: &[String],
+    mut request: RecopyTablesRequest,
     watching: &WatchArgs,
 ) -> Result<Exit, CliError> {
-    let mut request = RecopyTablesRequest {
-        project: name.clone(),
-        mode: mode as i32,
-        tables: source_tables(tables)?,
-        dry_run: true,
-    };
+    let name = request.project.clone();
+    request.dry_run = true;
     let mut client = context.projects().await?;
     let plan = client
         .recopy_tables(request.clone())
         .await
         .map_err(context.failed())?;
-    let question = match mode {
+    let question = match request.mode() {
+        _ if request.delete_topics => format!(
+            "The topics of {} will be deleted with all their messages, and created again with the project's topic settings. All rows will be sent, and consumers must empty these tables and read from the start",
+            name_list(&plan.get_ref().rebuilt)
+        ),
         RecopyMode::RestartCapture => "Changes up to now that were not applied will never arrive, and the destination keeps the rows that the source lost".to_owned(),
         RecopyMode::Resend => "All rows will be sent again. No message deletes a row that the source no longer has, so consumers must rebuild their state from the new messages".to_owned(),
         _ => consequences(plan.get_ref()),

@@ -9,12 +9,14 @@ use oms_proto::{
         ProjectChange, ProjectRecord, RemoveObjects, SelectedObject, SetProject,
     },
     v1::{
-        DdlSynchronization, DecideObjectRequest, DecideSwitchoverRequest, Project, ProjectSpec, StepKind,
-        VerifyScope,
+        DdlSynchronization, DecideObjectRequest, DecideSwitchoverRequest, Project, ProjectSpec, RecopyMode,
+        StepKind, VerifyScope,
     },
 };
 
-use super::{copy_check::check_copy, create::capabilities, obstacle};
+use super::{
+    copy_check::check_copy, create::capabilities, obstacle, topic_deletion::with_tables_of_same_topics,
+};
 use crate::observability::actions::{Call, ResumeChoice};
 
 /// Whether the project would accept these calls now, one after the other.
@@ -24,6 +26,15 @@ pub(crate) fn admits(state: &MetaState, record: &ProjectRecord, calls: &[Call]) 
     };
     if let [Call::Recopy(mode, tables)] = calls {
         return check_copy(state, record, *mode, &tables.iter().cloned().collect()).is_ok();
+    }
+    if let [Call::ReplaceTopics(tables)] = calls {
+        let tables = with_tables_of_same_topics(
+            state,
+            record,
+            RecopyMode::Rebuild,
+            &tables.iter().cloned().collect(),
+        );
+        return tables.is_ok_and(|tables| check_copy(state, record, RecopyMode::Rebuild, &tables).is_ok());
     }
     let commands: Option<Vec<MetaCommand>> = calls
         .iter()
@@ -65,7 +76,7 @@ fn command(state: &MetaState, record: &ProjectRecord, project: &Project, call: &
             ..change(ProjectChange::Verify)
         }),
         // A copy is an action by itself.
-        Call::Recopy(..) => return None,
+        Call::Recopy(..) | Call::ReplaceTopics(_) => return None,
         Call::AddTables(_) if !supports(Operation::AddObjects) => return None,
         Call::AddTables(tables) => MetaCommand::AddObjects(AddObjects {
             sub_project: Some(sub_project(record, &id, tables)),

@@ -21,6 +21,7 @@ use super::{
     copy_check::{CopyHost, check_copy, copy_host, known_tables},
     find, public,
     repair_scope::RepairScope,
+    topic_deletion::with_tables_of_same_topics,
 };
 use crate::observability::actions::named_tables::not_comparable;
 
@@ -44,6 +45,9 @@ impl ProjectApi {
             copy_host(&state, record, mode)?;
             named = differing(record)?;
         }
+        if request.delete_topics {
+            named = with_tables_of_same_topics(&state, record, mode, &named)?;
+        }
         let host = check_copy(&state, record, mode, &named)?;
         ProjectEnds::open(&*self.0.wiring, &state, record)?
             .refuse_moved_address()
@@ -53,6 +57,7 @@ impl ProjectApi {
         if !named.is_empty() {
             tables = Box::pin(self.affected_tables(&state, record, &named, mode, online)).await?;
         }
+        tables.deletes_topics = request.delete_topics;
         let recopy = match host {
             CopyHost::Restart(recopy) => Some(recopy),
             CopyHost::FullImport => Some(Recopy {

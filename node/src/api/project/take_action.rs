@@ -4,7 +4,7 @@ use oms_core::{Failure, TableName, codes};
 use oms_proto::v1::{
     AddObjectsRequest, DatabaseSelection, DdlDecision, DecideDdlRequest, DecideObjectChangeRequest,
     DecideObjectRequest, DecideSwitchoverRequest, GetProjectRequest, ObjectName, Project, ProjectRequest,
-    RecopyTablesRequest, ReleaseProjectRequest, RemoveObjectsRequest, ResumeProjectRequest,
+    RecopyMode, RecopyTablesRequest, ReleaseProjectRequest, RemoveObjectsRequest, ResumeProjectRequest,
     SetProjectRequest, Setting, TableSelection, TakeActionRequest, VerifyProjectRequest,
     project_service_server::ProjectService,
 };
@@ -78,7 +78,17 @@ impl ProjectApi {
                     project,
                     mode: mode as i32,
                     tables: object_names(tables),
+                    ..RecopyTablesRequest::default()
+                };
+                self.recopy_tables(Request::new(request)).await.map(drop)
+            }
+            Call::ReplaceTopics(tables) => {
+                let request = RecopyTablesRequest {
+                    project,
+                    mode: RecopyMode::Rebuild as i32,
+                    tables: object_names(tables),
                     dry_run: false,
+                    delete_topics: true,
                 };
                 self.recopy_tables(Request::new(request)).await.map(drop)
             }

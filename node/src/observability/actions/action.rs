@@ -41,6 +41,8 @@ pub(super) enum Action {
     Repair(Vec<TableName>),
     Recopy(Vec<TableName>),
     Rebuild(Vec<TableName>),
+    /// Rebuilds the tables into new topics.
+    ReplaceTopics(Vec<TableName>),
     RecopyAll,
     Resend,
     RestartCapture,
@@ -110,6 +112,7 @@ impl Action {
             Self::Repair(tables) => of_tables("repair-table", tables),
             Self::Recopy(tables) => of_tables("recopy-table", tables),
             Self::Rebuild(tables) => of_tables("rebuild-table", tables),
+            Self::ReplaceTopics(tables) => of_tables("replace-topic", tables),
             Self::RecopyAll => "recopy-all".to_owned(),
             Self::Resend => "resend".to_owned(),
             Self::RestartCapture => "restart-capture".to_owned(),
@@ -151,6 +154,7 @@ impl Action {
             | Self::Repair(_)
             | Self::Recopy(_)
             | Self::Rebuild(_)
+            | Self::ReplaceTopics(_)
             | Self::RecopyAll
             | Self::Resend
             | Self::RestartCapture
@@ -213,6 +217,7 @@ impl Action {
             Self::Repair(tables) => vec![Call::Recopy(RecopyMode::Repair, tables.clone())],
             Self::Recopy(tables) => vec![Call::Recopy(RecopyMode::Tables, tables.clone())],
             Self::Rebuild(tables) => vec![Call::Recopy(RecopyMode::Rebuild, tables.clone())],
+            Self::ReplaceTopics(tables) => vec![Call::ReplaceTopics(tables.clone())],
             Self::RecopyAll | Self::ReplaceRows => vec![Call::Recopy(RecopyMode::All, Vec::new())],
             Self::Resend => vec![Call::Recopy(RecopyMode::Resend, Vec::new())],
             Self::RestartCapture => vec![Call::Recopy(RecopyMode::RestartCapture, Vec::new())],

@@ -24,6 +24,7 @@ pub(crate) enum Call {
         force: bool,
     },
     Recopy(RecopyMode, Vec<TableName>),
+    ReplaceTopics(Vec<TableName>),
     AddTables(Vec<TableName>),
     RemoveTables(Vec<TableName>),
     FollowDdl,
@@ -72,6 +73,9 @@ impl Call {
                 RecopyMode::RestartCapture => ("restart-capture".into(), Vec::new()),
                 RecopyMode::Resend => ("restart-capture".into(), word("--resend")),
             },
+            Self::ReplaceTopics(named) => {
+                ("rebuild".into(), [tables(named), word("--delete-topic")].concat())
+            }
             Self::AddTables(named) => ("objects add".into(), tables(named)),
             Self::RemoveTables(named) => ("objects remove".into(), tables(named)),
             Self::FollowDdl => ("set".into(), word("incremental.ddl=follow")),

@@ -110,7 +110,23 @@ fn identifier(mut text: &str) -> Option<(String, &str)> {
 
 /// The tables whose topics the last verification could not compare. Only a rebuild gets past their messages.
 pub(crate) fn not_comparable(record: &ProjectRecord) -> Vec<TableName> {
-    let code = oms_core::codes::verify::TOPIC_NOT_COMPARABLE.as_str();
+    verified_with(record, oms_core::codes::verify::TOPIC_NOT_COMPARABLE.as_str())
+}
+
+/// The tables whose topics have rows under former keys, by the last verification or a report.
+pub(super) fn with_former_keys(record: &ProjectRecord) -> Vec<TableName> {
+    let stale = record.public.iter().flat_map(|project| &project.stale_topics);
+    let reported = stale
+        .filter(|stale| stale.needs_new_topic)
+        .filter_map(|stale| stale.table.as_ref())
+        .map(|name| TableName::new(&name.database, &name.table));
+    let verified = verified_with(record, oms_core::codes::verify::TOPIC_HAS_FORMER_KEYS.as_str());
+
+    let all: BTreeSet<TableName> = reported.chain(verified).collect();
+    all.into_iter().take(MAX_TABLES).collect()
+}
+
+fn verified_with(record: &ProjectRecord, code: &str) -> Vec<TableName> {
     let tables = record
         .verified_tables
         .iter()

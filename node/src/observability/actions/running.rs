@@ -8,7 +8,7 @@ use oms_proto::{
 
 use super::{
     action::Action,
-    named_tables::{MAX_TABLES, differing, not_comparable},
+    named_tables::{MAX_TABLES, differing, not_comparable, with_former_keys},
     stops::for_tables,
 };
 
@@ -24,6 +24,9 @@ pub(super) fn candidates(record: &ProjectRecord, project: &Project) -> Vec<Actio
         return vec![Action::RetryAddition { accepts_rows }, Action::AbortAddition];
     }
     let mut actions = interrupted_tables(record, project);
+    if project.table_states.is_empty() {
+        actions.extend(for_tables(with_former_keys(record), &[Action::ReplaceTopics]));
+    }
     let differs = project
         .verification
         .as_ref()

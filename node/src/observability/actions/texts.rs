@@ -56,6 +56,7 @@ fn subject(action: &Action) -> LocalizedText {
         A::Repair(tables)
         | A::Recopy(tables)
         | A::Rebuild(tables)
+        | A::ReplaceTopics(tables)
         | A::Add(tables)
         | A::Remove { tables, .. } => of_tables(tables),
         A::SkipPrechecks { failed: names, .. }
@@ -182,6 +183,13 @@ fn templates(action: &Action, to_queue: bool) -> (Template, Template) {
             (
                 "The project ends for good, and its captured changes are discarded. What cannot be removed from the databases stays there, and the project lists it.",
                 "项目永久结束，已捕获的变更将被丢弃。无法从数据库中清理的内容会保留，并在项目中列出。",
+            ),
+        ),
+        A::ReplaceTopics(_) => (
+            ("Replace the topic", "替换 Topic"),
+            (
+                "The topic of {0} is deleted with all its messages, and created again with the project's topic settings. All rows of its tables are sent. Consumers must empty these tables and read from the start.",
+                "删除 {0} 的 Topic 及其全部消息，按项目的 Topic 设置重新创建，并发送其中各表的所有行。消费者必须清空这些表并从头读取。",
             ),
         ),
         A::Repair(_) if to_queue => (

@@ -11,9 +11,12 @@ const MAX_NAMED_TABLES: usize = 10;
 
 pub(super) fn finding(project: &Project) -> Option<Finding> {
     let since_ms = project.stale_topics.iter().map(|stale| stale.since_ms).min()?;
+    // One command serves one kind, and a repair would not help those that need a new topic.
+    let needs_new_topic = project.stale_topics.iter().any(|stale| stale.needs_new_topic);
     let tables = project
         .stale_topics
         .iter()
+        .filter(|stale| stale.needs_new_topic == needs_new_topic)
         .filter_map(|stale| stale.table.as_ref());
     let names: Vec<String> = tables
         .map(|name| format!("{}.{}", name.database, name.table))
@@ -21,6 +24,7 @@ pub(super) fn finding(project: &Project) -> Option<Finding> {
     let command = stale_topic_command(
         project.spec.as_ref()?,
         names.get(..MAX_NAMED_TABLES).unwrap_or(&names),
+        needs_new_topic,
     );
     Some(Finding::new(
         FindingCause::TopicsStale,

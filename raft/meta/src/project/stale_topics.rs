@@ -14,13 +14,18 @@ use crate::{
 };
 
 /// The command that makes the topics of these tables equal to the source again. Only Kafka's topics can be read back for a repair.
-pub fn stale_topic_command(spec: &ProjectSpec, tables: &[String]) -> String {
-    let verb = if spec.kafka.is_some() { "repair" } else { "rebuild" };
+pub fn stale_topic_command(spec: &ProjectSpec, tables: &[String], needs_new_topic: bool) -> String {
+    let option = if needs_new_topic { " --delete-topic" } else { "" };
+    let verb = if spec.kafka.is_some() && !needs_new_topic {
+        "repair"
+    } else {
+        "rebuild"
+    };
     let words = tables
         .iter()
         .map(|table| format!(" --table {}", shell_word(table)));
     format!(
-        "omsnode project {verb} {}{}",
+        "omsnode project {verb} {}{}{option}",
         shell_word(&spec.name),
         words.collect::<String>()
     )
@@ -62,7 +67,7 @@ pub(crate) fn add_all(record: &mut ProjectRecord, reason: &str, now: i64) {
             table: name.table.clone(),
         }),
         reason: reason.to_owned(),
-        since_ms: 0,
+        ..StaleTopic::default()
     });
     let stale = stale.collect();
     add(record, stale, now);
@@ -140,12 +145,12 @@ mod tests {
         };
         let tables = ["d.a".to_owned(), "d.a$'b".to_owned()];
         assert_eq!(
-            stale_topic_command(&spec, &tables),
+            stale_topic_command(&spec, &tables, false),
             r"omsnode project rebuild p --table d.a --table 'd.a$'\''b'"
         );
         spec.kafka = Some(KafkaOptions::default());
         assert_eq!(
-            stale_topic_command(&spec, &tables[..1]),
+            stale_topic_command(&spec, &tables[..1], false),
             "omsnode project repair p --table d.a"
         );
     }

@@ -1,8 +1,8 @@
-//! Gives the columns of older messages the names that a consumer gives them, who applies the topic's DDL messages. Pure.
+//! Gives older messages the columns that a consumer gives them, who applies the topic's DDL messages. Pure.
 
 use std::{borrow::Cow, collections::BTreeMap};
 
-use oms_schema::{AlterClause, DdlStatement, Flavor, StatementContext};
+use oms_schema::{AlterClause, ColumnDefinition, DdlStatement, Flavor, StatementContext};
 
 use super::{fold::MessagePlace, json_object::JsonObject};
 
@@ -16,14 +16,22 @@ const GRAMMARS: [(Flavor, u32); 3] = [
 /// A column's name before a statement, in lower case, and its name afterwards; `None` if it is dropped.
 type NameChange = (String, Option<String>);
 
-/// The statements that renamed or dropped columns of one table, by partition and offset.
+/// The changes of a statement, which all take effect at once.
+#[derive(Debug, Default, PartialEq, Eq)]
+struct ColumnChanges {
+    names: Vec<NameChange>,
+    /// The new columns that are not NULL in existing rows.
+    added: Vec<ColumnDefinition>,
+}
+
+/// The statements that added, renamed or dropped columns of one table, by partition and offset.
 ///
 /// Each partition that has rows of the table gets each statement, so offsets alone tell which rows precede it.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct ColumnHistory(BTreeMap<(u32, u64), Vec<NameChange>>);
+pub(super) struct ColumnHistory(BTreeMap<(u32, u64), ColumnChanges>);
 
-/// The changes of a statement, which all take effect at once. `None` unless it is an ALTER TABLE of this table.
-fn name_changes(table: &str, statement: &str) -> Option<Vec<NameChange>> {
+/// `None` unless the statement is an ALTER TABLE of this table.
+fn column_changes(table: &str, statement: &str) -> Option<ColumnChanges> {
     let parse = |(flavor, version): (Flavor, u32), ansi_quotes: bool| {
         let mut context = StatementContext::new(flavor, version);
         context.database = Some("default".to_owned());
@@ -45,27 +53,57 @@ fn name_changes(table: &str, statement: &str) -> Option<Vec<NameChange>> {
         };
         (new != Some(old)).then(|| (old.to_lowercase(), new.cloned()))
     };
-    (alter.table.table.to_lowercase() == table.to_lowercase())
-        .then(|| alter.clauses.iter().filter_map(change).collect())
+    let added = |clause: &AlterClause| match clause {
+        AlterClause::AddColumn { spec, .. } if spec.backfills() => Some(spec.column.clone()),
+        _ => None,
+    };
+
+    (alter.table.table.to_lowercase() == table.to_lowercase()).then(|| ColumnChanges {
+        names: alter.clauses.iter().filter_map(change).collect(),
+        added: alter.clauses.iter().filter_map(added).collect(),
+    })
 }
 
 impl ColumnHistory {
     /// Records the statement of a message about the table of this name at the source. One that cannot be parsed is left
     /// out, so the rows before it keep their names and differ.
     pub(super) fn record(&mut self, place: MessagePlace, table: &str, statement: &str) {
-        if let Some(changes) = name_changes(table, statement).filter(|changes| !changes.is_empty()) {
+        if let Some(changes) =
+            column_changes(table, statement).filter(|changes| *changes != ColumnChanges::default())
+        {
             self.0.insert((place.partition, place.offset), changes);
         }
     }
 
-    pub(super) fn has_renames(&self) -> bool {
-        self.0.values().flatten().any(|(_, new)| new.is_some())
+    /// Whether a statement gives earlier rows a column that their messages lack.
+    pub(super) fn changes_rows(&self) -> bool {
+        let renames = |changes: &ColumnChanges| changes.names.iter().any(|(_, new)| new.is_some());
+        self.0
+            .values()
+            .any(|changes| renames(changes) || !changes.added.is_empty())
+    }
+
+    /// The added columns that still exist, each with the place of its statement and its present name.
+    pub(super) fn added_columns(&self) -> impl Iterator<Item = (MessagePlace, String, &ColumnDefinition)> {
+        self.0.iter().flat_map(move |(&(partition, offset), changes)| {
+            let place = MessagePlace {
+                partition,
+                offset,
+                key_hash: 0,
+            };
+            let next = MessagePlace {
+                offset: offset.saturating_add(1),
+                ..place
+            };
+            let added = changes.added.iter();
+            added.filter_map(move |column| Some((place, self.present_name(next, &column.name)?, column)))
+        })
     }
 
     /// The statements that follow a message.
     fn after(&self, place: MessagePlace) -> impl Iterator<Item = &Vec<NameChange>> {
         let later = (place.partition, place.offset)..=(place.partition, u64::MAX);
-        self.0.range(later).map(|(_, changes)| changes)
+        self.0.range(later).map(|(_, changes)| &changes.names)
     }
 
     /// Whether a column got one of these names after a message.
@@ -175,12 +213,25 @@ mod tests {
     fn a_rename_concerns_only_earlier_messages_of_its_partition() {
         let renamed = history(&["ALTER TABLE t RENAME COLUMN a TO c"]);
         let key = ["c".to_owned()];
-        assert!(renamed.has_renames() && renamed.renames_to(place(0, 9), &key));
+        assert!(renamed.changes_rows() && renamed.renames_to(place(0, 9), &key));
         assert_eq!(renamed.present_names(place(0, 9), "a,b"), "c,b");
         for other in [place(0, 11), place(1, 9)] {
             assert_eq!(read(&renamed, other), ROW);
             assert!(!renamed.renames_to(other, &key));
         }
-        assert!(!history(&["ALTER TABLE t CHANGE a a BIGINT, DROP b"]).has_renames());
+        assert!(!history(&["ALTER TABLE t CHANGE a a BIGINT, DROP b"]).changes_rows());
+    }
+
+    #[test]
+    fn added_columns_with_a_value_are_known_by_their_present_names() {
+        let history = history(&[
+            "ALTER TABLE t ADD c INT DEFAULT 5, ADD d INT, ADD e INT NOT NULL",
+            "ALTER TABLE t RENAME COLUMN c TO f, DROP e",
+        ]);
+        let added: Vec<_> = history
+            .added_columns()
+            .map(|(at, name, _)| (at.offset, name))
+            .collect();
+        assert_eq!(added, [(10, "f".to_owned())]);
     }
 }

@@ -3,7 +3,7 @@
 use std::{collections::HashSet, hash::RandomState, sync::Arc};
 
 use async_trait::async_trait;
-use oms_core::{Failure, RowBuilder, Source, TablePair, Value, codes};
+use oms_core::{Failure, RowBuilder, Source, TablePair, Value, codes, counted};
 use oms_verify::{Difference, DifferenceKey, ReadThrottle, Side, TableComparer, TableComparison, VerifyPlan};
 
 use super::{
@@ -65,8 +65,8 @@ fn difference(row: &FoldedRow, key_names: &[String]) -> Result<Difference, Failu
         kind: row.difference(),
         key,
         settled: true,
-        source_count: row.source_count,
-        destination_count: row.topic_count,
+        source_count: row.source_count(),
+        destination_count: row.topic_count(),
     })
 }
 
@@ -93,11 +93,11 @@ impl TopicComparer {
                     continue;
                 };
                 let lacks_messages = match row.key.is_empty() {
-                    true => row.source_count > row.topic_count,
-                    false => row.last.is_none(),
+                    true => row.source_count() > row.topic_count(),
+                    false => row.last_messages().next().is_none(),
                 };
                 if is_partial && lacks_messages {
-                    findings.unseen += row.source_count.saturating_sub(row.topic_count);
+                    findings.unseen += row.source_count().saturating_sub(row.topic_count());
                 } else if before.is_none_or(|before| before.is_cut_off || known.contains(&row.identity)) {
                     match (findings.rows.len() as u64) < limit {
                         true => findings.rows.push(row),
@@ -139,6 +139,14 @@ impl TopicComparer {
             );
             Failure::new(codes::verify::TOPIC_NOT_COMPARABLE, message)
         });
+        let scattered = findings.rows.iter().filter(|row| row.is_scattered()).count();
+        let scattered = (scattered > 0).then(|| {
+            let message = format!(
+                "{name}: topic `{topic}` has {} in several partitions or under several keys",
+                counted(scattered, "row")
+            );
+            Failure::new(codes::verify::TOPIC_HAS_FORMER_KEYS, message)
+        });
         let cause = table
             .former_columns
             .cause(&table.fingerprints.source, &findings.rows);
@@ -178,11 +186,12 @@ impl TopicComparer {
         let extra = findings
             .rows
             .iter()
-            .map(|row| row.topic_count.saturating_sub(row.source_count));
+            .map(|row| row.topic_count().saturating_sub(row.source_count()));
         Ok(TableComparison {
             rows: table.rows.saturating_sub(unseen) + extra.sum::<u64>(),
             differences: differences.collect::<Result<_, _>>()?,
-            failure: unreadable
+            failure: scattered
+                .or(unreadable)
                 .or(undeletable)
                 .or(incomplete)
                 .or(cut_off)

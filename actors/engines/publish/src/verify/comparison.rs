@@ -33,7 +33,7 @@ const CHUNK_ROWS: u64 = 50_000;
 const BATCH_BYTES: usize = 1 << 20;
 /// Messages that are counted for the rate limit together.
 const COUNTED_TOGETHER: u64 = 500;
-/// Reads of both sides until the topic's renames are known. Two suffice, unless more renames arrive.
+/// Reads of both sides until the topic's statements are known. Two suffice, unless more arrive.
 const MAX_READS: usize = 4;
 
 /// Whether messages are bare rows.
@@ -105,18 +105,17 @@ pub(super) struct ComparedTable {
 }
 
 impl ComparedTable {
-    /// Whether the table's messages were read with all of the topic's renames.
-    fn knows_renames(&self) -> bool {
-        self.met == self.history || !(self.met.has_renames() || self.history.has_renames())
+    /// Whether the table's messages were read with all of the topic's statements that change them.
+    fn knows_history(&self) -> bool {
+        self.met == self.history || !(self.met.changes_rows() || self.history.changes_rows())
     }
 
     /// The last message of a row that only the topic has, if a column of the key was renamed since. A delete that is made
     /// from it would name a key that consumers no longer know.
     pub(super) fn undeletable(&self, row: &FoldedRow) -> Option<MessagePlace> {
-        let (_, place) = row.last.filter(|_| row.source_count == 0)?;
-        self.history
-            .renames_to(place, &self.fingerprints.key_names())
-            .then_some(place)
+        let live = row.live_messages().filter(|_| row.source_count() == 0);
+        live.map(|(place, _)| place)
+            .find(|place| self.history.renames_to(*place, &self.fingerprints.key_names()))
     }
 }
 
@@ -212,16 +211,19 @@ impl TopicComparison {
         })
     }
 
-    /// Reads both sides. A rename follows the messages that it concerns, so both are read again if the topic has one.
+    /// Reads both sides. A statement follows the messages that it changes, so both are read again if the topic has one.
     pub(super) async fn read(&mut self, input: &ComparisonInput<'_>) -> Result<(), Failure> {
         for _ in 0..MAX_READS {
             Box::pin(self.read_once(input)).await?;
-            if self.tables.iter().all(ComparedTable::knows_renames) {
+            if self.tables.iter().all(ComparedTable::knows_history) {
                 return Ok(());
             }
             let earlier = std::mem::replace(self, Self::new(input)?);
             for (table, before) in self.tables.iter_mut().zip(earlier.tables) {
                 table.history = before.met;
+                table
+                    .fingerprints
+                    .learn_defaults(&table.history, &mut self.schemas);
             }
         }
         let detail = format!(
@@ -270,21 +272,8 @@ impl TopicComparison {
         };
         let table = &mut self.tables[number];
         let schema = table.fingerprints.source.clone();
-        let backfill = match source.backfill_values(std::slice::from_ref(&*schema)).await {
-            Err(failure) if failure.is_transient() => return Err(failure),
-            // Without them, only rows from before an added column are reported as different.
-            values => values.unwrap_or_default(),
-        };
-        table
-            .fingerprints
-            .learn_backfill(&backfill, None, &mut self.schemas);
         let mut scan = TableScan::open(source, schema).await?;
         while let Some(batch) = scan.next_batch().await? {
-            if table.rows == 0 {
-                table
-                    .fingerprints
-                    .learn_backfill(&backfill, batch.rows.first(), &mut self.schemas);
-            }
             for row in &batch.rows {
                 if let Some(column) = table.fingerprints.hidden_null(row) {
                     table.hidden_nulls.get_or_insert_with(|| (0, column.to_owned())).0 += 1;
@@ -362,7 +351,6 @@ impl TopicComparison {
         let place = MessagePlace {
             partition,
             offset: message.offset,
-            time_ms: message.time_ms,
             key_hash: self.hasher.hash_one((partition, &message.key)),
         };
         let event = |kind: EventKind, table: usize, row: RowFingerprint| RowEvent {
@@ -423,8 +411,12 @@ impl TopicComparison {
         {
             table.former_columns.record(place, &names, &lacking);
         }
-        let old = before.and_then(|image| table.fingerprints.of_image(&image, &units, None));
-        let new = after.map(|image| table.fingerprints.of_image(&image, &units, unchanged.as_deref()));
+        let old = before.and_then(|image| table.fingerprints.of_image(&image, &units, place, None));
+        let new = after.map(|image| {
+            table
+                .fingerprints
+                .of_image(&image, &units, place, unchanged.as_deref())
+        });
         match (old, new) {
             (Some(old), None) => vec![event(EventKind::Delete, number, old)],
             (Some(old), Some(Some(new))) if old.identity != new.identity => {

@@ -130,11 +130,11 @@ impl CopiedRows for TopicRows {
         };
         let rows = self.topic.insert(topic).next_differences().await?;
         let copied = |row: FoldedRow| {
-            let last = row.last.filter(|_| self.sends_deletes);
+            let last = row.last_messages().next().filter(|_| self.sends_deletes);
             Ok(CopiedRow {
                 checksum: row.identity,
-                count: row.topic_count,
-                handle: last.map(|(_, place)| handle(place)).transpose()?,
+                count: row.topic_count(),
+                handle: last.map(handle).transpose()?,
             })
         };
         rows.map(|rows| rows.into_iter().map(copied).collect())

@@ -11,17 +11,19 @@ use std::{
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use oms_codec::{Change, ChangeMetadata, DbType, Dialect, Encoder, Format, MessageSettings, TablePlan};
-use oms_core::{
-    BackfillValues, Column, ColumnType, Failure, Row, RowBuilder, TablePair, TableSchema, Value, codes,
-};
+use oms_core::{Column, ColumnType, Failure, Row, RowBuilder, TablePair, TableSchema, Value, codes};
+use oms_schema::{ColumnDefinition, constant_default};
 
 use super::{
     avro::AvroSchema,
+    column_history::ColumnHistory,
     decoder::{SchemaCache, json_text},
     envelope::{MessageEffect, MessageEnvelope},
+    fold::MessagePlace,
     json_object::JsonObject,
     units::ColumnUnits,
 };
+use crate::example::example_row;
 
 /// The hash of a value that the source did not log. No value has it.
 pub(super) const UNCHANGED: u64 = 0;
@@ -158,8 +160,8 @@ pub(super) struct TableFingerprints {
     columns: HashMap<String, usize>,
     forms: Vec<NormalForm>,
     key: Option<Vec<usize>>,
-    /// For each column, the value of rows that were sent before it was added. Empty if it is not known.
-    backfill: Vec<String>,
+    /// By column and partition: the offset of the DDL message that added the column, and the value that it gives earlier rows.
+    defaults: HashMap<(usize, u32), (u64, String)>,
     /// The columns whose NULL is sent as their default.
     defaulted: Vec<usize>,
     /// For each column, the texts of its zero value in a change and in a snapshot row, if they differ.
@@ -203,7 +205,7 @@ impl TableFingerprints {
                 .map(|c| NormalForm::for_type(&c.ty, settings))
                 .collect(),
             key: pair.source.row_key_columns(),
-            backfill: vec![String::new(); columns.len()],
+            defaults: HashMap::new(),
             replaces_invalid_values: false,
         })
     }
@@ -231,41 +233,49 @@ impl TableFingerprints {
         columns.map(|column| column.name.clone()).collect()
     }
 
-    /// Learns the values that rows got when a column was added. `sample` fills the other columns, which Avro requires.
-    pub(super) fn learn_backfill(
-        &mut self,
-        recorded: &BackfillValues,
-        sample: Option<&Row>,
-        schemas: &mut SchemaCache,
-    ) {
-        let source = self.source.clone();
-        let mut values: Vec<Option<Value<'_>>> = Vec::new();
-        for (index, column) in source.columns.iter().enumerate() {
-            let constant = recorded.get(&(source.name.clone(), column.name.clone()));
-            values.push(match (constant, &column.ty) {
-                _ if self.key.as_ref().is_some_and(|key| key.contains(&index)) => None,
-                (Some(row), _) => Some(row.get(0)),
-                _ if column.nullable => Some(Value::Null),
-                (_, ColumnType::Integer { unsigned: true, .. }) => Some(Value::UInt(0)),
-                (_, ColumnType::Integer { .. }) => Some(Value::Int(0)),
-                (_, ColumnType::Char { .. } | ColumnType::VarChar { .. } | ColumnType::Text { .. }) => {
-                    Some(Value::Text(b""))
-                }
-                _ => None,
-            });
-        }
-        let filled = values
-            .iter()
-            .enumerate()
-            .map(|(index, value)| value.unwrap_or_else(|| sample.map_or(Value::Null, |row| row.get(index))));
-        let row = RowBuilder::build(filled).ok();
-        let texts = row
-            .and_then(|row| self.texts_of(&row, schemas).ok())
-            .unwrap_or_default();
-        for ((slot, text), value) in self.backfill.iter_mut().zip(texts).zip(&values) {
-            if value.is_some() {
-                *slot = text;
+    /// Learns the values that the topic's DDL messages give earlier rows. The source's catalog is not asked: no consumer sees it.
+    pub(super) fn learn_defaults(&mut self, history: &ColumnHistory, schemas: &mut SchemaCache) {
+        for (place, name, definition) in history.added_columns() {
+            if let Some(&index) = self.columns.get(&name)
+                && let Some(text) = self.default_text(index, definition, schemas)
+            {
+                self.defaults
+                    .insert((index, place.partition), (place.offset, text));
             }
+        }
+    }
+
+    /// The normalized value that adding a column gives existing rows, if that is a plain constant.
+    fn default_text(
+        &self,
+        index: usize,
+        added: &ColumnDefinition,
+        schemas: &mut SchemaCache,
+    ) -> Option<String> {
+        let ty = &self.source.columns.get(index)?.ty;
+        let constant = constant_default(added, ty);
+        let value = match (&constant, ty) {
+            (Some(row), _) => row.get(0),
+            _ if added.default.is_some() || added.auto_increment || added.generated.is_some() => return None,
+            (None, ColumnType::Integer { unsigned: true, .. }) => Value::UInt(0),
+            (None, ColumnType::Integer { .. }) => Value::Int(0),
+            (None, ColumnType::Char { .. } | ColumnType::VarChar { .. } | ColumnType::Text { .. }) => {
+                Value::Text(b"")
+            }
+            _ => return None,
+        };
+
+        let example = example_row(&self.source).ok()?;
+        let values = (0..example.len()).map(|at| if at == index { value } else { example.get(at) });
+        let row = RowBuilder::build(values).ok()?;
+        self.texts_of(&row, schemas).ok()?.into_iter().nth(index)
+    }
+
+    /// The value of a column that a message lacks.
+    fn missing_text(&self, index: usize, place: MessagePlace) -> &str {
+        match self.defaults.get(&(index, place.partition)) {
+            Some((added_at, text)) if place.offset < *added_at => text,
+            _ => "null",
         }
     }
 
@@ -340,6 +350,7 @@ impl TableFingerprints {
         &self,
         image: &JsonObject<'_>,
         units: &ColumnUnits,
+        place: MessagePlace,
         unchanged: Option<&str>,
     ) -> Option<RowFingerprint> {
         let texts = self.texts(image, units);
@@ -347,9 +358,9 @@ impl TableFingerprints {
         if !self.key.iter().flatten().all(is_known) {
             return None;
         }
-        let filled = texts.into_iter().zip(&self.backfill);
-        let texts: Vec<String> = filled
-            .map(|(text, backfill)| text.unwrap_or_else(|| backfill.clone()))
+        let texts: Vec<String> = (0..)
+            .zip(texts)
+            .map(|(index, text)| text.unwrap_or_else(|| self.missing_text(index, place).to_owned()))
             .collect();
         let mut fingerprint = self.fingerprint(&texts);
         for name in unchanged.into_iter().flat_map(|names| names.split(',')) {

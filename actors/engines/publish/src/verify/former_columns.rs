@@ -32,7 +32,7 @@ impl FormerColumns {
 
     /// Whether the row's last message is one of them, and the row differs in a column that it lacks.
     fn explains(&self, row: &FoldedRow) -> bool {
-        let is_older = row.last.is_some_and(|(_, place)| {
+        let is_older = row.last_messages().any(|place| {
             self.last
                 .get(&place.partition)
                 .is_some_and(|last| place.offset <= *last)

@@ -14,7 +14,6 @@ use super::{
     decoder::SchemaCache,
     deletes::{DeleteSender, StaleMessage, StaleMessages},
     fingerprint::TableFingerprints,
-    fold::EventKind,
     identity_filter::IdentityFilter,
 };
 use crate::TopicSink;
@@ -47,10 +46,13 @@ pub struct RepairOutcome {
     pub sent: u64,
     /// No stale row can be left: all messages were there and could be read, and their rows can be deleted.
     pub is_complete: bool,
+    /// Rows that exist have messages under former keys, which only a new topic corrects.
+    pub has_former_keys: bool,
 }
 
 impl TopicSink {
-    /// Compares a table that has a key with its topic, and sends what differs. It may be repeated.
+    /// Compares a table that has a key with its topic, and sends what differs. It may be repeated. A row that the source has
+    /// gets no delete.
     ///
     /// Nothing else may send messages about the table meanwhile, and its changes since before the call must be sent afterwards.
     ///
@@ -89,7 +91,9 @@ impl TopicSink {
         let sends_deletes = flat.is_none_or(|flat| flat.deletes != DeleteMode::Drop);
         let mut is_complete = !comparison.has_expired_messages
             && comparison.tables.iter().all(|table| table.unreadable.is_empty());
-        let (mut sent, mut is_done) = (0, false);
+        let mut sent = 0;
+        let mut is_done = false;
+        let mut has_former_keys = false;
         let mut missing = IdentityFilter::new();
         while !is_done {
             let mut stale = StaleMessages::new();
@@ -98,32 +102,27 @@ impl TopicSink {
                 let rows = comparison.next_differences().await?;
                 is_done = rows.is_none();
                 for row in rows.unwrap_or_default() {
-                    if repair.only_deletes && row.source_count > 0 && row.superseded.is_empty() {
+                    has_former_keys |= row.is_scattered();
+                    if row.source_count() > 0 {
+                        if !repair.only_deletes {
+                            missing.insert(row.identity);
+                        }
                         continue;
                     }
+
                     // Verification reports the rows that cannot be deleted.
-                    let is_deletable = comparison
+                    if comparison
                         .tables
                         .iter()
-                        .all(|table| table.undeletable(&row).is_none());
-                    is_complete &= is_deletable;
-                    count += 1;
-                    for place in &row.superseded {
-                        stale.entry(place.partition).or_default().insert(
-                            place.offset,
-                            StaleMessage {
-                                has_own_key: true,
-                                rows: 1,
-                            },
-                        );
-                    }
-                    if row.source_count > 0 {
-                        missing.insert(row.identity);
-                    } else if let Some((kind, place)) =
-                        row.last.filter(|_| row.topic_count > 0 && is_deletable)
+                        .any(|table| table.undeletable(&row).is_some())
                     {
+                        is_complete = false;
+                        continue;
+                    }
+
+                    count += 1;
+                    for (place, has_own_key) in row.live_messages() {
                         let offsets = stale.entry(place.partition).or_default();
-                        let has_own_key = kind == EventKind::Upsert;
                         offsets.insert(place.offset, StaleMessage { has_own_key, rows: 1 });
                     }
                 }
@@ -138,7 +137,11 @@ impl TopicSink {
         if let Some(table) = comparison.tables.first().filter(|_| !missing.is_empty()) {
             sent += Box::pin(self.send_rows(repair, &table.fingerprints, &missing)).await?;
         }
-        Ok(RepairOutcome { sent, is_complete })
+        Ok(RepairOutcome {
+            sent,
+            is_complete,
+            has_former_keys,
+        })
     }
 
     /// Sends the source's rows of these identities as snapshot rows.

@@ -24,7 +24,6 @@ fn encode(event: &RowEvent, out: &mut Vec<u8>) {
     out.put_u32_le(event.table);
     out.put_u32_le(event.place.partition);
     out.put_u64_le(event.place.offset);
-    out.put_i64_le(event.place.time_ms);
     out.put_u64_le(event.place.key_hash);
     out.put_u128_le(event.row.identity);
     out.put_u32_le(event.row.key.len() as u32);
@@ -42,7 +41,6 @@ fn decode(input: &mut &[u8]) -> Option<RowEvent> {
     let place = MessagePlace {
         partition: input.try_get_u32_le().ok()?,
         offset: input.try_get_u64_le().ok()?,
-        time_ms: input.try_get_i64_le().ok()?,
         key_hash: input.try_get_u64_le().ok()?,
     };
     let identity = input.try_get_u128_le().ok()?;

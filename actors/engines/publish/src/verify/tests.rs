@@ -6,12 +6,13 @@ use oms_codec::{
     AddedMember, Change, ChangeMetadata, DbType, Ddl, DdlKind, DeleteMode, Dialect, EncodeOutcome, Encoder,
     Encoding, FlatSettings, Format, MessageSettings, SchemaBlock, TablePlan,
 };
-use oms_core::{BackfillValues, ColumnDefault, ColumnType, Row, RowBuilder, TablePair, TableSchema, Value};
+use oms_core::{ColumnDefault, ColumnType, Row, RowBuilder, TablePair, TableSchema, Value};
 use oms_verify::DifferenceKind;
 use serde_json::json;
 
 use super::{
     avro::AvroSchema,
+    column_history::ColumnHistory,
     decoder::{SchemaCache, json_text},
     envelope::{MessageEffect, MessageEnvelope, deletion},
     fingerprint::{RowFingerprint, TableFingerprints, UNCHANGED},
@@ -107,7 +108,10 @@ impl RoundTrip {
         let MessageEffect::Row { before, after } = envelope.effect else {
             panic!("{text}");
         };
-        [before, after].map(|image| self.present.of_image(&image?, &units, None))
+        [before, after].map(|image| {
+            self.present
+                .of_image(&image?, &units, MessagePlace::default(), None)
+        })
     }
 
     fn source(&self, row: &Row) -> Option<RowFingerprint> {
@@ -194,17 +198,38 @@ fn a_message_from_before_ddl_equals_only_the_row_that_the_ddl_made() {
             || settings.format != Format::Debezium
             || settings.schema != SchemaBlock::None
             || settings.encoding == Encoding::Avro;
-        let present = table(4, "added");
-        let default = RowBuilder::build([Value::Int(9)].into_iter()).unwrap();
-        let backfill = BackfillValues::from([((present.name.clone(), "added".to_owned()), default)]);
-        let mut trip = RoundTrip::new(settings.clone(), table(2, "dropped"), present);
-        let now = row(1, "-1.5000", Value::Int(9));
-        trip.present
-            .learn_backfill(&backfill, Some(&now), &mut SchemaCache::default());
-        let (table, old) = (&trip.plan, row(1, "-1.50", Value::Int(7)));
-        let [_, sent] = trip.read(&trip.encode(Change::Full { table, row: &old }).unwrap());
-        assert_eq!(sent == trip.source(&now), has_scale, "{settings:?}");
-        assert_ne!(sent, trip.source(&row(1, "-1.5000", Value::Null)), "{settings:?}");
+        let mut trip = RoundTrip::new(settings.clone(), table(2, "dropped"), table(4, "added"));
+        let old = row(1, "-1.50", Value::Int(7));
+        let message = trip
+            .encode(Change::Full {
+                table: &trip.plan,
+                row: &old,
+            })
+            .unwrap();
+        let is_equal = |trip: &RoundTrip, added: Value<'_>| {
+            trip.read(&message)[1] == trip.source(&row(1, "-1.5000", added))
+        };
+
+        assert_eq!(is_equal(&trip, Value::Null), has_scale, "{settings:?}");
+        assert!(!is_equal(&trip, Value::Int(9)), "{settings:?}");
+
+        // Only a DDL message in the row's partition tells consumers the value.
+        for partition in [1, 0] {
+            let mut history = ColumnHistory::default();
+            let place = MessagePlace {
+                partition,
+                offset: 1,
+                key_hash: 0,
+            };
+            history.record(place, "items", "ALTER TABLE items ADD added INT DEFAULT 9");
+            trip.present.learn_defaults(&history, &mut SchemaCache::default());
+            assert_eq!(
+                is_equal(&trip, Value::Int(9)),
+                has_scale && partition == 0,
+                "{settings:?}"
+            );
+        }
+        assert!(!is_equal(&trip, Value::Null), "{settings:?}");
     }
 }
 
@@ -321,7 +346,6 @@ fn event(kind: EventKind, value: u64, partition: u32, time: u16) -> RowEvent {
         place: MessagePlace {
             partition,
             offset: u64::from(time),
-            time_ms: i64::from(time),
             key_hash: u64::from(partition),
         },
         row: RowFingerprint {
@@ -348,7 +372,7 @@ fn folded(has_key: bool, source: &[u64], messages: &[(EventKind, u64, u32, u16)]
 #[test]
 fn a_row_is_equal_if_the_topic_had_its_value_since_the_scan_began() {
     use DifferenceKind::{DestinationOnly, Mismatched, SourceOnly};
-    use EventKind::{Delete, Moved, Tombstone, Truncate, Upsert};
+    use EventKind::{Delete, Tombstone, Truncate, Upsert};
     let keyed = |source: &[u64], messages: &[(EventKind, u64, u32, u16)]| folded(true, source, messages);
     assert_eq!(keyed(&[5], &[]), Some(SourceOnly));
     assert_eq!(keyed(&[], &[(Upsert, 5, 0, 1)]), Some(DestinationOnly));
@@ -374,10 +398,6 @@ fn a_row_is_equal_if_the_topic_had_its_value_since_the_scan_began() {
         keyed(&[5], &[(Upsert, 5, 0, 2), (Tombstone, 0, 0, 3)]),
         Some(SourceOnly)
     );
-    // Partitions are read one after the other.
-    assert_eq!(keyed(&[6], &[(Upsert, 6, 0, 2), (Moved, 5, 1, 2)]), None);
-    assert_eq!(keyed(&[], &[(Delete, 5, 0, 3), (Moved, 5, 1, 2)]), None);
-    assert_eq!(keyed(&[5], &[(Delete, 4, 0, 2), (Moved, 5, 1, 2)]), None);
     let twice = [
         (Upsert, 0, 0, 1),
         (Upsert, 0, 0, 2),
@@ -387,6 +407,51 @@ fn a_row_is_equal_if_the_topic_had_its_value_since_the_scan_began() {
     assert_eq!(folded(false, &[0, 0], &twice), None);
     assert_eq!(folded(false, &[0], &twice), Some(DestinationOnly));
     assert_eq!(folded(false, &[0, 0, 0], &twice), Some(SourceOnly));
+}
+
+#[test]
+fn a_row_is_equal_only_if_its_last_message_in_each_partition_is() {
+    use DifferenceKind::{DestinationOnly, Mismatched};
+    use EventKind::{Delete, Moved, Truncate, Upsert};
+    let keyed = |source: &[u64], messages: &[(EventKind, u64, u32, u16)]| folded(true, source, messages);
+
+    assert_eq!(keyed(&[5], &[(Moved, 5, 1, 1), (Upsert, 5, 0, 2)]), None);
+    assert_eq!(keyed(&[], &[(Delete, 5, 1, 1), (Delete, 5, 0, 2)]), None);
+    assert_eq!(keyed(&[5], &[(Upsert, 5, 0, 1), (Upsert, 6, 1, 100)]), None);
+
+    assert_eq!(
+        keyed(&[6], &[(Moved, 5, 1, 1), (Upsert, 6, 0, 2)]),
+        Some(Mismatched)
+    );
+    assert_eq!(
+        keyed(&[], &[(Moved, 5, 1, 1), (Delete, 5, 0, 2)]),
+        Some(DestinationOnly)
+    );
+    assert_eq!(
+        keyed(&[5], &[(Delete, 4, 0, 1), (Moved, 5, 1, 2)]),
+        Some(Mismatched)
+    );
+    let truncated = [(Upsert, 5, 0, 1), (Truncate, 0, 0, 2), (Upsert, 5, 1, 3)];
+    assert_eq!(keyed(&[5], &truncated), Some(Mismatched));
+}
+
+#[test]
+fn a_row_under_two_keys_differs_and_only_one_that_is_gone_can_be_deleted() {
+    for exists in [true, false] {
+        let mut fold = RowFold::new(vec![true]);
+        if exists {
+            fold.add(&event(EventKind::Source, 5, 0, 0));
+        }
+        for (key_hash, time) in [(1, 1), (2, 2)] {
+            let mut upsert = event(EventKind::Upsert, 5, 0, time);
+            upsert.place.key_hash = key_hash;
+            fold.add(&upsert);
+        }
+
+        let rows = fold.differences();
+        assert_eq!(rows[0].is_scattered(), exists);
+        assert_eq!(rows[0].live_messages().count(), 2);
+    }
 }
 
 #[tokio::test]

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{CheckDefinition, ColumnDefinition, ForeignKeyDefinition};
+use crate::{CheckDefinition, ColumnDefinition, DefaultValue, ForeignKeyDefinition};
 
 /// A column as written in a statement, before the server's defaults are applied.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,6 +24,22 @@ pub struct ColumnSpec {
 }
 
 impl ColumnSpec {
+    /// Whether adding the column gives existing rows another value than NULL.
+    pub fn backfills(&self) -> bool {
+        let has_default = !matches!(self.column.default, None | Some(DefaultValue::Null));
+        has_default || !self.column.nullable || self.computes_backfill()
+    }
+
+    /// Whether the server computes the values of existing rows, so that the statement's text does not tell them.
+    pub fn computes_backfill(&self) -> bool {
+        let column = &self.column;
+        let has_expression = matches!(
+            column.default,
+            Some(DefaultValue::Now(_) | DefaultValue::Expression(_))
+        );
+        has_expression || column.auto_increment || column.generated.is_some()
+    }
+
     /// A column about which nothing but its type is said.
     pub fn new(column: ColumnDefinition) -> Self {
         Self {

@@ -173,3 +173,21 @@ async fn lives_from_postgres_and_to_kafka_end_equal_long() {
         assert!(stops.is_empty(), "{route}: {stops:?}");
     }
 }
+
+/// One life in each format.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_consumer_has_the_sources_rows_after_other_keys_and_defaults_long() {
+    use Operation::*;
+    let events = [ChangeKeysAndDefaults, Write, CatchUp, Verify];
+    for source in [SourceKind::Postgres, Route::MARIADB.source] {
+        let route = Route {
+            source,
+            destination: DestinationKind::Kafka,
+        };
+        let plans = (0..3).map(|seed| LifeCyclePlan {
+            operations: [&[CatchUp], &events.repeat(3)[..], &[Repair]].concat(),
+            ..LifeCyclePlan::for_route(seed, route, false)
+        });
+        assert_eq!(end_equal(route, plans.collect()).await, [""; 0]);
+    }
+}

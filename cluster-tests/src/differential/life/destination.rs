@@ -1,21 +1,27 @@
-//! The destination of the life-cycle test: a database or a Kafka topic.
+//! The destination of the life-cycle test: a database or Kafka topics.
 
 use anyhow::{Context, bail};
-use oms_testbed::{KafkaCluster, OmsNode, Server, ServerOptions};
+use oms_testbed::{OmsNode, Server, ServerOptions};
 
-use super::{DestinationKind, backup::clear, judge::logs_column_names, server_options::small, topic::Topic};
+use super::{
+    DestinationKind,
+    backup::clear,
+    judge::logs_column_names,
+    server_options::small,
+    topic::{KafkaServers, Topics},
+};
 
-/// A server that one life after another writes to, or the present life's topic.
+/// A server that one life after another writes to, or the present life's topics.
 pub(super) enum Destination {
     Database(Box<Server>),
-    Kafka(Topic),
+    Kafka(Topics),
 }
 
 impl Destination {
     /// All jobs use the same broker.
-    pub(super) async fn start(kind: DestinationKind, broker: Option<&KafkaCluster>) -> anyhow::Result<Self> {
+    pub(super) async fn start(kind: DestinationKind, broker: Option<&KafkaServers>) -> anyhow::Result<Self> {
         let DestinationKind::Database(kind) = kind else {
-            return Ok(Self::Kafka(Topic::new(broker.context("there is no broker")?)));
+            return Ok(Self::Kafka(Topics::new(broker.context("there is no broker")?)));
         };
         let mut options = ServerOptions::destination();
         if !kind.is_oceanbase() {
@@ -29,7 +35,7 @@ impl Destination {
     }
 
     /// Gives the next life a destination without rows or messages.
-    pub(super) async fn reset(&mut self) -> anyhow::Result<()> {
+    pub(super) async fn reset(&mut self, seed: u64) -> anyhow::Result<()> {
         match self {
             Self::Database(server) => {
                 let user = server.oms_user();
@@ -41,7 +47,7 @@ impl Destination {
                 server.client().await?.run_all(&account).await?;
                 clear(server).await?;
             }
-            Self::Kafka(topic) => topic.take_new_name(),
+            Self::Kafka(topics) => topics.reset(seed).await?,
         }
         Ok(())
     }

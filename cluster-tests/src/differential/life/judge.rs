@@ -4,12 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::ensure;
 use oms_testbed::{Client, NamedRow, Server, ServerKind, binlog_rows};
+use rand::{SeedableRng, rngs::StdRng};
 
 use super::{
     NAME,
+    consumer::{Consumer, KEY},
     destination::Destination,
-    fold::{FoldedTables, row_images},
+    message::{Effect, Message},
     session::Session,
+    topic::{TopicFormat, Topics},
     workload::is_initial_value,
 };
 
@@ -18,6 +21,9 @@ pub(super) type RowsByTable = BTreeMap<String, Vec<NamedRow>>;
 
 /// Errors of a read that meets DDL: unknown database, unknown table, changed definition.
 const CONCURRENT_DDL: [u16; 3] = [1049, 1146, 1412];
+
+/// The orders of partitions in which a consumer reads the topics at each claim.
+const READ_ORDERS: u64 = 12;
 
 /// Whether a rebuild uses the table. Applications do not read it, and its rows count once it is swapped in.
 fn is_shadow(table: &str) -> bool {
@@ -60,6 +66,22 @@ fn rows(content: RowsByTable) -> impl Iterator<Item = (String, NamedRow)> {
     content
         .into_iter()
         .flat_map(|(table, rows)| rows.into_iter().map(move |row| (table.clone(), row)))
+}
+
+/// Every old and new row in the messages, with its table.
+fn row_images(messages: Vec<Message>) -> Vec<(String, NamedRow)> {
+    let mut rows = Vec::new();
+    for message in messages {
+        if let Effect::Change { before, after } = message.effect {
+            rows.extend(
+                before
+                    .into_iter()
+                    .chain(after)
+                    .map(|row| (message.table.clone(), row)),
+            );
+        }
+    }
+    rows
 }
 
 /// Whether the rows agree in the columns that both have, and the further ones of `found` are as ADD COLUMN leaves them, or renamed.
@@ -110,7 +132,7 @@ impl ContentOracle {
         let mut written = match destination {
             Destination::Database(server) if !logs_column_names(server.kind()) => return Ok(None),
             Destination::Database(server) => Box::pin(binlog_rows(server, NAME)).await?,
-            Destination::Kafka(topic) => row_images(&topic.messages().await?)?,
+            Destination::Kafka(topic) => row_images(topic.messages().await?),
         };
         written.retain(|(table, _)| !is_shadow(table));
         let count = written.len();
@@ -142,11 +164,53 @@ pub(super) async fn check_destination(
 ) -> anyhow::Result<()> {
     match destination {
         Destination::Database(server) => check_claim(claim, expected, server).await,
-        Destination::Kafka(topic) => {
-            let folded = FoldedTables::fold(&topic.settled_messages().await?)?;
-            compare(claim, expected, &folded.with_columns_of(expected))
+        Destination::Kafka(topics) => check_topics(claim, expected, &BTreeSet::new(), topics).await,
+    }
+}
+
+/// Rule 2, for all tables but the `stale` ones: a consumer must have their rows, in whichever order it reads the partitions.
+pub(super) async fn check_topics(
+    claim: &str,
+    expected: &RowsByTable,
+    stale: &BTreeSet<String>,
+    topics: &Topics,
+) -> anyhow::Result<()> {
+    let messages = topics.settled_messages().await?;
+    let mut expected = expected.clone();
+    expected.retain(|table, _| !stale.contains(table));
+
+    for order in 0..READ_ORDERS {
+        let mut found =
+            Consumer::read(&messages, &mut StdRng::seed_from_u64(order))?.with_columns_of(&expected);
+        // Debezium has no message for a table that is gone.
+        found.retain(|table, _| {
+            !stale.contains(table) && (topics.format == TopicFormat::Default || expected.contains_key(table))
+        });
+        compare(claim, &expected, &found)?;
+    }
+    Ok(())
+}
+
+/// Rule 6: no message deletes a row that exists. The application never uses a key twice.
+pub(super) async fn check_deletes(present: &RowsByTable, destination: &Destination) -> anyhow::Result<()> {
+    let Destination::Kafka(topics) = destination else {
+        return Ok(());
+    };
+
+    for message in topics.messages().await? {
+        if let Effect::Change {
+            before: Some(deleted),
+            after: None,
+        } = &message.effect
+        {
+            let mut rows = present.get(&message.table).into_iter().flatten();
+            ensure!(
+                rows.all(|row| row.get(KEY) != deleted.get(KEY)),
+                "rule 6: a row that exists was deleted by {message:?}"
+            );
         }
     }
+    Ok(())
 }
 
 /// Rule 2, for a server of the MySQL family.

@@ -38,6 +38,12 @@ pub enum Operation {
     MoveColumn,
     /// Create, rename or drop a table; under `stop`, alter one
     ChangeTables,
+    /// Change the type or default of a key, or add a column with a value
+    ChangeKeysAndDefaults,
+    /// Begin to repair one topic
+    Repair,
+    /// Verify the topics, and take the recommended actions until they are equal
+    CorrectTopics,
     /// Pause the project
     Pause,
     /// Start the node, resume the project or take the way out of its stop, without waiting
@@ -111,9 +117,10 @@ impl Operation {
                     && route.destination != DestinationKind::Database(ServerKind::Mysql57)
             }
             // The broker is shared, so it is never killed.
-            Verify | SwitchOver | CrashDestination => !route.is_to_kafka(),
-            Write | Alter | MoveColumn | ChangeTables | Pause | Resume | CatchUp | AwaitStop | Recopy
-            | KillNode | CrashSource => true,
+            SwitchOver | CrashDestination => !route.is_to_kafka(),
+            ChangeKeysAndDefaults | Repair | CorrectTopics => route.is_to_kafka(),
+            Verify | Write | Alter | MoveColumn | ChangeTables | Pause | Resume | CatchUp | AwaitStop
+            | Recopy | KillNode | CrashSource => true,
         }
     }
 }
@@ -158,6 +165,9 @@ const EPISODES: &[(u32, &[Operation])] = {
         (2, &[BackUpDestination, Write, CatchUp, RestoreDestination]),
         (1, &[DumpDestination, Write, RestoreDestination, Write]),
         (2, &[BackUpMetadata, Write, RestoreMetadata]),
+        (5, &[ChangeKeysAndDefaults, Write, CatchUp, Verify]),
+        (3, &[ChangeKeysAndDefaults, Write, ChangeKeysAndDefaults, Repair]),
+        (2, &[ChangeKeysAndDefaults, CorrectTopics, Write]),
     ]
 };
 
@@ -290,6 +300,9 @@ impl LifeCycleRun<'_> {
             ChangeTables if self.ddl == DdlMode::Follow => self.change_schema(DdlKind::Tables).await?,
             Alter | ChangeTables => self.change_schema(DdlKind::Alter).await?,
             MoveColumn => self.change_schema(DdlKind::MoveColumn).await?,
+            ChangeKeysAndDefaults => self.change_schema(DdlKind::KeysAndDefaults).await?,
+            Repair => self.repair_table().await?,
+            CorrectTopics => Box::pin(self.correct_topics()).await?,
             // Refused unless the project is running.
             Pause => drop(self.attempt("project pause life").await?),
             Resume => drop(self.resume().await?),

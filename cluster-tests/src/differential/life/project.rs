@@ -20,7 +20,7 @@ use super::{
     APPLICATION, DdlMode, LifeCyclePlan, NAME, Operation, Route,
     backup::{DestinationBackup, DiskSnapshot},
     destination::Destination,
-    judge::{ContentOracle, check_destination},
+    judge::{ContentOracle, check_destination, check_topics},
     session::Session,
     source::Source,
     stops::{NoWayOut, StopCause, parked_table},
@@ -158,6 +158,7 @@ impl<'s> LifeCycleRun<'s> {
         ensure!(logged != Some(0), "the destination has logged no row");
         // The checkpoint topics would pile up at the broker.
         if self.route.is_to_kafka() {
+            self.check_deletes().await?;
             self.command("project pause life").await?;
             self.command("project release life --watch").await?;
         }
@@ -178,7 +179,7 @@ impl<'s> LifeCycleRun<'s> {
             self.catch_up().await?;
             self.write().await?;
             match self.route.is_to_kafka() {
-                true => self.catch_up().await?,
+                true => Box::pin(self.correct_topics()).await?,
                 false => self.verify_equal().await?,
             }
         }
@@ -340,6 +341,18 @@ impl<'s> LifeCycleRun<'s> {
         check_destination(claim, &expected, self.destination).await
     }
 
+    /// A stream that has caught up claims nothing about the topics that it lists as stale.
+    async fn check_caught_up(&mut self) -> anyhow::Result<()> {
+        let stale = self.project().await?.stale_topics.into_iter();
+        let stale: BTreeSet<String> = stale.filter_map(|topic| Some(topic.table?.table)).collect();
+        let Destination::Kafka(topics) = &*self.destination else {
+            return self.check_equal("caught up").await;
+        };
+
+        let expected = self.source.session().await?.content().await?;
+        check_topics("caught up", &expected, &stale, topics).await
+    }
+
     pub(super) async fn catch_up(&mut self) -> anyhow::Result<()> {
         let mut deadline = Deadline::new();
         loop {
@@ -349,7 +362,7 @@ impl<'s> LifeCycleRun<'s> {
                 deadline.retry("the project to catch up").await?;
             } else {
                 self.is_copying = false;
-                return Box::pin(self.check_equal("caught up")).await;
+                return Box::pin(self.check_caught_up()).await;
             }
         }
     }
@@ -360,7 +373,11 @@ impl<'s> LifeCycleRun<'s> {
         let deadline = Deadline::new();
         loop {
             let project = self.project().await?;
-            if is_verified(&project) {
+            let was_never_asked = project
+                .steps
+                .iter()
+                .all(|step| step.kind() != StepKind::FullVerifier);
+            if is_verified(&project) || was_never_asked {
                 break;
             }
             if project.state() != ProjectState::Running {

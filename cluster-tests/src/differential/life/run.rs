@@ -4,11 +4,10 @@ use std::{cell::RefCell, fmt};
 
 use anyhow::ensure;
 use futures::future::try_join_all;
-use oms_testbed::KafkaCluster;
 
 use super::{
-    LifeCyclePlan, Route, SourceKind, destination::Destination, fold::listing, project::LifeCycleRun,
-    source::Source,
+    LifeCyclePlan, Route, SourceKind, destination::Destination, project::LifeCycleRun, source::Source,
+    topic::KafkaServers,
 };
 
 /// Lines of the node's log in the trace of a failure.
@@ -67,7 +66,7 @@ pub async fn run(
     let is_from_oceanbase = matches!(route.source, SourceKind::Mysql(kind) if kind.is_oceanbase());
     ensure!(!is_from_oceanbase, "a life needs a source with a log");
     let broker = match route.is_to_kafka() {
-        true => Some(Box::pin(KafkaCluster::shared()).await?),
+        true => Some(Box::pin(KafkaServers::start()).await?),
         false => None,
     };
     let (plans, report) = (RefCell::new(plans), RefCell::new(report));
@@ -93,7 +92,7 @@ pub async fn run(
     Ok(())
 }
 
-async fn start(route: Route, broker: Option<&KafkaCluster>) -> anyhow::Result<(Source, Destination)> {
+async fn start(route: Route, broker: Option<&KafkaServers>) -> anyhow::Result<(Source, Destination)> {
     tokio::try_join!(
         Box::pin(Source::start(route.source)),
         Box::pin(Destination::start(route.destination, broker)),
@@ -107,7 +106,7 @@ async fn one(
     plan: LifeCyclePlan,
 ) -> anyhow::Result<LifeCycleReport> {
     Box::pin(source.reset()).await?;
-    Box::pin(destination.reset()).await?;
+    Box::pin(destination.reset(plan.seed)).await?;
     let mut life = Box::pin(LifeCycleRun::new(route, source, destination, &plan)).await?;
     let failure = Box::pin(life.run(&plan))
         .await
@@ -136,7 +135,12 @@ async fn trace_state(life: &mut LifeCycleRun<'_>) {
     if let Destination::Kafka(topic) = &*life.destination
         && let Ok(messages) = topic.messages().await
     {
-        life.trace.add(format!("the messages:\n{}", listing(&messages)));
+        let lines: Vec<String> = messages.iter().map(|message| format!("{message:?}")).collect();
+        life.trace.add(format!(
+            "the messages in {:?}:\n{}",
+            topic.format,
+            lines.join("\n")
+        ));
     }
     let log = life.node.log();
     let lines: Vec<&str> = log.lines().collect();

@@ -1,46 +1,115 @@
-//! The Kafka topic of the life-cycle test. It has one partition, so all messages have one order.
+//! The Kafka topics of the life-cycle test, and the format that a life writes to them.
 
-use std::time::{Duration, Instant};
-
-use anyhow::{Context, ensure};
-use oms_proto::v1::{
-    Connection, CreateDataSourceRequest, DataSourceKind, KafkaOptions, MessageFormat, MessagePartition,
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::{Duration, Instant},
 };
-use oms_testbed::{KafkaCluster, Listener, OmsNode};
+
+use anyhow::ensure;
+use oms_proto::v1::{
+    Connection, CreateDataSourceRequest, DataSourceKind, DebeziumOptions, KafkaOptions, MessageDialect,
+    MessageEncoding, MessageFormat,
+};
+use oms_testbed::{KafkaCluster, Listener, OmsNode, SchemaRegistry};
 use rdkafka::{
     ClientConfig, Message as _, Offset, TopicPartitionList,
+    admin::{AdminClient, AdminOptions},
+    client::DefaultClientContext,
     consumer::{BaseConsumer, Consumer},
     error::KafkaError,
 };
-use serde_json::Value;
 use tokio::task::spawn_blocking;
 
-use super::NAME;
+use super::{
+    NAME,
+    message::{Message, MessageDecoder},
+};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(50);
+const PARTITIONS: u32 = 3;
 
-/// A topic that the project creates.
+/// The broker and the schema registry, which all jobs share.
+pub(super) struct KafkaServers {
+    broker: KafkaCluster,
+    registry: Arc<SchemaRegistry>,
+}
+
+impl KafkaServers {
+    pub(super) async fn start() -> anyhow::Result<Self> {
+        let (broker, registry) = tokio::try_join!(
+            Box::pin(KafkaCluster::shared()),
+            Box::pin(SchemaRegistry::start())
+        )?;
+        Ok(Self {
+            broker,
+            registry: Arc::new(registry),
+        })
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum TopicFormat {
+    /// With DDL messages, and all tables in one topic.
+    Default,
+    /// With a topic for each table.
+    Debezium3,
+    Debezium3Avro,
+}
+
+impl TopicFormat {
+    fn of_seed(seed: u64) -> Self {
+        match seed % 3 {
+            0 => Self::Default,
+            1 => Self::Debezium3,
+            _ => Self::Debezium3Avro,
+        }
+    }
+}
+
+/// The value of a message, with its partition.
+type RawMessage = (i32, Vec<u8>);
+
+/// The topics that a life's project creates. Their names have one prefix.
 #[derive(Clone)]
-pub(super) struct Topic {
+pub(super) struct Topics {
     bootstrap: String,
-    name: String,
+    registry: Arc<SchemaRegistry>,
+    prefix: String,
+    pub(super) format: TopicFormat,
 }
 
-fn new_name() -> String {
-    format!("{NAME}-{:016x}", rand::random::<u64>())
+fn new_prefix() -> String {
+    format!("{NAME}{:016x}", rand::random::<u64>())
 }
 
-impl Topic {
-    pub(super) fn new(broker: &KafkaCluster) -> Self {
+impl Topics {
+    pub(super) fn new(servers: &KafkaServers) -> Self {
         Self {
-            bootstrap: broker.bootstrap(Listener::Plain),
-            name: new_name(),
+            bootstrap: servers.broker.bootstrap(Listener::Plain),
+            registry: servers.registry.clone(),
+            prefix: new_prefix(),
+            format: TopicFormat::Default,
         }
     }
 
-    pub(super) fn take_new_name(&mut self) {
-        self.name = new_name();
+    /// Deletes the last life's topics, and chooses the next one's names and format.
+    pub(super) async fn reset(&mut self, seed: u64) -> anyhow::Result<()> {
+        let topics = self.clone();
+        let partitions =
+            spawn_blocking(move || topics.partitions(&topics.consumer("read_committed")?)).await??;
+        let names: BTreeSet<&str> = partitions.iter().map(|(topic, _)| topic.as_str()).collect();
+
+        if !names.is_empty() {
+            let admin: AdminClient<DefaultClientContext> = self.client_config().create()?;
+            admin
+                .delete_topics(&Vec::from_iter(names), &AdminOptions::new())
+                .await?;
+        }
+        self.prefix = new_prefix();
+        self.format = TopicFormat::of_seed(seed);
+        Ok(())
     }
 
     pub(super) async fn register_broker(&self, node: &OmsNode, name: &str) -> anyhow::Result<()> {
@@ -60,46 +129,88 @@ impl Topic {
 
     /// The project's options that send all tables here.
     pub(super) fn options(&self) -> KafkaOptions {
-        KafkaOptions {
-            format: MessageFormat::Default as i32,
-            topic: self.name.clone(),
-            partition: MessagePartition::One as i32,
-            partitions: 1,
-            split_key_change: true,
+        let debezium = KafkaOptions {
+            format: MessageFormat::Debezium as i32,
+            dialect: MessageDialect::Debezium3 as i32,
+            topic: format!("{}.${{table}}", self.prefix),
+            partitions: PARTITIONS,
+            debezium: Some(DebeziumOptions {
+                send_truncates: true,
+                keep_nulls: true,
+                ..Default::default()
+            }),
             ..Default::default()
+        };
+
+        match self.format {
+            TopicFormat::Default => KafkaOptions {
+                format: MessageFormat::Default as i32,
+                topic: self.prefix.clone(),
+                partitions: PARTITIONS,
+                split_key_change: true,
+                ..Default::default()
+            },
+            TopicFormat::Debezium3 => debezium,
+            TopicFormat::Debezium3Avro => KafkaOptions {
+                encoding: MessageEncoding::Avro as i32,
+                registry: self.registry.address(),
+                ..debezium
+            },
         }
     }
 
-    /// The committed messages up to the first open transaction.
-    pub(super) async fn messages(&self) -> anyhow::Result<Vec<Value>> {
-        let topic = self.clone();
-        spawn_blocking(move || topic.read(&topic.consumer("read_committed")?)).await?
+    /// The committed messages up to the first open transaction. Those of one partition are in order.
+    pub(super) async fn messages(&self) -> anyhow::Result<Vec<Message>> {
+        let topics = self.clone();
+        let raw = spawn_blocking(move || topics.read(&topics.consumer("read_committed")?)).await??;
+        self.decode(raw).await
     }
 
     /// The committed messages, once the transactions that are open now have ended. A broker acknowledges a commit before
     /// consumers can see it.
-    pub(super) async fn settled_messages(&self) -> anyhow::Result<Vec<Value>> {
-        let topic = self.clone();
-        spawn_blocking(move || topic.settle_and_read()).await?
+    pub(super) async fn settled_messages(&self) -> anyhow::Result<Vec<Message>> {
+        let topics = self.clone();
+        let raw = spawn_blocking(move || topics.settle_and_read()).await??;
+        self.decode(raw).await
     }
 
-    fn settle_and_read(&self) -> anyhow::Result<Vec<Value>> {
-        let written = self.end(&self.consumer("read_uncommitted")?)?;
-        let consumer = self.consumer("read_committed")?;
-        let deadline = Instant::now() + TIMEOUT;
-        while self.end(&consumer)? < written {
-            ensure!(
-                Instant::now() < deadline,
-                "stuck: an open transaction keeps consumers from offset {written}"
-            );
-            std::thread::sleep(POLL);
+    async fn decode(&self, raw: Vec<RawMessage>) -> anyhow::Result<Vec<Message>> {
+        let mut decoder = MessageDecoder::new(self.format, &self.registry);
+        let mut messages = Vec::new();
+
+        for (partition, value) in raw {
+            messages.push(decoder.decode(partition, &value).await?);
         }
-        self.read(&consumer)
+        Ok(messages)
+    }
+
+    fn settle_and_read(&self) -> anyhow::Result<Vec<RawMessage>> {
+        let uncommitted = self.consumer("read_uncommitted")?;
+        let committed = self.consumer("read_committed")?;
+        let deadline = Instant::now() + TIMEOUT;
+
+        for (topic, partition) in self.partitions(&committed)? {
+            let (_, written) = uncommitted.fetch_watermarks(&topic, partition, TIMEOUT)?;
+            while committed.fetch_watermarks(&topic, partition, TIMEOUT)?.1 < written {
+                ensure!(
+                    Instant::now() < deadline,
+                    "stuck: an open transaction keeps consumers from offset {written} of {topic}"
+                );
+                std::thread::sleep(POLL);
+            }
+        }
+        self.read(&committed)
+    }
+
+    fn client_config(&self) -> ClientConfig {
+        let mut config = ClientConfig::new();
+        config.set("bootstrap.servers", self.bootstrap.as_str());
+        config
     }
 
     fn consumer(&self, isolation: &str) -> anyhow::Result<BaseConsumer> {
-        let consumer: BaseConsumer = ClientConfig::new()
-            .set("bootstrap.servers", self.bootstrap.as_str())
+        let consumer: BaseConsumer = self
+            .client_config()
             .set("group.id", "judge")
             .set("isolation.level", isolation)
             .set("enable.auto.commit", "false")
@@ -109,28 +220,59 @@ impl Topic {
         Ok(consumer)
     }
 
-    /// The offset up to which the consumer may read.
-    fn end(&self, consumer: &BaseConsumer) -> anyhow::Result<i64> {
-        Ok(consumer.fetch_watermarks(&self.name, 0, TIMEOUT)?.1)
+    fn partitions(&self, consumer: &BaseConsumer) -> anyhow::Result<Vec<(String, i32)>> {
+        let metadata = consumer.fetch_metadata(None, TIMEOUT)?;
+        let mut partitions = Vec::new();
+
+        for topic in metadata
+            .topics()
+            .iter()
+            .filter(|topic| topic.name().starts_with(&self.prefix))
+        {
+            let numbers = topic.partitions().iter().map(|partition| partition.id());
+            partitions.extend(numbers.map(|number| (topic.name().to_owned(), number)));
+        }
+        Ok(partitions)
     }
 
-    fn read(&self, consumer: &BaseConsumer) -> anyhow::Result<Vec<Value>> {
-        let mut partitions = TopicPartitionList::new();
-        partitions.add_partition_offset(&self.name, 0, Offset::Beginning)?;
-        consumer.assign(&partitions)?;
-        let mut messages: Vec<Value> = Vec::new();
+    /// Leaves tombstones out: each follows its delete.
+    fn read(&self, consumer: &BaseConsumer) -> anyhow::Result<Vec<RawMessage>> {
+        let mut by_topic: BTreeMap<String, BTreeSet<i32>> = BTreeMap::new();
+        for (topic, partition) in self.partitions(consumer)? {
+            by_topic.entry(topic).or_default().insert(partition);
+        }
+
+        let mut messages = Vec::new();
         let deadline = Instant::now() + TIMEOUT;
-        loop {
-            ensure!(Instant::now() < deadline, "stuck: the topic's end is not reached");
-            match consumer.poll(POLL) {
-                None => {}
-                Some(Err(KafkaError::PartitionEOF(_))) => return Ok(messages),
-                Some(Err(error)) => return Err(error.into()),
-                Some(Ok(message)) => {
-                    let value = message.payload().context("a message has no value")?;
-                    messages.push(serde_json::from_slice(value)?);
+        // The end of a partition does not name its topic, so each topic is read by itself.
+        for (topic, mut open) in by_topic {
+            let mut of_topic = TopicPartitionList::new();
+            for partition in &open {
+                of_topic.add_partition_offset(&topic, *partition, Offset::Beginning)?;
+            }
+            consumer.assign(&of_topic)?;
+
+            while !open.is_empty() {
+                ensure!(
+                    Instant::now() < deadline,
+                    "stuck: the end of {topic} is not reached"
+                );
+                match consumer.poll(POLL) {
+                    None => {}
+                    Some(Err(KafkaError::PartitionEOF(partition))) => {
+                        open.retain(|other| *other != partition)
+                    }
+                    Some(Err(error)) => return Err(error.into()),
+                    Some(Ok(message)) => {
+                        messages.extend(
+                            message
+                                .payload()
+                                .map(|value| (message.partition(), value.to_vec())),
+                        );
+                    }
                 }
             }
         }
+        Ok(messages)
     }
 }

@@ -21,6 +21,7 @@ pub(super) enum DdlKind {
     Alter,
     MoveColumn,
     Tables,
+    KeysAndDefaults,
 }
 
 /// Whether ADD COLUMN may have given an existing row this value. Numbers begin at 1, so only a default is 0.
@@ -130,10 +131,34 @@ impl Workload {
     }
 
     pub(super) fn ddl(&mut self, kind: DdlKind, tables: &[Table]) -> String {
-        match self.route.is_from_postgres() {
-            true => self.postgres_ddl(kind, tables),
-            false => self.mysql_ddl(kind, tables),
+        match kind {
+            DdlKind::KeysAndDefaults => self.key_or_default_ddl(tables),
+            _ if self.route.is_from_postgres() => self.postgres_ddl(kind, tables),
+            _ => self.mysql_ddl(kind, tables),
         }
+    }
+
+    /// A statement that changes the keys of messages, or gives existing rows a value.
+    fn key_or_default_ddl(&mut self, tables: &[Table]) -> String {
+        let table = &self.table(tables).name;
+        let number = self.number();
+        let add = format!("ADD COLUMN c{number} INT");
+
+        let clause = match (self.random.random_range(0..6), self.route.is_from_postgres()) {
+            (0 | 1, true) => "ALTER COLUMN id TYPE BIGINT".to_owned(),
+            (0 | 1, false) => "MODIFY id BIGINT NOT NULL".to_owned(),
+            (2, _) => format!("ALTER COLUMN id SET DEFAULT {number}"),
+            // As Django does it.
+            (3, true) => {
+                format!("{add} NOT NULL DEFAULT 0; ALTER TABLE {table} ALTER c{number} DROP DEFAULT")
+            }
+            (3, false) => format!("{add} NOT NULL DEFAULT 0"),
+            (4, true) => format!("{add}; ALTER TABLE {table} ALTER c{number} SET DEFAULT {number}"),
+            (4, false) => format!("ALTER COLUMN price SET DEFAULT {number}"),
+            (_, true) => format!("{add} NOT NULL DEFAULT (random() * 0)::int"),
+            (_, false) => format!("{add} NOT NULL DEFAULT (1 - 1)"),
+        };
+        format!("ALTER TABLE /* {number} */ {table} {clause}")
     }
 
     /// A DDL statement whose text no other has.
@@ -144,7 +169,9 @@ impl Workload {
         match (kind, self.random.random_range(0..8)) {
             (DdlKind::MoveColumn, _) => format!("{alter} {}", exchange_price_and_cost(table)),
             (DdlKind::Alter, 0) => format!("TRUNCATE TABLE /* {number} */ {name}"),
-            (DdlKind::Alter, _) => format!("{alter} {}", self.clause(table, number)),
+            (DdlKind::Alter | DdlKind::KeysAndDefaults, _) => {
+                format!("{alter} {}", self.clause(table, number))
+            }
             (DdlKind::Tables, 0..2) if tables.len() > 1 => format!("DROP TABLE /* {number} */ {name}"),
             (DdlKind::Tables, 2..4) => format!("RENAME TABLE {name} TO t{number}"),
             (DdlKind::Tables, 4) => format!("CREATE TABLE t{number} LIKE {name}"),

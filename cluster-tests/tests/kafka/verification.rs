@@ -27,7 +27,7 @@ async fn launch(bed: &KafkaFixture, name: &str, more: &str) -> ProjectClient {
     bed.launch(spec).await
 }
 
-fn omsnode(bed: &KafkaFixture, argv: &str) -> Result<String, String> {
+pub(super) fn omsnode(bed: &KafkaFixture, argv: &str) -> Result<String, String> {
     let argv: Vec<&str> = ["--yes"].into_iter().chain(argv.split(' ')).collect();
     bed.node.client(&argv).map_err(|error| error.to_string())
 }
@@ -58,7 +58,11 @@ async fn findings(bed: &KafkaFixture, project: &ProjectClient) -> BTreeMap<Strin
 }
 
 /// Verifies, and expects exactly these findings.
-async fn assert_verified(bed: &KafkaFixture, project: &ProjectClient, expected: &[(&str, [u64; 3], &str)]) {
+pub(super) async fn assert_verified(
+    bed: &KafkaFixture,
+    project: &ProjectClient,
+    expected: &[(&str, [u64; 3], &str)],
+) {
     let ended = omsnode(bed, &format!("project verify {} --wait", project.name));
     let owned =
         |(table, counts, code): &(&str, [u64; 3], &str)| ((*table).to_owned(), (*counts, (*code).to_owned()));
@@ -144,11 +148,11 @@ async fn topics_verify_after_ddl_and_a_kill_and_are_repaired_after_a_cascade_lon
         ),
         (
             "tv-split",
-            "format: default, topic: tv-split, oversized: split, split_bytes: 100000",
+            "format: default, split_key_change: true, topic: tv-split, oversized: split, split_bytes: 100000",
         ),
         (
             "tv-aside",
-            "format: canal, topic: tv-aside, oversized: claim_check, oversized_topic: tv-large, split_bytes: 100000",
+            "format: canal, split_key_change: true, topic: tv-aside, oversized: claim_check, oversized_topic: tv-large, split_bytes: 100000",
         ),
     ] {
         let more =
@@ -178,6 +182,22 @@ async fn topics_verify_after_ddl_and_a_kill_and_are_repaired_after_a_cascade_lon
     bed.node.kill().unwrap();
     bed.node.restart().await.unwrap();
     for project in &projects {
+        project.wait_caught_up(&bed.node).await.unwrap();
+        // Only DDL messages tell consumers the values of the new columns.
+        if project.name == "tv-debezium" {
+            assert_verified(
+                &bed,
+                project,
+                &[("film", [0, 0, 27], ""), ("visits", [2, 3, 0], "")],
+            )
+            .await;
+            let repair = "project repair tv-debezium --table shop.film";
+            omsnode(&bed, repair).unwrap();
+            omsnode(&bed, "project rebuild tv-debezium --table shop.visits").unwrap();
+        } else if project.name == "tv-flat" {
+            assert_verified(&bed, project, &[("film", [0, 0, 27], "")]).await;
+            assert_repaired(&bed, project).await;
+        }
         project.wait_caught_up(&bed.node).await.unwrap();
         assert_verified(&bed, project, &[]).await;
     }
@@ -256,7 +276,7 @@ async fn a_topic_without_all_rows_says_so_and_a_repair_sends_them_smoke() {
         bed.following(&project).await;
         projects.push(project);
     }
-    let changes = "ALTER TABLE film ADD stock int DEFAULT 4; UPDATE film SET rate = 1 WHERE id <= 5; \
+    let changes = "ALTER TABLE film ADD stock int; UPDATE film SET rate = 1 WHERE id <= 5; \
         DELETE FROM film WHERE id = 20";
     client.execute(changes).await.unwrap();
     for project in &projects {

@@ -688,3 +688,59 @@ async fn oceanbase_streams_its_rows_and_changes() {
     let queues = sink.read("Topic_polled_counters").await.unwrap();
     assert_eq!(rebuilt(&queues), BTreeMap::from([(1, 1), (3, 0), (4, 4)]));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_deleted_topic_parks_its_table_and_a_rebuild_creates_it_long() {
+    let cluster = RocketmqCluster::start(RocketmqRelease::V4, 1).await.unwrap();
+    let bed = RocketmqFixture::start().await;
+    bed.register("dst", connection(&cluster, ""), "").await.unwrap();
+    let mut source = bed.source.client().await.unwrap();
+    let tables = [
+        "CREATE DATABASE shop",
+        "CREATE TABLE shop.lost (id INT PRIMARY KEY) SELECT 1 AS id",
+        "CREATE TABLE shop.other (id INT PRIMARY KEY)",
+    ];
+    source.run_all(&tables).await.unwrap();
+    let text = "{name: parks, source: src, destination: dst, databases: [{name: shop}], \
+        incremental: {ddl: follow, on_table_error: park}, rocketmq: {topic: 'parks_${table}', queues: 1}}";
+    let project = bed.launch_spec(yaml_serde::from_str(text).unwrap()).await;
+    bed.following(&project).await;
+
+    let reader = RocketmqSink::new(&RocketmqSettings::new(vec![cluster.name_server_address()]));
+    reader.delete_topic("parks_lost").await.unwrap();
+    source
+        .query_drop("INSERT INTO shop.lost VALUES (2)")
+        .await
+        .unwrap();
+    let is_parked = |project: &Project| {
+        project
+            .table_states
+            .iter()
+            .any(|t| t.state() == TableState::Parked)
+    };
+    let parked = project
+        .wait(&bed.node, "a parked table", is_parked)
+        .await
+        .unwrap();
+    assert_eq!(
+        parked.table_states[0].error.as_ref().unwrap().code,
+        "OMS-MESSAGE-0004"
+    );
+
+    let count = async |topic: &str| reader.read(topic).await.unwrap().concat().len();
+    source
+        .query_drop("INSERT INTO shop.other VALUES (1)")
+        .await
+        .unwrap();
+    crate::ddl::table_states::until("the other table's change", async || {
+        count("parks_other").await == 1
+    })
+    .await;
+
+    bed.node
+        .client(&["--yes", "project", "rebuild", "parks", "--table", "shop.lost"])
+        .unwrap();
+    project.wait_caught_up(&bed.node).await.unwrap();
+    // TRUNCATE and both rows.
+    assert_eq!(count("parks_lost").await, 3);
+}

@@ -1,0 +1,184 @@
+//! Tests that a topic is "equal" after DDL only if a consumer sees the source's rows, and that the offered action corrects it.
+
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use oms_proto::v1::{ProjectSpec, TakeActionRequest};
+use oms_testbed::{Postgres, ProjectClient, Server, ServerKind, ServerOptions};
+use serde_json::Value;
+
+use super::{
+    bed::{KafkaFixture, committed},
+    verification::{assert_verified, omsnode},
+};
+use crate::usage::stop_advice::sql;
+
+/// Starts a project in Debezium's dialect whose tables go to the topics `NAME.TABLE`.
+async fn launch(bed: &KafkaFixture, name: &str, more: &str) -> ProjectClient {
+    let text = format!(
+        "{{name: {name}, destination: dst, {more}, kafka: {{topic: '{name}.${{table}}', partitions: 3, \
+         format: debezium, dialect: debezium_3, debezium: {{keep_nulls: true, send_truncates: true}}}}}}"
+    );
+    let spec: ProjectSpec = yaml_serde::from_str(&text).unwrap();
+    let project = bed.launch(spec).await;
+    bed.following(&project).await;
+    project
+}
+
+/// The envelopes of a topic, without tombstones.
+fn envelopes(bed: &KafkaFixture, topic: &str) -> Vec<Value> {
+    let messages = committed(&bed.bootstrap(), topic).into_values().flatten();
+    let envelopes = messages.map(|message| message["payload"].clone());
+    envelopes.filter(|envelope| !envelope.is_null()).collect()
+}
+
+fn operations(bed: &KafkaFixture, topic: &str) -> String {
+    let envelopes = envelopes(bed, topic);
+    let mut operations: Vec<&str> = envelopes.iter().map(|e| e["op"].as_str().unwrap()).collect();
+    operations.sort_unstable();
+    operations.concat()
+}
+
+/// The stale tables once the project has caught up, each with whether it needs a new topic.
+async fn stale(bed: &KafkaFixture, project: &ProjectClient) -> Vec<(String, bool)> {
+    project.wait_caught_up(&bed.node).await.unwrap();
+    let topics = project.get(&bed.node).await.unwrap().stale_topics;
+    let mut stale: Vec<_> = topics
+        .into_iter()
+        .map(|topic| (topic.table.unwrap().table, topic.needs_new_topic))
+        .collect();
+    stale.sort();
+    stale
+}
+
+async fn take_first_action(bed: &KafkaFixture, project: &ProjectClient, kind: &str) {
+    let health = project.get(&bed.node).await.unwrap().health.unwrap();
+    let action = health.actions[0].id.clone();
+    assert!(action.starts_with(kind), "{:?}", health.actions);
+
+    let request = TakeActionRequest {
+        project: project.name.clone(),
+        action,
+        accept_data_loss: true,
+    };
+    bed.node
+        .projects()
+        .await
+        .unwrap()
+        .take_action(request)
+        .await
+        .unwrap();
+    project.wait_caught_up(&bed.node).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_wider_key_sends_no_delete_and_the_offered_action_gives_a_right_topic() {
+    let bed = KafkaFixture::shared(&[]).await;
+    let source = Postgres::start(Postgres::USUAL, &[]).await.unwrap();
+    source.register(&bed.node, "pg").await.unwrap();
+    let client = source.client().await.unwrap();
+    let table =
+        "CREATE TABLE t (id serial PRIMARY KEY, v int); INSERT INTO t (v) SELECT generate_series(1, 10)";
+    client.execute(table).await.unwrap();
+    let project = launch(
+        &bed,
+        "sc-key",
+        "source: pg, databases: [{name: public}], incremental: {ddl: follow}",
+    )
+    .await;
+
+    client
+        .execute("ALTER TABLE t ALTER id TYPE bigint")
+        .await
+        .unwrap();
+    assert_eq!(stale(&bed, &project).await, [("t".to_owned(), true)]);
+    assert_verified(&bed, &project, &[("t", [0, 0, 10], "OMS-VERIFY-0018")]).await;
+
+    omsnode(&bed, "project repair sc-key --table public.t").unwrap();
+    assert_eq!(stale(&bed, &project).await, [("t".to_owned(), true)]);
+    assert!(!operations(&bed, "sc-key.t").contains('d'));
+
+    take_first_action(&bed, &project, "replace-topic").await;
+    assert_eq!(stale(&bed, &project).await, []);
+    assert_verified(&bed, &project, &[]).await;
+    assert_eq!(operations(&bed, "sc-key.t"), "r".repeat(10));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn added_columns_stop_no_stream_and_their_values_are_sent_by_a_repair() {
+    let bed = KafkaFixture::shared(&[]).await;
+    let source = Postgres::start(Postgres::USUAL, &[]).await.unwrap();
+    source.register(&bed.node, "pg").await.unwrap();
+    let client = source.client().await.unwrap();
+    for table in ["constant", "later", "volatile", "emptied"] {
+        let create =
+            format!("CREATE TABLE {table} (id int PRIMARY KEY); INSERT INTO {table} VALUES (1), (2)");
+        client.execute(&create).await.unwrap();
+    }
+    let project = launch(&bed, "sc-column", "source: pg, databases: [{name: public}]").await;
+
+    // Each has a change in the log that lacks the column.
+    let deployment = "
+        INSERT INTO constant VALUES (3); INSERT INTO later VALUES (3); INSERT INTO volatile VALUES (3);
+        ALTER TABLE constant ADD c text NOT NULL DEFAULT 'EUR'; ALTER TABLE constant ALTER c DROP DEFAULT;
+        ALTER TABLE later ADD c int; ALTER TABLE later ALTER c SET DEFAULT 5;
+        ALTER TABLE volatile ADD c uuid NOT NULL DEFAULT gen_random_uuid();
+        TRUNCATE emptied; ALTER TABLE emptied ADD c int; INSERT INTO emptied VALUES (1, 1)";
+    client.execute(deployment).await.unwrap();
+
+    let doubted = ["constant", "emptied", "volatile"].map(|table| (table.to_owned(), false));
+    assert_eq!(stale(&bed, &project).await, doubted);
+    assert_eq!(operations(&bed, "sc-column.later"), "crr");
+    assert_verified(
+        &bed,
+        &project,
+        &[("constant", [0, 0, 2], ""), ("volatile", [0, 0, 3], "")],
+    )
+    .await;
+
+    take_first_action(&bed, &project, "repair-table").await;
+    take_first_action(&bed, &project, "repair-table").await;
+    assert_eq!(stale(&bed, &project).await, []);
+    assert_verified(&bed, &project, &[]).await;
+    let sent = envelopes(&bed, "sc-column.constant");
+    assert_eq!(sent.iter().filter(|e| e["after"]["c"] == "EUR").count(), 3);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_polled_oceanbase_sends_updates_as_updates_from_a_time_on() {
+    let bed = KafkaFixture::shared(&[]).await;
+    let source = Server::start(ServerKind::SeekDb, ServerOptions::source())
+        .await
+        .unwrap();
+    bed.register_server("ob", &source).await;
+    let before = [
+        "CREATE DATABASE shop",
+        "CREATE TABLE shop.person (id INT PRIMARY KEY, mail VARCHAR(50) UNIQUE)",
+        "INSERT INTO shop.person VALUES (1, 'a'), (2, 'b'), (3, 'c')",
+        "DO SLEEP(0.01)",
+    ];
+    sql(&source, &before).await;
+    let start_ms = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis();
+    let exchange = [
+        "UPDATE shop.person SET mail = 'x' WHERE id = 1",
+        "UPDATE shop.person SET mail = 'a' WHERE id = 2",
+    ];
+    sql(&source, &exchange).await;
+
+    let more = format!(
+        "source: ob, databases: [{{name: shop}}], steps: {{schema: true, incremental: true}}, incremental: {{start_at: {start_ms}}}"
+    );
+    let project = launch(&bed, "sc-polled", &more).await;
+    project.wait_caught_up(&bed.node).await.unwrap();
+    crate::ddl::table_states::until("both updates", async || {
+        operations(&bed, "sc-polled.person") == "uu"
+    })
+    .await;
+
+    let too_early = more.replace(&start_ms.to_string(), "1000000000000");
+    let spec = format!("{{name: sc-early, destination: dst, {too_early}, kafka: {{topic: sc-early}}}}");
+    let refused = bed.launch(yaml_serde::from_str(&spec).unwrap()).await;
+    refused.wait_failed(&bed.node).await.unwrap();
+    let items = refused.precheck_items(&bed.node).await.unwrap();
+    let start = items.iter().find(|item| item.key == "DB_INCR_START").unwrap();
+    assert!(start.message.contains("undo_retention"), "{start:?}");
+}

@@ -3,6 +3,7 @@
 use std::{fmt, fs, io, path::Path};
 
 use anyhow::{Context as _, ensure};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
 use oms_proto::v1::LabelProjectRequest;
 use oms_testbed::{Deployment, OmsNode};
 
@@ -13,25 +14,31 @@ const MEASURES: [(&str, u64, u64); 3] = [
     ("descriptors", 1, 4),
     ("MiB of metadata", MIB, 2 * MIB),
 ];
-/// Commands after each fault. The audit log is then full after a hundred faults, and Raft takes a snapshot every fifty.
-const COMMANDS_PER_FAULT: usize = 100;
+/// Calls before the first fault: more than the audit log keeps, so that it grows no further.
+pub(super) const FIRST_CALLS: usize = 11_000;
+/// Calls after each fault, so that Raft takes a snapshot every fifty faults or sooner.
+pub(super) const CALLS_PER_FAULT: usize = 100;
+const CALLERS: usize = 50;
 
-/// Sends commands that leave the metadata as large as it is.
+/// Makes calls that change the metadata and leave it as large as it is.
 ///
 /// The faults alone would not reach Raft's first snapshot in an hour, so its log would grow for the whole run.
-pub(super) async fn age_metadata(deployment: &Deployment, asked: u8) -> anyhow::Result<()> {
+pub(super) async fn age_metadata(deployment: &Deployment, asked: u8, calls: usize) -> anyhow::Result<()> {
     let projects = deployment.cluster.node(asked).projects().await?;
-
-    for number in 0..COMMANDS_PER_FAULT {
+    let call = async |number: usize| {
         let request = LabelProjectRequest {
             project: deployment.project.name.clone(),
             add: vec![format!("of-{}", number % 2)],
             remove: vec![format!("of-{}", (number + 1) % 2)],
         };
         let label = async || Ok(projects.clone().label_project(request.clone()).await?);
-        deployment.cluster.wait("a label", label).await?;
-    }
-    Ok(())
+        deployment.cluster.wait("a label", label).await.map(drop)
+    };
+
+    stream::iter(0..calls)
+        .map(Ok)
+        .try_for_each_concurrent(CALLERS, call)
+        .await
 }
 
 /// Samples of one process, in the order of [`MEASURES`].

@@ -81,6 +81,14 @@ pub async fn run(
     let mut rng = StdRng::seed_from_u64(options.seed);
     let (mut outcomes, mut deck) = (Vec::new(), Vec::new());
     let mut footprint = (options.duration >= SOAK).then(Footprint::default);
+    if footprint.is_some() {
+        Box::pin(footprint::age_metadata(
+            &deployment,
+            SURVIVOR,
+            footprint::FIRST_CALLS,
+        ))
+        .await?;
+    }
     let end = Instant::now() + options.duration;
     while Instant::now() < end {
         let kind = draw(&mut deck, &kinds, &mut rng);
@@ -98,7 +106,7 @@ pub async fn run(
         progress(&outcome);
         outcomes.push(outcome);
         if let Some(footprint) = &mut footprint {
-            footprint::age_metadata(&deployment, SURVIVOR).await?;
+            footprint::age_metadata(&deployment, SURVIVOR, footprint::CALLS_PER_FAULT).await?;
             footprint.sample(deployment.cluster.node(SURVIVOR))?;
         }
         sleep(Duration::from_millis(rng.random_range(0..1_500))).await;

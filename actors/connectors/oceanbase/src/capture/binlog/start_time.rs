@@ -23,7 +23,9 @@ pub(super) async fn position_at(endpoint: &Endpoint, time_us: i64) -> Result<Pos
         gtid: GtidState::None,
         proof: ContinuityProof::default(),
     };
-    let heads: Vec<BinlogPosition> = service::logs(&mut conn).await?.into_iter().map(head_of).collect();
+    let mut heads: Vec<BinlogPosition> = service::logs(&mut conn).await?.into_iter().map(head_of).collect();
+    // A later file may have no transaction yet.
+    heads.retain(|head| matches!(&end, Position::Binlog(end) if head.file_number() <= end.file_number()));
 
     let head = last_file_before(endpoint, &heads, time_us).await?;
     marker::with_read_timeout(Box::pin(scan(endpoint, head, time_us, end))).await
@@ -40,34 +42,33 @@ async fn last_file_before<'h>(
     let mut earliest_us = None;
 
     while let (older, [head, newer @ ..]) = candidates.split_at(candidates.len() / 2) {
-        match marker::with_read_timeout(Box::pin(first_commit_time(endpoint, head))).await? {
-            Some(first_us) if first_us < time_us => {
-                found = Some(head);
-                candidates = newer;
-            }
-            first_us => {
-                earliest_us = first_us.or(earliest_us);
-                candidates = older;
-            }
+        let first_us = marker::with_read_timeout(Box::pin(first_commit_time(endpoint, head))).await?;
+        if first_us < time_us {
+            found = Some(head);
+            candidates = newer;
+        } else {
+            earliest_us = Some(first_us);
+            candidates = older;
         }
     }
 
     found.ok_or_else(|| match earliest_us {
         Some(earliest_us) => time_not_logged(time_us, earliest_us.saturating_add(1)),
-        None => Failure::new(codes::src::TRANSIENT, "the Binlog Service lists no transaction"),
+        None => Failure::new(codes::src::TRANSIENT, "the Binlog Service lists no file"),
     })
 }
 
-/// The commit time of the first transaction from a file's head on; `None` if there is none yet.
-async fn first_commit_time(endpoint: &Endpoint, head: &BinlogPosition) -> Result<Option<i64>, Failure> {
+/// The commit time of the first transaction from a file's head on.
+async fn first_commit_time(endpoint: &Endpoint, head: &BinlogPosition) -> Result<i64, Failure> {
     let mut stream = DumpStream::open_at_offset(endpoint, head).await?;
 
-    while let DumpItem::Record(record) = stream.next().await? {
-        if let Some(scn) = commit_scn(&record) {
-            return Ok(Some(micros(scn)));
+    loop {
+        if let DumpItem::Record(record) = stream.next().await?
+            && let Some(scn) = commit_scn(&record)
+        {
+            return Ok(micros(scn));
         }
     }
-    Ok(None)
 }
 
 /// Reads from a transaction that precedes the time to the first that does not, or to `end`.

@@ -75,7 +75,9 @@ impl Source for PostgresSource {
         let tables = session.values.convert(catalog::load(&session, names).await?)?;
 
         let former = match self.slot() {
-            Ok(slot) if self.options.replicates_ddl => slot.former_definitions(&session).await?,
+            Ok(slot) if self.options.replicates_ddl || self.options.for_messages => {
+                slot.former_definitions(&session).await?
+            }
             _ => BTreeMap::new(),
         };
         let decoded = tables.iter().map(|table| {

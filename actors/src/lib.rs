@@ -80,4 +80,4 @@ pub use shards::{ShardRegistry, ShardTransport};
 pub use supervision::{ComponentHost, ConnectionLimit, HostError, RestartPolicy};
 pub use switchover_ends::SwitchoverDatabases;
 pub use table_sync::settings::{SafeModeTables, copy_component};
-pub use table_sync::{SkippedChange, failed_change::FailedChange};
+pub use table_sync::{SkippedChange, refused_rows::failed_change::FailedChange};

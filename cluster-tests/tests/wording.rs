@@ -177,7 +177,7 @@ phrases! {
     "actors/src/definitions/verdict.rs" {
         DIFFER_IN_CASE = "differ only in case",
     }
-    "actors/src/table_sync/fill.rs" {
+    "actors/src/table_sync/copy/fill.rs" {
         SHARD_WORKS = "copies chunks too",
         ROWS_KEPT = "kept as they were at the destination",
     }
@@ -215,10 +215,10 @@ phrases! {
     "actors/src/shards/component_shards.rs" {
         TAKEN_BACK = "is taken back from node",
     }
-    "actors/src/table_sync/policy.rs" {
+    "actors/src/table_sync/schema_change/policy.rs" {
         OWN_COLUMNS = "columns that only the destination has",
     }
-    "actors/src/table_sync/states.rs" {
+    "actors/src/table_sync/table_states.rs" {
         PARKED = "is parked",
         WAITS_FOR_COPY = "waits to be copied",
         WAITS_FOR_COMPARISON = "waits to be compared",

@@ -15,7 +15,7 @@ use super::AssignedComponent;
 use crate::{
     components::full_import::FullImport,
     destination::DestinationGuard,
-    table_sync::{TableSyncSettings, edited_objects, stopped_sync::StoppedSync},
+    table_sync::{TableSyncSettings, copy::stopped_sync::StoppedSync, edited_objects},
 };
 
 impl AssignedComponent<'_> {

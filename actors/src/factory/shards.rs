@@ -9,7 +9,7 @@ use super::{AssignedComponent, ComponentFactory};
 use crate::{
     Behavior,
     shards::{ComponentShards, ShardBehavior, ShardService},
-    table_sync::shard::BatchShardService,
+    table_sync::copy::shard::BatchShardService,
 };
 
 impl ComponentFactory {

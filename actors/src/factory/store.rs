@@ -15,7 +15,7 @@ use crate::{
         Store, StoreSettings, captured_log::CapturedLog, primary_watch::PrimaryWatch,
         shared_store::SharedStore,
     },
-    table_sync::stopped_sync::StoppedSync,
+    table_sync::copy::stopped_sync::StoppedSync,
 };
 
 impl AssignedComponent<'_> {

@@ -10,11 +10,15 @@ use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 use super::{
     TableStates,
-    catch_up::CatchUp,
-    policy::StreamingTables,
-    record::{TableStateRecord, rebuilt_table},
-    state::CopyMode,
-    worker::{BatchMembers, TableWorker, is_outdated},
+    copy::{
+        catch_up::CatchUp,
+        worker::{BatchMembers, TableWorker, is_outdated},
+    },
+    schema_change::policy::StreamingTables,
+    state::{
+        record::{TableStateRecord, rebuilt_table},
+        transitions::CopyMode,
+    },
 };
 use crate::{Context, Progress, supervision::TaskSupervisor};
 

@@ -1,52 +1,25 @@
 //! Parks, copies and rebuilds single tables while incremental synchronization applies the others
 //! (`node/docs/design/table-states.md`).
+//!
+//! [`TableStates`] holds each table's [`state`]. A [`schema_change`], one of the [`refused_rows`] or a user's request takes a
+//! table out of the main stream. The [`TableCoordinator`] forms a [`batch`] of such tables, runs its [`copy`] or [`repair`]
+//! beside the main stream, and lets the tables join it again. A queue has [`topics`] in place of tables.
 
-mod addition;
-mod alter;
-mod bad_values;
-mod batch;
-mod cascade_watch;
-mod catalog;
-mod catch_up;
+pub(crate) mod batch;
 mod coordinator;
-pub(crate) mod ddl;
-pub(crate) mod failed_change;
-pub(crate) mod fill;
-pub(crate) mod import_log;
-pub(crate) mod import_progress;
-mod in_place;
-mod join;
-mod lost_changes;
-mod lost_topics;
-mod merged;
-mod message_keys;
-mod pace;
-pub(crate) mod policy;
-mod queue;
-pub(crate) mod record;
+pub(crate) mod copy;
+pub(crate) mod refused_rows;
 pub(crate) mod repair;
-mod repair_order;
-mod replay;
-mod requests;
-pub(crate) mod run_input;
-mod selection;
+pub(crate) mod schema_change;
 pub(crate) mod settings;
-pub(crate) mod shard;
-mod stale_topics;
 pub(crate) mod state;
-mod states;
-pub(crate) mod stopped_sync;
-mod stored;
-mod tied_repair;
-mod ties;
-mod topic_repair;
-mod worker;
+mod table_states;
+mod topics;
 
-pub use bad_values::SkippedChange;
-pub(crate) use batch::present_tables;
+pub(crate) use batch::formation::present_tables;
 pub(crate) use coordinator::TableCoordinator;
-
-pub(crate) use policy::{SchemaChangeRefusal, edited_objects};
-pub(crate) use record::restart_table_copies;
+pub use refused_rows::bad_values::SkippedChange;
+pub(crate) use schema_change::policy::{SchemaChangeRefusal, edited_objects};
 pub(crate) use settings::{CopySourceFactory, TableSyncSettings, copy_component};
-pub(crate) use states::TableStates;
+pub(crate) use state::record::restart_table_copies;
+pub(crate) use table_states::TableStates;

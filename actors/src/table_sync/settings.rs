@@ -13,7 +13,7 @@ use oms_plan::{NewTables, ProjectPlan, RemovalMessages, RouteRefusal, server_id}
 use oms_proto::{Feature, meta::ProjectRecord};
 use oms_verify::ReadRateLimit;
 
-use super::selection::TableSelection;
+use super::state::selection::TableSelection;
 use crate::{
     Context, LiveOption, Metadata,
     change_log::{log_feed::LogEventSource, log_registry::LogRegistry},

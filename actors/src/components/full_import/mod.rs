@@ -23,12 +23,13 @@ use crate::{
     destination::{DestinationGuard, continuity::tables_of_topic},
     table_sync::{
         TableSyncSettings,
-        fill::{BatchFill, BatchTables, ImportOutcome},
-        import_progress::{left_out_summary, verdict},
-        record::TableStateRecord,
-        repair::{BatchRepair, Resumption, lane_state},
-        state::DetachedTable,
-        stopped_sync::StoppedSync,
+        copy::{
+            fill::{BatchFill, BatchTables, ImportOutcome},
+            import_progress::{left_out_summary, verdict},
+            stopped_sync::StoppedSync,
+        },
+        repair::table::{BatchRepair, Resumption, lane_state},
+        state::{record::TableStateRecord, transitions::DetachedTable},
     },
 };
 

@@ -14,7 +14,7 @@ use crate::{
         for_each_ddl,
     },
     load_pairs_each,
-    table_sync::fill::BatchFill,
+    table_sync::copy::fill::BatchFill,
 };
 
 /// A change log that is full never reaches the present.

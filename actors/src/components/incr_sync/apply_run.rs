@@ -15,7 +15,7 @@ use crate::{
         followed_log::CurrentLogHandle,
         log_feed::{LogEventSource, PositionIndex},
     },
-    table_sync::{TableCoordinator, run_input::ApplyRunInput},
+    table_sync::{TableCoordinator, copy::run_input::ApplyRunInput},
 };
 
 /// How often the applied position is recorded in the metadata, for a Store that must recreate its log.

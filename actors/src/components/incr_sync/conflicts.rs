@@ -16,7 +16,7 @@ use super::{
     progress::PROGRESS_INTERVAL,
     topology::{HISTORY_SPILL_DIR, ProjectTopology},
 };
-use crate::{Context, table_sync::run_input::ApplyRunInput};
+use crate::{Context, table_sync::copy::run_input::ApplyRunInput};
 
 /// How the present run resolves conflicts.
 #[derive(Default)]

@@ -11,7 +11,7 @@ use oms_transform::{MergedSource, MergedTables};
 use super::{IncrSync, tables::SchemaOrigin, truncation::Truncation};
 use crate::{
     definitions::{ParsedDdl, SchemaHistory, manual_ddl::ManualDdl},
-    table_sync::{TableStates, run_input::ApplyRunInput},
+    table_sync::{TableStates, copy::run_input::ApplyRunInput},
 };
 
 /// Parses each statement of a run, and gives it to the table states and to the project's policy.

@@ -8,7 +8,7 @@ use oms_core::{Failure, LogEvent, Position, codes};
 use super::IncrSync;
 use crate::{
     Context, LiveOption,
-    table_sync::{TableStates, repair::move_checkpoint},
+    table_sync::{TableStates, repair::table::move_checkpoint},
 };
 
 /// Bytes of events that are read at a time.

@@ -31,11 +31,10 @@ pub use self::settings::{IncrSyncSettings, SettleTarget, UserInterventions};
 pub(crate) use self::topology::ProjectTopology;
 pub use self::{conflict_alerts::CONFLICT_ALERT_MS, topology::HISTORY_SPILL_DIR};
 use self::{kept_objects::ObjectKeeper, truncation::Truncation};
-use crate::definitions::settings::DdlReplicationSettings;
 use crate::{
     Behavior, Context, LiveOption, RunCompletion,
     change_log::{continuity::find_reset, log_registry::LogRegistry},
-    definitions::{HistorySettings, new_tables::NewTableWatch},
+    definitions::{HistorySettings, new_tables::NewTableWatch, settings::DdlReplicationSettings},
     destination::DestinationGuard,
     table_sync::TableStates,
 };

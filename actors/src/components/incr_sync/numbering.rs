@@ -8,7 +8,7 @@ use oms_core::{
     ApplyCheckpoint, BinlogPosition, Claim, Failure, GtidState, LaneId, LogEvent, Position, Source, codes,
 };
 
-use crate::{Context, ReportedFact, table_sync::repair::lane_state};
+use crate::{Context, ReportedFact, table_sync::repair::table::lane_state};
 
 /// Bytes of rows that are read at a time.
 const BATCH_BYTES: usize = 1 << 20;

@@ -13,7 +13,7 @@ use crate::{
     Context, ReportedFact,
     change_log::{followed_log::CurrentLogHandle, log_feed::PositionIndex},
     definitions::TableList,
-    table_sync::{TableCoordinator, import_progress::left_out_summary},
+    table_sync::{TableCoordinator, copy::import_progress::left_out_summary},
 };
 
 /// How often progress is published and the change log's retention point is advanced.

@@ -19,8 +19,8 @@ use crate::{
     pairs::with_reproduced_keys,
     table_sync::{
         TableCoordinator,
-        failed_change::{FailedChangeSearch, is_about_a_row},
-        run_input::ApplyRunInput,
+        copy::run_input::ApplyRunInput,
+        refused_rows::failed_change::{FailedChangeSearch, is_about_a_row},
     },
 };
 

@@ -6,7 +6,7 @@ use oms_core::{Failure, LoggedDdl, Position, TableName, codes};
 use super::{IncrSyncSettings, ddl::RunDdl};
 use crate::{
     definitions::{Decision, Permissions, decide},
-    table_sync::{ddl::announce_truncation, settings::SafeModeTables},
+    table_sync::{schema_change::ddl::announce_truncation, settings::SafeModeTables},
 };
 
 /// Empties the destination's tables under the fence, or publishes the statement. Both are safe to repeat, because

@@ -40,7 +40,7 @@ use crate::{
         failure_of,
         log_registry::{LogRegistry, OpenLog},
     },
-    table_sync::stopped_sync::StoppedSync,
+    table_sync::copy::stopped_sync::StoppedSync,
 };
 
 /// Bytes that may be between the network and the disk.

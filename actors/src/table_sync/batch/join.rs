@@ -1,0 +1,205 @@
+//! Ends a batch: swaps its tables in and hands them back to the main stream, or removes what it has left.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use oms_connector::RebuiltTable;
+use oms_core::{Claim, DdlExecutor, Epoch, Failure, TableName, counted};
+
+use crate::{
+    Context, ReportedFact,
+    definitions::applied::save_applied,
+    table_sync::{
+        TableStates,
+        state::{
+            record::{TableStateRecord, rebuilt_table},
+            transitions::CopyMode,
+        },
+    },
+};
+
+impl TableStates {
+    /// A DDL session. With `settles` it waits until no interrupted statement on these tables is running.
+    pub(crate) async fn ddl_session(
+        &self,
+        claim: &dyn Claim,
+        tables: &[RebuiltTable],
+        settles: bool,
+    ) -> Result<Box<dyn DdlExecutor>, Failure> {
+        let mut session = claim
+            .definer(&self.settings.rebuilder()?.settings().await?)
+            .await?;
+        if settles {
+            let databases: BTreeSet<&str> = tables
+                .iter()
+                .map(|t| t.names.destination.database.as_str())
+                .collect();
+            session.settle(&Vec::from_iter(databases)).await?;
+        }
+        Ok(session)
+    }
+
+    pub(crate) async fn report_gone(&self, gone: Vec<TableName>) -> Result<(), Failure> {
+        if gone.is_empty() {
+            return Ok(());
+        }
+        // With DDL in the log, only the schema history knows whether the name is still needed.
+        let fact = match self.settings.catalog {
+            Some(_) => ReportedFact::TablesDropped(gone),
+            None => ReportedFact::Tables {
+                added: Vec::new(),
+                gone,
+            },
+        };
+        self.owner()?.0.reporter.facts(fact).await
+    }
+
+    /// Hands the batch's tables back. Their copies must be exactly at the main stream's checkpoint.
+    pub(crate) async fn join(&self) -> Result<(), Failure> {
+        let (record, (context, claim)) = (self.record(), self.owner()?);
+        let Some(batch) = &record.batch else { return Ok(()) };
+        let rebuilt = record.rebuilt();
+        if !rebuilt.is_empty() && !self.settings.publishes() {
+            let (rebuilder, project) = (
+                self.settings.rebuilder()?,
+                self.settings.with_project(Clone::clone)?,
+            );
+            let keys = match &batch.swap {
+                Some(keys) => keys.clone(),
+                None => rebuilder.referring_keys(&rebuilt).await?,
+            };
+            self.update(|record| {
+                record
+                    .batch
+                    .iter_mut()
+                    .for_each(|batch| batch.swap = Some(keys.clone()))
+            })
+            .await?;
+            let mut session = self.ddl_session(&*claim, &rebuilt, batch.swap.is_some()).await?;
+            let swapped = rebuilder.swap(&project, &rebuilt, &keys, &mut *session).await;
+            session.close().await;
+            swapped?.into_iter().for_each(|warning| context.log.warn(warning));
+            let mut definitions = batch.definitions.clone();
+            definitions.retain(|(name, _)| rebuilt.iter().any(|table| table.names.destination == *name));
+            for (name, table) in record.members().filter(|_| !self.settings.merges) {
+                if batch.dropped.contains(name) {
+                    definitions.push((table.destination.clone(), None));
+                }
+            }
+            save_applied(&*claim.record_writer()?, &definitions).await?;
+        }
+        let joined: Vec<TableName> = record
+            .members()
+            .filter(|(_, table)| table.next_copy.is_none())
+            .map(|(name, _)| name.clone())
+            .collect();
+        let gone = joined.iter().filter(|name| batch.dropped.contains(name));
+        self.report_gone(gone.cloned().collect()).await?;
+        self.update(TableStateRecord::end_batch).await?;
+        if let Some(history) = self.catalog_history().await? {
+            history.end_stop().await?;
+        }
+        if joined.is_empty() {
+            return Ok(());
+        }
+        let names: Vec<String> = joined.iter().map(ToString::to_string).collect();
+        let names = oms_core::listed(&names);
+        context.log.info(format!(
+            "{} up to date again: {names}",
+            counted(joined.len(), "table")
+        ));
+        Ok(())
+    }
+
+    /// Drops the shadow tables of tables that have left a batch for good. What the destination refuses is only a warning.
+    pub(crate) async fn drop_shadows(
+        &self,
+        context: &Context,
+        claim: &dyn Claim,
+        tables: &[RebuiltTable],
+    ) -> Result<(), Failure> {
+        let Some(rebuilder) = self.settings.rebuilder.as_deref().filter(|_| !tables.is_empty()) else {
+            return Ok(());
+        };
+        let mut session = self.ddl_session(claim, tables, false).await?;
+        let dropped = rebuilder.drop_shadows(tables, &mut *session).await;
+        session.close().await;
+        match dropped {
+            Err(failure) if !failure.is_transient() && !failure.is_fenced() => {
+                context.log.warn(format!(
+                    "a table `_omsnode_new_…` is left at the destination: {failure}"
+                ));
+                Ok(())
+            }
+            dropped => dropped,
+        }
+    }
+
+    /// Forgets the tables that the user has removed from the project.
+    pub(crate) async fn forget_removed(&self) -> Result<(), Failure> {
+        let record = self.record();
+        let selection = self.settings.selection()?;
+        let is_removed = |name: &TableName| selection.destination(name).is_none();
+        let removed = record.tables.iter().filter(|(name, _)| is_removed(name));
+        let removed: Vec<RebuiltTable> = removed
+            .map(|(name, table)| rebuilt_table(name, table, false))
+            .collect();
+        let (context, claim) = self.owner()?;
+        self.drop_shadows(&context, &*claim, &removed).await?;
+        if !removed.is_empty() {
+            self.end_open_messages().await?;
+        }
+        let names = record.tables.keys().chain(record.incomplete.keys());
+        let unselected: Vec<TableName> = names.filter(|name| is_removed(name)).cloned().collect();
+        self.forget_skipped(&unselected).await?;
+        self.update(|record| unselected.iter().for_each(|name| record.remove(name)))
+            .await
+            .map(drop)
+    }
+
+    /// Aborts the transactions that an ended worker has left open at a queue, where they would hold up consumers.
+    pub(crate) async fn end_open_messages(&self) -> Result<(), Failure> {
+        if self.settings.publishes() {
+            self.settings
+                .claim(self.owner()?.0.epoch, Arc::default(), 1)
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Fences the copies for good, and removes their shadow tables and checkpoints.
+    pub(crate) async fn remove(&self, context: &Context) -> Result<(), Failure> {
+        self.load(context).await?;
+        let record = self.record();
+        if record.last_batch == 0 {
+            return Ok(());
+        }
+        // A queue has its end recorded elsewhere.
+        let epoch = if self.settings.publishes() {
+            context.epoch
+        } else {
+            Epoch::ENDED
+        };
+        let claim = self.settings.claim(epoch, Arc::default(), 0).await?;
+        // An interrupted swap has dropped foreign keys, and may have left old tables.
+        if let Some(keys) = record.batch.as_ref().and_then(|batch| batch.swap.as_ref()) {
+            let (rebuilt, project) = (record.rebuilt(), self.settings.with_project(Clone::clone)?);
+            let mut session = self.ddl_session(&*claim, &rebuilt, true).await?;
+            let swapped = self
+                .settings
+                .rebuilder()?
+                .swap(&project, &rebuilt, keys, &mut *session)
+                .await;
+            session.close().await;
+            swapped?.into_iter().for_each(|warning| context.log.warn(warning));
+        }
+        let shadowed = record
+            .tables
+            .iter()
+            .filter(|(_, t)| t.mode == CopyMode::Rebuild && !t.is_view);
+        let shadowed: Vec<RebuiltTable> = shadowed
+            .map(|(name, table)| rebuilt_table(name, table, false))
+            .collect();
+        self.drop_shadows(context, &*claim, &shadowed).await?;
+        self.settings.copy_sink.forget(&self.settings.claimant).await
+    }
+}

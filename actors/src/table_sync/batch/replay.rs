@@ -1,0 +1,46 @@
+//! Catches up from a time onto a backup whose exact position is not known (`incremental.start_at`).
+
+use std::collections::BTreeSet;
+
+use oms_core::{Failure, Position, TablePair};
+
+use crate::table_sync::{
+    TableStates,
+    state::transitions::{CopyMode, DetachedTable},
+};
+
+impl TableStates {
+    /// The position up to which changes are applied in safe mode.
+    pub(crate) fn replay_end(&self) -> Option<Position> {
+        self.record().replay_end.clone()
+    }
+
+    /// At the first run: records the end of the replay, and lets the tables wait for a copy on which a change cannot be applied
+    /// twice. Says whether it has done so now.
+    pub(crate) async fn begin_replay(&self, pairs: &[TablePair]) -> Result<bool, Failure> {
+        if !self.settings.replays_onto_backup || self.replay_end().is_some() {
+            return Ok(false);
+        }
+        let end = (self.settings.source)(None)?.current_position().await?;
+        let now_ms = self.settings.metadata.now_ms();
+        let ties = self.streaming.lock().ties();
+        let children: BTreeSet<_> = ties.iter().map(|(child, _)| child).collect();
+        self.update(|record| {
+            for pair in pairs {
+                let name = &pair.source.name;
+                let reason = if pair.source.row_key().is_none() {
+                    "it has no key, so changes that the backup holds would be doubled"
+                } else if children.contains(name) {
+                    "its foreign key's actions cannot be replayed onto a backup"
+                } else {
+                    continue;
+                };
+                let destination = pair.destination.name.clone();
+                let table = DetachedTable::waiting(destination, CopyMode::Recopy, reason.to_owned(), now_ms);
+                record.detach(name, table);
+            }
+            record.replay_end = Some(end);
+        })
+        .await
+    }
+}

@@ -1,0 +1,258 @@
+//! Empties and fills the tables of a batch. Full import and the table worker of incremental synchronization both run it.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use oms_copy::{ImportConfig, ImportEnd, ImportReport, ImportShards, Importer, TableState};
+use oms_core::{Claim, Failure, Position, Source, TableName, TableNameMapping, TablePair, counted};
+use oms_transform::{FilterCounters, MergedSource, MergedTables};
+
+use super::{
+    import_log::ProjectImportLog,
+    import_progress::{follow, publish},
+};
+use crate::{
+    Context,
+    pairs::{load_pairs, with_reproduced_keys},
+    shards::logged_shards,
+    table_sync::{
+        settings::TableSyncSettings,
+        state::{
+            record::{CopyBatch, TableStateRecord, rebuilt_table},
+            transitions::{CopyMode, DetachedTable},
+        },
+    },
+};
+
+/// The tables of a batch that the source has, with one for all that are merged.
+#[derive(Clone)]
+pub(crate) struct BatchTables {
+    /// The source, filtered and merged.
+    pub(crate) source: Arc<dyn Source>,
+    /// The position at which a source that can shows its rows.
+    pub(crate) as_of: Option<Position>,
+    pub(crate) left_out: Option<Arc<FilterCounters>>,
+    /// The order must stay the same for all owners of the batch.
+    pub(crate) tables: Vec<(TableName, DetachedTable)>,
+    /// The actions of foreign keys are reproduced over the copied rows.
+    pub(crate) has_actions: bool,
+    /// See [`TableStateRecord::kept`].
+    pub(crate) kept: BTreeSet<TableName>,
+}
+
+impl BatchTables {
+    /// The tables of a stored batch.
+    pub(crate) fn from_record(
+        settings: &TableSyncSettings,
+        record: &TableStateRecord,
+        batch: &CopyBatch,
+        as_of: &Position,
+    ) -> Result<Self, Failure> {
+        let is_present = |(name, _): &(&TableName, &DetachedTable)| !batch.dropped.contains(name);
+        let mut source = (settings.source)(Some(as_of))?;
+        if !batch.hidden.is_empty() {
+            let merged = MergedTables::of(
+                record
+                    .members()
+                    .filter(is_present)
+                    .map(|(name, table)| (name, &table.destination)),
+            );
+            source = Arc::new(MergedSource::new(source, merged).with_backfill(settings.plan.follows_ddl()));
+        }
+        let tables = record
+            .copied()
+            .filter(is_present)
+            .map(|(name, table)| (name.clone(), table.clone()));
+        Ok(Self {
+            source,
+            as_of: Some(as_of.clone()),
+            left_out: None,
+            has_actions: !batch.prefills,
+            tables: tables.collect(),
+            kept: record.kept.clone(),
+        })
+    }
+
+    /// Some of the tables, each with the table that gets its rows.
+    pub(crate) fn targets(
+        &self,
+        publishes: bool,
+        is_wanted: impl Fn(&DetachedTable) -> bool,
+    ) -> Vec<TableNameMapping> {
+        let target = |(name, table): &(TableName, DetachedTable)| {
+            let rebuilt = rebuilt_table(name, table, false);
+            match table.mode {
+                CopyMode::Rebuild if !publishes => TableNameMapping {
+                    destination: rebuilt.shadow(),
+                    ..rebuilt.names
+                },
+                _ => rebuilt.names,
+            }
+        };
+        self.tables
+            .iter()
+            .filter(|(_, table)| is_wanted(table))
+            .map(target)
+            .collect()
+    }
+
+    /// Names what a shard must have in common with its coordinator.
+    pub(crate) fn fingerprint(&self, settings: &TableSyncSettings) -> String {
+        format!(
+            "{} {:?} {:?}",
+            settings.servers,
+            self.as_of.as_ref().map(Position::encode),
+            settings.import.existing
+        )
+    }
+}
+
+/// The outcome of [`BatchFill::import`].
+pub(crate) struct ImportOutcome {
+    pub(crate) report: Result<ImportReport, Failure>,
+    pub(crate) unfinished: BTreeSet<TableName>,
+    /// See [`Importer::take_claim`].
+    pub(crate) claim: Option<Arc<dyn Claim>>,
+}
+
+/// The work on the rows of a batch, within the project's limits. Every step may be repeated after an interruption.
+#[derive(Clone)]
+pub(crate) struct BatchFill {
+    pub(crate) settings: Arc<TableSyncSettings>,
+    pub(crate) context: Context,
+    pub(crate) batch: BatchTables,
+}
+
+impl BatchFill {
+    pub(crate) fn targets(&self, is_wanted: impl Fn(&DetachedTable) -> bool) -> Vec<TableNameMapping> {
+        self.batch.targets(self.settings.publishes(), is_wanted)
+    }
+
+    /// The same work on some of the tables.
+    pub(crate) fn only(&self, is_wanted: impl Fn(&TableName) -> bool) -> Self {
+        let mut part = self.clone();
+        part.batch.tables.retain(|(name, _)| is_wanted(name));
+        part
+    }
+
+    pub(crate) async fn claim(&self, tables: Arc<Vec<TablePair>>) -> Result<Arc<dyn Claim>, Failure> {
+        self.settings.claim(self.context.epoch, tables, 1).await
+    }
+
+    pub(crate) async fn pairs_of(
+        &self,
+        is_wanted: impl Fn(&DetachedTable) -> bool,
+    ) -> Result<Arc<Vec<TablePair>>, Failure> {
+        load_pairs(
+            &*self.batch.source,
+            &*self.settings.sink,
+            &self.targets(is_wanted),
+        )
+        .await
+    }
+
+    /// All tables, with the foreign keys whose actions are reproduced.
+    pub(crate) async fn pairs(&self) -> Result<Arc<Vec<TablePair>>, Failure> {
+        let scope = Some(&self.settings.cascades).filter(|_| self.batch.has_actions);
+        with_reproduced_keys(self.pairs_of(|_| true).await?, &*self.batch.source, scope).await
+    }
+
+    /// Deleting or comparing a large table shows no progress for long, which is no stall.
+    pub(crate) fn begin_long_step(&self, detail: String) {
+        self.context
+            .progress
+            .update(|p| (p.work, p.detail) = (None, detail));
+    }
+
+    /// Deletes the rows and chunk checkpoints of the tables that are copied again. Returns the claim that did so.
+    pub(crate) async fn empty(&self) -> Result<Arc<dyn Claim>, Failure> {
+        let pairs = self
+            .pairs_of(|table| table.is_imported() && table.mode != CopyMode::Import)
+            .await?;
+        let claim = self.claim(pairs.clone()).await?;
+        for (number, pair) in (0..).zip(pairs.iter()) {
+            self.begin_long_step(format!("emptying {}", pair.destination.name));
+            claim
+                .clear_table(number)
+                .await
+                .map_err(|f| f.of_table(&pair.source.name))?;
+        }
+        Ok(claim)
+    }
+
+    /// Copies the rows of those `pairs` that are imported. `log_start` precedes the first read, if changes are captured.
+    /// Once the context is cancelled it never returns.
+    pub(crate) async fn import(&self, pairs: &[TablePair], log_start: Option<Position>) -> ImportOutcome {
+        let Self {
+            settings,
+            context,
+            batch,
+        } = self;
+        let imported: BTreeSet<TableName> = self
+            .targets(DetachedTable::is_imported)
+            .into_iter()
+            .map(|table| table.source)
+            .collect();
+        let pairs = pairs
+            .iter()
+            .filter(|pair| imported.contains(&pair.source.name))
+            .cloned()
+            .collect();
+        let config = ImportConfig {
+            tuning: settings.tuning.now(),
+            optional_snapshots: settings.cascades.accepted,
+            ..settings.import.clone()
+        };
+        let shards = settings.shards.clone().map(|shards| ImportShards {
+            access: logged_shards(shards, context.log.clone(), "copies chunks too"),
+            fingerprint: batch.fingerprint(settings),
+            left_out: batch.left_out.clone(),
+        });
+        let log = log_start.map(|start| {
+            Arc::new(ProjectImportLog {
+                fill: self.clone(),
+                start,
+            }) as _
+        });
+        let importer = Importer::new(
+            batch.source.clone(),
+            settings.copy_sink.clone(),
+            settings.token(context.epoch),
+            Arc::new(pairs),
+            config,
+        )
+        .with_shards(shards)
+        .with_resume(Some(settings.resume.clone()))
+        .with_log(log);
+        let end = tokio::select! {
+            end = Box::pin(importer.run(&context.cancel)) => end,
+            never = follow(context, &importer, &settings.tuning, batch.left_out.as_deref()) => match never {},
+        };
+        publish(context, &importer, batch.left_out.as_deref());
+        let report = match end {
+            Ok(ImportEnd::Cancelled) => std::future::pending().await,
+            Ok(ImportEnd::Finished(report)) => Ok(report),
+            Err(failure) => Err(failure),
+        };
+        for table in report
+            .iter()
+            .flat_map(|report| &report.tables)
+            .filter(|table| table.conflicts > 0)
+        {
+            context.log.warn(format!(
+                "{}: {} kept as they were at the destination",
+                table.table,
+                counted(table.conflicts, "row")
+            ));
+        }
+        let unfinished = importer
+            .progress()
+            .read()
+            .into_iter()
+            .filter(|table| table.state != TableState::Finished);
+        ImportOutcome {
+            report,
+            unfinished: unfinished.map(|table| table.table).collect(),
+            claim: importer.take_claim(),
+        }
+    }
+}

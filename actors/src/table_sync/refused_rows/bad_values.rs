@@ -1,0 +1,250 @@
+//! Skips changes with a value that the destination cannot hold, and records their keys (`incremental.on_bad_value: skip`).
+
+use std::{
+    hash::{DefaultHasher, Hash as _, Hasher as _},
+    sync::{Arc, atomic::Ordering},
+};
+
+use async_trait::async_trait;
+use oms_core::{
+    Applier, ApplierLayer, ApplyMode, Claim, ErrorCode, Failure, LaneId, LaneState, LayeredClaim, Record,
+    RecordReader, RowOp, SqlDialect, TableName, TablePair, codes,
+};
+use oms_plan::{server_charsets, server_id};
+use serde::{Deserialize, Serialize};
+
+use super::failed_change::FailedChange;
+use crate::table_sync::{TableStates, state::transitions::ParkCause};
+
+/// A change that was skipped. It is kept at the destination, because keys belong in no log and no metadata.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct SkippedChange {
+    /// The table's source name.
+    pub table: TableName,
+    /// The change's kind and key.
+    pub change: FailedChange,
+    /// The destination's error.
+    pub cause: String,
+}
+
+impl SkippedChange {
+    /// Up to `limit` of those of a table, one for each row.
+    ///
+    /// # Errors
+    /// Those of the destination; `OMS-APPLY-0008` when a record cannot be read.
+    pub async fn read(
+        records: &dyn RecordReader,
+        table: &TableName,
+        limit: u32,
+    ) -> Result<Vec<Self>, Failure> {
+        let parse = |record: &Record| {
+            serde_json::from_slice(&record.content).map_err(|_| {
+                Failure::new(
+                    codes::apply::INTERNAL,
+                    "the record of a skipped change is damaged",
+                )
+            })
+        };
+        records
+            .read(&list(table), 0, limit)
+            .await?
+            .iter()
+            .map(parse)
+            .collect()
+    }
+
+    fn record(&self) -> Result<Record, Failure> {
+        // Numbered by its key, so that a transaction that is applied again adds no record.
+        let mut hasher = DefaultHasher::new();
+        self.change.condition.hash(&mut hasher);
+        let content =
+            serde_json::to_vec(self).map_err(|e| Failure::new(codes::apply::INTERNAL, e.to_string()))?;
+        Ok(Record {
+            list: list(&self.table),
+            number: hasher.finish() >> 2,
+            content: content.into(),
+        })
+    }
+}
+
+fn group(table: &TableName) -> String {
+    format!(
+        "skipped-{:08x}{:08x}",
+        server_id(&table.database),
+        server_id(&table.table)
+    )
+}
+
+fn list(table: &TableName) -> String {
+    format!("{}/rows", group(table))
+}
+
+fn is_bad_value(code: ErrorCode) -> bool {
+    code == codes::dst::VALUE_NOT_REPRESENTABLE
+}
+
+/// Also a row that is not as expected, which an earlier skip may explain.
+fn is_refusal(code: ErrorCode) -> bool {
+    is_bad_value(code) || [codes::apply::ROW_MISSING, codes::apply::ROW_EXISTS].contains(&code)
+}
+
+impl TableStates {
+    /// Whether this failure of a run is the first bad value, so that the next run skips it. Until then no savepoints are paid for.
+    pub(crate) fn begins_to_skip(&self, failure: &Failure) -> bool {
+        self.settings.skips_bad_values.is_some()
+            && is_bad_value(failure.code())
+            && !self.expects_bad_values.swap(true, Ordering::Relaxed)
+    }
+
+    /// The claim for a run of these tables.
+    pub(crate) fn skipping_bad_values(
+        self: &Arc<Self>,
+        claim: Arc<dyn Claim>,
+        pairs: Arc<Vec<TablePair>>,
+    ) -> Arc<dyn Claim> {
+        let is_needed =
+            self.expects_bad_values.load(Ordering::Relaxed) || !self.record().incomplete.is_empty();
+        match self.settings.skips_bad_values.clone().filter(|_| is_needed) {
+            None => claim,
+            Some(dialect) => Arc::new(LayeredClaim {
+                claim,
+                layer: Arc::new(SkipPolicy {
+                    states: self.clone(),
+                    pairs,
+                    dialect,
+                }),
+            }),
+        }
+    }
+
+    /// Makes a skip durable and known to the metadata. That must precede the commit of its transaction.
+    async fn note_skipped(&self, skipped: &SkippedChange, cause: ParkCause) -> Result<(), Failure> {
+        let _alone = self.skipping.lock().await;
+        let ((context, claim), name) = (self.owner()?, &skipped.table);
+        if !self.record().incomplete.contains_key(name) {
+            context.log.error(format!(
+                "{name} is incomplete: a change is skipped: {}",
+                skipped.cause
+            ));
+            let since = (cause, self.settings.metadata.now_ms());
+            self.update(|record| drop(record.incomplete.insert(name.clone(), since)))
+                .await?;
+        }
+        claim.record_writer()?.put(&[skipped.record()?]).await?;
+        self.report().await
+    }
+
+    /// Removes the keys of these tables' skipped changes.
+    pub(crate) async fn forget_skipped(&self, tables: &[TableName]) -> Result<(), Failure> {
+        let record = self.record();
+        for table in tables
+            .iter()
+            .filter(|table| record.incomplete.contains_key(table))
+        {
+            self.owner()?
+                .1
+                .record_writer()?
+                .remove_lists(&group(table))
+                .await?;
+        }
+        Ok(())
+    }
+}
+
+struct SkipPolicy {
+    states: Arc<TableStates>,
+    pairs: Arc<Vec<TablePair>>,
+    dialect: Arc<dyn SqlDialect>,
+}
+
+impl SkipPolicy {
+    /// Gets past the refusal of a single change, or gives it back.
+    async fn resolve(
+        &self,
+        applier: &mut dyn Applier,
+        op: &RowOp,
+        mut refusal: Failure,
+    ) -> Result<(), Failure> {
+        // A foreign key action has no single key to record.
+        let Some(pair) = self.pairs.get(op.table as usize).filter(|_| !op.cascades) else {
+            return Err(refusal);
+        };
+        let name = &pair.source.name;
+        if !is_bad_value(refusal.code()) {
+            if !self.states.record().incomplete.contains_key(name) {
+                return Err(refusal);
+            }
+            let overwriting = match pair.key {
+                Some(_) => RowOp {
+                    mode: ApplyMode::Safe,
+                    ..op.clone()
+                },
+                None if op.after.is_none() => return Ok(()),
+                None => RowOp {
+                    before: None,
+                    ..op.clone()
+                },
+            };
+            match applier.try_write(&[overwriting], is_refusal).await? {
+                Some(again) => refusal = again,
+                None => return Ok(()),
+            }
+        }
+        let skipped = SkippedChange {
+            table: name.clone(),
+            change: FailedChange::describe(op, pair, &*self.dialect, &*server_charsets()),
+            cause: refusal.to_string(),
+        };
+        self.states
+            .note_skipped(&skipped, ParkCause::from(&refusal))
+            .await
+    }
+}
+
+#[async_trait]
+impl ApplierLayer for SkipPolicy {
+    async fn applier(self: Arc<Self>, claim: &dyn Claim, lane: LaneId) -> Result<Box<dyn Applier>, Failure> {
+        Ok(Box::new(SkippingApplier {
+            applier: claim.applier(lane).await?,
+            policy: self,
+        }))
+    }
+}
+
+struct SkippingApplier {
+    applier: Box<dyn Applier>,
+    policy: Arc<SkipPolicy>,
+}
+
+#[async_trait]
+impl Applier for SkippingApplier {
+    // Without the usual time limit: finding many refused changes takes long.
+    async fn begin(&mut self) -> Result<(), Failure> {
+        self.applier.begin_streamed().await
+    }
+
+    /// Halves what is refused until a single change is left.
+    async fn write(&mut self, ops: &[RowOp]) -> Result<(), Failure> {
+        let mut parts = vec![ops];
+        while let Some(part) = parts.pop() {
+            match (self.applier.try_write(part, is_refusal).await?, part) {
+                (None, _) => {}
+                (Some(refusal), []) => return Err(refusal),
+                (Some(refusal), [op]) => self.policy.resolve(&mut *self.applier, op, refusal).await?,
+                (Some(_), _) => {
+                    let (first, second) = part.split_at(part.len() / 2);
+                    parts.extend([second, first]);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn commit(&mut self, state: &LaneState) -> Result<(), Failure> {
+        self.applier.commit(state).await
+    }
+
+    async fn rollback(&mut self) -> Result<(), Failure> {
+        self.applier.rollback().await
+    }
+}

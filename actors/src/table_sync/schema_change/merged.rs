@@ -1,0 +1,418 @@
+//! Decides about merged tables: when they are equal enough to be copied, how a new one joins, and, for a source that logs no DDL,
+//! which changes of their columns are made in place.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use oms_connector::{SchemaChange, TableAlteration};
+use oms_core::{BackfillValues, Column, Failure, TableName, TableNameMapping, TableSchema, codes};
+use oms_proto::meta::ProjectRecord;
+use oms_schema::{ChangeStage, Difference, TablePart, differences};
+use oms_transform::{common_backfill, merge_problems, merged_schema};
+use serde::{Deserialize, Serialize};
+
+use super::policy::not_rebuilt;
+use crate::table_sync::{
+    SchemaChangeRefusal, TableStates,
+    batch::formation::present_tables,
+    edited_objects,
+    state::transitions::{CopyMode, DetachedTable, ParkCause, TablePhase},
+};
+
+/// A column that only some shards have. The destination's rows of the others hold its backfill value.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Backfill {
+    destination: TableName,
+    column: String,
+    /// An encoded row of that value.
+    value: Vec<u8>,
+}
+
+fn awaits_equality(table: &DetachedTable) -> bool {
+    matches!(&table.phase, TablePhase::Parked(cause) if cause.awaits_equality)
+}
+
+/// The columns that only some shards have once the shards' due `changes` are made in place, or why they cannot be. A shard that adds
+/// a column must give its rows the `recorded` value, which they have at the destination.
+fn backfills(
+    destination: &TableName,
+    shards: &[TableSchema],
+    values: &BackfillValues,
+    changes: &[TableAlteration],
+    recorded: &[Backfill],
+) -> Result<Vec<Backfill>, String> {
+    let merged = merged_schema(shards).map_err(|problems| problems.into_iter().next().unwrap_or_default())?;
+    let names: BTreeSet<&TableName> = shards.iter().map(|shard| &shard.name).collect();
+    let changes = changes
+        .iter()
+        .filter(|table| names.contains(&table.names.source))
+        .flat_map(|table| &table.changes)
+        .map(|change| &change.difference);
+    let value_of =
+        |shard: &TableName, column: &Column| values.get(&(shard.clone(), column.name.clone())).cloned();
+    let mut partial = Vec::new();
+    for column in &merged.columns {
+        let name = &column.name;
+        let due = changes
+            .clone()
+            .find(|d| d.part == TablePart::Column && d.name() == name);
+        if due.is_some_and(|d| d.wanted.is_none()) {
+            return Err(format!("only some have lost the column `{name}`"));
+        }
+        let is_partial = shards.iter().any(|shard| shard.column_index(name).is_none());
+        let earlier = recorded
+            .iter()
+            .find(|b| b.destination == *destination && b.column == *name);
+        if !is_partial && earlier.is_none() && due.is_none() {
+            continue;
+        }
+        let value = common_backfill(shards, column, &value_of)
+            .map(|row| row.as_bytes().to_vec())
+            .filter(|value| earlier.is_none_or(|earlier| earlier.value == *value))
+            .ok_or_else(|| {
+                format!("their rows did not all get the same constant in the new column `{name}`")
+            })?;
+        if is_partial {
+            partial.push(Backfill {
+                destination: destination.clone(),
+                column: name.clone(),
+                value,
+            });
+        }
+    }
+    Ok(partial)
+}
+
+/// Plans a change that several merged tables share only once, and restricts their destination only when all are equal.
+pub(crate) fn alter_merged_once(plan: &mut Vec<TableAlteration>) {
+    let mut firsts: BTreeMap<TableName, TableAlteration> = BTreeMap::new();
+    for mut table in plan.drain(..) {
+        let Some(first) = firsts.get_mut(&table.names.destination) else {
+            firsts.insert(table.names.destination.clone(), table);
+            continue;
+        };
+        if !differences(&table.wanted, &first.wanted).is_empty() {
+            first.changes.retain(|change| change.stage <= ChangeStage::Relax);
+        }
+        let is_known = |d: &Difference| {
+            first
+                .changes
+                .iter()
+                .any(|other| other.difference.part == d.part && other.difference.name() == d.name())
+        };
+        table
+            .changes
+            .retain(|change| change.stage <= ChangeStage::Relax && !is_known(&change.difference));
+        first.changes.append(&mut table.changes);
+    }
+    plan.extend(firsts.into_values());
+}
+
+impl TableStates {
+    /// Why these shards cannot be copied in this mode yet. A rebuild creates the table from one of them, so it needs them equal.
+    async fn member_problem(
+        &self,
+        destination: &TableName,
+        shards: &[TableSchema],
+        mode: CopyMode,
+    ) -> Result<Option<String>, Failure> {
+        let (settings, rebuilds) = (&self.settings, mode == CopyMode::Rebuild);
+        if settings.new_tables.is_none() || rebuilds && settings.catalog.is_none() {
+            return Ok(merge_problems(shards).into_iter().next());
+        }
+        let merged = match merged_schema(shards) {
+            Ok(merged) if rebuilds => merged,
+            other => return Ok(other.err().and_then(|problems| problems.into_iter().next())),
+        };
+        for shard in shards {
+            if let Some(column) = merged
+                .columns
+                .iter()
+                .find(|c| shard.column_index(&c.name).is_none())
+            {
+                return Ok(Some(format!("{}: has no column `{}`", shard.name, column.name)));
+            }
+        }
+        // These schemas lack enum labels, and the unique keys whose old values are not logged.
+        let Some(rebuilder) = &settings.rebuilder else {
+            return Ok(None);
+        };
+        let mapping = |shard: &TableSchema| TableNameMapping {
+            source: shard.name.clone(),
+            destination: destination.clone(),
+        };
+        let tables: Vec<TableNameMapping> = shards.iter().map(mapping).collect();
+        let project = settings.with_project(Clone::clone)?;
+        rebuilder.merge_problem(&project, &tables).await
+    }
+
+    /// Parks the merged tables whose definitions differ: a schema change has not reached all of them. Says whether there are any.
+    pub(crate) async fn park_unequal_members(&self, present: &[TableSchema]) -> Result<bool, Failure> {
+        if !self.settings.merges {
+            return Ok(false);
+        }
+        let record = self.record();
+        let mut groups: BTreeMap<&TableName, (&TableName, &DetachedTable, Vec<TableSchema>)> =
+            BTreeMap::new();
+        for schema in present {
+            if let Some(table) = record.tables.get(&schema.name) {
+                let (.., shards) =
+                    groups
+                        .entry(&table.destination)
+                        .or_insert((&schema.name, table, Vec::new()));
+                shards.push(schema.clone());
+            }
+        }
+        groups.retain(|_, (.., shards)| shards.len() > 1);
+        let mut parked = Vec::new();
+        for (destination, (name, table, shards)) in groups {
+            if let Some(problem) = Box::pin(self.member_problem(destination, &shards, table.mode)).await? {
+                let message =
+                    format!("the merged tables are copied once all have the same definition: {problem}");
+                let cause = ParkCause::from(&Failure::new(codes::schema::DEFINITION_DIFFERS, message));
+                parked.push((
+                    name.clone(),
+                    table.clone().parked(ParkCause {
+                        awaits_equality: true,
+                        ..cause
+                    }),
+                ));
+            }
+        }
+        self.detach_all(parked).await
+    }
+
+    /// Whether the source has these shards with equal definitions, as far as a copy in this mode needs that.
+    async fn are_equal(
+        &self,
+        destination: &TableName,
+        names: &[TableName],
+        mode: CopyMode,
+    ) -> Result<bool, Failure> {
+        let source = (self.settings.source)(None)?;
+        let shards = present_tables(&*source, names).await?;
+        Ok(shards.len() < 2
+            || Box::pin(self.member_problem(destination, &shards, mode))
+                .await?
+                .is_none())
+    }
+
+    /// Lets a new table join those that it is merged with: by a repair if it is defined like them, otherwise by a rebuild. Says
+    /// whether there are any that the destination has.
+    pub(crate) async fn add_merge_member(
+        &self,
+        name: &TableName,
+        change: &SchemaChange,
+        refusal: SchemaChangeRefusal,
+    ) -> Result<bool, Failure> {
+        let (record, selection) = (self.record(), self.settings.selection()?);
+        let group = Vec::from_iter(selection.with_merged_tables(&record, &change.objects));
+        let states: Vec<&DetachedTable> = group
+            .iter()
+            .filter_map(|shard| record.tables.get(shard))
+            .collect();
+        let Some(destination) = selection.destination(name) else {
+            return Ok(false);
+        };
+        if group.len() < 2 || states.iter().any(|table| table.is_new()) {
+            return Ok(false);
+        }
+        let is_plain = |project: &ProjectRecord| {
+            let edited = edited_objects(project);
+            group
+                .iter()
+                .all(|shard| self.customization(project, &edited, shard).is_none())
+        };
+        // The table takes part in a copy that is agreed on. A repair deletes rows, so a new one needs what a
+        // rebuild needs, but for the size.
+        let mode = match states.first() {
+            _ if refusal.obstacle.is_some() => None,
+            Some(table) => (!table.is_parked()).then_some(table.mode),
+            None => (self.settings.automatic_rebuild.is_ok() && self.settings.with_project(is_plain)?)
+                .then_some(CopyMode::Repair),
+        };
+        if let Some(mode) = mode
+            && (mode == CopyMode::Rebuild || self.are_equal(&destination, &group, CopyMode::Rebuild).await?)
+        {
+            let now_ms = self.settings.metadata.now_ms();
+            let table = DetachedTable::waiting(destination, mode, change.description.clone(), now_ms);
+            self.detach_all(vec![(name.clone(), table)]).await?;
+            return Ok(true);
+        }
+        match self.take_over(change, refusal).await? {
+            Some(obstacle) => Err(not_rebuilt(change, &obstacle)),
+            None => Ok(true),
+        }
+    }
+
+    /// For a source that logs no DDL, between planning these changes and making them: has the shards rebuilt whose destination cannot
+    /// follow in place, and lets parked ones wait that have become equal. Says whether a state has changed; the changes are void then.
+    pub(crate) async fn follow_merged_tables(&self, changes: &[TableAlteration]) -> Result<bool, Failure> {
+        let (before, listed) = (self.record(), self.settings.selection()?.listed);
+        let mut groups: BTreeMap<TableName, Vec<TableName>> = BTreeMap::new();
+        for (name, destination) in listed {
+            groups.entry(destination).or_default().push(name);
+        }
+        for (destination, names) in &groups {
+            let state = names.first().and_then(|name| before.tables.get(name));
+            if let Some(table) = state.filter(|table| awaits_equality(table)) {
+                Box::pin(self.release_members(destination, names, table.mode)).await?;
+            }
+        }
+        groups.retain(|_, names| names.len() > 1 && names.iter().all(|name| self.takes_columns(name)));
+        let names: Vec<TableName> = groups.values().flatten().cloned().collect();
+        let source = (self.settings.source)(None)?;
+        let present = present_tables(&*source, &names).await?;
+        let values = source.backfill_values(&present).await?;
+        let mut present: BTreeMap<TableName, TableSchema> =
+            present.into_iter().map(|t| (t.name.clone(), t)).collect();
+        let mut partial = Vec::new();
+        for (destination, names) in &groups {
+            let shards: Vec<TableSchema> = names.iter().filter_map(|name| present.remove(name)).collect();
+            let Some(first) = shards.first() else { continue };
+            let found = backfills(destination, &shards, &values, changes, &before.backfills);
+            match found {
+                Ok(found) => partial.extend(found),
+                Err(why) => {
+                    let message =
+                        format!("the tables that are merged into {destination} have changed: {why}");
+                    let failure = Failure::new(codes::apply::DDL_NOT_FOLLOWED, message).of_table(&first.name);
+                    Box::pin(self.rebuild(failure)).await?;
+                }
+            }
+        }
+        self.update(|record| record.backfills = partial).await?;
+
+        Ok(before.tables != self.record().tables)
+    }
+
+    /// Lets parked shards wait for their copy if they have become equal.
+    async fn release_members(
+        &self,
+        destination: &TableName,
+        names: &[TableName],
+        mode: CopyMode,
+    ) -> Result<(), Failure> {
+        // The copy meets any other error again, and reports it.
+        let stays_parked = match self.are_equal(destination, names, mode).await {
+            Err(failure) if failure.is_transient() => return Err(failure),
+            found => matches!(found, Ok(false)),
+        };
+        if stays_parked {
+            return Ok(());
+        }
+        self.update(|record| record.release_merged(destination))
+            .await
+            .map(drop)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use oms_core::{ColumnType, Key, KeyPart, RowBuilder, Value};
+
+    use super::*;
+
+    fn name(table: &str) -> TableName {
+        TableName::new("d", table)
+    }
+
+    /// The shards `0`, `1`, …, each with the column `n` and this backfill value, or without that column.
+    fn judged(
+        shards: &[Option<i64>],
+        due: &[TableAlteration],
+        recorded: &[Backfill],
+    ) -> Result<Vec<Backfill>, String> {
+        let column = |name: &str| Column {
+            name: name.to_owned(),
+            ty: ColumnType::Integer {
+                bytes: 4,
+                unsigned: false,
+            },
+            nullable: false,
+            generated: None,
+            invisible: false,
+            declared: Default::default(),
+        };
+        let (mut schemas, mut values) = (Vec::new(), BackfillValues::new());
+        for (number, value) in shards.iter().enumerate() {
+            let mut schema = TableSchema {
+                name: name(&number.to_string()),
+                engine: String::new(),
+                columns: vec![column("id")],
+                keys: vec![Key {
+                    name: "PRIMARY".to_owned(),
+                    primary: true,
+                    parts: vec![KeyPart {
+                        column: Some(0),
+                        prefix: None,
+                    }],
+                }],
+                estimated_rows: 0,
+                estimated_bytes: 0,
+                cascades: Vec::new(),
+            };
+            if let Some(value) = value {
+                schema.columns.push(column("n"));
+                let row = RowBuilder::build([Value::Int(*value)].into_iter()).unwrap();
+                values.insert((schema.name.clone(), "n".to_owned()), row);
+            }
+            schemas.push(schema);
+        }
+        backfills(&name("all"), &schemas, &values, due, recorded)
+    }
+
+    fn change(shard: &str, adds: bool) -> TableAlteration {
+        let of = |has: bool| {
+            oms_schema::TableDefinition::parse(&format!(
+                "CREATE TABLE `t` (`id` int{})",
+                if has { ", `n` int" } else { "" }
+            ))
+            .unwrap()
+        };
+        let change = oms_schema::PlannedChange {
+            difference: differences(&of(adds), &of(!adds)).remove(0),
+            stage: ChangeStage::Relax,
+            statements: vec!["ALTER".to_owned()],
+        };
+        TableAlteration {
+            names: TableNameMapping {
+                source: name(shard),
+                destination: name("all"),
+            },
+            wanted: of(adds),
+            baseline: of(!adds),
+            changes: vec![change],
+            refusal: None,
+            own_indexes: Vec::new(),
+            losses: Vec::new(),
+        }
+    }
+
+    #[test]
+    fn a_column_is_added_in_place_while_all_rows_get_one_value() {
+        let added = [change("0", true)];
+        let recorded = judged(&[Some(7), None], &added, &[]).unwrap();
+        assert_eq!(recorded.len(), 1);
+        assert_eq!(judged(&[Some(7), None], &[], &recorded), Ok(recorded.clone()));
+        assert_eq!(judged(&[Some(7), Some(7)], &[], &recorded), Ok(Vec::new()));
+        judged(&[Some(7), Some(8)], &[], &recorded).unwrap_err();
+        judged(&[Some(8), Some(8)], &[], &recorded).unwrap_err();
+        judged(&[Some(7), Some(8)], &added, &[]).unwrap_err();
+        // After the rebuild.
+        assert_eq!(judged(&[Some(7), Some(8)], &[], &[]), Ok(Vec::new()));
+    }
+
+    #[test]
+    fn a_column_is_dropped_once_and_only_when_all_have_lost_it() {
+        let mut dropped = vec![change("0", false), change("1", false)];
+        judged(&[None, Some(7)], &dropped[..1], &[]).unwrap_err();
+        assert_eq!(judged(&[None, None], &dropped, &[]), Ok(Vec::new()));
+        for mut plan in [
+            std::mem::take(&mut dropped),
+            vec![change("0", true), change("1", true)],
+        ] {
+            alter_merged_once(&mut plan);
+            assert_eq!(plan.iter().flat_map(|table| &table.changes).count(), 1);
+        }
+    }
+}

@@ -1,0 +1,59 @@
+//! Orders table copies to a queue after the main stream's DDL, because messages cannot be taken back.
+
+use std::time::Duration;
+
+use oms_core::{Failure, Source, TableName, codes};
+
+use crate::table_sync::{
+    TableStates,
+    copy::worker::{BatchMembers, TableWorker},
+};
+
+/// How long a worker waits for a main stream that does not move. The worker's hold on a full change log may be the cause.
+const STALL_TIMEOUT: Duration = Duration::from_secs(60);
+
+impl TableStates {
+    /// The tables that the main stream leaves out, at the source and in messages.
+    pub(crate) fn detached_tables(&self) -> Vec<(TableName, TableName)> {
+        let record = self.record();
+        let left_out = record
+            .tables
+            .iter()
+            .filter(|(_, t)| !t.is_streamed() && !t.is_view);
+        left_out
+            .map(|(name, table)| (name.clone(), table.destination.clone()))
+            .collect()
+    }
+}
+
+impl TableWorker {
+    /// To a queue: returns once the main stream has judged all DDL in the definitions that were just read. Rows that were decoded
+    /// or filtered by a later definition would reach consumers before the copy begins again.
+    pub(crate) async fn await_main_stream(&mut self, source: &dyn Source) -> Result<(), Failure> {
+        if !self.states.settings.publishes() || self.states.settings.catalog.is_some() {
+            return Ok(());
+        }
+        let read_at = source.current_position().await?;
+        loop {
+            let at = self.main.borrow().clone();
+            if at >= read_at {
+                break;
+            }
+            let has_moved = tokio::time::timeout(STALL_TIMEOUT, self.main.wait_for(|now| *now != at))
+                .await
+                .is_ok_and(|moved| moved.is_ok());
+            if !has_moved {
+                let message =
+                    format!("the main stream stays at {at}, and the copy waits for it at {read_at}");
+                return Err(Failure::new(codes::apply::POSITION_BEHIND_STORE, message));
+            }
+        }
+        let is_replaced =
+            BatchMembers::from_record(&self.states.record()) != BatchMembers::from_record(&self.record);
+        if is_replaced {
+            // The coordinator drops this task.
+            std::future::pending::<()>().await;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,136 @@
+//! Repairs and rebuilds the topics of a batch's tables.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use oms_connector::RebuiltTable;
+use oms_core::{Claim, DdlAnnouncement, DdlStatementKind, Failure, TableName, TablePair, codes, counted};
+use oms_plan::DestinationKind;
+use oms_publish::{RepairOutcome, TopicRepair};
+
+use crate::table_sync::{
+    copy::{fill::BatchFill, pace::Pace, worker::TableWorker},
+    state::transitions::CopyMode,
+};
+
+impl BatchFill {
+    /// Sends the rows that differ. The main stream has sent the table's changes up to the batch's start and no others, and the
+    /// later ones follow the repair, so the last message of each key is its latest.
+    async fn repair_topic(&self, pair: &TablePair, only_deletes: bool) -> Result<RepairOutcome, Failure> {
+        let (topics, name) = (self.settings.topics.as_ref(), &pair.source.name);
+        let topics =
+            topics.ok_or_else(|| Failure::new(codes::apply::INTERNAL, "the destination has no topics"))?;
+        self.begin_long_step(format!("repairing the topic of {name}"));
+        let (token, pace) = (&self.settings.token(self.context.epoch), Pace::new());
+        let repair = TopicRepair {
+            source: &*self.batch.source,
+            pair,
+            token,
+            spill_dir: &self.settings.resume.spill_dir,
+            reads: &pace.reads,
+            writes: &pace.writes,
+            only_deletes,
+        };
+        let outcome = pace
+            .run(self, Box::pin(topics.repair(&repair)))
+            .await
+            .map_err(|failure| failure.of_table(name))?;
+        self.context.log.info(format!(
+            "the topic of {name} is repaired by {}",
+            counted(outcome.sent, "change")
+        ));
+        Ok(outcome)
+    }
+
+    /// At Kafka: deletes the stale rows of the rebuilt tables that have a key. Returns the tables of which none is left.
+    async fn delete_stale_rows(&self, pairs: &[TablePair]) -> Result<BTreeSet<TableName>, Failure> {
+        let (settings, mut cleared) = (&self.settings, BTreeSet::new());
+        for (pair, (name, table)) in pairs.iter().zip(&self.batch.tables) {
+            let has_all_changes = settings
+                .cascades
+                .choices
+                .get(name)
+                .is_none_or(|c| c.changes.is_all());
+            let is_rebuilt = table.mode == CopyMode::Rebuild && table.is_imported();
+            if !(settings.plan.destination == DestinationKind::Kafka
+                && is_rebuilt
+                && pair.key.is_some()
+                && has_all_changes)
+            {
+                continue;
+            }
+            match self.repair_topic(pair, true).await {
+                Ok(outcome) => cleared.extend(outcome.is_complete.then(|| name.clone())),
+                Err(failure) if failure.is_transient() || failure.is_fenced() => return Err(failure),
+                Err(failure) => self
+                    .context
+                    .log
+                    .warn(format!("the stale rows of {name} get no deletes: {failure}")),
+            }
+        }
+        Ok(cleared)
+    }
+}
+
+impl TableWorker {
+    /// Repairs the topics of the compared tables that are not finished yet.
+    pub(crate) async fn repair_topics(
+        &mut self,
+        fill: &BatchFill,
+        pairs: &[TablePair],
+    ) -> Result<(), Failure> {
+        for (pair, (name, table)) in pairs.iter().zip(&fill.batch.tables) {
+            if table.is_compared() && !self.repair_checkpoints.is_finished(name).await? {
+                if fill.repair_topic(pair, false).await?.has_former_keys {
+                    let reason = "rows have messages in several partitions or under several keys";
+                    self.states.report_former_keys(name, reason).await?;
+                }
+                let claim = fill.claim(Arc::default()).await?;
+                self.repair_checkpoints
+                    .finish(name, &*claim.record_writer()?)
+                    .await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Makes consumers forget the stale rows of the rebuilt tables: by deletes where that is possible, otherwise by TRUNCATE.
+    pub(crate) async fn clear_topics(&mut self, fill: &BatchFill) -> Result<(), Failure> {
+        let pairs = fill.pairs().await?;
+        self.await_main_stream(&*fill.batch.source).await?;
+        // A claim creates the topics of new tables.
+        drop(fill.claim(pairs.clone()).await?);
+        let (cleared, mut truncated) = (fill.delete_stale_rows(&pairs).await?, self.record.rebuilt());
+        // A consumer that applies RENAME has rows whose messages name another table, and those get no deletes.
+        truncated.retain(|table| fill.settings.removals.statements || !cleared.contains(&table.names.source));
+        self.announce(&*fill.claim(Arc::default()).await?, &truncated)
+            .await?;
+        Box::pin(self.states.report_copied_topics(&self.record, &cleared)).await
+    }
+
+    /// Instructs a queue's consumers to forget the rows of these tables.
+    async fn announce(&self, claim: &dyn Claim, tables: &[RebuiltTable]) -> Result<(), Failure> {
+        claim.forget_announcements().await?;
+        for (part, RebuiltTable { names, is_dropped }) in (0..).zip(tables) {
+            let (kind, verb) = match is_dropped {
+                // The source's own statement may have been sent before.
+                true => (DdlStatementKind::DropTable, "DROP TABLE IF EXISTS"),
+                false => (DdlStatementKind::TruncateTable, "TRUNCATE TABLE"),
+            };
+            let announcement = DdlAnnouncement {
+                number: (self.batch.number, part),
+                kind,
+                statement: format!("{verb} {}", names.destination),
+                is_rebuild: true,
+                tables: vec![(names.source.clone(), names.destination.clone())],
+                position: self.batch.from.clone(),
+                source_time_us: self.states.settings.metadata.now_ms().saturating_mul(1_000),
+                coordinates: None,
+            };
+            claim
+                .announce(&announcement)
+                .await
+                .map_err(|f| f.of_table(&names.source))?;
+        }
+        Ok(())
+    }
+}

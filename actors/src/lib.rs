@@ -9,22 +9,14 @@
 //! no progress.
 
 pub(crate) mod assessment;
-mod behavior;
 mod change_log;
-mod clock;
-mod context;
+mod component;
 pub(crate) mod definitions;
 mod destination;
 mod factory;
-mod live;
-mod log;
-mod log_file;
-mod metadata;
-mod observation;
 pub(crate) mod pairs;
 mod prechecks;
 mod project_ends;
-mod reporter;
 mod shards;
 mod supervision;
 pub(crate) mod switchover_ends;
@@ -34,12 +26,15 @@ pub(crate) mod trigger_watch;
 mod components;
 
 pub use assessment::assess;
-pub use behavior::{Behavior, RunCompletion};
 pub use change_log::{
     log_registry::{LogRegistration, LogRegistry, OpenLog},
     other_nodes::{LogConsumer, LogStart, LogStream, NoOtherNodes, OtherNodes, StoreSite, log_consumer},
 };
-pub use clock::{Clock, SystemClock};
+pub use component::{
+    BEHIND_MS, Behavior, Clock, ComponentLog, ComponentObservation, Context, DdlTables, ErrorStreakSummary,
+    LiveOption, LogLevel, LogLine, Metadata, MetadataStore, Progress, ProgressCell, ReportedFact, Reporter,
+    RetriedError, RunCompletion, RunState, SyncBlocker, SystemClock,
+};
 pub use components::{
     anti_entropy::{DIVERGENCE_ALERT_MS, owns_conflict},
     incr_sync::{CONFLICT_ALERT_MS, HISTORY_SPILL_DIR},
@@ -54,7 +49,6 @@ pub use components::{
     incr_sync::{IncrSync, IncrSyncSettings, SettleTarget, UserInterventions},
     store::{LogReaders, Store, StoreSettings, shared_store::SharedStore},
 };
-pub use context::Context;
 pub use definitions::settings::DdlReplicationSettings;
 pub use definitions::{
     DdlDecision, DdlEntry, EntryState, FollowedSelection, NewDatabases, NewTables, SchemaHistoryReader,
@@ -62,12 +56,6 @@ pub use definitions::{
 };
 pub use destination::{PendingEnds, ProjectDestination, refuse_copy_over_production};
 pub use factory::ComponentFactory;
-pub use live::LiveOption;
-pub use log::{ComponentLog, LogLevel, LogLine};
-pub use metadata::{Metadata, MetadataStore};
-pub use observation::{
-    BEHIND_MS, ComponentObservation, ErrorStreakSummary, Progress, ProgressCell, RetriedError, RunState,
-};
 pub use pairs::load_pairs_each;
 pub use prechecks::{
     auto_increment::two_way_auto_increment,
@@ -75,7 +63,6 @@ pub use prechecks::{
 };
 pub use prechecks::{cycles::refuse_cycles, items::precheck_items, shared_topics::shared_topics_item};
 pub use project_ends::ProjectEnds;
-pub use reporter::{DdlTables, ReportedFact, Reporter, SyncBlocker};
 pub use shards::{ShardRegistry, ShardTransport};
 pub use supervision::{ComponentHost, ConnectionLimit, HostError, RestartPolicy};
 pub use switchover_ends::SwitchoverDatabases;

@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::broadcast;
 
-use crate::{Clock, log_file::LogFile};
+use super::{Clock, log_file::LogFile};
 
 /// Lines kept for readers that come late.
 const MAX_KEPT_LINES: usize = 2_000;

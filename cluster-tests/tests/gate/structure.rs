@@ -14,6 +14,7 @@ const LAYERS: &[&[&str]] = &[
         "oms-meta",
         "oms-codec",
         "oms-transform",
+        "oms-session",
     ],
     &["oms-plan"],
     &["oms-apply", "oms-batch", "oms-verify"],

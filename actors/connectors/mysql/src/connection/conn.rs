@@ -11,6 +11,11 @@ use async_trait::async_trait;
 use futures::future::BoxFuture;
 use mysql_async::{DriverError, Error, Row, prelude::FromRow};
 use oms_core::Failure;
+use oms_session::{
+    pool::{PooledSession, SessionFactory, SessionPool},
+    silence::IDLE_TIMEOUT,
+    slow_reads::ReadTimeout,
+};
 
 use super::{
     Endpoint, Flavor, Side,
@@ -18,12 +23,9 @@ use super::{
     facts::LoginFacts,
     failure,
     open::{OpenSession, open_session},
-    pool::{PooledSession, SessionFactory, SessionPool},
     process_list::session_watch,
     session::timeouts,
     session_effect::SessionEffect,
-    silence::IDLE_TIMEOUT,
-    slow_reads::ReadTimeout,
 };
 
 /// The pool of an [`Endpoint`].

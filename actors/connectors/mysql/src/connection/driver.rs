@@ -9,13 +9,12 @@ use mysql_async::{
     consts::StatusFlags,
     prelude::{AsQuery, FromRow, Protocol, Queryable, StatementLike},
 };
+use oms_session::{silence::SessionWatch, slow_reads::ReadTimeout};
 use tokio::time::Instant;
 
 use super::{
     keepalive::{KeptAlive, Ping},
     session_effect::SessionEffect,
-    silence::SessionWatch,
-    slow_reads::ReadTimeout,
 };
 use crate::wire::StatementOutcome;
 

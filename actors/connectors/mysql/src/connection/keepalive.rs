@@ -7,10 +7,9 @@ use std::{
 
 use futures::future::BoxFuture;
 use mysql_async::{DriverError, Error, IoError};
+use oms_session::silence::{KEEPALIVE_INTERVAL, SessionWatch, Silence};
 use tokio::sync::{Mutex, MutexGuard};
 use tokio_util::task::AbortOnDropHandle;
-
-use super::silence::{KEEPALIVE_INTERVAL, SessionWatch, Silence};
 
 /// A connection that can be pinged.
 pub(crate) trait Ping: Send + 'static {

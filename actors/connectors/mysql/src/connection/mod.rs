@@ -11,15 +11,12 @@ mod identity;
 pub(crate) mod keepalive;
 mod oceanbase_errors;
 mod open;
-pub mod pool;
 mod process_list;
 mod reach;
 mod server_assertion;
 mod server_info;
 mod session;
 mod session_effect;
-pub mod silence;
-pub mod slow_reads;
 mod start_time;
 
 pub use crate::wire::{ClientCertificate, TlsSettings};

@@ -8,12 +8,9 @@ use std::sync::Arc;
 use futures::FutureExt as _;
 use mysql_async::{FromRowError, Row, prelude::FromRow};
 use oms_core::{Failure, codes};
+use oms_session::silence::{SessionList, SessionWatch};
 
-use super::{
-    Endpoint, ErrorClass, Flavor, Side, failure,
-    open::open_session,
-    silence::{SessionList, SessionWatch},
-};
+use super::{Endpoint, ErrorClass, Flavor, Side, failure, open::open_session};
 
 const ER_CANNOT_CONVERT_STRING: u16 = 3854;
 

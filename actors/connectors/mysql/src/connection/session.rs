@@ -3,8 +3,9 @@
 use std::{collections::VecDeque, time::Duration};
 
 use mysql_async::Error;
+use oms_session::silence::IDLE_TIMEOUT;
 
-use super::{DriverConnection, Flavor, Side, silence::IDLE_TIMEOUT};
+use super::{DriverConnection, Flavor, Side};
 
 /// Source: nothing is written, and an empty mode keeps every statement's meaning the same on every
 /// server (no ANSI_QUOTES, no PIPES_AS_CONCAT, no NO_BACKSLASH_ESCAPES, no PAD_CHAR_TO_FULL_LENGTH,

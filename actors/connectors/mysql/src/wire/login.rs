@@ -5,10 +5,11 @@ use std::{io, time::Duration};
 use bytes::Bytes;
 use mysql_async::{Error, IoError, ServerError};
 use oms_core::{Failure, codes};
+use oms_session::silence::set_tcp_keepalive;
 use tokio::net::TcpStream;
 
 use super::{auth::AuthMethod, bytes_reader::BytesReader, encryption::Stream, packet::PacketStream};
-use crate::connection::{Endpoint, Side, TlsMode, failure, silence::set_tcp_keepalive};
+use crate::connection::{Endpoint, Side, TlsMode, failure};
 
 const LONG_PASSWORD: u32 = 1;
 const PROTOCOL_41: u32 = 1 << 9;

@@ -1,4 +1,4 @@
-//! Applies the rule of [`oms_mysql::connection::silence`] to PostgreSQL.
+//! Applies the rule of [`oms_session::silence`] to PostgreSQL.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use oms_core::{
     Failure,
     codes::{dst, src},
 };
-use oms_mysql::connection::{
+use oms_session::{
     pool::SessionPool,
     silence::{KEEPALIVE_INTERVAL, SessionList, SessionWatch, Silence},
 };

@@ -4,7 +4,7 @@ use std::{ops::Deref, sync::Arc};
 
 use async_trait::async_trait;
 use oms_core::Failure;
-use oms_mysql::connection::pool::{PooledSession, SessionFactory, SessionPool};
+use oms_session::pool::{PooledSession, SessionFactory, SessionPool};
 
 use super::{Endpoint, Side, session::Connection, stream};
 use crate::schema::value_policy::ValuePolicy;

@@ -4,7 +4,7 @@ use std::{io, time::Duration};
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use oms_core::{Failure, codes};
-use oms_mysql::connection::silence::SessionWatch;
+use oms_session::silence::SessionWatch;
 use postgres_protocol::{
     authentication::{
         md5_hash,

@@ -12,7 +12,7 @@ use oms_core::{
     Failure,
     codes::{dst, src},
 };
-use oms_mysql::connection::{silence::IDLE_TIMEOUT, slow_reads::ReadTimeout};
+use oms_session::{silence::IDLE_TIMEOUT, slow_reads::ReadTimeout};
 use tokio_postgres::{
     Client, Config, NoTls, Row, SimpleQueryMessage,
     config::SslMode,

@@ -7,7 +7,8 @@ use oms_core::{
     Failure,
     codes::{dst, src},
 };
-use oms_mysql::connection::{TlsSettings, silence::set_tcp_keepalive};
+use oms_mysql::connection::TlsSettings;
+use oms_session::silence::set_tcp_keepalive;
 use tokio::{
     io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _},
     net::TcpStream,

@@ -4,7 +4,7 @@ use std::pin::Pin;
 
 use futures::StreamExt as _;
 use oms_core::{Failure, Row, RowBatch, RowBuilder, TableName, Value, codes};
-use oms_mysql::connection::slow_reads::ReadTimeout;
+use oms_session::slow_reads::ReadTimeout;
 use tokio::time::Instant;
 use tokio_postgres::CopyOutStream;
 

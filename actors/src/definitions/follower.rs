@@ -32,9 +32,10 @@ use super::{
     replicated_tables::ReplicatedTables,
     selection::FollowedSelection,
     settings::StartRows,
+    table_fallback::TableFallback,
     verdict::{DdlAction, DdlPlanner, DdlVerdict, is_about, shortened, unusable_key},
 };
-use crate::{ComponentLog, table_sync::TableStates};
+use crate::ComponentLog;
 
 /// Converts a schema derived from DDL to the form in which the source reports that table.
 pub(crate) type SchemaNormalizer = Arc<dyn Fn(TableSchema) -> Result<TableSchema, Failure> + Send + Sync>;
@@ -51,7 +52,7 @@ pub(crate) struct DdlReplicatorDeps {
     pub(crate) decisions: Vec<DdlDecision>,
     pub(crate) start_rows: StartRows,
     /// `None` if single tables cannot be copied.
-    pub(crate) table_states: Option<Arc<TableStates>>,
+    pub(crate) table_states: Option<Arc<dyn TableFallback>>,
     /// `None` unless the project is a link of a replication group.
     pub(crate) group: Option<Arc<GroupLink>>,
     pub(crate) log: Arc<ComponentLog>,
@@ -346,9 +347,7 @@ impl DdlReplicator {
                         .await);
                     }
                     if let Some(states) = self.parts.table_states.as_ref().filter(|_| is_inexact)
-                        && Box::pin(states.rebuild_obstacle(&verdict.concerned))
-                            .await?
-                            .is_none()
+                        && states.rebuild_obstacle(&verdict.concerned).await?.is_none()
                     {
                         (effect, permissions.may_rebuild) = (SchemaEffect::Values, true);
                     }

@@ -24,6 +24,7 @@ pub(crate) mod settings;
 mod site_definitions;
 mod site_details;
 mod stop_policy;
+mod table_fallback;
 mod table_list;
 #[cfg(test)]
 mod tests;
@@ -43,6 +44,7 @@ pub(crate) use parsed_ddl::ParsedDdl;
 pub use selection::{FollowedSelection, NewDatabases, NewTables};
 pub(crate) use site_definitions::{SiteCatalog, SiteDefinitions};
 pub(crate) use stop_policy::{HistorySettings, StopPolicy, StopPolicyDeps};
+pub(crate) use table_fallback::{SchemaChangeRefusal, TableFallback};
 pub(crate) use table_list::TableList;
 pub(crate) use unlogged_rows::UnloggedRows;
 pub(crate) use verdict::shortened;

@@ -13,13 +13,14 @@ pub(crate) mod repair;
 pub(crate) mod schema_change;
 pub(crate) mod settings;
 pub(crate) mod state;
+mod table_fallback;
 mod table_states;
 mod topics;
 
 pub(crate) use batch::formation::present_tables;
 pub(crate) use coordinator::TableCoordinator;
 pub use refused_rows::bad_values::SkippedChange;
-pub(crate) use schema_change::policy::{SchemaChangeRefusal, edited_objects};
+pub(crate) use schema_change::policy::edited_objects;
 pub(crate) use settings::{CopySourceFactory, TableSyncSettings, copy_component};
 pub(crate) use state::record::restart_table_copies;
 pub(crate) use table_states::TableStates;

@@ -343,3 +343,11 @@ fn components_do_not_import_each_other() {
         }
     }
 }
+
+/// `table_sync` builds on `definitions`, which reaches the table states only through its own trait `TableFallback`.
+#[test]
+fn definitions_do_not_name_table_sync() {
+    for (file, text) in sources("actors/src/definitions") {
+        assert!(!text.contains("table_sync"), "{file} names table_sync");
+    }
+}

@@ -187,7 +187,7 @@ impl IncrSync {
             selection: follow.selection.clone(),
             decisions: follow.decisions.clone(),
             start_rows: follow.start_rows.clone(),
-            table_states: self.table_states.clone(),
+            table_states: self.table_states.clone().map(|states| states as _),
             group: follow.group.clone(),
 
             log: context.log.clone(),

@@ -8,15 +8,13 @@ use oms_core::{ErrorCode, Failure, Position, TableName, codes};
 use oms_schema::{DdlStatement, SchemaTracker};
 
 use super::DdlReplicator;
-use crate::{
-    definitions::{
-        applied::{has_applied, save_applied},
-        backlog::DdlBacklog,
-        baseline::databases_of,
-        entry::{DdlEntry, EntryState},
-        verdict::shortened,
-    },
-    table_sync::SchemaChangeRefusal,
+use crate::definitions::{
+    applied::{has_applied, save_applied},
+    backlog::DdlBacklog,
+    baseline::databases_of,
+    entry::{DdlEntry, EntryState},
+    table_fallback::SchemaChangeRefusal,
+    verdict::shortened,
 };
 
 impl DdlReplicator {

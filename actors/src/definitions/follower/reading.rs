@@ -11,17 +11,15 @@ use super::{
     DdlReplicatorDeps,
     rewind::{EarlierTable, earlier_tables},
 };
-use crate::{
-    definitions::{
-        archive::SchemaSnapshot,
-        backlog::DdlBacklog,
-        baseline::{databases_of, for_each_ddl},
-        followed::HistoryState,
-        parsed_ddl::ParsedDdl,
-        selection::TakenNames,
-        verdict::DdlPlanner,
-    },
-    table_sync::SchemaChangeRefusal,
+use crate::definitions::{
+    archive::SchemaSnapshot,
+    backlog::DdlBacklog,
+    baseline::{databases_of, for_each_ddl},
+    followed::HistoryState,
+    parsed_ddl::ParsedDdl,
+    selection::TakenNames,
+    table_fallback::SchemaChangeRefusal,
+    verdict::DdlPlanner,
 };
 
 /// The statements since the start position that cannot be replayed, so that their tables must be rebuilt.

@@ -8,9 +8,9 @@ use oms_plan::all_mappings;
 
 use super::policy::{edited_objects, not_rebuilt};
 use crate::{
-    definitions::Decision,
+    definitions::{Decision, SchemaChangeRefusal},
     table_sync::{
-        SchemaChangeRefusal, TableStates,
+        TableStates,
         state::{
             record::TableStateRecord,
             selection::TableSelection,

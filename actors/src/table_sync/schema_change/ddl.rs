@@ -9,8 +9,8 @@ use oms_core::{
 
 use super::policy::not_rebuilt;
 use crate::{
-    definitions::{ParsedDdl, shortened},
-    table_sync::{SchemaChangeRefusal, TableStates},
+    definitions::{ParsedDdl, SchemaChangeRefusal, shortened},
+    table_sync::TableStates,
 };
 
 impl TableStates {

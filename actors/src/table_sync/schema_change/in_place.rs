@@ -9,9 +9,9 @@ use oms_connector::{ColumnChanges, SchemaChange, SchemaEffect, TableAlteration};
 use oms_core::{Failure, Position, Record, TableName, codes};
 use oms_schema::{AlterScope, ChangeStage, ColumnHistory, PlannedChange, TablePart};
 
-use super::{alter::TriedChange, merged::alter_merged_once, policy::SchemaChangeRefusal};
+use super::{alter::TriedChange, merged::alter_merged_once};
 use crate::{
-    definitions::{Decision, Permissions, decide},
+    definitions::{Decision, Permissions, SchemaChangeRefusal, decide},
     table_sync::{
         refused_rows::failed_change::is_about_a_row, state::transitions::TablePhase,
         table_states::TableStates,

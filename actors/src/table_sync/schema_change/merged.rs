@@ -11,11 +11,14 @@ use oms_transform::{common_backfill, merge_problems, merged_schema};
 use serde::{Deserialize, Serialize};
 
 use super::policy::not_rebuilt;
-use crate::table_sync::{
-    SchemaChangeRefusal, TableStates,
-    batch::formation::present_tables,
-    edited_objects,
-    state::transitions::{CopyMode, DetachedTable, ParkCause, TablePhase},
+use crate::{
+    definitions::SchemaChangeRefusal,
+    table_sync::{
+        TableStates,
+        batch::formation::present_tables,
+        edited_objects,
+        state::transitions::{CopyMode, DetachedTable, ParkCause, TablePhase},
+    },
 };
 
 /// A column that only some shards have. The destination's rows of the others hold its backfill value.

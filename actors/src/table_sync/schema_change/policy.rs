@@ -6,7 +6,7 @@ use std::{
 };
 
 use oms_connector::{SchemaChange, SchemaEffect};
-use oms_core::{ErrorCode, Failure, Position, TableName, TablePair, TableSchema, codes};
+use oms_core::{Failure, Position, TableName, TablePair, TableSchema, codes};
 use oms_plan::{CascadeTie, with_descendants};
 use oms_proto::{
     meta::ProjectRecord,
@@ -14,7 +14,7 @@ use oms_proto::{
 };
 
 use crate::{
-    definitions::{Decision, ParsedDdl, Permissions, decide},
+    definitions::{Decision, Permissions, SchemaChangeRefusal, decide},
     table_sync::{
         TableStates,
         batch::formation::present_tables,
@@ -22,37 +22,6 @@ use crate::{
         state::transitions::{CopyMode, DetachedTable, ParkCause, TableOrigin},
     },
 };
-
-/// Why a schema change is not executed at the destination.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct SchemaChangeRefusal {
-    pub(crate) code: ErrorCode,
-    /// Why a rebuild would not help, or is not safe.
-    pub(crate) obstacle: Option<&'static str>,
-}
-
-impl SchemaChangeRefusal {
-    /// The obstacle of DROP DATABASE: a mistake at the source must not destroy the destination's copy too.
-    pub(crate) const DROPPED_DATABASE: &'static str =
-        "the tables of a dropped database are only dropped on request";
-
-    /// The refusal of a logged statement that has no error of its own.
-    pub(crate) fn from_ddl(ddl: &ParsedDdl) -> Self {
-        Self {
-            obstacle: ddl.drops_database().then_some(Self::DROPPED_DATABASE),
-            ..Self::default()
-        }
-    }
-}
-
-impl Default for SchemaChangeRefusal {
-    fn default() -> Self {
-        Self {
-            code: codes::apply::TABLE_NOT_STREAMING,
-            obstacle: None,
-        }
-    }
-}
 
 /// The properties of the streaming tables in the main stream's last run.
 #[derive(Debug, Default)]

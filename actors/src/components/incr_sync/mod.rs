@@ -1,5 +1,6 @@
 //! Incremental synchronization: applies the change log to the destination.
 
+mod apply_loop;
 mod apply_run;
 mod catch_up;
 mod conflict_alerts;
@@ -10,7 +11,6 @@ pub(crate) mod kept_objects;
 mod lost_changes;
 mod numbering;
 pub(super) mod progress;
-mod rounds;
 pub(crate) mod settings;
 mod tables;
 mod topology;

@@ -13,6 +13,6 @@ export function t(text: Text, ...values: (string | number | bigint)[]): string {
 }
 
 /** A text of the node in the user's language, or in English if it has no translation. */
-export function localized(text?: LocalizedText): string {
+export function localized(text?: Pick<LocalizedText, "en" | "zh">): string {
   return text?.[preferences.language] || (text?.en ?? "");
 }

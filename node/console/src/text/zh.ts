@@ -783,4 +783,5 @@ export const zh = {
   "Open the data source {0}": "打开数据源 {0}",
   "{0} table is compared while writes are stopped|{0} tables are compared while writes are stopped":
     "{0} 张表将在停写期间比对",
+  "Advice: {0}": "建议：{0}",
 };

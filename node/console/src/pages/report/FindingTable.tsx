@@ -4,7 +4,8 @@ import { PrecheckStatus, Side } from "@api/project_pb";
 import type { ReactNode } from "react";
 import { count } from "../../text/format";
 import { label } from "../../text/labels";
-import { t } from "../../text/translate";
+import { PRECHECKS } from "../../text/prechecks";
+import { localized, t } from "../../text/translate";
 import { Code } from "../../ui/Code";
 import { Fold } from "../../ui/Layout";
 import { Status } from "../../ui/Status";
@@ -24,10 +25,14 @@ function Fix({ action }: { action: string }): ReactNode {
 }
 
 function Details({ row }: { row: ReportRow }): ReactNode {
+  const text = PRECHECKS[row.key];
+  const needsAdvice = row.severity === FindingSeverity.BLOCKER || row.severity === FindingSeverity.WARNING;
   return (
     <>
+      {text && <strong className="finding-title">{localized(text.title)}</strong>}
       <span className="lines">{row.title}</span>
       {row.action && <Fix action={row.action} />}
+      {text && needsAdvice && <p className="finding-advice">{t("Advice: {0}", localized(text.advice))}</p>}
       {row.subjects.length > 0 && (
         <Fold title={t("Affected: {0}", count(row.count))} open={row.subjects.length <= 5}>
           <ul>
@@ -58,7 +63,7 @@ export function FindingTable({ rows, tools }: { rows: ReportRow[]; tools?: (row:
     <Table
       searchable
       rows={rows.toSorted((a, b) => a.severity - b.severity)}
-      id={({ key, title }, at) => `${key} ${title} ${at}`}
+      id={({ key, title }, at) => `${key} ${localized(PRECHECKS[key]?.title)} ${title} ${at}`}
       empty={null}
       columns={[
         [t("Result"), (row) => <Result row={row} />, "nowrap"],

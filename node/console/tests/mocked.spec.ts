@@ -1,10 +1,10 @@
 /** Tests pages against a mocked API. The node only serves the console's files. */
-import { PrecheckStatus, ProjectService, Side } from "@api/project_pb";
+import { ConversionSeverity, ObjectKind, PrecheckStatus, ProjectService, Side } from "@api/project_pb";
 import { expect, type Page } from "@playwright/test";
 import { inChinese, inspect, row, test, unfold } from "./browser";
 import { answer, mockApi } from "./mockApi";
 
-const { validateProject } = ProjectService.method;
+const { previewProject, validateProject } = ProjectService.method;
 
 test.beforeEach(({ page }) => mockApi(page));
 
@@ -42,4 +42,43 @@ test("a precheck has a title and advice in both languages, beside the node's mes
   await inChinese(page, "precheck-texts", async () => {
     for (const text of ["主键或唯一键", "请尽量添加主键", message, action]) await expect(keyless).toContainText(text);
   });
+});
+
+test("lossy conversions are grouped by kind, with their objects folded", async ({ page }) => {
+  const { LOSSY, NOT_MOVED, EQUIVALENT } = ConversionSeverity;
+  const collation = (column: string, from: string) => ({
+    part: `column ${column}`,
+    what: "collation",
+    from,
+    to: "utf8mb4_general_ci",
+    severity: LOSSY,
+  });
+  const tables = {
+    notes: [
+      { part: "key body", what: "full-text index", from: "FULLTEXT (body)", severity: NOT_MOVED },
+      { part: "column id", what: "display width", from: "int(11)", to: "int", severity: EQUIVALENT },
+      collation("body", "utf8mb4_polish_ci"),
+    ],
+    orders: ["state", "note"].map((column) => collation(column, "utf8mb4_unicode_ci")),
+    items: [collation("name", "utf8mb4_unicode_ci")],
+  };
+  await answer(page, previewProject, () =>
+    Object.entries(tables).map(([table, conversions]) => ({
+      object: { database: "shop", table, kind: ObjectKind.TABLE, conversions },
+    })),
+  );
+  await openReview(page);
+  const losses = row(page, "Conversions that lose something");
+  await expect(losses.locator("summary")).toHaveText(["collation (4 affected)", "full-text index (1 affected)"]);
+  await expect(losses).not.toContainText("shop.");
+  await unfold(losses, "collation");
+  await expect(losses.getByRole("listitem")).toHaveText([
+    "shop.notes column body",
+    "shop.orders column state, column note",
+    "shop.items column name",
+  ]);
+  await expect(losses.getByText("utf8mb4_unicode_ci → utf8mb4_general_ci")).toHaveCount(1);
+  await unfold(losses, "full-text index");
+  await expect(losses).toContainText("FULLTEXT (body) → Not moved");
+  await inspect(page, "losses");
 });

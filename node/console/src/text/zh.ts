@@ -784,4 +784,5 @@ export const zh = {
   "{0} table is compared while writes are stopped|{0} tables are compared while writes are stopped":
     "{0} 张表将在停写期间比对",
   "Advice: {0}": "建议：{0}",
+  "{0} ({1} affected)": "{0}（涉及 {1} 处）",
 };

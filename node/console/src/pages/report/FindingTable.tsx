@@ -11,6 +11,7 @@ import { Fold } from "../../ui/Layout";
 import { Status } from "../../ui/Status";
 import { Table } from "../../ui/Table";
 import type { ReportRow } from "./findings";
+import { LossList } from "./LossList";
 
 /** Statements at the end of the advice stand apart, to be copied without it. */
 function Fix({ action }: { action: string }): ReactNode {
@@ -33,6 +34,7 @@ function Details({ row }: { row: ReportRow }): ReactNode {
       <span className="lines">{row.title}</span>
       {row.action && <Fix action={row.action} />}
       {text && needsAdvice && <p className="finding-advice">{t("Advice: {0}", localized(text.advice))}</p>}
+      {row.losses && <LossList groups={row.losses} />}
       {row.subjects.length > 0 && (
         <Fold title={t("Affected: {0}", count(row.count))} open={row.subjects.length <= 5}>
           <ul>

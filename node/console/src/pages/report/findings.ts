@@ -1,14 +1,15 @@
 /** Turns the results of precheck and preview into findings like those of an assessment. */
 import { FindingSchema, FindingSeverity, type Finding } from "@api/assessment_pb";
-import { ConversionSeverity, PrecheckStatus, Side, type PrecheckItem, type PreviewItem } from "@api/project_pb";
+import { PrecheckStatus, Side, type PrecheckItem, type PreviewItem } from "@api/project_pb";
 import { create } from "@bufbuild/protobuf";
 import { objectName } from "../../text/format";
 import { t } from "../../text/translate";
+import { groupLosses, type LossGroup } from "./losses";
 
 const { BLOCKER, WARNING, NOT_CHECKED, UNSPECIFIED } = FindingSeverity;
 
-/** A finding, with the precheck item that it comes from, if any. A passed item has no severity. */
-export type ReportRow = Finding & { precheck?: PrecheckItem };
+/** A finding, with the precheck item or the losses that it comes from, if any. A passed item has no severity. */
+export type ReportRow = Finding & { precheck?: PrecheckItem; losses?: LossGroup[] };
 
 function severityOf({ status, unchecked }: PrecheckItem): FindingSeverity {
   if (status === PrecheckStatus.FAILED) return BLOCKER;
@@ -29,13 +30,14 @@ export function precheckRows(items: PrecheckItem[]): ReportRow[] {
   return [...rows.values()];
 }
 
-function objectRows(
-  severity: FindingSeverity,
-  title: string,
-  subjects: { name: string; detail: string }[],
-): ReportRow[] {
-  const count = BigInt(subjects.length);
-  return count ? [create(FindingSchema, { severity, key: "OBJECTS", title, subjects, count })] : [];
+function refusalRow(subjects: { name: string; detail: string }[]): ReportRow {
+  const title = t("These objects cannot be created.");
+  return create(FindingSchema, { severity: BLOCKER, key: "OBJECTS", title, subjects, count: BigInt(subjects.length) });
+}
+
+function lossRow(losses: LossGroup[]): ReportRow {
+  const title = t("Conversions that lose something");
+  return { ...create(FindingSchema, { severity: WARNING, key: "OBJECTS", title }), losses };
 }
 
 /** Adds what the preview refuses or loses to the precheck's findings. */
@@ -45,21 +47,12 @@ export function withPreview(prechecks: ReportRow[], preview: PreviewItem[]): Rep
     ...objects.flatMap((object) => (object.error ? { name: objectName(object), detail: object.error.message } : [])),
     ...preview.flatMap(({ topic }) => (topic?.problem ? { name: topic.name, detail: topic.problem } : [])),
   ];
-  const losses = preview.flatMap(
-    ({ object }) =>
-      object?.conversions
-        .filter(({ severity }) => severity >= ConversionSeverity.LOSSY)
-        .map(({ part, what, from, to }) => ({
-          name: `${objectName(object)}, ${part}`,
-          detail: `${what}: ${from} → ${to || t("Not moved")}`,
-        })) ?? [],
-  );
+  const losses = groupLosses(preview);
   // A failed precheck names the refusals itself.
   const hasFailed = prechecks.some(({ severity }) => severity === BLOCKER);
-  const added = [
-    ...objectRows(BLOCKER, t("These objects cannot be created."), hasFailed ? [] : refusals),
-    ...objectRows(WARNING, t("Conversions that lose something"), losses),
-  ];
+  const added: ReportRow[] = [];
+  if (refusals.length > 0 && !hasFailed) added.push(refusalRow(refusals));
+  if (losses.length > 0) added.push(lossRow(losses));
   const sumsUp = ({ key, severity }: ReportRow): boolean => key === "DB_SCHEMA_CONVERSION" && severity === WARNING;
   return [...prechecks.filter((row) => added.length === 0 || !sumsUp(row)), ...added];
 }

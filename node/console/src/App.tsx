@@ -12,6 +12,7 @@ import { Loaded } from "./ui/Loaded";
 
 /** Asking who the user is also tells whether the node answers and whether the login has ended. */
 export function App(): ReactNode {
+  // A new language renders every page again without remounting it, so forms keep their input and no call is repeated.
   const { language } = usePreferences();
   const identity = useQuery({
     queryKey: ["polled", "identity"],
@@ -23,7 +24,7 @@ export function App(): ReactNode {
       }),
   });
   return (
-    <I18nProvider locale={language} key={language}>
+    <I18nProvider locale={language}>
       {identity.data ? (
         <Identity value={identity.data}>
           <Shell user={identity.data} lostAt={identity.error ? identity.dataUpdatedAt : undefined} />

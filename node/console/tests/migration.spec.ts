@@ -376,7 +376,7 @@ test("the applications switch over", async ({ page }) => {
   await page.getByLabel("Start reverse replication").uncheck();
   await expect(async () => {
     await button(page, "Check again").click();
-    await expect(button(page, "Start switchover")).toBeVisible({ timeout: 5000 });
+    await expect(button(page, "Start switchover")).toBeEnabled({ timeout: 5000 });
   }).toPass({ timeout: 120_000 });
   await expect(main(page)).toContainText(/Expected write stop\s*\d/);
   await inspect(page, "switchover-plan");

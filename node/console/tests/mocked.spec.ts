@@ -1,10 +1,20 @@
 /** Tests pages against a mocked API. The node only serves the console's files. */
-import { ConversionSeverity, ObjectKind, PrecheckStatus, ProjectService, Side } from "@api/project_pb";
+import {
+  ConversionSeverity,
+  ObjectKind,
+  PrecheckStatus,
+  ProjectService,
+  ProjectState,
+  Side,
+  StepKind,
+  StepState,
+} from "@api/project_pb";
 import { expect, type Page } from "@playwright/test";
-import { inChinese, inspect, row, test, unfold } from "./browser";
+import { button, inChinese, inspect, row, test, unfold } from "./browser";
 import { answer, mockApi } from "./mockApi";
 
-const { previewProject, validateProject } = ProjectService.method;
+const { previewProject, startSwitchover, validateProject, watchProject } = ProjectService.method;
+const NOW_MS = 1_800_000_000_000n;
 
 test.beforeEach(({ page }) => mockApi(page));
 
@@ -18,6 +28,17 @@ async function openReview(page: Page) {
   };
   await page.addInitScript((text) => sessionStorage.setItem("draft", text), JSON.stringify(draft));
   await page.goto("/new/review");
+}
+
+async function openProject(page: Page, tab: string) {
+  const project = {
+    id: "p1",
+    spec: { name: "shop", source: "old", destination: "new" },
+    state: ProjectState.RUNNING,
+    steps: [{ kind: StepKind.INCR_TRANSFER, state: StepState.MONITORING }],
+  };
+  await answer(page, watchProject, () => [{ project, atMs: NOW_MS }]);
+  await page.goto(`/projects/p1${tab}`);
 }
 
 test("a precheck has a title and advice in both languages, beside the node's message", async ({ page }) => {
@@ -81,4 +102,43 @@ test("lossy conversions are grouped by kind, with their objects folded", async (
   await unfold(losses, "full-text index");
   await expect(losses).toContainText("FULLTEXT (body) → Not moved");
   await inspect(page, "losses");
+});
+
+test("the emergency cut-over never stands alone, and does not wait for the dry run", async ({ page }) => {
+  let finishDryRun = () => {};
+  const dryRun = new Promise<void>((resolve) => (finishDryRun = resolve));
+  let missing = ["The project is behind."];
+  await answer(page, startSwitchover, () => dryRun.then(() => [{ missing }]));
+  await openProject(page, "/switchover");
+  const start = button(page, "Start switchover");
+  const emergency = button(page, "Emergency cut-over");
+  await expect(start).toBeDisabled();
+  await expect(emergency).toBeHidden();
+  await unfold(page, "Cut over without the source");
+  await expect(emergency).toBeEnabled();
+
+  finishDryRun();
+  await expect(page.getByText("The project is behind.")).toBeVisible();
+  await expect(start).toBeDisabled();
+  await inspect(page, "switchover-not-ready");
+
+  missing = [];
+  await button(page, "Check again").click();
+  await expect(start).toBeEnabled();
+});
+
+test("a change of language keeps the switchover's options and its dry run", async ({ page }) => {
+  let dryRuns = 0;
+  await answer(page, startSwitchover, () => [{ sourceChanges: [`dry run ${++dryRuns}`] }]);
+  await openProject(page, "/switchover");
+  await expect(page.getByText("At the source: dry run 1")).toBeVisible();
+  await page.getByLabel("Start reverse replication").uncheck();
+  await expect(page.getByText("At the source: dry run 2")).toBeVisible();
+  await inChinese(page, "switchover-plan", async () => {
+    await expect(button(page, "开始切换")).toBeEnabled();
+    await expect(page.getByRole("link", { name: "概览" })).toBeVisible();
+  });
+  await expect(button(page, "Start switchover")).toBeEnabled();
+  await expect(page.getByLabel("Start reverse replication")).not.toBeChecked();
+  expect(dryRuns).toBe(2);
 });

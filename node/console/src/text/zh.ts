@@ -785,4 +785,5 @@ export const zh = {
     "{0} 张表将在停写期间比对",
   "Advice: {0}": "建议：{0}",
   "{0} ({1} affected)": "{0}（涉及 {1} 处）",
+  "Cut over without the source": "在源端不可用时切换",
 };

@@ -35,6 +35,7 @@ export function Plan({ project }: { project: Project }): ReactNode {
     // An open dialog stays while the dry run is repeated.
     placeholderData: keepPreviousData,
   });
+  const isReady = plan.data?.missing.length === 0;
   const begin = async (withoutWayBack: string, expected: bigint): Promise<void> => {
     rememberExpected(project.id, (project.switchovers.at(-1)?.number ?? 0) + 1, expected);
     await projects.startSwitchover({ ...request, withoutWayBack });
@@ -118,7 +119,7 @@ export function Plan({ project }: { project: Project }): ReactNode {
                 </li>
               ))}
             </ul>
-            {missing.length === 0 && (
+            {isReady && (
               <Action
                 primary
                 label={t("Start switchover")}
@@ -143,6 +144,11 @@ export function Plan({ project }: { project: Project }): ReactNode {
           </>
         )}
       </Loaded>
+      {!isReady && (
+        <Button className="primary" isDisabled>
+          {t("Start switchover")}
+        </Button>
+      )}
     </Card>
   );
 }

@@ -228,10 +228,10 @@ test("a project is made, and is verified", async ({ page }) => {
   await inspect(page, "project-tables");
   await open(page, "Summary");
   await expect(page.getByText("Equal", { exact: true })).toBeVisible();
-  await expect(page.locator("canvas")).toHaveCount(2);
+  await expect(page.locator("canvas")).toHaveCount(3);
   await fill(page, { Range: "15 min" });
   await expect(page).toHaveURL(/hours=0.25/);
-  await expect(page.locator("canvas")).toHaveCount(2);
+  await expect(page.locator("canvas")).toHaveCount(3);
   await inspect(page, "project-summary");
   expect(sql("DESTINATION", "SELECT count(*) FROM shop.no")).toBe("10");
   const shows = async (view: string, text: string) => {

@@ -1,4 +1,5 @@
 /** Tests pages against a mocked API. The node only serves the console's files. */
+import { MonitoringService } from "@api/monitoring_pb";
 import {
   ConversionSeverity,
   ObjectKind,
@@ -37,7 +38,8 @@ async function openProject(page: Page, tab: string) {
     state: ProjectState.RUNNING,
     steps: [{ kind: StepKind.INCR_TRANSFER, state: StepState.MONITORING }],
   };
-  await answer(page, watchProject, () => [{ project, atMs: NOW_MS }]);
+  const progress = [{ kind: StepKind.INCR_TRANSFER, rowsPerSecond: 900n, bytesPerSecond: 512n * 1024n }];
+  await answer(page, watchProject, () => [{ project, progress, atMs: NOW_MS }]);
   await page.goto(`/projects/p1${tab}`);
 }
 
@@ -141,4 +143,24 @@ test("a change of language keeps the switchover's options and its dry run", asyn
   await expect(button(page, "Start switchover")).toBeEnabled();
   await expect(page.getByLabel("Start reverse replication")).not.toBeChecked();
   expect(dryRuns).toBe(2);
+});
+
+test("traffic is charted in bytes per second, stored and live", async ({ page }) => {
+  const stored = (component: string, mebibytes: number) => ({
+    component,
+    name: "bytes_per_second",
+    points: [120_000n, 60_000n].map((agoMs) => ({ atMs: NOW_MS - agoMs, value: mebibytes * 2 ** 20 })),
+  });
+  // The store's bytes are those that incremental synchronization applies, and must not count twice.
+  const series = [stored("full-import", 2), stored("incr-sync", 1), stored("store", 1)];
+  await answer(page, MonitoringService.method.getHistory, () => [{ stepMs: 60_000n, series }]);
+  await openProject(page, "");
+  await expect(page.locator("figcaption")).toHaveText(["Lag in seconds", "Rows/s", "Bytes/s"]);
+  const chart = page.getByRole("figure").filter({ hasText: "Bytes/s" });
+  const plot = chart.locator(".u-over");
+  await plot.hover({ position: { x: 5, y: 20 } });
+  await expect(chart).toContainText("3 MiB");
+  await plot.hover({ position: { x: (await plot.boundingBox())!.width - 5, y: 20 } });
+  await expect(chart).toContainText("512 KiB");
+  await inspect(page, "traffic");
 });

@@ -29,11 +29,20 @@ function working(snapshot: ProjectSnapshot): StepProgress[] {
     .flatMap((step) => progressOf(snapshot, step.kind) ?? []);
 }
 
-export function rowsPerSecond(snapshot: ProjectSnapshot): bigint | undefined {
+/** The sum of a rate over the steps that write rows now. */
+function throughput(snapshot: ProjectSnapshot, rate: "rowsPerSecond" | "bytesPerSecond"): bigint | undefined {
   const writing = working(snapshot).filter((progress) =>
     [StepKind.FULL_TRANSFER, StepKind.INCR_TRANSFER].includes(progress.kind),
   );
-  return writing.length ? writing.reduce((sum, progress) => sum + progress.rowsPerSecond, 0n) : undefined;
+  return writing.length ? writing.reduce((sum, progress) => sum + progress[rate], 0n) : undefined;
+}
+
+export function rowsPerSecond(snapshot: ProjectSnapshot): bigint | undefined {
+  return throughput(snapshot, "rowsPerSecond");
+}
+
+export function bytesPerSecond(snapshot: ProjectSnapshot): bigint | undefined {
+  return throughput(snapshot, "bytesPerSecond");
 }
 
 /** A group in the shape of a project, for the views that show the health of both. Its `group` is its own id. */

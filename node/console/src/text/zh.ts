@@ -786,4 +786,5 @@ export const zh = {
   "Advice: {0}": "建议：{0}",
   "{0} ({1} affected)": "{0}（涉及 {1} 处）",
   "Cut over without the source": "在源端不可用时切换",
+  "Bytes/s": "字节/秒",
 };

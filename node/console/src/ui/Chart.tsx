@@ -3,16 +3,23 @@ import { useEffect, useRef, type ReactNode } from "react";
 import uPlot from "uplot";
 import "uplot/dist/uPlot.min.css";
 import { usePreferences } from "../preferences";
-import { count } from "../text/format";
+import { bytes, count } from "../text/format";
 import { t } from "../text/translate";
 
 const HEIGHT = 180;
 const LEAST_SECONDS = 60;
 
+/** Ticks at powers of two are round numbers of KiB and MiB. */
+const BYTES_AXIS: uPlot.Axis = {
+  size: 76,
+  incrs: Array.from({ length: 44 }, (_, power) => 2 ** power),
+  values: (_, ticks) => ticks.map((tick) => bytes(tick)),
+};
+
 /** Values by seconds since 1970; `null` where none is known. */
 export type Points = [number[], (number | null)[]];
 
-export function Chart({ title, points }: { title: string; points: Points }): ReactNode {
+export function Chart({ title, points, inBytes }: { title: string; points: Points; inBytes?: boolean }): ReactNode {
   const frame = useRef<HTMLDivElement>(null);
   const plot = useRef<uPlot>(null);
   const { theme, language } = usePreferences();
@@ -47,7 +54,7 @@ export function Chart({ title, points }: { title: string; points: Points }): Rea
                 clock(tick, step < 60 ? { second: "2-digit" } : step > 7200 ? { weekday: "short" } : {}),
               ),
           },
-          { ...axis, size: 60 },
+          { ...axis, ...(inBytes ? BYTES_AXIS : { size: 60 }) },
         ],
         series: [
           { label: t("Time") },
@@ -56,7 +63,7 @@ export function Chart({ title, points }: { title: string; points: Points }): Rea
             stroke: colour("--accent"),
             fill: colour("--busy-back"),
             width: 2,
-            value: (_, value: number | null) => count(value ?? undefined),
+            value: (_, value: number | null) => (inBytes ? bytes : count)(value ?? undefined),
           },
         ],
       },
@@ -70,8 +77,8 @@ export function Chart({ title, points }: { title: string; points: Points }): Rea
       sizes.disconnect();
       made.destroy();
     };
-  }, [title, theme, language]);
-  useEffect(() => plot.current?.setData(points), [points, title, theme, language]);
+  }, [title, inBytes, theme, language]);
+  useEffect(() => plot.current?.setData(points), [points, title, inBytes, theme, language]);
   return (
     <figure className="chart">
       <figcaption>{title}</figcaption>

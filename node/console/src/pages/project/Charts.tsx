@@ -4,7 +4,7 @@ import type { Project, ProjectSnapshot } from "@api/project_pb";
 import { useState, type ReactNode } from "react";
 import { useSearchParams } from "wouter";
 import { monitoring } from "../../api/clients";
-import { rowsPerSecond } from "../../api/health";
+import { bytesPerSecond, rowsPerSecond } from "../../api/health";
 import { usePolled } from "../../api/queries";
 import { duration } from "../../text/format";
 import { t } from "../../text/translate";
@@ -15,6 +15,7 @@ import { Loaded } from "../../ui/Loaded";
 
 const LIVE_SECONDS = 900;
 const HOURS = [0.25, 1, 24, 168];
+const WRITERS = ["full-import", "incr-sync"];
 
 /** Seconds since 1970 and a value. */
 type Sample = [number, number | null];
@@ -38,13 +39,14 @@ function line(history: History, name: string, components: string[], live: Sample
   return [all.map(([at]) => at), all.map(([, value]) => value)];
 }
 
-function Pair({ lag, rows }: { lag: Points; rows: Points }): ReactNode {
-  if ([...lag[1], ...rows[1]].every((value) => value === null))
+function ChartRow({ lag, rows, bytes }: { lag: Points; rows: Points; bytes: Points }): ReactNode {
+  if ([...lag[1], ...rows[1], ...bytes[1]].every((value) => value === null))
     return <Empty>{t("Nothing was measured in this time.")}</Empty>;
   return (
     <div className="columns">
       <Chart title={t("Lag in seconds")} points={lag} />
       <Chart title={t("Rows/s")} points={rows} />
+      <Chart title={t("Bytes/s")} points={bytes} inBytes />
     </div>
   );
 }
@@ -58,14 +60,14 @@ export function Charts({ project, snapshot }: { project: Project; snapshot: Proj
     () => monitoring.getHistory({ project: project.id, fromMs: snapshot.atMs - BigInt(hours * 3_600_000 - 60_000) }),
     10_000,
   );
-  const [seen, setSeen] = useState<{ at: number; lag?: bigint; rows?: bigint }[]>([]);
+  const [seen, setSeen] = useState<{ at: number; lag?: bigint; rows?: bigint; bytes?: bigint }[]>([]);
   const at = Number(snapshot.atMs) / 1000;
   if ((seen.at(-1)?.at ?? 0) < at)
     setSeen([
       ...seen.filter((sample) => sample.at > at - LIVE_SECONDS),
-      { at, lag: project.health?.lagMs, rows: rowsPerSecond(snapshot) },
+      { at, lag: project.health?.lagMs, rows: rowsPerSecond(snapshot), bytes: bytesPerSecond(snapshot) },
     ]);
-  const live = (name: "lag" | "rows", unit: number): Sample[] =>
+  const live = (name: "lag" | "rows" | "bytes", unit: number): Sample[] =>
     seen.map((sample) => [sample.at, sample[name] === undefined ? null : Number(sample[name]) / unit]);
   return (
     <Card
@@ -81,9 +83,10 @@ export function Charts({ project, snapshot }: { project: Project; snapshot: Proj
     >
       <Loaded from={history}>
         {(data) => (
-          <Pair
+          <ChartRow
             lag={line(data, "lag_seconds", ["incr-sync"], live("lag", 1000))}
-            rows={line(data, "rows_per_second", ["full-import", "incr-sync"], live("rows", 1))}
+            rows={line(data, "rows_per_second", WRITERS, live("rows", 1))}
+            bytes={line(data, "bytes_per_second", WRITERS, live("bytes", 1))}
           />
         )}
       </Loaded>

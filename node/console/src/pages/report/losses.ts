@@ -25,7 +25,7 @@ export function groupLosses(preview: PreviewItem[]): LossGroup[] {
       if (severity < ConversionSeverity.LOSSY) continue;
       const group = entry(groups, what, { what, count: 0, changes: new Map() });
       const objects = entry(group.changes, `${from} → ${to || t("Not moved")}`, new Map<string, string[]>());
-      entry(objects, objectName(object), []).push(part);
+      entry<string[]>(objects, objectName(object), []).push(part);
       group.count += 1;
     }
   }

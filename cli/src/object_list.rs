@@ -21,6 +21,27 @@ const COLUMNS: [&str; 6] = [
     "filter",
 ];
 
+/// The normalized headings of each of [`COLUMNS`]. `node/console/src/object-list/header.ts` has the same.
+const HEADINGS: [&[&str]; 6] = [
+    &["sourcedatabase", "源库", "源数据库"],
+    &["sourcetable", "源表"],
+    &["destinationdatabase", "targetdatabase", "目标库", "目标数据库"],
+    &["destinationtable", "targettable", "目标表"],
+    &["columnmapping", "列映射"],
+    &["filter", "rowfilter", "rowfiltercondition", "行过滤条件"],
+];
+
+/// Columns of OMS's lists that are accepted only while they are empty.
+const UNSUPPORTED_HEADINGS: [&str; 2] = ["selectedcolumns", "shardingcolumns"];
+
+const SEPARATORS: [u8; 4] = *b",;\t|";
+
+/// The header is searched for in this many lines that are not blank.
+const MAX_LEADING_LINES: usize = 100;
+
+const NO_OBJECTS: &str = "the list names no objects";
+const MISSING_COLUMNS: &str = "a header must name the columns source_database and source_table";
+
 /// The selection that an object list makes: rules that match each object by name or, if any table has a filter or a
 /// column mapping, the same objects grouped by database.
 #[derive(Clone, Debug, PartialEq)]
@@ -68,7 +89,7 @@ impl fmt::Display for ObjectListError {
 
 impl std::error::Error for ObjectListError {}
 
-/// Reads a list: the first line names the columns in any order, each further one an object by its names. Columns
+/// Reads a list: after any title rows, a header names the columns in any order, and each further line an object. Columns
 /// for the destination may be missing or empty: the same names; `column_mapping` and `filter`: all columns and rows. Fields
 /// may be quoted with `"`. The separator is a comma, a semicolon, a tab or `|`. White space around a field does not count; a name
 /// between backquotes keeps it.
@@ -76,51 +97,39 @@ impl std::error::Error for ObjectListError {}
 /// # Errors
 /// All lines that cannot be used.
 pub fn parse_object_list(bytes: &[u8], file: &str) -> Result<ObjectList, ObjectListError> {
-    let text = text_file::decode(bytes).map_err(|at| ObjectListError {
+    let refuse = |mistake: (u64, String)| ObjectListError {
         file: file.to_owned(),
-        mistakes: vec![(
-            at.line as u64,
-            "not UTF-8 text: save the list as \"CSV UTF-8\"".to_owned(),
-        )],
+        mistakes: vec![mistake],
+    };
+    let text = text_file::decode(bytes).map_err(|at| {
+        let what = "not UTF-8 text: save the list as \"CSV UTF-8\"";
+        refuse((at.line as u64, what.to_owned()))
     })?;
+    let header = find_header(&text).map_err(refuse)?;
+    let (head, body) = text.split_at(header.end);
+    let lines_before = line_breaks(head);
+    if let Some(line) = unclosed_quote(body, header.separator) {
+        return Err(refuse((lines_before + line, "a quote is not closed".to_owned())));
+    }
+
+    let places = &header.places;
+    let width = header.headings.len();
     let mut mistakes = Vec::new();
-    let mut reader = csv::ReaderBuilder::new()
-        .flexible(true)
-        .has_headers(false)
-        .delimiter(separator(&text))
-        .trim(csv::Trim::All)
-        .from_reader(text.as_bytes());
-    let mut places: Option<[Option<usize>; 6]> = None;
     let mut lines = Vec::new();
     let mut seen: BTreeMap<(String, String), u64> = BTreeMap::new();
-    let mut width = 0;
+    let mut reader = csv_reader(body, header.separator);
     for record in reader.records() {
         let record = match record {
             Ok(record) => record,
             Err(error) => {
-                let line = error.position().map_or(0, csv::Position::line);
-                mistakes.push((line, error.to_string()));
+                mistakes.push((lines_before + line_at(body, error.position()), error.to_string()));
                 continue;
             }
         };
-        let line = record.position().map_or(0, csv::Position::line);
-        let names_separator = places.is_none() && record.get(0).is_some_and(|cell| cell.starts_with("sep="));
-        if names_separator || record.iter().all(str::is_empty) {
+        let line = lines_before + line_at(body, record.position());
+        if record.iter().all(str::is_empty) {
             continue;
         }
-        let Some(places) = &places else {
-            width = record.len();
-            match columns(&record) {
-                Ok(found) => places = Some(found),
-                Err(what) => {
-                    return Err(ObjectListError {
-                        file: file.to_owned(),
-                        mistakes: vec![(line, what)],
-                    });
-                }
-            }
-            continue;
-        };
         let cell = |column: usize| {
             places
                 .get(column)
@@ -135,18 +144,21 @@ pub fn parse_object_list(bytes: &[u8], file: &str) -> Result<ObjectList, ObjectL
             mistakes.push((
                 line,
                 format!(
-                    "{} where the first line has {width}",
+                    "{} where the header has {width}",
                     amount(record.len() as u64, "field")
                 ),
             ));
             continue;
         }
-        let unnamed = |(i, cell): &(usize, &str)| !cell.is_empty() && !places.contains(&Some(*i));
-        if let Some((i, _)) = record.iter().enumerate().find(unnamed) {
-            mistakes.push((
-                line,
-                format!("field {} has a value, but no name in the first line", i + 1),
-            ));
+        let unread = |(i, cell): &(usize, &str)| !cell.is_empty() && !places.contains(&Some(*i));
+        if let Some((i, _)) = record.iter().enumerate().find(unread) {
+            let what = match header.headings.get(i) {
+                Some(heading) if !heading.is_empty() => {
+                    format!("the column {heading:?} is not supported and must be empty")
+                }
+                _ => format!("field {} has a value, but no name in the header", i + 1),
+            };
+            mistakes.push((line, what));
             continue;
         }
         let empty = |name: &str, text: &str| text.is_empty().then(|| format!("{name} is empty"));
@@ -178,7 +190,7 @@ pub fn parse_object_list(bytes: &[u8], file: &str) -> Result<ObjectList, ObjectL
         });
     }
     if mistakes.is_empty() && lines.is_empty() {
-        mistakes.push((1, "the list names no objects".to_owned()));
+        mistakes.push((1, NO_OBJECTS.to_owned()));
     }
     let list = if lines.iter().any(ObjectLine::chooses) {
         ObjectList::Databases(by_database(lines, &mut mistakes))
@@ -254,9 +266,58 @@ fn by_database(lines: Vec<ObjectLine>, mistakes: &mut Vec<(u64, String)>) -> Vec
     databases
 }
 
-/// The first separator of the file. Names of columns hold none, and a line `sep=;` of a spreadsheet comes before them.
-fn separator(text: &str) -> u8 {
-    text.bytes().find(|byte| b",;\t|".contains(byte)).unwrap_or(b',')
+fn csv_reader(text: &str, separator: u8) -> csv::Reader<&[u8]> {
+    csv::ReaderBuilder::new()
+        .flexible(true)
+        .has_headers(false)
+        .delimiter(separator)
+        .trim(csv::Trim::All)
+        .from_reader(text.as_bytes())
+}
+
+/// The cells of one line, which may leave a quote open.
+fn cells_of(line: &str, separator: u8) -> Vec<String> {
+    let mut record = csv::StringRecord::new();
+    match csv_reader(line, separator).read_record(&mut record) {
+        Ok(true) => record.iter().map(|cell| cell.trim().to_owned()).collect(),
+        _ => Vec::new(),
+    }
+}
+
+fn line_breaks(text: &str) -> u64 {
+    text.matches('\n').count() as u64
+}
+
+/// The line on which a record begins. The reader's position is before the line breaks that it skips to get there.
+fn line_at(text: &str, position: Option<&csv::Position>) -> u64 {
+    let Some(position) = position else {
+        return 0;
+    };
+    let rest = text.get(position.byte() as usize..).unwrap_or("");
+    let skipped = rest.len() - rest.trim_start_matches(['\r', '\n']).len();
+    position.line() + line_breaks(&rest[..skipped])
+}
+
+/// The line of a quote that is never closed. The reader would take all further objects for the text of one cell.
+fn unclosed_quote(text: &str, separator: u8) -> Option<u64> {
+    let mut line = 1;
+    let mut opened_in = None;
+    // A quote opens at the start of a cell, and again directly after a closing one: that is a doubled quote.
+    let mut may_open = true;
+    for byte in text.bytes() {
+        if byte == b'"' && opened_in.is_some() {
+            opened_in = None;
+            may_open = true;
+        } else if byte == b'"' && may_open {
+            opened_in = Some(line);
+        } else {
+            may_open = [separator, b'\r', b'\n'].contains(&byte);
+        }
+        if byte == b'\n' {
+            line += 1;
+        }
+    }
+    opened_in
 }
 
 /// The name in a cell, which may be between backquotes.
@@ -281,12 +342,112 @@ fn name_cell(name: &str) -> String {
     }
 }
 
+/// The line of a list that names its columns.
+struct Header {
+    /// As the file spells them.
+    headings: Vec<String>,
+    /// The index of the field for each of [`COLUMNS`].
+    places: [Option<usize>; 6],
+    separator: u8,
+    /// The offset in the text of the header's line break. The objects are read from there, since a reader would drop
+    /// a name's first character if it is U+FEFF.
+    end: usize,
+}
+
+/// Finds the first line with several values of which one names a column. Only titles may precede it.
+fn find_header(text: &str) -> Result<Header, (u64, String)> {
+    let mut above: Vec<(u64, &str)> = Vec::new();
+    let mut next_number = 1;
+    let mut next_start = 0;
+    for line in text.split_inclusive(['\r', '\n']) {
+        let number = next_number;
+        let end = next_start + line.trim_end_matches(['\r', '\n']).len();
+        next_number += line_breaks(line);
+        next_start += line.len();
+        if line.trim().is_empty() {
+            continue;
+        }
+        if above.len() == MAX_LEADING_LINES {
+            break;
+        }
+        let Some(separator) = header_separator(line) else {
+            above.push((number, line));
+            continue;
+        };
+
+        let headings = cells_of(line, separator);
+        let places = columns(&headings).map_err(|what| (number, what))?;
+        for (number, line) in above {
+            if !is_title(line, separator) {
+                let what = "a title has only one field: move objects below the header, or quote the title";
+                return Err((number, what.to_owned()));
+            }
+        }
+        return Ok(Header {
+            headings,
+            places,
+            separator,
+            end,
+        });
+    }
+    let what = if above.is_empty() {
+        NO_OBJECTS
+    } else {
+        MISSING_COLUMNS
+    };
+    Err((1, what.to_owned()))
+}
+
+/// The separator with which a line is a header, if it is one.
+fn header_separator(line: &str) -> Option<u8> {
+    SEPARATORS.into_iter().find(|&separator| {
+        let cells = cells_of(line, separator);
+        has_several_values(&cells) && cells.iter().any(|cell| column_of(cell).is_some())
+    })
+}
+
+/// An object needs two values, so a title may have only one. A line without the list's separator may use another.
+fn is_title(line: &str, separator: u8) -> bool {
+    let cells = cells_of(line, separator);
+    if cells.len() > 1 {
+        return !has_several_values(&cells);
+    }
+    !SEPARATORS
+        .into_iter()
+        .any(|other| has_several_values(&cells_of(line, other)))
+}
+
+fn has_several_values(cells: &[String]) -> bool {
+    cells.iter().filter(|cell| !cell.is_empty()).count() > 1
+}
+
+/// A heading without case, white space, `_`, `-` and a final "name".
+fn normalized(heading: &str) -> String {
+    let letters = heading
+        .to_lowercase()
+        .replace(|c: char| c.is_whitespace() || c == '_' || c == '-', "");
+    let stem = letters
+        .strip_suffix("name")
+        .or_else(|| letters.strip_suffix('名'));
+    stem.unwrap_or(letters.as_str()).to_owned()
+}
+
+/// The index in [`COLUMNS`] of the column that a heading names.
+fn column_of(heading: &str) -> Option<usize> {
+    let heading = normalized(heading);
+    HEADINGS
+        .iter()
+        .position(|known| known.contains(&heading.as_str()))
+}
+
 /// The index of each known column in the header.
-fn columns(header: &csv::StringRecord) -> Result<[Option<usize>; 6], String> {
-    let mut places = [None; 6];
-    for (i, name) in header.iter().enumerate().filter(|(_, name)| !name.is_empty()) {
-        let known = COLUMNS.iter().position(|c| c.eq_ignore_ascii_case(name));
-        match known.and_then(|k| places.get_mut(k)) {
+fn columns(headings: &[String]) -> Result<[Option<usize>; 6], String> {
+    let mut places: [Option<usize>; 6] = [None; 6];
+    for (i, name) in headings.iter().enumerate() {
+        if name.is_empty() || UNSUPPORTED_HEADINGS.contains(&normalized(name).as_str()) {
+            continue;
+        }
+        match column_of(name).and_then(|k| places.get_mut(k)) {
             None => {
                 return Err(format!(
                     "unknown column {name:?}; there are {}",
@@ -299,10 +460,7 @@ fn columns(header: &csv::StringRecord) -> Result<[Option<usize>; 6], String> {
     }
     match places {
         [Some(_), Some(_), ..] => Ok(places),
-        _ => Err(format!(
-            "the first line must name the columns {} and {}",
-            COLUMNS[0], COLUMNS[1]
-        )),
+        _ => Err(MISSING_COLUMNS.to_owned()),
     }
 }
 
@@ -398,7 +556,7 @@ mod tests {
         assert_eq!(lines, [3, 4, 5, 6, 7]);
         let text = error.to_string();
         for part in [
-            "list.csv:3: 1 field where the first line has 2",
+            "list.csv:3: 1 field where the header has 2",
             "list.csv:4: source_table is empty",
             "list.csv:5: source_database is empty",
             "list.csv:6: shop.a is in line 2 already",
@@ -453,8 +611,24 @@ mod tests {
         let error = parse_object_list(b"source_database,source_table,\nv,a,id > 1\n", "f").unwrap_err();
         assert_eq!(
             error.to_string(),
-            "f:2: field 3 has a value, but no name in the first line"
+            "f:2: field 3 has a value, but no name in the header"
         );
+    }
+
+    /// The console's unit tests read the same cases.
+    #[test]
+    fn titles_and_headings_are_read_as_in_the_console() {
+        let cases = include_str!("../../node/console/unit-tests/object-lists.json");
+        let cases: serde_json::Value = serde_json::from_str(cases).unwrap();
+        let parse = |text: &serde_json::Value| parse_object_list(text.as_str().unwrap().as_bytes(), "f");
+        let plain = parse(&cases["plain"]).unwrap();
+        for case in cases["accepted"].as_array().unwrap() {
+            assert_eq!(parse(&case["text"]).as_ref(), Ok(&plain), "{case}");
+        }
+        for case in cases["refused"].as_array().unwrap() {
+            let first_mistake = parse(&case["text"]).err().map(|error| error.mistakes[0].0);
+            assert_eq!(first_mistake, case["line"].as_u64(), "{case}");
+        }
     }
 
     #[test]

@@ -11,7 +11,7 @@ import {
   StepState,
 } from "@api/project_pb";
 import { expect, type Page } from "@playwright/test";
-import { button, inChinese, inspect, row, test, unfold } from "./browser";
+import { button, inChinese, inspect, open, region, row, test, unfold } from "./browser";
 import { answer, mockApi } from "./mockApi";
 
 const { previewProject, startSwitchover, validateProject, watchProject } = ProjectService.method;
@@ -163,4 +163,18 @@ test("traffic is charted in bytes per second, stored and live", async ({ page })
   await plot.hover({ position: { x: (await plot.boundingBox())!.width - 5, y: 20 } });
   await expect(chart).toContainText("512 KiB");
   await inspect(page, "traffic");
+});
+
+test("a list with a title is imported from UTF-16", async ({ page }) => {
+  await openReview(page);
+  await open(page, "2. Objects");
+  await button(page, "Import a list").click();
+  const dialog = page.getByRole("dialog");
+  const buffer = Buffer.from("\uFEFF迁移对象\r\nSource Database\tSource Table\r\nshop\t订单\r\n", "utf16le");
+  await dialog.getByLabel("CSV file").setInputFiles({ name: "objects.txt", mimeType: "text/plain", buffer });
+  await button(dialog, "Import a list").click();
+  await expect(dialog).toBeHidden();
+  await open(page, "4. Review");
+  await unfold(page, "The project as YAML");
+  await expect(region(page, "The project as YAML")).toContainText("name: 订单");
 });

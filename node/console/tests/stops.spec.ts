@@ -197,6 +197,7 @@ test("objects are selected by rules and by a list that the command line reads al
   const header = "source_database;source_table;column_mapping;filter\r\n";
   for (const text of [
     await downloaded(button(page, "Download the list")),
+    'Objects to migrate,\r\n"Wave 2, by Ann",\r\nSource Database,Source Table\r\nlisted,orders\r\n',
     `\uFEFFsep=;\r\n${header}listed;orders;id, note = \`a,b\`;-id < 0\r\n\r\nlisted;old_log;*, -note;`,
   ]) {
     await importList(text);

@@ -7,28 +7,61 @@ export interface CsvRecord {
   cells: string[];
 }
 
-/** The records that are not blank, with trimmed cells. The first comma, semicolon, tab or `|` is the separator. */
-export function readCsv(text: string): CsvRecord[] {
-  const separator = /[,;\t|]/.exec(text)?.[0] ?? ",";
-  const cell = new RegExp(
-    `(?:"([^"]*(?:""[^"]*)*)" *|(?!")([^${separator}\\r\\n]*))([${separator}]|\\r\\n?|\\n|$)`,
-    "y",
-  );
-  const records: CsvRecord[] = [];
-  let line = 1;
-  let record: CsvRecord = { line, cells: [] };
+interface Cell {
+  value: string;
+  isUnclosed: boolean;
+  endsRecord: boolean;
+  lineBreaks: number;
+}
+
+export const SEPARATORS = [",", ";", "\t", "|"];
+
+/** Decodes UTF-8, or UTF-16 with a byte order mark. Code pages are not guessed. */
+export function decode(bytes: Uint8Array): string {
+  let encoding = "utf-8";
+  if (bytes[0] === 0xff && bytes[1] === 0xfe) encoding = "utf-16le";
+  if (bytes[0] === 0xfe && bytes[1] === 0xff) encoding = "utf-16be";
+  try {
+    return new TextDecoder(encoding, { fatal: true }).decode(bytes);
+  } catch {
+    throw new Error(t("Save the list as CSV in UTF-8."));
+  }
+}
+
+/** The trimmed cells of a text, each with what ends it. Text after a closing quote belongs to the cell. */
+function* scan(text: string, separator: string): Generator<Cell> {
+  const cell = new RegExp(`(?:"([^"]*(?:""[^"]*)*)("?))?([^${separator}\\r\\n]*)([${separator}]|\\r\\n?|\\n|$)`, "y");
   for (;;) {
-    const [whole, quoted, plain = "", end] = cell.exec(text) ?? [];
-    if (whole === undefined) throw new Error(t("Line {0}: {1}", line, t("A quote is not closed.")));
-    record.cells.push((quoted?.replaceAll('""', '"') ?? plain).trim());
-    line += whole.split(/\r\n?|\n/).length - 1;
-    if (end === separator) continue;
-    // Spreadsheets may name the separator in a line of its own.
-    const namesSeparator = records.length === 0 && record.cells[0]?.startsWith("sep=");
-    if (!namesSeparator && record.cells.some(Boolean)) records.push(record);
-    if (!end) return records;
+    const [whole = "", quoted = "", closingQuote, plain = "", end] = cell.exec(text) ?? [];
+    yield {
+      value: (quoted.replaceAll('""', '"') + plain).trim(),
+      isUnclosed: closingQuote === "",
+      endsRecord: end !== separator,
+      lineBreaks: whole.split(/\r\n?|\n/).length - 1,
+    };
+    if (!end) return;
+  }
+}
+
+/** The cells of one line, which may leave a quote open. */
+export function cellsOf(line: string, separator: string): string[] {
+  return [...scan(line.replace(/[\r\n]+$/, ""), separator)].map(({ value }) => value);
+}
+
+/** The records that are not blank. `firstLine` is the number of the text's first line in its file. */
+export function readCsv(text: string, separator: string, firstLine: number): CsvRecord[] {
+  const records: CsvRecord[] = [];
+  let line = firstLine;
+  let record: CsvRecord = { line, cells: [] };
+  for (const { value, isUnclosed, endsRecord, lineBreaks } of scan(text, separator)) {
+    if (isUnclosed) throw new Error(t("Line {0}: {1}", line, t("A quote is not closed.")));
+    record.cells.push(value);
+    line += lineBreaks;
+    if (!endsRecord) continue;
+    if (record.cells.some(Boolean)) records.push(record);
     record = { line, cells: [] };
   }
+  return records;
 }
 
 export function writeCsv(records: string[][]): string {

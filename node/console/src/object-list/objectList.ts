@@ -13,26 +13,21 @@ import { problemOf } from "../api/errors";
 import { objectKey, objectName } from "../text/format";
 import { t } from "../text/translate";
 import { quoted, readMapping, readName, writeFilter, writeMapping, writeName } from "./cells";
-import { readCsv, writeCsv } from "./csv";
+import { writeCsv } from "./csv";
+import { COLUMNS, splitAtHeader, type Header } from "./header";
 
-const COLUMNS = [
-  "source_database",
-  "source_table",
-  "destination_database",
-  "destination_table",
-  "column_mapping",
-  "filter",
-];
 const MOST_ERRORS = 10;
 
 export type ListedObject = Pick<ChangedObject, "database" | "table" | "destinationDatabase" | "destinationTable">;
 type Entry = ListedObject & { selection: TableSelection };
 type Selection = Pick<ProjectSpec, "databases" | "rules">;
 
-function readEntry(header: string[], cells: string[]): Entry {
-  if (cells.length !== header.length || cells.some((cell, at) => cell && !header[at]))
-    throw new Error(t("The fields do not match the first line."));
-  const ordered = COLUMNS.map((name) => cells[header.indexOf(name)] ?? "");
+function readEntry({ headings, places }: Header, cells: string[]): Entry {
+  const unread = cells.findIndex((cell, at) => cell && !places.includes(at));
+  const unsupported = headings[unread];
+  if (unsupported) throw new Error(t("The column “{0}” is not supported and must be empty.", unsupported));
+  if (cells.length !== headings.length || unread >= 0) throw new Error(t("The fields do not match the header."));
+  const ordered = places.map((at) => cells[at] ?? "");
   const [database, table, toDatabase, toTable] = ordered.map(readName);
   const [mapping = "", filter] = ordered.slice(4);
   if (!database || !table)
@@ -73,12 +68,7 @@ function asSelection(entries: Entry[]): Selection {
 
 /** Throws an error that names the first faulty lines. */
 export function readObjectList(text: string): Selection {
-  // Decoding has put this character in the place of invalid bytes.
-  if (text.includes("\uFFFD")) throw new Error(t("Save the list as CSV in UTF-8."));
-  const [first, ...records] = readCsv(text);
-  const header = first?.cells.map((name) => name.toLowerCase()) ?? [];
-  if (header.some((name, at) => name && (!COLUMNS.includes(name) || header.indexOf(name) < at)))
-    throw new Error(t("The first line names the columns, each once: {0}", COLUMNS.join(", ")));
+  const { header, records } = splitAtHeader(text);
   if (records.length === 0) throw new Error(t("The list names no objects."));
   const entries = new Map<string, Entry>();
   const errors: string[] = [];

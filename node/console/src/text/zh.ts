@@ -694,11 +694,16 @@ export const zh = {
     "每行一条规则，例如 shop.* 或 shop.orders=sales.orders。",
   "Line {0}: {1}": "第 {0} 行：{1}",
   "A quote is not closed.": "引号未闭合。",
-  "The fields do not match the first line.": "字段与首行不符。",
+  "The fields do not match the header.": "字段与表头不符。",
   "With filters or column mappings, all tables of a database must go to one database.":
     "使用过滤条件或列映射时，同一个库的表必须迁往同一个库。",
   "Save the list as CSV in UTF-8.": "请将列表保存为 UTF-8 编码的 CSV。",
-  "The first line names the columns, each once: {0}": "首行应为列名，且不得重复：{0}",
+  "A header must name the columns source_database and source_table.":
+    "表头必须包含 source_database 和 source_table 列。",
+  "A title has only one field. Move objects below the header, or quote the title.":
+    "标题行只能有一个字段。请将对象移到表头之下，或给标题加上引号。",
+  "The column “{0}” is unknown. There are: {1}": "未知的列“{0}”。可用的列：{1}",
+  "The column “{0}” is not supported and must be empty.": "不支持“{0}”列，该列必须留空。",
   "The list names no objects.": "列表中没有对象。",
   "{0} is listed twice.": "{0} 重复出现。",
   "Download the list": "下载对象列表",

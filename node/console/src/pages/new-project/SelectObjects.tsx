@@ -5,6 +5,7 @@ import { create } from "@bufbuild/protobuf";
 import { useState, type ReactNode } from "react";
 import { projects } from "../../api/clients";
 import { collect } from "../../api/queries";
+import { decode } from "../../object-list/csv";
 import { DownloadList } from "../../object-list/DownloadList";
 import { readObjectList, type ListedObject } from "../../object-list/objectList";
 import { destinationName, objectName } from "../../text/format";
@@ -86,7 +87,7 @@ export function SelectObjects({ spec, edit }: Draft): ReactNode {
     });
   };
   const importList = async (): Promise<void> => {
-    const selection = readObjectList((await file?.text()) ?? "");
+    const selection = readObjectList(file ? decode(new Uint8Array(await file.arrayBuffer())) : "");
     edit((spec) => Object.assign(spec, selection));
     setImports(imports + 1);
   };

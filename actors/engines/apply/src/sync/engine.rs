@@ -12,17 +12,20 @@ use tokio_util::sync::CancellationToken;
 use super::{
     ApplyProgress, ApplyStatistics, DdlHandler, EventSource, FailureMemory, ReselectScope, SyncConfig,
     SyncPlan,
+    generated::GeneratedColumnCheck,
     intake::TransactionAssembler,
     reselect::Reselector,
     running::{RunContext, RunDispatcher, RunInterruption},
     window::PositionBounds,
 };
+use crate::cascade::CascadeActions;
 
-/// The checkpoint of a claim; where there is none, the first one, at `start`, is written.
+/// Returns the checkpoint of a claim. If it has none, writes the first one, at `start`.
 pub async fn resume_or_initialize(claim: &dyn Claim, start: &Position) -> Result<ApplyCheckpoint, Failure> {
     if let Some(checkpoint) = claim.checkpoint().await? {
         return Ok(checkpoint);
     }
+
     let watermark = Watermark {
         applied: 0,
         position: start.clone(),
@@ -33,6 +36,7 @@ pub async fn resume_or_initialize(claim: &dyn Claim, start: &Position) -> Result
         newest: ContinuityProof::default(),
     };
     claim.initialize(&state).await?;
+
     Ok(ApplyCheckpoint {
         watermark: state.watermark,
         above: state.above,
@@ -167,16 +171,10 @@ impl Synchronizer {
         cancel: &CancellationToken,
     ) -> Result<SyncEnd, Failure> {
         let ApplyCheckpoint { watermark, above, .. } = checkpoint;
-        let scope = self.config.reselect;
-        let generated = super::generated::GeneratedColumnCheck::for_tables(&self.plan.tables);
-        let database = source.database().filter(|_| match scope {
-            ReselectScope::Never => false,
-            ReselectScope::Generated => generated.is_some(),
-            ReselectScope::Tables | ReselectScope::Messages => true,
-        });
-        let reselector =
-            database.map(|database| Reselector::new(database, self.plan.tables.clone(), scope, claim));
-        let environment = RunContext {
+        let generated = GeneratedColumnCheck::for_tables(&self.plan.tables);
+        let reselector = self.reselector(claim, source, generated.is_some());
+
+        let context = RunContext {
             plan: &self.plan,
             source,
             config: &self.config,
@@ -185,24 +183,63 @@ impl Synchronizer {
             progress: &self.progress,
             cancel,
             failure_memory: &self.failure_memory,
-            reselector: reselector.map(Arc::new),
+            reselector,
         };
-        let mut running = RunDispatcher::start(claim, environment, watermark, &above).await?;
-        let window = PositionBounds::new(&self.plan);
-        let tables = self.plan.tables.len();
-        let mut intake = TransactionAssembler::new(source, &self.config, window, above, tables);
-        intake.definitions = self.definitions.as_deref();
-        intake.drain = self.drain.clone();
-        intake.cascades = crate::cascade::CascadeActions::for_tables(&self.plan.tables)
-            .filter(|_| !self.config.resolves_conflicts);
-        // A message names the values that it lacks.
-        intake.generated = generated.filter(|_| scope != ReselectScope::Generated);
+        let mut running = RunDispatcher::start(claim, context, watermark, &above).await?;
+        let mut intake = self.assembler(source, above, generated);
+
         let ended = Box::pin(intake.run(&mut running)).await;
         running.shut_down().await;
+
         match ended {
             Ok(end) => Ok(end),
             Err(RunInterruption::Cancelled) => Ok(SyncEnd::Cancelled),
             Err(RunInterruption::Failed(failure)) => Err(failure),
         }
+    }
+
+    /// The reader of values that the log leaves out, if the run needs one and the source's rows can be read.
+    fn reselector(
+        &self,
+        claim: &dyn Claim,
+        source: &dyn EventSource,
+        has_generated_columns: bool,
+    ) -> Option<Arc<Reselector>> {
+        let database = source.database()?;
+        let scope = self.config.reselect;
+        let is_needed = match scope {
+            ReselectScope::Never => false,
+            ReselectScope::Generated => has_generated_columns,
+            ReselectScope::Tables | ReselectScope::Messages => true,
+        };
+        if !is_needed {
+            return None;
+        }
+
+        let reselector = Reselector::new(database, self.plan.tables.clone(), scope, claim);
+        Some(Arc::new(reselector))
+    }
+
+    /// The assembler of a run. It skips the transactions in `above`, which are applied already.
+    fn assembler<'a>(
+        &'a self,
+        source: &'a dyn EventSource,
+        above: AppliedSet,
+        generated: Option<GeneratedColumnCheck>,
+    ) -> TransactionAssembler<'a> {
+        let window = PositionBounds::new(&self.plan);
+        let tables = self.plan.tables.len();
+        let mut intake = TransactionAssembler::new(source, &self.config, window, above, tables);
+        intake.definitions = self.definitions.as_deref();
+        intake.drain = self.drain.clone();
+
+        if !self.config.resolves_conflicts {
+            intake.cascades = CascadeActions::for_tables(&self.plan.tables);
+        }
+        // Generated values that are read from the source again need not be in the log.
+        if self.config.reselect != ReselectScope::Generated {
+            intake.generated = generated;
+        }
+        intake
     }
 }

@@ -1,6 +1,6 @@
 //! The engine of full import.
 
-use std::{convert::Infallible, sync::Arc};
+use std::{collections::BTreeMap, convert::Infallible, sync::Arc};
 
 use oms_core::{
     Claim, ClaimToken, Failure, ProgressCounters, Retry, Sink, SinkOptions, Source, TablePair, Throttle,
@@ -19,6 +19,7 @@ use super::{
         sets::{SnapshotSet, snapshot_sets},
     },
     direct_load::{DirectLoadLog, DirectLoadPhase},
+    empty_tables,
     pacing::{back_pressure::BackPressure, load::WorkerLoad},
     pass::{ImportPass, LARGE_ROW_BUDGET_KIB},
     shard::delegate::PassShards,
@@ -101,7 +102,7 @@ impl Importer {
         Self { resume, ..self }
     }
 
-    /// Rows, bytes and chunks that were written by this value.
+    /// Rows, bytes and chunks that this importer has written.
     pub fn counters(&self) -> Arc<ProgressCounters> {
         self.counters.clone()
     }
@@ -147,31 +148,27 @@ impl Importer {
     /// # Errors
     /// `OMS-APPLY-0004` when another owner has claimed; what claiming fails with.
     pub async fn run(&self, cancel: &CancellationToken) -> Result<ImportEnd, Failure> {
-        let most = self.config.chunk_rows.max(1);
-        let bytes = self.config.chunk_bytes;
         let work = Arc::new(TableScheduler::new(&self.tables, |pair| {
-            let mean = pair
-                .source
-                .estimated_bytes
-                .checked_div(pair.source.estimated_rows)
-                .unwrap_or(0)
-                .max(1);
-            (bytes / mean).clamp(1, most)
+            self.initial_chunk_rows(pair)
         }));
         let throttle = Arc::new(Throttle::unlimited());
         let mut retries = Retry::new(self.config.retry);
-        let mut seen = self.counters.read();
+        let mut last_counts = self.counters.read();
+
         loop {
             let failure = match self.pass(&work, &throttle, cancel).await {
                 Ok(()) if cancel.is_cancelled() => return Ok(ImportEnd::Cancelled),
                 Ok(()) => break,
                 Err(failure) => failure,
             };
-            let now = self.counters.read();
-            if now != seen {
+
+            // A pass that made progress restarts the retry window.
+            let counts = self.counters.read();
+            if counts != last_counts {
                 retries.reset();
-                seen = now;
+                last_counts = counts;
             }
+
             tokio::select! {
                 biased;
                 () = cancel.cancelled() => return Ok(ImportEnd::Cancelled),
@@ -179,10 +176,26 @@ impl Importer {
             }
             work.reset().await;
         }
-        let report = Arc::into_inner(work)
-            .map(TableScheduler::into_report)
-            .ok_or_else(|| Failure::new(codes::apply::INTERNAL, "a worker of the import outlived it"))?;
-        Ok(ImportEnd::Finished(report))
+
+        let Some(work) = Arc::into_inner(work) else {
+            return Err(Failure::new(
+                codes::apply::INTERNAL,
+                "a worker of the import outlived it",
+            ));
+        };
+        Ok(ImportEnd::Finished(work.into_report()))
+    }
+
+    /// The rows of a table's first chunks, from the source's estimate of its row size.
+    fn initial_chunk_rows(&self, pair: &TablePair) -> u64 {
+        let table = &pair.source;
+        let mean_row_bytes = table
+            .estimated_bytes
+            .checked_div(table.estimated_rows)
+            .unwrap_or(0)
+            .max(1);
+        let max_rows = self.config.chunk_rows.max(1);
+        (self.config.chunk_bytes / mean_row_bytes).clamp(1, max_rows)
     }
 
     /// Keeps the throttle at the limits of the tuning.
@@ -197,13 +210,19 @@ impl Importer {
     }
 
     /// The cascade sets that are copied in one snapshot, and those that are copied by chunks.
-    async fn groups(&self, claim: &dyn Claim) -> Result<(Vec<SnapshotSet>, Vec<ChunkedCascadeSet>), Failure> {
-        let (tables, sink) = (self.tables.as_slice(), &*self.sink);
-        let (mut whole, mut chunked) = (Vec::new(), Vec::new());
+    async fn cascade_sets(
+        &self,
+        claim: &dyn Claim,
+    ) -> Result<(Vec<SnapshotSet>, Vec<ChunkedCascadeSet>), Failure> {
+        let tables = self.tables.as_slice();
+        let sink = &*self.sink;
         let planner = CascadePlanner::new(tables);
-        for group in snapshot_sets(tables, &self.config, &*self.source, sink, claim).await? {
+
+        let mut in_snapshot = Vec::new();
+        let mut chunked = Vec::new();
+        for set in snapshot_sets(tables, &self.config, &*self.source, sink, claim).await? {
             let begun = ChunkedCascadeSet::begin(
-                &group,
+                &set,
                 &planner,
                 tables,
                 &self.config,
@@ -214,13 +233,13 @@ impl Importer {
             .await?;
             match begun {
                 Some(begun) => chunked.push(begun),
-                None => whole.push(group),
+                None => in_snapshot.push(set),
             }
         }
-        Ok((whole, chunked))
+        Ok((in_snapshot, chunked))
     }
 
-    /// Runs one pass under a new claim. When it returns no worker is left; cancelled, it may return `Ok` early.
+    /// Runs one pass under a new claim. When it returns, no worker is left. If cancelled, it may return `Ok` early.
     async fn pass(
         &self,
         work: &Arc<TableScheduler>,
@@ -236,10 +255,57 @@ impl Importer {
             () = cancel.cancelled() => return Ok(()),
             claim = self.sink.claim(self.token.clone(), options) => claim?,
         };
-        let direct = DirectLoadPhase {
+
+        let direct = self.direct_load_phase(&*claim, throttle);
+        match cancel.run_until_cancelled(Box::pin(direct.run())).await {
+            Some(loaded) => loaded?,
+            None => return Ok(()),
+        }
+
+        let (in_snapshot, chunked) = tokio::select! {
+            biased;
+            () = cancel.cancelled() => return Ok(()),
+            sets = Box::pin(self.cascade_sets(&*claim)) => sets?,
+        };
+
+        let probing = Box::pin(empty_tables::report(&self.tables, &*self.source, &*claim));
+        match cancel.run_until_cancelled(probing).await {
+            Some(reported) => reported?,
+            None => return Ok(()),
+        }
+
+        schedule_sets(work, &in_snapshot, &chunked);
+        let pass = Arc::new(self.new_pass(&claim, work, throttle, in_snapshot));
+        if let Err(failure) = self.run_workers(&pass, cancel).await {
+            for set in &chunked {
+                Box::pin(set.abandon_after(&pass, &failure)).await?;
+            }
+            return Err(failure);
+        }
+
+        if !chunked.is_empty()
+            && let Some(log) = self.log.as_deref()
+        {
+            tokio::select! {
+                biased;
+                () = cancel.cancelled() => return Ok(()),
+                never = self.back_pressure.operate(self.sink.pressure_gauge(), self.tuning.subscribe()) => match never {},
+                never = self.follow_limits(throttle) => match never {},
+                finished = Box::pin(finish_sets(&pass, log, chunked)) => finished?,
+            }
+        }
+
+        if !cancel.is_cancelled() {
+            *self.final_claim.lock() = Some(claim);
+        }
+        Ok(())
+    }
+
+    fn direct_load_phase<'a>(&'a self, claim: &'a dyn Claim, throttle: &'a Throttle) -> DirectLoadPhase<'a> {
+        DirectLoadPhase {
             source: &*self.source,
             sink: &*self.sink,
-            claim: &*claim,
+            claim,
             tables: &self.tables,
             config: &self.config,
             throttle,
@@ -247,38 +313,27 @@ impl Importer {
             counters: &self.counters,
             progress: &self.progress,
             log: &self.direct_loads,
-        };
-        match cancel.run_until_cancelled(Box::pin(direct.run())).await {
-            Some(loaded) => loaded?,
-            None => return Ok(()),
         }
-        let (groups, chunked) = tokio::select! {
-            biased;
-            () = cancel.cancelled() => return Ok(()),
-            groups = Box::pin(self.groups(&*claim)) => groups?,
-        };
-        let probing = Box::pin(super::empty_tables::report(&self.tables, &*self.source, &*claim));
-        match cancel.run_until_cancelled(probing).await {
-            Some(reported) => reported?,
-            None => return Ok(()),
+    }
+
+    /// The state that the workers of a pass share.
+    fn new_pass(
+        &self,
+        claim: &Arc<dyn Claim>,
+        work: &Arc<TableScheduler>,
+        throttle: &Arc<Throttle>,
+        in_snapshot: Vec<SnapshotSet>,
+    ) -> ImportPass {
+        let mut groups = BTreeMap::new();
+        for set in in_snapshot {
+            if let Some(&first_table) = set.tables.first() {
+                groups.insert(first_table, set);
+            }
         }
-        for group in &groups {
-            work.group(&group.tables);
-        }
-        for (table, member) in chunked.iter().flat_map(|group| &group.plan.members) {
-            work.hold(*table, &member.follows);
-            work.require_ascii(*table, &member.ascii_columns);
-        }
-        // No worker takes these: their group reads them after its refresh.
-        for table in chunked.iter().flat_map(|group| &group.plan.keyless) {
-            work.exhaust(*table);
-        }
-        let pass = Arc::new(ImportPass {
+
+        ImportPass {
             component: self.token.component.clone(),
-            groups: groups
-                .into_iter()
-                .filter_map(|group| Some((*group.tables.first()?, group)))
-                .collect(),
+            groups,
             source: self.source.clone(),
             sink: self.sink.clone(),
             claim: claim.clone(),
@@ -293,33 +348,35 @@ impl Importer {
             counters: self.counters.clone(),
             progress: self.progress.clone(),
             resume: self.resume.clone(),
-            shards: PassShards::new(self.shards.as_ref(), &*claim),
-        });
+            shards: PassShards::new(self.shards.as_ref(), &**claim),
+        }
+    }
+
+    /// Runs the worker pool to its end. Meanwhile it watches for back pressure and requests shards.
+    async fn run_workers(&self, pass: &Arc<ImportPass>, cancel: &CancellationToken) -> Result<(), Failure> {
         let requesting = Box::pin(pass.clone().request_shards());
-        let ended = tokio::select! {
+        tokio::select! {
             biased;
             never = self.back_pressure.operate(self.sink.pressure_gauge(), self.tuning.subscribe()) => match never {},
             never = requesting => match never {},
             ended = WorkerPool::new(pass.clone(), self.tuning.subscribe()).work(cancel) => ended,
-        };
-        if let Err(failure) = ended {
-            for group in &chunked {
-                Box::pin(group.abandon_after(&pass, &failure)).await?;
-            }
-            return Err(failure);
         }
-        if let Some(log) = self.log.as_deref().filter(|_| !chunked.is_empty()) {
-            tokio::select! {
-                biased;
-                () = cancel.cancelled() => return Ok(()),
-                never = self.back_pressure.operate(self.sink.pressure_gauge(), self.tuning.subscribe()) => match never {},
-                never = self.follow_limits(throttle) => match never {},
-                finished = Box::pin(finish_sets(&pass, log, chunked)) => finished?,
-            }
-        }
-        if !cancel.is_cancelled() {
-            *self.final_claim.lock() = Some(claim);
-        }
-        Ok(())
+    }
+}
+
+/// Tells the scheduler how the cascade sets restrict the copy of their tables.
+fn schedule_sets(work: &TableScheduler, in_snapshot: &[SnapshotSet], chunked: &[ChunkedCascadeSet]) {
+    for set in in_snapshot {
+        work.group(&set.tables);
+    }
+
+    for (table, member) in chunked.iter().flat_map(|set| &set.plan.members) {
+        work.hold(*table, &member.follows);
+        work.require_ascii(*table, &member.ascii_columns);
+    }
+
+    // No worker takes a table without a key: its set reads it after the refresh.
+    for table in chunked.iter().flat_map(|set| &set.plan.keyless) {
+        work.exhaust(*table);
     }
 }

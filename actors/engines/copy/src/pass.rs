@@ -12,9 +12,10 @@ use oms_core::{
 use tokio::sync::{Semaphore, watch};
 
 use super::{
-    ImportConfig, ImportProgress, ImportTuning, TableState,
+    ImportConfig, ImportProgress, ImportTuning, SnapshotResume, TableState,
     cascade::sets::SnapshotSet,
     pacing::{back_pressure::BackPressure, load::WorkerLoad},
+    shard::delegate::{PassShards, WorkerShard},
     work::TableScheduler,
 };
 
@@ -37,8 +38,8 @@ pub(super) struct ImportPass {
     pub(super) room: Arc<Semaphore>,
     pub(super) counters: Arc<ProgressCounters>,
     pub(super) progress: Arc<ImportProgress>,
-    pub(super) resume: Option<super::SnapshotResume>,
-    pub(super) shards: Option<Arc<super::shard::delegate::PassShards>>,
+    pub(super) resume: Option<SnapshotResume>,
+    pub(super) shards: Option<Arc<PassShards>>,
 }
 
 /// The memory that all workers share for large rows. A single larger row may exceed it.
@@ -53,7 +54,7 @@ pub(super) enum CopyFailure {
 }
 
 impl CopyFailure {
-    /// Returns a permanent failure of a table as a value, and any other, after which the pass ends, as an error.
+    /// Returns a permanent failure of a table as `Ok`. Any other failure is an `Err`, which ends the pass.
     pub(super) fn permanent(failure: Failure) -> Result<Failure, Failure> {
         match Self::from(failure) {
             Self::Table(failure) if !failure.is_transient() => Ok(failure),
@@ -65,9 +66,9 @@ impl CopyFailure {
 impl From<Failure> for CopyFailure {
     /// A lost claim, a commit with an unknown outcome, and a cascade set that needs one snapshot end the pass.
     fn from(failure: Failure) -> Self {
-        if failure.is_fenced()
-            || [codes::apply::COMMIT_UNKNOWN, codes::import::COPIED_AGAIN].contains(&failure.code())
-        {
+        let ends_pass = failure.is_fenced()
+            || [codes::apply::COMMIT_UNKNOWN, codes::import::COPIED_AGAIN].contains(&failure.code());
+        if ends_pass {
             Self::Pass(failure)
         } else {
             Self::Table(failure)
@@ -78,7 +79,8 @@ impl From<Failure> for CopyFailure {
 async fn open_reader(pass: &ImportPass) -> Result<Box<dyn SnapshotReader>, Failure> {
     let mut reader = pass.source.open_snapshot().await?;
     reader.share_room(pass.room.clone(), LARGE_ROW_BUDGET_KIB);
-    // Messages carry the text of a document and nothing else.
+
+    // A message carries only the text of a JSON document, without the types of its values.
     if !pass.sink.announces() {
         reader.mark_json_types();
     }
@@ -90,7 +92,7 @@ async fn open_reader(pass: &ImportPass) -> Result<Box<dyn SnapshotReader>, Failu
 pub(super) struct WorkerConnections {
     reader: Option<Box<dyn SnapshotReader>>,
     writer: Option<Box<dyn ChunkWriter>>,
-    pub(super) shard: super::shard::delegate::WorkerShard,
+    pub(super) shard: WorkerShard,
 }
 
 impl WorkerConnections {
@@ -138,7 +140,7 @@ impl WorkerConnections {
         Ok(self.writer.insert(writer))
     }
 
-    /// Ends the reader's snapshot, or else its connection.
+    /// Ends the reader's snapshot. If that fails, closes its connection.
     pub(super) async fn end_snapshot(&mut self) {
         if let Some(mut reader) = self.reader.take()
             && reader.end_consistent().await.is_ok()
@@ -161,7 +163,7 @@ impl WorkerConnections {
 }
 
 impl ImportPass {
-    /// Works until nothing is left to take, or until there are to be no more workers than its number.
+    /// Runs a worker until no work is left, or until the pool shrinks to `number` workers or fewer.
     pub(super) async fn worker(self: Arc<Self>, number: usize) -> Result<(), Failure> {
         let mut connections = WorkerConnections::default();
         while number < self.load.level.load(Ordering::Relaxed)
@@ -171,26 +173,26 @@ impl ImportPass {
                 self.work.exhaust(table);
                 continue;
             };
+
             self.progress.enter(table, TableState::Running);
             let done = match self.groups.get(&table) {
                 Some(group) => self.copy_set(table, group, &mut connections).await,
                 None if pair.key.is_some() => self.copy_chunk(table, pair, &mut connections).await,
                 None => {
-                    self.copy_set(table, &SnapshotSet::single(table, pair), &mut connections)
-                        .await
+                    let set = SnapshotSet::single(table, pair);
+                    self.copy_set(table, &set, &mut connections).await
                 }
             };
+
             match done {
                 Ok(()) => UnknownErrors::note_progress(),
                 Err(CopyFailure::Table(failure)) => {
                     connections.drop_all();
-                    self.progress.enter(table, TableState::Failed);
-                    let failure = failure.context(&pair.source.name).about_table(&pair.source.name);
-                    tracing::warn!(code = %failure.code(), "the import of a table failed: {failure}");
-                    self.work.fail(table, failure);
+                    self.record_table_failure(table, pair, failure);
                 }
                 Err(CopyFailure::Pass(failure)) => return Err(failure),
             }
+
             if self.work.leave(table) {
                 self.progress.enter(table, TableState::Finished);
             }
@@ -198,7 +200,16 @@ impl ImportPass {
         Ok(())
     }
 
-    /// Refuses a destination table that holds rows before its first chunk.
+    /// Marks a table as failed. The import continues with the others.
+    fn record_table_failure(&self, table: usize, pair: &TablePair, failure: Failure) {
+        self.progress.enter(table, TableState::Failed);
+
+        let failure = failure.context(&pair.source.name).about_table(&pair.source.name);
+        tracing::warn!(code = %failure.code(), "the import of a table failed: {failure}");
+        self.work.fail(table, failure);
+    }
+
+    /// The failure for a destination table that holds rows before its first chunk.
     pub(super) fn not_empty(&self, pair: &TablePair, more: &str) -> Failure {
         let text = format!("{} holds rows{more}", pair.destination.name);
         Failure::new(codes::import::DESTINATION_NOT_EMPTY, text).about_table(&pair.source.name)

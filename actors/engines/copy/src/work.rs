@@ -17,6 +17,7 @@ pub(super) struct TableScheduler {
 
 #[derive(Debug)]
 struct ScheduledTable {
+    /// Whether the table is copied in chunks, which several workers can do at once.
     keyed: bool,
     workers: usize,
     /// Nothing is left to take; the last worker on it finishes it.
@@ -28,12 +29,37 @@ struct ScheduledTable {
     followers: Vec<usize>,
     /// The columns in which chunks may hold only plain ASCII.
     ascii_columns: Vec<usize>,
+    /// The rows that the next chunk should have.
     target_rows: u64,
+    /// The estimated rows that are not copied yet.
     remaining: u64,
     report: TableReport,
 }
 
 impl ScheduledTable {
+    fn new(pair: &TablePair, target_rows: u64) -> Self {
+        Self {
+            keyed: pair.key.is_some(),
+            workers: 0,
+            taken: false,
+            finished: false,
+            follows: BTreeSet::new(),
+            followers: Vec::new(),
+            ascii_columns: Vec::new(),
+            target_rows,
+            remaining: pair.source.estimated_rows,
+            report: TableReport {
+                table: pair.source.name.clone(),
+                rows: 0,
+                bytes: 0,
+                snapshot: None,
+                conflicts: 0,
+                conflicted: Vec::new(),
+                failure: None,
+            },
+        }
+    }
+
     fn is_copied(&self) -> bool {
         self.finished && self.report.failure.is_none()
     }
@@ -41,14 +67,32 @@ impl ScheduledTable {
     /// `None` unless one more worker can work on it now.
     fn priority(&self) -> Option<TablePriority> {
         let is_open = !self.taken && (self.keyed || self.workers == 0) && self.follows.is_empty();
-        is_open.then_some((self.workers, Reverse(self.remaining)))
+        if !is_open {
+            return None;
+        }
+        Some((self.workers, Reverse(self.remaining)))
+    }
+
+    /// Removes a worker. If that completes the table without a failure, returns the tables that waited for it.
+    fn remove_worker(&mut self) -> Option<Vec<usize>> {
+        self.workers = self.workers.saturating_sub(1);
+        let was_last = self.taken && self.workers == 0 && !self.finished;
+        if !was_last {
+            return None;
+        }
+
+        self.finished = true;
+        if self.report.failure.is_some() {
+            return None;
+        }
+        Some(std::mem::take(&mut self.followers))
     }
 }
 
-/// A table's workers and remaining rows. The least comes first.
+/// A table's workers and remaining rows. The table with the smallest value is picked first.
 type TablePriority = (usize, Reverse<u64>);
 
-/// The tables, with an index of the open ones, so that assigning a chunk does not look at all.
+/// The tables, with an index of the open ones, so that assigning a chunk does not scan every table.
 #[derive(Debug)]
 struct TableQueue {
     all: Vec<ScheduledTable>,
@@ -58,10 +102,13 @@ struct TableQueue {
 
 impl TableQueue {
     fn new(all: Vec<ScheduledTable>) -> Self {
-        let numbered = all.iter().enumerate();
-        let open = numbered
-            .filter_map(|(number, table)| Some((table.priority()?, number)))
-            .collect();
+        let mut open = BTreeSet::new();
+        for (number, table) in all.iter().enumerate() {
+            if let Some(priority) = table.priority() {
+                open.insert((priority, number));
+            }
+        }
+
         Self {
             all,
             open,
@@ -93,28 +140,12 @@ impl TableQueue {
 
 impl TableScheduler {
     pub(super) fn new(tables: &[TablePair], target_rows: impl Fn(&TablePair) -> u64) -> Self {
-        let table = |pair: &TablePair| ScheduledTable {
-            keyed: pair.key.is_some(),
-            workers: 0,
-            taken: false,
-            finished: false,
-            follows: BTreeSet::new(),
-            followers: Vec::new(),
-            ascii_columns: Vec::new(),
-            target_rows: target_rows(pair),
-            remaining: pair.source.estimated_rows,
-            report: TableReport {
-                table: pair.source.name.clone(),
-                rows: 0,
-                bytes: 0,
-                snapshot: None,
-                conflicts: 0,
-                conflicted: Vec::new(),
-                failure: None,
-            },
-        };
+        let scheduled = tables
+            .iter()
+            .map(|pair| ScheduledTable::new(pair, target_rows(pair)))
+            .collect();
         Self {
-            tables: Mutex::new(TableQueue::new(tables.iter().map(table).collect())),
+            tables: Mutex::new(TableQueue::new(scheduled)),
             plans: tables.iter().map(|_| tokio::sync::Mutex::new(None)).collect(),
         }
     }
@@ -123,7 +154,7 @@ impl TableScheduler {
         self.tables.lock()
     }
 
-    /// Before a new pass: nobody works, and all receipts are read again, since the destination may have lost some.
+    /// Prepares a new pass. The chunk checkpoints will be read again, since the destination may have lost some.
     pub(super) async fn reset(&self) {
         for plan in &self.plans {
             *plan.lock().await = None;
@@ -142,22 +173,29 @@ impl TableScheduler {
         *tables = TableQueue::new(all);
     }
 
-    /// These tables are copied together, by the one worker that picks the first.
+    /// Makes one worker copy these tables together: the worker that picks the first of them.
     pub(super) fn group(&self, members: &[usize]) {
         let mut tables = self.tables();
-        let rows = members.iter().filter_map(|n| tables.get(*n)).map(|t| t.remaining);
-        let rows = rows.fold(0, u64::max);
-        for (at, number) in members.iter().enumerate() {
+        let most_rows = members
+            .iter()
+            .filter_map(|number| tables.get(*number))
+            .map(|table| table.remaining)
+            .max()
+            .unwrap_or(0);
+
+        for (index, number) in members.iter().enumerate() {
             tables.update(*number, |table| {
                 table.keyed = false;
-                table.taken |= at > 0;
-                table.remaining = rows;
+                table.remaining = most_rows;
+                if index > 0 {
+                    table.taken = true;
+                }
             });
         }
     }
 
-    /// A table to work on: of those with work left the one with the fewest workers, then the one
-    /// with the most rows to come.
+    /// Assigns a worker to the open table with the fewest workers. Among equals, the one with the most remaining
+    /// rows is picked.
     pub(super) fn pick(&self) -> Option<usize> {
         let mut tables = self.tables();
         let (_, number) = *tables.open.first()?;
@@ -217,12 +255,7 @@ impl TableScheduler {
     /// Removes a worker from the table, and returns whether the table is now finished.
     pub(super) fn leave(&self, table: usize) -> bool {
         let mut tables = self.tables();
-        let released = tables.update(table, |t| {
-            t.workers = t.workers.saturating_sub(1);
-            let is_last = t.taken && t.workers == 0 && !t.finished;
-            t.finished |= is_last;
-            (is_last && t.is_copied()).then(|| std::mem::take(&mut t.followers))
-        });
+        let released = tables.update(table, ScheduledTable::remove_worker);
         let Some(followers) = released.flatten() else {
             return false;
         };
@@ -251,7 +284,7 @@ impl TableScheduler {
         });
     }
 
-    /// The table is complete and was read in this snapshot.
+    /// Records the snapshot in which a complete table was read.
     pub(super) fn set_snapshot(&self, table: usize, snapshot: Position) {
         self.tables()
             .update(table, |t| t.report.snapshot = Some(snapshot));
@@ -269,17 +302,19 @@ impl TableScheduler {
     /// Records a chunk's conflicting rows, and returns the table's total.
     pub(super) fn conflict(&self, table: usize, range: &ChunkRange, rows: u64, listed: usize) -> u64 {
         let mut tables = self.tables();
-        let Some(t) = tables.all.get_mut(table) else {
+        let Some(scheduled) = tables.all.get_mut(table) else {
             return 0;
         };
-        t.report.conflicts += rows;
-        if t.report.conflicted.len() < listed {
-            t.report.conflicted.push(ConflictedChunk {
+
+        let report = &mut scheduled.report;
+        report.conflicts += rows;
+        if report.conflicted.len() < listed {
+            report.conflicted.push(ConflictedChunk {
                 range: range.clone(),
                 rows,
             });
         }
-        t.report.conflicts
+        report.conflicts
     }
 
     pub(super) fn target_rows(&self, table: usize) -> u64 {

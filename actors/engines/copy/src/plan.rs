@@ -13,9 +13,29 @@ use super::cascade::markers::FIRST_MARKER;
 /// previous one ends.
 #[derive(Debug, PartialEq, Eq)]
 pub struct ChunkPlan {
+    /// The numbers and key ranges of chunks that an earlier pass began and did not finish.
     gaps: VecDeque<(u64, ChunkRange)>,
-    /// Number and lower end of the first chunk that has no upper end yet; `None` when all have.
-    frontier: Option<(u64, Option<Row>)>,
+    /// `None` once the last chunk is planned.
+    frontier: Option<Frontier>,
+}
+
+/// The first chunk that has no upper bound yet.
+#[derive(Debug, PartialEq, Eq)]
+struct Frontier {
+    number: u64,
+    /// The chunk's lower bound; `None` at the beginning of the table.
+    after: Option<Row>,
+}
+
+impl Frontier {
+    /// The frontier after the chunk with this number and upper bound; `None` after the last chunk, which has no bound.
+    fn following(number: u64, through: Option<Row>) -> Option<Self> {
+        let end = through?;
+        Some(Self {
+            number: number + 1,
+            after: Some(end),
+        })
+    }
 }
 
 impl ChunkPlan {
@@ -24,44 +44,41 @@ impl ChunkPlan {
     /// # Errors
     /// [`ApplyError::Protocol`] when they do not fit together.
     pub fn after(mut receipts: Vec<ChunkReceipt>) -> Result<Self, ApplyError> {
-        receipts.retain(|r| r.number < FIRST_MARKER);
-        receipts.sort_by_key(|r| r.number);
+        receipts.retain(|receipt| receipt.number < FIRST_MARKER);
+        receipts.sort_by_key(|receipt| receipt.number);
+
         let mut gaps = VecDeque::new();
-        let mut next = 0;
-        let mut cursor: Option<Row> = None;
-        let mut ended = false;
+        let mut frontier = Some(Frontier {
+            number: 0,
+            after: None,
+        });
         for receipt in receipts {
-            let bad = || {
-                ApplyError::Protocol(format!(
-                    "the receipt of chunk {} of {} does not fit to those before it",
-                    receipt.number, receipt.table
-                ))
+            // No chunk can follow the last one.
+            let Some(expected) = frontier else {
+                return Err(inconsistent(&receipt));
             };
-            if ended || receipt.number < next {
-                return Err(bad());
+            if receipt.number < expected.number {
+                return Err(inconsistent(&receipt));
             }
-            if receipt.range.after != cursor {
-                // The gap's numbers were given to chunks that were not finished.
-                if receipt.number == next || receipt.range.after.is_none() {
-                    return Err(bad());
+
+            if receipt.range.after != expected.after {
+                // A gap comes from unfinished chunks, so it needs an unused number and an upper bound.
+                if receipt.number == expected.number || receipt.range.after.is_none() {
+                    return Err(inconsistent(&receipt));
                 }
                 let range = ChunkRange {
-                    after: cursor,
-                    through: receipt.range.after.clone(),
+                    after: expected.after,
+                    through: receipt.range.after,
                 };
-                gaps.push_back((next, range));
+                gaps.push_back((expected.number, range));
             }
-            next = receipt.number + 1;
-            ended = receipt.range.through.is_none();
-            cursor = receipt.range.through;
+
+            frontier = Frontier::following(receipt.number, receipt.range.through);
         }
-        Ok(Self {
-            gaps,
-            frontier: (!ended).then_some((next, cursor)),
-        })
+        Ok(Self { gaps, frontier })
     }
 
-    /// A chunk whose both ends are known, if one is left.
+    /// Takes a chunk that an earlier pass left unfinished, if there is one. Both of its bounds are known.
     pub fn take_gap(&mut self) -> Option<(u64, ChunkRange)> {
         self.gaps.pop_front()
     }
@@ -69,15 +86,13 @@ impl ChunkPlan {
     /// The next chunk's lower bound: `None` if every chunk has an end, `Some(None)` for the
     /// beginning of the table.
     pub fn frontier(&self) -> Option<Option<&Row>> {
-        self.frontier.as_ref().map(|(_, after)| after.as_ref())
+        self.frontier.as_ref().map(|frontier| frontier.after.as_ref())
     }
 
     /// Ends the next chunk at a key (`None`: it is the last one) and takes it.
     pub fn advance(&mut self, through: Option<Row>) -> Option<(u64, ChunkRange)> {
-        let (number, after) = self.frontier.take()?;
-        if through.is_some() {
-            self.frontier = Some((number + 1, through.clone()));
-        }
+        let Frontier { number, after } = self.frontier.take()?;
+        self.frontier = Frontier::following(number, through.clone());
         Some((number, ChunkRange { after, through }))
     }
 
@@ -85,6 +100,13 @@ impl ChunkPlan {
     pub fn is_empty(&self) -> bool {
         self.gaps.is_empty() && self.frontier.is_none()
     }
+}
+
+fn inconsistent(receipt: &ChunkReceipt) -> ApplyError {
+    ApplyError::Protocol(format!(
+        "the receipt of chunk {} of {} does not fit to those before it",
+        receipt.number, receipt.table
+    ))
 }
 
 #[cfg(test)]
@@ -128,7 +150,8 @@ mod tests {
             let mut receipts: Vec<ChunkReceipt> = Vec::new();
             let mut run = |steps: &mut dyn Iterator<Item = (i64, bool)>| -> Result<(), TestCaseError> {
                 let mut plan = ChunkPlan::after(receipts.clone()).unwrap();
-                let (mut stored, mut merged) = (receipts.clone(), Vec::new());
+                let mut stored = receipts.clone();
+                let mut merged = Vec::new();
                 stored.sort_by_key(|r| r.number);
                 add_page(&mut merged, stored);
                 prop_assert!(ChunkPlan::after(merged).unwrap() == plan);

@@ -15,36 +15,41 @@ pub(super) fn verdict(
     choices: &TableTransforms,
     concerned: &BTreeSet<TableName>,
 ) -> Option<DdlAction> {
-    let keeps_rows = |name: &&TableName| choices.of(name).is_some_and(|choice| !choice.changes.delete);
-    let table = concerned.iter().find(keeps_rows)?;
-    let purges = |clause: &AlterClause| {
-        matches!(
-            clause,
-            AlterClause::TruncatePartitions(_) | AlterClause::DropPartitions { .. }
-        )
-    };
-    let moves_rows = |clause: &AlterClause| {
-        matches!(
-            clause,
-            AlterClause::ExchangePartition { .. } | AlterClause::ConvertPartitionToTable { .. }
-        )
-    };
+    let table = concerned
+        .iter()
+        .find(|name| choices.of(name).is_some_and(|choice| !choice.changes.delete))?;
+
     let only_removes_rows = match statement {
         DdlStatement::TruncateTable { .. } => true,
-        DdlStatement::AlterTable(alter) if alter.clauses.iter().any(|c| purges(c) || moves_rows(c)) => {
-            alter.clauses.iter().all(purges)
+        DdlStatement::AlterTable(alter) if alter.clauses.iter().any(|c| purges_rows(c) || moves_rows(c)) => {
+            alter.clauses.iter().all(purges_rows)
         }
         DdlStatement::DropTable { .. } => false,
         DdlStatement::CreateTable(create) if create.or_replace => false,
         DdlStatement::CreateTableLike(create) if create.or_replace => false,
         _ => return None,
     };
+
     let reason = format!("it removes rows of {table}, whose DML filter leaves out deletes");
-    Some(match only_removes_rows {
-        true => DdlAction::Pass(reason),
-        false => refuse(
-            codes::filter::NOT_USABLE.as_str(),
-            format!("{reason}; skip the statement to keep them"),
-        ),
-    })
+    if only_removes_rows {
+        return Some(DdlAction::Pass(reason));
+    }
+    Some(refuse(
+        codes::filter::NOT_USABLE.as_str(),
+        format!("{reason}; skip the statement to keep them"),
+    ))
+}
+
+fn purges_rows(clause: &AlterClause) -> bool {
+    matches!(
+        clause,
+        AlterClause::TruncatePartitions(_) | AlterClause::DropPartitions { .. }
+    )
+}
+
+fn moves_rows(clause: &AlterClause) -> bool {
+    matches!(
+        clause,
+        AlterClause::ExchangePartition { .. } | AlterClause::ConvertPartitionToTable { .. }
+    )
 }

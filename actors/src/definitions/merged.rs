@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use oms_core::{TableName, TableSchema, codes};
+use oms_core::{Column, Key, TableName, TableSchema, codes};
 use oms_schema::{AlterClause, ColumnDefinition, DdlStatement, SchemaTracker, constant_default};
 use oms_transform::merge_problems;
 
@@ -28,6 +28,22 @@ fn keeps_rows(clause: &AlterClause) -> bool {
     )
 }
 
+/// The names of the columns of each unique key; `None` for a part that is no column.
+fn key_columns(table: &TableSchema) -> BTreeSet<Vec<Option<String>>> {
+    table.keys.iter().map(|key| part_names(table, key)).collect()
+}
+
+fn part_names(table: &TableSchema, key: &Key) -> Vec<Option<String>> {
+    key.parts
+        .iter()
+        .map(|part| Some(table.columns.get(part.column?)?.name.clone()))
+        .collect()
+}
+
+fn column_named<'t>(table: &'t TableSchema, name: &str) -> Option<&'t Column> {
+    table.columns.get(table.column_index(name)?)
+}
+
 /// The statement is done without a step at the destination.
 fn pass_action(why: &str) -> DdlAction {
     DdlAction::Execute {
@@ -38,105 +54,146 @@ fn pass_action(why: &str) -> DdlAction {
     }
 }
 
-/// One of the tables that are merged, around a statement.
+/// A shard that a statement changes, with the other shards of its destination table and the definitions before and after.
 struct MergeMember<'a> {
     name: &'a TableName,
     others: Vec<TableName>,
     before: &'a SchemaTracker,
     after: &'a SchemaTracker,
-    collation: &'a dyn Fn(&str) -> String,
+    planner: &'a DdlPlanner,
 }
 
 impl MergeMember<'_> {
-    fn schema(&self, tracker: &SchemaTracker, name: &TableName) -> Option<TableSchema> {
-        tracker.table(name)?.to_schema(name.clone(), self.collation).ok()
-    }
-
     /// Whether all shards have the same columns and unique keys after the statement.
     fn are_equal(&self) -> bool {
-        let all = self
+        let schemas: Option<Vec<TableSchema>> = self
             .others
             .iter()
             .chain([self.name])
-            .map(|name| self.schema(self.after, name));
-        all.collect::<Option<Vec<_>>>()
-            .is_some_and(|all| merge_problems(&all).is_empty())
+            .map(|name| self.planner.source_schema(self.after, name))
+            .collect();
+        schemas.is_some_and(|schemas| merge_problems(&schemas).is_empty())
     }
 
-    /// `None`: the destination's table cannot follow in place.
+    /// The action for the statement; `None` if the destination's table cannot be changed in place.
     fn verdict(&self, statement: &DdlStatement, converted: DdlAction) -> Option<DdlAction> {
-        let Some(before) = self.schema(self.before, self.name) else {
-            let is_empty = match statement {
-                DdlStatement::CreateTable(create) => create.query.is_none(),
-                other => matches!(other, DdlStatement::CreateTableLike(_)),
-            };
-            return (is_empty && self.are_equal())
-                .then(|| pass_action("it is merged into the table of its shards"));
+        let Some(before) = self.planner.source_schema(self.before, self.name) else {
+            return self.new_shard(statement);
         };
-        let after = self.schema(self.after, self.name)?;
-        let keys = |table: &TableSchema| -> BTreeSet<Vec<Option<String>>> {
-            let column = |at: Option<usize>| Some(table.columns.get(at?)?.name.clone());
-            let parts = |key: &oms_core::Key| key.parts.iter().map(|part| column(part.column)).collect();
-            table.keys.iter().map(parts).collect()
-        };
-        if keys(&before) != keys(&after) || before.columns.iter().any(|c| !after.columns.contains(c)) {
+        let after = self.planner.source_schema(self.after, self.name)?;
+
+        let keeps_columns = before.columns.iter().all(|column| after.columns.contains(column));
+        if !keeps_columns || key_columns(&before) != key_columns(&after) {
             return None;
         }
+
         let clauses = match statement {
             DdlStatement::AlterTable(alter) => alter.clauses.as_slice(),
             DdlStatement::CreateIndex { .. } | DdlStatement::DropIndex { .. } => &[],
-            _ => return matches!(converted, DdlAction::Pass(_)).then_some(converted),
+            _ if matches!(converted, DdlAction::Pass(_)) => return Some(converted),
+            _ => return None,
         };
+
         if before.columns.len() < after.columns.len() {
-            let only_adds = clauses.iter().all(|c| matches!(c, AlterClause::AddColumn { .. }));
-            return only_adds.then(|| self.added_columns(&after, converted)).flatten();
+            let only_adds = clauses
+                .iter()
+                .all(|clause| matches!(clause, AlterClause::AddColumn { .. }));
+            if !only_adds {
+                return None;
+            }
+            return self.added_columns(&after, converted);
         }
-        // Shards that lack a column rely on its default.
-        let redefines = self.before.table(self.name)?.columns != self.after.table(self.name)?.columns;
-        if !clauses.iter().all(keeps_rows) || redefines && !self.are_equal() {
-            return None;
-        }
-        Some(match self.others.iter().all(|other| other < self.name) {
-            true => converted,
-            false => pass_action("it is executed for the last of the merged tables"),
-        })
+        self.same_columns(clauses, converted)
     }
 
+    /// The action for a statement that creates the shard. It must be empty, and equal to the others.
+    fn new_shard(&self, statement: &DdlStatement) -> Option<DdlAction> {
+        let is_empty = match statement {
+            DdlStatement::CreateTable(create) => create.query.is_none(),
+            DdlStatement::CreateTableLike(_) => true,
+            _ => false,
+        };
+        if !is_empty || !self.are_equal() {
+            return None;
+        }
+        Some(pass_action("it is merged into the table of its shards"))
+    }
+
+    /// The action for clauses that add no column. They are executed once, for the shard with the last name.
+    fn same_columns(&self, clauses: &[AlterClause], converted: DdlAction) -> Option<DdlAction> {
+        if !clauses.iter().all(keeps_rows) {
+            return None;
+        }
+
+        // Shards that lack a column rely on its default.
+        let redefines = self.before.table(self.name)?.columns != self.after.table(self.name)?.columns;
+        if redefines && !self.are_equal() {
+            return None;
+        }
+
+        let is_last = self.others.iter().all(|other| other < self.name);
+        if is_last {
+            Some(converted)
+        } else {
+            Some(pass_action("it is executed for the last of the merged tables"))
+        }
+    }
+
+    /// The action for a statement that only adds columns. It is executed for the first shard that adds them.
     fn added_columns(&self, after: &TableSchema, converted: DdlAction) -> Option<DdlAction> {
         let before = self.before.table(self.name)?;
-        let added = self
-            .after
-            .table(self.name)?
-            .columns
+        let columns = &self.after.table(self.name)?.columns;
+
+        let mut has_known = false;
+        let mut has_new = false;
+        for column in columns
             .iter()
-            .filter(|c| before.column(&c.name).is_none());
-        let mut are_known = BTreeSet::new();
-        for column in added {
-            let column_of =
-                |table: &TableSchema| table.columns.get(table.column_index(&column.name)?).cloned();
-            let own = column_of(after)?;
-            let default = constant_default(column, &own.ty)?;
-            let theirs = self
-                .others
-                .iter()
-                .filter_map(|other| Some((other, self.before.table(other)?.column(&column.name)?)));
-            let theirs: Vec<(&TableName, &ColumnDefinition)> = theirs.collect();
-            // After a copy a shard's definition is the server's text, which need not be spelled like the statement.
-            for (other, definition) in &theirs {
-                let is_same = column_of(&self.schema(self.before, other)?)? == own;
-                if !is_same || constant_default(definition, &own.ty)? != default {
-                    return None;
-                }
+            .filter(|column| before.column(&column.name).is_none())
+        {
+            if self.is_in_other_shard(column, after)? {
+                has_known = true;
+            } else {
+                has_new = true;
             }
-            are_known.insert(!theirs.is_empty());
         }
-        match Vec::from_iter(are_known).as_slice() {
-            [false] => Some(converted),
-            [true] => Some(pass_action(
+
+        if has_new && !has_known {
+            Some(converted)
+        } else if has_known && !has_new {
+            Some(pass_action(
                 "another of the merged tables has added these columns",
-            )),
-            _ => None,
+            ))
+        } else {
+            None
         }
+    }
+
+    /// Whether another shard has an added column already; `None` if one defines it differently, or if its default is
+    /// not constant.
+    fn is_in_other_shard(&self, column: &ColumnDefinition, after: &TableSchema) -> Option<bool> {
+        let own = column_named(after, &column.name)?;
+        let default = constant_default(column, &own.ty)?;
+
+        let mut is_found = false;
+        for other in &self.others {
+            let Some(definition) = self
+                .before
+                .table(other)
+                .and_then(|table| table.column(&column.name))
+            else {
+                continue;
+            };
+
+            // After a copy a shard's definition is the server's text, which need not be spelled like the statement.
+            let schema = self.planner.source_schema(self.before, other)?;
+            if column_named(&schema, &column.name)? != own
+                || constant_default(definition, &own.ty)? != default
+            {
+                return None;
+            }
+            is_found = true;
+        }
+        Some(is_found)
     }
 }
 
@@ -153,47 +210,72 @@ impl DdlPlanner {
         if !self.selection.merges {
             return converted;
         }
-        let selection = &self.selection;
+        let candidates = self.merge_candidates(before, concerned);
+
+        // CREATE TABLE … LIKE does not change the table that it copies.
+        let mut changed = concerned.clone();
+        if let DdlStatement::CreateTableLike(create) = statement {
+            changed.retain(|name| *name == create.table);
+        }
+
+        let shard = changed
+            .iter()
+            .map(|name| MergeMember {
+                name,
+                others: self.other_shards(name, &candidates),
+                before: before.tracker(),
+                after,
+                planner: self,
+            })
+            .find(|shard| !shard.others.is_empty());
+        let Some(shard) = shard else {
+            return converted;
+        };
+
+        let are_streaming = shard.others.iter().all(|other| !before.detached.contains(other));
+        if are_streaming
+            && changed.len() == 1
+            && let Some(in_place) = shard.verdict(statement, converted)
+        {
+            return in_place;
+        }
+
+        let reason = format!(
+            "{} is merged with other tables, which this does not change",
+            shard.name
+        );
+        refuse(codes::schema::CONSTRUCT_NOT_SUPPORTED.as_str(), reason)
+    }
+
+    /// The tables, streaming or not, that may be merged with the `concerned` ones, each with its name at the destination.
+    fn merge_candidates(
+        &self,
+        before: &HistoryState,
+        concerned: &BTreeSet<TableName>,
+    ) -> BTreeMap<TableName, TableName> {
         let related = self
             .destinations
             .lock()
             .with_same_destination(before.tracker(), concerned);
-        let mut tables: BTreeMap<TableName, TableName> = before.tables_among(selection, related);
-        tables.extend(
-            before
-                .detached
-                .iter()
-                .filter_map(|name| Some((name.clone(), selection.mapped(name)?))),
-        );
-        let collation = |charset: &str| self.facts.traits.default_collation(charset);
-        // CREATE TABLE … LIKE does not change its model.
-        let changed = match statement {
-            DdlStatement::CreateTableLike(create) => concerned & &BTreeSet::from([create.table.clone()]),
-            _ => concerned.clone(),
+
+        let mut tables = before.tables_among(&self.selection, related);
+        for name in &before.detached {
+            if let Some(destination) = self.selection.mapped(name) {
+                tables.insert(name.clone(), destination);
+            }
+        }
+        tables
+    }
+
+    /// The other candidates that have the destination of `name`.
+    fn other_shards(&self, name: &TableName, candidates: &BTreeMap<TableName, TableName>) -> Vec<TableName> {
+        let Some(destination) = self.selection.mapped(name) else {
+            return Vec::new();
         };
-        let shard = changed.iter().find_map(|name| {
-            let to = selection.mapped(name)?;
-            let others = tables
-                .iter()
-                .filter(|(other, theirs)| *other != name && **theirs == to);
-            let shard = MergeMember {
-                name,
-                others: others.map(|(other, _)| other.clone()).collect(),
-                before: before.tracker(),
-                after,
-                collation: &collation,
-            };
-            (!shard.others.is_empty()).then_some(shard)
-        });
-        let Some(shard) = shard else { return converted };
-        let is_streaming = shard.others.iter().all(|other| !before.detached.contains(other));
-        let in_place = (is_streaming && changed.len() == 1).then(|| shard.verdict(statement, converted));
-        in_place.flatten().unwrap_or_else(|| {
-            let reason = format!(
-                "{} is merged with other tables, which this does not change",
-                shard.name
-            );
-            refuse(codes::schema::CONSTRUCT_NOT_SUPPORTED.as_str(), reason)
-        })
+        candidates
+            .iter()
+            .filter(|(other, theirs)| *other != name && **theirs == destination)
+            .map(|(other, _)| other.clone())
+            .collect()
     }
 }

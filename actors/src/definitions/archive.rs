@@ -22,7 +22,7 @@ use super::{
 pub(super) const HISTORY_LIST: &str = "ddl";
 /// The list with the definitions.
 pub(super) const DEFINITIONS_LIST: &str = "definitions";
-/// The list with the definitions before a full import, among the records of that.
+/// The list with the definitions before a full import, among the import's records.
 const BASELINE_LIST: &str = "baseline";
 /// The list with the definitions of a source whose log has no DDL.
 const CATALOG_LIST: &str = "catalog";
@@ -38,7 +38,7 @@ pub(super) const MAX_PARTS: u64 = 256;
 const PAGE_RECORDS: u32 = 64;
 /// Statements that are kept.
 pub(super) const MAX_KEPT_STATEMENTS: u64 = 10_000;
-/// Version of the texts.
+/// Version of the stored format.
 pub(super) const VERSION: u32 = 1;
 
 /// The table definitions after one statement of the schema history.
@@ -48,7 +48,7 @@ pub(super) struct SchemaSnapshot {
     /// The last statement that is in it.
     pub(super) number: u64,
     pub(super) tracker: SchemaTracker,
-    /// Statements up to here are in what was read first, but for those about tables in `born`.
+    /// The definitions that were read first include the statements up to here, except those about tables in `born`.
     pub(super) read_at: Position,
     /// Tables that came between the beginning of the log and `read_at`, or whose statements of that time were undone.
     pub(super) born: BTreeSet<TableName>,
@@ -84,7 +84,7 @@ pub(super) struct SchemaSnapshot {
     pub(super) valid_from: Option<Watermark>,
 }
 
-/// A map as a list of pairs: JSON has no keys but texts.
+/// A map as a list of pairs: JSON keys must be strings.
 pub(crate) mod pairs {
     use std::collections::BTreeMap;
 
@@ -149,28 +149,32 @@ pub(super) fn parts(list: &str, first: u64, value: &impl Serialize) -> Result<Ve
 
 /// The definitions of thousands of tables are tens of megabytes of JSON, which must fit into one transaction.
 pub(crate) fn compressed_parts(list: &str, value: &impl Serialize) -> Result<Vec<Record>, Failure> {
-    let compress = || -> std::io::Result<Vec<u8>> {
-        let mut writer = std::io::BufWriter::new(zstd::Encoder::new(Vec::new(), 1)?);
-        serde_json::to_writer(&mut writer, value)?;
-        writer.into_inner()?.finish()
-    };
-    split(list, 0, &compress().map_err(|e| damaged(format!("{list}: {e}")))?)
+    let compressed = compress(value).map_err(|e| damaged(format!("{list}: {e}")))?;
+    split(list, 0, &compressed)
 }
 
-/// Cuts a text into parts, each of which begins with their number.
+fn compress(value: &impl Serialize) -> std::io::Result<Vec<u8>> {
+    let mut writer = std::io::BufWriter::new(zstd::Encoder::new(Vec::new(), 1)?);
+    serde_json::to_writer(&mut writer, value)?;
+    writer.into_inner()?.finish()
+}
+
+/// Cuts a text into parts, each of which begins with the count of parts.
 fn split(list: &str, first: u64, text: &[u8]) -> Result<Vec<Record>, Failure> {
     let count = u32::try_from(text.len().div_ceil(PART_BYTES).max(1))
         .map_err(|_| damaged(format!("{list} {first} is too long")))?;
-    let record = |(number, part): (u64, &[u8])| {
+
+    let mut records = Vec::new();
+    for (number, part) in (first..).zip(text.chunks(PART_BYTES)) {
         let mut content = count.to_le_bytes().to_vec();
         content.extend_from_slice(part);
-        Record {
+        records.push(Record {
             list: list.to_owned(),
             number,
             content: content.into(),
-        }
-    };
-    Ok((first..).zip(text.chunks(PART_BYTES)).map(record).collect())
+        });
+    }
+    Ok(records)
 }
 
 /// Reads the value of a list that has only one.
@@ -188,38 +192,53 @@ pub(super) async fn values<T: DeserializeOwned>(
     mut next: u64,
     limit: usize,
 ) -> Result<Vec<T>, Failure> {
-    let (mut all, mut text, mut end) = (Vec::new(), Vec::new(), None);
-    let missing = |number: u64| damaged(format!("{list}: {number} is missing"));
+    let mut all = Vec::new();
+    // The parts so far of the value that is being read, and the number after its last record.
+    let mut text = Vec::new();
+    let mut value_end = None;
+
     loop {
         let page = reader.read(list, next, PAGE_RECORDS).await?;
         if page.is_empty() {
-            return end.map_or(Ok(all), |_| Err(missing(next)));
+            return match value_end {
+                Some(_) => Err(missing_record(list, next)),
+                None => Ok(all),
+            };
         }
+
         for record in page {
-            if end.is_some() && record.number != next {
-                return Err(missing(next));
+            if value_end.is_some() && record.number != next {
+                return Err(missing_record(list, next));
             }
             next = record.number + 1;
-            if end.is_none() && !record.number.is_multiple_of(MAX_PARTS) {
+
+            let is_leftover = value_end.is_none() && !record.number.is_multiple_of(MAX_PARTS);
+            if is_leftover {
                 continue;
             }
-            let (count, part) = record
-                .content
-                .split_first_chunk::<4>()
-                .ok_or_else(|| missing(record.number))?;
+
+            let Some((count, part)) = record.content.split_first_chunk::<4>() else {
+                return Err(missing_record(list, record.number));
+            };
+            let count = u64::from(u32::from_le_bytes(*count));
+            let end = *value_end.get_or_insert(record.number + count);
             text.extend_from_slice(part);
-            if next >= *end.get_or_insert(record.number + u64::from(u32::from_le_bytes(*count))) {
-                all.push(
-                    decoded(std::mem::take(&mut text))
-                        .map_err(|e| damaged(format!("{list} {}: {e}", record.number)))?,
-                );
-                end = None;
+
+            if next >= end {
+                let value = decoded(std::mem::take(&mut text))
+                    .map_err(|e| damaged(format!("{list} {}: {e}", record.number)))?;
+                all.push(value);
+                value_end = None;
             }
             if all.len() >= limit {
                 return Ok(all);
             }
         }
     }
+}
+
+fn missing_record(list: &str, number: u64) -> Failure {
+    damaged(format!("{list}: {number} is missing"))
 }
 
 fn decoded<T: DeserializeOwned>(mut text: Vec<u8>) -> std::io::Result<T> {
@@ -243,13 +262,8 @@ impl SchemaHistoryReader {
 
     /// The statements with numbers from `from` on, at most `limit`, and not more than are kept.
     pub async fn entries(&self, from: u64, limit: usize) -> Result<Vec<DdlEntry>, Failure> {
-        values(
-            &*self.reader,
-            HISTORY_LIST,
-            from.max(1).saturating_mul(MAX_PARTS),
-            limit,
-        )
-        .await
+        let first_record = from.max(1).saturating_mul(MAX_PARTS);
+        values(&*self.reader, HISTORY_LIST, first_record, limit).await
     }
 }
 

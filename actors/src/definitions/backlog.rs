@@ -31,6 +31,7 @@ impl DdlBacklog {
             if history.has_closed(&ddl.position, ddl.context.in_transaction) {
                 return Ok(());
             }
+
             let ddl = ParsedDdl::new(ddl, history.snapshot.facts.as_ref());
             for table in tables.iter().filter(|table| ddl.may_redefine(table)) {
                 let statements = found.entry(table.clone()).or_default();
@@ -68,10 +69,11 @@ impl DdlBacklog {
 
     /// The table at the history's position, if all statements about it can be undone.
     pub(super) fn undo(&self, table: &TableName, read: &TableSchema) -> Option<TableSchema> {
-        let statements = self
-            .0
-            .get(table)
-            .filter(|statements| statements.len() <= MAX_STATEMENTS_PER_TABLE)?;
+        let statements = self.0.get(table)?;
+        if statements.len() > MAX_STATEMENTS_PER_TABLE {
+            return None;
+        }
+
         statements
             .iter()
             .try_rfold(read.clone(), |schema, ddl| ddl.undo(schema))

@@ -37,20 +37,25 @@ impl CatalogTables {
     }
 
     async fn read_at(server: &dyn Source, names: &[TableName]) -> Result<Self, Failure> {
-        let schemas = server.load_tables(names).await?.into_iter().map(|schema| {
-            Arc::new(TableSchema {
+        let loaded = server.load_tables(names).await?;
+
+        let mut tables = Self::default();
+        for name in names {
+            if let Some(state) = server.decoder_state(name) {
+                tables.decoder_states.push((name.clone(), state));
+            }
+        }
+
+        for (name, schema) in names.iter().zip(loaded) {
+            // Estimates change without DDL, and must not make two reads differ.
+            let schema = TableSchema {
                 estimated_rows: 0,
                 estimated_bytes: 0,
                 ..schema
-            })
-        });
-        let states = names
-            .iter()
-            .filter_map(|name| Some((name.clone(), server.decoder_state(name)?)));
-        Ok(Self {
-            schemas: names.iter().cloned().zip(schemas).collect(),
-            decoder_states: states.collect(),
-        })
+            };
+            tables.schemas.insert(name.clone(), Arc::new(schema));
+        }
+        Ok(tables)
     }
 
     /// Makes them the definitions of the next run.
@@ -58,22 +63,16 @@ impl CatalogTables {
         for (name, state) in &self.decoder_states {
             source.server.restore_decoder_state(name, state);
         }
-        let tables = self.schemas.clone().into_iter();
-        source.set_tables(
-            tables
-                .map(|(name, schema)| {
-                    (
-                        name,
-                        RunTable {
-                            schema,
-                            refusal: None,
-                        },
-                    )
-                })
-                .collect(),
-        );
+
+        let tables = self
+            .schemas
+            .iter()
+            .map(|(name, schema)| (name.clone(), RunTable::decodable(schema.clone())))
+            .collect();
+        source.set_tables(tables);
     }
 
+    /// Whether both have the same tables, with the same schemas and column defaults.
     pub(crate) fn has_schemas_of(&self, other: &Self) -> bool {
         let mut pairs = self.schemas.values().zip(other.schemas.values());
         self.schemas == other.schemas && pairs.all(|(a, b)| a.has_defaults_of(b))
@@ -81,15 +80,19 @@ impl CatalogTables {
 
     /// Whether one of the tables lacks a column that it has in `earlier`.
     pub(crate) fn lacks_columns_of(&self, earlier: &Self) -> bool {
-        let mut both = earlier
-            .schemas
-            .iter()
-            .filter_map(|(name, old)| Some((old, self.schemas.get(name)?)));
-        both.any(|(old, new)| {
-            old.columns
+        for (name, old) in &earlier.schemas {
+            let Some(new) = self.schemas.get(name) else {
+                continue;
+            };
+            if old
+                .columns
                 .iter()
                 .any(|column| new.column_index(&column.name).is_none())
-        })
+            {
+                return true;
+            }
+        }
+        false
     }
 }
 
@@ -113,20 +116,25 @@ pub(crate) struct BaselineReader {
 }
 
 impl BaselineReader {
-    /// Reads these tables. Full definitions that the source refuses are done without: after DDL its catalog is read again.
+    /// Reads these tables. If the source refuses their full definitions, the baseline has none, and the catalog is read
+    /// again after each DDL statement.
     pub(crate) async fn read(&self, names: &[TableName], log: &ComponentLog) -> Result<Baseline, Failure> {
         let tables = CatalogTables::read_at(&*self.server, names).await?;
+
         let parsed = match self.parse(names).await {
-            Err(failure) if !failure.is_transient() => {
+            Ok(parsed) => parsed,
+            Err(failure) if failure.is_transient() => return Err(failure),
+            Err(failure) => {
                 log.warn(format!("the schema history cannot track DDL: {failure}"));
                 None
             }
-            parsed => parsed?,
         };
+
         let read_at = match &parsed {
             Some((_, definitions)) => definitions.read_at.clone(),
             None => self.server.current_position().await?,
         };
+
         Ok(Baseline {
             tables,
             parsed,
@@ -138,12 +146,11 @@ impl BaselineReader {
         let Some(schema) = &self.schema else {
             return Ok(None);
         };
+
         let names = names.iter().cloned().collect();
         let facts = schema.facts().await?;
-        Ok(Some((
-            facts,
-            schema.read_source(&databases_of(&names), Some(&names)).await?,
-        )))
+        let definitions = schema.read_source(&databases_of(&names), Some(&names)).await?;
+        Ok(Some((facts, definitions)))
     }
 }
 
@@ -158,8 +165,11 @@ pub(super) async fn refreshed<T>(
     asking: impl Future<Output = Result<T, Failure>>,
 ) -> Result<T, Failure> {
     let Some(stored) = stored else { return asking.await };
-    let answer = tokio::time::timeout(REFRESH_TIMEOUT, asking).await;
-    Ok(answer.ok().and_then(Result::ok).unwrap_or(stored))
+
+    match tokio::time::timeout(REFRESH_TIMEOUT, asking).await {
+        Ok(Ok(answer)) => Ok(answer),
+        Ok(Err(_)) | Err(_) => Ok(stored),
+    }
 }
 
 /// Visits the statements of the log in `(from, to]`, in order. Waits until the log reaches `to`.
@@ -172,6 +182,7 @@ pub(crate) async fn for_each_ddl(
     if from >= to {
         return Ok(());
     }
+
     let mut feed = log.open(from).await?;
     while let Some(events) = feed.next(READ_BYTES).await? {
         for event in events {
@@ -192,6 +203,7 @@ pub(crate) async fn for_each_ddl(
                     continue;
                 }
             };
+
             if !is_before(&reached, true, to)? {
                 return Ok(());
             }

@@ -89,7 +89,7 @@ pub struct DdlEntry {
     /// Set where it was not replicated.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) manual: Option<ManualEntry>,
-    /// The tracked definitions do not take it: they include it already, or it is no DDL of a table.
+    /// It is not applied to the tracked definitions: they include it already, or it is no DDL of a table.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_early: bool,
     /// The destination's tables after its steps, until those have run.

@@ -8,7 +8,7 @@ use std::{
 };
 
 use oms_core::{Failure, LoggedDdl, Position, TableName, TableSchema, Watermark, codes};
-use oms_schema::{DdlSelection as _, DdlStatement, SchemaTracker, TableDefinition};
+use oms_schema::{DdlSelection as _, DdlStatement, SchemaError, SchemaTracker, TableDefinition};
 
 use super::{
     archive::SchemaSnapshot,
@@ -41,8 +41,8 @@ pub(super) enum HistoryPlacement {
     New,
 }
 
-/// Whether what lies at a position was there when something was read at another one. What begins a transaction lies at the
-/// position before it.
+/// Whether an event at `position` had happened when definitions were read at `read_at`. An event that begins a transaction
+/// has the position before itself, so it comes after a read at that same position.
 ///
 /// # Errors
 /// `OMS-APPLY-0009`.
@@ -79,11 +79,11 @@ impl HistoryState {
 
     /// The number of the next new statement.
     pub(super) fn next_number(&self) -> u64 {
-        self.last
-            .as_ref()
-            .map_or(self.snapshot.number, |last| last.number)
-            .max(self.snapshot.number)
-            + 1
+        let latest = match &self.last {
+            Some(last) => last.number.max(self.snapshot.number),
+            None => self.snapshot.number,
+        };
+        latest + 1
     }
 
     /// Advances to a later entry, or to a later state of the last one.
@@ -93,68 +93,74 @@ impl HistoryState {
     pub(super) fn advance(&mut self, entry: DdlEntry) -> Result<(), Failure> {
         if entry.state.is_closed() && entry.number > self.snapshot.number {
             if !entry.is_early {
-                self.take(&entry)?;
+                self.apply_entry(&entry)?;
             }
             self.snapshot.number = entry.number;
             if entry.state != EntryState::Passed && !entry.is_early {
                 self.snapshot.valid_from.clone_from(&entry.checkpoint);
             }
         }
+
         self.last = Some(entry);
         Ok(())
     }
 
-    fn take(&mut self, entry: &DdlEntry) -> Result<(), Failure> {
+    /// Applies a closed entry to the definitions. After a failure they are unchanged.
+    fn apply_entry(&mut self, entry: &DdlEntry) -> Result<(), Failure> {
+        let is_tracked = match &entry.manual {
+            Some(manual) => manual.tracked,
+            None => entry.forgotten.is_empty(),
+        };
+
         let mut tracker = self.snapshot.tracker.clone();
-        if entry
-            .manual
-            .as_ref()
-            .map_or(entry.forgotten.is_empty(), |manual| manual.tracked)
-        {
-            let follow = || {
-                let statement = entry.parse()?;
-                let revived = created_tables(&statement);
-                tracker.apply(&statement, &entry.context)?;
-                Ok::<_, oms_schema::SchemaError>(revived)
-            };
-            let revived = { follow }().map_err(|e| {
-                Failure::new(
-                    codes::apply::DDL_STATE_DAMAGED,
-                    format!("statement {} of the history: {e}", entry.number),
-                )
-            })?;
+        if is_tracked {
+            let statement = entry.parse().map_err(|error| damaged_entry(entry, &error))?;
+            tracker
+                .apply(&statement, &entry.context)
+                .map_err(|error| damaged_entry(entry, &error))?;
+
             // A table that is recreated is known again.
-            for name in revived {
-                self.snapshot.left_out_tables.remove(&name);
-                self.snapshot.left_out_columns.retain(|(table, _)| *table != name);
+            for name in created_tables(&statement) {
+                self.clear_left_out(&name);
             }
         }
         for name in &entry.forgotten {
             tracker.forget(name);
         }
-        match &entry.manual {
-            Some(manual) => self
-                .snapshot
-                .catalog
-                .retain(|name, _| !manual.redefined.contains(name)),
-            None if entry.state == EntryState::Done => {
-                self.snapshot.unknown.extend(entry.forgotten.iter().cloned())
-            }
-            None => {}
-        }
-        for (table, columns) in &entry.left_out {
-            if columns.is_empty() {
-                self.snapshot.left_out_tables.insert(table.clone());
-            }
-            for column in columns {
-                let left = (table.clone(), column.clone());
-                if !self.snapshot.left_out_columns.contains(&left) {
-                    self.snapshot.left_out_columns.push(left);
-                }
-            }
-        }
         self.snapshot.tracker = tracker;
+
+        if let Some(manual) = &entry.manual {
+            self.snapshot
+                .catalog
+                .retain(|name, _| !manual.redefined.contains(name));
+        } else if entry.state == EntryState::Done {
+            self.snapshot.unknown.extend(entry.forgotten.iter().cloned());
+        }
+
+        for (table, columns) in &entry.left_out {
+            self.leave_out(table, columns);
+        }
         Ok(())
+    }
+
+    /// Notes that the destination lacks these columns of a table. Without columns, the whole table is left out.
+    fn leave_out(&mut self, table: &TableName, columns: &[String]) {
+        if columns.is_empty() {
+            self.snapshot.left_out_tables.insert(table.clone());
+        }
+
+        for column in columns {
+            let left_out = (table.clone(), column.clone());
+            if !self.snapshot.left_out_columns.contains(&left_out) {
+                self.snapshot.left_out_columns.push(left_out);
+            }
+        }
+    }
+
+    /// Forgets what skipped statements have left out of a table.
+    fn clear_left_out(&mut self, table: &TableName) {
+        self.snapshot.left_out_tables.remove(table);
+        self.snapshot.left_out_columns.retain(|(other, _)| other != table);
     }
 
     /// Whether the checkpoint has gone back without the history, to rows of earlier definitions.
@@ -163,6 +169,7 @@ impl HistoryState {
         let bound = open
             .and_then(|open| open.checkpoint.as_ref())
             .or(self.snapshot.valid_from.as_ref());
+
         bound.is_some_and(|bound| checkpoint.applied < bound.applied && checkpoint.position < bound.position)
     }
 
@@ -183,6 +190,7 @@ impl HistoryState {
         let Some(last) = &self.last else {
             return Ok(HistoryPlacement::New);
         };
+
         match last.compare(position, in_transaction) {
             Some(Ordering::Less) if last.state.is_closed() => Ok(HistoryPlacement::New),
             Some(Ordering::Less) => Err(Failure::new(
@@ -204,7 +212,7 @@ impl HistoryState {
         }
     }
 
-    /// Whether a statement is in what was read first.
+    /// Whether the definitions that were read first include a statement already.
     ///
     /// # Errors
     /// `OMS-APPLY-0009`.
@@ -233,11 +241,12 @@ impl HistoryState {
                 waiting.insert(table.clone(), joins.clone());
             }
         }
+
         self.waiting = waiting;
         Ok(())
     }
 
-    /// Tables that have joined and are not taken up yet.
+    /// Tables whose join position is reached, and that [`Self::admit_joined`] has not admitted yet.
     pub(super) fn pending_joins(
         &self,
         joined: &BTreeMap<TableName, Position>,
@@ -250,17 +259,16 @@ impl HistoryState {
             .collect()
     }
 
-    /// Takes tables up: what statements left out of them earlier was before they joined.
+    /// Admits tables that have joined. What the history noted about them before that no longer applies.
     pub(super) fn admit_joined(&mut self, tables: BTreeMap<TableName, Position>) {
         for table in tables.keys() {
             self.snapshot.catalog.remove(table);
-            self.snapshot.left_out_tables.remove(table);
-            self.snapshot.left_out_columns.retain(|(other, _)| other != table);
+            self.clear_left_out(table);
         }
         self.snapshot.joined.extend(tables);
     }
 
-    /// The tables that are followed now: at the source and at the destination.
+    /// The tables that are replicated now, each with its name at the destination.
     pub(super) fn tables(&self, selection: &FollowedSelection) -> BTreeMap<TableName, TableName> {
         self.tables_among(selection, self.tracker().tables().map(|(name, _)| name))
     }
@@ -271,9 +279,10 @@ impl HistoryState {
         selection: &FollowedSelection,
         names: impl IntoIterator<Item = TableName>,
     ) -> BTreeMap<TableName, TableName> {
-        let nothing = TakenNames::default();
-        let now = self.selection(selection, &nothing);
+        let none_taken = TakenNames::default();
+        let now = self.selection(selection, &none_taken);
         let tracker = self.tracker();
+
         names
             .into_iter()
             .filter(|name| tracker.table(name).is_some() && tracker.online_base(name).is_none())
@@ -284,13 +293,15 @@ impl HistoryState {
     /// The tables among `names` that the last statement has dropped or renamed at both sides. Tables that the user has added
     /// are left out: the history takes them up again only while the selection names them.
     pub(super) fn just_dropped(&self, names: &[TableName]) -> BTreeSet<TableName> {
-        let last = self
-            .last
-            .as_ref()
-            .filter(|last| last.state == EntryState::Done && last.forgotten.is_empty());
-        let Some(statement) = last.filter(|_| !names.is_empty()).map(DdlEntry::logged) else {
+        let Some(last) = &self.last else {
             return BTreeSet::new();
         };
+        let was_replicated = last.state == EntryState::Done && last.forgotten.is_empty();
+        if !was_replicated || names.is_empty() {
+            return BTreeSet::new();
+        }
+
+        let statement = last.logged();
         names
             .iter()
             .filter(|name| self.tracker().table(name).is_none() && statement.may_redefine(name))
@@ -299,7 +310,7 @@ impl HistoryState {
             .collect()
     }
 
-    /// The selection with what became of it.
+    /// The selection as it stands at the history's position.
     pub(super) fn selection<'a>(
         &'a self,
         selection: &'a FollowedSelection,
@@ -316,7 +327,7 @@ impl HistoryState {
         }
     }
 
-    /// The shape of rows of a table.
+    /// The schema of a table's rows; `None` if the table is not tracked.
     ///
     /// # Errors
     /// `OMS-SCHEMA-0002` for a column whose type no row can carry.
@@ -329,6 +340,7 @@ impl HistoryState {
         let Some(definition) = tracker.table(name) else {
             return Ok(None);
         };
+
         let mut shape = definition.to_schema(name.clone(), default_collation)?;
         shape.cascades.retain(|key| tracker.is_live_parent(&key.parent));
         Ok(Some(Arc::new(shape)))
@@ -344,7 +356,14 @@ impl HistoryState {
     }
 }
 
-/// Tables that a statement makes.
+fn damaged_entry(entry: &DdlEntry, error: &SchemaError) -> Failure {
+    Failure::new(
+        codes::apply::DDL_STATE_DAMAGED,
+        format!("statement {} of the history: {error}", entry.number),
+    )
+}
+
+/// The tables that a statement creates, unless they are temporary.
 pub(super) fn created_tables(statement: &DdlStatement) -> Vec<TableName> {
     match statement {
         DdlStatement::CreateTable(create) if !create.temporary => vec![create.table.clone()],
@@ -353,17 +372,18 @@ pub(super) fn created_tables(statement: &DdlStatement) -> Vec<TableName> {
     }
 }
 
-/// MariaDB can log a long ALTER as two statements, which begin with what they are. The second, which says that it
-/// happened, is the statement.
+/// Strips the prefix of a two-phase ALTER. MariaDB can log a long ALTER twice: after `START ALTER n`, and then after
+/// `COMMIT ALTER n` or `ROLLBACK ALTER n`. Only the committed one changes the table.
 pub(super) fn without_phase(statement: &str) -> &str {
     phase(statement).map_or(statement, |(_, rest)| rest)
 }
 
-/// Whether a statement only announces another, or says that it did not happen.
+/// Whether a statement is the start or the rollback of a two-phase ALTER.
 pub(super) fn only_announces(statement: &str) -> bool {
     phase(statement).is_some_and(|(verb, _)| verb != "COMMIT")
 }
 
+/// Splits `<verb> ALTER <number> <statement>` into the verb, in upper case, and the statement.
 fn phase(statement: &str) -> Option<(String, &str)> {
     let text = statement.trim_start();
     let (verb, rest) = text.split_once(char::is_whitespace)?;
@@ -371,14 +391,18 @@ fn phase(statement: &str) -> Option<(String, &str)> {
     if !matches!(verb.as_str(), "START" | "COMMIT" | "ROLLBACK") {
         return None;
     }
+
     let (word, rest) = rest.trim_start().split_once(char::is_whitespace)?;
     if !word.eq_ignore_ascii_case("ALTER") {
         return None;
     }
-    let rest = rest.trim_start();
-    let digits = rest.len() - rest.trim_start_matches(|c: char| c.is_ascii_digit()).len();
-    let tail = rest.get(digits..)?;
-    (digits > 0).then(|| (verb, tail.trim_start()))
+
+    let numbered = rest.trim_start();
+    if !numbered.starts_with(|c: char| c.is_ascii_digit()) {
+        return None;
+    }
+    let tail = numbered.trim_start_matches(|c: char| c.is_ascii_digit());
+    Some((verb, tail.trim_start()))
 }
 
 /// Whether an entry has steps that a new owner must resume.

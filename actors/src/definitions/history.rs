@@ -1,13 +1,14 @@
 //! The schema history of a project, for every source and every `ddl` mode.
 
-use oms_connector::SchemaChange;
-use oms_core::{Claim, Failure, LoggedDdl, Position, RecordReader, RecordWriter, codes};
-use oms_schema::DdlStep;
-use parking_lot::Mutex;
 use std::sync::{
     Arc,
     atomic::{AtomicBool, AtomicU64, Ordering},
 };
+
+use oms_connector::SchemaChange;
+use oms_core::{Claim, Failure, LoggedDdl, Position, RecordReader, RecordWriter, codes};
+use oms_schema::DdlStep;
+use parking_lot::Mutex;
 
 use super::{
     archive::{
@@ -48,15 +49,15 @@ impl SchemaHistory {
             return Err(damaged("the definitions were written by another version"));
         }
         let next_save = next_save(&state.snapshot);
+
         if is_stored {
-            // With the last statement that is in the definitions: the log may begin before it.
-            for entry in SchemaHistoryReader::new(records.clone())
-                .entries(state.snapshot.number, usize::MAX)
-                .await?
-            {
+            // Load the snapshot's own last statement too, because the log may be read again from before it.
+            let reader = SchemaHistoryReader::new(records.clone());
+            for entry in reader.entries(state.snapshot.number, usize::MAX).await? {
                 state.advance(entry)?;
             }
         }
+
         Ok(Self {
             records,
             clock,
@@ -69,9 +70,10 @@ impl SchemaHistory {
 
     /// The state, unless the history is new.
     pub(super) fn stored(&self) -> Option<HistoryState> {
-        self.is_stored
-            .load(Ordering::Relaxed)
-            .then(|| self.state.lock().clone())
+        if !self.is_stored.load(Ordering::Relaxed) {
+            return None;
+        }
+        Some(self.state.lock().clone())
     }
 
     /// Works under a later claim from now on.
@@ -104,6 +106,7 @@ impl SchemaHistory {
                 self.writer()?.remove_below(list, i64::MAX.unsigned_abs()).await?;
             }
         }
+
         self.next_save.store(next_save(&snapshot), Ordering::Relaxed);
         *self.state.lock() = HistoryState::new(snapshot);
         Ok(())
@@ -111,17 +114,18 @@ impl SchemaHistory {
 
     /// Stores the definitions in one transaction, and goes on with them.
     pub(super) async fn save(&self, state: HistoryState) -> Result<(), Failure> {
-        let (writer, expired) = (
-            self.writer()?,
-            state.snapshot.number.saturating_sub(MAX_KEPT_STATEMENTS),
-        );
+        let writer = self.writer()?;
+        let expired = state.snapshot.number.saturating_sub(MAX_KEPT_STATEMENTS);
+
         writer
             .put(&compressed_parts(DEFINITIONS_LIST, &state.snapshot)?)
             .await?;
+
         self.next_save
             .store(next_save(&state.snapshot), Ordering::Relaxed);
         *self.state.lock() = state;
         self.is_stored.store(true, Ordering::Relaxed);
+
         if expired > 0 {
             writer
                 .remove_below(HISTORY_LIST, expired.saturating_mul(MAX_PARTS))
@@ -142,14 +146,17 @@ impl SchemaHistory {
                 ),
             ));
         }
+
         self.writer()?.put(&records).await?;
         self.state.lock().advance(entry.clone())
     }
 
     /// Ends an entry in this state.
     pub(super) async fn close(&self, mut entry: DdlEntry, state: EntryState) -> Result<(), Failure> {
-        (entry.state, entry.ended_at_ms) = (state, self.clock.now_ms());
+        entry.state = state;
+        entry.ended_at_ms = self.clock.now_ms();
         self.keep(&entry).await?;
+
         if entry.number >= self.next_save.load(Ordering::Relaxed) {
             let state = self.state.lock().clone();
             self.save(state).await?;
@@ -157,12 +164,13 @@ impl SchemaHistory {
         Ok(())
     }
 
-    /// The next entry, for a statement that the tracked definitions do not take.
+    /// The next entry, for a statement that is not applied to the tracked definitions.
     pub(super) fn untracked_entry(&self, ddl: &ParsedDdl) -> DdlEntry {
+        let number = self.state.lock().next_number();
         DdlEntry {
             is_early: true,
             ..DdlEntry::new(
-                self.state.lock().next_number(),
+                number,
                 &ddl.logged,
                 ddl.context.clone(),
                 None,
@@ -173,28 +181,30 @@ impl SchemaHistory {
 
     /// Whether a statement is about a stored program of the project's databases, and is not recorded yet.
     pub(crate) fn lacks_program(&self, ddl: &ParsedDdl) -> bool {
+        let is_about_program = ddl.drops_program().is_some();
+        if !is_about_program {
+            return false;
+        }
+
         let state = self.state.lock();
-        ddl.drops_program().is_some()
-            && state
-                .tracker()
-                .database_names()
-                .any(|name| ddl.may_name_database(name))
+        let names_database = state
+            .tracker()
+            .database_names()
+            .any(|name| ddl.may_name_database(name));
+        names_database
             && matches!(
                 state.place(&ddl.logged.position, false),
                 Ok(HistoryPlacement::New)
             )
     }
 
-    /// Records such a statement for an emergency cut-over.
+    /// Records a statement about a stored program, for an emergency cut-over.
     pub(crate) async fn record_program(&self, ddl: &ParsedDdl) -> Result<(), Failure> {
-        self.close(
-            DdlEntry {
-                outcome: "stored programs move at the switchover".to_owned(),
-                ..self.untracked_entry(ddl)
-            },
-            EntryState::Passed,
-        )
-        .await
+        let entry = DdlEntry {
+            outcome: "stored programs move at the switchover".to_owned(),
+            ..self.untracked_entry(ddl)
+        };
+        self.close(entry, EntryState::Passed).await
     }
 
     /// Records a change that a comparison of catalogs has found, with the statements that were executed for it. The same change
@@ -211,34 +221,13 @@ impl SchemaHistory {
             self.begin(state.snapshot.clone()).await?;
             self.save(state).await?;
         }
-        let (last, start) = {
-            let state = self.state.lock();
-            (state.last.clone(), state.snapshot.read_at.clone())
-        };
-        let position = change
-            .position
-            .clone()
-            .or(last.as_ref().map(|last| last.position.clone()))
-            .unwrap_or(start);
-        if last.is_some_and(|last| {
-            last.position == position
-                && last.statement == change.description
-                && last.outcome == decision.outcome()
-        }) {
+
+        let Some(position) = self.position_to_record(change, decision) else {
             return Ok(());
-        }
-        self.end_stop().await?;
-        let logged = LoggedDdl {
-            database: change
-                .objects
-                .first()
-                .map(|name| name.database.clone())
-                .unwrap_or_default(),
-            statement: change.description.clone(),
-            position,
-            source_time_us: self.clock.now_ms().saturating_mul(1_000),
-            context: oms_core::DdlContext::default(),
         };
+        self.end_stop().await?;
+
+        let logged = self.as_logged(change, position);
         let entry = DdlEntry {
             steps: statements.iter().map(|sql| DdlStep::verbatim(sql)).collect(),
             done: statements.len(),
@@ -246,10 +235,47 @@ impl SchemaHistory {
             outcome: decision.outcome().to_owned(),
             ..self.untracked_entry(&ParsedDdl::new(logged, None))
         };
+
         match decision {
             Decision::Stop => self.keep(&entry).await,
             Decision::Skip => self.close(entry, EntryState::Passed).await,
             _ => self.close(entry, EntryState::Done).await,
+        }
+    }
+
+    /// The position at which a change is recorded; `None` if the last entry records it already. A change without a position
+    /// gets that of the history.
+    fn position_to_record(&self, change: &SchemaChange, decision: Decision) -> Option<Position> {
+        let state = self.state.lock();
+        let history_position = match &state.last {
+            Some(last) => &last.position,
+            None => &state.snapshot.read_at,
+        };
+        let position = change.position.as_ref().unwrap_or(history_position);
+
+        if let Some(last) = &state.last
+            && last.position == *position
+            && last.statement == change.description
+            && last.outcome == decision.outcome()
+        {
+            return None;
+        }
+        Some(position.clone())
+    }
+
+    /// Describes a change as if the source had logged it now.
+    fn as_logged(&self, change: &SchemaChange, position: Position) -> LoggedDdl {
+        let database = match change.objects.first() {
+            Some(name) => name.database.clone(),
+            None => String::new(),
+        };
+
+        LoggedDdl {
+            database,
+            statement: change.description.clone(),
+            position,
+            source_time_us: self.clock.now_ms().saturating_mul(1_000),
+            context: oms_core::DdlContext::default(),
         }
     }
 
@@ -262,7 +288,8 @@ impl SchemaHistory {
     }
 }
 
-/// A snapshot lasts for as many statements as it has tables, so that a statement's share of its cost is one table.
+/// The number of the statement after which the next snapshot is saved. Snapshots are at least as many statements apart as
+/// they have tables, so that saving costs at most one table per statement.
 fn next_save(snapshot: &SchemaSnapshot) -> u64 {
     let tables = snapshot.tracker.table_count().max(snapshot.catalog.len());
     snapshot.number.saturating_add(SAVE_AFTER.max(tables as u64))

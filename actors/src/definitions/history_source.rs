@@ -25,6 +25,16 @@ pub(super) struct RunTable {
     pub(super) refusal: Option<DecodeRefusal>,
 }
 
+impl RunTable {
+    /// A table whose definition is that of the run's position.
+    pub(super) fn decodable(schema: Arc<TableSchema>) -> Self {
+        Self {
+            schema,
+            refusal: None,
+        }
+    }
+}
+
 /// Answers [`Source::load_tables`] from the schema history. Filters, merged tables and topics are built on it, so all of them see
 /// the definitions of the position that is applied, and none needs the server.
 #[derive(Debug)]
@@ -51,6 +61,22 @@ impl HistorySource {
     pub(crate) fn set_logs_cascades(&self, logs: bool) {
         *self.logs_cascades.lock() = Some(logs);
     }
+
+    /// The tables whose rows must not be decoded, as [`RefusingDecoder::refused`] holds them.
+    fn refusals(&self, numbers: &TableMap) -> BTreeMap<u32, (String, DecodeRefusal)> {
+        let tables = self.tables.lock();
+
+        let mut refused = BTreeMap::new();
+        for table in tables.values() {
+            let name = &table.schema.name;
+            if let Some(refusal) = &table.refusal
+                && let Some(number) = numbers.find(name)
+            {
+                refused.insert(number, (name.to_string(), refusal.clone()));
+            }
+        }
+        refused
+    }
 }
 
 #[deny(clippy::missing_trait_methods)]
@@ -58,11 +84,15 @@ impl HistorySource {
 impl Source for HistorySource {
     async fn load_tables(&self, names: &[TableName]) -> Result<Vec<TableSchema>, Failure> {
         let tables = self.tables.lock();
-        let schema = |name: &TableName| match tables.get(name) {
-            Some(table) => Ok(TableSchema::clone(&table.schema)),
-            None => Err(Failure::new(codes::schema::DEFINITION_UNKNOWN, name.to_string())),
-        };
-        names.iter().map(schema).collect()
+
+        let mut schemas = Vec::with_capacity(names.len());
+        for name in names {
+            let Some(table) = tables.get(name) else {
+                return Err(Failure::new(codes::schema::DEFINITION_UNKNOWN, name.to_string()));
+            };
+            schemas.push(TableSchema::clone(&table.schema));
+        }
+        Ok(schemas)
     }
 
     async fn backfill_values(&self, tables: &[TableSchema]) -> Result<BackfillValues, Failure> {
@@ -102,16 +132,13 @@ impl Source for HistorySource {
     }
 
     fn decoder(&self, tables: Arc<TableMap>, from: &Position) -> Result<Box<dyn LogDecoder>, Failure> {
-        let refused = |table: &RunTable| {
-            let (refusal, name) = (table.refusal.clone()?, &table.schema.name);
-            Some((tables.find(name)?, (name.to_string(), refusal)))
-        };
-        let refused: BTreeMap<_, _> = self.tables.lock().values().filter_map(refused).collect();
+        let refused = self.refusals(&tables);
         let inner = self.server.decoder(tables, from)?;
-        Ok(match refused.is_empty() {
-            true => inner,
-            false => Box::new(RefusingDecoder { inner, refused }),
-        })
+
+        if refused.is_empty() {
+            return Ok(inner);
+        }
+        Ok(Box::new(RefusingDecoder { inner, refused }))
     }
 
     async fn open_snapshot(&self) -> Result<Box<dyn SnapshotReader>, Failure> {
@@ -150,10 +177,11 @@ impl LogDecoder for RefusingDecoder {
         out: &mut Vec<LogEvent>,
         max_bytes: usize,
     ) -> Result<DecodeProgress, Failure> {
-        let known = out.len();
+        let earlier_events = out.len();
         let decoded = self.inner.decode_part(record, out, max_bytes);
+
         let refused = match &decoded {
-            Ok(_) => out.iter().skip(known).find_map(|event| match event {
+            Ok(_) => out.iter().skip(earlier_events).find_map(|event| match event {
                 LogEvent::Row(change) => self.refused.get(&change.table),
                 _ => None,
             }),
@@ -163,6 +191,7 @@ impl LogDecoder for RefusingDecoder {
                 .find(|(name, _)| failure.detail().contains(name)),
             Err(_) => None,
         };
+
         match refused {
             Some((_, refusal)) => Err(Failure::new(refusal.code, refusal.detail.clone())),
             None => decoded,

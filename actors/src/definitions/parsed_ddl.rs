@@ -8,6 +8,9 @@ use oms_schema::{AlterClause, DdlStatement, Flavor, StatementContext, TableOptio
 
 use super::followed::{only_announces, without_phase};
 
+/// How many words tell a statement's kind, as in `CREATE OR REPLACE TABLE`.
+const LEADING_WORDS: usize = 4;
+
 /// A statement of the log.
 #[derive(Clone, Debug)]
 pub(crate) struct ParsedDdl {
@@ -34,10 +37,12 @@ impl ParsedDdl {
     }
 
     pub(super) fn in_context(logged: LoggedDdl, context: StatementContext) -> Self {
-        let counts = logged.context.exact && !only_announces(&logged.statement);
-        let statement = DdlStatement::parse(without_phase(&logged.statement), &context)
-            .ok()
-            .filter(|_| counts);
+        let statement = if logged.context.exact && !only_announces(&logged.statement) {
+            DdlStatement::parse(without_phase(&logged.statement), &context).ok()
+        } else {
+            None
+        };
+
         Self {
             logged,
             context,
@@ -54,16 +59,27 @@ impl ParsedDdl {
         }
     }
 
+    /// Whether the statement is CREATE TABLE IF NOT EXISTS.
+    pub(super) fn creates_if_not_exists(&self) -> bool {
+        self.created().is_some_and(|(_, if_not_exists)| if_not_exists)
+    }
+
+    /// The tables and views that the statement names; none if it is not parsed.
+    pub(super) fn named_objects(&self) -> Vec<&TableName> {
+        match &self.statement {
+            Some(statement) => statement.objects(),
+            None => Vec::new(),
+        }
+    }
+
     /// Whether the statement creates a table whose name is not known.
     pub(super) fn is_unparsed_create(&self) -> bool {
-        let has = |word: &str| {
-            self.logged
-                .statement
-                .split_whitespace()
-                .take(4)
-                .any(|w| w.eq_ignore_ascii_case(word))
-        };
-        self.statement.is_none() && has("CREATE") && has("TABLE")
+        self.statement.is_none() && self.has_leading_word("CREATE") && self.has_leading_word("TABLE")
+    }
+
+    fn has_leading_word(&self, keyword: &str) -> bool {
+        let mut leading = self.logged.statement.split_whitespace().take(LEADING_WORDS);
+        leading.any(|word| word.eq_ignore_ascii_case(keyword))
     }
 
     /// Whether the statement may be about something in this database.
@@ -76,7 +92,7 @@ impl ParsedDdl {
         let text = &self.logged.statement;
         match &self.statement {
             Some(DdlStatement::TruncateTable { .. }) => false,
-            Some(_) if matches!(self.created(), Some((_, true))) => false,
+            Some(_) if self.creates_if_not_exists() => false,
             Some(
                 DdlStatement::DropDatabase { name, .. }
                 | DdlStatement::CreateDatabase {
@@ -98,8 +114,7 @@ impl ParsedDdl {
 
     /// Whether the statement may change the table's definition or rows, or create it.
     pub(crate) fn may_change(&self, table: &TableName) -> bool {
-        let names_it = |statement: &DdlStatement| statement.objects().contains(&table);
-        self.may_redefine(table) || self.statement.as_ref().is_some_and(names_it)
+        self.may_redefine(table) || self.named_objects().contains(&table)
     }
 
     /// Whether the statement may be about one of these tables and views, a new one that `is_selected`, or another object in their
@@ -109,11 +124,7 @@ impl ParsedDdl {
         objects: &[TableName],
         is_selected: impl Fn(&TableName) -> bool,
     ) -> bool {
-        let named = self
-            .statement
-            .as_ref()
-            .map(DdlStatement::objects)
-            .unwrap_or_default();
+        let named = self.named_objects();
         if !named.is_empty() && named.iter().all(|name| !name.database.is_empty()) {
             return named.into_iter().any(is_selected)
                 || objects.iter().any(|object| self.may_change(object));
@@ -123,7 +134,7 @@ impl ParsedDdl {
         let has_no_database = self.logged.database.is_empty();
         objects.iter().any(|object| {
             self.may_name_database(&object.database)
-                || has_no_database && mentions(&self.logged.statement, &object.table)
+                || (has_no_database && mentions(&self.logged.statement, &object.table))
         })
     }
 
@@ -140,8 +151,12 @@ impl ParsedDdl {
 
     /// Whether the statement may be about this stored program, whose name would precede any parameters or body.
     pub(crate) fn may_name_program(&self, database: &str, name: &str) -> bool {
-        self.may_name_database(database)
-            && mentions(self.logged.statement.split('(').next().unwrap_or_default(), name)
+        let text = self.logged.statement.as_str();
+        let head = match text.split_once('(') {
+            Some((head, _)) => head,
+            None => text,
+        };
+        self.may_name_database(database) && mentions(head, name)
     }
 
     /// Whether the statement drops a database.
@@ -172,16 +187,22 @@ impl ParsedDdl {
     fn unparsed_table(&self) -> Option<TableName> {
         /// Comments and quoted names may hold parentheses, too.
         const MAX_PARENTHESES_TRIED: usize = 8;
+
+        if !self.logged.context.exact {
+            return None;
+        }
+
+        // Replace the definition with one that can be parsed.
         let text = &self.logged.statement;
-        let mut heads = text
-            .match_indices('(')
-            .take(MAX_PARENTHESES_TRIED)
-            .map(|(at, _)| &text[..at]);
-        let table = |head: &str| match DdlStatement::parse(&format!("{head}(c INT)"), &self.context) {
-            Ok(DdlStatement::CreateTable(create)) if !create.temporary => Some(create.table),
-            _ => None,
-        };
-        heads.find_map(table).filter(|_| self.logged.context.exact)
+        for (at, _) in text.match_indices('(').take(MAX_PARENTHESES_TRIED) {
+            let simplified = format!("{}(c INT)", &text[..at]);
+            if let Ok(DdlStatement::CreateTable(create)) = DdlStatement::parse(&simplified, &self.context)
+                && !create.temporary
+            {
+                return Some(create.table);
+            }
+        }
+        None
     }
 
     /// Whether the statement drops tables.
@@ -203,13 +224,9 @@ impl ParsedDdl {
 
     /// Whether a table's rows or a column's values may have another name after it.
     pub(crate) fn may_rename(&self) -> bool {
-        let renames = |clause: &AlterClause| match clause {
-            AlterClause::ChangeColumn { old, spec, .. } => *old != spec.column.name,
-            other => matches!(other, AlterClause::RenameColumn { .. }),
-        };
         match &self.statement {
             Some(statement @ DdlStatement::AlterTable(alter)) => {
-                statement.objects().len() > 1 || alter.clauses.iter().any(renames)
+                statement.objects().len() > 1 || alter.clauses.iter().any(renames_column)
             }
             Some(statement) => matches!(statement, DdlStatement::RenameTable { .. }),
             None => ["RENAME", "CHANGE", "EXCHANGE", "CONVERT"]
@@ -225,23 +242,25 @@ impl ParsedDdl {
         are_views: bool,
         description: String,
     ) -> SchemaChange {
+        let effect = if self.may_remove() {
+            SchemaEffect::Removal
+        } else {
+            SchemaEffect::Definition
+        };
+
         SchemaChange {
             backfills: false,
             objects,
             are_views,
-            effect: match self.may_remove() {
-                true => SchemaEffect::Removal,
-                false => SchemaEffect::Definition,
-            },
+            effect,
             may_rename: self.may_rename(),
             position: Some(self.logged.position.clone()),
             description,
         }
     }
 
-    /// The definition before it, from the one after it; `None` unless the statement alone determines it.
+    /// Derives a table's schema before the statement from the one after it; `None` unless the statement alone determines it.
     pub(super) fn undo(&self, mut table: TableSchema) -> Option<TableSchema> {
-        use AlterClause as C;
         let clauses = match self.statement.as_ref()? {
             DdlStatement::CreateIndex {
                 index,
@@ -251,43 +270,69 @@ impl ParsedDdl {
             DdlStatement::AlterTable(alter) if alter.table == table.name => &alter.clauses,
             _ => return None,
         };
+
         for clause in clauses {
             match clause {
-                C::AddColumn {
+                AlterClause::AddColumn {
                     spec,
                     if_not_exists: false,
                     ..
                 } if spec.key.is_none() && spec.references.is_none() => {
-                    let added = table.column_index(&spec.column.name)?;
-                    table.columns.remove(added);
-                    let parts = table.keys.iter_mut().flat_map(|key| &mut key.parts);
-                    for column in parts.filter_map(|part| part.column.as_mut()) {
-                        if *column == added {
-                            return None;
-                        }
-                        *column -= usize::from(*column > added);
-                    }
+                    table = without_column(table, &spec.column.name)?;
                 }
-                C::AddIndex { index, .. } if !index.is_unique() => {}
-                C::Option(
-                    TableOption::AutoIncrement(_) | TableOption::Comment(_) | TableOption::Storage(..),
-                )
-                | C::SetDefault { .. }
-                | C::AddCheck { .. }
-                | C::DropCheck { .. }
-                | C::IndexVisibility { .. }
-                | C::Keys { .. }
-                | C::Algorithm(_)
-                | C::Lock(_)
-                | C::AddPartitions { .. }
-                | C::DropPartitions { .. }
-                | C::TruncatePartitions(_)
-                | C::ReorganizePartitions { .. }
-                | C::PartitionMaintenance { .. } => {}
+                other if keeps_row_schema(other) => {}
                 _ => return None,
             }
         }
         Some(table)
+    }
+}
+
+/// Removes a column from a schema; `None` if it is missing or part of a key.
+fn without_column(mut table: TableSchema, name: &str) -> Option<TableSchema> {
+    let removed = table.column_index(name)?;
+    table.columns.remove(removed);
+
+    // Keys refer to columns by index.
+    let parts = table.keys.iter_mut().flat_map(|key| &mut key.parts);
+    for column in parts.filter_map(|part| part.column.as_mut()) {
+        if *column == removed {
+            return None;
+        }
+        if *column > removed {
+            *column -= 1;
+        }
+    }
+    Some(table)
+}
+
+/// Whether a clause leaves the columns and unique keys of a table as they are.
+fn keeps_row_schema(clause: &AlterClause) -> bool {
+    use AlterClause as C;
+    match clause {
+        C::AddIndex { index, .. } => !index.is_unique(),
+        C::Option(TableOption::AutoIncrement(_) | TableOption::Comment(_) | TableOption::Storage(..))
+        | C::SetDefault { .. }
+        | C::AddCheck { .. }
+        | C::DropCheck { .. }
+        | C::IndexVisibility { .. }
+        | C::Keys { .. }
+        | C::Algorithm(_)
+        | C::Lock(_)
+        | C::AddPartitions { .. }
+        | C::DropPartitions { .. }
+        | C::TruncatePartitions(_)
+        | C::ReorganizePartitions { .. }
+        | C::PartitionMaintenance { .. } => true,
+        _ => false,
+    }
+}
+
+fn renames_column(clause: &AlterClause) -> bool {
+    match clause {
+        AlterClause::ChangeColumn { old, spec, .. } => *old != spec.column.name,
+        AlterClause::RenameColumn { .. } => true,
+        _ => false,
     }
 }
 
@@ -301,51 +346,77 @@ fn same_name(one: &str, other: &str) -> bool {
 /// Whether a statement that cannot be parsed only alters tables that it names.
 fn only_alters(statement: &str) -> bool {
     let text = statement.to_uppercase();
-    let start: Vec<&str> = text.split_whitespace().take(4).collect();
-    let alters = start.first() == Some(&"ALTER") && start.contains(&"TABLE") || start.contains(&"INDEX");
-    alters
-        && !["RENAME", "EXCHANGE", "CONVERT PARTITION", "CONVERT TABLE"]
-            .iter()
-            .any(|word| text.contains(word))
+    let leading: Vec<&str> = text.split_whitespace().take(LEADING_WORDS).collect();
+
+    let alters_table = leading.first() == Some(&"ALTER") && leading.contains(&"TABLE");
+    let is_about_index = leading.contains(&"INDEX");
+    let may_change_other_tables = ["RENAME", "EXCHANGE", "CONVERT PARTITION", "CONVERT TABLE"]
+        .iter()
+        .any(|word| text.contains(word));
+
+    (alters_table || is_about_index) && !may_change_other_tables
 }
 
 /// Whether a statement may hold the identifier. Errs towards yes: a column of that name counts, too.
 pub(super) fn mentions(statement: &str, name: &str) -> bool {
-    if name.contains(['`', '"']) || !name.is_ascii() && statement.contains(char::REPLACEMENT_CHARACTER) {
+    let may_be_escaped = name.contains(['`', '"']);
+    let may_be_garbled = !name.is_ascii() && statement.contains(char::REPLACEMENT_CHARACTER);
+    if may_be_escaped || may_be_garbled {
         return true;
     }
-    let (text, name) = (statement.to_lowercase(), name.to_lowercase());
-    let is_word = |c: char| c.is_alphanumeric() || c == '_';
-    if !name.chars().all(is_word) {
+
+    let text = statement.to_lowercase();
+    let name = name.to_lowercase();
+    if !name.chars().all(is_word_character) {
         return text.contains(&name);
     }
-    // Digits before it may be the version of a comment.
-    text.split(|c| !is_word(c))
+
+    // Digits before the name may be the version of a comment, as in `/*!50100name*/`.
+    text.split(|c| !is_word_character(c))
         .filter_map(|word| word.strip_suffix(&name))
         .any(|prefix| prefix.bytes().all(|byte| byte.is_ascii_digit()))
 }
 
+fn is_word_character(c: char) -> bool {
+    c.is_alphanumeric() || c == '_'
+}
+
 /// A column whose stored values mean something else after a change: a query gives ENUM and SET as numbers, and text as bytes.
 pub(super) fn recoded_column<'t>(before: &'t TableSchema, after: &TableSchema) -> Option<&'t str> {
-    use ColumnType::{Enum, Set};
-    fn encoding(ty: &ColumnType) -> Option<&str> {
-        ty.charset()
-            .map(|name| if name.starts_with("utf8") { "utf8" } else { name })
+    for old in &before.columns {
+        let new = after
+            .column_index(&old.name)
+            .and_then(|index| after.columns.get(index));
+        if new.is_some_and(|new| is_recoded(&old.ty, &new.ty)) {
+            return Some(old.name.as_str());
+        }
     }
-    before.columns.iter().find_map(|old| {
-        let new = after.columns.get(after.column_index(&old.name)?)?;
-        let recoded = match (&old.ty, &new.ty) {
-            (Enum { members: old, .. }, Enum { members: new, .. })
-            | (Set { members: old, .. }, Set { members: new, .. }) => {
-                old.iter().zip(new).any(|(old, new)| old != new)
-            }
-            (Enum { .. } | Set { .. }, _) => true,
-            (old, new) => encoding(old)
-                .zip(encoding(new))
-                .is_some_and(|(old, new)| old != new),
-        };
-        recoded.then_some(old.name.as_str())
-    })
+    None
+}
+
+fn is_recoded(old: &ColumnType, new: &ColumnType) -> bool {
+    use ColumnType::{Enum, Set};
+    match (old, new) {
+        (Enum { members: old, .. }, Enum { members: new, .. })
+        | (Set { members: old, .. }, Set { members: new, .. }) => {
+            old.iter().zip(new).any(|(old, new)| old != new)
+        }
+        (Enum { .. } | Set { .. }, _) => true,
+        _ => match (encoding(old), encoding(new)) {
+            (Some(old), Some(new)) => old != new,
+            _ => false,
+        },
+    }
+}
+
+/// The character set of a text column. All variants of UTF-8 count as one.
+fn encoding(ty: &ColumnType) -> Option<&str> {
+    let charset = ty.charset()?;
+    if charset.starts_with("utf8") {
+        Some("utf8")
+    } else {
+        Some(charset)
+    }
 }
 
 #[cfg(test)]

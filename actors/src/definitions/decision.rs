@@ -47,6 +47,7 @@ pub(crate) fn decide(effect: SchemaEffect, permissions: Permissions) -> Decision
     } else {
         Decision::Execute
     };
+
     match (effect, permissions.policy) {
         (E::Nothing, _) => Decision::Skip,
         (E::Truncation, _) if permissions.may_empty => replicate,

@@ -26,7 +26,7 @@ impl DdlPosition {
     }
 
     pub(crate) fn is_after(&self, at: &Position) -> bool {
-        self.position > *at || self.in_transaction && self.position == *at
+        self.position > *at || (self.in_transaction && self.position == *at)
     }
 }
 
@@ -55,10 +55,10 @@ impl ManualDdl {
             tables: super::ddl_tables::affected_by(ddl),
             description: error.to_string(),
         };
-        self.reporter
-            .facts(ReportedFact::Blocked(blocker))
-            .await
-            .err()
-            .unwrap_or_else(|| error.into())
+
+        match self.reporter.facts(ReportedFact::Blocked(blocker)).await {
+            Ok(_) => error.into(),
+            Err(failure) => failure,
+        }
     }
 }

@@ -9,6 +9,7 @@ use std::{
 };
 
 use oms_apply::EventSource;
+use oms_connector::SourceDefinitions;
 use oms_core::{
     ComponentId, ComponentKind, Failure, Position, Sink, TableName, TableNameMapping, TableSchema, Watermark,
     codes, counted,
@@ -22,7 +23,7 @@ use super::{
     followed::HistoryState,
     history::SchemaHistory,
     history_source::{DecodeRefusal, HistorySource, RunTable},
-    manual_ddl::ManualDdl,
+    manual_ddl::{DdlPosition, ManualDdl},
     settings::DdlReplicationSettings,
 };
 use crate::Context;
@@ -52,6 +53,18 @@ pub(crate) struct StopPolicyDeps {
     pub(crate) context: Context,
 }
 
+/// The selected tables at the start of a run, by what the history knows of them.
+struct RunStart {
+    /// Tables whose definitions the history has.
+    known: BTreeMap<TableName, RunTable>,
+    /// Tables whose definitions must be read.
+    lacking: Vec<TableName>,
+    /// Tables that join with this run, each with its join position. They are among the lacking ones.
+    joining: BTreeMap<TableName, Position>,
+    /// Tables that join later, each with its join position.
+    waiting: BTreeMap<TableName, Position>,
+}
+
 /// Records the source's DDL as [`super::DdlReplicator`] does, and stops at statements about selected tables instead of
 /// executing them.
 pub(crate) struct StopPolicy {
@@ -74,21 +87,14 @@ impl StopPolicy {
         match history.stored() {
             Some(state) if follows && !state.snapshot.manual => return Ok(None),
             Some(state) if state.snapshot.manual && !state.is_ahead_of(checkpoint) => {}
-            unusable => {
-                let confirmed = parts
-                    .stops
-                    .applied
-                    .last()
-                    .filter(|ddl| unusable.is_none() && ddl.is_after(&checkpoint.position));
-                history
-                    .begin(SchemaSnapshot {
-                        manual: true,
-                        confirmed: confirmed.cloned(),
-                        ..SchemaSnapshot::empty(&checkpoint.position)
-                    })
-                    .await?;
+            Some(_) => history.begin(first_snapshot(checkpoint, None)).await?,
+            None => {
+                let last_confirmed = parts.stops.applied.last();
+                let confirmed = last_confirmed.filter(|ddl| ddl.is_after(&checkpoint.position));
+                history.begin(first_snapshot(checkpoint, confirmed)).await?;
             }
         }
+
         let policy = Self {
             parts,
             history,
@@ -99,16 +105,18 @@ impl StopPolicy {
         Ok(Some(policy))
     }
 
-    /// The source may have been upgraded.
+    /// Reads the source's settings again, because it may have been upgraded.
     async fn refresh_facts(&self) -> Result<(), Failure> {
         let stored = self.history.state.lock().snapshot.facts.clone();
         let (Some(stored), Some(schema)) = (stored, &self.parts.reader.schema) else {
             return Ok(());
         };
+
         let facts = refreshed(Some(stored.clone()), schema.facts()).await?;
         if facts == stored {
             return Ok(());
         }
+
         let mut state = self.history.state.lock().clone();
         if stored.logs_cascades && !facts.logs_cascades {
             // The stored tables were read without their foreign keys.
@@ -126,46 +134,63 @@ impl StopPolicy {
         checkpoint: &Watermark,
         detached: &BTreeSet<TableName>,
     ) -> Result<BTreeMap<TableName, Position>, Failure> {
-        let settings = &self.parts.settings;
-        let (joining, waiting, mut tables, mut lacking);
-        {
-            let mut state = self.history.state.lock();
-            state.stand_at(at, &settings.joined)?;
-            (joining, waiting) = (state.pending_joins(&settings.joined), state.waiting.clone());
-            (tables, lacking) = (BTreeMap::new(), Vec::new());
-            let names = settings.tables.iter().map(|table| &table.source);
-            for name in names.filter(|name| !waiting.contains_key(name) && !detached.contains(name)) {
-                match schema_of(&state, name).filter(|_| !joining.contains_key(name)) {
-                    Some(schema) => drop(tables.insert(
-                        name.clone(),
-                        RunTable {
-                            schema,
-                            refusal: None,
-                        },
-                    )),
-                    None => lacking.push(name.clone()),
-                }
-            }
-        }
-        if !lacking.is_empty() {
+        let mut start = self.move_history_to(at, detached)?;
+
+        if !start.lacking.is_empty() {
             let mut state = self.history.state.lock().clone();
-            state.admit_joined(joining);
-            tables.extend(self.read(&mut state, &lacking, log, &checkpoint.position).await?);
+            state.admit_joined(start.joining);
+
+            let read = self
+                .read(&mut state, &start.lacking, log, &checkpoint.position)
+                .await?;
+            start.known.extend(read);
+
             state.snapshot.valid_from = Some(checkpoint.clone());
             self.history.save(state).await?;
         }
+
+        self.parts.settings.source.set_logs_cascades(self.logs_cascades());
+        self.set_tables(start.known);
+        Ok(start.waiting)
+    }
+
+    /// Moves the history to `at`, and looks up the selected tables that stream from there.
+    fn move_history_to(&self, at: &Position, detached: &BTreeSet<TableName>) -> Result<RunStart, Failure> {
+        let settings = &self.parts.settings;
+        let mut state = self.history.state.lock();
+        state.stand_at(at, &settings.joined)?;
+
+        let mut start = RunStart {
+            known: BTreeMap::new(),
+            lacking: Vec::new(),
+            joining: state.pending_joins(&settings.joined),
+            waiting: state.waiting.clone(),
+        };
+        for table in &settings.tables {
+            let name = &table.source;
+            if start.waiting.contains_key(name) || detached.contains(name) {
+                continue;
+            }
+
+            match schema_of(&state, name) {
+                Some(schema) if !start.joining.contains_key(name) => {
+                    start.known.insert(name.clone(), RunTable::decodable(schema));
+                }
+                _ => start.lacking.push(name.clone()),
+            }
+        }
+        Ok(start)
+    }
+
+    /// Whether the source logs the actions of foreign keys, by its stored settings.
+    fn logs_cascades(&self) -> bool {
         // Without the source's settings all tables are from its catalog, which omits foreign keys whose actions are logged.
-        let logs_cascades = self
-            .history
-            .state
-            .lock()
+        let state = self.history.state.lock();
+        state
             .snapshot
             .facts
             .as_ref()
-            .is_some_and(|facts| facts.logs_cascades);
-        settings.source.set_logs_cascades(logs_cascades);
-        self.set_tables(tables);
-        Ok(waiting)
+            .is_some_and(|facts| facts.logs_cascades)
     }
 
     /// Forgets tables that were copied again, so that the next run reads them.
@@ -190,17 +215,25 @@ impl StopPolicy {
         from: &Position,
     ) -> Result<Option<Baseline>, Failure> {
         let import = ComponentId::new(self.parts.context.id.project().clone(), ComponentKind::FullImport);
-        let Some(records) = self
-            .parts
-            .sink
-            .records(&import)
-            .filter(|_| self.parts.settings.imported.is_some())
-        else {
+        let Some(records) = self.parts.sink.records(&import) else {
             return Ok(None);
         };
-        let baseline = Baseline::load(&*records).await?;
-        Ok(baseline
-            .filter(|b| *from <= b.read_at && names.iter().all(|name| b.tables.schemas.contains_key(name))))
+        if self.parts.settings.imported.is_none() {
+            return Ok(None);
+        }
+        let Some(baseline) = Baseline::load(&*records).await? else {
+            return Ok(None);
+        };
+
+        let is_recent = *from <= baseline.read_at;
+        let has_tables = names
+            .iter()
+            .all(|name| baseline.tables.schemas.contains_key(name));
+        if is_recent && has_tables {
+            Ok(Some(baseline))
+        } else {
+            Ok(None)
+        }
     }
 
     /// Adds tables to the history as they were at `from`. Where that cannot be determined, the run gets one that refuses rows.
@@ -222,43 +255,26 @@ impl StopPolicy {
         if let Some((facts, _)) = &baseline.parsed {
             state.snapshot.facts = Some(facts.clone());
         }
+
         let backlog = DdlBacklog::read(state, log, from, &baseline.read_at, names).await?;
         if let Some((_, read)) = &baseline.parsed {
             backlog.adopt(&mut state.snapshot.tracker, &read.tracker, names);
         }
+
         let mut tables = BTreeMap::new();
         for name in names {
-            let Some(read) = baseline.tables.schemas.get(name) else {
-                continue;
-            };
-            let refusal = backlog.refusal(name);
-            let known = match refusal {
-                None => Some(read.clone()),
-                Some(_) => backlog.undo(name, read).map(Arc::new),
-            };
-            state
-                .snapshot
-                .catalog
-                .extend(known.map(|schema| (name.clone(), schema)));
-            let table = match schema_of(state, name) {
-                Some(schema) => RunTable {
-                    schema,
-                    refusal: None,
-                },
-                None => RunTable {
-                    schema: read.clone(),
-                    refusal,
-                },
-            };
-            tables.insert(name.clone(), table);
+            if let Some(read) = baseline.tables.schemas.get(name) {
+                tables.insert(name.clone(), add_table(state, &backlog, name, read));
+            }
         }
         Ok(tables)
     }
 
-    /// The tables of the run that the source defines otherwise now, with that definition.
+    /// The tables of the run whose columns or keys have changed at the source, with their present definitions.
     pub(crate) async fn changed_since(&self) -> Result<BTreeMap<TableName, Arc<TableSchema>>, Failure> {
         let tables = self.tables.lock().clone();
         let names: Vec<TableName> = tables.keys().cloned().collect();
+
         let mut present = CatalogTables::read(&self.parts.settings.source, &names)
             .await?
             .schemas;
@@ -279,6 +295,7 @@ impl StopPolicy {
                 failure.detail()
             ),
         };
+
         let mut tables = self.tables.lock().clone();
         tables.insert(
             name.clone(),
@@ -295,13 +312,19 @@ impl StopPolicy {
         if failure.code() != codes::schema::DEFINITION_DIFFERS {
             return Ok(());
         }
+
         let tables = self.tables.lock().clone();
-        let mut named = tables
+        let named: Vec<(&TableName, &RunTable)> = tables
             .iter()
-            .filter(|(_, table)| failure.detail().contains(&table.schema.name.to_string()));
-        let (Some((name, RunTable { refusal: None, .. })), None) = (named.next(), named.next()) else {
+            .filter(|(_, table)| failure.detail().contains(&table.schema.name.to_string()))
+            .collect();
+        let [(name, table)] = named[..] else {
             return Ok(());
         };
+        if table.refusal.is_some() {
+            return Ok(());
+        }
+
         self.take_back(std::slice::from_ref(name)).await
     }
 
@@ -316,38 +339,32 @@ impl StopPolicy {
         log: &dyn EventSource,
         from: &Position,
     ) -> Result<bool, Failure> {
-        let (mut state, tables) = (self.history.state.lock().clone(), self.tables.lock().clone());
+        let mut state = self.history.state.lock().clone();
+        let tables = self.tables.lock().clone();
+
         let confirmed = state.snapshot.confirmed.take();
-        if confirmed
-            .is_some_and(|ddl| ddl.is_after(from) && !state.has_closed(&ddl.position, ddl.in_transaction))
-            || tables.values().any(|table| table.refusal.is_some())
-        {
+        let is_destination_ahead = confirmed
+            .is_some_and(|ddl| ddl.is_after(from) && !state.has_closed(&ddl.position, ddl.in_transaction));
+        if is_destination_ahead || tables.values().any(|table| table.refusal.is_some()) {
             return Ok(false);
         }
+
         state.snapshot.facts = Some(follow.ports.facts().await?);
         let databases = follow.selection.source_databases(&*follow.ports).await?;
         let read = follow.ports.read_source(&databases, None).await?;
-        if let Some((name, reason)) = read.unreadable.iter().find(|(name, _)| tables.contains_key(name)) {
-            return Err(Failure::new(
-                codes::schema::STATEMENT_NOT_UNDERSTOOD,
-                format!("{name}: {reason}"),
-            ));
-        }
-        let unreadable = read.unreadable.iter().map(|(name, _)| name.clone());
-        let mut lacking: Vec<TableName> = read
-            .tracker
-            .tables()
-            .map(|(name, _)| name)
-            .chain(unreadable)
-            .collect();
-        lacking.retain(|name| state.tracker().table(name).is_none());
+        check_readable(&read, &tables)?;
+
+        // Track the tables that the history lacks, except those that are created after `from`.
+        let mut lacking = untracked_tables(&state, &read);
         let backlog = DdlBacklog::read(&state, log, from, &read.read_at, &lacking).await?;
         lacking.retain(|name| !backlog.creates(name));
+
         let snapshot = &mut state.snapshot;
         backlog.adopt(&mut snapshot.tracker, &read.tracker, &lacking);
         if tables.keys().any(|name| snapshot.tracker.table(name).is_none()) {
             return Ok(false);
         }
+
         let existing = snapshot.tracker.tables().map(|(name, _)| name).chain(lacking);
         snapshot.excluded = existing
             .filter(|name| !follow.selection.named.contains_key(name))
@@ -355,6 +372,7 @@ impl StopPolicy {
         snapshot.catalog.clear();
         snapshot.manual = false;
         self.history.save(state).await?;
+
         self.parts.settings.source.set_tables(BTreeMap::new());
         self.parts.context.log.info(format!(
             "DDL of {} is replicated from {from}",
@@ -362,6 +380,62 @@ impl StopPolicy {
         ));
         Ok(true)
     }
+}
+
+/// The empty history with which the policy begins.
+fn first_snapshot(checkpoint: &Watermark, confirmed: Option<&DdlPosition>) -> SchemaSnapshot {
+    SchemaSnapshot {
+        manual: true,
+        confirmed: confirmed.cloned(),
+        ..SchemaSnapshot::empty(&checkpoint.position)
+    }
+}
+
+/// Adds a table that was read after the `backlog` to the history, if its definition before the backlog can be derived.
+/// Returns the definition for the run.
+fn add_table(
+    state: &mut HistoryState,
+    backlog: &DdlBacklog,
+    name: &TableName,
+    read: &Arc<TableSchema>,
+) -> RunTable {
+    let refusal = backlog.refusal(name);
+    let earlier = match refusal {
+        None => Some(read.clone()),
+        Some(_) => backlog.undo(name, read).map(Arc::new),
+    };
+    if let Some(schema) = earlier {
+        state.snapshot.catalog.insert(name.clone(), schema);
+    }
+
+    match schema_of(state, name) {
+        Some(schema) => RunTable::decodable(schema),
+        None => RunTable {
+            schema: read.clone(),
+            refusal,
+        },
+    }
+}
+
+/// Fails if the definition of one of the run's tables could not be parsed.
+fn check_readable(read: &SourceDefinitions, tables: &BTreeMap<TableName, RunTable>) -> Result<(), Failure> {
+    match read.unreadable.iter().find(|(name, _)| tables.contains_key(name)) {
+        Some((name, reason)) => Err(Failure::new(
+            codes::schema::STATEMENT_NOT_UNDERSTOOD,
+            format!("{name}: {reason}"),
+        )),
+        None => Ok(()),
+    }
+}
+
+/// The source's tables, parsed or not, that the history's tracker lacks.
+fn untracked_tables(state: &HistoryState, read: &SourceDefinitions) -> Vec<TableName> {
+    let parsed = read.tracker.tables().map(|(name, _)| name);
+    let unreadable = read.unreadable.iter().map(|(name, _)| name.clone());
+    parsed
+        .chain(unreadable)
+        .filter(|name| state.tracker().table(name).is_none())
+        .collect()
 }
 
 /// A table at the history's position.

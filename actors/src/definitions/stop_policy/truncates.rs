@@ -1,6 +1,6 @@
 //! Sends a TRUNCATE to a queue where other DDL stops the project.
 
-use oms_core::{DdlAnnouncement, DdlStatementKind, Failure, Position, TableName};
+use oms_core::{DdlAnnouncement, DdlStatementKind, Failure, Position, TableName, TableNameMapping};
 
 use super::StopPolicy;
 use crate::definitions::entry::{DdlEntry, EntryState, ManualEntry};
@@ -13,27 +13,18 @@ impl StopPolicy {
         snapshot: Option<&Position>,
         entry: DdlEntry,
     ) -> Result<(), Failure> {
-        let mapping = self
-            .parts
-            .settings
-            .tables
-            .iter()
-            .find(|mapping| mapping.source == *table);
+        let tables = &self.parts.settings.tables;
+        let mapping = tables.iter().find(|mapping| mapping.source == *table);
         let claim = self.history.claim.lock().clone();
+
         // The rows of a later snapshot are sent already, and no change before it will be.
-        if let Some(mapping) = mapping.filter(|_| !snapshot.is_some_and(|at| entry.position <= *at)) {
-            let announcement = DdlAnnouncement {
-                number: (entry.number, 0),
-                kind: DdlStatementKind::TruncateTable,
-                statement: format!("TRUNCATE TABLE {}", mapping.destination),
-                is_rebuild: false,
-                tables: vec![(mapping.source.clone(), mapping.destination.clone())],
-                position: entry.position.clone(),
-                source_time_us: entry.source_time_us,
-                coordinates: entry.coordinates.clone(),
-            };
-            claim.announce(&announcement).await?;
+        let precedes_snapshot = snapshot.is_some_and(|at| entry.position <= *at);
+        if let Some(mapping) = mapping
+            && !precedes_snapshot
+        {
+            claim.announce(&truncate_announcement(mapping, &entry)).await?;
         }
+
         // The statement changes no definition.
         let unchanged = DdlEntry {
             forgotten: Vec::new(),
@@ -45,7 +36,21 @@ impl StopPolicy {
             ..entry
         };
         self.history.close(unchanged, EntryState::Done).await?;
+
         // From here on the history prevents a repetition, and its numbers may begin again.
         claim.forget_announcements().await
+    }
+}
+
+fn truncate_announcement(mapping: &TableNameMapping, entry: &DdlEntry) -> DdlAnnouncement {
+    DdlAnnouncement {
+        number: (entry.number, 0),
+        kind: DdlStatementKind::TruncateTable,
+        statement: format!("TRUNCATE TABLE {}", mapping.destination),
+        is_rebuild: false,
+        tables: vec![(mapping.source.clone(), mapping.destination.clone())],
+        position: entry.position.clone(),
+        source_time_us: entry.source_time_us,
+        coordinates: entry.coordinates.clone(),
     }
 }

@@ -16,11 +16,14 @@ const TABLES_PER_TRANSACTION: usize = 100;
 /// A table at the destination, with its definition unless it was dropped.
 pub(crate) type AppliedDefinition = (TableName, Option<TableDefinition>);
 
+/// The number of a table's first record, from hashes of its database and its name.
 fn first_record(name: &TableName) -> u64 {
-    (u64::from(server_id(&name.database) & 0x3f_ffff) << 32 | u64::from(server_id(&name.table))) * MAX_PARTS
+    let database_hash = u64::from(server_id(&name.database) & 0x3f_ffff);
+    let table_hash = u64::from(server_id(&name.table));
+    ((database_hash << 32) | table_hash) * MAX_PARTS
 }
 
-/// Reads those of a project.
+/// Reads the applied definitions of a project's tables.
 pub(crate) async fn load_applied(
     sink: &dyn Sink,
     project: &ProjectId,
@@ -28,6 +31,7 @@ pub(crate) async fn load_applied(
     let Some(reader) = sink.records(&ComponentId::new(project.clone(), ComponentKind::IncrSync)) else {
         return Ok(BTreeMap::new());
     };
+
     let all: Vec<AppliedDefinition> = values(&*reader, APPLIED_LIST, 0, usize::MAX).await?;
     Ok(all
         .into_iter()
@@ -36,14 +40,12 @@ pub(crate) async fn load_applied(
 }
 
 pub(super) async fn has_applied(reader: &dyn RecordReader, name: &TableName) -> Result<bool, Failure> {
-    Ok(reader
-        .read(APPLIED_LIST, first_record(name), 1)
-        .await?
-        .iter()
-        .any(|record| record.number == first_record(name)))
+    let first = first_record(name);
+    let records = reader.read(APPLIED_LIST, first, 1).await?;
+    Ok(records.iter().any(|record| record.number == first))
 }
 
-/// Stores them under a claim of incremental synchronization, and removes the records of dropped tables.
+/// Stores applied definitions under a claim of incremental synchronization, and removes the records of dropped tables.
 pub(crate) async fn save_applied(
     writer: &dyn RecordWriter,
     tables: &[AppliedDefinition],
@@ -51,8 +53,9 @@ pub(crate) async fn save_applied(
     for batch in tables.chunks(TABLES_PER_TRANSACTION) {
         let mut records = Vec::new();
         for table in batch {
-            let first = first_record(&table.0);
-            if table.1.is_some() {
+            let (name, definition) = table;
+            let first = first_record(name);
+            if definition.is_some() {
                 records.extend(parts(APPLIED_LIST, first, table)?);
             } else {
                 writer

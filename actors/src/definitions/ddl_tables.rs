@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 
 use oms_copy::{ColumnPlace, NewColumn};
 use oms_core::{LoggedDdl, TableMap, TableName};
-use oms_schema::{AlterClause, ColumnPosition, DdlStatement, Flavor, StatementContext, TableOption};
+use oms_schema::{
+    AlterClause, AlterTable, ColumnPosition, ColumnSpec, DdlStatement, Flavor, StatementContext, TableOption,
+};
 
 use super::parsed_ddl::mentions;
 use crate::DdlTables;
@@ -22,8 +24,12 @@ fn parse(ddl: &LoggedDdl) -> Option<DdlStatement> {
     })
 }
 
+/// The tables that a statement changes or drops; none if it cannot be parsed.
 pub(crate) fn affected_by(ddl: &LoggedDdl) -> DdlTables {
-    parse(ddl).as_ref().map(tables_of).unwrap_or_default()
+    match parse(ddl) {
+        Some(statement) => tables_of(&statement),
+        None => DdlTables::default(),
+    }
 }
 
 /// See [`oms_copy::ImportLog::changed_tables`].
@@ -31,8 +37,9 @@ pub(crate) fn changed_among(ddl: &LoggedDdl, tables: &TableMap) -> Vec<TableName
     let text = &ddl.statement;
     let names = tables.iter().map(|table| &table.name);
     let is_readable = !text.contains(char::REPLACEMENT_CHARACTER);
+    let statement = if is_readable { parse(ddl) } else { None };
 
-    match parse(ddl).filter(|_| is_readable) {
+    match statement {
         Some(
             DdlStatement::CreateDatabase { name, .. }
             | DdlStatement::AlterDatabase { name, .. }
@@ -65,28 +72,22 @@ pub(crate) fn changed_among(ddl: &LoggedDdl, tables: &TableMap) -> Vec<TableName
 pub(crate) fn added_columns(ddl: &LoggedDdl) -> Option<Vec<NewColumn>> {
     let alter = match parse(ddl)? {
         DdlStatement::CreateIndex {
-            index, or_replace, ..
-        } => return (!index.is_unique() && !or_replace).then(Vec::new),
+            index,
+            or_replace: false,
+            ..
+        } if !index.is_unique() => return Some(Vec::new()),
         DdlStatement::AlterTable(alter) => alter,
         _ => return None,
     };
+
     let mut added = Vec::new();
     for clause in &alter.clauses {
         match clause {
-            AlterClause::AddColumn { spec, position, .. }
-                if spec.key.is_none()
-                    && spec.references.is_none()
-                    && spec.checks.is_empty()
-                    && spec.column.check.is_none() =>
-            {
+            AlterClause::AddColumn { spec, position, .. } if !has_constraint(spec) => {
                 added.push(NewColumn {
                     table: alter.table.clone(),
                     name: spec.column.name.clone(),
-                    place: match position {
-                        ColumnPosition::Unsaid => ColumnPlace::Last,
-                        ColumnPosition::First => ColumnPlace::First,
-                        ColumnPosition::After(name) => ColumnPlace::After(name.clone()),
-                    },
+                    place: column_place(position),
                 });
             }
             AlterClause::AddIndex { index, .. } if !index.is_unique() => {}
@@ -103,6 +104,25 @@ pub(crate) fn added_columns(ddl: &LoggedDdl) -> Option<Vec<NewColumn>> {
     Some(added)
 }
 
+fn has_constraint(spec: &ColumnSpec) -> bool {
+    spec.key.is_some() || spec.references.is_some() || !spec.checks.is_empty() || spec.column.check.is_some()
+}
+
+fn column_place(position: &ColumnPosition) -> ColumnPlace {
+    match position {
+        ColumnPosition::Unsaid => ColumnPlace::Last,
+        ColumnPosition::First => ColumnPlace::First,
+        ColumnPosition::After(name) => ColumnPlace::After(name.clone()),
+    }
+}
+
+fn renames_table(alter: &AlterTable) -> bool {
+    alter
+        .clauses
+        .iter()
+        .any(|clause| matches!(clause, AlterClause::Rename { to } if *to != alter.table))
+}
+
 fn tables_of(statement: &DdlStatement) -> DdlTables {
     let mut dropped: BTreeSet<TableName> = BTreeSet::new();
     match statement {
@@ -117,15 +137,12 @@ fn tables_of(statement: &DdlStatement) -> DdlTables {
                 dropped.remove(to);
             }
         }
-        DdlStatement::AlterTable(alter) => {
-            let renames =
-                |clause: &AlterClause| matches!(clause, AlterClause::Rename { to } if *to != alter.table);
-            if alter.clauses.iter().any(renames) {
-                dropped.insert(alter.table.clone());
-            }
+        DdlStatement::AlterTable(alter) if renames_table(alter) => {
+            dropped.insert(alter.table.clone());
         }
         _ => {}
     }
+
     let named: BTreeSet<TableName> = statement.objects().into_iter().cloned().collect();
     DdlTables {
         changed: named.difference(&dropped).cloned().collect(),

@@ -1,4 +1,4 @@
-//! Reports tables that a whole database or a pattern covers, but that were created after a project which does not follow DDL.
+//! Reports tables that a whole database or a pattern covers, but that were created after a project which does not replicate DDL.
 
 use std::{collections::BTreeSet, convert::Infallible, time::Duration};
 
@@ -14,10 +14,11 @@ use tokio::time::Instant;
 
 use crate::{Context, Metadata};
 
-/// The least pause between two looks at the catalog, and how many times as long as a look it is.
+/// The shortest pause between two reads of the catalog.
 const MIN_PAUSE: Duration = Duration::from_secs(10);
+/// A pause is this many times as long as the read before it.
 const PAUSE_FACTOR: u32 = 100;
-/// After a look that took long because the source was unreachable, too.
+/// The longest pause: a read may have been slow only because the source was unreachable.
 const MAX_PAUSE: Duration = Duration::from_secs(600);
 
 /// Compares the source's catalog with a project's tables.
@@ -45,14 +46,18 @@ impl NewTableWatch {
 
     async fn report(&self, context: &Context) -> Result<(), Failure> {
         let present = present_tables(&self.source, &self.selection).await?;
-        let (state, id) = (self.metadata.state()?, context.id.project().as_str());
+
+        let state = self.metadata.state()?;
+        let id = context.id.project().as_str();
         let Some(project) = state.project(id) else {
             return Ok(());
         };
+
         let tables = unreplicated(&present, &self.selection, project);
         if project.public.as_ref().is_some_and(|p| p.new_tables == tables) {
             return Ok(());
         }
+
         let report = ReportNewTables {
             project: id.to_owned(),
             epoch: context.epoch.0,
@@ -71,20 +76,23 @@ pub(crate) async fn new_tables(
     if spec.replicates_ddl() || source.capabilities().cells {
         return Ok(Vec::new());
     }
+
     let selection = NewTables::of(&spec)?;
     let present = present_tables(source, &selection).await?;
     Ok(unreplicated(&present, &selection, project))
 }
 
 async fn present_tables(source: &DataSource, selection: &NewTables) -> Result<BTreeSet<TableName>, Failure> {
-    let listed = match selection.has_database_patterns() {
-        true => source.user_databases().await?,
-        false => Vec::new(),
+    let listed = if selection.has_database_patterns() {
+        source.user_databases().await?
+    } else {
+        Vec::new()
     };
     let databases = Vec::from_iter(selection.databases(&listed).into_keys());
     if databases.is_empty() {
         return Ok(BTreeSet::new());
     }
+
     let objects = source.as_source()?.catalog().objects(&databases).await?;
     let tables = objects
         .into_values()
@@ -104,15 +112,14 @@ fn unreplicated(
         .filter_map(|o| o.source.as_ref())
         .map(table_name)
         .collect();
-    let is_new = |name: &&TableName| !listed.contains(name) && selection.destination(name).is_some();
-    let shown = |name: &TableName| ObjectName {
-        database: name.database.clone(),
-        table: name.table.clone(),
-    };
+
     present
         .iter()
-        .filter(is_new)
+        .filter(|name| !listed.contains(*name) && selection.destination(name).is_some())
         .take(LISTED_TABLE_STATES)
-        .map(shown)
+        .map(|name| ObjectName {
+            database: name.database.clone(),
+            table: name.table.clone(),
+        })
         .collect()
 }

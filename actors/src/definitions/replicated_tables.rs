@@ -85,7 +85,9 @@ impl ReplicatedTables {
         let mut derived = BTreeMap::new();
         for (name, destination) in state.tables_among(&planner.selection, changed.iter().cloned()) {
             let schema = state.shape(&name, &|charset| planner.facts.traits.default_collation(charset))?;
-            derived.extend(schema.map(|schema| (name, ReplicatedTable { destination, schema })));
+            if let Some(schema) = schema {
+                derived.insert(name, ReplicatedTable { destination, schema });
+            }
         }
 
         for name in changed {
@@ -93,8 +95,10 @@ impl ReplicatedTables {
             let new = derived.remove(&name);
 
             self.is_redefined |= old != new;
-            if let Some((old, new)) = old.as_ref().zip(new.as_ref()) {
-                // The schemas of messages state defaults.
+            if let Some(old) = &old
+                && let Some(new) = &new
+            {
+                // A message's schema includes column defaults, which the comparison above ignores.
                 self.is_redefined |= planner.announces && !new.schema.has_defaults_of(&old.schema);
             }
             if old.is_some() != new.is_some() {

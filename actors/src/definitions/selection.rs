@@ -123,6 +123,7 @@ impl DdlSelection for CurrentSelection<'_> {
         {
             return None;
         }
+
         if let Some(to) = selection.named.get(table) {
             return Some(to.clone());
         }
@@ -137,7 +138,11 @@ impl DdlSelection for CurrentSelection<'_> {
     }
 
     fn obstacle(&self, table: &TableName) -> Option<String> {
-        let to = self.destination(table).filter(|_| !self.selection.merges)?;
+        if self.selection.merges {
+            return None;
+        }
+
+        let to = self.destination(table)?;
         let other = self.taken.owner(&to).filter(|other| *other != table)?;
         Some(format!(
             "at the destination it would be {to}, which is {other} already"

@@ -1,6 +1,9 @@
 //! Tracks the definitions of a site's tables along its own log, for the history of active-active replication.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use oms_bidirectional::{SiteDetails, TableDetails};
 use oms_connector::{SchemaReader, SourceFacts};
@@ -26,15 +29,68 @@ pub(crate) struct SiteDefinitions {
 
 impl SiteDefinitions {
     pub(crate) fn details(&self) -> SiteDetails {
-        let details_of = |name: &TableName| {
-            let definition = self.parsed.as_ref().and_then(|(_, tracker)| tracker.table(name));
-            let details = TableDetails {
-                ties: definition.map(ties),
-                added: self.added.of(name),
-            };
-            (name.clone(), details)
+        self.schemas
+            .keys()
+            .map(|name| (name.clone(), self.table_details(name)))
+            .collect()
+    }
+
+    fn table_details(&self, name: &TableName) -> TableDetails {
+        let definition = self.parsed.as_ref().and_then(|(_, tracker)| tracker.table(name));
+        TableDetails {
+            ties: definition.map(ties),
+            added: self.added.of(name),
+        }
+    }
+
+    /// The tables and views that a statement changes. If it does not say, these are all tables that it may change.
+    fn changed_by(&self, ddl: &ParsedDdl) -> BTreeSet<TableName> {
+        let known = self.schemas.keys();
+        match ddl.changed_objects(known.clone()) {
+            Some(changed) => changed,
+            None => known.filter(|name| ddl.may_change(name)).cloned().collect(),
+        }
+    }
+
+    /// Notes the columns that a statement adds or renames.
+    fn track_added_columns(&mut self, statement: &DdlStatement) {
+        self.added
+            .apply(statement, |table| match self.schemas.get(table) {
+                Some(schema) => schema.columns.iter().map(|column| column.name.clone()).collect(),
+                None => Vec::new(),
+            });
+    }
+
+    /// Applies a statement to the tracker. If that fails, the tracker forgets the `changed` tables.
+    fn track(&mut self, ddl: &ParsedDdl, changed: &BTreeSet<TableName>) {
+        let Some((_, tracker)) = &mut self.parsed else {
+            return;
         };
-        self.schemas.keys().map(details_of).collect()
+        if let Some(statement) = &ddl.statement
+            && tracker.apply(statement, &ddl.context).is_ok()
+        {
+            return;
+        }
+
+        for name in changed {
+            tracker.forget(name);
+        }
+    }
+
+    fn tracked_schema(&self, name: &TableName) -> Option<TableSchema> {
+        let (facts, tracker) = self.parsed.as_ref()?;
+        tracker
+            .table(name)?
+            .to_schema(name.clone(), &|charset| facts.traits.default_collation(charset))
+            .ok()
+    }
+
+    fn forget_dropped_columns(&mut self) {
+        self.added.retain(|table, column| {
+            self.schemas
+                .get(table)
+                .is_some_and(|schema| schema.column_index(column).is_some())
+        });
     }
 }
 
@@ -62,13 +118,16 @@ impl SiteCatalog {
                 (databases_of(&names), Some(names))
             }
         };
-        let (mut names, mut parsed) = (only.clone().unwrap_or_default(), None);
+
+        let mut names = only.clone().unwrap_or_default();
+        let mut parsed = None;
         if let Some(schema) = &self.schema {
             let read = schema.read_source(&databases, only.as_ref()).await?;
             names.extend(read.tracker.tables().map(|(name, _)| name));
             names.extend(read.unreadable.into_iter().map(|(name, _)| name));
             parsed = Some((schema.facts().await?, read.tracker));
         }
+
         let names: Vec<TableName> = names.into_iter().filter(|name| self.selects(name)).collect();
         let schemas = self.server.load_tables(&names).await?.into_iter().map(Arc::new);
         Ok(SiteDefinitions {
@@ -84,68 +143,48 @@ impl SiteCatalog {
         definitions: &mut SiteDefinitions,
         ddl: LoggedDdl,
     ) -> Result<Vec<TableName>, Failure> {
-        let SiteDefinitions {
-            schemas,
-            parsed,
-            added,
-        } = definitions;
-        let ddl = ParsedDdl::new(ddl, parsed.as_ref().map(|(facts, _)| facts));
-        let changed = ddl.changed_objects(schemas.keys()).unwrap_or_else(|| {
-            schemas
-                .keys()
-                .filter(|name| ddl.may_change(name))
-                .cloned()
-                .collect()
-        });
+        let facts = definitions.parsed.as_ref().map(|(facts, _)| facts);
+        let ddl = ParsedDdl::new(ddl, facts);
+        let changed = definitions.changed_by(&ddl);
+
         if let Some(statement) = &ddl.statement {
-            added.apply(statement, |table| {
-                let columns = schemas.get(table).into_iter().flat_map(|schema| &schema.columns);
-                columns.map(|column| column.name.clone()).collect()
-            });
+            definitions.track_added_columns(statement);
         }
-        if let Some((_, tracker)) = parsed
-            && ddl
-                .statement
-                .as_ref()
-                .is_none_or(|statement| tracker.apply(statement, &ddl.context).is_err())
-        {
-            changed.iter().for_each(|name| tracker.forget(name));
-        }
+        definitions.track(&ddl, &changed);
+
         let moves_rows = ddl.may_remove()
             || matches!(ddl.statement, Some(DdlStatement::TruncateTable { .. }))
             || ddl.logged.statement.starts_with(UNSEEN_WRITES);
+        let drops = ddl.drops_tables() || ddl.drops_database();
+
         let mut suspects = Vec::new();
         for name in changed.into_iter().filter(|name| self.selects(name)) {
-            let tracked = parsed.as_ref().and_then(|(facts, tracker)| {
-                tracker
-                    .table(&name)?
-                    .to_schema(name.clone(), &|charset| facts.traits.default_collation(charset))
-                    .ok()
-            });
-            schemas.remove(&name);
-            let schema = match tracked {
-                None if !ddl.drops_tables() && !ddl.drops_database() => self.present(&name).await?,
-                tracked => tracked,
-            };
-            if let Some(schema) = schema {
-                suspects.extend(moves_rows.then(|| name.clone()));
-                schemas.insert(name, Arc::new(schema));
+            definitions.schemas.remove(&name);
+
+            let mut schema = definitions.tracked_schema(&name);
+            if schema.is_none() && !drops {
+                schema = self.present(&name).await?;
             }
+            let Some(schema) = schema else {
+                continue;
+            };
+
+            if moves_rows {
+                suspects.push(name.clone());
+            }
+            definitions.schemas.insert(name, Arc::new(schema));
         }
 
-        added.retain(|table, column| {
-            schemas
-                .get(table)
-                .is_some_and(|schema| schema.column_index(column).is_some())
-        });
+        definitions.forget_dropped_columns();
         Ok(suspects)
     }
 
     /// `None` for a view or a table that is gone. If later DDL has changed the table, the decoder refuses its rows.
     async fn present(&self, name: &TableName) -> Result<Option<TableSchema>, Failure> {
         match self.server.load_tables(std::slice::from_ref(name)).await {
+            Ok(mut loaded) => Ok(loaded.pop()),
             Err(failure) if failure.is_transient() => Err(failure),
-            loaded => Ok(loaded.unwrap_or_default().pop()),
+            Err(_) => Ok(None),
         }
     }
 }

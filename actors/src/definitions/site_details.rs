@@ -14,12 +14,13 @@ use super::{group::new_name, parsed_ddl::mentions};
 
 /// The columns of each unique key, foreign key, check and generated column.
 pub(super) fn ties(table: &TableDefinition) -> Vec<Vec<String>> {
-    let used_in = |expression: &str| -> Vec<String> {
-        let names = table.columns.iter().map(|column| &column.name);
-        names.filter(|name| mentions(expression, name)).cloned().collect()
-    };
     let mut ties: Vec<Vec<String>> = table.foreign_keys.iter().map(|key| key.columns.clone()).collect();
-    ties.extend(table.checks.iter().map(|check| used_in(&check.expression)));
+    ties.extend(
+        table
+            .checks
+            .iter()
+            .map(|check| columns_in(table, &check.expression)),
+    );
 
     for index in table
         .indexes
@@ -28,18 +29,28 @@ pub(super) fn ties(table: &TableDefinition) -> Vec<Vec<String>> {
     {
         let columns = index.parts.iter().flat_map(|part| match &part.key {
             IndexPartKey::Column(name) => vec![name.clone()],
-            IndexPartKey::Expression(expression) => used_in(expression),
+            IndexPartKey::Expression(expression) => columns_in(table, expression),
         });
         ties.push(columns.collect());
     }
 
     for column in &table.columns {
-        ties.extend(column.check.as_deref().map(used_in));
+        if let Some(check) = &column.check {
+            ties.push(columns_in(table, check));
+        }
         if let Some(generated) = &column.generated {
-            ties.push([used_in(&generated.expression), vec![column.name.clone()]].concat());
+            let mut tied = columns_in(table, &generated.expression);
+            tied.push(column.name.clone());
+            ties.push(tied);
         }
     }
     ties
+}
+
+/// The columns of a table that an expression may use.
+fn columns_in(table: &TableDefinition, expression: &str) -> Vec<String> {
+    let names = table.columns.iter().map(|column| &column.name);
+    names.filter(|name| mentions(expression, name)).cloned().collect()
 }
 
 /// The columns that a site's log has added, by table.
@@ -53,12 +64,14 @@ impl AddedColumns {
         self.0.get(table).cloned().unwrap_or_default()
     }
 
-    /// Follows a statement. `columns_of` names a table's columns before it.
+    /// Applies a statement. `columns_of` names a table's columns before it.
     pub(super) fn apply(&mut self, statement: &DdlStatement, columns_of: impl Fn(&TableName) -> Vec<String>) {
         match statement {
             DdlStatement::AlterTable(alter) => self.alter(alter, &columns_of(&alter.table)),
             DdlStatement::RenameTable { pairs, .. } => {
-                pairs.iter().for_each(|(from, to)| self.rename(from, to))
+                for (from, to) in pairs {
+                    self.rename(from, to);
+                }
             }
             _ => {}
         }
@@ -74,9 +87,8 @@ impl AddedColumns {
 
     fn alter(&mut self, alter: &AlterTable, existing: &[String]) {
         let columns = self.0.entry(alter.table.clone()).or_default();
-        let renamed = |name: &str| alter.clauses.iter().find_map(|clause| new_name(clause, name));
         for column in columns.iter_mut() {
-            if let Some(name) = renamed(&column.name) {
+            if let Some(name) = renamed_to(alter, &column.name) {
                 column.name = name;
             }
         }
@@ -87,8 +99,8 @@ impl AddedColumns {
             };
             let name = &spec.column.name;
             // ADD COLUMN IF NOT EXISTS is logged even if it does nothing.
-            let exists =
-                existing.iter().any(|other| other.eq_ignore_ascii_case(name)) && renamed(name).is_none();
+            let exists = existing.iter().any(|other| other.eq_ignore_ascii_case(name))
+                && renamed_to(alter, name).is_none();
             if !exists {
                 columns.push(AddedColumn {
                     name: name.clone(),
@@ -110,6 +122,12 @@ impl AddedColumns {
     }
 }
 
+/// The new name of a column, if the statement renames it.
+fn renamed_to(alter: &AlterTable, column: &str) -> Option<String> {
+    alter.clauses.iter().find_map(|clause| new_name(clause, column))
+}
+
+/// The value that existing rows get in an added column. `others` names the table's earlier columns.
 fn initial_value(column: &ColumnDefinition, others: &[String]) -> InitialValue {
     match &column.default {
         _ if column.auto_increment || column.generated.is_some() => InitialValue::Unknown,

@@ -5,6 +5,7 @@ mod fallback;
 mod in_group;
 mod pairing;
 mod reading;
+mod resolution;
 mod rewind;
 mod steps;
 
@@ -14,16 +15,14 @@ use std::{
 };
 
 use oms_apply::{AfterDdl, EventSource};
-use oms_connector::{DdlPorts, SchemaEffect};
+use oms_connector::DdlPorts;
 use oms_core::{Failure, LoggedDdl, Position, Sink, TableName, TableSchema, Watermark, codes, counted};
-use oms_plan::DdlPolicy;
-use oms_schema::{DdlStatement, DdlStep, StatementContext, TableDefinition};
+use oms_schema::{DdlStatement, StatementContext, TableDefinition};
 use oms_transform::MergedSource;
 use parking_lot::Mutex;
 
 use super::{
     baseline::refreshed,
-    decision::{Decision, Permissions, decide},
     destination_index::DestinationIndex,
     entry::{DdlDecision, DdlEntry, EntryState},
     followed::{HistoryPlacement, HistoryState, is_under_way, without_phase},
@@ -33,7 +32,7 @@ use super::{
     selection::FollowedSelection,
     settings::StartRows,
     table_fallback::TableFallback,
-    verdict::{DdlAction, DdlPlanner, DdlVerdict, is_about, shortened, unusable_key},
+    verdict::{DdlPlanner, DdlVerdict, is_about, shortened},
 };
 use crate::ComponentLog;
 
@@ -68,10 +67,11 @@ pub(crate) struct DdlReplicator {
 }
 
 impl DdlReplicator {
-    /// Finds out where the definitions stand, and finishes what an earlier owner left under way.
+    /// Loads the schema history, and finishes the statement that an earlier owner left in progress.
     ///
-    /// Where nothing is recorded yet, definitions are read from the source now, and `log` is read from the checkpoint up to the
-    /// place at which they were read: a statement about a selected table in between has it rebuilt, or stops.
+    /// If no history is stored yet, the source's definitions are read now, and `log` is read from the checkpoint up to the
+    /// position at which they were read. A statement about a selected table in that range has the table rebuilt, or stops the
+    /// project.
     ///
     /// # Errors
     /// `OMS-APPLY-0011`, `-0012`, `-0013`, and those of both servers.
@@ -87,52 +87,20 @@ impl DdlReplicator {
             let message = format!("they hold DDL after the destination's checkpoint, {from}");
             return Err(Failure::new(codes::apply::DDL_STATE_DAMAGED, message));
         }
-        let known = stored.as_ref().map(|state| &state.snapshot);
-        let destination = refreshed(
-            known.and_then(|s| s.queue_traits.clone()),
-            parts.ports.destination(),
-        )
-        .await?;
-        let mut options = parts.ports.options();
-        options.renames.lower_case = destination.lower_case_names;
-        let judge = DdlPlanner {
-            facts: refreshed(known.and_then(|s| s.facts.clone()), parts.ports.facts()).await?,
-            destinations: Mutex::new(DestinationIndex::new(
-                parts.selection.clone(),
-                destination.lower_case_names,
-            )),
-            destination,
-            options,
-            selection: parts.selection.clone(),
-            announces: parts.sink.announces(),
-        };
+
+        let judge = new_planner(&parts, stored.as_ref()).await?;
         let mut state = match stored {
             Some(state) => state,
-            None => {
-                let snapshot = reading::first(&parts, &judge, log, from).await?;
-                history.begin(snapshot.clone()).await?;
-                parts.log.info(format!(
-                    "DDL of {} is replicated from {from}",
-                    counted(snapshot.tracker.tables().count(), "table")
-                ));
-                HistoryState::new(snapshot)
-            }
+            None => begin_history(&parts, &judge, &history, log, from).await?,
         };
-        let (facts, traits) = (
-            Some(judge.facts.clone()),
-            judge.announces.then(|| judge.destination.clone()),
-        );
-        if state.snapshot.facts != facts || state.snapshot.queue_traits != traits {
-            (state.snapshot.facts, state.snapshot.queue_traits) = (facts, traits);
-            history.save(state.clone()).await?;
-        }
-        // A statement that is under way was judged where it stands.
-        let open = state.last.clone().filter(is_under_way);
-        state.stand_at(
-            open.as_ref().map_or(from, |entry| &entry.position),
-            &parts.selection.joined,
-        )?;
+        save_server_settings(&judge, &history, &mut state).await?;
+
+        // A statement in progress was judged with the tables that had joined at its own position.
+        let in_progress = state.last.clone().filter(is_under_way);
+        let position = in_progress.as_ref().map_or(from, |entry| &entry.position);
+        state.stand_at(position, &parts.selection.joined)?;
         *history.state.lock() = state;
+
         let follower = Self {
             parts,
             judge,
@@ -140,34 +108,38 @@ impl DdlReplicator {
             tables: Mutex::default(),
         };
         follower.note_detached();
-        if let Some(mut entry) = open {
-            if follower.is_about_removed(&entry) {
-                "its tables were removed from the project, or are copied again"
-                    .clone_into(&mut entry.outcome);
-                follower.close(entry, EntryState::Passed).await?;
-                return Ok(follower);
-            }
-            follower.parts.log.info(format!(
-                "going on with statement {} at step {} of {}",
-                entry.number,
-                entry.done + 1,
-                entry.steps.len()
-            ));
-            follower.resolve(entry, None).await?;
+        if let Some(entry) = in_progress {
+            follower.resume(entry).await?;
         }
         Ok(follower)
     }
 
-    /// Whether a statement is about tables only that are no longer selected.
-    fn is_about_removed(&self, entry: &DdlEntry) -> bool {
-        entry
-            .parse()
-            .is_ok_and(|statement| !statement.objects().is_empty())
-            && self.judge_entry(entry).concerned.is_empty()
+    /// Continues with a statement that an earlier owner left in progress.
+    async fn resume(&self, mut entry: DdlEntry) -> Result<(), Failure> {
+        if self.is_about_removed(&entry) {
+            "its tables were removed from the project, or are copied again".clone_into(&mut entry.outcome);
+            return self.close(entry, EntryState::Passed).await;
+        }
+
+        self.parts.log.info(format!(
+            "going on with statement {} at step {} of {}",
+            entry.number,
+            entry.done + 1,
+            entry.steps.len()
+        ));
+        self.resolve(entry, None).await
     }
 
-    /// Resumes after a position, with the tables that joined up to it. Returns where the next ones join: they are not among
-    /// [`DdlReplicator::pairs`] before.
+    /// Whether a statement is only about tables that are no longer selected.
+    fn is_about_removed(&self, entry: &DdlEntry) -> bool {
+        let names_tables = entry
+            .parse()
+            .is_ok_and(|statement| !statement.objects().is_empty());
+        names_tables && self.judge_entry(entry).concerned.is_empty()
+    }
+
+    /// Resumes after a position, with the tables that have joined up to it. Returns the position at which the next ones join;
+    /// until then they are not among [`DdlReplicator::pairs`].
     ///
     /// # Errors
     /// Those of reading the definitions that the history lacks, from the source and from `log`, which is applied up to `from`.
@@ -178,32 +150,37 @@ impl DdlReplicator {
         from: &Position,
     ) -> Result<Option<Position>, Failure> {
         self.note_detached();
-        let (new, mut unknown) = {
+        let (joining, mut unknown) = {
             let mut state = self.history.state.lock();
             state.stand_at(at, &self.parts.selection.joined)?;
-            (
-                state.pending_joins(&self.parts.selection.joined),
-                state.snapshot.unknown.clone(),
-            )
+            let joining = state.pending_joins(&self.parts.selection.joined);
+            (joining, state.snapshot.unknown.clone())
         };
-        if !new.is_empty() || !unknown.is_empty() {
+
+        if !joining.is_empty() || !unknown.is_empty() {
             let mut state = self.history.state.lock().clone();
-            unknown.extend(new.keys().cloned());
-            state.admit_joined(new);
+            unknown.extend(joining.keys().cloned());
+            state.admit_joined(joining);
             reading::complete(&self.parts, &mut state, unknown, log, from).await?;
             self.history.save(state).await?;
         }
-        let state = self.history.state.lock();
-        let mut next: Option<&Position> = None;
-        for joins in state.waiting.values() {
-            if next.is_none_or(|known| joins < known) {
-                next = Some(joins);
-            }
-        }
-        Ok(next.cloned())
+
+        Ok(self.next_join())
     }
 
-    /// Selected tables that are not followed yet.
+    /// The earliest position at which a waiting table joins.
+    fn next_join(&self) -> Option<Position> {
+        let state = self.history.state.lock();
+        let mut next: Option<&Position> = None;
+        for position in state.waiting.values() {
+            if next.is_none_or(|earliest| position < earliest) {
+                next = Some(position);
+            }
+        }
+        next.cloned()
+    }
+
+    /// Selected tables that are not replicated yet.
     pub(crate) fn waiting(&self) -> BTreeSet<TableName> {
         let state = self.history.state.lock();
         state
@@ -235,7 +212,8 @@ impl DdlReplicator {
 
     /// The destination's databases in which a statement may be executed.
     fn destinations(&self) -> BTreeSet<String> {
-        let (state, selection) = (self.history.state.lock(), &self.parts.selection);
+        let state = self.history.state.lock();
+        let selection = &self.parts.selection;
         let tracked = state
             .tracker()
             .database_names()
@@ -245,17 +223,18 @@ impl DdlReplicator {
             .collect()
     }
 
+    /// Closes an entry in the history, and logs that unless nothing was to be done.
     async fn close(&self, entry: DdlEntry, state: EntryState) -> Result<(), Failure> {
         if state != EntryState::Passed {
-            self.parts.log.info(format!(
-                "statement {} is {}: {}",
-                entry.number,
-                match state {
-                    EntryState::Skipped => "skipped",
-                    _ => "done",
-                },
-                shortened(&entry.statement)
-            ));
+            let result = if state == EntryState::Skipped {
+                "skipped"
+            } else {
+                "done"
+            };
+            let statement = shortened(&entry.statement);
+            self.parts
+                .log
+                .info(format!("statement {} is {result}: {statement}", entry.number));
         }
         self.history.close(entry, state).await
     }
@@ -265,113 +244,17 @@ impl DdlReplicator {
         entry.state = EntryState::Waiting;
         entry.error_code = code.to_owned();
         entry.outcome.clone_from(&reason);
-        let failure = Failure::new(
-            codes::apply::DDL_UNDECIDED,
-            format!(
-                "statement {} of the source, ending at {}: {}: {code} {reason}",
-                entry.number,
-                entry.position,
-                shortened(&entry.statement)
-            ),
-        )
-        .at_position(&entry.position);
-        match self.history.keep(&entry).await {
-            Ok(()) => failure,
-            Err(other) => other,
+        if let Err(failure) = self.history.keep(&entry).await {
+            return failure;
         }
-    }
 
-    /// Resumes an open entry: as the user decided, or with what is left of its steps.
-    async fn resolve(&self, mut entry: DdlEntry, judged: Option<DdlVerdict>) -> Result<(), Failure> {
-        let decision = self
-            .parts
-            .decisions
-            .iter()
-            .filter(|d| d.number == entry.number && d.decided_at_ms > entry.decided_at_ms)
-            .max_by_key(|d| d.decided_at_ms);
-        if let Some(decision) = decision {
-            let verdict = match judged {
-                Some(verdict) => verdict,
-                None => self.judge_entry(&entry),
-            };
-            entry.after.clear();
-            entry.decided_at_ms = decision.decided_at_ms;
-            entry.forgotten = verdict.forgotten;
-            if decision.statements.is_empty() && entry.error_code == codes::apply::DDL_AT_OTHER_SITE.as_str()
-            {
-                return Box::pin(self.skip_at_other_site(entry)).await;
-            }
-            // The colliding tables' rows would go into another table.
-            let colliding = self.judge.colliding(&self.history.state.lock(), &entry);
-            entry.left_out = colliding.into_iter().map(|name| (name, Vec::new())).collect();
-            if decision.statements.is_empty() {
-                let lacking = self.missing_columns(&entry, &verdict.concerned).await?;
-                entry.left_out.extend(lacking);
-                entry.outcome = left_out_summary(&entry);
-                return self.close(entry, EntryState::Skipped).await;
-            }
-            entry.steps = decision.statements.iter().map(|s| DdlStep::of_user(s)).collect();
-            (entry.done, entry.begun) = (0, false);
-            entry.outcome = "as the user wrote it".to_owned();
-        } else if let Some(verdict) = judged {
-            if let Some(origin) = Box::pin(self.origin(&entry, &verdict)).await? {
-                return Box::pin(self.track(entry, verdict, origin)).await;
-            }
-            let mut permissions = Permissions::new(DdlPolicy::FollowLog, self.judge.announces);
-            let (mut code, mut effect) = (
-                codes::schema::CONSTRUCT_NOT_SUPPORTED.to_string(),
-                SchemaEffect::Alteration,
-            );
-            let (steps, notes) = match verdict.verdict {
-                DdlAction::Pass(why) => {
-                    effect = SchemaEffect::Nothing;
-                    (Vec::new(), vec![why])
-                }
-                DdlAction::Refuse { code: cause, reason } => {
-                    (code, effect) = (cause, SchemaEffect::Definition);
-                    (Vec::new(), vec![reason])
-                }
-                DdlAction::Execute {
-                    steps,
-                    notes,
-                    is_inexact,
-                    after,
-                } => {
-                    entry.after = after;
-                    if let Some(reason) = self.journal_obstacle(&entry, &verdict.concerned)? {
-                        return Err(Box::pin(self.wait(
-                            entry,
-                            codes::apply::DDL_WITHOUT_JOURNAL_KEY.as_str(),
-                            reason,
-                        ))
-                        .await);
-                    }
-                    if let Some(states) = self.parts.table_states.as_ref().filter(|_| is_inexact)
-                        && states.rebuild_obstacle(&verdict.concerned).await?.is_none()
-                    {
-                        (effect, permissions.may_rebuild) = (SchemaEffect::Values, true);
-                    }
-                    (steps, notes)
-                }
-            };
-            match decide(effect, permissions) {
-                Decision::Skip => {
-                    (entry.forgotten, entry.outcome) = (verdict.forgotten, notes.concat());
-                    if !self.detached_concerned(&entry).is_empty() {
-                        return Box::pin(self.announce_as_logged(entry, None)).await;
-                    }
-                    return self.close(entry, EntryState::Passed).await;
-                }
-                Decision::Execute | Decision::Announce => {
-                    (entry.steps, entry.notes, entry.outcome) = (steps, notes, String::new())
-                }
-                // The table states know what else is permitted.
-                _ => return Box::pin(self.refuse(entry, &code, notes.join("; "))).await,
-            }
-        }
-        entry.state = EntryState::Running;
-        entry.error_code.clear();
-        self.execute(entry).await
+        let message = format!(
+            "statement {} of the source, ending at {}: {}: {code} {reason}",
+            entry.number,
+            entry.position,
+            shortened(&entry.statement)
+        );
+        Failure::new(codes::apply::DDL_UNDECIDED, message).at_position(&entry.position)
     }
 
     fn judge_entry(&self, entry: &DdlEntry) -> DdlVerdict {
@@ -379,55 +262,25 @@ impl DdlReplicator {
         self.judge.judge(&self.history.state.lock(), &ddl, &entry.context)
     }
 
-    /// The columns that the destination lacks in the tables that a skipped statement was about.
-    async fn missing_columns(
-        &self,
-        entry: &DdlEntry,
-        concerned: &BTreeSet<TableName>,
-    ) -> Result<Vec<(TableName, Vec<String>)>, Failure> {
-        if self.judge.announces {
-            return Ok(Vec::new());
-        }
+    /// A copy of the history's state as it would be if the entry were closed in this way.
+    fn history_after(&self, entry: &DdlEntry, closed_as: EntryState) -> Result<HistoryState, Failure> {
         let mut after = self.history.state.lock().clone();
         after.advance(DdlEntry {
-            state: EntryState::Skipped,
+            state: closed_as,
             ..entry.clone()
         })?;
-        let tables = after.tables_among(&self.parts.selection, concerned.iter().cloned());
-        let collation = |charset: &str| self.judge.facts.traits.default_collation(charset);
-        let mut all = Vec::new();
-        for (from, to) in &tables {
-            let Some(shape) = after.shape(from, &collation)? else {
-                continue;
-            };
-            let Ok(shape) = self.parts.selection.choices.seen(shape) else {
-                all.push((from.clone(), Vec::new()));
-                continue;
-            };
-            if unusable_key(&shape).is_some() || self.lacks_journal_key(&shape)? {
-                all.push((from.clone(), Vec::new()));
-                continue;
-            }
-            let found = self.parts.sink.load_tables(std::slice::from_ref(to)).await?;
-            match found.into_iter().next().flatten() {
-                None => all.push((from.clone(), Vec::new())),
-                Some(there) => {
-                    let columns = shape.columns.iter().filter(|c| c.generated.is_none());
-                    let lacking: Vec<String> = columns
-                        .filter(|c| there.column_index(&c.name).is_none())
-                        .map(|c| c.name.clone())
-                        .collect();
-                    if !lacking.is_empty() {
-                        all.push((from.clone(), lacking));
-                    }
-                }
-            }
-        }
-        Ok(all)
+        Ok(after)
     }
 
-    /// The context of a statement with what the source says of its time zone. It is kept with the entry, so that the history
-    /// means the same when it is read again.
+    /// A table's schema in a state of the history, with the source's default collations.
+    fn schema_in(&self, state: &HistoryState, name: &TableName) -> Result<Option<Arc<TableSchema>>, Failure> {
+        state.shape(name, &|charset| {
+            self.judge.facts.traits.default_collation(charset)
+        })
+    }
+
+    /// Adds to a statement's context what the source knows about its time zone. The context is stored with the entry, so that
+    /// the statement has the same meaning when the history is read again.
     async fn with_time_zone(
         &self,
         ddl: &LoggedDdl,
@@ -446,39 +299,13 @@ impl DdlReplicator {
         }
         Ok(context)
     }
-}
 
-fn left_out_summary(entry: &DdlEntry) -> String {
-    let mut clauses = vec!["skipped by the user".to_owned()];
-    for (table, columns) in &entry.left_out {
-        clauses.push(if columns.is_empty() {
-            format!(
-                "{table} is no longer replicated: it is not at the destination, or its filter and columns do not fit it"
-            )
-        } else {
-            format!(
-                "columns of {table} that are not at the destination: {}",
-                columns.join(", ")
-            )
-        });
-    }
-    for table in &entry.forgotten {
-        clauses.push(format!(
-            "what {table} is like now is not known; it is no longer replicated"
-        ));
-    }
-    clauses.join("; ")
-}
-
-impl DdlReplicator {
     /// As [`oms_apply::DdlHandler::concerns`].
     pub(crate) fn concerns(&self, ddl: &LoggedDdl) -> bool {
         let state = self.history.state.lock();
-        // The statement may have stopped the project before DDL replication was turned on.
-        matches!(
-            state.place(&ddl.position, ddl.context.in_transaction),
-            Ok(HistoryPlacement::Open)
-        ) || self.judge.concerns(state.tracker(), ddl)
+        let place = state.place(&ddl.position, ddl.context.in_transaction);
+        // An open statement may have stopped the project before DDL replication was turned on.
+        matches!(place, Ok(HistoryPlacement::Open)) || self.judge.concerns(state.tracker(), ddl)
     }
 
     /// As [`oms_apply::DdlHandler::on_ddl`].
@@ -499,12 +326,7 @@ impl DdlReplicator {
         let entry = self.entry_for(ddl, checkpoint).await?;
         let statement = entry.parse();
         let truncates = matches!(statement, Ok(DdlStatement::TruncateTable { .. }));
-        let originals = if self.parts.selection.is_reverse && !truncates {
-            self.read_originals(&entry).await?
-        } else {
-            BTreeMap::new()
-        };
-        let verdict = self.judge_with(originals, ddl, &entry.context);
+        let verdict = self.judge_logged(ddl, &entry, truncates).await?;
         let concerned = verdict.concerned.clone();
 
         let before = self.history.state.lock().tracker().clone();
@@ -519,9 +341,13 @@ impl DdlReplicator {
     /// Whether the definitions that were read first show the statement's effect already.
     fn is_in_first_definitions(&self, ddl: &LoggedDdl) -> Result<bool, Failure> {
         let state = self.history.state.lock();
-        Ok(state.is_early(ddl)?
-            && DdlStatement::parse(without_phase(&ddl.statement), &self.judge.context(ddl))
-                .is_ok_and(|statement| !is_about(&statement, &state.snapshot.born)))
+        if !state.is_early(ddl)? {
+            return Ok(false);
+        }
+
+        // The statements about tables that were created meanwhile are replayed.
+        let statement = DdlStatement::parse(without_phase(&ddl.statement), &self.judge.context(ddl));
+        Ok(statement.is_ok_and(|statement| !is_about(&statement, &state.snapshot.born)))
     }
 
     /// The entry of a statement that is not closed: the open one, or a new one.
@@ -546,6 +372,26 @@ impl DdlReplicator {
         ))
     }
 
+    /// Judges a statement of the log. Reverse replication takes the destination's own definitions into account.
+    async fn judge_logged(
+        &self,
+        ddl: &LoggedDdl,
+        entry: &DdlEntry,
+        truncates: bool,
+    ) -> Result<DdlVerdict, Failure> {
+        let originals = if self.parts.selection.is_reverse && !truncates {
+            self.read_originals(entry).await?
+        } else {
+            BTreeMap::new()
+        };
+
+        let mut state = self.history.state.lock();
+        state.originals = originals;
+        let verdict = self.judge.judge(&state, ddl, &entry.context);
+        state.originals.clear();
+        Ok(verdict)
+    }
+
     /// The destination's definitions of a statement's tables and of their databases.
     async fn read_originals(
         &self,
@@ -554,24 +400,12 @@ impl DdlReplicator {
         let mut originals = BTreeMap::new();
         for (_, to) in self.concerned(entry) {
             for name in [TableName::new(&to.database, ""), to] {
-                let definition = self.parts.ports.definition(&name).await?;
-                originals.extend(definition.map(|table| (name, table)));
+                if let Some(definition) = self.parts.ports.definition(&name).await? {
+                    originals.insert(name, definition);
+                }
             }
         }
         Ok(originals)
-    }
-
-    fn judge_with(
-        &self,
-        originals: BTreeMap<TableName, TableDefinition>,
-        ddl: &LoggedDdl,
-        context: &StatementContext,
-    ) -> DdlVerdict {
-        let mut state = self.history.state.lock();
-        state.originals = originals;
-        let verdict = self.judge.judge(&state, ddl, context);
-        state.originals.clear();
-        verdict
     }
 
     /// Notes which tables the last statement may have changed at the destination, and says whether the run must end.
@@ -588,9 +422,70 @@ impl DdlReplicator {
             tables.outdate(concerned);
         }
 
-        if tables.is_redefined() || was_executed && !truncates && !concerned.is_empty() {
+        let may_have_redefined = was_executed && !truncates && !concerned.is_empty();
+        if tables.is_redefined() || may_have_redefined {
             return Ok(AfterDdl::Redefined);
         }
         Ok(AfterDdl::Continue)
     }
+}
+
+/// Asks both servers for their settings, with the stored ones as a fallback.
+async fn new_planner(
+    parts: &DdlReplicatorDeps,
+    stored: Option<&HistoryState>,
+) -> Result<DdlPlanner, Failure> {
+    let stored_traits = stored.and_then(|state| state.snapshot.queue_traits.clone());
+    let destination = refreshed(stored_traits, parts.ports.destination()).await?;
+
+    let mut options = parts.ports.options();
+    options.renames.lower_case = destination.lower_case_names;
+
+    let stored_facts = stored.and_then(|state| state.snapshot.facts.clone());
+    let facts = refreshed(stored_facts, parts.ports.facts()).await?;
+
+    let destinations = DestinationIndex::new(parts.selection.clone(), destination.lower_case_names);
+    Ok(DdlPlanner {
+        facts,
+        destinations: Mutex::new(destinations),
+        destination,
+        options,
+        selection: parts.selection.clone(),
+        announces: parts.sink.announces(),
+    })
+}
+
+/// Reads the source's definitions for the first time, and stores them as the beginning of the history.
+async fn begin_history(
+    parts: &DdlReplicatorDeps,
+    judge: &DdlPlanner,
+    history: &SchemaHistory,
+    log: &dyn EventSource,
+    from: &Position,
+) -> Result<HistoryState, Failure> {
+    let snapshot = reading::first(parts, judge, log, from).await?;
+    history.begin(snapshot.clone()).await?;
+
+    let tables = counted(snapshot.tracker.tables().count(), "table");
+    parts
+        .log
+        .info(format!("DDL of {tables} is replicated from {from}"));
+    Ok(HistoryState::new(snapshot))
+}
+
+/// Stores the settings of the source and of a queue, if they differ from the stored ones.
+async fn save_server_settings(
+    judge: &DdlPlanner,
+    history: &SchemaHistory,
+    state: &mut HistoryState,
+) -> Result<(), Failure> {
+    let facts = Some(judge.facts.clone());
+    let queue_traits = judge.announces.then(|| judge.destination.clone());
+    if state.snapshot.facts == facts && state.snapshot.queue_traits == queue_traits {
+        return Ok(());
+    }
+
+    state.snapshot.facts = facts;
+    state.snapshot.queue_traits = queue_traits;
+    history.save(state.clone()).await
 }

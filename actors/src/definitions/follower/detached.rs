@@ -6,25 +6,35 @@ use oms_core::{Failure, LoggedDdl, TableName};
 use oms_schema::DdlStep;
 
 use super::DdlReplicator;
-use crate::definitions::{entry::DdlEntry, kept_rows};
+use crate::definitions::{entry::DdlEntry, kept_rows, parsed_ddl::ParsedDdl};
 
 impl DdlReplicator {
-    /// The tables of a statement that are not streaming, at the source and in messages. None unless the destination is a queue.
+    /// The detached tables that a statement is about, at the source and in messages. Empty unless the destination is a queue.
     pub(super) fn detached_concerned(&self, entry: &DdlEntry) -> Vec<(TableName, TableName)> {
-        let Some(states) = self.parts.table_states.as_ref().filter(|_| self.judge.announces) else {
+        if !self.judge.announces {
+            return Vec::new();
+        }
+        let Some(states) = &self.parts.table_states else {
             return Vec::new();
         };
+
         let parsed = entry.logged();
         let mut tables = states.detached_tables();
-        tables.retain(|(name, _)| match &parsed.statement {
-            Some(statement) if statement.objects().contains(&name) => {
-                let only = BTreeSet::from([name.clone()]);
-                kept_rows::verdict(statement, &self.parts.selection.choices, &only).is_none()
-            }
-            Some(_) => parsed.drops_database() && parsed.may_redefine(name),
-            None => parsed.may_redefine(name),
-        });
+        tables.retain(|(name, _)| self.is_announced_for(&parsed, name));
         tables
+    }
+
+    /// Whether the consumers of a detached table get this statement.
+    fn is_announced_for(&self, parsed: &ParsedDdl, table: &TableName) -> bool {
+        let Some(statement) = &parsed.statement else {
+            return parsed.may_redefine(table);
+        };
+        if !statement.objects().contains(&table) {
+            return parsed.drops_database() && parsed.may_redefine(table);
+        }
+
+        let only = BTreeSet::from([table.clone()]);
+        kept_rows::verdict(statement, &self.parts.selection.choices, &only).is_none()
     }
 
     /// Sends a statement whose tables are sent again later, and closes it. `refusal` is why they have left the stream for it.
@@ -34,8 +44,13 @@ impl DdlReplicator {
         refusal: Option<String>,
     ) -> Result<(), Failure> {
         let outcome = "sent; its tables are rebuilt or parked";
-        entry.outcome = refusal.map_or_else(|| outcome.to_owned(), |why| format!("{outcome}: {why}"));
-        (entry.steps, entry.done) = (vec![DdlStep::verbatim(&entry.statement)], 0);
+        entry.outcome = match refusal {
+            Some(reason) => format!("{outcome}: {reason}"),
+            None => outcome.to_owned(),
+        };
+
+        entry.steps = vec![DdlStep::verbatim(&entry.statement)];
+        entry.done = 0;
         entry.error_code.clear();
         self.announce(entry).await
     }

@@ -9,7 +9,8 @@ use parking_lot::MutexGuard;
 use super::DdlReplicator;
 use crate::{definitions::replicated_tables::ReplicatedTables, pairs::as_published};
 
-/// Asked for many tables at once, a sink reads the catalog of their whole databases. That pays if one in so many is wanted.
+/// A sink that is asked for many tables at once reads the catalog of their whole databases. That is faster than single reads
+/// if at least one in this many tables is wanted.
 const BULK_READ_SHARE: usize = 10;
 
 impl DdlReplicator {
@@ -30,15 +31,7 @@ impl DdlReplicator {
 
         let mut tables = self.tables.lock();
         for (name, sources) in &outdated {
-            let group_size = if self.parts.merged.is_some() {
-                usize::MAX
-            } else {
-                1
-            };
-            let mut pairs = Vec::new();
-            for group in sources.chunks(group_size) {
-                pairs.extend(self.pair(group, name, found.get(name))?);
-            }
+            let pairs = self.pair_all(sources, name, found.get(name))?;
             tables.set_pairs(name, pairs);
         }
 
@@ -56,8 +49,9 @@ impl DdlReplicator {
         }
 
         let are_few = names.len() < self.tables.lock().destination_count() / BULK_READ_SHARE;
+        let batch_size = if are_few { 1 } else { names.len() };
         let mut read = Vec::with_capacity(names.len());
-        for batch in names.chunks(if are_few { 1 } else { names.len() }) {
+        for batch in names.chunks(batch_size) {
             read.extend(self.parts.sink.load_tables(batch).await?);
         }
         let found: BTreeMap<_, _> = names
@@ -77,6 +71,26 @@ impl DdlReplicator {
         Ok(found)
     }
 
+    /// Pairs the source tables of one destination table: together if the project merges tables, and otherwise one by one.
+    fn pair_all(
+        &self,
+        sources: &[Arc<TableSchema>],
+        name: &TableName,
+        destination: Option<&Arc<TableSchema>>,
+    ) -> Result<Vec<TablePair>, Failure> {
+        let group_size = if self.parts.merged.is_some() {
+            usize::MAX
+        } else {
+            1
+        };
+
+        let mut pairs = Vec::new();
+        for group in sources.chunks(group_size) {
+            pairs.extend(self.pair(group, name, destination)?);
+        }
+        Ok(pairs)
+    }
+
     /// Pairs one table, or several that are merged. `destination` is `None` for a queue.
     fn pair(
         &self,
@@ -91,10 +105,11 @@ impl DdlReplicator {
             left_out.extend(self.history.state.lock().left_out(&source.name));
         }
 
-        // A queue receives the source's schema unconverted.
-        let destination = destination
-            .cloned()
-            .or_else(|| Some(Arc::new(as_published(members.first()?, name))));
+        let destination = match destination {
+            Some(table) => Some(table.clone()),
+            // A queue receives the source's schema unconverted.
+            None => members.first().map(|first| Arc::new(as_published(first, name))),
+        };
         let source = match &self.parts.merged {
             Some(merged) => merged.follow(members, &|table, column| self.default_of(table, column))?,
             None => members.pop(),
@@ -103,7 +118,7 @@ impl DdlReplicator {
             return Ok(None);
         };
 
-        // Otherwise every run would copy the schema to remove them.
+        // Logged cascades need no emulation. They are removed here once, or every run would copy the schema to do so.
         if self.logs_cascades() {
             source.cascades.clear();
         }

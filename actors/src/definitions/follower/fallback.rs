@@ -13,6 +13,8 @@ use crate::definitions::{
     backlog::DdlBacklog,
     baseline::databases_of,
     entry::{DdlEntry, EntryState},
+    followed::HistoryState,
+    parsed_ddl::ParsedDdl,
     table_fallback::SchemaChangeRefusal,
     verdict::shortened,
 };
@@ -25,28 +27,38 @@ impl DdlReplicator {
         }
     }
 
-    /// Gives the tables on which a statement was not executed their definition before it as their baseline, unless they have one.
+    /// A statement is not executed on detached tables. Stores their definitions from before it as their baselines, unless they
+    /// have one.
     pub(super) async fn keep_baselines(
         &self,
         statement: &DdlStatement,
         before: &SchemaTracker,
     ) -> Result<(), Failure> {
-        let (judge, detached) = (&self.judge, self.history.state.lock().detached.clone());
-        for name in statement.objects().into_iter().filter(|name| {
-            !judge.announces && detached.contains(name) && judge.selection.choices.of(name).is_none()
-        }) {
-            if let Some((table, to)) = before.table(name).zip(judge.selection.named.get(name))
-                && !has_applied(&*self.history.records, to).await?
-            {
-                let converted = oms_schema::convert_table(
-                    table,
-                    &name.database,
-                    &judge.facts.traits,
-                    &judge.destination,
-                    &judge.options,
-                );
-                save_applied(&*self.history.writer()?, &[(to.clone(), converted.definition)]).await?;
+        let judge = &self.judge;
+        if judge.announces {
+            return Ok(());
+        }
+
+        let detached = self.history.state.lock().detached.clone();
+        for name in statement.objects() {
+            if !detached.contains(name) || judge.selection.choices.of(name).is_some() {
+                continue;
             }
+            let Some((table, to)) = before.table(name).zip(judge.selection.named.get(name)) else {
+                continue;
+            };
+            if has_applied(&*self.history.records, to).await? {
+                continue;
+            }
+
+            let converted = oms_schema::convert_table(
+                table,
+                &name.database,
+                &judge.facts.traits,
+                &judge.destination,
+                &judge.options,
+            );
+            save_applied(&*self.history.writer()?, &[(to.clone(), converted.definition)]).await?;
         }
         Ok(())
     }
@@ -63,45 +75,52 @@ impl DdlReplicator {
         if entry.decided_at_ms != 0 || !self.judge.colliding(&state, entry).is_empty() {
             return None;
         }
-        let is_view = |name: &TableName| state.tracker().has_view(name);
-        // Creating a table from the catalog fails in the same way, unless it needs one that is not streaming. A queue creates none.
-        let is_hopeless = state.detached.is_empty() && !self.judge.announces;
-        let needs_user = is_hopeless
-            && matches!(&parsed.statement, Some(DdlStatement::CreateTable(create)) if create.query.is_none());
-        let objects = match &parsed.statement {
+
+        let tracker = state.tracker();
+        let mut objects = match &parsed.statement {
             Some(DdlStatement::CreateTable(create)) => [create.table.clone()].into(),
             _ => parsed.changed_objects(state.tables(&self.parts.selection).keys().chain(&state.detached))?,
         };
-        let views = objects.iter().filter(|name| is_view(name)).count();
-        let are_views = views > 0 || matches!(parsed.statement, Some(DdlStatement::CreateView(_)));
-        let has_tables = objects.iter().any(|name| state.tracker().table(name).is_some());
-        let unhelped = [
+
+        // One change is about tables or about views, never about both.
+        let are_views = objects.iter().any(|name| tracker.has_view(name))
+            || matches!(parsed.statement, Some(DdlStatement::CreateView(_)));
+        let has_tables = objects.iter().any(|name| tracker.table(name).is_some());
+        if are_views && has_tables {
+            return None;
+        }
+
+        remove_online_tool_tables(&mut objects, tracker, &parsed);
+        if objects.is_empty() {
+            return None;
+        }
+
+        let obstacle = if self.is_rebuild_futile(&parsed, &state, code) {
+            Some("that would not help")
+        } else {
+            SchemaChangeRefusal::from_ddl(&parsed).obstacle
+        };
+        let description = format!("{}: {reason}", shortened(&entry.statement));
+        let change = parsed.schema_change(objects, are_views, description);
+        Some((change, SchemaChangeRefusal { code, obstacle }))
+    }
+
+    /// Whether a rebuild would fail in the same way as the statement.
+    fn is_rebuild_futile(&self, parsed: &ParsedDdl, state: &HistoryState, code: ErrorCode) -> bool {
+        const RECURRING_ERRORS: [ErrorCode; 3] = [
             codes::dst::PRIVILEGE_MISSING,
             codes::filter::NOT_USABLE,
             codes::import::KEY_NOT_USABLE,
         ];
-        let mut after = state.tracker().clone();
-        if let Some(statement) = &parsed.statement {
-            // If the statement does not apply, no table becomes a tool's.
-            let _ = after.apply(statement, &entry.context);
+        if RECURRING_ERRORS.contains(&code) {
+            return true;
         }
-        let is_tools = |name: &TableName| {
-            state
-                .tracker()
-                .online_base(name)
-                .or(after.online_base(name))
-                .is_some()
-        };
-        let objects: BTreeSet<TableName> = objects.into_iter().filter(|name| !is_tools(name)).collect();
-        let obstacle = (needs_user || unhelped.contains(&code)).then_some("that would not help");
-        let obstacle = obstacle.or(SchemaChangeRefusal::from_ddl(&parsed).obstacle);
-        let description = format!("{}: {reason}", shortened(&entry.statement));
-        (!(objects.is_empty() || are_views && has_tables)).then(|| {
-            (
-                parsed.schema_change(objects, are_views, description),
-                SchemaChangeRefusal { code, obstacle },
-            )
-        })
+
+        // Creating the table from the catalog fails too, unless the statement failed for lack of a detached table. A queue
+        // creates no tables.
+        let is_plain_create =
+            matches!(&parsed.statement, Some(DdlStatement::CreateTable(create)) if create.query.is_none());
+        is_plain_create && state.detached.is_empty() && !self.judge.announces
     }
 
     /// Schedules a rebuild of the statement's tables or parks them, and closes it. Otherwise stops the project before it.
@@ -111,45 +130,58 @@ impl DdlReplicator {
         code: &str,
         mut reason: String,
     ) -> Result<(), Failure> {
-        let known = ErrorCode::find(code).unwrap_or(codes::apply::DDL_UNDECIDED);
+        let known_code = ErrorCode::find(code).unwrap_or(codes::apply::DDL_UNDECIDED);
+
         if let Some(states) = &self.parts.table_states
-            && let Some((change, refusal)) = self.schema_change(&entry, known, &reason)
+            && let Some((change, refusal)) = self.schema_change(&entry, known_code, &reason)
         {
             let forgotten = self.judge_entry(&entry).forgotten;
-            let obstacle = match states.were_requested_after(&change) {
-                true => None,
-                false => states.take_over(&change, refusal).await?,
+            let obstacle = if states.were_requested_after(&change) {
+                None
+            } else {
+                states.take_over(&change, refusal).await?
             };
-            match obstacle {
-                Some(_) if refusal.obstacle.is_some() => {}
-                Some(obstacle) => reason = format!("{reason}; it is not rebuilt: {obstacle}"),
-                None => {
-                    self.note_detached();
-                    let is_parsed = entry.logged().statement.is_some();
-                    entry.forgotten = match is_parsed {
-                        true => forgotten,
-                        false => change.objects.into_iter().collect(),
-                    };
-                    if self.judge.announces {
-                        let refusal = Some(format!("{code} {reason}"));
-                        return Box::pin(self.announce_as_logged(entry, refusal)).await;
-                    }
-                    entry.outcome =
-                        format!("not executed; its tables are rebuilt or parked: {code} {reason}");
-                    return self.close(entry, EntryState::Done).await;
-                }
+
+            let Some(obstacle) = obstacle else {
+                self.note_detached();
+                let is_parsed = entry.logged().statement.is_some();
+                entry.forgotten = if is_parsed {
+                    forgotten
+                } else {
+                    change.objects.into_iter().collect()
+                };
+                return self.close_handed_over(entry, code, &reason).await;
+            };
+            if refusal.obstacle.is_none() {
+                reason = format!("{reason}; it is not rebuilt: {obstacle}");
             }
         }
-        let objects = self
-            .schema_change(&entry, known, &reason)
-            .map(|(change, _)| change.objects);
+
+        let change = self.schema_change(&entry, known_code, &reason);
+        let only_table = match change {
+            Some((mut change, _)) if change.objects.len() == 1 => change.objects.pop_first(),
+            _ => None,
+        };
         let failure = self.wait(entry, code, reason).await;
-        let table = objects.iter().filter(|objects| objects.len() == 1).flatten();
-        Err(table.fold(failure, Failure::about_table))
+        match only_table {
+            Some(table) => Err(failure.about_table(&table)),
+            None => Err(failure),
+        }
     }
 
-    /// Prepares the history for tables that join at `at`. It reads those that it lacks, and the `doubted` ones. Gives the tables
-    /// that it lacks and that have changed again since.
+    /// Closes a refused statement whose tables are rebuilt or parked. A queue still gets the statement.
+    async fn close_handed_over(&self, mut entry: DdlEntry, code: &str, reason: &str) -> Result<(), Failure> {
+        if self.judge.announces {
+            let refusal = Some(format!("{code} {reason}"));
+            return Box::pin(self.announce_as_logged(entry, refusal)).await;
+        }
+
+        entry.outcome = format!("not executed; its tables are rebuilt or parked: {code} {reason}");
+        self.close(entry, EntryState::Done).await
+    }
+
+    /// Prepares the history for tables that join at `at`: reads the definitions that it lacks, and those of the `doubted` tables.
+    /// Returns the tables that stay unknown, because they have changed again since `at`.
     pub(crate) async fn take_back(
         &self,
         tables: &[TableName],
@@ -158,37 +190,67 @@ impl DdlReplicator {
         at: &Position,
     ) -> Result<Vec<TableName>, Failure> {
         let mut state = self.history.state.lock().clone();
-        let is_unknown = |name: &&TableName| state.tracker().table(name).is_none() || doubted.contains(name);
-        let unknown = tables.iter().filter(is_unknown).cloned().collect();
-        let read = self.parts.ports.existing(&unknown).await?;
-        let mut changed = Vec::new();
-        if !read.is_empty() {
-            let present = self
-                .parts
-                .ports
-                .read_source(&databases_of(&read), Some(&read))
-                .await?;
-            if let Some((name, reason)) = present.unreadable.first() {
-                let failure = Failure::new(
-                    codes::schema::STATEMENT_NOT_UNDERSTOOD,
-                    format!("{name}: {reason}"),
-                );
-                return Err(failure.of_table(name));
-            }
-            let read = Vec::from_iter(read);
-            let backlog = DdlBacklog::read(&state, log, at, &present.read_at, &read).await?;
-            backlog.adopt(&mut state.snapshot.tracker, &present.tracker, &read);
-            changed = read;
-            changed.retain(|name| state.tracker().table(name).is_none());
-        }
+        let unknown = tables
+            .iter()
+            .filter(|name| state.tracker().table(name).is_none() || doubted.contains(name))
+            .cloned()
+            .collect();
+        let existing = self.parts.ports.existing(&unknown).await?;
+        let changed_again = self.read_definitions_at(&mut state, existing, log, at).await?;
+
+        // The copy has made up for what skipped statements left out.
         let snapshot = &mut state.snapshot;
         snapshot.left_out_tables.retain(|name| !tables.contains(name));
         snapshot
             .left_out_columns
             .retain(|(name, _)| !tables.contains(name));
+
         if state.snapshot != self.history.state.lock().snapshot {
             self.history.save(state).await?;
         }
-        Ok(changed)
+        Ok(changed_again)
     }
+
+    /// Adds to `state` the definitions that these tables had at `at`. Returns the tables that it lacks afterwards.
+    async fn read_definitions_at(
+        &self,
+        state: &mut HistoryState,
+        tables: BTreeSet<TableName>,
+        log: &dyn EventSource,
+        at: &Position,
+    ) -> Result<Vec<TableName>, Failure> {
+        if tables.is_empty() {
+            return Ok(Vec::new());
+        }
+
+        let present = self
+            .parts
+            .ports
+            .read_source(&databases_of(&tables), Some(&tables))
+            .await?;
+        if let Some((name, reason)) = present.unreadable.first() {
+            let failure = Failure::new(
+                codes::schema::STATEMENT_NOT_UNDERSTOOD,
+                format!("{name}: {reason}"),
+            );
+            return Err(failure.of_table(name));
+        }
+
+        let mut tables = Vec::from_iter(tables);
+        let backlog = DdlBacklog::read(state, log, at, &present.read_at, &tables).await?;
+        backlog.adopt(&mut state.snapshot.tracker, &present.tracker, &tables);
+
+        tables.retain(|name| state.tracker().table(name).is_none());
+        Ok(tables)
+    }
+}
+
+/// Removes the work tables of online schema change tools: those that are one before the statement, or after it.
+fn remove_online_tool_tables(objects: &mut BTreeSet<TableName>, before: &SchemaTracker, parsed: &ParsedDdl) {
+    let mut after = before.clone();
+    if let Some(statement) = &parsed.statement {
+        // A statement that does not apply creates no work table.
+        let _ = after.apply(statement, &parsed.context);
+    }
+    objects.retain(|name| before.online_base(name).is_none() && after.online_base(name).is_none());
 }

@@ -1,9 +1,9 @@
 //! Loads the table schemas that DDL replication lacks from the source's catalog.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use oms_apply::EventSource;
-use oms_connector::{SchemaChange, SchemaEffect};
+use oms_connector::{SchemaChange, SchemaEffect, SourceDefinitions};
 use oms_core::{Failure, Position, TableName, codes};
 use oms_schema::{DdlSelection as _, DdlStatement, SchemaTracker};
 
@@ -18,28 +18,42 @@ use crate::definitions::{
     followed::HistoryState,
     parsed_ddl::ParsedDdl,
     selection::TakenNames,
-    table_fallback::SchemaChangeRefusal,
+    table_fallback::{SchemaChangeRefusal, TableFallback},
     verdict::DdlPlanner,
 };
 
 /// The statements since the start position that cannot be replayed, so that their tables must be rebuilt.
 #[derive(Default)]
 struct EarlyDdl {
-    /// The stop at the first of them.
+    /// The failure with which the first of them would stop the project.
     stop: Option<Failure>,
     /// The position of the last of them.
     last: Option<Position>,
-    /// The tables and views that they name, and those of them that may be gone, or renamed in whole or in part.
+    /// The tables and views that they name.
     named: BTreeSet<TableName>,
+    /// The named objects that may be gone.
     removed: BTreeSet<TableName>,
+    /// The named objects that may be renamed, or have renamed columns.
     renamed: BTreeSet<TableName>,
+    /// The named objects that are views.
     views: BTreeSet<TableName>,
     /// The tables of dropped databases.
     dropped: BTreeSet<TableName>,
 }
 
+/// Objects of an [`EarlyDdl`] that are handed over as one schema change.
+struct ObjectGroup {
+    objects: BTreeSet<TableName>,
+    are_views: bool,
+    /// As [`SchemaChangeRefusal::obstacle`].
+    obstacle: Option<&'static str>,
+}
+
 impl EarlyDdl {
-    /// Gives the stop back unless it is known which tables or views the statement changes, among the `known` ones or by name.
+    /// Records the objects that a statement changes: those that it names, or else those of the `known` ones that it may change.
+    ///
+    /// # Errors
+    /// The first statement's stop, if no such object is found.
     fn add<'k>(
         &mut self,
         ddl: ParsedDdl,
@@ -50,17 +64,25 @@ impl EarlyDdl {
         if objects.is_empty() {
             return Err(self.stop.take().unwrap_or(stop));
         }
+
         let are_views = matches!(
             ddl.statement,
             Some(DdlStatement::CreateView(_) | DdlStatement::DropView { .. })
         );
-        for name in &objects {
-            self.named.insert(name.clone());
-            self.removed.extend(ddl.may_remove().then(|| name.clone()));
-            self.renamed.extend(ddl.may_rename().then(|| name.clone()));
-            self.views.extend(are_views.then(|| name.clone()));
-            self.dropped.extend(ddl.drops_database().then(|| name.clone()));
+        if are_views {
+            self.views.extend(objects.iter().cloned());
         }
+        if ddl.may_remove() {
+            self.removed.extend(objects.iter().cloned());
+        }
+        if ddl.may_rename() {
+            self.renamed.extend(objects.iter().cloned());
+        }
+        if ddl.drops_database() {
+            self.dropped.extend(objects.iter().cloned());
+        }
+        self.named.extend(objects);
+
         self.stop.get_or_insert(stop);
         self.last = Some(ddl.logged.position);
         Ok(())
@@ -74,66 +96,115 @@ impl EarlyDdl {
         present: &SchemaTracker,
         born: &mut BTreeSet<TableName>,
     ) -> Result<BTreeSet<TableName>, Failure> {
-        let Some(stop) = self.stop else {
+        let Some(stop) = self.stop.take() else {
             return Ok(self.named);
         };
         let Some(states) = &parts.table_states else {
             return Err(stop);
         };
+
         self.removed.extend(born.iter().cloned());
         self.named.append(born);
         self.named.retain(|name| present.online_base(name).is_none());
-        let is_view = |name: &TableName| {
-            present.table(name).is_none() && (self.views.contains(name) || present.has_view(name))
-        };
-        let (views, tables): (BTreeSet<_>, BTreeSet<_>) = self.named.iter().cloned().partition(is_view);
-        let (dropped, tables): (BTreeSet<_>, BTreeSet<_>) =
-            tables.into_iter().partition(|name| self.dropped.contains(name));
-        for (objects, are_views, obstacle) in [
-            (dropped, false, Some(SchemaChangeRefusal::DROPPED_DATABASE)),
-            (tables, false, None),
-            (views, true, None),
-        ] {
-            let mut change = SchemaChange {
-                backfills: false,
-                effect: match objects.is_disjoint(&self.removed) {
-                    true => SchemaEffect::Definition,
-                    false => SchemaEffect::Removal,
-                },
-                // Many statements are one change here. One that renames another table does not get past a filter.
-                may_rename: !are_views && self.renamed.iter().any(|name| states.is_filtered(name)),
-                objects,
-                are_views,
-                position: None,
-                description: format!("DDL ran during the import, {}", stop.detail()),
-            };
-            let refusal = SchemaChangeRefusal {
-                code: stop.code(),
-                obstacle,
-            };
-            if obstacle.is_none() && !change.may_rename {
-                change.objects.retain(|name| {
-                    !self
-                        .last
-                        .as_ref()
-                        .is_some_and(|last| states.is_rebuilt_after(name, last))
-                });
-            }
-            if change.objects.is_empty() {
-                continue;
-            }
-            if let Some(obstacle) = states.take_over(&change, refusal).await? {
-                let tables =
-                    oms_core::listed(&change.objects.iter().map(ToString::to_string).collect::<Vec<_>>());
-                let message = format!("{tables}: {}; it is not rebuilt: {obstacle}", stop.detail());
-                return Err(Failure::new(stop.code(), message).with_fields_of(&stop));
-            }
+
+        for group in self.groups(present) {
+            self.hand_over_group(group, &**states, &stop).await?;
         }
         Ok(self.named)
     }
+
+    /// Splits the named objects into the tables of dropped databases, the other tables, and the views.
+    fn groups(&self, present: &SchemaTracker) -> [ObjectGroup; 3] {
+        let mut dropped = BTreeSet::new();
+        let mut tables = BTreeSet::new();
+        let mut views = BTreeSet::new();
+        for name in &self.named {
+            let is_view =
+                present.table(name).is_none() && (self.views.contains(name) || present.has_view(name));
+            if is_view {
+                views.insert(name.clone());
+            } else if self.dropped.contains(name) {
+                dropped.insert(name.clone());
+            } else {
+                tables.insert(name.clone());
+            }
+        }
+
+        [
+            ObjectGroup {
+                objects: dropped,
+                are_views: false,
+                obstacle: Some(SchemaChangeRefusal::DROPPED_DATABASE),
+            },
+            ObjectGroup {
+                objects: tables,
+                are_views: false,
+                obstacle: None,
+            },
+            ObjectGroup {
+                objects: views,
+                are_views: true,
+                obstacle: None,
+            },
+        ]
+    }
+
+    /// Schedules a rebuild of a group's objects or parks them. Fails with the code of `stop` if neither is allowed.
+    async fn hand_over_group(
+        &self,
+        group: ObjectGroup,
+        states: &dyn TableFallback,
+        stop: &Failure,
+    ) -> Result<(), Failure> {
+        let ObjectGroup {
+            mut objects,
+            are_views,
+            obstacle,
+        } = group;
+        let effect = if objects.is_disjoint(&self.removed) {
+            SchemaEffect::Definition
+        } else {
+            SchemaEffect::Removal
+        };
+        // Many statements are one change here, so a rename counts only if the renamed table itself has a filter.
+        let may_rename = !are_views && self.renamed.iter().any(|name| states.is_filtered(name));
+
+        // A rebuild that was requested after the last statement covers them all.
+        if obstacle.is_none()
+            && !may_rename
+            && let Some(last) = &self.last
+        {
+            objects.retain(|name| !states.is_rebuilt_after(name, last));
+        }
+        if objects.is_empty() {
+            return Ok(());
+        }
+
+        let change = SchemaChange {
+            backfills: false,
+            effect,
+            may_rename,
+            objects,
+            are_views,
+            position: None,
+            description: format!("DDL ran during the import, {}", stop.detail()),
+        };
+        let refusal = SchemaChangeRefusal {
+            code: stop.code(),
+            obstacle,
+        };
+        let Some(obstacle) = states.take_over(&change, refusal).await? else {
+            return Ok(());
+        };
+
+        let names: Vec<String> = change.objects.iter().map(ToString::to_string).collect();
+        let tables = oms_core::listed(&names);
+        let message = format!("{tables}: {}; it is not rebuilt: {obstacle}", stop.detail());
+        Err(Failure::new(stop.code(), message).with_fields_of(stop))
+    }
 }
 
-/// Reads the definitions for the first time.
+/// Reads the definitions for the first time, and accounts for the DDL between `from` and the position at which they are read.
 pub(super) async fn first(
     parts: &DdlReplicatorDeps,
     judge: &DdlPlanner,
@@ -142,7 +213,8 @@ pub(super) async fn first(
 ) -> Result<SchemaSnapshot, Failure> {
     let databases = parts.selection.source_databases(&*parts.ports).await?;
     let mut read = parts.ports.read_source(&databases, None).await?;
-    // The statements of these tables are replayed like a new table's.
+
+    // The definitions of these tables at `from` are known, so their statements are replayed like a new table's.
     let rewound = Box::pin(earlier_tables(
         parts,
         judge,
@@ -152,75 +224,104 @@ pub(super) async fn first(
         &read.read_at,
     ))
     .await?;
+
+    // The statements about these tables, which were created after `from` or are rewound, are replayed.
     let mut born: BTreeSet<TableName> = rewound.keys().cloned().collect();
     let mut early = EarlyDdl::default();
     for_each_ddl(log, from, &read.read_at, |ddl| {
-        match judge.concerns(&read.tracker, &ddl) {
-            true => judge
-                .before_reading(&read.tracker, &ddl, &mut born)
-                .or_else(|failure| {
-                    let known = parts.selection.named.keys().chain(&born);
-                    early.add(ParsedDdl::new(ddl, Some(&judge.facts)), known, failure)
-                }),
-            false => Ok(()),
+        if !judge.concerns(&read.tracker, &ddl) {
+            return Ok(());
         }
+        let Err(stop) = judge.before_reading(&read.tracker, &ddl, &mut born) else {
+            return Ok(());
+        };
+        let known = parts.selection.named.keys().chain(&born);
+        early.add(ParsedDdl::new(ddl, Some(&judge.facts)), known, stop)
     })
     .await?;
+
+    // A rewound table is rebuilt only if one of the statements that cannot be replayed names it.
     born.retain(|name| !rewound.contains_key(name));
     let rebuilt = early.hand_over(parts, &read.tracker, &mut born).await?;
     born.extend(rewound.keys().filter(|name| !rebuilt.contains(name)).cloned());
-    for name in &born {
-        match rewound.get(name) {
-            Some(EarlierTable::Defined(table)) => read
-                .tracker
-                .load_table(&name.database, table)
-                .and_then(|()| read.tracker.restore_generated_indexes(name))
-                .map_err(|error| Failure::new(error.code(), error.to_string()))?,
-            Some(EarlierTable::Absent) | None => read.tracker.forget(name),
-        }
-    }
-    if let Some((name, reason)) = read
-        .unreadable
-        .iter()
-        .find(|(name, _)| parts.selection.named.contains_key(name) && !parts.selection.removed.contains(name))
-    {
-        return Err(Failure::new(
-            codes::schema::STATEMENT_NOT_UNDERSTOOD,
-            format!("{name}: {reason}"),
-        ));
-    }
-    // A group may have gained tables between the creation of this link and its start.
-    let gained = match &parts.group {
-        Some(link) => link.sites.tables()?,
-        None => BTreeSet::new(),
-    };
-    let unselected = |name: &TableName| {
-        !parts.selection.named.contains_key(name)
-            && !rebuilt.contains(name)
-            && !born.contains(name)
-            && !gained.contains(name)
-    };
-    let mut excluded: BTreeSet<TableName> = read
-        .tracker
-        .tables()
-        .map(|(name, _)| name)
-        .chain(read.unreadable.iter().map(|(name, _)| name.clone()))
-        .filter(unselected)
-        .collect();
+
+    restore_earlier_definitions(&mut read.tracker, &born, &rewound)?;
+    check_selected_are_readable(parts, &read)?;
+
+    let mut excluded = unselected_tables(parts, &read, &rebuilt, &born)?;
     if let Some(states) = &parts.table_states {
-        let tables = read
-            .tracker
-            .tables()
-            .map(|(name, _)| name)
-            .filter(|name| !born.contains(name) && read.tracker.online_base(name).is_none());
-        states.copy_missed(tables.collect()).await?;
+        states.copy_missed(tables_at_start(&read.tracker, &born)).await?;
         excluded = &excluded - &states.detached();
     }
+
     Ok(SchemaSnapshot {
         born,
         excluded,
         ..SchemaSnapshot::new(read.tracker, read.read_at)
     })
+}
+
+/// Gives the `born` tables the definitions that they had at the start position, and forgets those that did not exist then.
+fn restore_earlier_definitions(
+    tracker: &mut SchemaTracker,
+    born: &BTreeSet<TableName>,
+    rewound: &BTreeMap<TableName, EarlierTable>,
+) -> Result<(), Failure> {
+    for name in born {
+        match rewound.get(name) {
+            Some(EarlierTable::Defined(table)) => tracker
+                .load_table(&name.database, table)
+                .and_then(|()| tracker.restore_generated_indexes(name))
+                .map_err(|error| Failure::new(error.code(), error.to_string()))?,
+            Some(EarlierTable::Absent) | None => tracker.forget(name),
+        }
+    }
+    Ok(())
+}
+
+/// Fails if the definition of a selected table could not be parsed.
+fn check_selected_are_readable(parts: &DdlReplicatorDeps, read: &SourceDefinitions) -> Result<(), Failure> {
+    for (name, reason) in &read.unreadable {
+        if parts.selection.named.contains_key(name) && !parts.selection.removed.contains(name) {
+            let message = format!("{name}: {reason}");
+            return Err(Failure::new(codes::schema::STATEMENT_NOT_UNDERSTOOD, message));
+        }
+    }
+    Ok(())
+}
+
+/// The source's tables that the project does not replicate.
+fn unselected_tables(
+    parts: &DdlReplicatorDeps,
+    read: &SourceDefinitions,
+    rebuilt: &BTreeSet<TableName>,
+    born: &BTreeSet<TableName>,
+) -> Result<BTreeSet<TableName>, Failure> {
+    // A group may have gained tables between the creation of this link and its start.
+    let of_group = match &parts.group {
+        Some(link) => link.sites.tables()?,
+        None => BTreeSet::new(),
+    };
+
+    let readable = read.tracker.tables().map(|(name, _)| name);
+    let unreadable = read.unreadable.iter().map(|(name, _)| name.clone());
+    let mut tables: BTreeSet<TableName> = readable.chain(unreadable).collect();
+    tables.retain(|name| {
+        !parts.selection.named.contains_key(name)
+            && !rebuilt.contains(name)
+            && !born.contains(name)
+            && !of_group.contains(name)
+    });
+    Ok(tables)
+}
+
+/// The tables whose statements are not replayed, without the work tables of online schema change tools.
+fn tables_at_start(tracker: &SchemaTracker, born: &BTreeSet<TableName>) -> Vec<TableName> {
+    tracker
+        .tables()
+        .map(|(name, _)| name)
+        .filter(|name| !born.contains(name) && tracker.online_base(name).is_none())
+        .collect()
 }
 
 /// Adds those of `tables` to the history that are selected, that it lacks and that the source still has.
@@ -235,7 +336,9 @@ pub(super) async fn complete(
     from: &Position,
 ) -> Result<(), Failure> {
     state.snapshot.unknown.clear();
-    let (mut lacking, nothing) = (BTreeSet::new(), TakenNames::default());
+
+    let nothing = TakenNames::default();
+    let mut lacking = BTreeSet::new();
     for name in tables {
         let is_selected = state
             .selection(&parts.selection, &nothing)
@@ -249,6 +352,7 @@ pub(super) async fn complete(
     if lacking.is_empty() {
         return Ok(());
     }
+
     let read = parts
         .ports
         .read_source(&databases_of(&lacking), Some(&lacking))
@@ -257,6 +361,7 @@ pub(super) async fn complete(
         let message = format!("{name}: {reason}; remove it from the project");
         return Err(Failure::new(codes::schema::STATEMENT_NOT_UNDERSTOOD, message));
     }
+
     let lacking = Vec::from_iter(lacking);
     let backlog = DdlBacklog::read(state, log, from, &read.read_at, &lacking).await?;
     if let Some(refusal) = lacking.iter().find_map(|name| backlog.refusal(name)) {

@@ -3,10 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use oms_apply::EventSource;
-use oms_core::{Failure, Position, TableName, table_rules::folded};
-use oms_schema::{
-    AlterClause, ColumnDefinition, DdlStatement, IndexDefinition, SchemaTracker, TableDefinition, TableOption,
-};
+use oms_core::{Failure, Position, TableName, TableSchema, table_rules::folded};
+use oms_schema::{AlterClause, DdlStatement, IndexDefinition, SchemaTracker, TableDefinition, TableOption};
 
 use super::DdlReplicatorDeps;
 use crate::definitions::{
@@ -34,6 +32,40 @@ pub(super) async fn earlier_tables(
     from: &Position,
     to: &Position,
 ) -> Result<BTreeMap<TableName, EarlierTable>, Failure> {
+    let statements_by_table = read_statements(judge, log, from, to).await?;
+    let detached = match &parts.table_states {
+        Some(states) => states.detached(),
+        None => BTreeSet::new(),
+    };
+
+    let mut rewound = BTreeMap::new();
+    for (name, statements) in statements_by_table {
+        let Some(destination) = destination_of(judge, &name, &statements) else {
+            continue;
+        };
+        if !are_replayable(&statements, &name, &parts.start_rows, judge) || detached.contains(&name) {
+            continue;
+        }
+
+        if let Some(table) = earlier(present, &name, &statements) {
+            rewound.insert(name, table);
+        } else if is_mirrored(judge, &name)
+            && let Some(at_destination) = parts.ports.definition(&destination).await?
+            && let Some(table) = from_destination(present, &name, &statements, at_destination, judge)
+        {
+            rewound.insert(name, EarlierTable::Defined(Box::new(table)));
+        }
+    }
+    Ok(rewound)
+}
+
+/// The statements in `from..to` by the tables that they name or may change. One more than the limit is kept of each table.
+async fn read_statements(
+    judge: &DdlPlanner,
+    log: &dyn EventSource,
+    from: &Position,
+    to: &Position,
+) -> Result<BTreeMap<TableName, Vec<ParsedDdl>>, Failure> {
     let mut by_folded_name: BTreeMap<TableName, Vec<&TableName>> = BTreeMap::new();
     for name in judge.selection.named.keys() {
         by_folded_name.entry(folded(name, true)).or_default().push(name);
@@ -65,45 +97,38 @@ pub(super) async fn earlier_tables(
         Ok(())
     })
     .await?;
-    let detached = parts
-        .table_states
-        .as_ref()
-        .map(|states| states.detached())
-        .unwrap_or_default();
-    let (selection, mut rewound) = (&judge.selection, BTreeMap::new());
-    for (name, statements) in found {
-        // A backup also has the tables that were dropped before the project selected any.
-        let dropped = || {
-            (selection.new_tables)(&name).filter(|_| statements.last().is_some_and(ParsedDdl::drops_tables))
-        };
-        let to = selection.named.get(&name).cloned().or_else(dropped);
-        let is_replayable = |ddl: &ParsedDdl| {
-            ddl.statement
-                .as_ref()
-                .is_some_and(|statement| statement.objects() == [&name])
-                && fits_rows(ddl, &name, &parts.start_rows, judge)
-        };
-        let Some(to) = to.filter(|_| {
-            statements.len() <= MAX_STATEMENTS_PER_TABLE
-                && statements.iter().all(is_replayable)
-                && !detached.contains(&name)
-        }) else {
-            continue;
-        };
-        let mut table = earlier(present, &name, &statements);
-        if table.is_none()
-            && !judge.announces
-            && !selection.merges
-            && selection.choices.of(&name).is_none()
-            && let Some(there) = parts.ports.definition(&to).await?
-        {
-            let collation = |charset: &str| judge.facts.traits.default_collation(charset);
-            table = from_destination(present, &name, &statements, there, &collation)
-                .map(|table| EarlierTable::Defined(Box::new(table)));
-        }
-        rewound.extend(table.map(|table| (name, table)));
+    Ok(found)
+}
+
+/// The table's name at the destination; `None` if it is not selected.
+fn destination_of(judge: &DdlPlanner, name: &TableName, statements: &[ParsedDdl]) -> Option<TableName> {
+    if let Some(destination) = judge.selection.named.get(name) {
+        return Some(destination.clone());
     }
-    Ok(rewound)
+
+    // A backup also has the tables that were dropped before the project selected any.
+    let destination = (judge.selection.new_tables)(name)?;
+    let is_dropped = statements.last().is_some_and(ParsedDdl::drops_tables);
+    is_dropped.then_some(destination)
+}
+
+/// Whether all statements about a table were kept, name only that table, and fit the destination's rows.
+fn are_replayable(statements: &[ParsedDdl], name: &TableName, rows: &StartRows, judge: &DdlPlanner) -> bool {
+    if statements.len() > MAX_STATEMENTS_PER_TABLE {
+        return false;
+    }
+    statements.iter().all(|ddl| {
+        let names_only_it = ddl
+            .statement
+            .as_ref()
+            .is_some_and(|statement| statement.objects() == [name]);
+        names_only_it && fits_rows(ddl, name, rows, judge)
+    })
+}
+
+/// Whether the destination's table is a plain copy of the source's, so that its definition shows the earlier one.
+fn is_mirrored(judge: &DdlPlanner, name: &TableName) -> bool {
+    !judge.announces && !judge.selection.merges && judge.selection.choices.of(name).is_none()
 }
 
 /// Whether the statement and the changes around it give the right rows over those that the destination has.
@@ -111,12 +136,26 @@ fn fits_rows(ddl: &ParsedDdl, name: &TableName, rows: &StartRows, judge: &DdlPla
     let StartRows::Imported(snapshots) = rows else {
         return matches!(rows, StartRows::AtStart);
     };
-    let adds_partitions = matches!(&ddl.statement, Some(DdlStatement::AlterTable(alter)) if alter.clauses.iter().all(|c| matches!(c, AlterClause::AddPartitions { .. })));
+
+    let adds_partitions = match &ddl.statement {
+        Some(DdlStatement::AlterTable(alter)) => alter
+            .clauses
+            .iter()
+            .all(|clause| matches!(clause, AlterClause::AddPartitions { .. })),
+        _ => false,
+    };
+    if adds_partitions || creates_if_absent(ddl) {
+        return true;
+    }
+
     // The changes before a snapshot are skipped, and with them the values of a new column.
     let takes_columns = !snapshots.contains(name) && !judge.announces && !judge.selection.merges;
-    adds_partitions
-        || matches!(ddl.created(), Some((_, true)))
-        || added_columns(&ddl.logged).is_some_and(|added| added.is_empty() || takes_columns)
+    added_columns(&ddl.logged).is_some_and(|added| added.is_empty() || takes_columns)
+}
+
+/// Whether the statement is a CREATE TABLE IF NOT EXISTS.
+fn creates_if_absent(ddl: &ParsedDdl) -> bool {
+    matches!(ddl.created(), Some((_, true)))
 }
 
 /// The table after the statements; `None` if one does not apply, and `Some(None)` if they drop it.
@@ -139,112 +178,139 @@ fn from_destination(
     present: &SchemaTracker,
     name: &TableName,
     statements: &[ParsedDdl],
-    mut there: TableDefinition,
-    collation: &dyn Fn(&str) -> String,
+    mut at_destination: TableDefinition,
+    judge: &DdlPlanner,
 ) -> Option<TableDefinition> {
-    there.name.clone_from(&name.table);
-    let before = replayed(present, name, &there, &[])??;
-    let (after, now) = match (replayed(present, name, &before, statements)?, present.table(name)) {
-        (None, None) => return Some(before),
-        (after, now) => (after?, now?),
+    // `before` and `after` are the destination's table around the statements, and `now` is the source's.
+    at_destination.name.clone_from(&name.table);
+    let before = replayed(present, name, &at_destination, &[])??;
+    let after = replayed(present, name, &before, statements)?;
+    let now = present.table(name);
+    if after.is_none() && now.is_none() {
+        // The statements drop the table, so the destination's definition is the only one.
+        return Some(before);
+    }
+    let after = after?;
+    let now = now?;
+
+    let source_schema = schema_of(now, name, judge)?;
+    if !has_same_charsets(&source_schema, &schema_of(&after, name, judge)?) {
+        return None;
+    }
+    // The user may have applied a statement at the destination already, and then the earlier column is unknown.
+    if statements.iter().any(|ddl| may_be_applied(ddl, &before, &after)) {
+        return None;
+    }
+
+    // The statements must lead back to what the source shows.
+    let table = restored_table(now, &before, &after);
+    let result = schema_of(&replayed(present, name, &table, statements)??, name, judge)?;
+    let is_confirmed = result.columns == source_schema.columns
+        && result.cascades == source_schema.cascades
+        && result.row_key_columns() == source_schema.row_key_columns();
+    is_confirmed.then_some(table)
+}
+
+/// A definition as a schema, with the source's default collations.
+fn schema_of(table: &TableDefinition, name: &TableName, judge: &DdlPlanner) -> Option<TableSchema> {
+    table
+        .to_schema(name.clone(), &|charset| {
+            judge.facts.traits.default_collation(charset)
+        })
+        .ok()
+}
+
+fn has_same_charsets(one: &TableSchema, other: &TableSchema) -> bool {
+    let charsets = one.columns.iter().map(|column| column.ty.charset());
+    charsets.eq(other.columns.iter().map(|column| column.ty.charset()))
+}
+
+/// Whether the statement redefines columns that are the same in `before` and `after`.
+fn may_be_applied(ddl: &ParsedDdl, before: &TableDefinition, after: &TableDefinition) -> bool {
+    let Some(DdlStatement::AlterTable(alter)) = &ddl.statement else {
+        return false;
     };
-    let shape = |table: &TableDefinition| table.to_schema(name.clone(), collation).ok();
-    let (shown, from_there) = (shape(now)?, shape(&after)?);
-    let is_converted = !shown
-        .columns
-        .iter()
-        .map(|c| c.ty.charset())
-        .eq(from_there.columns.iter().map(|c| c.ty.charset()));
-    // The user may have applied such a statement already, and then the earlier column is unknown.
-    let changes_nothing = |clause: &AlterClause| match clause {
+    alter.clauses.iter().any(|clause| match clause {
         AlterClause::ModifyColumn { spec, .. } | AlterClause::ChangeColumn { spec, .. } => before
             .column(&spec.column.name)
             .is_some_and(|column| after.columns.contains(column)),
         AlterClause::ConvertCharset { .. } => before.columns == after.columns,
         _ => false,
-    };
-    let may_be_applied = |ddl: &ParsedDdl| matches!(&ddl.statement, Some(DdlStatement::AlterTable(alter)) if alter.clauses.iter().any(changes_nothing));
-    if is_converted || statements.iter().any(may_be_applied) {
-        return None;
+    })
+}
+
+/// The table `now`, with the changes between `before` and `after` undone.
+fn restored_table(
+    now: &TableDefinition,
+    before: &TableDefinition,
+    after: &TableDefinition,
+) -> TableDefinition {
+    let mut columns = Vec::new();
+    for old in &before.columns {
+        let is_unchanged = after.columns.contains(old);
+        match now.column(&old.name) {
+            Some(column) if is_unchanged => columns.push(column.clone()),
+            _ => columns.push(old.clone()),
+        }
     }
-    let column = |old: &ColumnDefinition| {
-        now.column(&old.name)
-            .filter(|_| after.columns.contains(old))
-            .unwrap_or(old)
-            .clone()
-    };
-    let table = TableDefinition {
-        columns: before.columns.iter().map(column).collect(),
-        indexes: restored(&now.indexes, &before.indexes, &after.indexes, |a, b| {
-            a.name == b.name
-        }),
+
+    let mut table = TableDefinition {
+        columns,
+        indexes: restored(&now.indexes, &before.indexes, &after.indexes, |part| &part.name),
         foreign_keys: restored(
             &now.foreign_keys,
             &before.foreign_keys,
             &after.foreign_keys,
-            |a, b| a.name == b.name,
+            |part| &part.name,
         ),
-        checks: restored(&now.checks, &before.checks, &after.checks, |a, b| {
-            a.name == b.name
-        }),
-        options: if before.options.collation == after.options.collation {
-            now
-        } else {
-            &before
-        }
-        .options
-        .clone(),
-        partitioning: if before.partitioning == after.partitioning {
-            now
-        } else {
-            &before
-        }
-        .partitioning
-        .clone(),
+        checks: restored(&now.checks, &before.checks, &after.checks, |part| &part.name),
         ..now.clone()
     };
-    let result = shape(&replayed(present, name, &table, statements)??)?;
-    (result.columns == shown.columns
-        && result.cascades == shown.cascades
-        && result.row_key_columns() == shown.row_key_columns())
-    .then_some(table)
+    if before.options.collation != after.options.collation {
+        table.options.clone_from(&before.options);
+    }
+    if before.partitioning != after.partitioning {
+        table.partitioning.clone_from(&before.partitioning);
+    }
+    table
 }
 
-/// The parts of `now`, without those that came between `before` and `after`, and with those that went.
-fn restored<T: Clone + PartialEq>(
+/// The parts of `now`, without those that were added between `before` and `after`, and with those that were removed.
+fn restored<T: Clone + PartialEq, N: PartialEq>(
     now: &[T],
     before: &[T],
     after: &[T],
-    is_same: fn(&T, &T) -> bool,
+    name: fn(&T) -> &N,
 ) -> Vec<T> {
-    let has_come = |part: &&T| {
-        after
-            .iter()
-            .any(|new| !before.contains(new) && is_same(new, part))
-    };
-    now.iter()
-        .filter(|part| !has_come(part))
-        .chain(before.iter().filter(|part| !after.contains(part)))
-        .cloned()
-        .collect()
+    let added: Vec<&N> = after
+        .iter()
+        .filter(|part| !before.contains(part))
+        .map(name)
+        .collect();
+    let kept = now.iter().filter(|part| !added.contains(&name(part)));
+    let removed = before.iter().filter(|part| !after.contains(part));
+    kept.chain(removed).cloned().collect()
 }
 
+/// The table before the statements, found by undoing them on its `present` definition.
 fn earlier(present: &SchemaTracker, name: &TableName, statements: &[ParsedDdl]) -> Option<EarlierTable> {
     if matches!(statements.first()?.created(), Some((_, false))) {
         return Some(EarlierTable::Absent);
     }
-    let mut table = present.table(name)?.clone();
+
+    let now = present.table(name)?;
+    let mut table = now.clone();
     for ddl in statements.iter().rev() {
         undo(&mut table, ddl)?;
     }
+
     // The statements must lead back to what the source shows.
     let result = replayed(present, name, &table, statements)??;
-    let has_same_columns = result.columns.iter().map(|c| &c.name).eq(present
-        .table(name)?
-        .columns
-        .iter()
-        .map(|c| &c.name));
-    has_same_columns.then(|| EarlierTable::Defined(Box::new(table)))
+    let names = result.columns.iter().map(|column| &column.name);
+    if !names.eq(now.columns.iter().map(|column| &column.name)) {
+        return None;
+    }
+    Some(EarlierTable::Defined(Box::new(table)))
 }
 
 /// `None` if the statement does not determine the earlier definition. That includes a changed default, which messages carry.
@@ -258,8 +324,10 @@ fn undo(table: &mut TableDefinition, ddl: &ParsedDdl) -> Option<()> {
             ..
         } => return remove_index(table, index),
         DdlStatement::AlterTable(alter) => &alter.clauses,
-        _ => return matches!(ddl.created(), Some((_, true))).then_some(()),
+        _ if creates_if_absent(ddl) => return Some(()),
+        _ => return None,
     };
+
     for clause in clauses.iter().rev() {
         match clause {
             AlterClause::AddColumn {
@@ -288,17 +356,22 @@ fn undo(table: &mut TableDefinition, ddl: &ParsedDdl) -> Option<()> {
     Some(())
 }
 
+/// Undoes the addition of an index. `None` if the index is unique or is not found.
 fn remove_index(table: &mut TableDefinition, added: &IndexDefinition) -> Option<()> {
-    let is_added = |index: &IndexDefinition| match added.name.as_str() {
-        "" => index.parts == added.parts,
-        name => index.name == name,
-    };
-    let at = table
-        .indexes
-        .iter()
-        .rposition(|index| !index.is_unique() && is_added(index))?;
+    if added.is_unique() {
+        return None;
+    }
+
+    let at = table.indexes.iter().rposition(|index| {
+        let is_added = if added.name.is_empty() {
+            index.parts == added.parts
+        } else {
+            index.name == added.name
+        };
+        is_added && !index.is_unique()
+    })?;
     table.indexes.remove(at);
-    (!added.is_unique()).then_some(())
+    Some(())
 }
 
 #[cfg(test)]

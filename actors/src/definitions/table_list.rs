@@ -62,7 +62,7 @@ impl TableList {
         let ReportedTables { listed, unchecked } = &mut *self.reported.lock().await;
         unchecked.extend(self.follower.take_added_or_removed()?);
         let replicated = self.follower.tables_among(unchecked);
-        // Tables that join later are the project's all the same.
+        // Tables that join later still belong to the project.
         let waiting = self.follower.waiting();
 
         let added: Vec<TableNameMapping> = replicated
@@ -90,6 +90,7 @@ impl TableList {
         Ok(())
     }
 
+    /// Reports the tables that the last statement has dropped apart from the others that are gone.
     async fn send(&self, added: Vec<TableNameMapping>, gone: &[TableName]) -> Result<(), Failure> {
         let dropped = self.follower.history.state.lock().just_dropped(gone);
         let gone: Vec<TableName> = gone
@@ -113,31 +114,37 @@ impl TableList {
     pub(crate) async fn on_ddl(&self, ddl: &LoggedDdl, watermark: &Watermark) -> Result<AfterDdl, Failure> {
         self.in_ddl.store(true, Ordering::Relaxed);
         let after = match self.follower.on_ddl(ddl, watermark).await {
-            Err(failure)
-                if [codes::apply::DDL_UNDECIDED, codes::apply::DDL_AT_OTHER_SITE]
-                    .contains(&failure.code()) =>
-            {
-                let (number, cause) = self
-                    .follower
-                    .history
-                    .open_entry()
-                    .map(|open| (open.number, open.error_code))
-                    .unwrap_or_default();
-                let blocker = SyncBlocker::WaitingDdl {
-                    number,
-                    cause,
-                    at: DdlPosition::from_ddl(ddl),
-                    tables: affected_by(ddl),
-                };
-                self.reporter.facts(ReportedFact::Blocked(blocker)).await?;
+            Ok(after) => after,
+            Err(failure) => {
+                let awaits_user =
+                    [codes::apply::DDL_UNDECIDED, codes::apply::DDL_AT_OTHER_SITE].contains(&failure.code());
+                if awaits_user {
+                    self.report_blocked(ddl).await?;
+                }
                 return Err(failure);
             }
-            after => after?,
         };
         self.in_ddl.store(false, Ordering::Relaxed);
+
         if after == AfterDdl::Redefined {
             self.report().await?;
         }
         Ok(after)
+    }
+
+    /// Reports that a statement has stopped the project until the user decides about it.
+    async fn report_blocked(&self, ddl: &LoggedDdl) -> Result<(), Failure> {
+        let (number, cause) = match self.follower.history.open_entry() {
+            Some(open) => (open.number, open.error_code),
+            None => (0, String::new()),
+        };
+        let blocker = SyncBlocker::WaitingDdl {
+            number,
+            cause,
+            at: DdlPosition::from_ddl(ddl),
+            tables: affected_by(ddl),
+        };
+        self.reporter.facts(ReportedFact::Blocked(blocker)).await?;
+        Ok(())
     }
 }

@@ -3,16 +3,14 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use oms_apply::EventSource;
-use oms_core::{
-    Failure, FilledColumn, LoggedDdl, Position, TableName, TablePair, TableSchema, UNSEEN_WRITES, codes,
-};
+use oms_core::{Failure, FilledColumn, Position, TableName, TablePair, TableSchema, UNSEEN_WRITES, codes};
 use oms_schema::{DdlSelection as _, DdlStatement};
 use tokio::time::{Instant, sleep};
 
 use super::DdlReplicator;
 use crate::definitions::{
     entry::{DdlEntry, EntryState},
-    followed::without_phase,
+    followed::{HistoryState, without_phase},
     group::{DROP_NOTICE, DestinationCatalog, GroupLink, GroupMark, Lineage, fitting_pairs, read_catalog},
     selection::TakenNames,
     verdict::{DdlAction, DdlVerdict, shortened},
@@ -32,7 +30,7 @@ pub(super) enum StatementOrigin {
 }
 
 impl DdlReplicator {
-    /// `None` if the statement is replicated as in any project.
+    /// Where a statement comes from, if this link must not replicate it; `None` if it is replicated as in any project.
     pub(super) async fn origin(
         &self,
         entry: &DdlEntry,
@@ -41,31 +39,36 @@ impl DdlReplicator {
         let Some(link) = &self.parts.group else {
             return Ok(None);
         };
+
         let text = without_phase(&entry.statement);
-        if let Some((mark, _)) = GroupMark::find(text).filter(|(mark, _)| mark.group == link.group) {
+        if let Some((mark, _)) = GroupMark::find(text)
+            && mark.group == link.group
+        {
             return Ok(Some(StatementOrigin::Link(Some(mark))));
         }
         if text.starts_with(UNSEEN_WRITES) {
             return Ok(Some(StatementOrigin::Polling));
         }
-        let has_notice = |name: &TableName| {
-            let state = self.history.state.lock();
-            let table = state.tracker().table(name);
-            table.is_none_or(|table| table.options.comment == DROP_NOTICE)
-        };
-        let is_drop = matches!(
-            DdlStatement::parse(text, &entry.context),
-            Ok(DdlStatement::DropTable { .. })
-        );
-        if is_drop && !verdict.concerned.is_empty() && verdict.concerned.iter().all(has_notice) {
-            return Ok(Some(StatementOrigin::Link(None)));
+
+        // A server may have logged a link's statement without its mark.
+        if !verdict.concerned.is_empty() {
+            let is_drop = matches!(entry.parse(), Ok(DdlStatement::DropTable { .. }));
+            if is_drop && verdict.concerned.iter().all(|name| self.has_drop_notice(name)) {
+                return Ok(Some(StatementOrigin::Link(None)));
+            }
+            if let Some(mark) = link.lost_mark(entry).await? {
+                return Ok(Some(StatementOrigin::Link(Some(mark))));
+            }
         }
-        if !verdict.concerned.is_empty()
-            && let Some(mark) = link.lost_mark(entry).await?
-        {
-            return Ok(Some(StatementOrigin::Link(Some(mark))));
-        }
+
         Ok(link.sites.other_ddl_site()?.map(StatementOrigin::OtherSite))
+    }
+
+    /// Whether a link has announced that it drops the table. True also for a table that the history lacks.
+    fn has_drop_notice(&self, name: &TableName) -> bool {
+        let state = self.history.state.lock();
+        let table = state.tracker().table(name);
+        table.is_none_or(|table| table.options.comment == DROP_NOTICE)
     }
 
     /// Whether the group has a polled site, whose journal cannot name the rows of this table.
@@ -73,16 +76,7 @@ impl DdlReplicator {
         let Some(link) = &self.parts.group else {
             return Ok(false);
         };
-        let is_portable = |index: &usize| {
-            table
-                .columns
-                .get(*index)
-                .is_some_and(|c| c.ty.has_portable_bytes())
-        };
-        let has_key = table
-            .row_key_columns()
-            .is_some_and(|key| key.iter().all(is_portable));
-        Ok(!has_key && link.sites.has_journal()?)
+        Ok(!has_portable_key(table) && link.sites.has_journal()?)
     }
 
     /// Why a statement that could be executed is not: it would leave a table that no link of a polled site can write.
@@ -94,16 +88,12 @@ impl DdlReplicator {
         if self.parts.group.is_none() {
             return Ok(None);
         }
-        let mut after = self.history.state.lock().clone();
-        after.advance(DdlEntry {
-            state: EntryState::Done,
-            ..entry.clone()
-        })?;
+
+        let after = self.history_after(entry, EntryState::Done)?;
         let tables = after.tables_among(&self.parts.selection, concerned.iter().cloned());
-        let collation = |charset: &str| self.judge.facts.traits.default_collation(charset);
         for name in tables.keys() {
-            if let Some(shape) = after.shape(name, &collation)?
-                && self.lacks_journal_key(&shape)?
+            if let Some(schema) = self.schema_in(&after, name)?
+                && self.lacks_journal_key(&schema)?
             {
                 return Ok(Some(format!(
                     "{name} would have no key of integers, dates, binary or UTF-8 strings, which a polled site needs; skip the \
@@ -121,44 +111,21 @@ impl DdlReplicator {
         verdict: DdlVerdict,
         origin: StatementOrigin,
     ) -> Result<(), Failure> {
-        let is_selected = !verdict.concerned.is_empty();
         let state = match origin {
             StatementOrigin::Link(mark) => {
-                if let Some((_, text)) = GroupMark::find(without_phase(&entry.statement)) {
-                    entry.statement = text.to_owned();
-                }
-                if let Some(mark) = mark {
-                    self.await_destination(&mark, &entry).await?;
-                }
-                "replicated to the source by another link".clone_into(&mut entry.outcome);
-                match is_selected {
-                    true => EntryState::Done,
-                    false => EntryState::Passed,
+                self.accept_from_link(&mut entry, mark).await?;
+                if verdict.concerned.is_empty() {
+                    EntryState::Passed
+                } else {
+                    EntryState::Done
                 }
             }
             StatementOrigin::Polling => {
-                let tables: Vec<String> = verdict.concerned.iter().map(TableName::to_string).collect();
-                entry.outcome = format!(
-                    "polling cannot see the last writes to {} before it was rebuilt or renamed; anti-entropy verifies it",
-                    tables.join(", ")
-                );
-                if is_selected {
-                    self.parts.log.warn(entry.outcome.clone());
-                }
+                self.note_unseen_writes(&mut entry, &verdict.concerned);
                 EntryState::Passed
             }
             StatementOrigin::OtherSite(ddl_site) => {
-                // Servers rewrite a view's DDL in the log, so a link's looks like a user's. A view has no rows.
-                let is_view = matches!(
-                    entry.parse(),
-                    Ok(DdlStatement::CreateView(_) | DdlStatement::DropView { .. })
-                );
-                let has_effect = match verdict.verdict {
-                    DdlAction::Pass(_) => false,
-                    DdlAction::Execute { .. } => is_selected,
-                    DdlAction::Refuse { .. } => true,
-                };
-                if has_effect && !is_view {
+                if changes_replicated_tables(&entry, &verdict) {
                     return Err(self
                         .stop_at_other_site(entry, &verdict.concerned, &ddl_site)
                         .await);
@@ -167,11 +134,37 @@ impl DdlReplicator {
                 EntryState::Passed
             }
         };
+
         entry.error_code.clear();
         entry.forgotten = verdict.forgotten;
         self.close(entry, state).await
     }
 
+    /// Removes the mark from a statement that another link has executed, and waits until the destination has it too.
+    async fn accept_from_link(&self, entry: &mut DdlEntry, mark: Option<GroupMark>) -> Result<(), Failure> {
+        if let Some((_, text)) = GroupMark::find(without_phase(&entry.statement)) {
+            entry.statement = text.to_owned();
+        }
+        if let Some(mark) = mark {
+            self.await_destination(&mark, entry).await?;
+        }
+        "replicated to the source by another link".clone_into(&mut entry.outcome);
+        Ok(())
+    }
+
+    /// Says in the entry, and in the log if any table is selected, that polling may have missed writes.
+    fn note_unseen_writes(&self, entry: &mut DdlEntry, tables: &BTreeSet<TableName>) {
+        let names: Vec<String> = tables.iter().map(TableName::to_string).collect();
+        entry.outcome = format!(
+            "polling cannot see the last writes to {} before it was rebuilt or renamed; anti-entropy verifies it",
+            names.join(", ")
+        );
+        if !tables.is_empty() {
+            self.parts.log.warn(entry.outcome.clone());
+        }
+    }
+
+    /// Stops the project before a statement that a user ran outside the DDL site.
     async fn stop_at_other_site(
         &self,
         mut entry: DdlEntry,
@@ -182,6 +175,10 @@ impl DdlReplicator {
         entry.state = EntryState::Waiting;
         code.as_str().clone_into(&mut entry.error_code);
         entry.outcome = format!("the group's DDL site is {ddl_site}");
+        if let Err(failure) = self.history.keep(&entry).await {
+            return failure;
+        }
+
         let message = format!(
             "statement {} of the source, ending at {}: {}: {}",
             entry.number,
@@ -190,10 +187,9 @@ impl DdlReplicator {
             entry.outcome
         );
         let failure = Failure::new(code, message).at_position(&entry.position);
-        match (self.history.keep(&entry).await, tables.first()) {
-            (Err(other), _) => other,
-            (Ok(()), Some(table)) if tables.len() == 1 => failure.about_table(table),
-            (Ok(()), _) => failure,
+        match tables.first() {
+            Some(table) if tables.len() == 1 => failure.about_table(table),
+            _ => failure,
         }
     }
 
@@ -201,10 +197,12 @@ impl DdlReplicator {
     /// until the sites fit each other again.
     pub(super) async fn skip_at_other_site(&self, mut entry: DdlEntry) -> Result<(), Failure> {
         "skipped by the user: it was not run at the DDL site".clone_into(&mut entry.outcome);
-        // Only after a statement that is done are forgotten tables read again.
-        let state = match entry.forgotten.is_empty() {
-            true => EntryState::Skipped,
-            false => EntryState::Done,
+
+        // The history reads forgotten tables again only after a statement that is done.
+        let state = if entry.forgotten.is_empty() {
+            EntryState::Skipped
+        } else {
+            EntryState::Done
         };
         self.close(entry, state).await
     }
@@ -214,6 +212,7 @@ impl DdlReplicator {
         let Some(link) = &self.parts.group else {
             return Ok(());
         };
+
         let deadline = Instant::now() + link.statement_timeout;
         while let Some((component, name)) = link.sites.link_from(&mark.site)? {
             let applied = self.parts.sink.applied(&component).await?;
@@ -247,15 +246,15 @@ impl DdlReplicator {
             position: entry.position.clone(),
             in_transaction: entry.in_transaction,
         };
+
         let mut marked = Vec::new();
         for sql in statements {
-            // Row changes have the marker of their transaction, and the sink knows them by their first word.
-            let verb = sql.split_whitespace().next().unwrap_or_default();
-            let unmarked = ["SET", "UPDATE", "DELETE", "INSERT", "REPLACE"];
-            if unmarked.iter().any(|word| verb.eq_ignore_ascii_case(word)) {
+            if !takes_mark(&sql) {
                 marked.push(sql);
                 continue;
             }
+
+            // Servers log DROP TABLE without its mark, so each table first gets a notice.
             if let Ok(DdlStatement::DropTable { tables, .. }) = DdlStatement::parse(&sql, &entry.context) {
                 let found = self.parts.ports.look_up(&tables).await?;
                 for (name, _) in found.iter().filter(|(_, table)| table.is_some()) {
@@ -279,36 +278,73 @@ impl DdlReplicator {
         let Some(link) = &self.parts.group else {
             return self.pairs().await;
         };
-        let shapes = self.present_tables()?.schemas();
+
+        let schemas = self.present_tables()?.schemas();
         let state = self.history.state.lock().clone();
-        let mut tables = Vec::with_capacity(shapes.len());
-        for shape in &shapes {
-            let seen = (self.parts.seen)(TableSchema::clone(shape))?;
-            tables.push(Lineage::new(seen, state.left_out(&shape.name)));
+        let mut tables = Vec::with_capacity(schemas.len());
+        for schema in &schemas {
+            let seen = (self.parts.seen)(TableSchema::clone(schema))?;
+            tables.push(Lineage::new(seen, state.left_out(&schema.name)));
         }
-        let deadline = Instant::now() + link.statement_timeout;
-        // The log is read only after a misfit, so that captured changes apply while the source is down.
-        let mut paired = self.pair_after(link, &tables, &[]).await?;
-        let mut pause = Duration::ZERO;
-        let pairs = loop {
-            match paired {
-                Ok(pairs) => break pairs,
-                Err(misfit) if !pause.is_zero() && Instant::now() >= deadline => {
-                    let failure = Failure::new(codes::apply::DDL_AWAITED, misfit.detail());
-                    return Err(failure.with_fields_of(&misfit));
-                }
-                Err(_) => sleep(std::mem::replace(&mut pause, POLL_INTERVAL)).await,
-            }
-            let mut lookahead = link.lookahead.lock().clone();
-            let concerns = |ddl: &LoggedDdl| self.judge.concerns(state.tracker(), ddl);
-            lookahead.extend(log, from, &self.judge.facts, concerns).await?;
-            let pending = lookahead.pending(&state);
-            *link.lookahead.lock() = lookahead;
-            paired = self.pair_after(link, &tables, &pending).await?;
-        };
+
+        let pairs = self.await_fitting_pairs(link, &tables, &state, log, from).await?;
         let pairs = self.with_filled_columns(pairs).await?;
         self.tables.lock().begin_run();
         Ok(Arc::new(pairs))
+    }
+
+    /// Pairs the tables as soon as the log explains the destination's, or fails after the link's timeout.
+    async fn await_fitting_pairs(
+        &self,
+        link: &GroupLink,
+        tables: &[Lineage],
+        state: &HistoryState,
+        log: &dyn EventSource,
+        from: &Position,
+    ) -> Result<Vec<TablePair>, Failure> {
+        let deadline = Instant::now() + link.statement_timeout;
+        // The log is read only after a misfit, so that captured changes apply while the source is down.
+        let mut pending = Vec::new();
+        let mut has_read_log = false;
+        loop {
+            let misfit = match self.pair_after(link, tables, &pending).await? {
+                Ok(pairs) => return Ok(pairs),
+                Err(misfit) => misfit,
+            };
+            if has_read_log && Instant::now() >= deadline {
+                let failure = Failure::new(codes::apply::DDL_AWAITED, misfit.detail());
+                return Err(failure.with_fields_of(&misfit));
+            }
+
+            let pause = if has_read_log {
+                POLL_INTERVAL
+            } else {
+                Duration::ZERO
+            };
+            sleep(pause).await;
+            pending = self.read_pending(link, state, log, from).await?;
+            has_read_log = true;
+        }
+    }
+
+    /// The statements after `from` that the source has executed and the history lacks.
+    async fn read_pending(
+        &self,
+        link: &GroupLink,
+        state: &HistoryState,
+        log: &dyn EventSource,
+        from: &Position,
+    ) -> Result<Vec<DdlStatement>, Failure> {
+        let mut lookahead = link.lookahead.lock().clone();
+        lookahead
+            .extend(log, from, &self.judge.facts, |ddl| {
+                self.judge.concerns(state.tracker(), ddl)
+            })
+            .await?;
+
+        let pending = lookahead.pending(state);
+        *link.lookahead.lock() = lookahead;
+        Ok(pending)
     }
 
     /// Pairs the tables with the destination's present ones. The inner error is a misfit.
@@ -318,17 +354,10 @@ impl DdlReplicator {
         tables: &[Lineage],
         pending: &[DdlStatement],
     ) -> Result<Result<Vec<TablePair>, Failure>, Failure> {
-        let names: Vec<(TableName, TableName)> = {
-            let (state, nothing) = (self.history.state.lock(), TakenNames::default());
-            let selection = state.selection(&self.parts.selection, &nothing);
-            let both = |from: TableName| {
-                let to = selection.destination(&from).unwrap_or_else(|| from.clone());
-                (from, to)
-            };
-            Lineage::names(tables, pending).into_iter().map(both).collect()
-        };
+        let names = self.with_destinations(Lineage::names(tables, pending));
         let targets = names.iter().map(|(_, to)| to.clone()).collect();
         let found = read_catalog(&*self.parts.sink, targets).await?;
+
         let catalog: DestinationCatalog = names
             .into_iter()
             .map(|(from, to)| (from, found.get(&to).cloned().flatten()))
@@ -337,30 +366,90 @@ impl DdlReplicator {
         Ok(fitting_pairs(tables.to_vec(), pending, &catalog))
     }
 
+    /// Each name with the one at the destination. A table that is not selected keeps its name.
+    fn with_destinations(&self, names: BTreeSet<TableName>) -> Vec<(TableName, TableName)> {
+        let state = self.history.state.lock();
+        let nothing = TakenNames::default();
+        let selection = state.selection(&self.parts.selection, &nothing);
+        names
+            .into_iter()
+            .map(|from| {
+                let to = selection.destination(&from).unwrap_or_else(|| from.clone());
+                (from, to)
+            })
+            .collect()
+    }
+
     /// Makes inserts fill the added columns that need a value.
     async fn with_filled_columns(&self, mut pairs: Vec<TablePair>) -> Result<Vec<TablePair>, Failure> {
         for pair in &mut pairs {
-            let mut filled = Vec::new();
-            for (index, column) in pair.destination.columns.iter().enumerate() {
-                let is_paired = pair.columns.iter().any(|paired| paired.destination == index);
-                if !is_paired && !column.nullable && column.generated.is_none() {
-                    filled.push(index);
-                }
-            }
-            if !filled.is_empty() {
-                let required = self.parts.ports.required_columns(&pair.destination.name).await?;
-                let required: Vec<usize> = required
-                    .iter()
-                    .filter_map(|name| pair.destination.column_index(name))
-                    .collect();
-                filled.retain(|index| required.contains(index));
-            }
-            pair.filled = Vec::from_iter(
-                filled
-                    .into_iter()
-                    .map(|column| FilledColumn { column, value: None }),
-            );
+            let columns = self.columns_to_fill(pair).await?;
+            pair.filled = columns
+                .into_iter()
+                .map(|column| FilledColumn { column, value: None })
+                .collect();
         }
         Ok(pairs)
     }
+
+    /// The indexes of the destination's columns that need a value and get none from the source.
+    async fn columns_to_fill(&self, pair: &TablePair) -> Result<Vec<usize>, Failure> {
+        let mut candidates = Vec::new();
+        for (index, column) in pair.destination.columns.iter().enumerate() {
+            let is_paired = pair.columns.iter().any(|paired| paired.destination == index);
+            if !is_paired && !column.nullable && column.generated.is_none() {
+                candidates.push(index);
+            }
+        }
+        if candidates.is_empty() {
+            return Ok(candidates);
+        }
+
+        let required = self.parts.ports.required_columns(&pair.destination.name).await?;
+        let required: Vec<usize> = required
+            .iter()
+            .filter_map(|name| pair.destination.column_index(name))
+            .collect();
+        candidates.retain(|index| required.contains(index));
+        Ok(candidates)
+    }
+}
+
+/// Whether the table has a row key whose bytes are the same on all kinds of servers.
+fn has_portable_key(table: &TableSchema) -> bool {
+    let Some(key) = table.row_key_columns() else {
+        return false;
+    };
+    key.iter().all(|index| {
+        table
+            .columns
+            .get(*index)
+            .is_some_and(|column| column.ty.has_portable_bytes())
+    })
+}
+
+/// Whether a statement from outside the DDL site would make the sites differ.
+fn changes_replicated_tables(entry: &DdlEntry, verdict: &DdlVerdict) -> bool {
+    // Servers rewrite a view's DDL in the log, so a link's looks like a user's. A view has no rows.
+    let is_view = matches!(
+        entry.parse(),
+        Ok(DdlStatement::CreateView(_) | DdlStatement::DropView { .. })
+    );
+    if is_view {
+        return false;
+    }
+
+    match verdict.verdict {
+        DdlAction::Pass(_) => false,
+        DdlAction::Execute { .. } => !verdict.concerned.is_empty(),
+        DdlAction::Refuse { .. } => true,
+    }
+}
+
+/// Settings and row changes get no mark: the sink recognizes them by their first word, and row changes have the marker of
+/// their transaction.
+fn takes_mark(sql: &str) -> bool {
+    const UNMARKED_VERBS: [&str; 5] = ["SET", "UPDATE", "DELETE", "INSERT", "REPLACE"];
+    let verb = sql.split_whitespace().next().unwrap_or_default();
+    !UNMARKED_VERBS.iter().any(|word| verb.eq_ignore_ascii_case(word))
 }

@@ -23,6 +23,7 @@ pub(crate) struct Lineage {
 
 impl Lineage {
     pub(crate) fn new(source: TableSchema, mut left_out: Vec<String>) -> Self {
+        // A dropped column has the empty name, and so is left out of the pair.
         left_out.push(String::new());
         Self {
             name: Some(source.name.clone()),
@@ -47,6 +48,7 @@ impl Lineage {
         names
     }
 
+    /// Applies the renames and drops of a later statement.
     fn advance(&mut self, statement: &DdlStatement) {
         let Some(name) = &mut self.name else { return };
         match statement {
@@ -84,27 +86,36 @@ impl Lineage {
         }
     }
 
+    /// Pairs the columns by their later names. The pair has the source's present ones, by which its rows are decoded.
     fn pair(&self, destination: &Arc<TableSchema>) -> Result<TablePair, Failure> {
         let mut renamed = TableSchema::clone(&self.source);
         for (column, name) in renamed.columns.iter_mut().zip(&self.columns) {
             column.name.clone_from(name);
         }
-        let by_name = |table: &TableSchema| {
-            TablePair::by_name_without(Arc::new(table.clone()), destination.clone(), &self.left_out)
-        };
-        let mut pair = match by_name(&renamed) {
+
+        let mut pair = match self.pair_by_name(&renamed, destination) {
+            // The statements may have changed the keys, so the destination's are tried.
             Err(failure) if self.is_altered && failure.code() == codes::schema::DEFINITION_DIFFERS => {
                 renamed.keys = keys_within(destination, &renamed);
-                by_name(&renamed)?
+                self.pair_by_name(&renamed, destination)?
             }
             pair => pair?,
         };
+
         pair.source = Arc::new(TableSchema {
             keys: renamed.keys,
             ..TableSchema::clone(&self.source)
         });
         pair.is_redefinable = true;
         Ok(pair)
+    }
+
+    fn pair_by_name(
+        &self,
+        source: &TableSchema,
+        destination: &Arc<TableSchema>,
+    ) -> Result<TablePair, Failure> {
+        TablePair::by_name_without(Arc::new(source.clone()), destination.clone(), &self.left_out)
     }
 }
 
@@ -121,21 +132,29 @@ pub(in crate::definitions) fn new_name(clause: &AlterClause, column: &str) -> Op
 
 /// The keys of `destination` whose columns `source` has, with the indexes of `source`.
 fn keys_within(destination: &TableSchema, source: &TableSchema) -> Vec<Key> {
-    let part = |part: &KeyPart| {
-        let column = source.column_index(&destination.columns.get(part.column?)?.name)?;
-        Some(KeyPart {
-            column: Some(column),
+    destination
+        .keys
+        .iter()
+        .filter_map(|key| key_within(key, destination, source))
+        .collect()
+}
+
+/// A key of `destination` with the column indexes of `source`; `None` if that lacks one of its columns.
+fn key_within(key: &Key, destination: &TableSchema, source: &TableSchema) -> Option<Key> {
+    let mut parts = Vec::new();
+    for part in &key.parts {
+        let column = destination.columns.get(part.column?)?;
+        parts.push(KeyPart {
+            column: Some(source.column_index(&column.name)?),
             prefix: part.prefix,
-        })
-    };
-    let key = |key: &Key| {
-        Some(Key {
-            name: key.name.clone(),
-            primary: key.primary,
-            parts: key.parts.iter().map(part).collect::<Option<_>>()?,
-        })
-    };
-    destination.keys.iter().filter_map(key).collect()
+        });
+    }
+
+    Some(Key {
+        name: key.name.clone(),
+        primary: key.primary,
+        parts,
+    })
 }
 
 /// Pairs the tables after the fewest of the `pending` statements with which all of them fit the destination. Tables that these
@@ -161,8 +180,10 @@ pub(crate) fn fitting_pairs(
     paired
 }
 
+/// Pairs each table that is not dropped with the destination's table of its later name.
 fn pairs(tables: &[Lineage], catalog: &DestinationCatalog) -> Result<Vec<TablePair>, Failure> {
-    let (mut pairs, mut dropped) = (Vec::with_capacity(tables.len()), BTreeSet::new());
+    let mut pairs = Vec::with_capacity(tables.len());
+    let mut dropped = BTreeSet::new();
     for table in tables {
         let Some(name) = &table.name else {
             dropped.insert(&table.source.name);
@@ -174,6 +195,8 @@ fn pairs(tables: &[Lineage], catalog: &DestinationCatalog) -> Result<Vec<TablePa
         };
         pairs.push(table.pair(destination)?);
     }
+
+    // No cascade can start at a dropped parent.
     for pair in &mut pairs {
         let cascades = &mut Arc::make_mut(&mut pair.source).cascades;
         cascades.retain(|key| !dropped.contains(&key.parent));

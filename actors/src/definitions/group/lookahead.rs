@@ -37,6 +37,7 @@ impl Lookahead {
         self.read(log, from, &end, facts, concerns).await
     }
 
+    /// Makes it cover the log from `from` to `to`, and reads only the part that it lacks.
     pub(crate) async fn read(
         &mut self,
         log: &dyn EventSource,
@@ -45,25 +46,20 @@ impl Lookahead {
         facts: &SourceFacts,
         concerns: impl Fn(&LoggedDdl) -> bool,
     ) -> Result<(), Failure> {
-        let is_usable = |(first, last): &(Position, Position)| {
-            // A polled site's log can be opened only where a cycle ended, and `last` is any SCN.
-            !matches!(last, Position::Scn(_))
-                && first <= from
-                && from <= last
-                && last <= to
-                && (self.statements.len() < MAX_STATEMENTS || first == from)
-        };
-        let start = match self.range.take().filter(is_usable) {
-            Some((_, last)) => last,
-            None => {
+        let start = match self.range.take() {
+            Some((first, last)) if self.can_continue(&first, &last, from, to) => last,
+            _ => {
                 self.statements.clear();
                 from.clone()
             }
         };
+
+        // The link has passed the statements before `from`.
         self.statements.retain(|ddl| {
             let logged = &ddl.logged;
             !is_before(&logged.position, logged.context.in_transaction, from).unwrap_or(false)
         });
+
         for_each_ddl(log, &start, to, |ddl| {
             if self.statements.len() < MAX_STATEMENTS && concerns(&ddl) {
                 let ddl = ParsedDdl::new(ddl, Some(facts));
@@ -74,15 +70,30 @@ impl Lookahead {
             Ok(())
         })
         .await?;
+
         self.range = Some((from.clone(), to.clone()));
         Ok(())
     }
 
+    /// Whether `from..to` can be covered by reading on from the end of `first..last`, which was read before.
+    fn can_continue(&self, first: &Position, last: &Position, from: &Position, to: &Position) -> bool {
+        // A polled site's log can be opened only where a cycle ended, and `last` is any SCN.
+        if matches!(last, Position::Scn(_)) {
+            return false;
+        }
+
+        let overlaps = first <= from && from <= last && last <= to;
+        // A full list lacks the statements beyond the limit. Reading again finds them only once `from` has moved.
+        let needs_rereading = self.statements.len() >= MAX_STATEMENTS && first != from;
+        overlaps && !needs_rereading
+    }
+
     /// The statements that the history lacks, in order.
     pub(in crate::definitions) fn pending(&self, history: &HistoryState) -> Vec<DdlStatement> {
-        let is_pending =
-            |ddl: &&ParsedDdl| !history.has_closed(&ddl.logged.position, ddl.logged.context.in_transaction);
-        let pending = self.statements.iter().filter(is_pending);
-        pending.filter_map(|ddl| ddl.statement.clone()).collect()
+        self.statements
+            .iter()
+            .filter(|ddl| !history.has_closed(&ddl.logged.position, ddl.logged.context.in_transaction))
+            .filter_map(|ddl| ddl.statement.clone())
+            .collect()
     }
 }

@@ -47,9 +47,12 @@ impl GroupMark {
         {
             return reached.scn >= statement.scn || reached.defined >= Some(statement);
         }
-        match self.in_transaction {
-            true => *checkpoint > self.position,
-            false => *checkpoint >= self.position,
+
+        // A statement that begins a transaction has the position before it.
+        if self.in_transaction {
+            *checkpoint > self.position
+        } else {
+            *checkpoint >= self.position
         }
     }
 }

@@ -81,7 +81,9 @@ impl GroupLink {
         if paired.is_empty() || is_unrelated || failure.is_fenced() {
             return Ok(false);
         }
-        Ok(read_catalog(sink, paired.keys().cloned().collect()).await? != paired)
+
+        let present = read_catalog(sink, paired.keys().cloned().collect()).await?;
+        Ok(present != paired)
     }
 }
 
@@ -93,14 +95,16 @@ pub(super) async fn read_catalog(
     if names.is_empty() {
         return Ok(DestinationCatalog::new());
     }
-    let without_estimates = |table: TableSchema| {
-        Arc::new(TableSchema {
-            estimated_rows: 0,
-            estimated_bytes: 0,
-            ..table
-        })
-    };
+
     let found = sink.load_tables(&names).await?;
     let found = found.into_iter().map(|table| table.map(without_estimates));
     Ok(names.into_iter().zip(found).collect())
+}
+
+fn without_estimates(table: TableSchema) -> Arc<TableSchema> {
+    Arc::new(TableSchema {
+        estimated_rows: 0,
+        estimated_bytes: 0,
+        ..table
+    })
 }

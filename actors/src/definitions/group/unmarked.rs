@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use oms_core::{Failure, Position};
-use oms_schema::{DdlStatement, DdlStep};
+use oms_schema::{DdlStatement, StatementContext};
 
 use super::{GroupLink, GroupMark};
 use crate::definitions::{DdlEntry, SchemaHistoryReader};
@@ -25,7 +25,8 @@ impl GroupLink {
         let Ok(statement) = DdlStatement::parse(&logged.statement, &logged.context) else {
             return Ok(None);
         };
-        // The dictionary that polling reads keeps the comments of all others.
+
+        // The dictionary that polling reads keeps the marks of all statements but RENAME and DROP.
         let is_reprinted = matches!(
             statement,
             DdlStatement::RenameTable { .. } | DdlStatement::DropTable { .. }
@@ -33,49 +34,77 @@ impl GroupLink {
         if matches!(logged.position, Position::Scn(_)) && !is_reprinted {
             return Ok(None);
         }
-        let logged_ms = logged.source_time_us / 1_000;
-        let is_its_step = |step: &DdlStep| {
-            DdlStatement::parse(&step.sql, &logged.context).is_ok_and(|sent| is_printed_as(&sent, &statement))
-        };
+
+        // The last match counts: waiting for a later statement includes the earlier ones.
         let mut mark = None;
         for (site, records) in self.sites.histories_at_source()? {
             let history = SchemaHistoryReader::new(records);
-            let mut next = self.cursors.lock().get(&site).copied().unwrap_or(1);
-            let mut is_past = true;
-            loop {
-                let entries = history.entries(next, PAGE_ENTRIES).await?;
-                for entry in &entries {
-                    next = entry.number + 1;
-                    let is_over = entry.ended_at_ms != 0 && entry.ended_at_ms + CLOCK_SKEW_MS < logged_ms;
-                    is_past &= is_over;
-                    if is_past {
-                        self.cursors.lock().insert(site.clone(), next);
-                    }
-                    let has_begun = entry.started_at_ms - CLOCK_SKEW_MS <= logged_ms;
-                    // The last one counts: waiting for a later statement includes the earlier ones.
-                    if has_begun && !is_over && entry.steps.iter().any(is_its_step) {
-                        mark = Some(GroupMark {
-                            group: self.group.clone(),
-                            site: site.clone(),
-                            position: entry.position.clone(),
-                            in_transaction: entry.in_transaction,
-                        });
-                    }
-                }
-                if entries.len() < PAGE_ENTRIES {
-                    break;
-                }
+            if let Some(found) = self.search_history(&site, &history, logged, &statement).await? {
+                mark = Some(found);
             }
         }
         Ok(mark)
     }
+
+    /// The mark of the last entry in the history of `site`'s link that may have executed the logged statement. Moves the site's
+    /// cursor past the leading entries that ended before the statement.
+    async fn search_history(
+        &self,
+        site: &str,
+        history: &SchemaHistoryReader,
+        logged: &DdlEntry,
+        statement: &DdlStatement,
+    ) -> Result<Option<GroupMark>, Failure> {
+        let logged_ms = logged.source_time_us / 1_000;
+        let mut next = self.cursors.lock().get(site).copied().unwrap_or(1);
+        let mut have_all_ended = true;
+        let mut mark = None;
+
+        loop {
+            let entries = history.entries(next, PAGE_ENTRIES).await?;
+            for entry in &entries {
+                next = entry.number + 1;
+                let has_ended = entry.ended_at_ms != 0 && entry.ended_at_ms + CLOCK_SKEW_MS < logged_ms;
+                have_all_ended &= has_ended;
+                if have_all_ended {
+                    self.cursors.lock().insert(site.to_owned(), next);
+                }
+
+                let has_begun = entry.started_at_ms - CLOCK_SKEW_MS <= logged_ms;
+                if has_begun && !has_ended && has_step_logged_as(entry, statement, &logged.context) {
+                    mark = Some(GroupMark {
+                        group: self.group.clone(),
+                        site: site.to_owned(),
+                        position: entry.position.clone(),
+                        in_transaction: entry.in_transaction,
+                    });
+                }
+            }
+
+            if entries.len() < PAGE_ENTRIES {
+                return Ok(mark);
+            }
+        }
+    }
+}
+
+/// Whether a server may log `logged` for one of the entry's steps.
+fn has_step_logged_as(entry: &DdlEntry, logged: &DdlStatement, context: &StatementContext) -> bool {
+    entry
+        .steps
+        .iter()
+        .any(|step| DdlStatement::parse(&step.sql, context).is_ok_and(|sent| is_printed_as(&sent, logged)))
 }
 
 /// Whether a server may log `logged` for `sent`. It splits statements about several tables, and may rewrite the others.
 fn is_printed_as(sent: &DdlStatement, logged: &DdlStatement) -> bool {
     use DdlStatement as S;
-    let (all, named) = (sent.objects(), logged.objects());
-    let is_about_same = !named.is_empty() && named.iter().all(|name| all.contains(name));
+
+    let sent_objects = sent.objects();
+    let logged_objects = logged.objects();
+    let is_about_same =
+        !logged_objects.is_empty() && logged_objects.iter().all(|name| sent_objects.contains(name));
+
     match (sent, logged) {
         (S::RenameTable { pairs: all, .. }, S::RenameTable { pairs, .. }) => {
             pairs.iter().all(|pair| all.contains(pair))
@@ -95,7 +124,7 @@ fn is_printed_as(sent: &DdlStatement, logged: &DdlStatement) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use oms_schema::{Flavor, StatementContext};
+    use oms_schema::Flavor;
 
     use super::*;
 

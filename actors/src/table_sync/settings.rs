@@ -20,7 +20,7 @@ use crate::{
 };
 
 /// Opens the source with its present definitions and the project's filters, merging nothing. Each copy needs its own: a standby is only as
-/// recent as the primary was when the first reader was opened. A source that can shows its rows as of the position.
+/// recent as the primary was when the first reader was opened. Given a position, a source that supports it shows its rows as of then.
 pub(crate) type CopySourceFactory =
     Box<dyn Fn(Option<&Position>) -> Result<Arc<dyn Source>, Failure> + Send + Sync>;
 
@@ -37,9 +37,9 @@ pub(crate) struct TableSyncSettings {
     pub(crate) source: CopySourceFactory,
     /// `None` unless the source logs no DDL.
     pub(crate) catalog: Option<Arc<dyn ColumnChanges>>,
-    /// The main stream's.
+    /// The sink of the main stream.
     pub(crate) sink: Arc<dyn Sink>,
-    /// For claims of the `claimant`.
+    /// The sink that batches claim, as the `claimant`.
     pub(crate) copy_sink: Arc<dyn Sink>,
     /// The sink for repairs if the destination is a queue.
     pub(crate) topics: Option<Arc<oms_publish::TopicSink>>,
@@ -53,7 +53,7 @@ pub(crate) struct TableSyncSettings {
     /// Limits the reads of a comparison.
     pub(crate) read_limit: LiveOption<ReadRateLimit>,
     pub(crate) shards: Option<Arc<dyn Shards>>,
-    /// Names both servers. A shard may be built before or after a failover, and works only if it has the same.
+    /// Names the source and destination servers. A shard may be built before or after a failover, and works only with the same ones.
     pub(crate) servers: String,
     /// Rows may be read from a standby.
     pub(crate) may_lag: bool,
@@ -102,6 +102,12 @@ impl TableSyncSettings {
         })
     }
 
+    /// Asks the source where its log ends now.
+    pub(super) async fn source_log_end(&self) -> Result<Position, Failure> {
+        let source = (self.source)(None)?;
+        source.current_position().await
+    }
+
     pub(crate) fn token(&self, epoch: Epoch) -> ClaimToken {
         ClaimToken {
             component: self.claimant.clone(),
@@ -145,23 +151,24 @@ impl TableSyncSettings {
         &self,
         mut planned: Option<Position>,
     ) -> Result<Option<Position>, Failure> {
-        for writer in [
-            &ComponentId::new(self.project.clone(), ComponentKind::IncrSync),
-            &self.claimant,
-        ] {
-            if self.apply.reselect == ReselectScope::Tables
-                && let Some(records) = self.sink.records(writer)
-            {
-                let extended = extended_safe_mode(&*records).await?;
-                if extended > planned {
-                    planned = extended;
-                }
+        if self.apply.reselect != ReselectScope::Tables {
+            return Ok(planned);
+        }
+
+        let main_stream = ComponentId::new(self.project.clone(), ComponentKind::IncrSync);
+        for writer in [&main_stream, &self.claimant] {
+            let Some(records) = self.sink.records(writer) else {
+                continue;
+            };
+            let extended = extended_safe_mode(&*records).await?;
+            if extended > planned {
+                planned = extended;
             }
         }
         Ok(planned)
     }
 
-    /// Whether no node of level 8 can take a batch over.
+    /// Whether all nodes have feature level 9, so that no node of level 8 can take a batch over.
     pub(super) fn has_level_9(&self) -> Result<bool, Failure> {
         Ok(self.metadata.state()?.supports(Feature::TablePipeline))
     }
@@ -179,8 +186,8 @@ impl TableSyncSettings {
     }
 }
 
-/// The name under which copies claim the destination, for a checkpoint and chunk receipts of their own. It is of the
-/// project's family, so that loop prevention and a switchover know these writes.
+/// The name under which copies claim the destination, so that they have their own checkpoint and chunk checkpoints. It belongs to
+/// the project's replication topology, so that loop prevention and a switchover recognize these writes.
 pub fn copy_component(project: &ProjectId) -> Result<ComponentId, Failure> {
     let own = format!("t{:06x}", server_id(project.as_str()) & 0xff_ffff);
     let project = project.reverse(&own).or_else(|_| ProjectId::from_suffix(&own));

@@ -3,14 +3,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use oms_connector::{KeptForeignKey, RebuiltTable};
-use oms_core::{Failure, Position, RecordReader, RecordWriter, TableName, TableNameMapping};
+use oms_core::{Failure, Position, RecordReader, RecordWriter, TableName, TableNameMapping, codes};
 use oms_plan::CascadeTie;
 use serde::{Deserialize, Serialize};
 
-use super::transitions::{CopyMode, DetachedTable, ParkCause};
-use crate::definitions::{applied::AppliedDefinition, compressed_parts, joined, pairs};
+use super::transitions::{CopyMode, DetachedTable, ParkCause, TablePhase};
+use crate::{
+    definitions::{applied::AppliedDefinition, compressed_parts, joined, pairs},
+    table_sync::{schema_change::merged::Backfill, topics::cascade_watch::UnloggedKeys},
+};
 
-/// The list of incremental synchronization's records that holds it.
+/// The list of incremental synchronization's records that holds the [`TableStateRecord`].
 const RECORD_LIST: &str = "tables";
 
 /// The tables that are copied together and join at one position.
@@ -19,6 +22,7 @@ pub(crate) struct CopyBatch {
     pub(crate) number: u64,
     /// The main stream's position before any definition or row was read.
     pub(crate) from: Position,
+    /// Pairs of tables that leave the batch only together: a child and its parent, or two merged tables.
     pub(crate) ties: Vec<CascadeTie>,
     /// The tables that the source no longer has.
     pub(crate) dropped: BTreeSet<TableName>,
@@ -38,7 +42,7 @@ pub(crate) struct CopyBatch {
     pub(crate) own_indexes: BTreeMap<TableName, Vec<String>>,
 }
 
-/// Persistent: add fields with defaults, and change none.
+/// The states of a project's tables. Persistent: add fields with defaults, and change none.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct TableStateRecord {
     #[serde(with = "pairs")]
@@ -69,13 +73,13 @@ pub(crate) struct TableStateRecord {
     pub(crate) kept: BTreeSet<TableName>,
     /// For a source that logs no DDL: the columns that only some of the merged tables have.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(crate) backfills: Vec<crate::table_sync::schema_change::merged::Backfill>,
+    pub(crate) backfills: Vec<Backfill>,
     /// To a queue: the rebuilt tables whose topics must be created if they are missing, each with whether it is deleted first.
     #[serde(default, with = "pairs", skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) renewed_topics: BTreeMap<TableName, bool>,
     /// To a queue: the foreign keys whose actions the source does not log.
     #[serde(default, with = "pairs", skip_serializing_if = "BTreeMap::is_empty")]
-    pub(crate) unlogged_keys: crate::table_sync::topics::cascade_watch::UnloggedKeys,
+    pub(crate) unlogged_keys: UnloggedKeys,
     /// To a queue: the tables of the batch of which no row was sent before.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) first_copies: BTreeSet<TableName>,
@@ -103,9 +107,84 @@ impl TableStateRecord {
         self.batch.as_ref().is_some_and(|batch| batch.prefills)
     }
 
+    /// Whether the swap of the batch's shadow tables may have begun.
+    pub(crate) fn is_swapping(&self) -> bool {
+        self.batch.as_ref().is_some_and(|batch| batch.swap.is_some())
+    }
+
+    pub(crate) fn is_catching_up(&self) -> bool {
+        self.members()
+            .any(|(_, table)| table.phase == TablePhase::CatchingUp)
+    }
+
+    /// Whether the batch drops this table.
+    pub(super) fn drops(&self, name: &TableName) -> bool {
+        self.batch
+            .as_ref()
+            .is_some_and(|batch| batch.dropped.contains(name))
+    }
+
+    /// Whether another merged table stands for this one in the batch.
+    fn hides(&self, name: &TableName) -> bool {
+        self.batch
+            .as_ref()
+            .is_some_and(|batch| batch.hidden.contains(name))
+    }
+
+    /// Whether the next batch must begin at a checkpoint without transactions above its watermark. The worker would apply those
+    /// again, to tables that get only their changes and that no copy corrects.
+    pub(crate) fn needs_exact_start(&self) -> bool {
+        self.tables
+            .values()
+            .any(|table| table.is_streamed() && table.mode == CopyMode::Changes)
+    }
+
+    /// Whether all tables are streaming.
+    ///
+    /// # Errors
+    /// `OMS-APPLY-0019` if a table is parked or incomplete, since that does not end by itself.
+    pub(crate) fn all_stream(&self) -> Result<bool, Failure> {
+        if let Some((name, _)) = self.tables.iter().find(|(_, table)| table.is_parked()) {
+            let message = format!("{name} is parked");
+            return Err(Failure::new(codes::apply::TABLE_NOT_STREAMING, message));
+        }
+        if let Some(name) = self
+            .incomplete
+            .keys()
+            .find(|name| !self.tables.contains_key(name))
+        {
+            let message = format!("{name} is incomplete");
+            return Err(Failure::new(codes::apply::TABLE_NOT_STREAMING, message));
+        }
+        Ok(self.tables.is_empty() && self.altering.is_empty())
+    }
+
+    /// The tables and views that the main stream leaves out.
+    pub(crate) fn left_out(&self) -> BTreeSet<TableName> {
+        self.tables
+            .iter()
+            .filter(|(_, table)| !table.is_streamed())
+            .map(|(name, _)| name.clone())
+            .collect()
+    }
+
+    /// The tables that the main stream applies while they wait for a repair.
+    pub(crate) fn queued_for_repair(&self) -> Vec<TableName> {
+        self.tables
+            .iter()
+            .filter(|(_, table)| table.is_streamed() && table.mode == CopyMode::Repair)
+            .map(|(name, _)| name.clone())
+            .collect()
+    }
+
     /// The tables and views that wait for a batch.
     pub(crate) fn waiting(&self) -> impl Iterator<Item = (&TableName, &DetachedTable)> {
         self.tables.iter().filter(|(_, table)| table.awaits_batch())
+    }
+
+    /// The tables that wait for a batch, without views.
+    pub(crate) fn waiting_tables(&self) -> impl Iterator<Item = (&TableName, &DetachedTable)> {
+        self.waiting().filter(|(_, table)| !table.is_view)
     }
 
     /// The tables of the batch.
@@ -115,38 +194,30 @@ impl TableStateRecord {
 
     /// The tables of the batch, with one for all that are merged.
     pub(crate) fn copied(&self) -> impl Iterator<Item = (&TableName, &DetachedTable)> {
-        let is_hidden = |name: &TableName| {
-            self.batch
-                .as_ref()
-                .is_some_and(|batch| batch.hidden.contains(name))
-        };
-        self.members().filter(move |(name, _)| !is_hidden(name))
+        self.members().filter(|(name, _)| !self.hides(name))
     }
 
     /// Whether a waiting table that was to get only its changes has missed some.
     pub(crate) fn needs_unrequested_repair(&self, table: &DetachedTable) -> bool {
-        let is_incomplete = |name: &TableName| {
-            self.tables
-                .get(name)
-                .is_some_and(|shard| shard.destination == table.destination)
-        };
-        table.mode == CopyMode::Changes
-            && !table.is_added()
-            && (!table.is_streamed() || self.incomplete.keys().any(is_incomplete))
+        if table.mode != CopyMode::Changes || table.is_added() {
+            return false;
+        }
+        !table.is_streamed() || self.has_skipped_changes(&table.destination)
+    }
+
+    /// Whether changes were skipped of a table that has a state and this destination.
+    fn has_skipped_changes(&self, destination: &TableName) -> bool {
+        self.incomplete
+            .keys()
+            .filter_map(|name| self.tables.get(name))
+            .any(|table| table.destination == *destination)
     }
 
     /// The tables of the batch that are replaced or dropped.
     pub(crate) fn rebuilt(&self) -> Vec<RebuiltTable> {
-        let rebuilt = self
-            .copied()
-            .filter(|(_, t)| t.mode == CopyMode::Rebuild && t.next_copy.is_none());
-        let is_dropped = |name| {
-            self.batch
-                .as_ref()
-                .is_some_and(|batch| batch.dropped.contains(name))
-        };
-        rebuilt
-            .map(|(name, table)| rebuilt_table(name, table, is_dropped(name)))
+        self.copied()
+            .filter(|(_, table)| table.mode == CopyMode::Rebuild && table.next_copy.is_none())
+            .map(|(name, table)| rebuilt_table(name, table, self.drops(name)))
             .collect()
     }
 }

@@ -14,7 +14,7 @@ use super::{
 pub(crate) struct TableSelection<'a> {
     /// The tables whose rows move, with their destinations.
     pub(crate) listed: BTreeMap<TableName, TableName>,
-    /// Also views, and tables that are gone. `None`: the user has removed it.
+    /// The destinations of all objects, also of views and of tables that are gone. `None` if the user has removed the object.
     named: BTreeMap<TableName, Option<TableName>>,
     new_tables: Option<&'a NewTables>,
     merges: bool,
@@ -26,23 +26,26 @@ impl<'a> TableSelection<'a> {
         new_tables: Option<&'a NewTables>,
         merges: bool,
     ) -> Self {
-        let selected = project.selection.iter().filter_map(|object| {
-            Some((
-                table_name(object.source.as_ref()?),
-                object.destination.as_ref().map(table_name),
-            ))
-        });
-        let removed = project
-            .objects
-            .iter()
-            .filter(|o| o.state() == ObjectState::Removed && o.part.is_empty());
-        let removed = removed.map(|o| (TableName::new(&o.database, &o.table), None));
+        let listed = all_mappings(project)
+            .into_iter()
+            .map(|names| (names.source, names.destination))
+            .collect();
+
+        let mut named = BTreeMap::new();
+        for object in &project.selection {
+            if let Some(source) = &object.source {
+                named.insert(table_name(source), object.destination.as_ref().map(table_name));
+            }
+        }
+        for object in &project.objects {
+            if object.state() == ObjectState::Removed && object.part.is_empty() {
+                named.insert(TableName::new(&object.database, &object.table), None);
+            }
+        }
+
         Self {
-            listed: all_mappings(project)
-                .into_iter()
-                .map(|m| (m.source, m.destination))
-                .collect(),
-            named: selected.chain(removed).collect(),
+            listed,
+            named,
             new_tables,
             merges,
         }
@@ -56,19 +59,26 @@ impl<'a> TableSelection<'a> {
         }
     }
 
+    pub(crate) fn selects(&self, name: &TableName) -> bool {
+        self.destination(name).is_some()
+    }
+
     /// The tables that are merged into one of these destinations.
     fn shards<'s>(
         &'s self,
         record: &'s TableStateRecord,
         destinations: &BTreeSet<&TableName>,
     ) -> BTreeMap<&'s TableName, &'s TableName> {
+        if !self.merges {
+            return BTreeMap::new();
+        }
+
         let detached = record
             .tables
             .iter()
             .map(|(name, table)| (name, &table.destination));
         let all = self.listed.iter().chain(detached);
-        all.filter(|(_, to)| self.merges && destinations.contains(to))
-            .collect()
+        all.filter(|(_, to)| destinations.contains(to)).collect()
     }
 
     /// These tables and those that are merged with them.
@@ -84,25 +94,10 @@ impl<'a> TableSelection<'a> {
 
     /// Gives these tables their states, and the same to those that are merged with them: their rows cannot be told apart.
     pub(crate) fn detach(&self, record: &mut TableStateRecord, mut tables: Vec<(TableName, DetachedTable)>) {
-        let leaders: BTreeMap<&TableName, &DetachedTable> =
-            tables.iter().map(|(_, t)| (&t.destination, t)).collect();
-        let shards = self.shards(record, &leaders.keys().copied().collect());
-        let named: BTreeSet<&TableName> = tables.iter().map(|(name, _)| name).collect();
-        let others = shards.iter().filter(|(name, _)| !named.contains(*name));
-        let others: Vec<_> = others
-            .filter_map(|(name, to)| {
-                let mut table = DetachedTable {
-                    may_be_gone: false,
-                    ..DetachedTable::clone(leaders.get(to)?)
-                };
-                if table.is_new() {
-                    table.origin = TableOrigin::Replicated;
-                }
-                Some((TableName::clone(name), table))
-            })
-            .collect();
+        let others = self.states_of_merged(record, &tables);
+
+        // A new table that is merged with others has their table at the destination.
         for (_, table) in &mut tables {
-            // The destination's table is that of the others.
             if table.is_new()
                 && others
                     .iter()
@@ -111,8 +106,41 @@ impl<'a> TableSelection<'a> {
                 table.origin = TableOrigin::Replicated;
             }
         }
+
         for (name, table) in tables.into_iter().chain(others) {
             record.detach(&name, table);
         }
+    }
+
+    /// The other tables that are merged with these, each with a copy of the state.
+    fn states_of_merged(
+        &self,
+        record: &TableStateRecord,
+        tables: &[(TableName, DetachedTable)],
+    ) -> Vec<(TableName, DetachedTable)> {
+        let by_destination: BTreeMap<&TableName, &DetachedTable> = tables
+            .iter()
+            .map(|(_, table)| (&table.destination, table))
+            .collect();
+        let given: BTreeSet<&TableName> = tables.iter().map(|(name, _)| name).collect();
+        let shards = self.shards(record, &by_destination.keys().copied().collect());
+
+        let mut others = Vec::new();
+        for (name, destination) in shards {
+            if given.contains(name) {
+                continue;
+            }
+            let Some(&state) = by_destination.get(destination) else {
+                continue;
+            };
+
+            let mut table = state.clone();
+            table.may_be_gone = false;
+            if table.is_new() {
+                table.origin = TableOrigin::Replicated;
+            }
+            others.push((name.clone(), table));
+        }
+        others
     }
 }

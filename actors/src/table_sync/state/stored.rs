@@ -37,15 +37,20 @@ pub(crate) struct StoredTable {
 
 impl From<DetachedTable> for StoredTable {
     fn from(table: DetachedTable) -> Self {
+        let is_new = table.is_new();
+        let must_be_empty = table.is_added();
+        let is_streamed = table.is_streamed();
+        let phase = match table.phase {
+            TablePhase::Queued | TablePhase::Waiting => StoredPhase::Waiting,
+            TablePhase::Preparing | TablePhase::Filling | TablePhase::CatchingUp => StoredPhase::Copying,
+            TablePhase::Parked(cause) => StoredPhase::Parked(cause),
+        };
+
         Self {
-            is_new: table.is_new(),
-            must_be_empty: table.is_added(),
-            is_streamed: table.is_streamed(),
-            phase: match table.phase {
-                TablePhase::Queued | TablePhase::Waiting => StoredPhase::Waiting,
-                TablePhase::Preparing | TablePhase::Filling | TablePhase::CatchingUp => StoredPhase::Copying,
-                TablePhase::Parked(cause) => StoredPhase::Parked(cause),
-            },
+            is_new,
+            must_be_empty,
+            is_streamed,
+            phase,
             destination: table.destination,
             is_view: table.is_view,
             mode: table.mode,
@@ -62,21 +67,26 @@ impl From<DetachedTable> for StoredTable {
 
 impl From<StoredTable> for DetachedTable {
     fn from(table: StoredTable) -> Self {
+        let origin = if table.is_new {
+            TableOrigin::New
+        } else if table.must_be_empty {
+            TableOrigin::Added
+        } else {
+            TableOrigin::Replicated
+        };
+        let phase = match table.phase {
+            StoredPhase::Waiting if table.is_streamed => TablePhase::Queued,
+            StoredPhase::Waiting => TablePhase::Waiting,
+            StoredPhase::Copying => TablePhase::Preparing,
+            StoredPhase::Parked(mut cause) => {
+                cause.awaits_equality |= cause.message.contains(AWAITS_EQUALITY);
+                TablePhase::Parked(cause)
+            }
+        };
+
         Self {
-            origin: match (table.is_new, table.must_be_empty) {
-                (true, _) => TableOrigin::New,
-                (false, true) => TableOrigin::Added,
-                (false, false) => TableOrigin::Replicated,
-            },
-            phase: match table.phase {
-                StoredPhase::Waiting if table.is_streamed => TablePhase::Queued,
-                StoredPhase::Waiting => TablePhase::Waiting,
-                StoredPhase::Copying => TablePhase::Preparing,
-                StoredPhase::Parked(mut cause) => {
-                    cause.awaits_equality |= cause.message.contains(AWAITS_EQUALITY);
-                    TablePhase::Parked(cause)
-                }
-            },
+            origin,
+            phase,
             destination: table.destination,
             is_view: table.is_view,
             mode: table.mode,

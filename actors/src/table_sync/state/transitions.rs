@@ -68,11 +68,11 @@ pub(crate) enum TableOrigin {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ParkCause {
     pub(crate) code: String,
-    /// Without row values.
+    /// The error's text, without row values.
     pub(crate) message: String,
     #[serde(default, skip_serializing_if = "ErrorFields::is_empty")]
     pub(crate) fields: Box<ErrorFields>,
-    /// Set if it is parked only because this parent is.
+    /// Set if the table is parked only because this parent is.
     pub(crate) parent: Option<TableName>,
     /// The table is merged with others, and is copied once all have the same definition.
     #[serde(default)]
@@ -107,9 +107,10 @@ pub(crate) struct DetachedTable {
     pub(crate) may_be_gone: bool,
     /// The user has asked for the copy, knowing the schema changes up to here.
     pub(crate) requested_at: Option<Position>,
-    /// To a queue: it has changed in its batch. That only sends its changes, and it then waits for this copy.
+    /// Only for a queue: set if the table needs another copy while it is in a batch. That batch then sends only the table's changes,
+    /// and the table waits for a copy in this mode afterwards.
     pub(crate) next_copy: Option<CopyMode>,
-    /// The table may hold what a filter hid under another name, so only a request copies it.
+    /// A column that a filter hid may have been renamed, so that a copy would expose it. Only a request copies the table.
     pub(crate) may_expose: bool,
     /// An earlier batch has copied the rows while the parents streamed, so the rows lack only the actions of foreign keys.
     pub(crate) is_prefilled: bool,
@@ -175,6 +176,19 @@ impl DetachedTable {
         matches!(self.phase, TablePhase::Parked(_))
     }
 
+    /// The parent whose being parked is the only reason that this table is.
+    pub(crate) fn parked_parent(&self) -> Option<&TableName> {
+        match &self.phase {
+            TablePhase::Parked(cause) => cause.parent.as_ref(),
+            _ => None,
+        }
+    }
+
+    /// Whether a batch may have created a shadow table for it.
+    pub(crate) fn may_have_shadow(&self) -> bool {
+        self.mode == CopyMode::Rebuild && !self.is_view
+    }
+
     /// Whether the batch compares the rows, and writes those that differ.
     pub(crate) fn is_compared(&self) -> bool {
         (self.mode == CopyMode::Repair || self.is_prefilled) && self.next_copy.is_none()
@@ -203,15 +217,19 @@ impl TableStateRecord {
     /// Takes a table out of the batch, with those tied to it. They are copied from the start.
     pub(crate) fn restart(&mut self, name: &TableName) {
         let Some(batch) = &self.batch else { return };
-        let mut group = BTreeSet::from([name.clone()]);
-        group = tied_tables(group, &batch.ties);
-        if self.tables.get(name).is_some_and(|table| table.is_in_batch()) {
-            for name in &group {
-                if let Some(table) = self.tables.get_mut(name).filter(|t| t.is_in_batch()) {
-                    (table.phase, table.next_copy, table.is_prefilled) = (TablePhase::Waiting, None, false);
+
+        if self.tables.get(name).is_some_and(DetachedTable::is_in_batch) {
+            for tied in tied_tables(BTreeSet::from([name.clone()]), &batch.ties) {
+                if let Some(table) = self.tables.get_mut(&tied)
+                    && table.is_in_batch()
+                {
+                    table.phase = TablePhase::Waiting;
+                    table.next_copy = None;
+                    table.is_prefilled = false;
                 }
             }
         }
+
         if self.members().next().is_none() {
             self.batch = None;
         }
@@ -220,7 +238,9 @@ impl TableStateRecord {
     /// Gives a table this state in place of the one that it has.
     pub(crate) fn detach(&mut self, name: &TableName, mut table: DetachedTable) {
         self.restart(name);
-        (table.next_copy, table.is_prefilled) = (None, false);
+
+        table.next_copy = None;
+        table.is_prefilled = false;
         if let Some(earlier) = self.tables.get(name) {
             // A request is the user's word that the destination's table may be overwritten.
             if table.origin == TableOrigin::Replicated && table.requested_at.is_none() {
@@ -229,6 +249,7 @@ impl TableStateRecord {
             table.since_ms = earlier.since_ms;
             table.may_be_gone |= earlier.may_be_gone;
         }
+
         self.is_aligned = false;
         self.tables.insert(name.clone(), table);
     }
@@ -245,17 +266,21 @@ impl TableStateRecord {
             let Some(table) = self.tables.get_mut(name) else {
                 continue;
             };
-            (table.phase, table.mode) = (TablePhase::Preparing, *mode);
+            table.phase = TablePhase::Preparing;
+            table.mode = *mode;
             self.incomplete.remove(name);
-            self.first_copies
-                .extend((publishes && table.is_new()).then(|| name.clone()));
-            // A new table has only a shadow table until the swap, whereas consumers get its rows at once.
+
+            if publishes && table.is_new() {
+                self.first_copies.insert(name.clone());
+            }
+            // From here on the project writes to the table or topic. A new table stays new: until the swap it has only a shadow table.
             if publishes || table.is_added() {
                 table.origin = TableOrigin::Replicated;
             }
         }
+
         self.last_batch = batch.number;
-        self.batch = Some(batch).filter(|_| !modes.is_empty());
+        self.batch = if modes.is_empty() { None } else { Some(batch) };
     }
 
     /// The batch of full import, whose state is in the metadata: all tables, or those of a recopy. Tables that have a request wait
@@ -266,30 +291,21 @@ impl TableStateRecord {
             ..Recopy::default()
         });
         let requested = requested_tables(project);
+
         let mut record = Self::default();
         for table in mappings(project) {
-            let name = qualified_name(&table.source);
-            let mode = if recopy.all || recopy.emptied.contains(&name) {
-                CopyMode::Recopy
-            } else if recopy.repaired.contains(&name) && (recopy.partial || !recopy.prepared) {
-                CopyMode::Repair
-            } else if recopy.partial {
+            let Some(mode) = import_mode(&recopy, &table.source) else {
                 continue;
+            };
+            let mut state = DetachedTable::waiting(table.destination, mode, String::new(), 0);
+            state.phase = if requested.contains(&table.source) {
+                TablePhase::Waiting
+            } else if recopy.prepared {
+                TablePhase::Filling
             } else {
-                CopyMode::Import
+                TablePhase::Preparing
             };
-            let phase = match recopy.prepared {
-                _ if requested.contains(&table.source) => TablePhase::Waiting,
-                true => TablePhase::Filling,
-                false => TablePhase::Preparing,
-            };
-            record.tables.insert(
-                table.source,
-                DetachedTable {
-                    phase,
-                    ..DetachedTable::waiting(table.destination, mode, String::new(), 0)
-                },
-            );
+            record.tables.insert(table.source, state);
         }
         record
     }
@@ -318,12 +334,15 @@ impl TableStateRecord {
         self.seen_changes.clear();
         self.seen_views.clear();
         self.kept.clear();
+
         for table in self.tables.values_mut() {
             if !table.may_expose && !table.is_streamed() {
                 table.phase = TablePhase::Waiting;
             }
             table.is_prefilled = false;
-            (table.requested_at, table.next_copy, table.origin) = (None, None, TableOrigin::Replicated);
+            table.requested_at = None;
+            table.next_copy = None;
+            table.origin = TableOrigin::Replicated;
         }
     }
 
@@ -340,17 +359,15 @@ impl TableStateRecord {
 
     /// Lets a table wait for its rows to be sent to a queue again. If all its changes were sent so far, none will be skipped.
     pub(crate) fn resend(&mut self, name: &TableName, table: DetachedTable) {
-        let is_dropped = self
-            .batch
-            .as_ref()
-            .is_some_and(|batch| batch.dropped.contains(name));
+        let is_dropped = self.drops(name);
         match self.tables.get_mut(name) {
             Some(earlier) if earlier.is_in_batch() && !is_dropped => {
                 earlier.next_copy = earlier.next_copy.max(Some(table.mode.max(earlier.mode)));
                 earlier.reason = table.reason;
             }
             Some(earlier) if earlier.is_streamed() => {
-                (earlier.mode, earlier.reason) = (earlier.mode.max(table.mode), table.reason);
+                earlier.mode = earlier.mode.max(table.mode);
+                earlier.reason = table.reason;
             }
             Some(_) => self.detach(name, table),
             None => self.detach(name, table.queued()),
@@ -362,14 +379,17 @@ impl TableStateRecord {
         self.is_aligned = false;
         if self.is_prefilling() {
             for table in self.tables.values_mut().filter(|table| table.is_in_batch()) {
-                (table.phase, table.is_prefilled) = (TablePhase::Waiting, true);
+                table.phase = TablePhase::Waiting;
+                table.is_prefilled = true;
             }
         }
+
         self.tables
             .retain(|_, table| !table.is_in_batch() || table.next_copy.is_some());
         for table in self.tables.values_mut() {
             if let Some(mode) = table.next_copy.take() {
-                (table.phase, table.mode) = (TablePhase::Queued, mode);
+                table.phase = TablePhase::Queued;
+                table.mode = mode;
             }
         }
         self.batch = None;
@@ -378,7 +398,7 @@ impl TableStateRecord {
     /// Forgets a table that is no longer selected.
     pub(crate) fn remove(&mut self, name: &TableName) {
         // The others cannot go back once the swap may have begun.
-        if self.batch.as_ref().is_none_or(|batch| batch.swap.is_none()) {
+        if !self.is_swapping() {
             self.restart(name);
         }
         self.tables.remove(name);
@@ -387,22 +407,38 @@ impl TableStateRecord {
 
     /// Lets the children that were parked with their parent wait again, once that is no longer parked.
     pub(crate) fn release_children(&mut self) {
-        loop {
-            let is_parked = |name: &TableName| self.tables.get(name).is_some_and(DetachedTable::is_parked);
-            let is_free = |table: &DetachedTable| match &table.phase {
-                TablePhase::Parked(cause) => cause.parent.as_ref().is_some_and(|parent| !is_parked(parent)),
-                _ => false,
-            };
-            let free = self
-                .tables
-                .iter()
-                .find(|(_, table)| is_free(table))
-                .map(|(name, _)| name.clone());
-            match free.and_then(|name| self.tables.get_mut(&name)) {
-                Some(table) => table.phase = TablePhase::Waiting,
-                None => return,
-            }
+        while let Some(child) = self.next_released_child() {
+            child.phase = TablePhase::Waiting;
         }
+    }
+
+    /// A table that was parked with its parent, which is no longer parked.
+    fn next_released_child(&mut self) -> Option<&mut DetachedTable> {
+        let (name, _) = self.tables.iter().find(|(_, table)| {
+            table
+                .parked_parent()
+                .is_some_and(|parent| !self.has_parked(parent))
+        })?;
+        let name = name.clone();
+        self.tables.get_mut(&name)
+    }
+
+    fn has_parked(&self, name: &TableName) -> bool {
+        self.tables.get(name).is_some_and(DetachedTable::is_parked)
+    }
+}
+
+/// The mode of a table in full import; `None` if a partial recopy leaves it out.
+fn import_mode(recopy: &Recopy, table: &TableName) -> Option<CopyMode> {
+    let name = qualified_name(table);
+    if recopy.all || recopy.emptied.contains(&name) {
+        Some(CopyMode::Recopy)
+    } else if recopy.repaired.contains(&name) && (recopy.partial || !recopy.prepared) {
+        Some(CopyMode::Repair)
+    } else if recopy.partial {
+        None
+    } else {
+        Some(CopyMode::Import)
     }
 }
 

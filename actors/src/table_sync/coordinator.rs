@@ -15,32 +15,40 @@ use super::{
         worker::{BatchMembers, TableWorker, is_outdated},
     },
     schema_change::policy::StreamingTables,
-    state::{
-        record::{TableStateRecord, rebuilt_table},
-        transitions::CopyMode,
-    },
+    state::record::{CopyBatch, TableStateRecord, rebuilt_table},
 };
 use crate::{Context, Progress, supervision::TaskSupervisor};
 
 /// The interval between polls of requests and of the worker.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// For the source to say where its log ends.
+/// The time limit for the source to say where its log ends.
 const SOURCE_QUERY_TIMEOUT: Duration = Duration::from_secs(10);
+/// The pause after the source has failed to say that.
+const SOURCE_RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 struct RunningWorker {
     members: Option<BatchMembers>,
     task: AbortOnDropHandle<Result<CatchUp, Failure>>,
+    /// Tells the worker the main stream's position.
     main: watch::Sender<Position>,
     supervisor: Arc<TaskSupervisor>,
+}
+
+/// The position that the main stream must reach before the next batch begins. It has then seen all DDL that is in the definitions
+/// which the batch reads.
+#[derive(Clone)]
+struct EarliestStart {
+    /// The states for which the position holds.
+    record: Arc<TableStateRecord>,
+    /// The end of the source's log when the tables had these states.
+    log_end: Position,
 }
 
 /// Moves tables through their states, for one run of the component.
 pub(crate) struct TableCoordinator {
     states: Arc<TableStates>,
     worker: Option<RunningWorker>,
-    /// The end of the source's log when the states were these. The next batch begins once the main stream is there, so that it
-    /// has seen all DDL that is in the definitions which the batch reads.
-    start_after: Mutex<Option<(Arc<TableStateRecord>, Position)>>,
+    earliest_start: Mutex<Option<EarliestStart>>,
     /// Tables that could not begin their copy once. DDL after the main stream's position may explain that.
     retried: BTreeSet<TableName>,
 }
@@ -50,19 +58,15 @@ impl TableCoordinator {
     pub(crate) async fn open(states: Arc<TableStates>, context: &Context) -> Result<Self, Failure> {
         states.load(context).await?;
         states.forget_removed().await?;
-        if states
-            .record()
-            .batch
-            .as_ref()
-            .is_some_and(|batch| batch.swap.is_some())
-        {
+        if states.record().is_swapping() {
             Box::pin(states.join()).await?;
         }
         states.take_requests().await?;
+
         Ok(Self {
             states,
             worker: None,
-            start_after: Mutex::default(),
+            earliest_start: Mutex::default(),
             retried: BTreeSet::new(),
         })
     }
@@ -75,6 +79,7 @@ impl TableCoordinator {
     ) -> Result<bool, Failure> {
         let streaming = StreamingTables::new(pairs.clone(), has_ties && !self.states.settings.publishes());
         *self.states.streaming.lock() = streaming;
+
         if self.states.begin_replay(pairs).await? {
             return Ok(true);
         }
@@ -82,6 +87,7 @@ impl TableCoordinator {
             self.states.record_keys(pairs, has_ties).await?;
             return Box::pin(self.states.detach_children()).await;
         }
+
         if self.states.record().tables.is_empty() {
             return Ok(false);
         }
@@ -96,50 +102,59 @@ impl TableCoordinator {
         checkpoint: &ApplyCheckpoint,
     ) -> Result<bool, Failure> {
         self.states.report().await?;
-        let (record, at) = (self.states.record(), &checkpoint.watermark.position);
+        let record = self.states.record();
+        let at = &checkpoint.watermark.position;
+
         let members = BatchMembers::from_record(&record);
         if let Some(outdated) = self.worker.take_if(|worker| worker.members != members) {
             outdated.task.abort();
             drop(outdated.task.await);
             self.clean_up(context, &record).await?;
         }
+
         let Some(batch) = record.batch.clone() else {
-            // The worker would apply the transactions above the watermark again, to tables that no copy corrects.
-            let needs_exact_start = record
-                .tables
-                .values()
-                .any(|t| t.is_streamed() && t.mode == CopyMode::Changes);
-            if needs_exact_start && !checkpoint.above.is_empty() {
+            if record.needs_exact_start() && !checkpoint.above.is_empty() {
                 return Ok(false);
             }
             return self.begin_batch(at).await;
         };
+
         if let Some(worker) = &self.worker {
             worker.main.send_replace(at.clone());
         } else {
-            let (main, supervisor) = (
-                watch::Sender::new(at.clone()),
-                Arc::new(TaskSupervisor::new(context)),
-            );
-            let repair_id = format!("batch {} from {}", batch.number, batch.from.encode());
-            let repair_checkpoints = self.states.settings.repair_checkpoints(repair_id)?;
-            let worker = TableWorker {
-                states: self.states.clone(),
-                context: supervisor.context.clone(),
-                record,
-                batch,
-                main: main.subscribe(),
-                supervisor: supervisor.clone(),
-                repair_checkpoints,
-            };
-            self.worker = Some(RunningWorker {
-                members,
-                task: AbortOnDropHandle::new(tokio::spawn(worker.run())),
-                main,
-                supervisor,
-            });
+            self.worker = Some(self.spawn_worker(context, record, batch, members, at)?);
         }
         Ok(false)
+    }
+
+    fn spawn_worker(
+        &self,
+        context: &Context,
+        record: Arc<TableStateRecord>,
+        batch: CopyBatch,
+        members: Option<BatchMembers>,
+        at: &Position,
+    ) -> Result<RunningWorker, Failure> {
+        let main = watch::Sender::new(at.clone());
+        let supervisor = Arc::new(TaskSupervisor::new(context));
+        let repair_id = format!("batch {} from {}", batch.number, batch.from.encode());
+        let repair_checkpoints = self.states.settings.repair_checkpoints(repair_id)?;
+
+        let worker = TableWorker {
+            states: self.states.clone(),
+            context: supervisor.context.clone(),
+            record,
+            batch,
+            main: main.subscribe(),
+            supervisor: supervisor.clone(),
+            repair_checkpoints,
+        };
+        Ok(RunningWorker {
+            members,
+            task: AbortOnDropHandle::new(tokio::spawn(worker.run())),
+            main,
+            supervisor,
+        })
     }
 
     /// Removes what a worker that has ended early has left: open transactions, and the shadow tables of parked tables.
@@ -147,16 +162,15 @@ impl TableCoordinator {
         if record.batch.is_none() {
             self.states.end_open_messages().await?;
         }
-        let parked = record
+
+        let parked: Vec<_> = record
             .tables
             .iter()
-            .filter(|(_, t)| t.is_parked() && t.mode == CopyMode::Rebuild && !t.is_view);
-        let parked: Vec<_> = parked
+            .filter(|(_, table)| table.is_parked() && table.may_have_shadow())
             .map(|(name, table)| rebuilt_table(name, table, false))
             .collect();
-        self.states
-            .drop_shadows(context, &*self.states.owner()?.1, &parked)
-            .await
+        let (_, claim) = self.states.owner()?;
+        self.states.drop_shadows(context, &*claim, &parked).await
     }
 
     /// Whether the next batch may begin at this position. While the source is down it may not, and captured changes are applied.
@@ -165,115 +179,134 @@ impl TableCoordinator {
         if record.batch.is_some() || record.waiting().next().is_none() {
             return false;
         }
-        let known = self.start_after.lock().clone();
-        if let Some((_, start)) = known.filter(|(then, _)| Arc::ptr_eq(then, &record)) {
-            return *at >= start;
+
+        let known = self.earliest_start.lock().clone();
+        if let Some(start) = known
+            && Arc::ptr_eq(&start.record, &record)
+        {
+            return *at >= start.log_end;
         }
-        let asking = async { (self.states.settings.source)(None)?.current_position().await };
-        let Ok(Ok(start)) = tokio::time::timeout(SOURCE_QUERY_TIMEOUT, asking).await else {
-            tokio::time::sleep(10 * POLL_INTERVAL).await;
+
+        let query = self.states.settings.source_log_end();
+        let Ok(Ok(log_end)) = tokio::time::timeout(SOURCE_QUERY_TIMEOUT, query).await else {
+            tokio::time::sleep(SOURCE_RETRY_PAUSE).await;
             return false;
         };
-        let is_there = *at >= start;
-        *self.start_after.lock() = Some((record, start));
-        is_there
+        let is_reached = *at >= log_end;
+        *self.earliest_start.lock() = Some(EarliestStart { record, log_end });
+        is_reached
     }
 
+    /// Begins the next batch if that is due. Says whether it has tried.
     async fn begin_batch(&mut self, at: &Position) -> Result<bool, Failure> {
         if !self.may_begin(at).await {
             return Ok(false);
         }
+
         let Err(failure) = Box::pin(self.states.begin_batch(at)).await else {
             self.retried.clear();
             return Ok(true);
         };
-        let is_first = !failure.is_fenced()
-            && failure
-                .table()
-                .is_some_and(|name| self.retried.insert(name.clone()));
-        *self.start_after.lock() = None;
-        if !is_first {
+
+        // A table gets a second attempt, once the main stream has reached the present end of the source's log.
+        let is_retried = match failure.table() {
+            Some(name) if !failure.is_fenced() => self.retried.insert(name.clone()),
+            _ => false,
+        };
+        *self.earliest_start.lock() = None;
+        if !is_retried {
             self.states.park(failure).await?;
         }
         Ok(true)
     }
 
-    /// Brings finished copies to the main stream's checkpoint, and gives their tables: [`Self::join`] must follow before that
-    /// moves. `None` if no worker has ended; no tables if its copies cannot join.
+    /// Brings finished copies to the main stream's checkpoint, and gives their tables: [`Self::join`] must follow before the
+    /// checkpoint moves. `None` if no worker has ended; no tables if its copies cannot join.
     pub(crate) async fn finish(
         &mut self,
         checkpoint: &ApplyCheckpoint,
     ) -> Result<Option<Vec<TableName>>, Failure> {
-        let is_due = |worker: &mut RunningWorker| worker.task.is_finished() && checkpoint.above.is_empty();
-        let Some(worker) = self.worker.take_if(is_due) else {
+        let finished = self
+            .worker
+            .take_if(|worker| worker.task.is_finished() && checkpoint.above.is_empty());
+        let Some(worker) = finished else {
             return Ok(None);
         };
-        let (at, tables) = (
-            &checkpoint.watermark.position,
-            worker.members.map(|members| members.tables).unwrap_or_default(),
-        );
-        let ended = worker.task.await;
-        let catch_up = ended
+        let tables = match worker.members {
+            Some(members) => members.tables,
+            None => Vec::new(),
+        };
+        let outcome = worker
+            .task
+            .await
             .map_err(|e| Failure::new(codes::apply::INTERNAL, format!("a table worker broke off: {e}")))?;
-        let reached = async {
-            let catch_up = catch_up?;
-            let reached = catch_up.run_to(at).await?;
-            // A new change log may have no polling cycle that ends there.
-            let is_short = at.ends_polling_cycle() && reached < *at;
-            Ok::<_, Failure>(reached <= *at && !is_short && catch_up.safe_until <= *at)
-        };
-        let settings = &self.states.settings;
-        let is_followed = |failure: &Failure| {
-            settings.new_tables.is_some() && failure.code() == codes::apply::DDL_NOT_FOLLOWED
-        };
-        match Box::pin(reached).await {
+
+        match Box::pin(catch_up_exactly(outcome, &checkpoint.watermark.position)).await {
             Ok(true) if self.states.record().is_prefilling() => {
-                self.states.update(TableStateRecord::end_batch).await.map(drop)?
+                self.states.update(TableStateRecord::end_batch).await?;
             }
             Ok(true) => return Ok(Some(tables)),
             Ok(false) => {}
-            // The next worker continues with the new columns.
-            Err(failure) if settings.publishes() && failure.code() == codes::src::COLUMNS_CHANGED => {}
-            Err(failure) if is_outdated(&failure) || is_followed(&failure) => {
-                self.states
-                    .owner()?
-                    .0
-                    .log
-                    .warn(format!("a copy begins again: {failure}"));
-                self.restart(&failure.table().map_or(tables, |name| vec![name.clone()]))
-                    .await?;
-            }
-            Err(failure) => {
-                let added = self.states.being_added()?;
-                let are_added = tables.iter().all(|name| added.contains(name));
-                let failure = match (failure.table(), tables.as_slice()) {
-                    (None, [first, others @ ..]) if others.is_empty() || are_added => failure.of_table(first),
-                    _ => failure,
-                };
-                let again = failure.table().filter(|name| !added.contains(*name));
-                let activity = again.map(|name| format!("copying {name} again"));
-                self.states
-                    .park(activity.into_iter().fold(failure, Failure::context))
-                    .await?;
-                let (context, record) = (self.states.owner()?.0, self.states.record());
-                self.clean_up(&context, &record).await?;
-            }
+            Err(failure) => self.handle_worker_failure(failure, tables).await?,
         }
         Ok(Some(Vec::new()))
     }
 
+    /// Decides whether the copy of these tables continues, begins again, or parks a table.
+    async fn handle_worker_failure(&self, failure: Failure, tables: Vec<TableName>) -> Result<(), Failure> {
+        let settings = &self.states.settings;
+        if settings.publishes() && failure.code() == codes::src::COLUMNS_CHANGED {
+            // The next worker continues with the new columns.
+            return Ok(());
+        }
+
+        let is_replicated_ddl =
+            settings.new_tables.is_some() && failure.code() == codes::apply::DDL_NOT_FOLLOWED;
+        if is_outdated(&failure) || is_replicated_ddl {
+            let (context, _) = self.states.owner()?;
+            context.log.warn(format!("a copy begins again: {failure}"));
+            let restarted = match failure.table() {
+                Some(name) => vec![name.clone()],
+                None => tables,
+            };
+            return self.restart(&restarted).await;
+        }
+
+        let added = self.states.being_added()?;
+        self.states
+            .park(attribute_to_table(failure, &tables, &added))
+            .await?;
+
+        let (context, _) = self.states.owner()?;
+        let record = self.states.record();
+        self.clean_up(&context, &record).await
+    }
+
     /// Takes these tables out of the batch; they are copied from the start.
     pub(crate) async fn restart(&self, tables: &[TableName]) -> Result<(), Failure> {
-        let restart = |record: &mut TableStateRecord| tables.iter().for_each(|name| record.restart(name));
-        self.states.update(restart).await.map(drop)
+        self.states
+            .update(|record| {
+                for name in tables {
+                    record.restart(name);
+                }
+            })
+            .await?;
+        Ok(())
     }
 
     /// The tables that the user has asked for, perhaps after DDL that was not logged.
     pub(crate) fn requested(&self, tables: &[TableName]) -> BTreeSet<TableName> {
         let record = self.states.record();
-        let is_requested =
-            |name: &&TableName| record.tables.get(*name).is_some_and(|t| t.requested_at.is_some());
-        tables.iter().filter(is_requested).cloned().collect()
+        tables
+            .iter()
+            .filter(|name| {
+                record
+                    .tables
+                    .get(*name)
+                    .is_some_and(|table| table.requested_at.is_some())
+            })
+            .cloned()
+            .collect()
     }
 
     /// Hands the tables of [`Self::finish`] back to the main stream.
@@ -286,29 +319,14 @@ impl TableCoordinator {
     /// # Errors
     /// `OMS-APPLY-0019` if a table is parked or incomplete, since that does not end by itself.
     pub(crate) fn all_stream(&self) -> Result<bool, Failure> {
-        let record = self.states.record();
-        let parked = record.tables.iter().filter(|(_, table)| table.is_parked());
-        let incomplete = record
-            .incomplete
-            .keys()
-            .filter(|name| !record.tables.contains_key(name));
-        let mut stuck = parked
-            .map(|(name, _)| (name, "parked"))
-            .chain(incomplete.map(|name| (name, "incomplete")));
-        match stuck.next() {
-            Some((name, state)) => Err(Failure::new(
-                codes::apply::TABLE_NOT_STREAMING,
-                format!("{name} is {state}"),
-            )),
-            None => Ok(record.tables.is_empty() && record.altering.is_empty()),
-        }
+        self.states.record().all_stream()
     }
 
     pub(crate) fn worker_progress(&self) -> Progress {
-        self.worker
-            .as_ref()
-            .map(|worker| worker.supervisor.progress())
-            .unwrap_or_default()
+        match &self.worker {
+            Some(worker) => worker.supervisor.progress(),
+            None => Progress::default(),
+        }
     }
 
     /// The position after which a copy still needs the change log.
@@ -323,16 +341,14 @@ impl TableCoordinator {
         let Some(worker) = &self.worker else {
             return String::new();
         };
-        let tables = counted(
-            worker.members.as_ref().map_or(0, |members| members.tables.len()),
-            "table",
-        );
-        match self.states.is_catching_up() {
-            true => format!(", {tables} catching up"),
-            false => format!(
-                ", copying {tables}: {}",
-                counted(self.worker_progress().rows, "row")
-            ),
+
+        let count = worker.members.as_ref().map_or(0, |members| members.tables.len());
+        let tables = counted(count, "table");
+        if self.states.record().is_catching_up() {
+            format!(", {tables} catching up")
+        } else {
+            let rows = counted(self.worker_progress().rows, "row");
+            format!(", copying {tables}: {rows}")
         }
     }
 
@@ -342,13 +358,17 @@ impl TableCoordinator {
         progress: watch::Receiver<ApplyProgress>,
         drain: &CancellationToken,
     ) -> Result<(), Failure> {
-        let mut was_catching_up = self.states.is_catching_up();
+        let mut was_catching_up = self.states.record().is_catching_up();
         loop {
             tokio::time::sleep(POLL_INTERVAL).await;
             let now = progress.borrow().clone();
-            if let Some((worker, durable)) = self.worker.as_ref().zip(now.durable) {
+
+            if let Some(worker) = &self.worker
+                && let Some(durable) = now.durable
+            {
                 worker.main.send_replace(durable.position);
             }
+
             let may_begin = match &now.watermark {
                 Some(watermark) => self.may_begin(&watermark.position).await,
                 None => false,
@@ -360,10 +380,41 @@ impl TableCoordinator {
             if may_begin || has_ended || !self.states.pending_requests()?.is_empty() {
                 drain.cancel();
             }
-            let is_catching_up = self.states.is_catching_up();
-            if std::mem::replace(&mut was_catching_up, is_catching_up) != is_catching_up {
+
+            let is_catching_up = self.states.record().is_catching_up();
+            if is_catching_up != was_catching_up {
+                was_catching_up = is_catching_up;
                 self.states.report().await?;
             }
         }
+    }
+}
+
+/// Applies the changes up to `at` to a worker's copies. Says whether they are exactly there, and past safe mode.
+async fn catch_up_exactly(outcome: Result<CatchUp, Failure>, at: &Position) -> Result<bool, Failure> {
+    let catch_up = outcome?;
+    let reached = catch_up.run_to(at).await?;
+
+    // A new change log may have no polling cycle that ends there.
+    let is_short = at.ends_polling_cycle() && reached < *at;
+    Ok(reached <= *at && !is_short && catch_up.safe_until <= *at)
+}
+
+/// Names the table that the failure of a batch of `tables` parks. A failure that names none is that of the first table, if this is
+/// the only one or all are being `added`.
+fn attribute_to_table(mut failure: Failure, tables: &[TableName], added: &BTreeSet<TableName>) -> Failure {
+    if failure.table().is_none()
+        && let Some(first) = tables.first()
+        && (tables.len() == 1 || tables.iter().all(|name| added.contains(name)))
+    {
+        failure = failure.of_table(first);
+    }
+
+    match failure.table() {
+        Some(name) if !added.contains(name) => {
+            let activity = format!("copying {name} again");
+            failure.context(activity)
+        }
+        _ => failure,
     }
 }

@@ -6,13 +6,9 @@ use std::{
 };
 
 use oms_connector::SchemaChange;
-use oms_core::{Claim, Failure, TableName, TableNameMapping, codes};
-use oms_meta::{LISTED_TABLE_STATES, MetaCommand};
-use oms_plan::all_mappings;
-use oms_proto::{
-    meta::ReportTableStates,
-    v1::{ErrorInfo, ObjectName, TableState, TableStatus},
-};
+use oms_core::{Claim, Failure, TableName, codes};
+use oms_meta::MetaCommand;
+use oms_proto::meta::ReportTableStates;
 use parking_lot::Mutex;
 
 use super::{
@@ -20,7 +16,8 @@ use super::{
     schema_change::policy::StreamingTables,
     state::{
         record::TableStateRecord,
-        transitions::{CopyMode, DetachedTable, ParkCause, TablePhase},
+        report::{is_known, new_tables, state_report},
+        transitions::{CopyMode, DetachedTable, TablePhase},
     },
 };
 use crate::{
@@ -28,16 +25,13 @@ use crate::{
     definitions::{Decision, SchemaHistory},
 };
 
-/// Characters of a reason or an error in the metadata.
-const REPORTED_CHARACTERS: usize = 600;
-
 /// The states of a project's tables. A table enters or leaves the main stream only between two of its runs, or at DDL.
 pub(crate) struct TableStates {
     pub(crate) settings: Arc<TableSyncSettings>,
     record: Mutex<Arc<TableStateRecord>>,
     owner: Mutex<Option<(Context, Arc<dyn Claim>)>>,
     pub(super) streaming: Mutex<StreamingTables>,
-    /// For a source that logs no DDL, once a change was recorded.
+    /// The schema history of a source that logs no DDL, once it was opened.
     history: Mutex<Option<Arc<SchemaHistory>>>,
     /// Notified after each schema change.
     pub(crate) schema_changed: tokio::sync::Notify,
@@ -83,6 +77,7 @@ impl TableStates {
             Some(reader) => TableStateRecord::load(&*reader).await?,
             None => None,
         };
+
         *self.record.lock() = Arc::new(stored.unwrap_or_default());
         *self.history.lock() = None;
         *self.reported.lock().await = None;
@@ -93,16 +88,20 @@ impl TableStates {
         self.record.lock().clone()
     }
 
-    /// The schema history of a source that logs no DDL. That of other sources has each statement already.
+    /// The schema history of a source that logs no DDL. `None` for other sources, whose history has each statement already.
     pub(super) async fn catalog_history(&self) -> Result<Option<Arc<SchemaHistory>>, Failure> {
-        let ((context, claim), settings) = (self.owner()?, &self.settings);
-        let (Some(_), Some(records), Some(start)) = (
-            &settings.catalog,
-            settings.sink.records(&context.id),
-            &settings.plan.positions.start,
-        ) else {
+        let (context, claim) = self.owner()?;
+        let settings = &self.settings;
+        let Some(records) = settings.sink.records(&context.id) else {
             return Ok(None);
         };
+        let Some(start) = &settings.plan.positions.start else {
+            return Ok(None);
+        };
+        if settings.catalog.is_none() {
+            return Ok(None);
+        }
+
         let known = self.history.lock().clone();
         let history = match known {
             Some(history) => history,
@@ -127,21 +126,15 @@ impl TableStates {
 
     /// The tables and views that the main stream leaves out.
     pub(crate) fn detached(&self) -> BTreeSet<TableName> {
-        let record = self.record();
-        let left_out = record.tables.iter().filter(|(_, table)| !table.is_streamed());
-        left_out.map(|(name, _)| name.clone()).collect()
+        self.record().left_out()
     }
 
     /// The tables that the main stream applies while they wait for a repair. Rows may be missing or in the way.
     pub(crate) fn awaiting_repair(&self) -> Vec<TableName> {
-        let record = self.record();
-        let tables = record.tables.iter();
-        tables
-            .filter(|(_, table)| {
-                table.is_streamed() && table.mode == CopyMode::Repair && !self.settings.publishes()
-            })
-            .map(|(name, _)| name.clone())
-            .collect()
+        if self.settings.publishes() {
+            return Vec::new();
+        }
+        self.record().queued_for_repair()
     }
 
     pub(crate) fn parks(&self) -> bool {
@@ -151,6 +144,7 @@ impl TableStates {
     /// Changes the states durably, and says whether they differ.
     pub(super) async fn update(&self, change: impl FnOnce(&mut TableStateRecord)) -> Result<bool, Failure> {
         let _alone = self.updating.lock().await;
+
         let before = self.record();
         let mut after = TableStateRecord::clone(&before);
         change(&mut after);
@@ -158,25 +152,10 @@ impl TableStates {
         if after == *before {
             return Ok(false);
         }
+
         let (context, claim) = self.owner()?;
         after.save(&*claim.record_writer()?).await?;
-        for (name, table) in &after.tables {
-            match &table.phase {
-                phase if before.tables.get(name).is_some_and(|t| t.phase == *phase) => {}
-                TablePhase::Waiting if table.mode == CopyMode::Repair => context
-                    .log
-                    .info(format!("{name} waits to be compared: {}", table.reason)),
-                TablePhase::Queued | TablePhase::Waiting => context
-                    .log
-                    .info(format!("{name} waits to be copied: {}", table.reason)),
-                TablePhase::Parked(cause) => {
-                    context
-                        .log
-                        .error(format!("{name} is parked: {} {}", cause.code, cause.message));
-                }
-                _ => {}
-            }
-        }
+        log_transitions(&context, &before, &after);
         *self.record.lock() = Arc::new(after);
         Ok(true)
     }
@@ -185,12 +164,6 @@ impl TableStates {
     pub(super) async fn advance(&self, phase: TablePhase) {
         let _alone = self.updating.lock().await;
         Arc::make_mut(&mut self.record.lock()).advance(&phase);
-    }
-
-    pub(super) fn is_catching_up(&self) -> bool {
-        self.record()
-            .members()
-            .any(|(_, table)| table.phase == TablePhase::CatchingUp)
     }
 
     /// Gives these tables their states. Says whether any differs.
@@ -203,121 +176,66 @@ impl TableStates {
     /// count as caught up.
     pub(crate) async fn report(&self) -> Result<(), Failure> {
         let mut reported = self.reported.lock().await;
-        let (record, (context, _)) = (self.record(), self.owner()?);
-        // Messages name the first table, which should be a cause.
-        let mut detached = Vec::from_iter(&record.tables);
-        detached.sort_by_key(
-            |(_, table)| matches!(&table.phase, TablePhase::Parked(cause) if cause.parent.is_some()),
+        let record = self.record();
+        let (context, _) = self.owner()?;
+
+        let has_level_9 = self.settings.has_level_9()?;
+        let report = state_report(
+            &record,
+            self.settings.project.to_string(),
+            context.epoch.0,
+            has_level_9,
         );
-        let mut tables: Vec<TableStatus> = detached
-            .into_iter()
-            .map(|(name, t)| self.detached_status(name, t))
-            .collect();
-        let incomplete = record
-            .incomplete
-            .iter()
-            .filter(|(name, _)| !record.tables.contains_key(name));
-        tables
-            .extend(incomplete.map(|(name, (cause, since_ms))| {
-                status(name, TableState::Incomplete, Err(cause), *since_ms)
-            }));
-        let altering = record
-            .altering
-            .keys()
-            .filter(|name| !record.tables.contains_key(name));
-        tables.extend(altering.map(|name| TableStatus {
-            needs_no_copy: true,
-            ..status(
-                name,
-                TableState::CatchingUp,
-                Ok("it is altered once its earlier changes are applied"),
-                0,
-            )
-        }));
-        tables.sort_by_key(|status| status.error.is_none());
-        let unlisted = tables.len().saturating_sub(LISTED_TABLE_STATES);
-        tables.truncate(LISTED_TABLE_STATES);
-        if !self.settings.has_level_9()? {
-            tables.iter_mut().for_each(|status| status.needs_no_copy = false);
-        }
-        let report = ReportTableStates {
-            project: self.settings.project.to_string(),
-            epoch: context.epoch.0,
-            tables,
-            unlisted: u32::try_from(unlisted).unwrap_or(u32::MAX),
-            taken_request: record.last_request,
-        };
         if reported.as_ref() == Some(&report) {
             return Ok(());
         }
-        let (added, is_known) = self.settings.with_project(|project| {
-            let listed: BTreeSet<TableName> = all_mappings(project).into_iter().map(|m| m.source).collect();
-            let added = record
-                .tables
-                .iter()
-                .filter(|(name, t)| !t.is_view && !listed.contains(name));
-            let added = added.map(|(name, table)| TableNameMapping {
-                source: name.clone(),
-                destination: table.destination.clone(),
-            });
-            let is_known = project.taken_table_request == report.taken_request
-                && project
-                    .public
-                    .as_ref()
-                    .is_some_and(|p| p.table_states == report.tables);
-            (added.collect::<Vec<_>>(), is_known)
-        })?;
-        if !is_known {
+
+        let (added, is_up_to_date) = self
+            .settings
+            .with_project(|project| (new_tables(&record, project), is_known(&report, project)))?;
+        if !is_up_to_date {
             let command = MetaCommand::ReportTableStates(report.clone());
             self.settings.metadata.propose(command).await?;
         }
+
         if !added.is_empty() {
-            let (gone, stale) = (Vec::new(), self.reused_topics(&added)?);
-            context
-                .reporter
-                .facts(ReportedFact::Tables { added, gone })
-                .await?;
+            let stale = self.reused_topics(&added)?;
+            let fact = ReportedFact::Tables {
+                added,
+                gone: Vec::new(),
+            };
+            context.reporter.facts(fact).await?;
             self.report_stale(stale).await?;
         }
+
         *reported = Some(report);
         Ok(())
     }
-
-    fn detached_status(&self, name: &TableName, table: &DetachedTable) -> TableStatus {
-        let (state, why) = match &table.phase {
-            TablePhase::Queued | TablePhase::Waiting => (TableState::Waiting, Ok(table.reason.as_str())),
-            TablePhase::CatchingUp => (TableState::CatchingUp, Ok(table.reason.as_str())),
-            TablePhase::Preparing | TablePhase::Filling => (TableState::Copying, Ok(table.reason.as_str())),
-            TablePhase::Parked(cause) => (TableState::Parked, Err(cause)),
-        };
-        TableStatus {
-            needs_no_copy: table.mode == CopyMode::Changes && !table.is_parked() && !table.is_added(),
-            ..status(name, state, why, table.since_ms)
-        }
-    }
 }
 
-/// `why` is the reason of a copy, or an error.
-fn status(name: &TableName, state: TableState, why: Result<&str, &ParkCause>, since_ms: i64) -> TableStatus {
-    let shortened = |text: &str| text.chars().take(REPORTED_CHARACTERS).collect();
-    TableStatus {
-        table: Some(ObjectName {
-            database: name.database.clone(),
-            table: name.table.clone(),
-        }),
-        state: state as i32,
-        reason: shortened(why.unwrap_or_default()),
-        error: why.err().map(|cause| {
-            ErrorInfo {
-                code: cause.code.clone(),
-                message: shortened(&cause.message),
-                failed_at_ms: since_ms,
-                fields: None,
+/// Logs the tables that have begun to wait, or were parked.
+fn log_transitions(context: &Context, before: &TableStateRecord, after: &TableStateRecord) {
+    let log = &context.log;
+    for (name, table) in &after.tables {
+        if before
+            .tables
+            .get(name)
+            .is_some_and(|earlier| earlier.phase == table.phase)
+        {
+            continue;
+        }
+
+        match &table.phase {
+            TablePhase::Waiting if table.mode == CopyMode::Repair => {
+                log.info(format!("{name} waits to be compared: {}", table.reason));
             }
-            .with_fields(&cause.fields)
-            .about_table(&name.database, &name.table)
-        }),
-        since_ms,
-        needs_no_copy: false,
+            TablePhase::Queued | TablePhase::Waiting => {
+                log.info(format!("{name} waits to be copied: {}", table.reason));
+            }
+            TablePhase::Parked(cause) => {
+                log.error(format!("{name} is parked: {} {}", cause.code, cause.message));
+            }
+            TablePhase::Preparing | TablePhase::Filling | TablePhase::CatchingUp => {}
+        }
     }
 }

@@ -9,7 +9,7 @@ use oms_meta::copied_addition;
 use oms_plan::ProjectRole;
 use oms_proto::meta::ProjectRecord;
 
-use crate::table_sync::{TableStates, state::transitions::CopyMode};
+use crate::table_sync::{TableStates, TableSyncSettings, state::transitions::CopyMode};
 
 impl TableStates {
     /// The tables and views of the addition that is under way.
@@ -20,50 +20,32 @@ impl TableStates {
         })
     }
 
-    /// Whether there is an addition under way, and this holds for its sub-project.
-    pub(crate) fn addition_is(&self, holds: fn(&ProjectRecord) -> bool) -> Result<bool, Failure> {
-        let state = self.settings.metadata.state()?;
-        let addition = state
-            .project(self.settings.project.as_str())
-            .and_then(copied_addition);
-        Ok(addition
-            .and_then(|change| state.project(&change.sub_project))
-            .is_some_and(holds))
-    }
-
     /// Lets those of the source's tables wait for a copy that are selected, but whose CREATE is in no captured log.
     pub(crate) async fn copy_missed(&self, present: Vec<TableName>) -> Result<(), Failure> {
-        let (settings, record) = (&self.settings, self.record());
-        let (plan, selection) = (&settings.plan, settings.selection()?);
+        let record = self.record();
+        let selection = self.settings.selection()?;
+        let plan = &self.settings.plan;
         if !(plan.imports && plan.creates_tables && plan.role == ProjectRole::Standalone) {
             return Ok(());
         }
-        for name in present
-            .iter()
-            .filter(|name| !selection.listed.contains_key(name) && !record.tables.contains_key(name))
-        {
+
+        for name in &present {
+            if selection.listed.contains_key(name) || record.tables.contains_key(name) {
+                continue;
+            }
             let Some(to) = selection.destination(name) else {
                 continue;
             };
-            if !plan.publishes()
-                && settings
-                    .sink
-                    .load_tables(std::slice::from_ref(&to))
-                    .await?
-                    .iter()
-                    .any(Option::is_some)
-            {
-                self.owner()?.0.log.warn(format!("{name} is not copied, because the destination has {to}; add it with `omsnode project objects add`"));
+
+            if !plan.publishes() && self.settings.destination_has(&to).await? {
+                let (context, _) = self.owner()?;
+                context.log.warn(format!(
+                    "{name} is not copied, because the destination has {to}; add it with `omsnode project objects add`"
+                ));
             } else {
-                self.detach(
-                    &SchemaChange::of_table(
-                        name,
-                        SchemaEffect::Definition,
-                        "it was created before capture began".to_owned(),
-                    ),
-                    None,
-                )
-                .await?;
+                let reason = "it was created before capture began".to_owned();
+                let creation = SchemaChange::of_table(name, SchemaEffect::Definition, reason);
+                self.detach(&creation, None).await?;
             }
         }
         Ok(())
@@ -81,19 +63,34 @@ impl TableStates {
     ) -> Result<CopyMode, Failure> {
         let settings = &self.settings;
         if has_key && settings.import.existing == ExistingPolicy::Ignore && settings.has_level_9()? {
-            // An import would skip the chunks of an earlier copy.
             let claim = settings.claim(self.owner()?.0.epoch, Arc::default(), 1).await?;
-            return Ok(if claim.receipts(name, 0, 1).await?.is_empty() {
+            // An import would skip the chunks of an earlier copy.
+            let is_first_copy = claim.receipts(name, 0, 1).await?.is_empty();
+            return Ok(if is_first_copy {
                 CopyMode::Import
             } else {
                 CopyMode::Repair
             });
         }
-        match self.addition_is(|sub| sub.existing_rows_accepted)? {
-            true => Ok(CopyMode::Repair),
-            false => Err(
-                Failure::new(codes::import::DESTINATION_NOT_EMPTY, format!("{to} holds rows")).of_table(name),
-            ),
+
+        if settings.addition_is(|sub_project| sub_project.existing_rows_accepted)? {
+            return Ok(CopyMode::Repair);
         }
+        Err(Failure::new(codes::import::DESTINATION_NOT_EMPTY, format!("{to} holds rows")).of_table(name))
+    }
+}
+
+impl TableSyncSettings {
+    /// Whether there is an addition under way, and this holds for its sub-project.
+    pub(super) fn addition_is(&self, holds: fn(&ProjectRecord) -> bool) -> Result<bool, Failure> {
+        let state = self.metadata.state()?;
+        let addition = state.project(self.project.as_str()).and_then(copied_addition);
+        let sub_project = addition.and_then(|change| state.project(&change.sub_project));
+        Ok(sub_project.is_some_and(holds))
+    }
+
+    async fn destination_has(&self, table: &TableName) -> Result<bool, Failure> {
+        let definitions = self.sink.load_tables(std::slice::from_ref(table)).await?;
+        Ok(definitions.iter().any(Option::is_some))
     }
 }

@@ -4,6 +4,8 @@ pub(crate) mod addition;
 pub(crate) mod formation;
 pub(crate) mod join;
 pub(crate) mod lost_changes;
+mod plan;
 pub(crate) mod replay;
+mod requested_copies;
 pub(crate) mod requests;
 pub(crate) mod ties;

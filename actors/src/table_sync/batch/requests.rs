@@ -1,59 +1,40 @@
 //! Takes the requests to copy tables from the metadata.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
+use std::{collections::BTreeSet, time::Duration};
+
+use oms_connector::RebuiltTable;
+use oms_core::{ComponentKind, Failure, TableName, codes};
+use oms_plan::table_name;
+use oms_proto::{
+    meta::{ProjectRecord, TableRequest},
+    v1::ComponentState,
 };
 
-use oms_core::{ComponentKind, Failure, TableName, codes};
-
-use oms_plan::table_name;
-use oms_proto::{meta::TableRequest, v1::ComponentState};
-
-use super::ties::TIED_TO_REPAIR;
+use super::requested_copies::RequestedCopies;
 use crate::table_sync::{
-    TableStates,
+    TableStates, TableSyncSettings,
     state::{
-        record::rebuilt_table,
-        transitions::{CopyMode, DetachedTable, TableOrigin},
+        record::{TableStateRecord, rebuilt_table},
+        selection::TableSelection,
+        transitions::{CopyMode, DetachedTable},
     },
 };
 
-/// Looks at whether the Store captures added tables, and the pause after each.
-const CAPTURE_POLLING: (u32, Duration) = (100, Duration::from_millis(200));
+/// How often to check whether the Store captures added tables.
+const CAPTURE_POLLS: u32 = 100;
+/// The pause after each of those checks.
+const CAPTURE_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 impl TableStates {
     pub(crate) fn pending_requests(&self) -> Result<Vec<TableRequest>, Failure> {
         let taken = self.record().last_request;
         self.settings.with_project(|project| {
-            let pending = project.table_requests.iter().filter(|r| r.number > taken);
+            let pending = project
+                .table_requests
+                .iter()
+                .filter(|request| request.number > taken);
             pending.cloned().collect()
         })
-    }
-
-    /// Returns once the change log has all later changes of these tables. The Store restarts when they are added.
-    async fn await_capture(&self, tables: &[TableName]) -> Result<(), Failure> {
-        for _ in 0..CAPTURE_POLLING.0 {
-            let is_running = self.settings.with_project(|project| {
-                let mut stores = project
-                    .components
-                    .iter()
-                    .filter(|c| c.kind == ComponentKind::Store.as_str());
-                stores.all(|store| store.state() == ComponentState::Running)
-            })?;
-            let is_captured = match &self.settings.catalog {
-                Some(catalog) if is_running => catalog.captures(tables).await?,
-                _ => is_running,
-            };
-            if is_captured {
-                return Ok(());
-            }
-            tokio::time::sleep(CAPTURE_POLLING.1).await;
-        }
-        Err(Failure::new(
-            codes::src::TRANSIENT,
-            "the Store does not capture the added tables yet",
-        ))
     }
 
     /// Lets the tables of new requests wait for their copy.
@@ -62,109 +43,153 @@ impl TableStates {
         let Some(last) = requests.last().map(|request| request.number) else {
             return Ok(());
         };
+
         let selection = self.settings.selection()?;
-        let of_added = if self.addition_is(|sub| sub.changes_only)? {
-            CopyMode::Changes
-        } else {
-            CopyMode::Recopy
-        };
-        // Each table's mode, and whether it is added.
-        let (mut wanted, mut streamed) = (BTreeMap::new(), BTreeSet::<TableName>::new());
-        for request in &requests {
-            let lists = [
-                (&request.added, (of_added, true)),
-                (&request.repaired, (CopyMode::Repair, false)),
-                (&request.emptied, (CopyMode::Recopy, false)),
-                (&request.rebuilt, (CopyMode::Rebuild, false)),
-            ];
-            for (names, how) in lists {
-                for name in names.iter().map(table_name) {
-                    streamed.remove(&name);
-                    wanted.insert(name, how);
-                }
-            }
-            streamed.extend(request.streamed.iter().map(table_name));
-        }
-        // A table that has a state may have missed changes already.
+        let mode_of_added = self.settings.mode_of_added()?;
         let record = self.record();
-        streamed.retain(|name| !record.tables.contains_key(name));
-        for name in &streamed {
-            wanted.entry(name.clone()).or_insert((CopyMode::Changes, false));
-        }
+        let mut copies = RequestedCopies::new(&requests, mode_of_added, &record);
         // Merged tables leave the main stream together.
-        let leaving: BTreeSet<TableName> = wanted
-            .keys()
-            .filter(|name| !streamed.contains(*name))
-            .cloned()
-            .collect();
-        let leaving = selection.with_merged_tables(&record, &leaving);
-        streamed.retain(|name| !leaving.contains(name));
-        let added = requests.iter().flat_map(|request| &request.added).map(table_name);
-        let added: Vec<TableName> = added.filter(|name| selection.listed.contains_key(name)).collect();
+        let leaving = selection.with_merged_tables(&record, &copies.leaving());
+        copies.leave_stream(&leaving);
+
+        let added = added_tables(&requests, &selection);
         if !added.is_empty() {
-            self.await_capture(&added).await?;
+            self.settings.await_capture(&added).await?;
         }
-        let is_rebuilt = |name: &&TableName| wanted.get(*name) == Some(&(CopyMode::Rebuild, false));
-        let rebuilt: BTreeSet<TableName> = selection.listed.keys().filter(is_rebuilt).cloned().collect();
-        if let Some(catalog) = self.settings.catalog.as_ref().filter(|_| !rebuilt.is_empty()) {
-            catalog.accept(&rebuilt).await?;
-        }
-        let now = (self.settings.source)(None)?.current_position().await?;
-        let now_ms = self.settings.metadata.now_ms();
-        let table = |(name, (mode, is_added)): (TableName, (CopyMode, bool))| {
-            let reason = match mode {
-                _ if is_added => "added",
-                CopyMode::Changes => TIED_TO_REPAIR,
-                _ => "requested",
-            };
-            // The rows that a failed attempt has left are the project's own.
-            let is_first_copy = is_added
-                && (mode == CopyMode::Changes || !self.was_published(&name))
-                && record.tables.get(&name).is_none_or(DetachedTable::is_added);
-            let table = DetachedTable {
-                is_view: record.tables.get(&name).is_some_and(|table| table.is_view),
-                requested_at: (is_added || mode != CopyMode::Changes).then(|| now.clone()),
-                origin: if is_first_copy {
-                    TableOrigin::Added
-                } else {
-                    TableOrigin::Replicated
-                },
-                ..DetachedTable::waiting(selection.destination(&name)?, mode, reason.to_owned(), now_ms)
-            };
-            let stays = mode <= CopyMode::Repair && streamed.contains(&name);
-            Some((name, if stays { table.queued() } else { table }))
-        };
-        let is_resent = |(name, table): &(TableName, DetachedTable)| {
-            let keeps_changes = matches!(table.mode, CopyMode::Repair | CopyMode::Recopy);
-            self.settings.publishes() && keeps_changes && !added.contains(name)
-        };
-        let (resent, requested): (Vec<_>, Vec<_>) = wanted.into_iter().filter_map(table).partition(is_resent);
-        let is_given_up = |(name, table): &&(TableName, DetachedTable)| {
-            table.mode != CopyMode::Rebuild && !table.is_view && self.is_rebuilt(name)
-        };
-        let given_up = requested.iter().filter(is_given_up);
-        let given_up: Vec<_> = given_up
-            .map(|(name, table)| rebuilt_table(name, table, false))
-            .collect();
+        self.settings.accept_definitions(&copies, &selection).await?;
+
+        let log_end = self.settings.source_log_end().await?;
+        let states = copies.states(
+            &record,
+            &log_end,
+            self.settings.metadata.now_ms(),
+            |name| selection.destination(name),
+            |name| self.was_published(name),
+        );
+        let publishes = self.settings.publishes();
+        let (resent, detached): (Vec<_>, Vec<_>) = states.into_iter().partition(|(name, table)| {
+            publishes && matches!(table.mode, CopyMode::Repair | CopyMode::Recopy) && !added.contains(name)
+        });
+        let abandoned = self.abandoned_rebuilds(&detached);
+
         self.update(|record| {
             record.last_request = last;
-            for request in requests.iter().filter(|_| self.settings.publishes()) {
-                for name in request.rebuilt.iter().map(table_name) {
-                    *record.renewed_topics.entry(name).or_default() |= request.deletes_topics;
-                }
+            if publishes {
+                note_renewed_topics(record, &requests);
             }
-            for (name, table) in &requested {
-                if table.is_added() || !added.contains(name) && table.mode != CopyMode::Changes {
-                    record.kept.remove(name);
-                }
-            }
-            selection.detach(record, requested);
+            forget_kept_rows(record, &detached, &added);
+            selection.detach(record, detached);
             for (name, table) in resent {
                 record.resend(&name, table);
             }
         })
         .await?;
+
         let (context, claim) = self.owner()?;
-        self.drop_shadows(&context, &*claim, &given_up).await
+        self.drop_shadows(&context, &*claim, &abandoned).await
+    }
+
+    /// The tables that were to be rebuilt, and that these states copy in another way. Their shadow tables are not needed.
+    fn abandoned_rebuilds(&self, states: &[(TableName, DetachedTable)]) -> Vec<RebuiltTable> {
+        states
+            .iter()
+            .filter(|(name, table)| {
+                table.mode != CopyMode::Rebuild && !table.is_view && self.is_rebuilt(name)
+            })
+            .map(|(name, table)| rebuilt_table(name, table, false))
+            .collect()
+    }
+}
+
+impl TableSyncSettings {
+    fn mode_of_added(&self) -> Result<CopyMode, Failure> {
+        if self.addition_is(|sub_project| sub_project.changes_only)? {
+            Ok(CopyMode::Changes)
+        } else {
+            Ok(CopyMode::Recopy)
+        }
+    }
+
+    /// Returns once the change log has all later changes of these tables. The Store restarts when they are added.
+    async fn await_capture(&self, tables: &[TableName]) -> Result<(), Failure> {
+        for _ in 0..CAPTURE_POLLS {
+            if self.is_capturing(tables).await? {
+                return Ok(());
+            }
+            tokio::time::sleep(CAPTURE_POLL_INTERVAL).await;
+        }
+        Err(Failure::new(
+            codes::src::TRANSIENT,
+            "the Store does not capture the added tables yet",
+        ))
+    }
+
+    async fn is_capturing(&self, tables: &[TableName]) -> Result<bool, Failure> {
+        if !self.with_project(is_store_running)? {
+            return Ok(false);
+        }
+        match &self.catalog {
+            Some(catalog) => catalog.captures(tables).await,
+            None => Ok(true),
+        }
+    }
+
+    /// For a source that logs no DDL: accepts the present definitions of the tables that are to be rebuilt.
+    async fn accept_definitions(
+        &self,
+        copies: &RequestedCopies,
+        selection: &TableSelection<'_>,
+    ) -> Result<(), Failure> {
+        let rebuilt: BTreeSet<TableName> = selection
+            .listed
+            .keys()
+            .filter(|name| copies.rebuilds(name))
+            .cloned()
+            .collect();
+        if let Some(catalog) = &self.catalog
+            && !rebuilt.is_empty()
+        {
+            catalog.accept(&rebuilt).await?;
+        }
+        Ok(())
+    }
+}
+
+fn is_store_running(project: &ProjectRecord) -> bool {
+    project
+        .components
+        .iter()
+        .filter(|component| component.kind == ComponentKind::Store.as_str())
+        .all(|store| store.state() == ComponentState::Running)
+}
+
+/// The tables that these requests add, if they are still selected.
+fn added_tables(requests: &[TableRequest], selection: &TableSelection<'_>) -> Vec<TableName> {
+    requests
+        .iter()
+        .flat_map(|request| &request.added)
+        .map(table_name)
+        .filter(|name| selection.listed.contains_key(name))
+        .collect()
+}
+
+fn note_renewed_topics(record: &mut TableStateRecord, requests: &[TableRequest]) {
+    for request in requests {
+        for name in request.rebuilt.iter().map(table_name) {
+            *record.renewed_topics.entry(name).or_default() |= request.deletes_topics;
+        }
+    }
+}
+
+/// Ends the protection of the destination's own rows where the user has asked for a copy. For a first copy the batch decides again.
+fn forget_kept_rows(
+    record: &mut TableStateRecord,
+    states: &[(TableName, DetachedTable)],
+    added: &[TableName],
+) {
+    for (name, table) in states {
+        if table.is_added() || (!added.contains(name) && table.mode != CopyMode::Changes) {
+            record.kept.remove(name);
+        }
     }
 }

@@ -10,10 +10,7 @@ use crate::{
     definitions::applied::save_applied,
     table_sync::{
         TableStates,
-        state::{
-            record::{TableStateRecord, rebuilt_table},
-            transitions::CopyMode,
-        },
+        state::record::{CopyBatch, TableStateRecord, rebuilt_table},
     },
 };
 
@@ -42,6 +39,7 @@ impl TableStates {
         if gone.is_empty() {
             return Ok(());
         }
+
         // With DDL in the log, only the schema history knows whether the name is still needed.
         let fact = match self.settings.catalog {
             Some(_) => ReportedFact::TablesDropped(gone),
@@ -55,38 +53,15 @@ impl TableStates {
 
     /// Hands the batch's tables back. Their copies must be exactly at the main stream's checkpoint.
     pub(crate) async fn join(&self) -> Result<(), Failure> {
-        let (record, (context, claim)) = (self.record(), self.owner()?);
+        let record = self.record();
+        let (context, claim) = self.owner()?;
         let Some(batch) = &record.batch else { return Ok(()) };
+
         let rebuilt = record.rebuilt();
         if !rebuilt.is_empty() && !self.settings.publishes() {
-            let (rebuilder, project) = (
-                self.settings.rebuilder()?,
-                self.settings.with_project(Clone::clone)?,
-            );
-            let keys = match &batch.swap {
-                Some(keys) => keys.clone(),
-                None => rebuilder.referring_keys(&rebuilt).await?,
-            };
-            self.update(|record| {
-                record
-                    .batch
-                    .iter_mut()
-                    .for_each(|batch| batch.swap = Some(keys.clone()))
-            })
-            .await?;
-            let mut session = self.ddl_session(&*claim, &rebuilt, batch.swap.is_some()).await?;
-            let swapped = rebuilder.swap(&project, &rebuilt, &keys, &mut *session).await;
-            session.close().await;
-            swapped?.into_iter().for_each(|warning| context.log.warn(warning));
-            let mut definitions = batch.definitions.clone();
-            definitions.retain(|(name, _)| rebuilt.iter().any(|table| table.names.destination == *name));
-            for (name, table) in record.members().filter(|_| !self.settings.merges) {
-                if batch.dropped.contains(name) {
-                    definitions.push((table.destination.clone(), None));
-                }
-            }
-            save_applied(&*claim.record_writer()?, &definitions).await?;
+            self.swap_in(&context, &*claim, &record, batch, &rebuilt).await?;
         }
+
         let joined: Vec<TableName> = record
             .members()
             .filter(|(_, table)| table.next_copy.is_none())
@@ -94,20 +69,63 @@ impl TableStates {
             .collect();
         let gone = joined.iter().filter(|name| batch.dropped.contains(name));
         self.report_gone(gone.cloned().collect()).await?;
+
         self.update(TableStateRecord::end_batch).await?;
         if let Some(history) = self.catalog_history().await? {
             history.end_stop().await?;
         }
-        if joined.is_empty() {
-            return Ok(());
+
+        if !joined.is_empty() {
+            let tables = counted(joined.len(), "table");
+            let names: Vec<String> = joined.iter().map(ToString::to_string).collect();
+            let names = oms_core::listed(&names);
+            context.log.info(format!("{tables} up to date again: {names}"));
         }
-        let names: Vec<String> = joined.iter().map(ToString::to_string).collect();
-        let names = oms_core::listed(&names);
-        context.log.info(format!(
-            "{} up to date again: {names}",
-            counted(joined.len(), "table")
-        ));
         Ok(())
+    }
+
+    /// Replaces the rebuilt tables with their shadow tables, and stores their new baselines.
+    async fn swap_in(
+        &self,
+        context: &Context,
+        claim: &dyn Claim,
+        record: &TableStateRecord,
+        batch: &CopyBatch,
+        rebuilt: &[RebuiltTable],
+    ) -> Result<(), Failure> {
+        let rebuilder = self.settings.rebuilder()?;
+        let project = self.settings.with_project(Clone::clone)?;
+
+        // The swap drops the foreign keys that refer to the tables. They are stored first, so that a later owner can restore them.
+        let keys = match &batch.swap {
+            Some(keys) => keys.clone(),
+            None => rebuilder.referring_keys(rebuilt).await?,
+        };
+        self.update(|record| {
+            if let Some(batch) = &mut record.batch {
+                batch.swap = Some(keys.clone());
+            }
+        })
+        .await?;
+
+        let was_interrupted = batch.swap.is_some();
+        let mut session = self.ddl_session(claim, rebuilt, was_interrupted).await?;
+        let swapped = rebuilder.swap(&project, rebuilt, &keys, &mut *session).await;
+        session.close().await;
+        for warning in swapped? {
+            context.log.warn(warning);
+        }
+
+        let mut definitions = batch.definitions.clone();
+        definitions.retain(|(name, _)| rebuilt.iter().any(|table| table.names.destination == *name));
+        if !self.settings.merges {
+            for (name, table) in record.members() {
+                if batch.dropped.contains(name) {
+                    definitions.push((table.destination.clone(), None));
+                }
+            }
+        }
+        save_applied(&*claim.record_writer()?, &definitions).await
     }
 
     /// Drops the shadow tables of tables that have left a batch for good. What the destination refuses is only a warning.
@@ -117,12 +135,17 @@ impl TableStates {
         claim: &dyn Claim,
         tables: &[RebuiltTable],
     ) -> Result<(), Failure> {
-        let Some(rebuilder) = self.settings.rebuilder.as_deref().filter(|_| !tables.is_empty()) else {
+        let Some(rebuilder) = self.settings.rebuilder.as_deref() else {
             return Ok(());
         };
+        if tables.is_empty() {
+            return Ok(());
+        }
+
         let mut session = self.ddl_session(claim, tables, false).await?;
         let dropped = rebuilder.drop_shadows(tables, &mut *session).await;
         session.close().await;
+
         match dropped {
             Err(failure) if !failure.is_transient() && !failure.is_fenced() => {
                 context.log.warn(format!(
@@ -138,9 +161,11 @@ impl TableStates {
     pub(crate) async fn forget_removed(&self) -> Result<(), Failure> {
         let record = self.record();
         let selection = self.settings.selection()?;
-        let is_removed = |name: &TableName| selection.destination(name).is_none();
-        let removed = record.tables.iter().filter(|(name, _)| is_removed(name));
-        let removed: Vec<RebuiltTable> = removed
+
+        let removed: Vec<RebuiltTable> = record
+            .tables
+            .iter()
+            .filter(|(name, _)| !selection.selects(name))
             .map(|(name, table)| rebuilt_table(name, table, false))
             .collect();
         let (context, claim) = self.owner()?;
@@ -148,12 +173,17 @@ impl TableStates {
         if !removed.is_empty() {
             self.end_open_messages().await?;
         }
+
         let names = record.tables.keys().chain(record.incomplete.keys());
-        let unselected: Vec<TableName> = names.filter(|name| is_removed(name)).cloned().collect();
+        let unselected: Vec<TableName> = names.filter(|name| !selection.selects(name)).cloned().collect();
         self.forget_skipped(&unselected).await?;
-        self.update(|record| unselected.iter().for_each(|name| record.remove(name)))
-            .await
-            .map(drop)
+        self.update(|record| {
+            for name in &unselected {
+                record.remove(name);
+            }
+        })
+        .await?;
+        Ok(())
     }
 
     /// Aborts the transactions that an ended worker has left open at a queue, where they would hold up consumers.
@@ -173,33 +203,36 @@ impl TableStates {
         if record.last_batch == 0 {
             return Ok(());
         }
-        // A queue has its end recorded elsewhere.
+
+        // The end of a project that writes to a queue is recorded elsewhere.
         let epoch = if self.settings.publishes() {
             context.epoch
         } else {
             Epoch::ENDED
         };
         let claim = self.settings.claim(epoch, Arc::default(), 0).await?;
+
         // An interrupted swap has dropped foreign keys, and may have left old tables.
         if let Some(keys) = record.batch.as_ref().and_then(|batch| batch.swap.as_ref()) {
-            let (rebuilt, project) = (record.rebuilt(), self.settings.with_project(Clone::clone)?);
+            let rebuilt = record.rebuilt();
+            let project = self.settings.with_project(Clone::clone)?;
             let mut session = self.ddl_session(&*claim, &rebuilt, true).await?;
-            let swapped = self
-                .settings
-                .rebuilder()?
-                .swap(&project, &rebuilt, keys, &mut *session)
-                .await;
+            let rebuilder = self.settings.rebuilder()?;
+            let swapped = rebuilder.swap(&project, &rebuilt, keys, &mut *session).await;
             session.close().await;
-            swapped?.into_iter().for_each(|warning| context.log.warn(warning));
+            for warning in swapped? {
+                context.log.warn(warning);
+            }
         }
-        let shadowed = record
+
+        let shadowed: Vec<RebuiltTable> = record
             .tables
             .iter()
-            .filter(|(_, t)| t.mode == CopyMode::Rebuild && !t.is_view);
-        let shadowed: Vec<RebuiltTable> = shadowed
+            .filter(|(_, table)| table.may_have_shadow())
             .map(|(name, table)| rebuilt_table(name, table, false))
             .collect();
         self.drop_shadows(context, &*claim, &shadowed).await?;
+
         self.settings.copy_sink.forget(&self.settings.claimant).await
     }
 }

@@ -14,16 +14,20 @@ impl TableStates {
         is_affected: impl Fn(&TableName) -> bool,
         reason: &str,
     ) -> Result<(), Failure> {
-        let (listed, now_ms) = (self.settings.selection()?.listed, self.settings.metadata.now_ms());
+        let listed = self.settings.selection()?.listed;
+        let now_ms = self.settings.metadata.now_ms();
+
         self.update(|record| {
-            for (name, destination) in listed.into_iter().filter(|(name, _)| is_affected(name)) {
-                record.miss_changes(
-                    &name,
-                    DetachedTable::waiting(destination, CopyMode::Repair, reason.to_owned(), now_ms),
-                );
+            for (name, destination) in listed {
+                if is_affected(&name) {
+                    let repair =
+                        DetachedTable::waiting(destination, CopyMode::Repair, reason.to_owned(), now_ms);
+                    record.miss_changes(&name, repair);
+                }
             }
         })
         .await?;
+
         self.report().await
     }
 }

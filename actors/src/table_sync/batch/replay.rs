@@ -15,16 +15,18 @@ impl TableStates {
         self.record().replay_end.clone()
     }
 
-    /// At the first run: records the end of the replay, and lets the tables wait for a copy on which a change cannot be applied
-    /// twice. Says whether it has done so now.
+    /// At the first run: records the end of the replay. Tables to which a change cannot be applied twice wait for a copy instead.
+    /// Says whether it has done so now.
     pub(crate) async fn begin_replay(&self, pairs: &[TablePair]) -> Result<bool, Failure> {
         if !self.settings.replays_onto_backup || self.replay_end().is_some() {
             return Ok(false);
         }
-        let end = (self.settings.source)(None)?.current_position().await?;
+
+        let end = self.settings.source_log_end().await?;
         let now_ms = self.settings.metadata.now_ms();
         let ties = self.streaming.lock().ties();
         let children: BTreeSet<_> = ties.iter().map(|(child, _)| child).collect();
+
         self.update(|record| {
             for pair in pairs {
                 let name = &pair.source.name;
@@ -35,6 +37,7 @@ impl TableStates {
                 } else {
                     continue;
                 };
+
                 let destination = pair.destination.name.clone();
                 let table = DetachedTable::waiting(destination, CopyMode::Recopy, reason.to_owned(), now_ms);
                 record.detach(name, table);

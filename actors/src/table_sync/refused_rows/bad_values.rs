@@ -28,7 +28,7 @@ pub struct SkippedChange {
 }
 
 impl SkippedChange {
-    /// Up to `limit` of those of a table, one for each row.
+    /// Reads up to `limit` of a table's skipped changes, one for each row.
     ///
     /// # Errors
     /// Those of the destination; `OMS-APPLY-0008` when a record cannot be read.
@@ -37,20 +37,17 @@ impl SkippedChange {
         table: &TableName,
         limit: u32,
     ) -> Result<Vec<Self>, Failure> {
-        let parse = |record: &Record| {
-            serde_json::from_slice(&record.content).map_err(|_| {
-                Failure::new(
-                    codes::apply::INTERNAL,
-                    "the record of a skipped change is damaged",
-                )
-            })
-        };
-        records
-            .read(&list(table), 0, limit)
-            .await?
-            .iter()
-            .map(parse)
-            .collect()
+        let stored = records.read(&list(table), 0, limit).await?;
+        stored.iter().map(Self::parse).collect()
+    }
+
+    fn parse(record: &Record) -> Result<Self, Failure> {
+        serde_json::from_slice(&record.content).map_err(|_| {
+            Failure::new(
+                codes::apply::INTERNAL,
+                "the record of a skipped change is damaged",
+            )
+        })
     }
 
     fn record(&self) -> Result<Record, Failure> {
@@ -67,6 +64,7 @@ impl SkippedChange {
     }
 }
 
+/// The group of record lists that belongs to a table.
 fn group(table: &TableName) -> String {
     format!(
         "skipped-{:08x}{:08x}",
@@ -75,6 +73,7 @@ fn group(table: &TableName) -> String {
     )
 }
 
+/// The list of records that holds a table's skipped changes.
 fn list(table: &TableName) -> String {
     format!("{}/rows", group(table))
 }
@@ -83,20 +82,20 @@ fn is_bad_value(code: ErrorCode) -> bool {
     code == codes::dst::VALUE_NOT_REPRESENTABLE
 }
 
-/// Also a row that is not as expected, which an earlier skip may explain.
+/// Whether the error is a bad value, or a missing or existing row, which an earlier skip may explain.
 fn is_refusal(code: ErrorCode) -> bool {
     is_bad_value(code) || [codes::apply::ROW_MISSING, codes::apply::ROW_EXISTS].contains(&code)
 }
 
 impl TableStates {
-    /// Whether this failure of a run is the first bad value, so that the next run skips it. Until then no savepoints are paid for.
+    /// Whether this failure of a run is the first bad value, so that the next run skips it. Until then writes need no savepoints.
     pub(crate) fn begins_to_skip(&self, failure: &Failure) -> bool {
         self.settings.skips_bad_values.is_some()
             && is_bad_value(failure.code())
             && !self.expects_bad_values.swap(true, Ordering::Relaxed)
     }
 
-    /// The claim for a run of these tables.
+    /// The claim for a run of these tables. Once bad values are expected, its appliers skip them.
     pub(crate) fn skipping_bad_values(
         self: &Arc<Self>,
         claim: Arc<dyn Claim>,
@@ -104,32 +103,39 @@ impl TableStates {
     ) -> Arc<dyn Claim> {
         let is_needed =
             self.expects_bad_values.load(Ordering::Relaxed) || !self.record().incomplete.is_empty();
-        match self.settings.skips_bad_values.clone().filter(|_| is_needed) {
-            None => claim,
-            Some(dialect) => Arc::new(LayeredClaim {
-                claim,
-                layer: Arc::new(SkipPolicy {
-                    states: self.clone(),
-                    pairs,
-                    dialect,
-                }),
-            }),
+        let Some(dialect) = &self.settings.skips_bad_values else {
+            return claim;
+        };
+        if !is_needed {
+            return claim;
         }
+
+        let layer = Arc::new(SkipPolicy {
+            states: self.clone(),
+            pairs,
+            dialect: dialect.clone(),
+        });
+        Arc::new(LayeredClaim { claim, layer })
     }
 
     /// Makes a skip durable and known to the metadata. That must precede the commit of its transaction.
     async fn note_skipped(&self, skipped: &SkippedChange, cause: ParkCause) -> Result<(), Failure> {
         let _alone = self.skipping.lock().await;
-        let ((context, claim), name) = (self.owner()?, &skipped.table);
+        let (context, claim) = self.owner()?;
+        let name = &skipped.table;
+
         if !self.record().incomplete.contains_key(name) {
             context.log.error(format!(
                 "{name} is incomplete: a change is skipped: {}",
                 skipped.cause
             ));
             let since = (cause, self.settings.metadata.now_ms());
-            self.update(|record| drop(record.incomplete.insert(name.clone(), since)))
-                .await?;
+            self.update(|record| {
+                record.incomplete.insert(name.clone(), since);
+            })
+            .await?;
         }
+
         claim.record_writer()?.put(&[skipped.record()?]).await?;
         self.report().await
     }
@@ -137,15 +143,11 @@ impl TableStates {
     /// Removes the keys of these tables' skipped changes.
     pub(crate) async fn forget_skipped(&self, tables: &[TableName]) -> Result<(), Failure> {
         let record = self.record();
-        for table in tables
-            .iter()
-            .filter(|table| record.incomplete.contains_key(table))
-        {
-            self.owner()?
-                .1
-                .record_writer()?
-                .remove_lists(&group(table))
-                .await?;
+        for table in tables {
+            if record.incomplete.contains_key(table) {
+                let (_, claim) = self.owner()?;
+                claim.record_writer()?.remove_lists(&group(table)).await?;
+            }
         }
         Ok(())
     }
@@ -158,7 +160,7 @@ struct SkipPolicy {
 }
 
 impl SkipPolicy {
-    /// Gets past the refusal of a single change, or gives it back.
+    /// Skips or overwrites a single change that was refused. Returns the refusal as the error if neither is allowed.
     async fn resolve(
         &self,
         applier: &mut dyn Applier,
@@ -166,30 +168,28 @@ impl SkipPolicy {
         mut refusal: Failure,
     ) -> Result<(), Failure> {
         // A foreign key action has no single key to record.
-        let Some(pair) = self.pairs.get(op.table as usize).filter(|_| !op.cascades) else {
+        if op.cascades {
+            return Err(refusal);
+        }
+        let Some(pair) = self.pairs.get(op.table as usize) else {
             return Err(refusal);
         };
         let name = &pair.source.name;
+
+        // A row is missing or in the way. Only an earlier skip in this table excuses that.
         if !is_bad_value(refusal.code()) {
             if !self.states.record().incomplete.contains_key(name) {
                 return Err(refusal);
             }
-            let overwriting = match pair.key {
-                Some(_) => RowOp {
-                    mode: ApplyMode::Safe,
-                    ..op.clone()
-                },
-                None if op.after.is_none() => return Ok(()),
-                None => RowOp {
-                    before: None,
-                    ..op.clone()
-                },
+            let Some(overwriting) = overwriting_change(op, pair) else {
+                return Ok(());
             };
             match applier.try_write(&[overwriting], is_refusal).await? {
                 Some(again) => refusal = again,
                 None => return Ok(()),
             }
         }
+
         let skipped = SkippedChange {
             table: name.clone(),
             change: FailedChange::describe(op, pair, &*self.dialect, &*server_charsets()),
@@ -198,6 +198,23 @@ impl SkipPolicy {
         self.states
             .note_skipped(&skipped, ParkCause::from(&refusal))
             .await
+    }
+}
+
+/// The change in a form that does not depend on the destination's row. `None` for a delete without a key: its row is not there.
+fn overwriting_change(op: &RowOp, pair: &TablePair) -> Option<RowOp> {
+    if pair.key.is_some() {
+        Some(RowOp {
+            mode: ApplyMode::Safe,
+            ..op.clone()
+        })
+    } else if op.after.is_some() {
+        Some(RowOp {
+            before: None,
+            ..op.clone()
+        })
+    } else {
+        None
     }
 }
 
@@ -227,11 +244,13 @@ impl Applier for SkippingApplier {
     async fn write(&mut self, ops: &[RowOp]) -> Result<(), Failure> {
         let mut parts = vec![ops];
         while let Some(part) = parts.pop() {
-            match (self.applier.try_write(part, is_refusal).await?, part) {
-                (None, _) => {}
-                (Some(refusal), []) => return Err(refusal),
-                (Some(refusal), [op]) => self.policy.resolve(&mut *self.applier, op, refusal).await?,
-                (Some(_), _) => {
+            let Some(refusal) = self.applier.try_write(part, is_refusal).await? else {
+                continue;
+            };
+            match part {
+                [] => return Err(refusal),
+                [op] => self.policy.resolve(&mut *self.applier, op, refusal).await?,
+                _ => {
                     let (first, second) = part.split_at(part.len() / 2);
                     parts.extend([second, first]);
                 }

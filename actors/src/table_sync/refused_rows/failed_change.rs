@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use oms_apply::{DdlHandler, EventSource, RowByRow, SyncConfig, SyncPlan, Synchronizer};
+use oms_apply::{ApplyProgress, DdlHandler, EventSource, RowByRow, SyncConfig, SyncPlan, Synchronizer};
 use oms_charset::Charsets;
 use oms_core::{
     ApplyCheckpoint, ChangeKind, Claim, ColumnPair, Failure, LayeredClaim, Record, RecordReader, Row, RowOp,
@@ -12,9 +12,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Context, ReportedFact, SyncBlocker};
 
-/// The list of records that holds it. It is kept at the destination, because row values belong in no log and no metadata.
+/// The list of records that holds the failed change. It is kept at the destination, because row values belong in no log and no metadata.
 const RECORD_LIST: &str = "failed-change";
-/// Bytes of a condition, so that it fits into a record.
+/// The most bytes of a condition, so that it fits into a record.
 const CONDITION_BYTES: usize = 8 << 10;
 
 /// A change that the destination refused.
@@ -50,16 +50,16 @@ impl FailedChange {
         }
     }
 
-    /// The last one that incremental synchronization noted.
+    /// Reads the last failed change that incremental synchronization recorded.
     ///
     /// # Errors
     /// Those of the destination; `OMS-APPLY-0008` when the record cannot be read.
     pub async fn read(records: &dyn RecordReader) -> Result<Option<Self>, Failure> {
         let found = records.read(RECORD_LIST, 0, 1).await?;
-        let parsed = found
-            .first()
-            .map(|record| serde_json::from_slice(&record.content));
-        parsed.transpose().map_err(|_| {
+        let Some(record) = found.first() else {
+            return Ok(None);
+        };
+        serde_json::from_slice(&record.content).map(Some).map_err(|_| {
             Failure::new(
                 codes::apply::INTERNAL,
                 "the record of the failed change is damaged",
@@ -89,7 +89,7 @@ pub(crate) struct FailedChangeSearch<'a> {
     pub(crate) claim: Arc<dyn Claim>,
     pub(crate) checkpoint: ApplyCheckpoint,
     pub(crate) log: &'a dyn EventSource,
-    /// The run that failed had begun no later transaction.
+    /// The number of the last transaction that the failed run had begun.
     pub(crate) last_number: u64,
     /// The dialect and character sets that format the key. `None`: only its table is wanted.
     pub(crate) key_format: Option<(&'a dyn SqlDialect, &'a dyn Charsets)>,
@@ -107,14 +107,10 @@ impl FailedChangeSearch<'_> {
             claim: self.claim.clone(),
             layer: row_by_row.clone(),
         };
+
         let mut progress = serial.progress();
         let passed = async {
-            let beyond = |now: &oms_apply::ApplyProgress| {
-                now.watermark
-                    .as_ref()
-                    .is_some_and(|w| w.applied > self.last_number)
-            };
-            let _ = progress.wait_for(beyond).await;
+            let _ = progress.wait_for(|now| has_passed(now, self.last_number)).await;
         };
         let ended = tokio::select! {
             ended = serial.run(&claim, self.log, self.checkpoint, &context.cancel) => ended,
@@ -126,15 +122,11 @@ impl FailedChangeSearch<'_> {
             (Err(failure), Some(op)) if is_about_a_row(&failure) => (failure.without_batch(), op),
             (Err(failure), _) => return Err(failure),
         };
-        // A constraint that is checked at the commit names its table, and no row.
-        let has_row = op.before.is_some() || op.after.is_some();
-        let pair = match has_row {
-            true => pairs.get(op.table as usize),
-            false => pairs
-                .iter()
-                .find(|pair| Some(&pair.source.name) == failure.table()),
+
+        let Some(origin) = &op.origin else {
+            return Ok(Some(failure));
         };
-        let (Some(origin), Some(pair)) = (&op.origin, pair) else {
+        let Some(pair) = refused_table(&pairs, &op, &failure) else {
             return Ok(Some(failure));
         };
         let (place, position) = match &origin.id {
@@ -146,6 +138,7 @@ impl FailedChangeSearch<'_> {
             .context(&description)
             .at_position(position.clone())
             .of_table(&pair.source.name);
+
         let Some((dialect, charsets)) = self.key_format else {
             return Ok(Some(failure));
         };
@@ -154,11 +147,14 @@ impl FailedChangeSearch<'_> {
             position,
             ..FailedChange::describe(&op, pair, dialect, charsets)
         };
-        if has_row && let Err(why) = keep(&*self.claim, &change).await {
+        if has_row(&op)
+            && let Err(why) = keep(&*self.claim, &change).await
+        {
             context
                 .log
                 .warn(format!("the key of the failed change is not kept: {why}"));
         }
+
         if self.parks {
             return Ok(Some(failure));
         }
@@ -173,6 +169,29 @@ impl FailedChangeSearch<'_> {
     }
 }
 
+/// Whether a run has applied a transaction after the one with this number.
+fn has_passed(progress: &ApplyProgress, number: u64) -> bool {
+    progress
+        .watermark
+        .as_ref()
+        .is_some_and(|watermark| watermark.applied > number)
+}
+
+fn has_row(op: &RowOp) -> bool {
+    op.before.is_some() || op.after.is_some()
+}
+
+/// The table of a refused change. A constraint that is checked at the commit names its table in the failure, and no row.
+fn refused_table<'p>(pairs: &'p [TablePair], op: &RowOp, failure: &Failure) -> Option<&'p TablePair> {
+    if has_row(op) {
+        pairs.get(op.table as usize)
+    } else {
+        pairs
+            .iter()
+            .find(|pair| Some(&pair.source.name) == failure.table())
+    }
+}
+
 fn kind_of(op: &RowOp) -> ChangeKind {
     match (&op.before, &op.after) {
         (None, _) => ChangeKind::Insert,
@@ -181,7 +200,8 @@ fn kind_of(op: &RowOp) -> ChangeKind {
     }
 }
 
-/// Finds the row by its key; by all columns that it carries without one, or if it stands for the action of a foreign key.
+/// The SQL condition that finds the row by its key. It uses all columns of the row if the table has no key, or if the change
+/// stands for the action of a foreign key.
 fn condition(
     pair: &TablePair,
     row: &Row,
@@ -189,34 +209,41 @@ fn condition(
     dialect: &dyn SqlDialect,
     charsets: &dyn Charsets,
 ) -> String {
-    let key = pair.key.as_ref().filter(|_| !cascades);
+    let key = if cascades { None } else { pair.key.as_ref() };
     let columns: Vec<&ColumnPair> = match key {
         Some(key) => key.iter().filter_map(|at| pair.columns.get(*at)).collect(),
         None => pair.columns.iter().collect(),
     };
+
     let mut parts = Vec::new();
     let mut bytes = 0;
     for at in columns {
-        let (from, to) = (
-            pair.source.columns.get(at.source),
-            pair.destination.columns.get(at.destination),
-        );
-        let value = row.get(at.source);
-        let (Some(from), Some(to), false) = (from, to, value.is_absent()) else {
+        let Some(from) = pair.source.columns.get(at.source) else {
             continue;
         };
+        let Some(to) = pair.destination.columns.get(at.destination) else {
+            continue;
+        };
+        let value = row.get(at.source);
+        if value.is_absent() {
+            continue;
+        }
+
         let part = match key {
             Some(_) => dialect.key_condition(&to.name, &from.ty, value, charsets),
             None => dialect.exact_condition(&to.name, &from.ty, value, charsets),
         };
-        let part = part.ok().filter(|part| bytes + part.len() <= CONDITION_BYTES);
-        let part = part.unwrap_or_else(|| format!("TRUE /* column {} is not shown */", at.destination + 1));
+        let part = match part {
+            Ok(part) if bytes + part.len() <= CONDITION_BYTES => part,
+            _ => format!("TRUE /* column {} is not shown */", at.destination + 1),
+        };
         bytes += part.len();
         parts.push(part);
     }
     parts.join(" AND ")
 }
 
+/// Stores the change at the destination, in place of an earlier one.
 async fn keep(claim: &dyn Claim, change: &FailedChange) -> Result<(), Failure> {
     let content =
         serde_json::to_vec(change).map_err(|e| Failure::new(codes::apply::INTERNAL, e.to_string()))?;

@@ -1,20 +1,28 @@
-//! One run of the apply engine: claims the destination, plans the run, and applies the change log until the engine ends.
+//! One run of the apply engine: plans the run, builds the engine, and applies the change log until the engine ends.
 
-use std::{cmp::Ordering, collections::BTreeMap, sync::Arc, time::Duration};
-
-use oms_apply::{SyncEnd, SyncPlan, Synchronizer, resume_or_initialize};
-use oms_core::{
-    AppliedSet, ApplyCheckpoint, ClaimToken, Failure, Position, SinkOptions, TableMap, TablePair,
+use std::{
+    cmp::Ordering,
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
 };
+
+use oms_apply::{SyncConfig, SyncEnd, SyncPlan, Synchronizer};
+use oms_core::{Claim, Failure, Position, TableMap, TablePair, Watermark};
 use tokio_util::sync::CancellationToken;
 
-use super::{IncrSync, SettleTarget, numbering, progress::note_applied, table_map, tables::SchemaOrigin};
+use super::{
+    IncrSync,
+    apply_loop::ApplySession,
+    claim::ClaimedRun,
+    numbering,
+    progress::{ProgressSources, note_applied},
+    schema_origin::SchemaOrigin,
+    table_map,
+};
 use crate::{
     Context,
-    change_log::{
-        followed_log::CurrentLogHandle,
-        log_feed::{LogEventSource, PositionIndex},
-    },
+    change_log::{followed_log::CurrentLogHandle, log_feed::PositionIndex},
     table_sync::{TableCoordinator, copy::run_input::ApplyRunInput},
 };
 
@@ -23,133 +31,76 @@ const APPLIED_REPORT_INTERVAL: Duration = Duration::from_secs(5);
 /// The interval of that report where the source waits for it.
 const AWAITED_REPORT_INTERVAL: Duration = Duration::from_millis(100);
 
+/// The engine of one run, with its plan and its claim.
+pub(super) struct EngineRun {
+    engine: Arc<Synchronizer>,
+    claim: Arc<dyn Claim>,
+    /// Asks the engine to finish what it has begun, and to end.
+    drain: CancellationToken,
+    pub(super) plan: SyncPlan,
+}
+
+impl EngineRun {
+    /// The watermark that the engine has reached, if it has published one.
+    pub(super) fn watermark(&self) -> Option<Watermark> {
+        self.engine.progress().borrow().watermark.clone()
+    }
+
+    /// Lets the coordinator watch the run, and drain it when a batch of copies must begin or end.
+    async fn watch_copies(&self, coordinator: Option<&TableCoordinator>) -> Result<(), Failure> {
+        match coordinator {
+            Some(coordinator) => {
+                coordinator
+                    .watch_main_stream(self.engine.progress(), &self.drain)
+                    .await
+            }
+            None => std::future::pending().await,
+        }
+    }
+}
+
 impl IncrSync {
-    fn token(context: &Context) -> ClaimToken {
-        ClaimToken {
-            component: context.id.clone(),
-            epoch: context.epoch,
+    /// The engine's configuration, before it is adjusted to a single run.
+    pub(super) fn base_config(&self) -> SyncConfig {
+        let config = self.settings.config.clone();
+        if self.settings.publishes {
+            config.for_messages(self.sink.heartbeat())
+        } else {
+            config
         }
     }
 
-    pub(super) async fn claim(
+    /// Decides where a run ends, how it resolves conflicts and what it applies in safe mode. Returns `None` if the component
+    /// was stopped.
+    pub(super) async fn plan_run(
         &self,
         context: &Context,
-        pairs: Arc<Vec<TablePair>>,
-    ) -> Result<ApplyRunInput, Failure> {
-        let options = SinkOptions {
-            tables: pairs.clone(),
-            lanes: self.settings.config.lanes,
+        session: &mut ApplySession,
+        claimed: &mut ClaimedRun,
+    ) -> Result<Option<SyncPlan>, Failure> {
+        let settle_stop = self.settle_stop().await?;
+        let stop_at = claimed.until.clone().or(settle_stop);
+
+        let linking = Box::pin(self.link(context, &claimed.input, &mut session.resolution));
+        let Some(link) = context.cancel.run_until_cancelled(linking).await else {
+            return Ok(None);
         };
-        context.progress.advance();
-        let claim = match self.sink.claim(Self::token(context), options).await {
-            Ok(claim) => claim,
-            Err(failure) => return Err(self.reclaim_after(context, failure).await),
-        };
+        claimed.input.link = link?;
+
+        let mut plan = self.plan(&claimed.input, stop_at);
         if let Some(states) = &self.table_states {
-            states.renew(context, claim.clone());
+            plan.safe_until = states.settings.safe_until(plan.safe_until).await?;
         }
-        let restart = match &self.guard {
-            Some(guard) => Box::pin(guard.admit(context, &*claim)).await?,
-            None => None,
-        };
-        let start = restart.as_ref().unwrap_or(&self.settings.start);
-        let mut checkpoint = resume_or_initialize(&*claim, start).await?;
-        if checkpoint.watermark.position.ends_polling_cycle() {
-            Box::pin(numbering::end_at_cycle(context, &*claim, &mut checkpoint)).await?;
-        }
-        if self.settings.source_awaits_apply {
-            // These numbers may name other transactions by now.
-            checkpoint.above = AppliedSet::default();
-        }
-        for number in &self.recovery.interventions.skipped {
-            if !checkpoint.contains(*number) {
-                context.log.warn(format!("transaction {number} is skipped"));
-                checkpoint.above.insert(*number);
-            }
-        }
-        context.progress.update(|p| p.work = None);
-        context.log.info(format!(
-            "claimed as {}.{}; continuing after transaction {} at {}",
-            context.epoch,
-            claim.number(),
-            checkpoint.watermark.applied,
-            checkpoint.watermark.position
-        ));
-        Ok(ApplyRunInput {
-            pairs,
-            claim,
-            checkpoint,
-            link: None,
-        })
+        Ok(Some(plan))
     }
 
-    /// Claims without tables after a table has failed a claim, and gives that failure back. The failed claim may have fenced the
-    /// one under which the table would be parked.
-    async fn reclaim_after(&self, context: &Context, failure: Failure) -> Failure {
-        let passes = failure.is_transient() || failure.is_fenced();
-        let Some(states) = self.table_states.as_ref().filter(|_| !passes) else {
-            return failure;
-        };
+    fn plan(&self, input: &ApplyRunInput, stop_at: Option<Position>) -> SyncPlan {
+        let tables = table_map(&input.pairs);
+        let skip_until = self.snapshots_from(&input.checkpoint.watermark.position, &tables);
+        let always_safe = self.safe_mode_tables(&tables);
 
-        let options = SinkOptions {
-            tables: Arc::default(),
-            lanes: self.settings.config.lanes,
-        };
-        match self.sink.claim(Self::token(context), options).await {
-            Ok(claim) => {
-                states.renew(context, claim);
-                failure
-            }
-            Err(other) => {
-                context.log.warn(format!("the claim has failed: {failure}"));
-                other
-            }
-        }
-    }
-
-    /// The checkpoint's position, if it has settled there.
-    ///
-    /// The checkpoint is that of a claim, so no earlier owner adds to it; without transactions above the watermark it is
-    /// one position of the log. Before the end of full import the copied rows are ahead of it, so it is not where they stand.
-    pub(super) fn settled<'c>(
-        &self,
-        settle: &SettleTarget,
-        checkpoint: &'c ApplyCheckpoint,
-    ) -> Option<&'c Position> {
-        let at = &checkpoint.watermark.position;
-        let far_enough = settle.position.as_ref().is_none_or(|target| at >= target);
-        let replays = !settle.is_log_end && self.safe_until().is_some_and(|end| *at < end);
-        (checkpoint.above.is_empty() && far_enough && !replays).then_some(at)
-    }
-
-    /// Changes up to here may be at the destination already.
-    pub(super) fn safe_until(&self) -> Option<Position> {
-        let replayed = || self.table_states.as_ref()?.replay_end();
-        self.settings.safe_until.clone().or_else(replayed)
-    }
-
-    pub(super) fn plan(
-        &self,
-        pairs: Arc<Vec<TablePair>>,
-        from: &Position,
-        stop_at: Option<Position>,
-    ) -> SyncPlan {
-        let tables = TableMap::new(pairs.iter().map(|p| p.source.clone()).collect());
-        let skip_until: BTreeMap<u32, Position> = self
-            .settings
-            .snapshots
-            .iter()
-            .filter(|(_, position)| position.partial_cmp(from) != Some(Ordering::Less))
-            .filter_map(|(name, position)| tables.find(name).map(|i| (i, position.clone())))
-            .collect();
-        let mut always_safe = self.settings.always_safe.among(&tables);
-        let damaged = self
-            .table_states
-            .iter()
-            .flat_map(|states| states.awaiting_repair());
-        always_safe.extend(damaged.filter_map(|name| tables.find(&name)));
         SyncPlan {
-            tables: pairs,
+            tables: input.pairs.clone(),
             foreign_keys: Vec::new(),
             skip_until,
             safe_until: self.safe_until(),
@@ -158,86 +109,160 @@ impl IncrSync {
         }
     }
 
-    pub(super) fn feed(
-        &self,
-        context: &Context,
-        tables: Arc<TableMap>,
-        marks: Arc<PositionIndex>,
-        link: Arc<CurrentLogHandle>,
-    ) -> LogEventSource {
-        LogEventSource {
-            log_registry: self.log_registry.clone(),
-            project: self
-                .settings
-                .log_project
-                .clone()
-                .unwrap_or_else(|| context.id.project().clone()),
-            reader: context.id.project().clone(),
-            source: self.source.clone(),
-            tables,
-            marks,
-            link,
-            log: context.log.clone(),
+    /// The positions of the snapshots that are not before `from`, by table number.
+    fn snapshots_from(&self, from: &Position, tables: &TableMap) -> BTreeMap<u32, Position> {
+        let mut snapshots = BTreeMap::new();
+        for (name, position) in &self.settings.snapshots {
+            let is_passed = position.partial_cmp(from) == Some(Ordering::Less);
+            if !is_passed && let Some(number) = tables.find(name) {
+                snapshots.insert(number, position.clone());
+            }
+        }
+        snapshots
+    }
+
+    /// The numbers of the tables that stay in safe mode for the whole run.
+    fn safe_mode_tables(&self, tables: &TableMap) -> BTreeSet<u32> {
+        let mut numbers = self.settings.always_safe.among(tables);
+        if let Some(states) = &self.table_states {
+            for name in states.awaiting_repair() {
+                numbers.extend(tables.find(&name));
+            }
+        }
+        numbers
+    }
+
+    /// The position up to which changes may be at the destination already.
+    pub(super) fn safe_until(&self) -> Option<Position> {
+        match &self.settings.safe_until {
+            Some(end) => Some(end.clone()),
+            None => self.table_states.as_ref()?.replay_end(),
         }
     }
 
-    /// Applies until the engine ends.
-    pub(super) async fn round(
+    /// Builds the engine of a run, as the successor of the session's last one.
+    pub(super) fn build_engine(
         &self,
         context: &Context,
-        synchronizer: &Synchronizer,
-        round: ApplyRunInput,
-        definitions: &SchemaOrigin,
-        coordinator: Option<&TableCoordinator>,
-        drain: &CancellationToken,
-        caught_up: &mut bool,
-    ) -> Result<Option<SyncEnd>, Failure> {
-        let list = match definitions {
-            SchemaOrigin::Replicated(_, list) => Some(&**list),
-            SchemaOrigin::Catalog | SchemaOrigin::Manual(_) => None,
-        };
-        let tables = table_map(&round.pairs, definitions.tracks_ddl() || self.follows_catalog());
-        let marks = Arc::new(PositionIndex::default());
-        let link = Arc::new(CurrentLogHandle::default());
-        let log = self.feed(context, tables.clone(), Arc::default(), Arc::default());
-        let numbered = Box::pin(numbering::check(&round.checkpoint, &*self.source, &log));
-        match context.cancel.run_until_cancelled(numbered).await {
-            Some(checked) => checked?,
-            None => return Ok(None),
-        }
-        let feed = self.feed(context, tables, marks.clone(), link.clone());
-        let progress = synchronizer.progress();
-        let first = round.checkpoint.watermark.position.clone();
-        let pause = match self.settings.source_awaits_apply {
-            true => AWAITED_REPORT_INTERVAL,
-            false => APPLIED_REPORT_INTERVAL,
-        };
-        let note = note_applied(context, first, progress.clone(), pause, &self.counters.noted_at);
-        let attend = async {
-            match coordinator {
-                Some(coordinator) => {
-                    coordinator
-                        .watch_main_stream(synchronizer.progress(), drain)
-                        .await
-                }
-                None => std::future::pending().await,
+        session: &mut ApplySession,
+        claimed: &ClaimedRun,
+        plan: SyncPlan,
+        config: &SyncConfig,
+    ) -> EngineRun {
+        let engine = match session.engine.take() {
+            Some(previous) => previous.succeeded_by(plan.clone()),
+            None => {
+                Synchronizer::new(plan.clone(), config.clone()).counting(self.statistics(context).clone())
             }
         };
-        let publish = self.publish_progress(
-            context,
-            progress,
-            synchronizer.counters(),
-            marks,
-            link,
-            list,
-            coordinator,
-            caught_up,
-        );
+
+        // A heartbeat says that all earlier changes were sent, which is false while a table is detached.
+        let mut config = config.clone();
+        if config.heartbeat.is_some() && !self.detached().is_empty() {
+            config.heartbeat = None;
+        }
+
+        let drain = CancellationToken::new();
+        let engine = engine
+            .with_config(claimed.input.engine_config(config))
+            .following(claimed.ddl.clone())
+            .remembering(self.recovery.failure_memory.clone())
+            .draining(drain.clone());
+        let engine = Arc::new(engine);
+        session.engine = Some(engine.clone());
+
+        EngineRun {
+            engine,
+            claim: claimed.input.claim.clone(),
+            drain,
+            plan,
+        }
+    }
+
+    /// Runs the engine until it ends, and watches the project's topology meanwhile.
+    pub(super) async fn run_engine(
+        &self,
+        context: &Context,
+        session: &mut ApplySession,
+        origin: &SchemaOrigin,
+        run: &EngineRun,
+        input: ApplyRunInput,
+    ) -> Result<SyncEnd, Failure> {
+        let coordinator = session.coordinator.as_ref();
+        let applying =
+            Box::pin(self.apply_log(context, origin, run, input, coordinator, &mut session.caught_up));
+        let watching =
+            Box::pin(self.watch_topology(context, &mut session.resolution, &*run.claim, &run.drain));
+
         tokio::select! {
-            end = round.run(synchronizer, feed, self.table_states.as_ref(), &context.cancel) => end.map(Some),
-            failed = publish => failed.map(|()| None),
-            failed = note => failed.map(|()| None),
-            failed = attend => failed.map(|()| None),
+            end = applying => end,
+            failed = watching => failed.map(|()| SyncEnd::Cancelled),
+        }
+    }
+
+    /// Applies the change log until the engine ends, and reports the progress meanwhile.
+    async fn apply_log(
+        &self,
+        context: &Context,
+        origin: &SchemaOrigin,
+        run: &EngineRun,
+        input: ApplyRunInput,
+        coordinator: Option<&TableCoordinator>,
+        caught_up: &mut bool,
+    ) -> Result<SyncEnd, Failure> {
+        let tables = self.decoded_tables(&input.pairs, origin);
+
+        let log = self.feed(context, tables.clone(), Arc::default(), Arc::default());
+        let checking = Box::pin(numbering::check(&input.checkpoint, &*self.source, &log));
+        match context.cancel.run_until_cancelled(checking).await {
+            Some(checked) => checked?,
+            None => return Ok(SyncEnd::Cancelled),
+        }
+
+        let positions = Arc::new(PositionIndex::default());
+        let current_log = Arc::new(CurrentLogHandle::default());
+        let feed = self.feed(context, tables, positions.clone(), current_log.clone());
+        let sources = ProgressSources {
+            engine: run.engine.progress(),
+            counters: run.engine.counters(),
+            positions,
+            current_log,
+            table_list: origin.table_list(),
+            coordinator,
+        };
+
+        let noting = note_applied(
+            context,
+            input.checkpoint.watermark.position.clone(),
+            sources.engine.clone(),
+            self.applied_report_interval(),
+            &self.counters.noted_at,
+        );
+        let publishing = self.publish_progress(context, sources, caught_up);
+
+        tokio::select! {
+            end = input.run(&run.engine, feed, self.table_states.as_ref(), &context.cancel) => end,
+            failed = publishing => failed.map(|()| SyncEnd::Cancelled),
+            failed = noting => failed.map(|()| SyncEnd::Cancelled),
+            failed = run.watch_copies(coordinator) => failed.map(|()| SyncEnd::Cancelled),
+        }
+    }
+
+    /// The tables whose changes a run decodes.
+    pub(super) fn decoded_tables(&self, pairs: &[TablePair], origin: &SchemaOrigin) -> Arc<TableMap> {
+        let tables = table_map(pairs);
+        if origin.tracks_ddl() || self.follows_catalog() {
+            Arc::new(tables.following_definitions())
+        } else {
+            Arc::new(tables)
+        }
+    }
+
+    fn applied_report_interval(&self) -> Duration {
+        if self.settings.source_awaits_apply {
+            AWAITED_REPORT_INTERVAL
+        } else {
+            APPLIED_REPORT_INTERVAL
         }
     }
 }

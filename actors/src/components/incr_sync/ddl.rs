@@ -6,9 +6,9 @@ use async_trait::async_trait;
 use oms_apply::{AfterDdl, DdlHandler};
 use oms_core::{Claim, Failure, LoggedDdl, TablePair, Watermark};
 use oms_plan::ProjectRole;
-use oms_transform::{MergedSource, MergedTables};
+use oms_transform::MergedTables;
 
-use super::{IncrSync, tables::SchemaOrigin, truncation::Truncation};
+use super::{IncrSync, schema_origin::SchemaOrigin, truncation::Truncation};
 use crate::{
     definitions::{ParsedDdl, SchemaHistory, manual_ddl::ManualDdl},
     table_sync::{TableStates, copy::run_input::ApplyRunInput},
@@ -16,8 +16,8 @@ use crate::{
 
 /// Parses each statement of a run, and gives it to the table states and to the project's policy.
 pub(super) struct RunDdl {
-    definitions: SchemaOrigin,
-    /// The project may come to an emergency cut-over.
+    origin: SchemaOrigin,
+    /// Whether the DDL of stored routines is recorded, for an emergency cut-over.
     records_programs: bool,
     truncation: Option<Arc<Truncation>>,
     pub(super) states: Option<Arc<TableStates>>,
@@ -33,63 +33,86 @@ impl IncrSync {
     pub(super) fn ddl_handler(
         &self,
         run: &ApplyRunInput,
-        definitions: &SchemaOrigin,
+        origin: &SchemaOrigin,
         manual: &Arc<ManualDdl>,
     ) -> Arc<dyn DdlHandler> {
-        if let Some(history) = definitions.history() {
+        if let Some(history) = origin.history() {
             history.renew(run.claim.clone());
         }
+
+        let merged = match &self.schema.merged {
+            Some(source) => source.tables(),
+            None => Arc::default(),
+        };
         Arc::new(RunDdl {
-            definitions: definitions.clone(),
+            origin: origin.clone(),
             records_programs: self.role == ProjectRole::Standalone && !self.settings.publishes,
             truncation: self.schema.truncation.clone(),
             states: self.table_states.clone(),
             manual: manual.clone(),
             claim: run.claim.clone(),
             pairs: run.pairs.clone(),
-            merged: self
-                .schema
-                .merged
-                .as_ref()
-                .map(MergedSource::tables)
-                .unwrap_or_default(),
+            merged,
         })
     }
 }
 
 impl RunDdl {
     fn parse(&self, ddl: &LoggedDdl) -> ParsedDdl {
-        self.definitions
-            .history()
-            .map_or_else(|| ParsedDdl::new(ddl.clone(), None), |history| history.parse(ddl))
+        match self.origin.history() {
+            Some(history) => history.parse(ddl),
+            None => ParsedDdl::new(ddl.clone(), None),
+        }
     }
 
-    fn history_lacking(&self, program: &ParsedDdl) -> Option<&SchemaHistory> {
-        self.definitions
-            .history()
-            .filter(|history| self.records_programs && history.lacks_program(program))
+    /// The schema history, if the statement is about a stored routine and must still be recorded there.
+    fn history_lacking(&self, ddl: &ParsedDdl) -> Option<&SchemaHistory> {
+        if !self.records_programs {
+            return None;
+        }
+        self.origin.history().filter(|history| history.lacks_program(ddl))
     }
 
-    fn follows(&self) -> bool {
-        matches!(self.definitions, SchemaOrigin::Replicated(..))
+    fn replicates_ddl(&self) -> bool {
+        matches!(self.origin, SchemaOrigin::Replicated(..))
     }
 
     fn concerns_policy(&self, ddl: &ParsedDdl) -> bool {
-        match &self.definitions {
-            SchemaOrigin::Replicated(follower, _) => follower.concerns(&ddl.logged),
+        match &self.origin {
+            SchemaOrigin::Replicated(replicator, _) => replicator.concerns(&ddl.logged),
             SchemaOrigin::Manual(policy) => policy.concerns(ddl),
             SchemaOrigin::Catalog => self.truncation.is_some() || self.manual.concerns(&ddl.logged),
         }
     }
 
+    /// Whether the statement changes a detached table, or may make a table stale.
+    fn concerns_table_states(&self, ddl: &ParsedDdl) -> bool {
+        let Some(states) = &self.states else {
+            return false;
+        };
+        if states.change_of_detached(ddl).is_some() {
+            return true;
+        }
+
+        match states.stale_after(ddl, self.replicates_ddl()) {
+            Ok(stale) => !stale.is_empty(),
+            // `on_ddl` asks again, and can return the failure.
+            Err(_) => true,
+        }
+    }
+
     async fn apply_policy(&self, ddl: &ParsedDdl, watermark: &Watermark) -> Result<AfterDdl, Failure> {
-        match (&self.definitions, &self.truncation) {
-            _ if !self.concerns_policy(ddl) => Ok(AfterDdl::Continue),
+        if !self.concerns_policy(ddl) {
+            return Ok(AfterDdl::Continue);
+        }
+
+        match (&self.origin, &self.truncation) {
             (SchemaOrigin::Replicated(_, list), _) => Box::pin(list.on_ddl(&ddl.logged, watermark)).await,
             (SchemaOrigin::Manual(policy), _) => Box::pin(policy.on_ddl(ddl, watermark)).await,
-            (SchemaOrigin::Catalog, Some(rules)) => Box::pin(self.truncate(rules, &ddl.logged))
-                .await
-                .map(|()| AfterDdl::Continue),
+            (SchemaOrigin::Catalog, Some(rules)) => {
+                Box::pin(self.truncate(rules, &ddl.logged)).await?;
+                Ok(AfterDdl::Continue)
+            }
             (SchemaOrigin::Catalog, None) => Err(self.manual.stop(&ddl.logged).await),
         }
     }
@@ -99,14 +122,7 @@ impl RunDdl {
 impl DdlHandler for RunDdl {
     fn concerns(&self, ddl: &LoggedDdl) -> bool {
         let ddl = self.parse(ddl);
-        self.concerns_policy(&ddl)
-            || self.history_lacking(&ddl).is_some()
-            || self.states.as_ref().is_some_and(|states| {
-                states.change_of_detached(&ddl).is_some()
-                    || !states
-                        .stale_after(&ddl, self.follows())
-                        .is_ok_and(|stale| stale.is_empty())
-            })
+        self.concerns_policy(&ddl) || self.history_lacking(&ddl).is_some() || self.concerns_table_states(&ddl)
     }
 
     async fn on_ddl(&self, ddl: &LoggedDdl, watermark: &Watermark) -> Result<AfterDdl, Failure> {
@@ -114,20 +130,25 @@ impl DdlHandler for RunDdl {
         let Some(states) = &self.states else {
             return self.apply_policy(&ddl, watermark).await;
         };
-        let (before, mut stale) = (states.record(), states.stale_after(&ddl, self.follows())?);
-        if self.definitions.tracks_ddl() {
+
+        let before = states.record();
+        let mut stale = states.stale_after(&ddl, self.replicates_ddl())?;
+        if self.origin.tracks_ddl() {
             Box::pin(states.restart_copies(&ddl)).await?;
         }
+
         let mut after = self.apply_policy(&ddl, watermark).await?;
         if let Some(history) = self.history_lacking(&ddl) {
             history.record_program(&ddl).await?;
         }
+
         states.schema_changed.notify_one();
         if before != states.record() {
             states.report().await?;
             after = AfterDdl::Redefined;
         }
-        // The copies of the others decide about their topics.
+
+        // The copy of a detached table decides about its topic.
         let detached = states.detached();
         stale.retain(|name, _| !detached.contains(name));
         states.report_stale(stale).await?;

@@ -2,30 +2,39 @@
 
 mod apply_loop;
 mod apply_run;
+mod catalog_tables;
 mod catch_up;
+mod claim;
 mod conflict_alerts;
 mod conflicts;
+mod copies;
 mod ddl;
 mod destination_log;
 pub(crate) mod kept_objects;
 mod lost_changes;
 mod numbering;
 pub(super) mod progress;
+mod recovery;
+mod schema_origin;
 pub(crate) mod settings;
+mod settle;
 mod tables;
 mod topology;
 pub(crate) mod truncation;
 
-use std::sync::{Arc, OnceLock};
+use std::{
+    convert::Infallible,
+    sync::{Arc, OnceLock},
+};
 
 use async_trait::async_trait;
 use oms_apply::{ApplyStatistics, CascadeScope, FailureMemory};
 use oms_connector::ColumnChanges;
-use oms_core::{Failure, LoopFilter, Sink, Source, SqlDialect, TableMap, TableName, TablePair};
+use oms_core::{Failure, LoopFilter, Position, Sink, Source, SqlDialect, TableMap, TableName, TablePair};
 use oms_plan::{DdlPolicy, ProjectRole};
 use oms_transform::{FilterCounters, MergedSource};
 use parking_lot::Mutex;
-use tokio::time::Instant;
+use tokio::{sync::Notify, time::Instant};
 
 pub use self::settings::{IncrSyncSettings, SettleTarget, UserInterventions};
 pub(crate) use self::topology::ProjectTopology;
@@ -33,7 +42,12 @@ pub use self::{conflict_alerts::CONFLICT_ALERT_MS, topology::HISTORY_SPILL_DIR};
 use self::{kept_objects::ObjectKeeper, truncation::Truncation};
 use crate::{
     Behavior, Context, LiveOption, RunCompletion,
-    change_log::{continuity::find_reset, log_registry::LogRegistry},
+    change_log::{
+        continuity::find_reset,
+        followed_log::CurrentLogHandle,
+        log_feed::{LogEventSource, PositionIndex},
+        log_registry::LogRegistry,
+    },
     definitions::{HistorySettings, new_tables::NewTableWatch, settings::DdlReplicationSettings},
     destination::DestinationGuard,
     table_sync::TableStates,
@@ -88,7 +102,7 @@ pub(crate) struct Recovery {
     /// Whether all tables are repaired after a gap in the log.
     pub(crate) reconciles: Option<LiveOption<bool>>,
     pub(crate) failure_memory: FailureMemory,
-    /// What the last run has left after a transient error.
+    /// The state of conflict resolution, kept for the restart after a transient error.
     pub(crate) resolution: Mutex<conflicts::ConflictResolution>,
 }
 
@@ -131,63 +145,97 @@ impl IncrSync {
     fn follows_catalog(&self) -> bool {
         self.schema.policy == DdlPolicy::FollowCatalog
     }
+
+    /// The change log, decoded for these tables.
+    fn feed(
+        &self,
+        context: &Context,
+        tables: Arc<TableMap>,
+        positions: Arc<PositionIndex>,
+        current_log: Arc<CurrentLogHandle>,
+    ) -> LogEventSource {
+        let own_project = context.id.project();
+        let log_project = self.settings.log_project.as_ref().unwrap_or(own_project);
+
+        LogEventSource {
+            log_registry: self.log_registry.clone(),
+            project: log_project.clone(),
+            reader: own_project.clone(),
+            source: self.source.clone(),
+            tables,
+            marks: positions,
+            link: current_log,
+            log: context.log.clone(),
+        }
+    }
+
+    /// The change log with all DDL and no rows.
+    fn ddl_log(&self, context: &Context) -> LogEventSource {
+        let no_tables = Arc::new(TableMap::default().following_definitions());
+        self.feed(context, no_tables, Arc::default(), Arc::default())
+    }
+
+    /// Watches the source for new tables, if the project does that, until dropped.
+    async fn watch_new_tables(&self, context: &Context) -> Infallible {
+        match &self.schema.new_tables {
+            Some(new_tables) => new_tables.run(context).await,
+            None => std::future::pending().await,
+        }
+    }
+
+    /// Saves the source's objects for an emergency cut-over, if there can be one, until dropped.
+    async fn keep_objects(&self, context: &Context) -> Infallible {
+        let Some(keeper) = &self.keeper else {
+            return std::future::pending().await;
+        };
+
+        let never_notified = Notify::new();
+        let schema_changed = match &self.table_states {
+            Some(states) => &states.schema_changed,
+            None => &never_notified,
+        };
+        keeper.run(context, schema_changed).await
+    }
+
+    /// Replaces a permanent failure by the reset of the source's log, if there was one. Positions of a log that was reset
+    /// cause other errors, whose remedies would delete rows.
+    async fn check_for_log_reset(&self, failure: Failure, committed: &Position) -> Failure {
+        if failure.is_transient() || failure.is_fenced() {
+            return failure;
+        }
+        find_reset(&*self.source, committed).await.unwrap_or(failure)
+    }
 }
 
 #[async_trait]
 impl Behavior for IncrSync {
     async fn run(&self, context: &Context) -> Result<RunCompletion, Failure> {
-        let watching = async {
-            match &self.schema.new_tables {
-                Some(new_tables) => new_tables.run(context).await,
-                None => std::future::pending().await,
-            }
-        };
-        let keeping = async {
-            match &self.keeper {
-                Some(keeper) => {
-                    keeper
-                        .run(
-                            context,
-                            self.table_states
-                                .as_ref()
-                                .map_or(&tokio::sync::Notify::new(), |states| &states.schema_changed),
-                        )
-                        .await
-                }
-                None => std::future::pending().await,
-            }
-        };
         let end = tokio::select! {
             end = Box::pin(self.synchronize(context)) => end,
-            never = watching => match never {},
-            never = keeping => match never {},
+            never = self.watch_new_tables(context) => match never {},
+            never = self.keep_objects(context) => match never {},
         };
-        // Positions of a log that was reset cause other errors, whose remedies would delete rows.
+
         let committed = context.progress.read().0.committed;
         match (end, committed) {
-            (Err(failure), Some(at)) if !failure.is_transient() && !failure.is_fenced() => {
-                Err(find_reset(&*self.source, &at.watermark.position)
-                    .await
-                    .unwrap_or(failure))
-            }
+            (Err(failure), Some(at)) => Err(self.check_for_log_reset(failure, &at.watermark.position).await),
             (end, _) => end,
         }
     }
 
     async fn remove(&self, context: &Context) -> Result<(), Failure> {
-        let tables: Vec<TableName> = self
-            .settings
-            .tables
-            .iter()
-            .map(|m| m.destination.clone())
-            .collect();
         if let Some(states) = &self.table_states {
             Box::pin(states.remove(context)).await?;
         }
+
+        let mappings = &self.settings.tables;
+        let tables: Vec<TableName> = mappings.iter().map(|table| table.destination.clone()).collect();
         self.sink.drop_lookup_indexes(&tables).await?;
-        match self.role == ProjectRole::Link {
-            true => self.sink.forget_except_conflicts(&context.id).await,
-            false => self.sink.forget(&context.id).await,
+
+        if self.role == ProjectRole::Link {
+            self.sink.forget_except_conflicts(&context.id).await
+        } else {
+            self.sink.forget(&context.id).await
         }
     }
 
@@ -196,11 +244,7 @@ impl Behavior for IncrSync {
     }
 }
 
-fn table_map(pairs: &[TablePair], follows: bool) -> Arc<TableMap> {
-    let tables = TableMap::new(pairs.iter().map(|p| p.source.clone()).collect());
-    Arc::new(if follows {
-        tables.following_definitions()
-    } else {
-        tables
-    })
+/// The source's tables, numbered in the order of the pairs.
+fn table_map(pairs: &[TablePair]) -> TableMap {
+    TableMap::new(pairs.iter().map(|pair| pair.source.clone()).collect())
 }

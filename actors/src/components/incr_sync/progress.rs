@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use oms_apply::{ApplyProgress, ApplyStatistics};
-use oms_core::{Failure, LoopFilter, Position, ProgressCounters, counted};
+use oms_core::{Failure, LoopFilter, Position, ProgressCounters, Watermark, counted};
 use oms_proto::v1::TableCounts;
 use parking_lot::Mutex;
 use tokio::{sync::watch, time::Instant};
@@ -18,6 +18,51 @@ use crate::{
 
 /// How often progress is published and the change log's retention point is advanced.
 pub(super) const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
+
+/// The parts of a run from which its progress is read.
+pub(super) struct ProgressSources<'a> {
+    pub(super) engine: watch::Receiver<ApplyProgress>,
+    pub(super) counters: Arc<ProgressCounters>,
+    pub(super) positions: Arc<PositionIndex>,
+    pub(super) current_log: Arc<CurrentLogHandle>,
+    pub(super) table_list: Option<&'a TableList>,
+    pub(super) coordinator: Option<&'a TableCoordinator>,
+}
+
+impl ProgressSources<'_> {
+    fn is_in_ddl(&self) -> bool {
+        self.table_list.is_some_and(TableList::in_ddl)
+    }
+
+    /// Tells the change log from where it is still needed. A later run begins at the destination's durable position, not at
+    /// the one that this run has reached in memory, and a copy may need an earlier one.
+    async fn advance_retention(&self, durable: Option<&Watermark>) -> Result<(), Failure> {
+        let needed_by_copies = self.coordinator.and_then(TableCoordinator::needs_log_after);
+        let Some(durable) = durable else {
+            return Ok(());
+        };
+        let needed = match &needed_by_copies {
+            Some(earlier) if *earlier < durable.position => earlier,
+            _ => &durable.position,
+        };
+
+        if let Some((log_id, seq)) = self.positions.passed(needed) {
+            self.current_log.needs_from(log_id, seq).await?;
+        }
+        Ok(())
+    }
+}
+
+/// The age of the last applied change, if it is known. A source whose clock is ahead has no lag.
+fn lag_ms(context: &Context, state: &ApplyProgress) -> Option<u64> {
+    let source_time_ms = state.source_time_us? / 1_000;
+    let lag_ms = context.clock.now_ms().saturating_sub(source_time_ms);
+    Some(u64::try_from(lag_ms).unwrap_or(0))
+}
+
+fn is_lagging(lag_ms: Option<u64>) -> bool {
+    lag_ms.is_some_and(|lag_ms| lag_ms > crate::BEHIND_MS)
+}
 
 impl IncrSync {
     /// Summarizes what loop prevention filtered out, with a leading comma; empty if nothing.
@@ -35,15 +80,17 @@ impl IncrSync {
     }
 
     /// Publishes the counts per table, if they have changed.
-    fn publish_counts(&self, context: &Context, published: &mut u64) {
+    fn publish_counts(&self, context: &Context, published_commits: &mut u64) {
         let statistics = self.statistics(context);
         let commits = statistics.commits();
-        let mut published_at = self.counters.published_at.lock();
+
         // Runs follow each other quickly during a series of DDL statements.
+        let mut published_at = self.counters.published_at.lock();
         let is_recent = published_at.is_some_and(|at| at.elapsed() < PROGRESS_INTERVAL / 2);
-        if is_recent || std::mem::replace(published, commits) == commits {
+        if is_recent || *published_commits == commits {
             return;
         }
+        *published_commits = commits;
         *published_at = Some(Instant::now());
 
         let tables = statistics.tables().into_iter().map(|(name, counts)| TableCounts {
@@ -55,27 +102,26 @@ impl IncrSync {
             ..TableCounts::default()
         });
         let tables = Arc::new(tables.collect());
-        context
-            .progress
-            .update(|p| (p.tables, p.commits) = (tables, commits));
+        context.progress.update(|progress| {
+            progress.tables = tables;
+            progress.commits = commits;
+        });
     }
 
     /// Publishes progress until dropped.
     pub(super) async fn publish_progress(
         &self,
         context: &Context,
-        progress: watch::Receiver<ApplyProgress>,
-        counters: Arc<ProgressCounters>,
-        marks: Arc<PositionIndex>,
-        link: Arc<CurrentLogHandle>,
-        list: Option<&TableList>,
-        tables: Option<&TableCoordinator>,
+        sources: ProgressSources<'_>,
         caught_up: &mut bool,
     ) -> Result<(), Failure> {
-        let (mut tick, mut published) = (tokio::time::interval(PROGRESS_INTERVAL), 0);
-        // A switchover waits for the first lag of its reverse project while writes are stopped.
-        let (mut first_lag, mut awaits_lag) = (progress.clone(), !*caught_up);
+        let mut tick = tokio::time::interval(PROGRESS_INTERVAL);
+        let mut published_commits = 0;
         let mut catch_up = CatchUpRule::new(self.settings.caught_up, self.settings.polled_since_ms);
+
+        // The first lag is published at once: a switchover waits for that of its reverse project while writes are stopped.
+        let mut first_lag = sources.engine.clone();
+        let mut awaits_lag = !*caught_up;
 
         loop {
             let lag_is_known = async { first_lag.wait_for(|p| p.source_time_us.is_some()).await.is_ok() };
@@ -83,63 +129,18 @@ impl IncrSync {
                 _ = tick.tick() => {}
                 _ = lag_is_known, if awaits_lag => awaits_lag = false,
             }
-            self.publish_counts(context, &mut published);
-            let now = progress.borrow().clone();
-            let done = counters.read();
-            let committed = now.committed();
-            let Some(watermark) = now.watermark else { continue };
-            let lag_ms = now
-                .source_time_us
-                .map(|t| u64::try_from(context.clock.now_ms().saturating_sub(t / 1_000)).unwrap_or_default());
-            // A later run begins where the destination says, not where this one has come in memory.
-            let of_copies = tables.and_then(TableCoordinator::needs_log_after);
-            let needed = now.durable.map(|durable| match &of_copies {
-                Some(earlier) if *earlier < durable.position => earlier.clone(),
-                _ => durable.position,
-            });
-            if let Some((log_id, seq)) = needed.and_then(|needed| marks.passed(&needed)) {
-                link.needs_from(log_id, seq).await?;
-            }
-            let has_work =
-                (now.transactions_in_flight > 0 || now.streaming) && !list.is_some_and(TableList::in_ddl);
-            // A transaction that is larger than memory advances while it is read.
-            let streamed = if now.streaming { marks.batches() } else { 0 };
-            let copy = tables.map(TableCoordinator::worker_progress).unwrap_or_default();
-            context.progress.update(|p| {
-                (p.retrying, p.retried_at_ms, p.held_back) =
-                    (copy.retrying, copy.retried_at_ms, copy.held_back);
-                p.work = has_work.then_some(watermark.applied.wrapping_add(streamed));
-                p.rows = done.rows;
-                p.bytes = done.bytes;
-                p.objects = done.transactions;
-                let is_behind = |lag_ms: Option<u64>| lag_ms.is_some_and(|lag| lag > crate::BEHIND_MS);
-                if is_behind(lag_ms) != is_behind(p.lag_ms) {
-                    p.lag_crossed_at_ms = context.clock.now_ms();
-                }
-                p.lag_ms = lag_ms;
-                p.source_time_ms = now.source_time_us.map_or(p.source_time_ms, |t| t / 1_000);
-                p.writing_ms +=
-                    now.busy_lanes.max(now.streaming.into()) as u64 * PROGRESS_INTERVAL.as_millis() as u64;
-                p.position = watermark.position.to_string();
-                let activity = match now.transactions_in_flight {
-                    0 => String::new(),
-                    number => format!("{} in flight, ", counted(number, "transaction")),
-                };
-                p.detail = format!(
-                    "{activity}lanes: {}, {}{}{}{}",
-                    now.lanes,
-                    link.place(),
-                    left_out_summary(self.counters.left_out.as_deref()),
-                    self.loop_summary(),
-                    tables.map(TableCoordinator::describe).unwrap_or_default()
-                );
-                p.applied = Some(watermark.position.clone());
-                p.committed = committed;
-            });
 
-            let is_busy = has_work || list.is_some_and(TableList::in_ddl);
+            self.publish_counts(context, &mut published_commits);
+
+            let state = sources.engine.borrow().clone();
+            let Some(watermark) = &state.watermark else {
+                continue;
+            };
+            let has_work = self.publish_sample(context, &sources, &state, watermark).await?;
+
+            let is_busy = has_work || sources.is_in_ddl();
             if !*caught_up
-                && let Some(applied_us) = now.source_time_us
+                && let Some(applied_us) = state.source_time_us
                 && catch_up.is_met(context.clock.now_ms(), applied_us / 1_000, is_busy)
             {
                 context.reporter.facts(ReportedFact::CaughtUp).await?;
@@ -147,6 +148,79 @@ impl IncrSync {
                 *caught_up = true;
             }
         }
+    }
+
+    /// Advances the log's retention point to a state of the engine, and publishes that state. Returns whether the engine has
+    /// rows to apply.
+    async fn publish_sample(
+        &self,
+        context: &Context,
+        sources: &ProgressSources<'_>,
+        state: &ApplyProgress,
+        watermark: &Watermark,
+    ) -> Result<bool, Failure> {
+        let done = sources.counters.read();
+        let committed = state.committed();
+        let lag_ms = lag_ms(context, state);
+
+        sources.advance_retention(state.durable.as_ref()).await?;
+
+        let has_work = (state.transactions_in_flight > 0 || state.streaming) && !sources.is_in_ddl();
+        // A transaction that is larger than memory advances while it is read.
+        let streamed = if state.streaming {
+            sources.positions.batches()
+        } else {
+            0
+        };
+        let busy_lanes = state.busy_lanes.max(state.streaming.into());
+        let copy = sources
+            .coordinator
+            .map(TableCoordinator::worker_progress)
+            .unwrap_or_default();
+
+        context.progress.update(|progress| {
+            progress.retrying = copy.retrying;
+            progress.retried_at_ms = copy.retried_at_ms;
+            progress.held_back = copy.held_back;
+
+            progress.work = has_work.then_some(watermark.applied.wrapping_add(streamed));
+            progress.rows = done.rows;
+            progress.bytes = done.bytes;
+            progress.objects = done.transactions;
+            progress.writing_ms += busy_lanes as u64 * PROGRESS_INTERVAL.as_millis() as u64;
+
+            if is_lagging(lag_ms) != is_lagging(progress.lag_ms) {
+                progress.lag_crossed_at_ms = context.clock.now_ms();
+            }
+            progress.lag_ms = lag_ms;
+            if let Some(source_time_us) = state.source_time_us {
+                progress.source_time_ms = source_time_us / 1_000;
+            }
+
+            progress.position = watermark.position.to_string();
+            progress.detail = self.describe_run(sources, state);
+            progress.applied = Some(watermark.position.clone());
+            progress.committed = committed;
+        });
+        Ok(has_work)
+    }
+
+    /// The line that tells the user what the run is doing.
+    fn describe_run(&self, sources: &ProgressSources<'_>, state: &ApplyProgress) -> String {
+        let activity = match state.transactions_in_flight {
+            0 => String::new(),
+            number => format!("{} in flight, ", counted(number, "transaction")),
+        };
+        let lanes = state.lanes;
+        let place = sources.current_log.place();
+        let left_out = left_out_summary(self.counters.left_out.as_deref());
+        let loops = self.loop_summary();
+        let copies = sources
+            .coordinator
+            .map(TableCoordinator::describe)
+            .unwrap_or_default();
+
+        format!("{activity}lanes: {lanes}, {place}{left_out}{loops}{copies}")
     }
 }
 
@@ -166,34 +240,33 @@ pub(super) async fn note_applied(
     let mut durable = first;
 
     let due = noted_at.lock().map(|at| at + pause);
-    if let Some(due) = due.filter(|due| *due > Instant::now()) {
+    if let Some(due) = due
+        && due > Instant::now()
+    {
         tokio::time::sleep_until(due).await;
-        durable = progress
-            .borrow()
-            .durable
-            .clone()
-            .map_or(durable, |now| now.position);
+        durable = durable_position(&progress).unwrap_or(durable);
     }
 
     loop {
         if noted.as_ref() != Some(&durable) && !context.progress.read().0.holds_log {
             *noted_at.lock() = Some(Instant::now());
-            match context
-                .reporter
-                .facts(ReportedFact::Applied(durable.clone()))
-                .await
-            {
+            let applied = ReportedFact::Applied(durable.clone());
+            match context.reporter.facts(applied).await {
                 Ok(()) => noted = Some(durable.clone()),
-                // The next note says more.
+                // The next note replaces this one.
                 Err(failure) if failure.is_transient() => {
                     tracing::debug!(component = %context.id, "not noted yet: {failure}");
                 }
                 Err(failure) => return Err(failure),
             }
         }
+
         tokio::time::sleep(pause).await;
-        if let Some(now) = progress.borrow().durable.clone() {
-            durable = now.position;
-        }
+        durable = durable_position(&progress).unwrap_or(durable);
     }
+}
+
+fn durable_position(progress: &watch::Receiver<ApplyProgress>) -> Option<Position> {
+    let durable = progress.borrow().durable.clone()?;
+    Some(durable.position)
 }

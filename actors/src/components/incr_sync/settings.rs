@@ -28,7 +28,7 @@ pub struct IncrSyncSettings {
     /// Tables of which not all kinds of changes are applied: always in safe mode, because the rows that a change
     /// expects may not be there, and others may be.
     pub always_safe: SafeModeTables,
-    /// Bring what has begun to an end, say where that is, and apply nothing more.
+    /// If set: finish the transactions in flight, report the position reached, and apply nothing more.
     pub settle: Option<SettleTarget>,
     /// The project whose change log is read instead of the own one.
     pub log_project: Option<ProjectId>,

@@ -12,7 +12,7 @@ use crate::{Context, ReportedFact};
 pub const CONFLICT_ALERT_MS: i64 = 3_600_000;
 /// The interval between reports that name no further table.
 const REPORT_INTERVAL_MS: i64 = 60_000;
-/// Tables that the metadata names.
+/// The most tables that one report names.
 const LISTED_TABLES: usize = 20;
 
 /// The tables of one alert.
@@ -31,6 +31,7 @@ impl AlertTables {
         }
     }
 
+    /// The next report, if it names other tables than the last one or enough time lies between their conflicts.
     fn due_report(&self) -> Option<RecentTables> {
         let report = RecentTables {
             at_ms: *self.times.values().max()?,
@@ -63,6 +64,7 @@ impl ConflictAlerts {
                 .await?;
             self.discarded.reported = report;
         }
+
         if let Some(report) = self.orphaned.due_report() {
             context
                 .reporter

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use oms_bidirectional::{
     CaptureStart, Link, LinkTopology as _, SiteTables, SpillDirectory, Versioning, site_id,
 };
-use oms_core::{Claim, ComponentId, Failure, Position, TablePair, TableSchema, codes, site_component};
+use oms_core::{
+    Claim, ComponentId, Failure, Position, RecordReader, TablePair, TableSchema, codes, site_component,
+};
 use oms_proto::Feature;
 use tokio_util::sync::CancellationToken;
 
@@ -36,27 +38,43 @@ impl ConflictResolution {
                 .note(link.take_conflict_tables(), context.clock.now_ms());
         }
     }
+
+    /// Drops the last run's link, and the destination's log unless it can serve a run of this scope.
+    fn release_last_run(&mut self, context: &Context, scope: Option<&String>) {
+        // The link goes first, because it would keep a discarded history alive.
+        self.note_conflicts(context);
+        self.link = None;
+
+        if let Some(log) = &self.log
+            && (Some(&log.site.scope) != scope || !log.history.is_usable())
+        {
+            self.log = None;
+        }
+    }
 }
 
 impl IncrSync {
+    /// [`ProjectTopology::scope`]; `None` if the project keeps no versions.
     fn version_scope(&self) -> Result<Option<String>, Failure> {
-        self.topology
-            .as_ref()
-            .map_or(Ok(None), |topology| topology.scope())
+        match &self.topology {
+            Some(topology) => topology.scope(),
+            None => Ok(None),
+        }
     }
 
     /// If conflicts are to be resolved: a position after `at` up to which copied rows may be ahead of the log.
     pub(super) fn replay_end(&self, at: &Position) -> Result<Option<Position>, Failure> {
-        let resolves = self.settings.conflicts.is_some() || self.version_scope()?.is_some();
-        let ends = self
-            .settings
-            .snapshots
-            .iter()
-            .map(|(_, end)| end.clone())
-            .chain(self.safe_until());
-        Ok(ends
-            .filter(|end| resolves && at < end)
-            .reduce(|a, b| if a < b { b } else { a }))
+        let resolves_conflicts = self.settings.conflicts.is_some() || self.version_scope()?.is_some();
+        if !resolves_conflicts {
+            return Ok(None);
+        }
+
+        let snapshot_ends = self.settings.snapshots.iter().map(|(_, end)| end.clone());
+        let latest = snapshot_ends
+            .chain(self.safe_until())
+            .filter(|end| at < end)
+            .reduce(|a, b| if a < b { b } else { a });
+        Ok(latest)
     }
 
     /// The link of a run; `None` if it resolves no conflicts.
@@ -66,24 +84,23 @@ impl IncrSync {
         run: &ApplyRunInput,
         resolution: &mut ConflictResolution,
     ) -> Result<Option<Arc<Link>>, Failure> {
-        let (scope, rules) = (self.version_scope()?, self.settings.conflicts.as_ref());
-        // The last run's link would keep a discarded history alive.
-        resolution.note_conflicts(context);
-        resolution.link = None;
-        resolution
-            .log
-            .take_if(|log| Some(&log.site.scope) != scope.as_ref() || !log.history.is_usable());
-        let (pairs, versioning) = match self.topology.as_ref().filter(|_| scope.is_some()) {
-            _ if resolution.is_replay => return Ok(None),
-            Some(topology) => (
-                self.with_foreign_keys(&run.pairs).await?,
-                Some(
-                    self.versioning(context, run, topology, &mut resolution.log)
-                        .await?,
-                ),
-            ),
-            None if rules.is_some() => (run.pairs.to_vec(), None),
-            None => return Ok(None),
+        let scope = self.version_scope()?;
+        resolution.release_last_run(context, scope.as_ref());
+        if resolution.is_replay {
+            return Ok(None);
+        }
+
+        let rules = self.settings.conflicts.as_ref();
+        let (pairs, versioning) = match &self.topology {
+            Some(topology) if scope.is_some() => {
+                let pairs = self.with_foreign_keys(&run.pairs).await?;
+                let versioning = self
+                    .versioning(context, run, topology, &mut resolution.log)
+                    .await?;
+                (pairs, Some(versioning))
+            }
+            _ if rules.is_some() => (run.pairs.to_vec(), None),
+            _ => return Ok(None),
         };
 
         let tables = SiteTables::of_link(pairs, rules)?;
@@ -107,20 +124,20 @@ impl IncrSync {
         }
     }
 
-    /// Orphans are settled also under keys without actions, and where the source logs the actions.
+    /// The pairs with all foreign keys of the destination. Orphans are resolved also under keys without referential actions,
+    /// and where the source logs those actions.
     async fn with_foreign_keys(&self, pairs: &[TablePair]) -> Result<Vec<TablePair>, Failure> {
         let mut tables: Vec<TableSchema> = pairs.iter().map(|pair| (*pair.destination).clone()).collect();
         self.sink.load_foreign_keys(&mut tables).await?;
-        Ok(pairs
-            .iter()
-            .zip(tables)
-            .map(|(pair, table)| TablePair {
-                destination: table.into(),
-                ..pair.clone()
-            })
-            .collect())
+
+        let pairs = pairs.iter().zip(tables).map(|(pair, table)| TablePair {
+            destination: table.into(),
+            ..pair.clone()
+        });
+        Ok(pairs.collect())
     }
 
+    /// What a link needs to resolve conflicts by versions. Opens the destination's log if `log` is empty.
     async fn versioning(
         &self,
         context: &Context,
@@ -128,37 +145,21 @@ impl IncrSync {
         topology: &Arc<ProjectTopology>,
         log: &mut Option<DestinationLog>,
     ) -> Result<Versioning, Failure> {
-        let (capture, start) = topology.capture(run.checkpoint.watermark.applied > 0)?;
+        let has_applied = run.checkpoint.watermark.applied > 0;
+        let (capture, start) = topology.capture(has_applied)?;
+
         let log = match log {
             Some(log) => log,
             None => {
-                let records_of = |component: &ComponentId| {
-                    let records = self.sink.records(component);
-                    records
-                        .ok_or_else(|| Failure::new(codes::api::INTERNAL, "the destination keeps no records"))
-                };
-                let records = records_of(&context.id)?;
-                let site_records = records_of(&site_component(context.id.project()))?;
-                let site = topology.destination_site(site_records, &context.log)?;
-                let dir = SpillDirectory {
-                    path: topology.logs_dir.join(HISTORY_SPILL_DIR),
-                    reserve_bytes: topology.reserve_bytes,
-                };
                 let is_new = matches!(start, CaptureStart::NewSource | CaptureStart::NewDestination);
-                log.insert(
-                    DestinationLog::open(
-                        site,
-                        topology.membership()?.sites,
-                        dir,
-                        &*records,
-                        &*run.claim.record_writer()?,
-                        is_new,
-                    )
-                    .await?,
-                )
+                let opened = self
+                    .open_destination_log(context, &*run.claim, topology, is_new)
+                    .await?;
+                log.insert(opened)
             }
         };
         log.history.catch_up().await?;
+
         let source = site_id(&topology.record(&*topology.metadata.state()?)?.source_id);
         Ok(Versioning {
             source,
@@ -168,6 +169,31 @@ impl IncrSync {
             start,
             has_epochs: topology.metadata.state()?.supports(Feature::SiteEpochs),
         })
+    }
+
+    async fn open_destination_log(
+        &self,
+        context: &Context,
+        claim: &dyn Claim,
+        topology: &ProjectTopology,
+        is_new: bool,
+    ) -> Result<DestinationLog, Failure> {
+        let records = self.records_of(&context.id)?;
+        let site_records = self.records_of(&site_component(context.id.project()))?;
+        let site = topology.destination_site(site_records, &context.log)?;
+
+        let dir = SpillDirectory {
+            path: topology.logs_dir.join(HISTORY_SPILL_DIR),
+            reserve_bytes: topology.reserve_bytes,
+        };
+        let priority = topology.membership()?.sites;
+        let writer = claim.record_writer()?;
+        DestinationLog::open(site, priority, dir, &*records, &*writer, is_new).await
+    }
+
+    fn records_of(&self, component: &ComponentId) -> Result<Arc<dyn RecordReader>, Failure> {
+        let records = self.sink.records(component);
+        records.ok_or_else(|| Failure::new(codes::api::INTERNAL, "the destination keeps no records"))
     }
 
     /// Runs beside the engine, reports its conflicts, and drains it when the link must begin or cease to keep versions.
@@ -181,17 +207,23 @@ impl IncrSync {
         if self.topology.is_none() || resolution.is_replay {
             return std::future::pending().await;
         }
-        let writer = resolution
-            .log
-            .as_ref()
-            .map(|_| claim.record_writer())
-            .transpose()?;
+        let writer = if resolution.log.is_some() {
+            Some(claim.record_writer()?)
+        } else {
+            None
+        };
+
         loop {
             tokio::time::sleep(PROGRESS_INTERVAL).await;
-            if self.version_scope()?.as_ref() != resolution.log.as_ref().map(|log| &log.site.scope) {
+
+            let scope_of_run = resolution.log.as_ref().map(|log| &log.site.scope);
+            if self.version_scope()?.as_ref() != scope_of_run {
                 drain.cancel();
             }
-            if let Some((log, writer)) = resolution.log.as_mut().zip(writer.as_deref()) {
+
+            if let Some(log) = &mut resolution.log
+                && let Some(writer) = writer.as_deref()
+            {
                 log.advance_start(writer).await?;
             }
             self.report_conflicts(context, resolution).await?;

@@ -1,14 +1,14 @@
 //! Reads the log of a link's destination into its history, and stores the position from which that can be rebuilt.
 
-use std::{sync::Arc, time::Duration};
+use std::{convert::Infallible, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use oms_bidirectional::{
     HistoryReader, LogEnd, SiteHistory, SiteId, SiteState, SiteTables, SpillDirectory, VersionVector,
 };
 use oms_core::{
-    ConflictRules, DecodeProgress, ErrorCode, Failure, LogDecoder, LogEvent, Position, RecordReader,
-    RecordWriter, TableMap, codes,
+    ConflictRules, DecodeProgress, ErrorCode, Failure, LogDecoder, LogEvent, LoggedDdl, Position,
+    RecordReader, RecordWriter, TableMap, codes,
 };
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -22,11 +22,13 @@ use crate::{
 
 const START_LIST: &str = "history/start";
 const DEFINITIONS_LIST: &str = "history/definitions";
-/// The interval between stored starts, with writes between them and without.
+/// The interval between stored starts.
 const SAVE_INTERVAL: Duration = Duration::from_secs(10);
+/// That interval while the destination has neither writes nor DDL.
 const IDLE_SAVE_INTERVAL: Duration = Duration::from_secs(300);
 /// Bytes of rows that are decoded together.
 const DECODE_PART_BYTES: usize = 1 << 20;
+/// The pause before reading continues after an unreadable part of the log.
 const GAP_PAUSE: Duration = Duration::from_millis(100);
 /// The errors after which the log can be read only from a later position.
 const UNREADABLE_CODES: [ErrorCode; 8] = [
@@ -46,7 +48,7 @@ pub(super) struct DestinationSite {
     pub(super) catalog: SiteCatalog,
     /// The records of [`oms_core::site_component`].
     pub(super) state: Arc<dyn RecordReader>,
-    /// By the site's own names.
+    /// The conflict rules, by the site's own names.
     pub(super) rules: Option<ConflictRules>,
     pub(super) is_delayed: bool,
     /// Changes when a stored start no longer fits the captured tables.
@@ -86,6 +88,7 @@ struct LogCursor {
 }
 
 impl DestinationSite {
+    /// A cursor at the present position of the log.
     async fn present(&self, follows_gap: bool) -> Result<LogCursor, Failure> {
         let position = self.catalog.server.start_position().await?;
         Ok(LogCursor {
@@ -96,19 +99,23 @@ impl DestinationSite {
         })
     }
 
+    /// The stored start, if there is one for the present scope.
     async fn stored(&self, records: &dyn RecordReader) -> Result<Option<LogCursor>, Failure> {
-        let start = joined::<StoredStart>(records, START_LIST)
-            .await?
-            .filter(|start| start.scope == self.scope);
-        let both = start.zip(joined(records, DEFINITIONS_LIST).await?);
-        Ok(both.map(|(start, definitions)| LogCursor {
-            position: start.position,
-            epoch: start.epoch,
-            definitions,
-            follows_gap: start.follows_gap,
-        }))
+        let start = joined::<StoredStart>(records, START_LIST).await?;
+        let definitions = joined(records, DEFINITIONS_LIST).await?;
+
+        match (start, definitions) {
+            (Some(start), Some(definitions)) if start.scope == self.scope => Ok(Some(LogCursor {
+                position: start.position,
+                epoch: start.epoch,
+                definitions,
+                follows_gap: start.follows_gap,
+            })),
+            _ => Ok(None),
+        }
     }
 
+    /// Stores a start. Its definitions are written only if they are not those of the start `before`.
     async fn store(
         &self,
         cursor: &LogCursor,
@@ -121,6 +128,7 @@ impl DestinationSite {
             epoch: cursor.epoch,
             follows_gap: cursor.follows_gap,
         };
+
         let mut records = compressed_parts(START_LIST, &start)?;
         if before.is_none_or(|before| !Arc::ptr_eq(&before.definitions, &cursor.definitions)) {
             records.extend(compressed_parts(DEFINITIONS_LIST, &cursor.definitions)?);
@@ -135,13 +143,17 @@ impl DestinationSite {
         Ok((self.catalog.server.decoder(map, &at.position)?, tables))
     }
 
+    /// Reads the log until it fails. After an unreadable part it continues at the present.
     async fn read_across_gaps(&self, history: &Arc<SiteHistory>, cursor: &Mutex<LogCursor>) -> Failure {
         loop {
             let Err(failure) = self.read(history, cursor).await;
             if !UNREADABLE_CODES.contains(&failure.code()) {
                 return failure;
             }
-            self.log.warn(format!("a part of the destination's log cannot be read, so its conflicts are decided by values: {failure}"));
+
+            self.log.warn(format!(
+                "a part of the destination's log cannot be read, so its conflicts are decided by values: {failure}"
+            ));
             sleep(GAP_PAUSE).await;
             match self.present(true).await {
                 Ok(present) => *cursor.lock() = present,
@@ -150,33 +162,38 @@ impl DestinationSite {
         }
     }
 
+    /// Reads the log from the cursor into the history, and moves the cursor along.
     async fn read(
         &self,
         history: &Arc<SiteHistory>,
         cursor: &Mutex<LogCursor>,
-    ) -> Result<std::convert::Infallible, Failure> {
-        let (server, start) = (&self.catalog.server, cursor.lock().clone());
+    ) -> Result<Infallible, Failure> {
+        let server = &self.catalog.server;
+        let start = cursor.lock().clone();
         server.check_continuity(&start.position).await?;
         server.check_position(&start.position).await?;
+
         let mut capture = server.open_capture(&start.position).await?;
         if start.follows_gap {
             history.note_gap(&start.position, start.epoch);
         }
+
         let (mut decoder, tables) = self.decoder(&start)?;
         let details = start.definitions.details();
         let mut reader = HistoryReader::new(history.clone(), tables, details, start.position, start.epoch);
-        let (mut definitions, mut events, mut has_ddl) = (start.definitions, Vec::new(), false);
+        let mut definitions = start.definitions;
+        let mut events = Vec::new();
+        let mut has_ddl = false;
+
         loop {
             let record = capture.next().await?;
+
+            // A large record is decoded in parts.
             loop {
                 let progress = decoder.decode_part(&record, &mut events, DECODE_PART_BYTES)?;
                 for event in events.drain(..) {
                     if let LogEvent::Ddl(ddl) = &event {
-                        let suspects = self
-                            .catalog
-                            .apply(Arc::make_mut(&mut definitions), (**ddl).clone())
-                            .await?;
-                        suspects.into_iter().for_each(|table| history.suspect(table));
+                        self.apply_ddl(history, &mut definitions, ddl).await?;
                         has_ddl = true;
                     }
                     reader.push(event)?;
@@ -185,22 +202,43 @@ impl DestinationSite {
                     break;
                 }
             }
-            if let Some(position) = record.position {
-                let reached = LogCursor {
-                    position,
-                    epoch: reader.epoch(),
-                    definitions: definitions.clone(),
-                    follows_gap: false,
-                };
-                if std::mem::take(&mut has_ddl) {
-                    let (next, tables) = self.decoder(&reached)?;
-                    decoder = next;
-                    reader.redefine(tables, definitions.details());
-                }
-                reader.advance(reached.position.clone());
-                *cursor.lock() = reached;
+
+            let Some(position) = record.position else {
+                continue;
+            };
+            let reached = LogCursor {
+                position,
+                epoch: reader.epoch(),
+                definitions: definitions.clone(),
+                follows_gap: false,
+            };
+
+            if has_ddl {
+                let (next, tables) = self.decoder(&reached)?;
+                decoder = next;
+                reader.redefine(tables, definitions.details());
+                has_ddl = false;
             }
+            reader.advance(reached.position.clone());
+            *cursor.lock() = reached;
         }
+    }
+
+    /// Applies a statement to the definitions, and tells the history which tables it makes suspect.
+    async fn apply_ddl(
+        &self,
+        history: &SiteHistory,
+        definitions: &mut Arc<SiteDefinitions>,
+        ddl: &LoggedDdl,
+    ) -> Result<(), Failure> {
+        let suspects = self
+            .catalog
+            .apply(Arc::make_mut(definitions), ddl.clone())
+            .await?;
+        for table in suspects {
+            history.suspect(table);
+        }
+        Ok(())
     }
 }
 
@@ -239,8 +277,11 @@ impl DestinationLog {
                 present
             }
         };
-        let (site, cursor) = (Arc::new(site), Arc::new(Mutex::new(start.clone())));
+
+        let site = Arc::new(site);
+        let cursor = Arc::new(Mutex::new(start.clone()));
         let history = Arc::new(SiteHistory::new(site.id, priority, site.clone(), dir));
+
         Ok(Self {
             history: history.clone(),
             site: site.clone(),
@@ -252,7 +293,8 @@ impl DestinationLog {
             },
             next: None,
             _reading: AbortOnDropHandle::new(tokio::spawn(async move {
-                history.fail(site.read_across_gaps(&history, &cursor).await)
+                let failure = site.read_across_gaps(&history, &cursor).await;
+                history.fail(failure);
             })),
         })
     }
@@ -265,18 +307,19 @@ impl DestinationLog {
                 .await?;
             self.stored = next;
         }
-        // The cursor first: the writes must include all before it.
+
+        // The cursor is read first, so that the writes include all that precede it.
         let cursor = self.cursor.lock().clone();
         let writes = self.history.writes();
+
         let is_idle =
             writes == self.stored.writes && Arc::ptr_eq(&cursor.definitions, &self.stored.cursor.definitions);
-        if self.stored.taken_at.elapsed()
-            > if is_idle {
-                IDLE_SAVE_INTERVAL
-            } else {
-                SAVE_INTERVAL
-            }
-        {
+        let interval = if is_idle {
+            IDLE_SAVE_INTERVAL
+        } else {
+            SAVE_INTERVAL
+        };
+        if self.stored.taken_at.elapsed() > interval {
             self.next.get_or_insert(HistoryStart {
                 cursor,
                 writes,

@@ -14,7 +14,7 @@ use oms_plan::{
 };
 use oms_proto::{
     Feature,
-    meta::{Desired, ProjectRecord},
+    meta::{Desired, GroupRecord, ProjectRecord},
     v1::{ComponentState, SiteState::Joining},
 };
 
@@ -45,32 +45,57 @@ fn id_of(record: &ProjectRecord) -> &str {
     record.public.as_ref().map_or("", |project| &project.id)
 }
 
-fn changed() -> Failure {
+fn topology_changed() -> Failure {
     Failure::new(codes::dst::TRANSIENT, "the project's topology has changed")
+}
+
+/// Whether a site is joining the project's group.
+fn is_joining(state: &MetaState, project: &ProjectRecord, site: &String) -> bool {
+    state
+        .group_of(project)
+        .is_some_and(|group| sites_in(group, Joining).contains(site))
+}
+
+/// The role of a group's link, which depends on whether its destination is joining.
+fn role_in(group: &GroupRecord, link: &ProjectRecord) -> LinkRole {
+    let Some(join) = &group.join else {
+        return LinkRole::Deciding;
+    };
+
+    if !join.sites.contains(&link.destination_id) {
+        LinkRole::Deciding
+    } else if join.donor == link.source_id {
+        LinkRole::Donor
+    } else {
+        LinkRole::Following
+    }
 }
 
 impl ProjectTopology {
     pub(super) fn record<'s>(&self, state: &'s MetaState) -> Result<&'s ProjectRecord, Failure> {
-        state.project(self.project.as_str()).ok_or_else(changed)
+        state.project(self.project.as_str()).ok_or_else(topology_changed)
     }
 
     /// A project that selects the destination's tables by their names there; `None` if this link keeps no versions.
     fn peer<'s>(&self, state: &'s MetaState) -> Option<&'s ProjectRecord> {
-        let own = self
-            .record(state)
-            .ok()
-            .filter(|_| state.supports(Feature::VersionVectors))?;
+        if !state.supports(Feature::VersionVectors) {
+            return None;
+        }
+        let own = self.record(state).ok()?;
         if state.group_of(own).is_some() {
             return Some(own);
         }
-        let topology = state
-            .topology(own)
-            .filter(|topology| state.anti_entropy_obstacle(topology).is_none())?;
-        let opposite = state.project(topology.links.iter().find(|id| *id != self.project.as_str())?)?;
-        // The opposite project's precheck has then shown that the destination's log can be read.
-        state
-            .component(id_of(opposite), ComponentKind::Store)
-            .map(|_| opposite)
+
+        let topology = state.topology(own)?;
+        if state.anti_entropy_obstacle(&topology).is_some() {
+            return None;
+        }
+        let opposite_id = topology.links.iter().find(|id| *id != self.project.as_str())?;
+        let opposite = state.project(opposite_id)?;
+
+        // Once the opposite project has a Store, its precheck has shown that the destination's log can be read.
+        state.component(id_of(opposite), ComponentKind::Store)?;
+        Some(opposite)
     }
 
     /// The present [`DestinationSite::scope`]; `None` if this link keeps no versions.
@@ -78,14 +103,18 @@ impl ProjectTopology {
         Ok(self.peer(&*self.metadata.state()?).map(scope_of))
     }
 
+    /// The project's destination as a source of changes.
     pub(super) fn destination_site(
         &self,
         site_records: Arc<dyn RecordReader>,
         log: &Arc<ComponentLog>,
     ) -> Result<DestinationSite, Failure> {
         let state = self.metadata.state()?;
-        let (own, peer) = (self.record(&state)?, self.peer(&state).ok_or_else(changed)?);
-        let (connector, capabilities) = (self.destination.as_source()?, self.destination.capabilities());
+        let own = self.record(&state)?;
+        let peer = self.peer(&state).ok_or_else(topology_changed)?;
+
+        let connector = self.destination.as_source()?;
+        let capabilities = self.destination.capabilities();
         let server = connector.source(SourceOptions {
             reader_id: server_id(&format!("{}/history", self.project)),
             project: Some(self.project.clone()),
@@ -96,6 +125,10 @@ impl ProjectTopology {
             spill_dir: Some(self.logs_dir.clone()),
             ..SourceOptions::default()
         })?;
+
+        let rules = spec_of(own)
+            .conflicts
+            .map(|options| conflict_rules(&reversed_conflicts(&options, &own.selection)));
         Ok(DestinationSite {
             id: site_id(&own.destination_id),
             catalog: SiteCatalog {
@@ -104,9 +137,7 @@ impl ProjectTopology {
                 selection: captured_tables(peer),
             },
             state: site_records,
-            rules: spec_of(own)
-                .conflicts
-                .map(|options| conflict_rules(&reversed_conflicts(&options, &own.selection))),
+            rules,
             is_delayed: capabilities.as_of_reads || capabilities.net_changes,
             scope: scope_of(peer),
             log: log.clone(),
@@ -117,26 +148,31 @@ impl ProjectTopology {
     pub(super) fn capture(&self, has_applied: bool) -> Result<(String, CaptureStart), Failure> {
         let state = self.metadata.state()?;
         let own = self.record(&state)?;
-        let project = own.public.as_ref().ok_or_else(changed)?;
+        let project = own.public.as_ref().ok_or_else(topology_changed)?;
+
         let began = facts(own, ComponentKind::Store).unwrap_or_default().store_start;
-        let (start, safe_until) = (position(Some(&began))?, position(Some(&project.safe_mode_until))?);
-        let joining = state
-            .group_of(own)
-            .map(|group| sites_in(group, Joining))
-            .unwrap_or_default();
-        let cause = match &own.recopy {
-            _ if joining.contains(&own.destination_id) => CaptureStart::NewDestination,
-            _ if safe_until > start => CaptureStart::Unversioned,
-            // A promoted replica is read from GTIDs alone, and a restored server from the start of a file.
-            Some(recopy) if recopy.from_server_start => match start {
-                Some(Position::Binlog(at)) if at.proof.is_none() => CaptureStart::Promotion,
-                _ => CaptureStart::Restore,
-            },
-            None if joining.contains(&own.source_id) || !project.reverse_of.is_empty() && !has_applied => {
-                CaptureStart::NewSource
+        let start = position(Some(&began))?;
+        let safe_until = position(Some(&project.safe_mode_until))?;
+        let is_unused_reverse = !project.reverse_of.is_empty() && !has_applied;
+
+        let cause = if is_joining(&state, own, &own.destination_id) {
+            CaptureStart::NewDestination
+        } else if safe_until > start {
+            CaptureStart::Unversioned
+        } else {
+            match &own.recopy {
+                // A promoted replica is read from GTIDs alone, and a restored server from the start of a file.
+                Some(recopy) if recopy.from_server_start => match start {
+                    Some(Position::Binlog(at)) if at.proof.is_none() => CaptureStart::Promotion,
+                    _ => CaptureStart::Restore,
+                },
+                None if is_joining(&state, own, &own.source_id) || is_unused_reverse => {
+                    CaptureStart::NewSource
+                }
+                _ => CaptureStart::Unversioned,
             }
-            _ => CaptureStart::Unversioned,
         };
+
         let peer = self.peer(&state).map_or("", id_of);
         Ok((format!("{began} {} {peer}", project.safe_mode_until), cause))
     }
@@ -147,30 +183,23 @@ impl LinkTopology for ProjectTopology {
     fn membership(&self) -> Result<Membership, Failure> {
         let state = self.metadata.state()?;
         let own = self.record(&state)?;
-        let Some(group) = state.group_of(own) else {
-            // A direction that has outlasted the other is about to stop keeping versions.
-            let sites = state.topology(own).map_or_else(
-                || vec![own.source_id.clone(), own.destination_id.clone()],
-                |topology| topology.sites,
-            );
+
+        if let Some(group) = state.group_of(own) {
+            let sites = group.public.iter().flat_map(|group| &group.sites);
             return Ok(Membership {
-                sites: sites.iter().map(|id| site_id(id)).collect(),
-                role: LinkRole::Deciding,
+                sites: sites.map(|site| site_id(&site.data_source)).collect(),
+                role: role_in(group, own),
             });
+        }
+
+        let sites = match state.topology(own) {
+            Some(topology) => topology.sites,
+            // The opposite project is gone, and this one is about to stop keeping versions.
+            None => vec![own.source_id.clone(), own.destination_id.clone()],
         };
-        let role = match group
-            .join
-            .as_ref()
-            .filter(|join| join.sites.contains(&own.destination_id))
-        {
-            None => LinkRole::Deciding,
-            Some(join) if join.donor == own.source_id => LinkRole::Donor,
-            Some(_) => LinkRole::Following,
-        };
-        let sites = group.public.iter().flat_map(|group| &group.sites);
         Ok(Membership {
-            sites: sites.map(|site| site_id(&site.data_source)).collect(),
-            role,
+            sites: sites.iter().map(|id| site_id(id)).collect(),
+            role: LinkRole::Deciding,
         })
     }
 

@@ -30,6 +30,12 @@ impl Truncation {
         }
     }
 
+    /// Whether the table's destination may hold other rows than its own.
+    fn is_shared(&self, table: &TableName) -> bool {
+        self.are_all_shared || self.shared.contains(table)
+    }
+
+    /// Whether the table was copied in a snapshot that includes the statement at `at`.
     fn is_in_snapshot(&self, table: &TableName, at: &Position) -> bool {
         self.snapshots
             .iter()
@@ -40,52 +46,66 @@ impl Truncation {
 impl RunDdl {
     /// Empties the tables or announces that, unless the destination may hold other rows in one.
     pub(super) async fn truncate(&self, rules: &Truncation, ddl: &LoggedDdl) -> Result<(), Failure> {
-        let Self {
-            claim,
-            pairs,
-            merged,
-            manual,
-            ..
-        } = self;
-        let is_merged = |table: &&TableName| merged.is_hidden(table) || merged.members(table).is_some();
-        if let Some(table) = ddl.context.truncated.iter().find(is_merged) {
-            let message = format!("{table} was truncated, and is merged with other tables");
-            return Err(Failure::new(codes::apply::DDL_NOT_FOLLOWED, message).of_table(table));
-        }
-        let due = ddl
+        self.refuse_merged(ddl)?;
+
+        let (shared, exclusive): (Vec<&TableName>, Vec<&TableName>) = ddl
             .context
             .truncated
             .iter()
-            .filter(|table| !rules.is_in_snapshot(table, &ddl.position));
-        let (truncated, shared): (Vec<&TableName>, Vec<&TableName>) =
-            due.partition(|table| !rules.are_all_shared && !rules.shared.contains(table));
+            .filter(|table| !rules.is_in_snapshot(table, &ddl.position))
+            .partition(|table| rules.is_shared(table));
+
         let permissions = Permissions {
-            may_empty: shared.is_empty() || !manual.concerns(ddl),
+            may_empty: shared.is_empty() || !self.manual.concerns(ddl),
             publishes: rules.publishes,
             ..Permissions::default()
         };
         let decision = decide(SchemaEffect::Truncation, permissions);
-        if let Some((states, table)) = self.states.as_ref().zip(ddl.context.truncated.first()) {
+        self.record_truncation(ddl, decision).await?;
+
+        if decision == Decision::Stop
+            && let Some(table) = shared.first()
+        {
+            let why = format!(
+                "the destination of {table} may hold other rows, as it is merged or has a `dml` filter or a conflict rule"
+            );
+            return Err(self.manual.stop(ddl).await.context(why));
+        }
+
+        for (number, pair) in (0u32..).zip(self.pairs.iter()) {
+            if !exclusive.contains(&&pair.source.name) {
+                continue;
+            }
+            if decision == Decision::Announce {
+                announce_truncation(&*self.claim, ddl, number, pair).await?;
+            } else {
+                self.claim.clear_table(number).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Fails if a truncated table is merged with others, so that their destination is rebuilt.
+    fn refuse_merged(&self, ddl: &LoggedDdl) -> Result<(), Failure> {
+        for table in &ddl.context.truncated {
+            if self.merged.is_hidden(table) || self.merged.members(table).is_some() {
+                let message = format!("{table} was truncated, and is merged with other tables");
+                return Err(Failure::new(codes::apply::DDL_NOT_FOLLOWED, message).of_table(table));
+            }
+        }
+        Ok(())
+    }
+
+    /// Records the statement and the decision about it, under the first table that it names.
+    async fn record_truncation(&self, ddl: &LoggedDdl, decision: Decision) -> Result<(), Failure> {
+        if let Some(states) = &self.states
+            && let Some(table) = ddl.context.truncated.first()
+        {
             let change = SchemaChange {
                 position: Some(ddl.position.clone()),
                 ..SchemaChange::of_table(table, SchemaEffect::Truncation, ddl.statement.clone())
             };
             states.record_event(&change, decision).await?;
-        }
-        if let Some(table) = shared.first().filter(|_| decision == Decision::Stop) {
-            let why = format!(
-                "the destination of {table} may hold other rows, as it is merged or has a `dml` filter or a conflict rule"
-            );
-            return Err(manual.stop(ddl).await.context(why));
-        }
-        let emptied = (0u32..)
-            .zip(pairs.iter())
-            .filter(|(_, pair)| truncated.contains(&&pair.source.name));
-        for (number, pair) in emptied {
-            match decision == Decision::Announce {
-                true => announce_truncation(&**claim, ddl, number, pair).await?,
-                false => claim.clear_table(number).await?,
-            }
         }
         Ok(())
     }

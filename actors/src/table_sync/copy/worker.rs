@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use oms_core::{Failure, Position, Record, TableName, codes};
+use oms_connector::RebuiltTable;
+use oms_core::{Claim, DdlExecutor, Failure, Position, Record, TableName, codes};
 use oms_verify::RepairCheckpoints;
 use tokio::sync::watch;
 
@@ -21,6 +22,7 @@ use crate::{
             table::{BatchRepair, Resumption, move_checkpoint},
             tied::TiedTables,
         },
+        schema_change::alter::execute,
         state::{
             record::{CopyBatch, TableStateRecord},
             transitions::TablePhase,
@@ -32,7 +34,7 @@ use crate::{
 const MAX_SNAPSHOT_EXPIRIES: u32 = 3;
 /// A batch's transactions are numbered from its own number shifted by this, so that consumers can distinguish them from the main stream's.
 const NUMBER_BITS: u32 = 40;
-/// The list of the worker's records. Each names the last batch that has passed a step.
+/// The record list that has one record for each step. It holds the number of the last batch that has passed the step.
 const STEP_LIST: &str = "prepared";
 /// The records' numbers in [`STEP_LIST`].
 const PREPARED: u64 = 0;
@@ -42,10 +44,10 @@ const COMPARED: u64 = 1;
 pub(crate) struct TableWorker {
     pub(crate) states: Arc<TableStates>,
     pub(crate) context: Context,
-    /// The states when it began.
+    /// The table states when the worker began.
     pub(crate) record: Arc<TableStateRecord>,
     pub(crate) batch: CopyBatch,
-    /// The main stream's durable position. It has judged all DDL up to there.
+    /// The main stream's durable position. The main stream has decided on all DDL up to there.
     pub(crate) main: watch::Receiver<Position>,
     pub(crate) supervisor: Arc<TaskSupervisor>,
     pub(crate) repair_checkpoints: RepairCheckpoints,
@@ -62,11 +64,12 @@ pub(crate) struct BatchMembers {
 
 impl BatchMembers {
     pub(crate) fn from_record(record: &TableStateRecord) -> Option<Self> {
-        let members = || record.members();
+        let batch = record.batch.as_ref()?;
+        let deferred = record.members().filter(|(_, table)| table.next_copy.is_some());
         Some(Self {
-            number: record.batch.as_ref()?.number,
-            tables: members().map(|(name, _)| name.clone()).collect(),
-            deferred: members().filter(|(_, table)| table.next_copy.is_some()).count(),
+            number: batch.number,
+            tables: record.members().map(|(name, _)| name.clone()).collect(),
+            deferred: deferred.count(),
         })
     }
 }
@@ -82,29 +85,82 @@ pub(crate) fn is_outdated(failure: &Failure) -> bool {
     .contains(&failure.code())
 }
 
+/// Whether the worker ends with this failure without a further attempt.
+fn ends_worker(failure: &Failure, publishes: bool) -> bool {
+    // A queue takes rows of any columns, and beginning again would skip changes.
+    let tolerates_new_columns = publishes && failure.code() == codes::src::COLUMNS_CHANGED;
+    let must_begin_again = is_outdated(failure) && !tolerates_new_columns;
+    failure.is_fenced() || must_begin_again
+}
+
+/// The counters that show whether an attempt has made progress.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct WorkDone {
+    rows: u64,
+    repair_checkpoints: u64,
+}
+
+/// Remembers a worker's failed attempts, so that it ends when they repeat.
+#[derive(Debug, Default)]
+struct FailedAttempts {
+    /// Snapshots in a row that have expired without progress.
+    expiries: u32,
+    work_at_last_expiry: WorkDone,
+    /// The text of the last failure that was not an expiry.
+    last_failure: Option<String>,
+}
+
+impl FailedAttempts {
+    /// Records an expired snapshot, and says whether another attempt is worthwhile.
+    fn may_retry_expiry(&mut self, work: WorkDone) -> bool {
+        if work == self.work_at_last_expiry {
+            self.expiries += 1;
+        } else {
+            self.expiries = 0;
+        }
+        self.work_at_last_expiry = work;
+        self.expiries < MAX_SNAPSHOT_EXPIRIES
+    }
+
+    /// Records any other failure, and says whether it differs from the one before.
+    fn is_new_failure(&mut self, failure: &Failure) -> bool {
+        let previous = self.last_failure.replace(failure.to_string());
+        previous != self.last_failure
+    }
+}
+
+/// The steps of the batch that earlier attempts have finished.
+struct PassedSteps {
+    is_prepared: bool,
+    is_compared: bool,
+}
+
 impl TableWorker {
     /// Returns when the copies are close to the main stream and out of safe mode.
     pub(crate) async fn run(mut self) -> Result<CatchUp, Failure> {
-        let (supervisor, mut as_of) = (self.supervisor.clone(), self.batch.from.clone());
-        let (mut expiries, mut done, mut last) = (0, (0, 0), None);
+        let supervisor = self.supervisor.clone();
         let publishes = self.states.settings.publishes();
+        let mut as_of = self.batch.from.clone();
+        let mut failed_attempts = FailedAttempts::default();
+
         loop {
             let fill = self.fill(&as_of)?;
+
             // Capture notices a reset only after seconds, and the copy would delete the rows that the source has lost.
             let applied = self.main.borrow().clone();
             if let Some(reset) = find_reset(&*fill.batch.source, &applied).await {
                 return Err(reset);
             }
+
             let failure = match supervisor.attempt(Box::pin(self.attempt(fill))).await {
                 Ok(Some(caught_up)) => return Ok(caught_up),
                 Ok(None) => continue,
                 Err(failure) => failure,
             };
-            // A queue takes rows of any columns, and beginning again would skip changes.
-            let goes_on = publishes && failure.code() == codes::src::COLUMNS_CHANGED;
-            if failure.is_fenced() || is_outdated(&failure) && !goes_on {
+            if ends_worker(&failure, publishes) {
                 return Err(failure);
             }
+            // The supervisor returns a transient failure only when it has stopped retrying.
             if failure.is_transient() {
                 return Err(Failure::new(
                     codes::apply::TABLE_NOT_STREAMING,
@@ -112,28 +168,41 @@ impl TableWorker {
                 ));
             }
 
-            // The cause may be DDL that the main stream has yet to see. It then ends this worker.
-            if let Ok(now) = (self.states.settings.source)(None)?.current_position().await {
-                drop(self.main.wait_for(|main| *main >= now).await);
-            }
+            // The cause may be DDL that the main stream has yet to see. The main stream then ends this worker.
+            self.let_main_stream_reach_present().await?;
+
             if failure.code() == codes::src::LOG_PURGED {
-                let now = (supervisor.progress().rows, self.repair_checkpoints.written());
-                expiries = if std::mem::replace(&mut done, now) == now {
-                    expiries + 1
-                } else {
-                    0
-                };
-                if expiries >= MAX_SNAPSHOT_EXPIRIES {
+                if !failed_attempts.may_retry_expiry(self.work_done()) {
                     return Err(failure);
                 }
-                // Changes are right over the rows of any position of the main stream.
+                // The batch's changes can be replayed over the rows of any position of the main stream.
                 as_of = self.main.borrow().clone();
                 self.context
                     .log
                     .warn(format!("the copy goes on as of {as_of}: {failure}"));
-            } else if !publishes || last.replace(failure.to_string()) == Some(failure.to_string()) {
+                continue;
+            }
+
+            let may_retry = publishes && failed_attempts.is_new_failure(&failure);
+            if !may_retry {
                 return Err(failure);
             }
+        }
+    }
+
+    /// Waits until the main stream has reached the present end of the source's log, if the source reports it.
+    async fn let_main_stream_reach_present(&mut self) -> Result<(), Failure> {
+        let source = (self.states.settings.source)(None)?;
+        if let Ok(now) = source.current_position().await {
+            drop(self.main.wait_for(|main| *main >= now).await);
+        }
+        Ok(())
+    }
+
+    fn work_done(&self) -> WorkDone {
+        WorkDone {
+            rows: self.supervisor.progress().rows,
+            repair_checkpoints: self.repair_checkpoints.written(),
         }
     }
 
@@ -147,45 +216,40 @@ impl TableWorker {
         })
     }
 
+    /// Prepares the tables, fills them and catches up. Leaves out the steps that an earlier attempt has finished.
     async fn attempt(&mut self, fill: BatchFill) -> Result<CatchUp, Failure> {
-        let states = self.states.clone();
-        let settings = &states.settings;
-        states.advance(TablePhase::Preparing).await;
-        let claim = fill.claim(Arc::default()).await?;
-        let passed = match settings.copy_sink.records(&settings.claimant) {
-            Some(records) => records.read(STEP_LIST, PREPARED, 2).await?,
-            None => Vec::new(),
-        };
+        let publishes = self.states.settings.publishes();
+        let source = fill.batch.source.clone();
         let tied = TiedTables::from_record(&self.record);
-        // A queue's producers must not outlive their claim.
-        drop(claim);
-        let (source, untied) = (
-            fill.batch.source.clone(),
-            fill.only(|name| !tied.children.contains(name)),
-        );
-        if !passed.contains(&self.step_record(PREPARED)) {
+        let untied = fill.only(|name| !tied.children.contains(name));
+
+        self.states.advance(TablePhase::Preparing).await;
+        let passed = self.read_passed_steps(&fill).await?;
+        if !passed.is_prepared {
             Box::pin(self.prepare(&untied)).await?;
         }
-        states.advance(TablePhase::Filling).await;
+
+        self.states.advance(TablePhase::Filling).await;
         let pairs = fill.pairs().await?;
         self.await_main_stream(&*source).await?;
-        let is_compared = passed.contains(&self.step_record(COMPARED));
-        if settings.publishes() && !is_compared {
+        if publishes && !passed.is_compared {
             Box::pin(self.repair_topics(&fill, &pairs)).await?;
         }
-        // The comparison of a topic may have removed its chunk checkpoints.
+
         let mut imported = pairs.to_vec();
-        imported.retain(|pair| !(settings.publishes() && is_compared && pair.key.is_some()));
-        let report = untied
-            .import(&imported, Some(self.batch.from.clone()))
-            .await
-            .report?;
+        if publishes && passed.is_compared {
+            // The topics of tables with a key were compared, which may have removed their chunk checkpoints.
+            imported.retain(|pair| pair.key.is_none());
+        }
+        let log_start = Some(self.batch.from.clone());
+        let report = untied.import(&imported, log_start).await.report?;
         fill.begin_long_step(String::new());
         let summary = verdict(&report)?;
+
         let snapshots = report
             .tables
             .into_iter()
-            .filter_map(|t| Some((t.table, t.snapshot?)));
+            .filter_map(|table| Some((table.table, table.snapshot?)));
         let mut catch_up = CatchUp {
             states: self.states.clone(),
             context: self.context.clone(),
@@ -194,25 +258,39 @@ impl TableWorker {
             snapshots: snapshots.collect(),
             safe_until: self.batch.from.clone(),
         };
-        if !is_compared {
-            let claim = match tied.children.is_empty() {
-                true => fill.claim(Arc::default()).await?,
-                false => Box::pin(self.repair_tied(&fill, catch_up.clone(), &tied)).await?,
-            };
-            let records = claim.record_writer()?;
-            records.put(&[self.step_record(COMPARED)]).await?;
-            RepairCheckpoints::remove_all(&*records).await?;
+        if !passed.is_compared {
+            self.finish_comparisons(&fill, &catch_up, &tied).await?;
         }
-        // After the definitions, too: the main stream sees any DDL before them before the tables join.
+
+        // This position also follows the read of the definitions, so the main stream sees all earlier DDL before the tables join.
         catch_up.safe_until = catch_up.source.current_position().await?;
         self.context
             .log
             .info(format!("copied {summary}; catching up from {}", self.batch.from));
-        states.advance(TablePhase::CatchingUp).await;
+
+        self.states.advance(TablePhase::CatchingUp).await;
         catch_up.follow(&mut self.main).await?;
         Ok(catch_up)
     }
 
+    /// Fences earlier workers, and reads how far they have come.
+    async fn read_passed_steps(&self, fill: &BatchFill) -> Result<PassedSteps, Failure> {
+        let settings = &self.states.settings;
+        let claim = fill.claim(Arc::default()).await?;
+        let stored = match settings.copy_sink.records(&settings.claimant) {
+            Some(records) => records.read(STEP_LIST, PREPARED, 2).await?,
+            None => Vec::new(),
+        };
+        // A queue's producers must not outlive their claim.
+        drop(claim);
+
+        Ok(PassedSteps {
+            is_prepared: stored.contains(&self.step_record(PREPARED)),
+            is_compared: stored.contains(&self.step_record(COMPARED)),
+        })
+    }
+
+    /// The record which says that this batch has passed a step.
     fn step_record(&self, number: u64) -> Record {
         Record {
             list: STEP_LIST.to_owned(),
@@ -221,67 +299,147 @@ impl TableWorker {
         }
     }
 
+    /// Repairs the tied children, if there are any, and records that the batch has no comparison left.
+    async fn finish_comparisons(
+        &mut self,
+        fill: &BatchFill,
+        catch_up: &CatchUp,
+        tied: &TiedTables,
+    ) -> Result<(), Failure> {
+        let claim = if tied.children.is_empty() {
+            fill.claim(Arc::default()).await?
+        } else {
+            Box::pin(self.repair_tied(fill, catch_up.clone(), tied)).await?
+        };
+
+        let records = claim.record_writer()?;
+        records.put(&[self.step_record(COMPARED)]).await?;
+        RepairCheckpoints::remove_all(&*records).await?;
+        Ok(())
+    }
+
     /// Creates, empties or repairs the tables, and moves the checkpoint to the batch's start. After an interruption the
     /// repairs resume, and the rest is repeated. The rows of tied children are left to [`Self::repair_tied`].
     async fn prepare(&mut self, fill: &BatchFill) -> Result<(), Failure> {
-        let (settings, log) = (&fill.settings, &fill.context.log);
+        let publishes = fill.settings.publishes();
+
         let claim = fill.claim(Arc::default()).await?;
-        // A transaction may be logged before the batch's start and not be visible yet.
+        // A transaction may be logged before the batch's start and not be visible yet. This call waits for those.
         fill.batch.source.start_position().await?;
-        let floor = self
-            .batch
-            .number
-            .saturating_mul(u64::from(settings.publishes()) << NUMBER_BITS);
-        let state = move_checkpoint(&*claim, &self.batch.from, floor).await?;
-        let mut rebuilt = self.record.rebuilt();
-        rebuilt.retain(|table| {
-            self.record
-                .tables
-                .get(&table.names.source)
-                .is_some_and(|t| !t.is_prefilled)
-        });
-        if !settings.publishes() && !rebuilt.is_empty() {
-            let project = settings.with_project(Clone::clone)?;
-            let mut session = self.states.ddl_session(&*claim, &rebuilt, true).await?;
-            let created = settings
-                .rebuilder()?
-                .create_shadows(&project, &rebuilt, &mut *session)
-                .await;
-            for table in rebuilt.iter().filter(|_| created.is_ok()) {
-                for index in self
-                    .batch
-                    .own_indexes
-                    .get(&table.names.source)
-                    .into_iter()
-                    .flatten()
-                {
-                    if let Some(refusal) = crate::table_sync::schema_change::alter::execute(
-                        &mut *session,
-                        &[format!("ALTER TABLE {} ADD {index}", table.shadow())],
-                    )
-                    .await?
-                    {
-                        log.warn(format!(
-                            "{} loses an index that was made by hand: {refusal}",
-                            table.names.destination
-                        ));
-                    }
-                }
-            }
-            session.close().await;
-            created?.into_iter().for_each(|warning| log.warn(warning));
+        let number_floor = if publishes {
+            self.batch.number.saturating_mul(1 << NUMBER_BITS)
+        } else {
+            0
+        };
+        let state = move_checkpoint(&*claim, &self.batch.from, number_floor).await?;
+        if !publishes {
+            self.create_shadow_tables(&*claim).await?;
         }
         drop(claim);
-        if settings.publishes() {
+
+        if publishes {
             Box::pin(self.clear_topics(fill)).await?;
         }
 
         let repair = BatchRepair::new(fill, &self.repair_checkpoints, state)?;
-        for table in fill.targets(|table| table.is_compared() && !settings.publishes()) {
+        for table in fill.targets(|table| table.is_compared() && !publishes) {
             repair.repair(&table, Resumption::ByChunk, &mut None).await?;
         }
 
         let claim = fill.empty().await?;
         claim.record_writer()?.put(&[self.step_record(PREPARED)]).await
+    }
+
+    /// Creates the shadow tables of the rebuilt tables. A prefilled table has its shadow table from an earlier batch.
+    async fn create_shadow_tables(&self, claim: &dyn Claim) -> Result<(), Failure> {
+        let mut rebuilt = self.record.rebuilt();
+        rebuilt.retain(|table| {
+            let state = self.record.tables.get(&table.names.source);
+            state.is_some_and(|state| !state.is_prefilled)
+        });
+        if rebuilt.is_empty() {
+            return Ok(());
+        }
+
+        let settings = &self.states.settings;
+        let project = settings.with_project(Clone::clone)?;
+        let mut session = self.states.ddl_session(claim, &rebuilt, true).await?;
+        let created = settings
+            .rebuilder()?
+            .create_shadows(&project, &rebuilt, &mut *session)
+            .await;
+        if created.is_ok() {
+            for table in &rebuilt {
+                self.add_own_indexes(table, &mut *session).await?;
+            }
+        }
+        session.close().await;
+
+        for warning in created? {
+            self.context.log.warn(warning);
+        }
+        Ok(())
+    }
+
+    /// Gives a shadow table the indexes that the user has made at the destination. A refused index is only a warning.
+    async fn add_own_indexes(
+        &self,
+        table: &RebuiltTable,
+        session: &mut dyn DdlExecutor,
+    ) -> Result<(), Failure> {
+        let Some(indexes) = self.batch.own_indexes.get(&table.names.source) else {
+            return Ok(());
+        };
+
+        for index in indexes {
+            let statement = format!("ALTER TABLE {} ADD {index}", table.shadow());
+            if let Some(refusal) = execute(session, &[statement]).await? {
+                self.context.log.warn(format!(
+                    "{} loses an index that was made by hand: {refusal}",
+                    table.names.destination
+                ));
+            }
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn changed_columns_end_the_worker_unless_it_writes_to_a_queue() {
+        let failure = Failure::new(codes::src::COLUMNS_CHANGED, "a column was added");
+
+        assert!(ends_worker(&failure, false));
+        assert!(!ends_worker(&failure, true));
+    }
+
+    #[test]
+    fn only_expiries_without_progress_end_the_worker() {
+        let mut attempts = FailedAttempts::default();
+        let nothing = WorkDone::default();
+        let one_row = WorkDone { rows: 1, ..nothing };
+
+        assert!(attempts.may_retry_expiry(nothing));
+        assert!(attempts.may_retry_expiry(nothing));
+
+        // Progress resets the count.
+        assert!(attempts.may_retry_expiry(one_row));
+        assert!(attempts.may_retry_expiry(one_row));
+        assert!(attempts.may_retry_expiry(one_row));
+        assert!(!attempts.may_retry_expiry(one_row));
+    }
+
+    #[test]
+    fn a_failure_is_new_unless_it_repeats_the_last() {
+        let mut attempts = FailedAttempts::default();
+        let first = Failure::new(codes::apply::INTERNAL, "first");
+        let second = Failure::new(codes::apply::INTERNAL, "second");
+
+        assert!(attempts.is_new_failure(&first));
+        assert!(attempts.is_new_failure(&second));
+        assert!(!attempts.is_new_failure(&second));
     }
 }

@@ -14,6 +14,7 @@ use tokio::{sync::watch, time::Instant};
 use super::run_input::ApplyRunInput;
 use crate::{
     Context,
+    change_log::log_feed::LogEventSource,
     table_sync::{
         TableStates,
         refused_rows::failed_change::{FailedChangeSearch, is_about_a_row},
@@ -23,9 +24,10 @@ use crate::{
     },
 };
 
-/// The main stream waits for the last round. After a round as short as this, or no shorter than the one before, that is the next.
+/// The main stream pauses for the last round of a catch-up. So the tables join only after a round that was at most this long,
+/// or no shorter than the round before.
 const SHORT_ROUND: Duration = Duration::from_secs(2);
-/// Lanes and bytes beside those of the main stream.
+/// The apply workers and the memory of a catch-up, in addition to those of the main stream.
 const APPLY_WORKERS: u32 = 4;
 const MEMORY_BYTES: usize = 32 << 20;
 
@@ -40,13 +42,22 @@ pub(crate) struct CatchUp {
     pub(crate) safe_until: Position,
 }
 
-/// Passes DDL, which the main stream has judged. It does not see a TRUNCATE that is logged as a change of rows: that is sent to a
-/// queue, and otherwise lets the copy begin again.
+/// Ignores DDL, on which the main stream has decided. The exception is a TRUNCATE that is logged as a change of rows, because the
+/// main stream does not see it. It is sent to a queue; with any other destination the copy begins again.
 struct TruncateOnly {
     states: Arc<TableStates>,
     queue: Option<Arc<dyn Claim>>,
     pairs: Arc<Vec<TablePair>>,
     snapshots: Vec<(TableName, Position)>,
+}
+
+impl TruncateOnly {
+    /// Whether the table was copied from a snapshot that includes the statement.
+    fn is_in_snapshot(&self, name: &TableName, ddl: &LoggedDdl) -> bool {
+        self.snapshots
+            .iter()
+            .any(|(table, at)| table == name && ddl.position <= *at)
+    }
 }
 
 #[async_trait]
@@ -58,22 +69,24 @@ impl DdlHandler for TruncateOnly {
     async fn on_ddl(&self, ddl: &LoggedDdl, _: &Watermark) -> Result<AfterDdl, Failure> {
         let truncated = &ddl.context.truncated;
         let Some(claim) = &self.queue else {
-            let failure = Failure::new(codes::src::COLUMNS_CHANGED, ddl.statement.clone());
-            return Err(truncated.iter().fold(failure, Failure::of_table));
+            let mut failure = Failure::new(codes::src::COLUMNS_CHANGED, ddl.statement.clone());
+            for name in truncated {
+                failure = failure.of_table(name);
+            }
+            return Err(failure);
         };
+
         for (number, pair) in (0..).zip(self.pairs.iter()) {
             let name = &pair.source.name;
-            let is_in_snapshot = self
-                .snapshots
-                .iter()
-                .any(|(table, at)| table == name && ddl.position <= *at);
-            if truncated.contains(name) && !is_in_snapshot {
-                announce_truncation(&**claim, ddl, number, pair).await?;
-                if !self.states.settings.removals.truncates {
-                    self.states
-                        .report_stale([(name.clone(), TRUNCATED.to_owned())].into())
-                        .await?;
-                }
+            if !truncated.contains(name) || self.is_in_snapshot(name, ddl) {
+                continue;
+            }
+
+            announce_truncation(&**claim, ddl, number, pair).await?;
+            if !self.states.settings.removals.truncates {
+                self.states
+                    .report_stale([(name.clone(), TRUNCATED.to_owned())].into())
+                    .await?;
             }
         }
         Ok(AfterDdl::Continue)
@@ -83,19 +96,22 @@ impl DdlHandler for TruncateOnly {
 impl CatchUp {
     /// Follows the main stream until it is close to it, and past the end of safe mode.
     pub(crate) async fn follow(&self, main: &mut watch::Receiver<Position>) -> Result<(), Failure> {
-        let mut before = Duration::MAX;
+        let mut previous_round = Duration::MAX;
         loop {
-            // A full change log stalls the main stream until this has released a part of it.
+            // The wait is limited, because a full change log stalls the main stream until a round has released a part of the log.
             drop(tokio::time::timeout(SHORT_ROUND, main.wait_for(|at| *at >= self.safe_until)).await);
-            let (target, began) = (main.borrow().clone(), Instant::now());
+
+            let target = main.borrow().clone();
+            let began = Instant::now();
             let reached = self.run_to(&target).await?;
             let is_ready = target >= self.safe_until && reached <= target;
             self.context.progress.update(|p| p.applied = Some(reached));
-            let took = began.elapsed();
-            if is_ready && (took <= SHORT_ROUND || took >= before) {
+
+            let round = began.elapsed();
+            if is_ready && (round <= SHORT_ROUND || round >= previous_round) {
                 return Ok(());
             }
-            before = took;
+            previous_round = round;
         }
     }
 
@@ -107,12 +123,15 @@ impl CatchUp {
     ) -> Result<Position, Failure> {
         loop {
             drop(tokio::time::timeout(SHORT_ROUND, main.wait_for(|at| at >= end)).await);
+
             let passed = main.borrow().clone();
             let is_last = passed >= *end;
-            let reached = Box::pin(self.run_to(if is_last { end } else { &passed })).await?;
+            let target = if is_last { end } else { &passed };
+            let reached = Box::pin(self.run_to(target)).await?;
             self.context
                 .progress
                 .update(|p| p.applied = Some(reached.clone()));
+
             if is_last {
                 return Ok(reached);
             }
@@ -121,22 +140,23 @@ impl CatchUp {
 
     /// Applies every change up to a position that the main stream has passed, and gives its own position.
     pub(crate) async fn run_to(&self, target: &Position) -> Result<Position, Failure> {
-        let rules = self
-            .states
-            .settings
-            .conflicts
-            .as_ref()
-            .filter(|_| self.safe_until < *target);
+        let rules = if self.safe_until < *target {
+            self.states.settings.conflicts.as_ref()
+        } else {
+            None
+        };
         if rules.is_some() {
             // Changes that the copied rows may hold already are no conflicts.
             Box::pin(self.apply(&self.safe_until, None)).await?;
         }
+
         match Box::pin(self.apply(target, rules)).await {
             Err(failure) if self.states.begins_to_skip(&failure) => Box::pin(self.apply(target, rules)).await,
             reached => reached,
         }
     }
 
+    /// Runs the apply engine once, up to `target`. If a row is refused, the failure names its table.
     async fn apply(&self, target: &Position, rules: Option<&ConflictRules>) -> Result<Position, Failure> {
         let settings = &self.states.settings;
         let config = SyncConfig {
@@ -145,65 +165,27 @@ impl CatchUp {
             memory_bytes: MEMORY_BYTES,
             ..settings.apply.clone()
         };
-        let claim = || async {
-            let claim = self
-                .states
-                .settings
-                .claim(self.context.epoch, self.pairs.clone(), config.lanes)
-                .await?;
-            let lost = || {
-                Failure::new(
-                    codes::apply::POSITION_BEHIND_STORE,
-                    "the copy has lost its checkpoint",
-                )
-            };
-            let checkpoint = claim.checkpoint().await?.ok_or_else(lost)?;
-            let link = match rules {
-                Some(_) => Some(Link::new(
-                    SiteTables::of_link(self.pairs.to_vec(), rules)?,
-                    self.source.logs_cascades().await?,
-                    None,
-                )),
-                None => None,
-            };
-            Ok::<_, Failure>(ApplyRunInput {
-                pairs: self.pairs.clone(),
-                claim,
-                checkpoint,
-                link,
-            })
-        };
-        let run = claim().await?;
-        let config = run.engine_config(config.clone());
+        let lanes = config.lanes;
+        let run = self.claim_run(lanes, rules).await?;
+        let config = run.engine_config(config);
+
         let tables = Arc::new(TableMap::new(
-            self.pairs.iter().map(|p| p.source.clone()).collect(),
+            self.pairs.iter().map(|pair| pair.source.clone()).collect(),
         ));
-        let snapshots = self.snapshots.iter();
-        let plan = SyncPlan {
-            tables: self.pairs.clone(),
-            foreign_keys: Vec::new(),
-            skip_until: snapshots
-                .filter_map(|(name, at)| Some((tables.find(name)?, at.clone())))
-                .collect(),
-            safe_until: settings.safe_until(Some(self.safe_until.clone())).await?,
-            always_safe: match self.states.record().is_prefilling() {
-                true => SafeModeTables::All.among(&tables),
-                false => settings.always_safe.among(&tables),
-            },
-            stop_at: Some(target.clone()),
-        };
-        let log = || settings.change_log(&self.context, self.source.clone(), tables.clone());
+        let plan = self.sync_plan(&tables, target).await?;
         let ddl = Arc::new(TruncateOnly {
             states: self.states.clone(),
             queue: settings.publishes().then(|| run.claim.clone()),
             pairs: self.pairs.clone(),
             snapshots: self.snapshots.clone(),
         });
-        let engine = Synchronizer::new(plan.clone(), config.clone()).following(ddl.clone());
-        let engine = engine.remembering(settings.failure_memory.clone());
+        let engine = Synchronizer::new(plan.clone(), config.clone())
+            .following(ddl.clone())
+            .remembering(settings.failure_memory.clone());
 
+        let log = self.change_log(&tables);
         let failure = match run
-            .run(&engine, log(), Some(&self.states), &self.context.cancel)
+            .run(&engine, log, Some(&self.states), &self.context.cancel)
             .await
         {
             Ok(SyncEnd::Reached(reached)) => return Ok(reached.position),
@@ -211,8 +193,10 @@ impl CatchUp {
             Err(failure) if is_about_a_row(&failure) && !settings.publishes() => failure,
             Err(failure) => return Err(failure),
         };
-        let run = claim().await?;
-        let log = run.engine_feed(Box::new(log()));
+
+        // A second run applies the changes row by row, to find the one that fails.
+        let run = self.claim_run(lanes, rules).await?;
+        let log = run.engine_feed(Box::new(self.change_log(&tables)));
         let search = FailedChangeSearch {
             plan,
             config: &config,
@@ -228,6 +212,67 @@ impl CatchUp {
             key_format: None,
             parks: true,
         };
-        Err(Box::pin(search.run(&self.context)).await?.unwrap_or(failure))
+        let found = Box::pin(search.run(&self.context)).await?;
+        Err(found.unwrap_or(failure))
+    }
+
+    /// Claims the destination for one run of the apply engine, and reads the batch's checkpoint.
+    async fn claim_run(&self, lanes: u32, rules: Option<&ConflictRules>) -> Result<ApplyRunInput, Failure> {
+        let settings = &self.states.settings;
+        let claim = settings
+            .claim(self.context.epoch, self.pairs.clone(), lanes)
+            .await?;
+        let Some(checkpoint) = claim.checkpoint().await? else {
+            return Err(Failure::new(
+                codes::apply::POSITION_BEHIND_STORE,
+                "the copy has lost its checkpoint",
+            ));
+        };
+
+        let link = if rules.is_some() {
+            let tables = SiteTables::of_link(self.pairs.to_vec(), rules)?;
+            let logs_cascades = self.source.logs_cascades().await?;
+            Some(Link::new(tables, logs_cascades, None))
+        } else {
+            None
+        };
+
+        Ok(ApplyRunInput {
+            pairs: self.pairs.clone(),
+            claim,
+            checkpoint,
+            link,
+        })
+    }
+
+    /// Which changes a run up to `target` skips, and which it applies in safe mode.
+    async fn sync_plan(&self, tables: &TableMap, target: &Position) -> Result<SyncPlan, Failure> {
+        let settings = &self.states.settings;
+        let skip_until = self
+            .snapshots
+            .iter()
+            .filter_map(|(name, at)| Some((tables.find(name)?, at.clone())))
+            .collect();
+
+        let safe_until = settings.safe_until(Some(self.safe_until.clone())).await?;
+        let always_safe = if self.states.record().is_prefilling() {
+            SafeModeTables::All.among(tables)
+        } else {
+            settings.always_safe.among(tables)
+        };
+
+        Ok(SyncPlan {
+            tables: self.pairs.clone(),
+            foreign_keys: Vec::new(),
+            skip_until,
+            safe_until,
+            always_safe,
+            stop_at: Some(target.clone()),
+        })
+    }
+
+    fn change_log(&self, tables: &Arc<TableMap>) -> LogEventSource {
+        let settings = &self.states.settings;
+        settings.change_log(&self.context, self.source.clone(), tables.clone())
     }
 }

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use oms_copy::{ImportConfig, ImportEnd, ImportReport, ImportShards, Importer, TableState};
+use oms_copy::{ImportConfig, ImportEnd, ImportLog, ImportReport, ImportShards, Importer, TableState};
 use oms_core::{Claim, Failure, Position, Source, TableName, TableNameMapping, TablePair, counted};
 use oms_transform::{FilterCounters, MergedSource, MergedTables};
 
@@ -23,12 +23,12 @@ use crate::{
     },
 };
 
-/// The tables of a batch that the source has, with one for all that are merged.
+/// The tables of a batch that the source still has. One table stands for each group of merged tables.
 #[derive(Clone)]
 pub(crate) struct BatchTables {
     /// The source, filtered and merged.
     pub(crate) source: Arc<dyn Source>,
-    /// The position at which a source that can shows its rows.
+    /// The position as of which rows are read, if the source supports that.
     pub(crate) as_of: Option<Position>,
     pub(crate) left_out: Option<Arc<FilterCounters>>,
     /// The order must stay the same for all owners of the batch.
@@ -47,20 +47,19 @@ impl BatchTables {
         batch: &CopyBatch,
         as_of: &Position,
     ) -> Result<Self, Failure> {
-        let is_present = |(name, _): &(&TableName, &DetachedTable)| !batch.dropped.contains(name);
         let mut source = (settings.source)(Some(as_of))?;
         if !batch.hidden.is_empty() {
-            let merged = MergedTables::of(
-                record
-                    .members()
-                    .filter(is_present)
-                    .map(|(name, table)| (name, &table.destination)),
-            );
+            let destinations = record
+                .members()
+                .filter(|(name, _)| !batch.dropped.contains(name))
+                .map(|(name, table)| (name, &table.destination));
+            let merged = MergedTables::of(destinations);
             source = Arc::new(MergedSource::new(source, merged).with_backfill(settings.plan.follows_ddl()));
         }
+
         let tables = record
             .copied()
-            .filter(is_present)
+            .filter(|(name, _)| !batch.dropped.contains(name))
             .map(|(name, table)| (name.clone(), table.clone()));
         Ok(Self {
             source,
@@ -78,20 +77,10 @@ impl BatchTables {
         publishes: bool,
         is_wanted: impl Fn(&DetachedTable) -> bool,
     ) -> Vec<TableNameMapping> {
-        let target = |(name, table): &(TableName, DetachedTable)| {
-            let rebuilt = rebuilt_table(name, table, false);
-            match table.mode {
-                CopyMode::Rebuild if !publishes => TableNameMapping {
-                    destination: rebuilt.shadow(),
-                    ..rebuilt.names
-                },
-                _ => rebuilt.names,
-            }
-        };
         self.tables
             .iter()
             .filter(|(_, table)| is_wanted(table))
-            .map(target)
+            .map(|(name, table)| copy_target(name, table, publishes))
             .collect()
     }
 
@@ -103,6 +92,19 @@ impl BatchTables {
             self.as_of.as_ref().map(Position::encode),
             settings.import.existing
         )
+    }
+}
+
+/// The table that gets the rows of a source table: its shadow table in a rebuild. A queue has no shadow tables.
+fn copy_target(name: &TableName, table: &DetachedTable, publishes: bool) -> TableNameMapping {
+    let rebuilt = rebuilt_table(name, table, false);
+    if table.mode == CopyMode::Rebuild && !publishes {
+        TableNameMapping {
+            destination: rebuilt.shadow(),
+            ..rebuilt.names
+        }
+    } else {
+        rebuilt.names
     }
 }
 
@@ -152,15 +154,21 @@ impl BatchFill {
 
     /// All tables, with the foreign keys whose actions are reproduced.
     pub(crate) async fn pairs(&self) -> Result<Arc<Vec<TablePair>>, Failure> {
-        let scope = Some(&self.settings.cascades).filter(|_| self.batch.has_actions);
-        with_reproduced_keys(self.pairs_of(|_| true).await?, &*self.batch.source, scope).await
+        let pairs = self.pairs_of(|_| true).await?;
+        let scope = if self.batch.has_actions {
+            Some(&self.settings.cascades)
+        } else {
+            None
+        };
+        with_reproduced_keys(pairs, &*self.batch.source, scope).await
     }
 
-    /// Deleting or comparing a large table shows no progress for long, which is no stall.
+    /// Suspends stall detection, because deleting or comparing a large table shows no progress for a long time.
     pub(crate) fn begin_long_step(&self, detail: String) {
-        self.context
-            .progress
-            .update(|p| (p.work, p.detail) = (None, detail));
+        self.context.progress.update(|p| {
+            p.work = None;
+            p.detail = detail;
+        });
     }
 
     /// Deletes the rows and chunk checkpoints of the tables that are copied again. Returns the claim that did so.
@@ -169,6 +177,7 @@ impl BatchFill {
             .pairs_of(|table| table.is_imported() && table.mode != CopyMode::Import)
             .await?;
         let claim = self.claim(pairs.clone()).await?;
+
         for (number, pair) in (0..).zip(pairs.iter()) {
             self.begin_long_step(format!("emptying {}", pair.destination.name));
             claim
@@ -182,11 +191,45 @@ impl BatchFill {
     /// Copies the rows of those `pairs` that are imported. `log_start` precedes the first read, if changes are captured.
     /// Once the context is cancelled it never returns.
     pub(crate) async fn import(&self, pairs: &[TablePair], log_start: Option<Position>) -> ImportOutcome {
+        let context = &self.context;
+        let left_out = self.batch.left_out.as_deref();
+        let importer = self.importer(pairs, log_start);
+
+        let end = tokio::select! {
+            end = Box::pin(importer.run(&context.cancel)) => end,
+            never = follow(context, &importer, &self.settings.tuning, left_out) => match never {},
+        };
+        publish(context, &importer, left_out);
+
+        let report = match end {
+            Ok(ImportEnd::Cancelled) => std::future::pending().await,
+            Ok(ImportEnd::Finished(report)) => Ok(report),
+            Err(failure) => Err(failure),
+        };
+        if let Ok(report) = &report {
+            self.warn_of_kept_rows(report);
+        }
+
+        let unfinished = importer
+            .progress()
+            .read()
+            .into_iter()
+            .filter(|table| table.state != TableState::Finished);
+        ImportOutcome {
+            report,
+            unfinished: unfinished.map(|table| table.table).collect(),
+            claim: importer.take_claim(),
+        }
+    }
+
+    /// Sets up the importer of [`Self::import`].
+    fn importer(&self, pairs: &[TablePair], log_start: Option<Position>) -> Importer {
         let Self {
             settings,
             context,
             batch,
         } = self;
+
         let imported: BTreeSet<TableName> = self
             .targets(DetachedTable::is_imported)
             .into_iter()
@@ -197,6 +240,7 @@ impl BatchFill {
             .filter(|pair| imported.contains(&pair.source.name))
             .cloned()
             .collect();
+
         let config = ImportConfig {
             tuning: settings.tuning.now(),
             optional_snapshots: settings.cascades.accepted,
@@ -208,12 +252,11 @@ impl BatchFill {
             left_out: batch.left_out.clone(),
         });
         let log = log_start.map(|start| {
-            Arc::new(ProjectImportLog {
-                fill: self.clone(),
-                start,
-            }) as _
+            let fill = self.clone();
+            Arc::new(ProjectImportLog { fill, start }) as Arc<dyn ImportLog>
         });
-        let importer = Importer::new(
+
+        Importer::new(
             batch.source.clone(),
             settings.copy_sink.clone(),
             settings.token(context.epoch),
@@ -222,37 +265,17 @@ impl BatchFill {
         )
         .with_shards(shards)
         .with_resume(Some(settings.resume.clone()))
-        .with_log(log);
-        let end = tokio::select! {
-            end = Box::pin(importer.run(&context.cancel)) => end,
-            never = follow(context, &importer, &settings.tuning, batch.left_out.as_deref()) => match never {},
-        };
-        publish(context, &importer, batch.left_out.as_deref());
-        let report = match end {
-            Ok(ImportEnd::Cancelled) => std::future::pending().await,
-            Ok(ImportEnd::Finished(report)) => Ok(report),
-            Err(failure) => Err(failure),
-        };
-        for table in report
-            .iter()
-            .flat_map(|report| &report.tables)
-            .filter(|table| table.conflicts > 0)
-        {
-            context.log.warn(format!(
+        .with_log(log)
+    }
+
+    /// Logs the tables in which rows were not written because their keys were taken.
+    fn warn_of_kept_rows(&self, report: &ImportReport) {
+        for table in report.tables.iter().filter(|table| table.conflicts > 0) {
+            self.context.log.warn(format!(
                 "{}: {} kept as they were at the destination",
                 table.table,
                 counted(table.conflicts, "row")
             ));
-        }
-        let unfinished = importer
-            .progress()
-            .read()
-            .into_iter()
-            .filter(|table| table.state != TableState::Finished);
-        ImportOutcome {
-            report,
-            unfinished: unfinished.map(|table| table.table).collect(),
-            claim: importer.take_claim(),
         }
     }
 }

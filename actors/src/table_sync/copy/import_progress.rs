@@ -2,7 +2,7 @@
 
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
-use oms_copy::{ImportReport, ImportTuning, ImportWorkers, Importer, TableState};
+use oms_copy::{ImportReport, ImportTuning, ImportWorkers, Importer, TableProgress, TableState};
 use oms_core::{Failure, counted};
 use oms_proto::v1::{StepState, TableCounts};
 use oms_transform::FilterCounters;
@@ -14,31 +14,10 @@ const MAX_NAMED_TABLES: usize = 5;
 
 /// A line about the import, or the failure of its first table that failed.
 pub(crate) fn verdict(report: &ImportReport) -> Result<String, Failure> {
-    let mut failed = report
-        .tables
-        .iter()
-        .filter_map(|t| t.failure.as_ref().map(|f| (&t.table, f)));
-    if let Some((table, first)) = failed.next() {
-        let name = format!("{table}: ");
-        let mut message = format!(
-            "{name}{}",
-            first.detail().strip_prefix(&name).unwrap_or(first.detail())
-        );
-        let rest: Vec<_> = failed.collect();
-        for (table, failure) in rest.iter().take(MAX_NAMED_TABLES - 1) {
-            let failure = failure.to_string().replacen(&format!(": {table}: "), ": ", 1);
-            message.push_str(&format!("; {table}: {failure}"));
-        }
-        if rest.len() >= MAX_NAMED_TABLES {
-            message.push_str(&format!(
-                "; and {} more tables",
-                rest.len() + 1 - MAX_NAMED_TABLES
-            ));
-        }
-        return Err(Failure::new(first.code(), message)
-            .with_fields_of(first)
-            .of_table(table));
+    if let Some(failure) = combined_failure(report) {
+        return Err(failure);
     }
+
     let rows: u64 = report.tables.iter().map(|t| t.rows).sum();
     let conflicts: u64 = report.tables.iter().map(|t| t.conflicts).sum();
     let kept = if conflicts > 0 {
@@ -49,11 +28,38 @@ pub(crate) fn verdict(report: &ImportReport) -> Result<String, Failure> {
     } else {
         String::new()
     };
+
     Ok(format!(
         "{} in {}{kept}",
         counted(rows, "row"),
         counted(report.tables.len(), "table")
     ))
+}
+
+/// The failure of the first table that failed, with a message that also names the next ones.
+fn combined_failure(report: &ImportReport) -> Option<Failure> {
+    let failed: Vec<_> = report
+        .tables
+        .iter()
+        .filter_map(|table| Some((&table.table, table.failure.as_ref()?)))
+        .collect();
+    let &(first_table, first) = failed.first()?;
+
+    // A failure may name its table already, and the message names each table once.
+    let prefix = format!("{first_table}: ");
+    let detail = first.detail().strip_prefix(&prefix).unwrap_or(first.detail());
+    let mut message = format!("{prefix}{detail}");
+    for (table, failure) in failed.iter().take(MAX_NAMED_TABLES).skip(1) {
+        let failure = failure.to_string().replacen(&format!(": {table}: "), ": ", 1);
+        message.push_str(&format!("; {table}: {failure}"));
+    }
+    if failed.len() > MAX_NAMED_TABLES {
+        let unnamed = failed.len() - MAX_NAMED_TABLES;
+        message.push_str(&format!("; and {unnamed} more tables"));
+    }
+
+    let failure = Failure::new(first.code(), message);
+    Some(failure.with_fields_of(first).of_table(first_table))
 }
 
 /// Summarizes what filters excluded, with a leading comma; empty if nothing.
@@ -76,22 +82,28 @@ pub(crate) async fn follow(
 ) -> Infallible {
     let mut tick = tokio::time::interval(PROGRESS_INTERVAL);
     let mut known = tuning.now();
-    let mut held = false;
+    let mut was_held_back = false;
+
     loop {
         tick.tick().await;
+
         let now = tuning.now();
         if now != known {
             known = now;
             importer.tune(now);
             context.log.info(format!("goes on with {}", tuning_summary(&now)));
         }
+
         let reason = importer.held_back();
-        match (std::mem::replace(&mut held, reason.is_some()), reason) {
-            (false, Some(reason)) => context.log.warn(format!("held back: {reason}")),
-            (true, None) => context.log.info("no longer held back"),
+        match &reason {
+            Some(reason) if !was_held_back => context.log.warn(format!("held back: {reason}")),
+            None if was_held_back => context.log.info("no longer held back"),
             _ => {}
         }
-        let (waits, tick_ms) = (importer.progress(), PROGRESS_INTERVAL.as_millis() as u64);
+        was_held_back = reason.is_some();
+
+        let waits = importer.progress();
+        let tick_ms = PROGRESS_INTERVAL.as_millis() as u64;
         context.progress.update(|p| {
             p.reading_ms += waits.reading.now() * tick_ms;
             p.writing_ms += waits.writing.now() * tick_ms;
@@ -107,6 +119,7 @@ fn tuning_summary(tuning: &ImportTuning) -> String {
         ImportWorkers::Fixed(n) => format!("{n} workers"),
         ImportWorkers::Auto(most) => format!("up to {most} workers, as many as make it faster"),
     };
+
     for (limit, unit) in [
         (tuning.rows_per_second, "rows/s"),
         (tuning.bytes_per_second, "bytes/s"),
@@ -121,10 +134,12 @@ fn tuning_summary(tuning: &ImportTuning) -> String {
     summary
 }
 
+/// Copies the importer's log lines and counters to the component's log and progress.
 pub(crate) fn publish(context: &Context, importer: &Importer, left_out: Option<&FilterCounters>) {
     for line in importer.progress().take_log_lines() {
         context.log.info(line);
     }
+
     let tables = importer.progress().read();
     let running: Vec<_> = tables
         .iter()
@@ -132,41 +147,25 @@ pub(crate) fn publish(context: &Context, importer: &Importer, left_out: Option<&
         .map(|t| t.table.to_string())
         .collect();
     let held_back = importer.held_back();
-    let counts = tables.iter().map(|t| TableCounts {
-        database: t.table.database.clone(),
-        table: t.table.table.clone(),
-        imported: t.rows,
-        estimated_rows: t.estimated_rows,
-        import_state: match t.state {
-            TableState::Waiting => StepState::Init,
-            TableState::Running => StepState::Running,
-            TableState::Finished => StepState::Finished,
-            TableState::Failed => StepState::Failed,
-        }
-        .into(),
-        ..TableCounts::default()
-    });
-    let counts = Arc::new(counts.collect());
+    let counts = Arc::new(tables.iter().map(table_counts).collect());
+
     context.progress.update(|p| {
-        (p.tables, p.commits) = (counts, importer.counters().read().transactions);
+        p.tables = counts;
+        p.commits = importer.counters().read().transactions;
         p.rows = tables.iter().map(|t| t.rows).sum();
         p.bytes = tables.iter().map(|t| t.bytes).sum();
-        // An estimate may be too low: what is done counts at least.
-        let total = |t: &oms_copy::TableProgress| {
-            if t.state == TableState::Finished {
-                t.rows
-            } else {
-                t.estimated_rows.max(t.rows)
-            }
-        };
-        p.total_rows = tables.iter().map(total).sum();
+        p.total_rows = tables.iter().map(expected_rows).sum();
         p.objects = tables.iter().filter(|t| t.state == TableState::Finished).count() as u64;
         p.total_objects = tables.len() as u64;
+
+        // Neither back pressure nor a long call is a stall.
+        p.work = if held_back.is_some() || importer.is_in_long_call() {
+            None
+        } else {
+            Some(p.rows.wrapping_add(p.objects).wrapping_add(p.commits))
+        };
+
         let was_retrying = p.retrying.is_some();
-        p.work = held_back
-            .is_none()
-            .then_some(p.rows.wrapping_add(p.objects).wrapping_add(p.commits));
-        p.work = p.work.filter(|_| !importer.is_in_long_call());
         p.retrying = importer
             .progress()
             .retrying()
@@ -175,13 +174,40 @@ pub(crate) fn publish(context: &Context, importer: &Importer, left_out: Option<&
                 message,
                 fields: Box::new(fields),
             });
-        p.held_back = held_back.is_some() && !running.is_empty();
-        p.detail = match held_back.filter(|_| !running.is_empty()) {
-            Some(reason) => format!("held back: {reason}"),
-            None => oms_core::listed(&running) + &left_out_summary(left_out),
-        };
         if p.retrying.is_some() != was_retrying {
             p.retried_at_ms = context.clock.now_ms();
         }
+
+        p.held_back = held_back.is_some() && !running.is_empty();
+        p.detail = match held_back {
+            Some(reason) if p.held_back => format!("held back: {reason}"),
+            _ => oms_core::listed(&running) + &left_out_summary(left_out),
+        };
     });
+}
+
+fn table_counts(table: &TableProgress) -> TableCounts {
+    let state = match table.state {
+        TableState::Waiting => StepState::Init,
+        TableState::Running => StepState::Running,
+        TableState::Finished => StepState::Finished,
+        TableState::Failed => StepState::Failed,
+    };
+    TableCounts {
+        database: table.table.database.clone(),
+        table: table.table.table.clone(),
+        imported: table.rows,
+        estimated_rows: table.estimated_rows,
+        import_state: state.into(),
+        ..TableCounts::default()
+    }
+}
+
+/// The rows that a table will have in the end. The source's estimate may be below the rows that are copied already.
+fn expected_rows(table: &TableProgress) -> u64 {
+    if table.state == TableState::Finished {
+        table.rows
+    } else {
+        table.estimated_rows.max(table.rows)
+    }
 }

@@ -1,8 +1,8 @@
-//! Keeps the work of a batch that the importer does not do within the project's limits.
+//! Applies the project's rate limits and back pressure to the work of a batch that bypasses the importer.
 
-use std::sync::Arc;
+use std::{convert::Infallible, sync::Arc};
 
-use oms_copy::BackPressure;
+use oms_copy::{BackPressure, ImportTuning};
 use oms_core::Throttle;
 use oms_verify::ReadThrottle;
 use tokio::sync::watch;
@@ -35,23 +35,28 @@ impl Pace {
     pub(crate) async fn run<T>(&self, fill: &BatchFill, work: impl Future<Output = T>) -> T {
         let settings = &fill.settings;
         let tuning = watch::Sender::new(settings.tuning.now());
-        let following = async {
-            loop {
-                let now = settings.tuning.now();
-                self.reads.set(settings.read_limit.now());
-                self.writes.set(now.rows_per_second, now.bytes_per_second);
-                tuning.send_replace(now);
-                fill.context
-                    .progress
-                    .update(|p| p.held_back = self.back_pressure.reason().is_some());
-                tokio::time::sleep(PROGRESS_INTERVAL).await;
-            }
-        };
+
         tokio::select! {
             biased;
-            never = following => never,
+            never = self.track_limits(fill, &tuning) => match never {},
             never = self.back_pressure.operate(settings.sink.pressure_gauge(), tuning.subscribe()) => match never {},
             done = work => done,
+        }
+    }
+
+    /// Passes the project's present limits on to the throttles and to `tuning`, and reports back pressure, until dropped.
+    async fn track_limits(&self, fill: &BatchFill, tuning: &watch::Sender<ImportTuning>) -> Infallible {
+        let settings = &fill.settings;
+        loop {
+            let now = settings.tuning.now();
+            self.reads.set(settings.read_limit.now());
+            self.writes.set(now.rows_per_second, now.bytes_per_second);
+            tuning.send_replace(now);
+
+            fill.context
+                .progress
+                .update(|p| p.held_back = self.back_pressure.reason().is_some());
+            tokio::time::sleep(PROGRESS_INTERVAL).await;
         }
     }
 }

@@ -60,6 +60,7 @@ impl ApplyRunInput {
             Some(states) if self.link.is_none() => states.skipping_bad_values(self.claim, self.pairs),
             _ => self.engine_claim(),
         };
+
         Box::pin(engine.run(&*claim, &*log, self.checkpoint, cancel)).await
     }
 }

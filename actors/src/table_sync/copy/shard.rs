@@ -28,37 +28,43 @@ pub(crate) struct BatchShardService {
 }
 
 impl BatchShardService {
+    /// The present batch, with its number.
     async fn batch(&self) -> Result<(u64, BatchTables), Failure> {
         if let Some(batch) = &self.import {
             return Ok((0, batch.clone()));
         }
-        let ended = || Failure::new(codes::cluster::SHARD_UNAVAILABLE, "the batch has ended");
+
         let owner = ComponentId::new(self.settings.project.clone(), ComponentKind::IncrSync);
-        let record = TableStateRecord::load(&*self.settings.sink.records(&owner).ok_or_else(ended)?)
-            .await?
-            .unwrap_or_default();
-        let batch = record.batch.as_ref().ok_or_else(ended)?;
-        Ok((
-            batch.number,
-            BatchTables::from_record(&self.settings, &record, batch, &batch.from)?,
-        ))
+        let records = self.settings.sink.records(&owner).ok_or_else(batch_ended)?;
+        let record = TableStateRecord::load(&*records).await?.ok_or_else(batch_ended)?;
+        let batch = record.batch.as_ref().ok_or_else(batch_ended)?;
+
+        let tables = BatchTables::from_record(&self.settings, &record, batch, &batch.from)?;
+        Ok((batch.number, tables))
     }
 
+    /// The shard of the present batch, which is built on its first use.
     async fn load(&self) -> Result<Arc<ImportShard>, Failure> {
-        let (settings, mut loaded) = (&self.settings, self.loaded.lock().await);
+        let settings = &self.settings;
+        let mut loaded = self.loaded.lock().await;
+
         let (number, batch) = self.batch().await?;
-        if let Some((_, shard)) = loaded.as_ref().filter(|(known, _)| *known == number) {
+        if let Some((loaded_number, shard)) = loaded.as_ref()
+            && *loaded_number == number
+        {
             return Ok(shard.clone());
         }
+
         let pairs = load_pairs_each(
             &*batch.source,
             &*settings.sink,
             &batch.targets(settings.publishes(), DetachedTable::is_imported),
         )
         .await?;
-        // An order for a table that cannot be paired is refused.
+        // A table that cannot be paired is left out, so the shard refuses its chunks.
         let pairs = pairs.into_iter().filter_map(|(_, pair)| pair.ok()).collect();
-        let settings = ImportShardSettings {
+
+        let shard_settings = ImportShardSettings {
             fingerprint: batch.fingerprint(settings),
             source: batch.source,
             sink: settings.copy_sink.clone(),
@@ -66,11 +72,14 @@ impl BatchShardService {
             config: settings.import.clone(),
             left_out: batch.left_out,
         };
-        Ok(loaded
-            .insert((number, Arc::new(ImportShard::new(settings, pairs))))
-            .1
-            .clone())
+        let shard = Arc::new(ImportShard::new(shard_settings, pairs));
+        *loaded = Some((number, shard.clone()));
+        Ok(shard)
     }
+}
+
+fn batch_ended() -> Failure {
+    Failure::new(codes::cluster::SHARD_UNAVAILABLE, "the batch has ended")
 }
 
 #[async_trait]
@@ -81,8 +90,9 @@ impl ShardService for BatchShardService {
             Ok(shard) => Box::pin(shard.serve(&mut session)).await,
             Err(failure) => Err(failure),
         };
+
         if let Err(failure) = &served {
-            // The definitions may be older than the coordinator's.
+            // The shard's definitions may be older than the coordinator's, so the next session reads them again.
             if let Ok(mut loaded) = self.loaded.try_lock() {
                 *loaded = None;
             }

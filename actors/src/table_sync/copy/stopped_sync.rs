@@ -24,47 +24,39 @@ pub(crate) struct StoppedSync {
 impl StoppedSync {
     /// Under `ddl: follow`, after capture has begun again: gives the tables the schema changes of the log that was lost.
     pub(crate) async fn align(&self, context: &Context, settings: &TableSyncSettings) -> Result<(), Failure> {
-        let Some(epoch) = self
-            .epoch
-            .filter(|_| self.restart.is_some() && settings.plan.follows_ddl() && !settings.publishes())
-        else {
+        let Some(epoch) = self.epoch else { return Ok(()) };
+        if self.restart.is_none() || !settings.plan.follows_ddl() || settings.publishes() {
             return Ok(());
-        };
-        let claim = claim(
-            &*settings.sink,
-            ClaimToken {
-                component: ComponentId::new(settings.project.clone(), ComponentKind::IncrSync),
-                epoch,
-            },
-            Arc::default(),
-        )
-        .await?;
+        }
+
+        let component = ComponentId::new(settings.project.clone(), ComponentKind::IncrSync);
+        let claim = claim(&*settings.sink, ClaimToken { component, epoch }, Arc::default()).await?;
+
         let is_emptied = settings
             .with_project(|project| project.recopy.as_ref().is_some_and(|recopy| !recopy.capture_only))?;
+        let tables = settings
+            .selection()?
+            .listed
+            .into_keys()
+            .filter(|name| is_emptied && !settings.filtered.contains(name))
+            .collect();
         settings
-            .align(
-                context,
-                &*claim,
-                settings
-                    .selection()?
-                    .listed
-                    .into_keys()
-                    .filter(|name| is_emptied && !settings.filtered.contains(name))
-                    .collect(),
-                AlterScope::Emptied,
-            )
+            .align(context, &*claim, tables, AlterScope::Emptied)
             .await
     }
 
     /// Fences its owners, and moves its checkpoint to where capture has begun again.
     pub(crate) async fn stop(&self, context: &Context, sink: &dyn Sink) -> Result<(), Failure> {
         let Some(epoch) = self.epoch else { return Ok(()) };
+
         let component = ComponentId::new(context.id.project().clone(), ComponentKind::IncrSync);
         let records = sink.records(&component);
         let claim = claim(sink, ClaimToken { component, epoch }, Arc::default()).await?;
+
         let Some(start) = &self.restart else {
             return Ok(());
         };
+
         if let Some(records) = records {
             let writer = claim.record_writer()?;
             forget_definitions(&*writer).await?;
@@ -78,6 +70,7 @@ impl StoppedSync {
     }
 }
 
+/// Claims the destination for one writer.
 pub(crate) async fn claim(
     sink: &dyn Sink,
     token: ClaimToken,

@@ -5,18 +5,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use oms_connector::{SchemaChange, TableAlteration};
 use oms_core::{BackfillValues, Column, Failure, TableName, TableNameMapping, TableSchema, codes};
-use oms_proto::meta::ProjectRecord;
-use oms_schema::{ChangeStage, Difference, TablePart, differences};
+use oms_schema::{ChangeStage, Difference, PlannedChange, TablePart, differences};
 use oms_transform::{common_backfill, merge_problems, merged_schema};
 use serde::{Deserialize, Serialize};
 
-use super::policy::not_rebuilt;
 use crate::{
     definitions::SchemaChangeRefusal,
     table_sync::{
         TableStates,
         batch::formation::present_tables,
-        edited_objects,
         state::transitions::{CopyMode, DetachedTable, ParkCause, TablePhase},
     },
 };
@@ -28,6 +25,14 @@ pub(crate) struct Backfill {
     column: String,
     /// An encoded row of that value.
     value: Vec<u8>,
+}
+
+/// The detached tables that are merged into one destination.
+struct MergeGroup<'a> {
+    /// The first of them and its state, which all share.
+    name: &'a TableName,
+    state: &'a DetachedTable,
+    shards: Vec<TableSchema>,
 }
 
 fn awaits_equality(table: &DetachedTable) -> bool {
@@ -45,35 +50,39 @@ fn backfills(
 ) -> Result<Vec<Backfill>, String> {
     let merged = merged_schema(shards).map_err(|problems| problems.into_iter().next().unwrap_or_default())?;
     let names: BTreeSet<&TableName> = shards.iter().map(|shard| &shard.name).collect();
-    let changes = changes
+    let column_changes: Vec<&Difference> = changes
         .iter()
         .filter(|table| names.contains(&table.names.source))
         .flat_map(|table| &table.changes)
-        .map(|change| &change.difference);
-    let value_of =
-        |shard: &TableName, column: &Column| values.get(&(shard.clone(), column.name.clone())).cloned();
+        .map(|change| &change.difference)
+        .filter(|difference| difference.part == TablePart::Column)
+        .collect();
+
     let mut partial = Vec::new();
     for column in &merged.columns {
         let name = &column.name;
-        let due = changes
-            .clone()
-            .find(|d| d.part == TablePart::Column && d.name() == name);
-        if due.is_some_and(|d| d.wanted.is_none()) {
+        let due = column_changes.iter().find(|difference| difference.name() == name);
+        let is_dropped = due.is_some_and(|difference| difference.wanted.is_none());
+        if is_dropped {
             return Err(format!("only some have lost the column `{name}`"));
         }
+
         let is_partial = shards.iter().any(|shard| shard.column_index(name).is_none());
         let earlier = recorded
             .iter()
-            .find(|b| b.destination == *destination && b.column == *name);
+            .find(|backfill| backfill.destination == *destination && backfill.column == *name);
         if !is_partial && earlier.is_none() && due.is_none() {
             continue;
         }
-        let value = common_backfill(shards, column, &value_of)
-            .map(|row| row.as_bytes().to_vec())
-            .filter(|value| earlier.is_none_or(|earlier| earlier.value == *value))
-            .ok_or_else(|| {
-                format!("their rows did not all get the same constant in the new column `{name}`")
-            })?;
+
+        let value = match shared_value(shards, column, values) {
+            Some(value) if earlier.is_none_or(|earlier| earlier.value == value) => value,
+            _ => {
+                return Err(format!(
+                    "their rows did not all get the same constant in the new column `{name}`"
+                ));
+            }
+        };
         if is_partial {
             partial.push(Backfill {
                 destination: destination.clone(),
@@ -85,6 +94,33 @@ fn backfills(
     Ok(partial)
 }
 
+/// The encoded backfill value of a column, if all shards that have the column agree on it.
+fn shared_value(shards: &[TableSchema], column: &Column, values: &BackfillValues) -> Option<Vec<u8>> {
+    let row = common_backfill(shards, column, &|shard: &TableName, column: &Column| {
+        values.get(&(shard.clone(), column.name.clone())).cloned()
+    })?;
+    Some(row.as_bytes().to_vec())
+}
+
+/// Names the first column of the merged table that one of the shards lacks.
+fn missing_column(shards: &[TableSchema], merged: &TableSchema) -> Option<String> {
+    for shard in shards {
+        for column in &merged.columns {
+            if shard.column_index(&column.name).is_none() {
+                return Some(format!("{}: has no column `{}`", shard.name, column.name));
+            }
+        }
+    }
+    None
+}
+
+/// Whether one of the changes concerns the same element as `difference`.
+fn is_planned(changes: &[PlannedChange], difference: &Difference) -> bool {
+    changes.iter().any(|change| {
+        change.difference.part == difference.part && change.difference.name() == difference.name()
+    })
+}
+
 /// Plans a change that several merged tables share only once, and restricts their destination only when all are equal.
 pub(crate) fn alter_merged_once(plan: &mut Vec<TableAlteration>) {
     let mut firsts: BTreeMap<TableName, TableAlteration> = BTreeMap::new();
@@ -93,18 +129,13 @@ pub(crate) fn alter_merged_once(plan: &mut Vec<TableAlteration>) {
             firsts.insert(table.names.destination.clone(), table);
             continue;
         };
+
         if !differences(&table.wanted, &first.wanted).is_empty() {
             first.changes.retain(|change| change.stage <= ChangeStage::Relax);
         }
-        let is_known = |d: &Difference| {
-            first
-                .changes
-                .iter()
-                .any(|other| other.difference.part == d.part && other.difference.name() == d.name())
-        };
-        table
-            .changes
-            .retain(|change| change.stage <= ChangeStage::Relax && !is_known(&change.difference));
+        table.changes.retain(|change| {
+            change.stage <= ChangeStage::Relax && !is_planned(&first.changes, &change.difference)
+        });
         first.changes.append(&mut table.changes);
     }
     plan.extend(firsts.into_values());
@@ -118,32 +149,34 @@ impl TableStates {
         shards: &[TableSchema],
         mode: CopyMode,
     ) -> Result<Option<String>, Failure> {
-        let (settings, rebuilds) = (&self.settings, mode == CopyMode::Rebuild);
-        if settings.new_tables.is_none() || rebuilds && settings.catalog.is_none() {
+        let settings = &self.settings;
+        let rebuilds = mode == CopyMode::Rebuild;
+        if settings.new_tables.is_none() || (rebuilds && settings.catalog.is_none()) {
             return Ok(merge_problems(shards).into_iter().next());
         }
+
         let merged = match merged_schema(shards) {
-            Ok(merged) if rebuilds => merged,
-            other => return Ok(other.err().and_then(|problems| problems.into_iter().next())),
+            Ok(merged) => merged,
+            Err(problems) => return Ok(problems.into_iter().next()),
         };
-        for shard in shards {
-            if let Some(column) = merged
-                .columns
-                .iter()
-                .find(|c| shard.column_index(&c.name).is_none())
-            {
-                return Ok(Some(format!("{}: has no column `{}`", shard.name, column.name)));
-            }
+        if !rebuilds {
+            return Ok(None);
         }
-        // These schemas lack enum labels, and the unique keys whose old values are not logged.
+        if let Some(problem) = missing_column(shards, &merged) {
+            return Ok(Some(problem));
+        }
+
+        // The rebuilder compares what these schemas lack: enum labels, and the unique keys whose old values are not logged.
         let Some(rebuilder) = &settings.rebuilder else {
             return Ok(None);
         };
-        let mapping = |shard: &TableSchema| TableNameMapping {
-            source: shard.name.clone(),
-            destination: destination.clone(),
-        };
-        let tables: Vec<TableNameMapping> = shards.iter().map(mapping).collect();
+        let tables: Vec<TableNameMapping> = shards
+            .iter()
+            .map(|shard| TableNameMapping {
+                source: shard.name.clone(),
+                destination: destination.clone(),
+            })
+            .collect();
         let project = settings.with_project(Clone::clone)?;
         rebuilder.merge_problem(&project, &tables).await
     }
@@ -153,33 +186,34 @@ impl TableStates {
         if !self.settings.merges {
             return Ok(false);
         }
+
         let record = self.record();
-        let mut groups: BTreeMap<&TableName, (&TableName, &DetachedTable, Vec<TableSchema>)> =
-            BTreeMap::new();
+        let mut groups: BTreeMap<&TableName, MergeGroup<'_>> = BTreeMap::new();
         for schema in present {
-            if let Some(table) = record.tables.get(&schema.name) {
-                let (.., shards) =
-                    groups
-                        .entry(&table.destination)
-                        .or_insert((&schema.name, table, Vec::new()));
-                shards.push(schema.clone());
-            }
+            let Some(state) = record.tables.get(&schema.name) else {
+                continue;
+            };
+            let group = groups.entry(&state.destination).or_insert(MergeGroup {
+                name: &schema.name,
+                state,
+                shards: Vec::new(),
+            });
+            group.shards.push(schema.clone());
         }
-        groups.retain(|_, (.., shards)| shards.len() > 1);
+        groups.retain(|_, group| group.shards.len() > 1);
+
         let mut parked = Vec::new();
-        for (destination, (name, table, shards)) in groups {
-            if let Some(problem) = Box::pin(self.member_problem(destination, &shards, table.mode)).await? {
-                let message =
-                    format!("the merged tables are copied once all have the same definition: {problem}");
-                let cause = ParkCause::from(&Failure::new(codes::schema::DEFINITION_DIFFERS, message));
-                parked.push((
-                    name.clone(),
-                    table.clone().parked(ParkCause {
-                        awaits_equality: true,
-                        ..cause
-                    }),
-                ));
-            }
+        for (destination, MergeGroup { name, state, shards }) in groups {
+            let Some(problem) = Box::pin(self.member_problem(destination, &shards, state.mode)).await? else {
+                continue;
+            };
+            let message =
+                format!("the merged tables are copied once all have the same definition: {problem}");
+            let cause = ParkCause {
+                awaits_equality: true,
+                ..ParkCause::from(&Failure::new(codes::schema::DEFINITION_DIFFERS, message))
+            };
+            parked.push((name.clone(), state.clone().parked(cause)));
         }
         self.detach_all(parked).await
     }
@@ -193,10 +227,12 @@ impl TableStates {
     ) -> Result<bool, Failure> {
         let source = (self.settings.source)(None)?;
         let shards = present_tables(&*source, names).await?;
-        Ok(shards.len() < 2
-            || Box::pin(self.member_problem(destination, &shards, mode))
-                .await?
-                .is_none())
+        if shards.len() < 2 {
+            return Ok(true);
+        }
+
+        let problem = Box::pin(self.member_problem(destination, &shards, mode)).await?;
+        Ok(problem.is_none())
     }
 
     /// Lets a new table join those that it is merged with: by a repair if it is defined like them, otherwise by a rebuild. Says
@@ -207,33 +243,23 @@ impl TableStates {
         change: &SchemaChange,
         refusal: SchemaChangeRefusal,
     ) -> Result<bool, Failure> {
-        let (record, selection) = (self.record(), self.settings.selection()?);
+        let record = self.record();
+        let selection = self.settings.selection()?;
         let group = Vec::from_iter(selection.with_merged_tables(&record, &change.objects));
         let states: Vec<&DetachedTable> = group
             .iter()
             .filter_map(|shard| record.tables.get(shard))
             .collect();
+
         let Some(destination) = selection.destination(name) else {
             return Ok(false);
         };
         if group.len() < 2 || states.iter().any(|table| table.is_new()) {
             return Ok(false);
         }
-        let is_plain = |project: &ProjectRecord| {
-            let edited = edited_objects(project);
-            group
-                .iter()
-                .all(|shard| self.customization(project, &edited, shard).is_none())
-        };
-        // The table takes part in a copy that is agreed on. A repair deletes rows, so a new one needs what a
-        // rebuild needs, but for the size.
-        let mode = match states.first() {
-            _ if refusal.obstacle.is_some() => None,
-            Some(table) => (!table.is_parked()).then_some(table.mode),
-            None => (self.settings.automatic_rebuild.is_ok() && self.settings.with_project(is_plain)?)
-                .then_some(CopyMode::Repair),
-        };
-        if let Some(mode) = mode
+
+        if refusal.obstacle.is_none()
+            && let Some(mode) = self.new_member_mode(&group, states.first().copied())?
             && (mode == CopyMode::Rebuild || self.are_equal(&destination, &group, CopyMode::Rebuild).await?)
         {
             let now_ms = self.settings.metadata.now_ms();
@@ -241,26 +267,44 @@ impl TableStates {
             self.detach_all(vec![(name.clone(), table)]).await?;
             return Ok(true);
         }
-        match self.take_over(change, refusal).await? {
-            Some(obstacle) => Err(not_rebuilt(change, &obstacle)),
-            None => Ok(true),
-        }
+
+        self.take_over_or_stop(change, refusal).await?;
+        Ok(true)
     }
 
-    /// For a source that logs no DDL, between planning these changes and making them: has the shards rebuilt whose destination cannot
-    /// follow in place, and lets parked ones wait that have become equal. Says whether a state has changed; the changes are void then.
+    /// The mode in which a new table may join a group without the user's consent. `state` is that of the group, unless it streams.
+    fn new_member_mode(
+        &self,
+        group: &[TableName],
+        state: Option<&DetachedTable>,
+    ) -> Result<Option<CopyMode>, Failure> {
+        // The table takes part in a copy that is already agreed on.
+        if let Some(state) = state {
+            return Ok((!state.is_parked()).then_some(state.mode));
+        }
+
+        // A repair deletes rows, so it has the conditions of a rebuild, except for the size limit.
+        let may_repair =
+            self.settings.automatic_rebuild.is_ok() && self.first_customization(group)?.is_none();
+        Ok(may_repair.then_some(CopyMode::Repair))
+    }
+
+    /// For a source that logs no DDL, between planning these changes and making them. Releases parked shards that have become equal,
+    /// and rebuilds those whose destination cannot be altered in place. Says whether a state has changed, which voids the plan.
     pub(crate) async fn follow_merged_tables(&self, changes: &[TableAlteration]) -> Result<bool, Failure> {
-        let (before, listed) = (self.record(), self.settings.selection()?.listed);
+        let before = self.record();
         let mut groups: BTreeMap<TableName, Vec<TableName>> = BTreeMap::new();
-        for (name, destination) in listed {
+        for (name, destination) in self.settings.selection()?.listed {
             groups.entry(destination).or_default().push(name);
         }
+
         for (destination, names) in &groups {
             let state = names.first().and_then(|name| before.tables.get(name));
             if let Some(table) = state.filter(|table| awaits_equality(table)) {
                 Box::pin(self.release_members(destination, names, table.mode)).await?;
             }
         }
+
         groups.retain(|_, names| names.len() > 1 && names.iter().all(|name| self.takes_columns(name)));
         let names: Vec<TableName> = groups.values().flatten().cloned().collect();
         let source = (self.settings.source)(None)?;
@@ -268,12 +312,12 @@ impl TableStates {
         let values = source.backfill_values(&present).await?;
         let mut present: BTreeMap<TableName, TableSchema> =
             present.into_iter().map(|t| (t.name.clone(), t)).collect();
+
         let mut partial = Vec::new();
         for (destination, names) in &groups {
             let shards: Vec<TableSchema> = names.iter().filter_map(|name| present.remove(name)).collect();
             let Some(first) = shards.first() else { continue };
-            let found = backfills(destination, &shards, &values, changes, &before.backfills);
-            match found {
+            match backfills(destination, &shards, &values, changes, &before.backfills) {
                 Ok(found) => partial.extend(found),
                 Err(why) => {
                     let message =
@@ -295,14 +339,14 @@ impl TableStates {
         names: &[TableName],
         mode: CopyMode,
     ) -> Result<(), Failure> {
-        // The copy meets any other error again, and reports it.
-        let stays_parked = match self.are_equal(destination, names, mode).await {
+        match self.are_equal(destination, names, mode).await {
+            Ok(true) => {}
+            Ok(false) => return Ok(()),
             Err(failure) if failure.is_transient() => return Err(failure),
-            found => matches!(found, Ok(false)),
-        };
-        if stays_parked {
-            return Ok(());
+            // The copy meets any other error again, and reports it.
+            Err(_) => {}
         }
+
         self.update(|record| record.release_merged(destination))
             .await
             .map(drop)
@@ -336,7 +380,8 @@ mod tests {
             invisible: false,
             declared: Default::default(),
         };
-        let (mut schemas, mut values) = (Vec::new(), BackfillValues::new());
+        let mut schemas = Vec::new();
+        let mut values = BackfillValues::new();
         for (number, value) in shards.iter().enumerate() {
             let mut schema = TableSchema {
                 name: name(&number.to_string()),

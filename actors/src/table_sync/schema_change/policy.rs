@@ -19,7 +19,10 @@ use crate::{
         TableStates,
         batch::formation::present_tables,
         settings::TableSyncSettings,
-        state::transitions::{CopyMode, DetachedTable, ParkCause, TableOrigin},
+        state::{
+            record::TableStateRecord,
+            transitions::{CopyMode, DetachedTable, ParkCause, TableOrigin},
+        },
     },
 };
 
@@ -28,6 +31,7 @@ use crate::{
 pub(crate) struct StreamingTables {
     pairs: Arc<Vec<TablePair>>,
     has_ties: bool,
+    /// The tables with columns that only the destination has, found on first use.
     extended: OnceLock<BTreeSet<TableName>>,
 }
 
@@ -47,43 +51,88 @@ impl StreamingTables {
     }
 
     pub(crate) fn ties(&self) -> Vec<CascadeTie> {
-        let tied = self.pairs.iter().filter(|_| self.has_ties);
-        oms_plan::cascade_ties(tied.map(|pair| &*pair.source))
+        if !self.has_ties {
+            return Vec::new();
+        }
+        oms_plan::cascade_ties(self.pairs.iter().map(|pair| &*pair.source))
     }
 
     /// Whether the table has columns that only the destination has.
     fn is_extended(&self, name: &TableName) -> bool {
-        self.extended
-            .get_or_init(|| {
-                let extended = self.pairs.iter().filter(|pair| {
-                    let stored = pair.destination.columns.iter().filter(|c| c.generated.is_none());
-                    stored.count() > pair.columns.len()
-                });
-                extended.map(|pair| pair.source.name.clone()).collect()
-            })
-            .contains(name)
+        let extended = self.extended.get_or_init(|| {
+            self.pairs
+                .iter()
+                .filter(|pair| has_own_columns(pair))
+                .map(|pair| pair.source.name.clone())
+                .collect()
+        });
+        extended.contains(name)
     }
+}
+
+/// Whether the destination's table stores columns that get no value from the source.
+fn has_own_columns(pair: &TablePair) -> bool {
+    let stored = pair
+        .destination
+        .columns
+        .iter()
+        .filter(|column| column.generated.is_none());
+    stored.count() > pair.columns.len()
 }
 
 /// The tables and views that the user has created or edited at the destination.
 pub(crate) fn edited_objects(project: &ProjectRecord) -> BTreeSet<TableName> {
-    let destination = |o: &SchemaObject| TableName::new(&o.destination_database, &o.destination_table);
-    // Only the first of the merged tables is created.
-    let created = project
+    // Of several merged tables only the first is created, so created tables are known by their destinations.
+    let created: BTreeSet<TableName> = project
         .objects
         .iter()
-        .filter(|o| o.kind() == ObjectKind::Table && o.started_at_ms != 0);
-    let created: BTreeSet<TableName> = created.map(destination).collect();
-    let is_users = |o: &&SchemaObject| {
-        let was_there = o.kind() == ObjectKind::Table && !created.contains(&destination(o));
-        o.state() != ObjectState::Removed && (o.edited || was_there)
-    };
-    project
+        .filter(|object| object.kind() == ObjectKind::Table && object.started_at_ms != 0)
+        .map(destination_name)
+        .collect();
+
+    let mut edited = BTreeSet::new();
+    for object in &project.objects {
+        let existed_before =
+            object.kind() == ObjectKind::Table && !created.contains(&destination_name(object));
+        if object.state() != ObjectState::Removed && (object.edited || existed_before) {
+            edited.insert(TableName::new(&object.database, &object.table));
+        }
+    }
+    edited
+}
+
+fn destination_name(object: &SchemaObject) -> TableName {
+    TableName::new(&object.destination_database, &object.destination_table)
+}
+
+/// The obstacle of a rebuild that would copy more than `limit` bytes.
+fn size_obstacle(bytes: u64, limit: u64) -> Option<String> {
+    if bytes <= limit {
+        return None;
+    }
+    Some(format!(
+        "it would copy about {} MiB, and `incremental.max_rebuild_mib` is {}",
+        bytes.div_ceil(1 << 20),
+        limit >> 20
+    ))
+}
+
+/// Whether a rebuild of the table is under way that nobody had to ask for.
+fn is_rebuilt_unasked(table: &DetachedTable) -> bool {
+    table.mode == CopyMode::Rebuild && !table.is_parked() && table.requested_at.is_none()
+}
+
+/// Whether each table of the change has a state, and that state passes the test.
+fn all_states(record: &TableStateRecord, change: &SchemaChange, test: fn(&DetachedTable) -> bool) -> bool {
+    change
         .objects
         .iter()
-        .filter(is_users)
-        .map(|o| TableName::new(&o.database, &o.table))
-        .collect()
+        .all(|name| record.tables.get(name).is_some_and(test))
+}
+
+/// Whether a failure says nothing about its table: a retry may succeed, or another owner has taken over.
+fn is_temporary(failure: &Failure) -> bool {
+    failure.is_transient() || failure.is_fenced()
 }
 
 const OWN_ROWS: &str = "may have rows that only the destination has";
@@ -119,10 +168,9 @@ impl TableStates {
         } else {
             self.record().kept.contains(name).then_some(OWN_ROWS)
         };
-        Some(format!(
-            "{name} {}",
-            self.settings.customization(project, edited, name).or(found)?
-        ))
+
+        let customization = self.settings.customization(project, edited, name).or(found)?;
+        Some(format!("{name} {customization}"))
     }
 
     /// Why these tables are not rebuilt without asking.
@@ -134,41 +182,47 @@ impl TableStates {
             Ok(limit) => *limit,
             Err(obstacle) => return Ok(Some(obstacle.to_string())),
         };
-        let mut group = self
+
+        // A rebuild also covers the tables that are merged with these, and their descendants.
+        let merged = self
             .settings
             .selection()?
             .with_merged_tables(&self.record(), tables);
-        group = with_descendants(group, &self.streaming.lock().ties());
-        let customized = |project: &ProjectRecord| {
-            let edited = edited_objects(project);
-            group
-                .iter()
-                .find_map(|name| self.customization(project, &edited, name))
-        };
-        if let Some(customization) = self.settings.with_project(customized)? {
+        let ties = self.streaming.lock().ties();
+        let group = Vec::from_iter(with_descendants(merged, &ties));
+        if let Some(customization) = self.first_customization(&group)? {
             return Ok(Some(customization));
         }
-        let bytes: u64 = match present_tables(&*(self.settings.source)(None)?, &Vec::from_iter(group)).await {
+
+        let source = (self.settings.source)(None)?;
+        let bytes: u64 = match present_tables(&*source, &group).await {
             Ok(present) => present.iter().map(|table| table.estimated_bytes).sum(),
             Err(failure) if failure.is_transient() => return Err(failure),
             Err(failure) => return Ok(Some(failure.to_string())),
         };
-        Ok((bytes > limit).then(|| {
-            format!(
-                "it would copy about {} MiB, and `incremental.max_rebuild_mib` is {}",
-                bytes.div_ceil(1 << 20),
-                limit >> 20
-            )
-        }))
+        Ok(size_obstacle(bytes, limit))
+    }
+
+    /// The [`Self::customization`] of the first of these tables that has one.
+    pub(super) fn first_customization(&self, tables: &[TableName]) -> Result<Option<String>, Failure> {
+        self.settings.with_project(|project| {
+            let edited = edited_objects(project);
+            tables
+                .iter()
+                .find_map(|name| self.customization(project, &edited, name))
+        })
     }
 
     /// Whether the user has asked for copies of all its tables since the change.
     pub(crate) fn were_requested_after(&self, change: &SchemaChange) -> bool {
         let record = self.record();
-        change.objects.iter().all(|name| {
-            let table = record.tables.get(name).zip(change.position.as_ref());
-            table.is_some_and(|(table, at)| table.was_requested_after(at))
-        })
+        change
+            .objects
+            .iter()
+            .all(|name| match (record.tables.get(name), &change.position) {
+                (Some(table), Some(at)) => table.was_requested_after(at),
+                _ => false,
+            })
     }
 
     /// Whether a rebuild of the table was requested after a position.
@@ -187,9 +241,13 @@ impl TableStates {
     /// Whether a filter may no longer hide what it should, after this change or an earlier one: filters name tables and columns.
     fn may_expose(&self, change: &SchemaChange) -> bool {
         let record = self.record();
-        let is_marked = |name: &TableName| record.tables.get(name).is_some_and(|table| table.may_expose);
-        change.may_rename && !self.settings.filtered.is_disjoint(&change.objects)
-            || change.objects.iter().any(is_marked)
+        let renames_filtered_table =
+            change.may_rename && !self.settings.filtered.is_disjoint(&change.objects);
+        let was_exposed_earlier = change
+            .objects
+            .iter()
+            .any(|name| record.tables.get(name).is_some_and(|table| table.may_expose));
+        renames_filtered_table || was_exposed_earlier
     }
 
     /// Compares, rebuilds or parks the tables of a change. If none is allowed, gives why they are not rebuilt: the project must stop.
@@ -199,30 +257,19 @@ impl TableStates {
         refusal: SchemaChangeRefusal,
     ) -> Result<Option<String>, Failure> {
         let record = self.record();
-        let is_queued = |name: &TableName| {
-            let table = record.tables.get(name);
-            table.is_some_and(|t| t.mode == CopyMode::Rebuild && !t.is_parked() && t.requested_at.is_none())
-        };
-        let obstacle = if let Some(obstacle) = refusal.obstacle {
-            Some(obstacle.to_owned())
-        } else if self.may_expose(change) {
-            Some("a filter or a choice of columns may no longer hide what it should".to_owned())
-        } else if change.objects.iter().all(is_queued) {
-            None
-        } else if change.are_views {
-            self.rebuild_obstacle(&BTreeSet::new()).await?
-        } else {
-            self.rebuild_obstacle(&change.objects).await?
-        };
-        let is_parked = |name: &TableName| record.tables.get(name).is_some_and(DetachedTable::is_parked);
+        let obstacle = self.change_obstacle(change, refusal, &record).await?;
+
+        let may_compare = change.effect == SchemaEffect::Values && self.may_compare(change).await?;
+        let may_park = self.settings.parks
+            || change.objects.is_subset(&self.being_added()?)
+            || all_states(&record, change, DetachedTable::is_parked);
         let permissions = Permissions {
-            may_compare: change.effect == SchemaEffect::Values && self.may_compare(change).await?,
+            may_compare,
             may_rebuild: obstacle.is_none(),
-            may_park: self.settings.parks
-                || change.objects.is_subset(&self.being_added()?)
-                || change.objects.iter().all(is_parked),
+            may_park,
             ..Permissions::new(self.settings.plan.ddl, self.settings.publishes())
         };
+
         match decide(change.effect, permissions) {
             Decision::Compare => {
                 self.record_event(change, Decision::Compare).await?;
@@ -231,28 +278,75 @@ impl TableStates {
             }
             Decision::Rebuild => self.detach(change, None).await?,
             Decision::Park => {
-                let failure = Failure::new(
-                    refusal.code,
-                    not_rebuilt(change, &obstacle.unwrap_or_default()).detail(),
-                );
+                let stop = not_rebuilt(change, obstacle.as_deref().unwrap_or(""));
+                let failure = Failure::new(refusal.code, stop.detail());
                 self.detach(change, Some(ParkCause::from(&failure))).await?;
             }
-            _ => return self.record_event(change, Decision::Stop).await.map(|()| obstacle),
+            _ => {
+                self.record_event(change, Decision::Stop).await?;
+                return Ok(obstacle);
+            }
         }
         Ok(None)
     }
 
+    /// As [`Self::take_over`], but an obstacle becomes the failure that stops the project.
+    pub(super) async fn take_over_or_stop(
+        &self,
+        change: &SchemaChange,
+        refusal: SchemaChangeRefusal,
+    ) -> Result<(), Failure> {
+        match self.take_over(change, refusal).await? {
+            Some(obstacle) => Err(not_rebuilt(change, &obstacle)),
+            None => Ok(()),
+        }
+    }
+
+    /// Why the tables of this change are not rebuilt without asking.
+    async fn change_obstacle(
+        &self,
+        change: &SchemaChange,
+        refusal: SchemaChangeRefusal,
+        record: &TableStateRecord,
+    ) -> Result<Option<String>, Failure> {
+        if let Some(obstacle) = refusal.obstacle {
+            return Ok(Some(obstacle.to_owned()));
+        }
+        if self.may_expose(change) {
+            let obstacle = "a filter or a choice of columns may no longer hide what it should";
+            return Ok(Some(obstacle.to_owned()));
+        }
+        if all_states(record, change, is_rebuilt_unasked) {
+            return Ok(None);
+        }
+
+        // Views have no rows, so only the project's policy can forbid replacing them.
+        let no_tables = BTreeSet::new();
+        let tables = if change.are_views {
+            &no_tables
+        } else {
+            &change.objects
+        };
+        self.rebuild_obstacle(tables).await
+    }
+
     /// Whether a comparison by key makes the tables right, and overwrites nothing of the user's.
     async fn may_compare(&self, change: &SchemaChange) -> Result<bool, Failure> {
-        let (settings, names) = (&self.settings, &change.objects);
+        let settings = &self.settings;
+        let names = &change.objects;
+
         let has_own_rows = settings.conflicts.is_some()
             || !settings
                 .with_project(oms_plan::tables_with_own_rows)?
                 .is_disjoint(names)
             || !self.record().kept.is_disjoint(names);
         let is_merged = settings.selection()?.with_merged_tables(&self.record(), names) != *names;
-        let present = present_tables(&*(settings.source)(None)?, &Vec::from_iter(names.clone())).await?;
-        Ok(!has_own_rows && !is_merged && present.iter().all(|table| table.row_key().is_some()))
+
+        let source = (settings.source)(None)?;
+        let present = present_tables(&*source, &Vec::from_iter(names.clone())).await?;
+        let have_keys = present.iter().all(|table| table.row_key().is_some());
+
+        Ok(!has_own_rows && !is_merged && have_keys)
     }
 
     /// Lets the tables of a change wait for their rebuild, or parks them.
@@ -264,110 +358,125 @@ impl TableStates {
         let now_ms = self.settings.metadata.now_ms();
         let selection = self.settings.selection()?;
         let may_expose = cause.is_some() && self.may_expose(change);
-        let table = |name: &TableName| {
-            let destination = selection.destination(name)?;
-            let table = DetachedTable {
-                is_view: change.are_views,
-                origin: match change.are_views || selection.listed.contains_key(name) {
-                    true => TableOrigin::Replicated,
-                    false => TableOrigin::New,
-                },
-                may_expose,
-                may_be_gone: change.may_remove() && self.settings.new_tables.is_some(),
+        let may_be_gone = change.may_remove() && self.settings.new_tables.is_some();
 
+        let mut tables = Vec::new();
+        for name in &change.objects {
+            let Some(destination) = selection.destination(name) else {
+                continue;
+            };
+            let origin = if change.are_views || selection.listed.contains_key(name) {
+                TableOrigin::Replicated
+            } else {
+                TableOrigin::New
+            };
+            let mut table = DetachedTable {
+                is_view: change.are_views,
+                origin,
+                may_expose,
+                may_be_gone,
                 ..DetachedTable::waiting(destination, CopyMode::Rebuild, change.description.clone(), now_ms)
             };
-            Some((
-                name.clone(),
-                cause.iter().cloned().fold(table, DetachedTable::parked),
-            ))
-        };
-        if self
-            .detach_all(change.objects.iter().filter_map(table).collect())
-            .await?
-        {
-            self.record_event(
-                change,
-                if cause.is_some() {
-                    Decision::Park
-                } else {
-                    Decision::Rebuild
-                },
-            )
-            .await?;
+            if let Some(cause) = &cause {
+                table = table.parked(cause.clone());
+            }
+            tables.push((name.clone(), table));
+        }
+
+        let has_changed = self.detach_all(tables).await?;
+        if has_changed {
+            let decision = if cause.is_some() {
+                Decision::Park
+            } else {
+                Decision::Rebuild
+            };
+            self.record_event(change, decision).await?;
         }
         Ok(())
     }
 
     /// Parks the table of a failure if the project asks for that, or it is being added. Otherwise gives the failure back.
     pub(crate) async fn park(&self, failure: Failure) -> Result<(), Failure> {
-        let (record, passes) = (self.record(), failure.is_transient() || failure.is_fenced());
+        let record = self.record();
+        let is_temporary = is_temporary(&failure);
         let added = self.being_added()?;
-        let parks = |name: &TableName| {
-            self.settings.parks || added.contains(name) && record.tables.contains_key(name)
+        let Some(name) = failure.table() else {
+            return Err(failure);
         };
-        if let Some(name) = failure
-            .table()
-            .filter(|_| failure.code() == codes::apply::DDL_NOT_FOLLOWED)
-        {
+        let state = record.tables.get(name);
+        let may_park = self.settings.parks || (added.contains(name) && state.is_some());
+
+        if failure.code() == codes::apply::DDL_NOT_FOLLOWED {
             let change = SchemaChange::of_table(name, SchemaEffect::Definition, failure.detail().to_owned());
-            self.record_event(
-                &change,
-                decide(
-                    change.effect,
-                    Permissions {
-                        may_park: parks(name),
-                        ..Permissions::default()
-                    },
-                ),
-            )
-            .await?;
+            let permissions = Permissions {
+                may_park,
+                ..Permissions::default()
+            };
+            self.record_event(&change, decide(change.effect, permissions))
+                .await?;
         }
-        let Some(name) = failure.table().filter(|name| !passes && parks(name)) else {
+
+        if is_temporary || !may_park {
+            return Err(failure);
+        }
+        let Some(destination) = self.settings.selection()?.destination(name) else {
             return Err(failure);
         };
-        let known = record.tables.get(name).cloned();
-        let destination = self.settings.selection()?.destination(name);
-        let Some(destination) = destination.filter(|_| !known.as_ref().is_some_and(DetachedTable::is_parked))
-        else {
+        if state.is_some_and(DetachedTable::is_parked) {
             return Err(failure);
-        };
+        }
+
         let now_ms = self.settings.metadata.now_ms();
-        let table = known
-            .unwrap_or_else(|| DetachedTable::waiting(destination, CopyMode::Recopy, String::new(), now_ms));
-        let table = table.parked(ParkCause::from(&failure));
-        self.detach_all(vec![(name.clone(), table)]).await.map(drop)
+        let table = match state {
+            Some(table) => table.clone(),
+            None => DetachedTable::waiting(destination, CopyMode::Recopy, String::new(), now_ms),
+        };
+        let parked = table.parked(ParkCause::from(&failure));
+        self.detach_all(vec![(name.clone(), parked)]).await?;
+        Ok(())
     }
 
     /// Rebuilds the table of a failure that a schema change has caused, or parks it. Otherwise gives the failure back.
     pub(crate) async fn rebuild(&self, failure: Failure) -> Result<(), Failure> {
-        let (record, passes) = (self.record(), failure.is_transient() || failure.is_fenced());
-        let is_left_out = |name: &&TableName| {
-            record
-                .tables
-                .get(*name)
-                .is_some_and(|t| t.mode == CopyMode::Rebuild && !t.is_streamed())
+        let record = self.record();
+        let state = failure.table().and_then(|name| record.tables.get(name));
+        // A second rebuild would fail in the same way.
+        let is_being_rebuilt =
+            state.is_some_and(|table| table.mode == CopyMode::Rebuild && !table.is_streamed());
+        let may_rebuild = !is_temporary(&failure) && !is_being_rebuilt;
+        let name = match failure.table() {
+            Some(name) if may_rebuild => name,
+            _ => return self.park(failure).await,
         };
-        let Some(name) = failure.table().filter(|name| !passes && !is_left_out(name)) else {
-            return self.park(failure).await;
-        };
+
         let change = SchemaChange::of_table(name, SchemaEffect::Definition, failure.detail().to_owned());
         let refusal = SchemaChangeRefusal {
             code: failure.code(),
             obstacle: (failure.code() == codes::dst::PRIVILEGE_MISSING).then_some("that would not help"),
         };
-        match self.take_over(&change, refusal).await? {
-            Some(obstacle) => Err(not_rebuilt(&change, &obstacle)),
-            None => Ok(()),
-        }
+        self.take_over_or_stop(&change, refusal).await
     }
 }
 
 /// The stop for a change that needs the user's decision.
 pub(crate) fn not_rebuilt(change: &SchemaChange, obstacle: &str) -> Failure {
     let message = format!("{}; it is not rebuilt: {obstacle}", change.description);
-    change.objects.first().into_iter().fold(
-        Failure::new(codes::apply::TABLE_NOT_STREAMING, message),
-        Failure::about_table,
-    )
+    let failure = Failure::new(codes::apply::TABLE_NOT_STREAMING, message);
+    match change.objects.first() {
+        Some(table) => failure.about_table(table),
+        None => failure,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_rebuild_above_the_limit_has_an_obstacle() {
+        let limit = 2 << 20;
+
+        assert_eq!(size_obstacle(limit, limit), None);
+        assert!(size_obstacle(limit + 1, limit).unwrap().contains("about 3 MiB"));
+    }
 }

@@ -3,23 +3,32 @@
 use std::collections::BTreeMap;
 
 use oms_connector::{AlteredTables, TableAlteration};
-use oms_core::{Claim, DdlExecutor, Failure, TableName};
-use oms_schema::{AlterScope, ChangeStage, ColumnHistory, PlannedChange};
+use oms_core::{Claim, DdlExecutor, Failure, RecordWriter, TableName};
+use oms_schema::{AlterScope, ChangeStage, ColumnHistory, Difference, PlannedChange};
 
 use super::merged::alter_merged_once;
 use crate::{
     Context,
     definitions::{
         CatalogTables,
-        applied::{load_applied, save_applied},
+        applied::{AppliedDefinition, load_applied, save_applied},
     },
     table_sync::settings::TableSyncSettings,
 };
+
+/// The stages in the order of execution.
+const STAGES: [ChangeStage; 4] = [
+    ChangeStage::DropForeignKey,
+    ChangeStage::Relax,
+    ChangeStage::Restrict,
+    ChangeStage::AddForeignKey,
+];
 
 /// A change that was tried, with the destination's refusal.
 pub(crate) struct TriedChange {
     pub(crate) table: TableName,
     pub(crate) change: PlannedChange,
+    /// How the destination differs from the source afterwards.
     pub(crate) notes: Vec<String>,
     pub(crate) refusal: Option<Failure>,
 }
@@ -31,9 +40,13 @@ impl TableSyncSettings {
         histories: BTreeMap<TableName, ColumnHistory>,
         scope: AlterScope,
     ) -> Result<Vec<TableAlteration>, Failure> {
-        let Some(route) = self.route.as_ref().filter(|_| !histories.is_empty()) else {
+        let Some(route) = &self.route else {
             return Ok(Vec::new());
         };
+        if histories.is_empty() {
+            return Ok(Vec::new());
+        }
+
         let request = AlteredTables {
             histories,
             scope,
@@ -52,17 +65,15 @@ impl TableSyncSettings {
         tables: Vec<TableName>,
         scope: AlterScope,
     ) -> Result<(), Failure> {
-        let mut plan = self
-            .alterations(
-                tables
-                    .into_iter()
-                    .map(|name| (name, ColumnHistory::default()))
-                    .collect(),
-                scope,
-            )
-            .await?;
+        let histories = tables
+            .into_iter()
+            .map(|name| (name, ColumnHistory::default()))
+            .collect();
+        let mut plan = self.alterations(histories, scope).await?;
         alter_merged_once(&mut plan);
-        Box::pin(self.alter(context, claim, plan, true)).await.map(drop)
+
+        Box::pin(self.alter(context, claim, plan, true)).await?;
+        Ok(())
     }
 
     /// Makes the planned changes under a claim of incremental synchronization.
@@ -73,79 +84,106 @@ impl TableSyncSettings {
         mut plan: Vec<TableAlteration>,
         keeps_baselines: bool,
     ) -> Result<Vec<TriedChange>, Failure> {
-        let (writer, mut tried) = (claim.record_writer()?, Vec::new());
-        let baseline = |table: &TableAlteration| {
-            keeps_baselines.then(|| (table.names.destination.clone(), Some(table.baseline.clone())))
-        };
-        save_applied(&*writer, &Vec::from_iter(plan.iter().filter_map(baseline))).await?;
+        let writer = claim.record_writer()?;
+        if keeps_baselines {
+            save_baselines(&*writer, &plan).await?;
+        }
+
         plan.retain(|table| !table.changes.is_empty());
         if plan.is_empty() {
-            return Ok(tried);
+            return Ok(Vec::new());
         }
+
+        // DDL may show no progress for a long time, which is no stall.
         context.progress.update(|p| p.work = None);
-        self.sink
-            .drop_lookup_indexes(&Vec::from_iter(
-                plan.iter().map(|table| table.names.destination.clone()),
-            ))
-            .await?;
+        let destinations: Vec<TableName> = plan.iter().map(|table| table.names.destination.clone()).collect();
+        self.sink.drop_lookup_indexes(&destinations).await?;
         // The stored definitions must not be used on a table that is changed in part.
         CatalogTables::forget(&*writer).await?;
+
         let mut session = claim.definer(&self.rebuilder()?.settings().await?).await?;
-        for stage in [
-            ChangeStage::DropForeignKey,
-            ChangeStage::Relax,
-            ChangeStage::Restrict,
-            ChangeStage::AddForeignKey,
-        ] {
+        let mut all_tried = Vec::new();
+        for stage in STAGES {
             for table in &mut plan {
-                for change in table
+                let changes: Vec<PlannedChange> = table
                     .changes
                     .extract_if(.., |change| change.stage == stage)
-                    .collect::<Vec<_>>()
-                {
-                    let (difference, refusal) = (
-                        &change.difference,
-                        execute(&mut *session, &change.statements).await?,
-                    );
-                    let (subject, own) = (
-                        format!("{}: {}", table.names.destination, difference.change()),
-                        format!("`{}`", difference.name()),
-                    );
-                    let losses = table
-                        .losses
-                        .iter()
-                        .filter(|note| difference.existing.is_none() && note.object.ends_with(&own));
-                    let notes: Vec<String> = losses
-                        .map(|note| note.what.clone())
-                        .chain(refusal.iter().map(Failure::to_string))
-                        .collect();
-                    match notes.is_empty() {
-                        true => context.log.info(subject),
-                        false => context.log.warn(format!(
-                            "{subject} at the source, and the destination differs: {}",
-                            notes.join("; ")
-                        )),
+                    .collect();
+                for change in changes {
+                    let tried = try_change(context, &mut *session, table, change).await?;
+                    if keeps_baselines && tried.refusal.is_none() {
+                        save_baselines(&*writer, std::slice::from_ref(table)).await?;
                     }
-                    if refusal.is_none() {
-                        table.baseline.replace(
-                            difference.part,
-                            difference.former.as_ref(),
-                            difference.wanted.as_ref(),
-                        );
-                        save_applied(&*writer, baseline(table).as_slice()).await?;
-                    }
-                    tried.push(TriedChange {
-                        table: table.names.source.clone(),
-                        change,
-                        notes,
-                        refusal,
-                    });
+                    all_tried.push(tried);
                 }
             }
         }
         session.close().await;
-        Ok(tried)
+        Ok(all_tried)
     }
+}
+
+async fn save_baselines(writer: &dyn RecordWriter, tables: &[TableAlteration]) -> Result<(), Failure> {
+    let baselines: Vec<AppliedDefinition> = tables
+        .iter()
+        .map(|table| (table.names.destination.clone(), Some(table.baseline.clone())))
+        .collect();
+    save_applied(writer, &baselines).await
+}
+
+/// Executes one change and logs the result. If the destination accepts the change, it is also made in the table's baseline.
+async fn try_change(
+    context: &Context,
+    session: &mut dyn DdlExecutor,
+    table: &mut TableAlteration,
+    change: PlannedChange,
+) -> Result<TriedChange, Failure> {
+    let refusal = execute(session, &change.statements).await?;
+
+    let difference = &change.difference;
+    let mut notes = conversion_losses(table, difference);
+    if let Some(refusal) = &refusal {
+        notes.push(refusal.to_string());
+    }
+
+    let subject = format!("{}: {}", table.names.destination, difference.change());
+    if notes.is_empty() {
+        context.log.info(subject);
+    } else {
+        context.log.warn(format!(
+            "{subject} at the source, and the destination differs: {}",
+            notes.join("; ")
+        ));
+    }
+
+    if refusal.is_none() {
+        table.baseline.replace(
+            difference.part,
+            difference.former.as_ref(),
+            difference.wanted.as_ref(),
+        );
+    }
+    Ok(TriedChange {
+        table: table.names.source.clone(),
+        change,
+        notes,
+        refusal,
+    })
+}
+
+/// What the conversion loses of an element that is new at the destination.
+fn conversion_losses(table: &TableAlteration, difference: &Difference) -> Vec<String> {
+    if difference.existing.is_some() {
+        return Vec::new();
+    }
+
+    let quoted_name = format!("`{}`", difference.name());
+    table
+        .losses
+        .iter()
+        .filter(|note| note.object.ends_with(&quoted_name))
+        .map(|note| note.what.clone())
+        .collect()
 }
 
 /// Executes statements up to the first that the destination refuses, and returns that refusal.

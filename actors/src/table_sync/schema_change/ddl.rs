@@ -14,7 +14,7 @@ use crate::{
 };
 
 impl TableStates {
-    /// The change of detached tables that their copies do not allow for.
+    /// The change that a statement makes to detached tables, if their copies do not take it into account.
     pub(crate) fn change_of_detached(&self, parsed: &ParsedDdl) -> Option<SchemaChange> {
         let record = self.record();
         let ddl = &parsed.logged;
@@ -23,6 +23,7 @@ impl TableStates {
             .iter()
             .filter(|(name, table)| !table.is_streamed() && parsed.may_change(name))
             .collect();
+
         // IF NOT EXISTS changes only a table that is absent, and LIKE does not change its model.
         if let Some((created, if_absent)) = parsed.created() {
             let is_absent = record
@@ -31,46 +32,52 @@ impl TableStates {
                 .is_some_and(|batch| batch.dropped.contains(created));
             touched.retain(|(name, _)| *name == created && (!if_absent || is_absent));
         }
+
         // A dropped table must be known as such, whatever was requested.
         touched.retain(|(_, table)| parsed.may_remove() || !table.was_requested_after(&ddl.position));
+        if touched.is_empty() {
+            return None;
+        }
+
         let objects: BTreeSet<TableName> = touched.iter().map(|(name, _)| (*name).clone()).collect();
         let are_views = touched.iter().all(|(_, table)| table.is_view);
         let statement = shortened(&ddl.statement);
         let description = format!("DDL has changed a table that was not streaming: {statement}");
-        (!objects.is_empty()).then(|| parsed.schema_change(objects, are_views, description))
+        Some(parsed.schema_change(objects, are_views, description))
     }
 
     /// Acts on [`Self::change_of_detached`].
     pub(crate) async fn restart_copies(&self, parsed: &ParsedDdl) -> Result<(), Failure> {
-        let (Some(mut change), ddl) = (self.change_of_detached(parsed), &parsed.logged) else {
+        let Some(mut change) = self.change_of_detached(parsed) else {
             return Ok(());
         };
+        let ddl = &parsed.logged;
+
         let may_be_gone = change.may_remove() && self.settings.new_tables.is_some();
-        let noted = |record: &mut crate::table_sync::state::record::TableStateRecord| {
-            for (_, table) in record
-                .tables
-                .iter_mut()
-                .filter(|(name, _)| change.objects.contains(name))
-            {
-                table.may_be_gone |= may_be_gone;
+        self.update(|record| {
+            for name in &change.objects {
+                if let Some(table) = record.tables.get_mut(name) {
+                    table.may_be_gone |= may_be_gone;
+                }
             }
-        };
-        self.update(noted).await?;
+        })
+        .await?;
+
+        // A copy that was requested after the statement takes it into account.
         let record = self.record();
-        let is_known = |name: &TableName| {
-            record
-                .tables
-                .get(name)
-                .is_some_and(|t| t.was_requested_after(&ddl.position))
-        };
-        change.objects.retain(|name| !is_known(name));
+        change.objects.retain(|name| {
+            let state = record.tables.get(name);
+            !state.is_some_and(|table| table.was_requested_after(&ddl.position))
+        });
         if change.objects.is_empty() {
             return Ok(());
         }
+
         let refusal = SchemaChangeRefusal::from_ddl(parsed);
         let Some(obstacle) = self.take_over(&change, refusal).await? else {
             return Ok(());
         };
+
         // Resuming is the user's consent to copy the tables as was requested before.
         self.update(|record| {
             for name in &change.objects {
@@ -98,6 +105,7 @@ pub(crate) async fn announce_truncation(
     let Position::Lsn(at) = &ddl.position else {
         return Err(Failure::new(codes::apply::INTERNAL, "TRUNCATE without an LSN"));
     };
+
     let announcement = DdlAnnouncement {
         number: (at.lsn, u64::from(at.part) << 32 | u64::from(number)),
         kind: DdlStatementKind::TruncateTable,

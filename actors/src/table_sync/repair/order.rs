@@ -35,7 +35,7 @@ pub(crate) fn parents_first(
         }
 
         unequal.remove(&table.source);
-        // Such a change of a key takes the row's other values along, even wrong ones.
+        // A cascading or partial update of a key moves the row's other values with it, even wrong ones.
         let moves_rows = has_partial_rows
             || pairs
                 .get(&table.source)

@@ -42,11 +42,15 @@ pub(crate) async fn move_checkpoint(
     floor: u64,
 ) -> Result<LaneState, Failure> {
     // The highest number of all apply workers decides.
-    let last = claim.checkpoint().await?.map_or(0, |checkpoint| {
-        let above = checkpoint.above.ranges().last();
-        above.map_or(checkpoint.watermark.applied, |range| range.1)
-    });
+    let last = match claim.checkpoint().await? {
+        Some(checkpoint) => {
+            let highest_range = checkpoint.above.ranges().last();
+            highest_range.map_or(checkpoint.watermark.applied, |range| range.1)
+        }
+        None => 0,
+    };
     let state = lane_state(last.max(floor).saturating_add(1), to.clone());
+
     let mut applier = claim.applier(LaneId(0)).await?;
     applier.begin().await?;
     applier.commit(&state).await?;
@@ -135,8 +139,10 @@ impl<'f> BatchRepair<'f> {
         self.fill
             .begin_long_step(format!("repairing {}", table.destination));
         let writing = Box::pin(self.write_differences(table, resumption, snapshot));
-        let changes = self.pace.run(self.fill, writing).await;
-        let changes = counted(changes.map_err(|f| f.of_table(&table.source))?, "change");
+        let written = self.pace.run(self.fill, writing).await;
+        let written = written.map_err(|failure| failure.of_table(&table.source))?;
+
+        let changes = counted(written, "change");
         self.fill
             .context
             .log
@@ -144,6 +150,7 @@ impl<'f> BatchRepair<'f> {
         Ok(())
     }
 
+    /// Compares the table and writes the corrections. Returns their number.
     async fn write_differences(
         &self,
         table: &TableNameMapping,
@@ -179,13 +186,16 @@ impl<'f> BatchRepair<'f> {
             .source_counts
             .get(&table.destination)
             .is_some_and(|count| *count > 1);
-        let journal = (resumption == Resumption::ByChunk)
-            .then(|| self.checkpoints.journal(&table.source, records.clone()));
+        let journal = match resumption {
+            Resumption::ByChunk => Some(self.checkpoints.journal(&table.source, records.clone())),
+            Resumption::ByTable | Resumption::Never => None,
+        };
         let reconciler = Reconciler::new(pair, Arc::new(sides), server_charsets(), !is_merged)
             .with_options(self.options.clone())
             .keeping_rows(self.with_own_rows.contains(&table.source))
             .with_throttle(self.pace.reads.clone())
             .with_journal(journal);
+
         match snapshot.take() {
             Some(reader) => *snapshot = Some(reconciler.run_in_snapshot(reader, &mut writer).await?),
             None => reconciler.run(&mut writer).await?,
@@ -228,7 +238,8 @@ impl CorrectionWriter for RepairWriter<'_> {
     }
 }
 
-/// The change as one that is right whatever the destination holds.
+/// The correction as a change in safe mode, which is right whatever the destination holds. Table 0 of the claim is the
+/// repaired pair, and table 1 its [`destination_pair`].
 fn overwriting(found: RowCorrection) -> RowOp {
     let (table, before, after) = match found {
         RowCorrection::Replace(row) => (0, None, Some(row)),

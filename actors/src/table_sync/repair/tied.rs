@@ -1,5 +1,5 @@
 //! Repairs tables whose rows cascades change. An action cannot be replayed over rows of unknown times, so the batch catches up to
-//! a consistent snapshot of the source, and stands there while these tables are compared with it.
+//! a consistent snapshot of the source, and pauses there while these tables are compared with it.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -7,7 +7,8 @@ use std::{
 };
 
 use oms_core::{
-    ChunkRange, ChunkReceipt, Claim, ExistingRows, Failure, Position, SnapshotReader, TableName, TablePair,
+    ChunkRange, ChunkReceipt, Claim, ExistingRows, Failure, Position, SnapshotReader, Source, TableName,
+    TablePair,
 };
 use oms_plan::{CascadeTie, options::incremental::applies_partial_rows, spec_of, tied_tables};
 
@@ -37,29 +38,44 @@ impl TiedTables {
         let Some(batch) = &record.batch else {
             return Self::default();
         };
-        let mut modes: BTreeMap<TableName, CopyMode> = record
+
+        let modes: BTreeMap<&TableName, CopyMode> = record
             .copied()
-            .map(|(name, table)| {
-                (
-                    name.clone(),
-                    if table.is_prefilled {
-                        CopyMode::Repair
-                    } else {
-                        table.mode
-                    },
-                )
-            })
+            .filter(|(name, _)| !batch.dropped.contains(name))
+            .map(|(name, table)| (name, effective_mode(table)))
             .collect();
-        modes.retain(|name, _| !batch.dropped.contains(name));
         let mut ties: Vec<CascadeTie> = batch.ties.clone();
         ties.retain(|(child, parent)| modes.contains_key(child) && modes.contains_key(parent));
-        let mut all: BTreeSet<TableName> = ties.iter().flat_map(|(a, b)| [a.clone(), b.clone()]).collect();
-        all.retain(|name| modes.get(name).is_some_and(|mode| *mode <= CopyMode::Repair));
-        all = tied_tables(all, &ties);
-        let mut children: BTreeSet<TableName> = ties.into_iter().map(|(child, _)| child).collect();
-        children.retain(|name| all.contains(name) && modes.get(name) != Some(&CopyMode::Changes));
+
+        let keeping_rows: BTreeSet<TableName> = ties
+            .iter()
+            .flat_map(|(child, parent)| [child, parent])
+            .filter(|name| modes.get(name).is_some_and(|mode| *mode <= CopyMode::Repair))
+            .cloned()
+            .collect();
+        let all = tied_tables(keeping_rows, &ties);
+
+        let children = ties
+            .into_iter()
+            .map(|(child, _)| child)
+            .filter(|name| all.contains(name) && modes.get(name) != Some(&CopyMode::Changes))
+            .collect();
         Self { all, children }
     }
+}
+
+/// The work that a table has left. A prefilled table has its rows, and needs only their repair.
+fn effective_mode(table: &DetachedTable) -> CopyMode {
+    if table.is_prefilled {
+        CopyMode::Repair
+    } else {
+        table.mode
+    }
+}
+
+/// Whether a tied child is repaired. Otherwise its rows are replaced.
+fn keeps_rows(table: &DetachedTable) -> bool {
+    table.is_compared() || table.mode == CopyMode::Import
 }
 
 impl TableWorker {
@@ -72,35 +88,12 @@ impl TableWorker {
         mut catch_up: CatchUp,
         tied: &TiedTables,
     ) -> Result<Arc<dyn Claim>, Failure> {
-        let (fill, source) = (
-            fill.only(|name| tied.children.contains(name)),
-            catch_up.source.clone(),
-        );
-        let keeps_rows = |table: &DetachedTable| table.is_compared() || table.mode == CopyMode::Import;
-        let (repaired, copied) = (
-            fill.targets(keeps_rows),
-            fill.pairs_of(|table| !keeps_rows(table)).await?,
-        );
-        // The snapshot must hold every transaction that was applied so far.
-        let visible = source.start_position().await?;
-        let mut reader = source.open_snapshot().await?;
-        let watched: Vec<TableName> = tied.all.iter().cloned().collect();
-        let begun = reader.begin_consistent(&watched).await;
-        let at = match begun {
-            Ok(at) => at,
-            Err(failure) if failure.is_transient() || copied.iter().any(|pair| pair.key.is_none()) => {
-                return Err(failure);
-            }
-            Err(failure) => {
-                self.context.log.warn(format!(
-                    "tables that foreign keys change are repaired without a snapshot, so verify them afterwards: {failure}"
-                ));
-                // A new source, because the standby of the first may be older.
-                let recent = self.fill(&visible)?.batch.source;
-                reader = recent.open_snapshot().await?;
-                visible
-            }
-        };
+        let fill = fill.only(|name| tied.children.contains(name));
+        let repaired = fill.targets(keeps_rows);
+        let copied = fill.pairs_of(|table| !keeps_rows(table)).await?;
+
+        // Bring the whole batch to the position of one snapshot.
+        let (reader, at) = self.open_tied_snapshot(&*catch_up.source, tied, &copied).await?;
         for pair in copied.iter() {
             catch_up.snapshots.push((pair.source.name.clone(), at.clone()));
         }
@@ -111,30 +104,59 @@ impl TableWorker {
         let state = move_checkpoint(&*claim, &reached, 0).await?;
         drop(claim);
 
+        // Repair the children that keep their rows.
         let has_partial_rows = applies_partial_rows(&fill.settings.with_project(spec_of)?);
         let repair = BatchRepair::new(&fill, &self.repair_checkpoints, state)?;
         let mut snapshot = Some(reader);
-        for (table, resumption) in parents_first(repaired, &tied.children, &catch_up.pairs, has_partial_rows)
-        {
+        let ordered = parents_first(repaired, &tied.children, &catch_up.pairs, has_partial_rows);
+        for (table, resumption) in ordered {
             repair.repair(&table, resumption, &mut snapshot).await?;
         }
 
+        // Copy the other children from the same snapshot.
         let claim = fill.claim(copied.clone()).await?;
         if let Some(mut reader) = snapshot {
             reader.mark_json_types();
             let pace = Pace::new();
             for (number, pair) in (0..).zip(copied.iter()) {
-                pace.run(
-                    &fill,
-                    Box::pin(self.replace_rows(&*claim, number, pair, reader.as_mut(), &at, &pace)),
-                )
-                .await
-                .map_err(|failure| failure.of_table(&pair.source.name))?;
+                let copying = Box::pin(self.replace_rows(&*claim, number, pair, reader.as_mut(), &at, &pace));
+                pace.run(&fill, copying)
+                    .await
+                    .map_err(|failure| failure.of_table(&pair.source.name))?;
             }
             // All rows are written, and the connection is closed anyway.
             drop(reader.end_consistent().await);
         }
         Ok(claim)
+    }
+
+    /// Opens a consistent snapshot of the tied tables, and gives its position. If the source refuses one and all `copied` tables
+    /// have keys, the reader shows the present rows instead.
+    async fn open_tied_snapshot(
+        &self,
+        source: &dyn Source,
+        tied: &TiedTables,
+        copied: &[TablePair],
+    ) -> Result<(Box<dyn SnapshotReader>, Position), Failure> {
+        // The snapshot must hold every transaction that was applied so far.
+        let visible = source.start_position().await?;
+        let mut reader = source.open_snapshot().await?;
+        let watched: Vec<TableName> = tied.all.iter().cloned().collect();
+        let failure = match reader.begin_consistent(&watched).await {
+            Ok(at) => return Ok((reader, at)),
+            Err(failure) => failure,
+        };
+        if failure.is_transient() || copied.iter().any(|pair| pair.key.is_none()) {
+            return Err(failure);
+        }
+
+        self.context.log.warn(format!(
+            "tables that foreign keys change are repaired without a snapshot, so verify them afterwards: {failure}"
+        ));
+        // A new source, because the standby of the first may be older.
+        let recent = self.fill(&visible)?.batch.source;
+        reader = recent.open_snapshot().await?;
+        Ok((reader, visible))
     }
 
     /// Empties a table of the claim, and copies the rows of the reader's snapshot into it.
@@ -150,11 +172,13 @@ impl TableWorker {
         claim.clear_table(table).await?;
         let mut writer = claim.chunk_writer().await?;
         reader.read_all(pair.source.clone()).await?;
+
         let mut number = 0;
         while let Some(batch) = reader.next_batch(self.states.settings.import.batch_bytes).await? {
             if batch.rows.is_empty() {
                 continue;
             }
+
             let receipt = ChunkReceipt {
                 table: pair.source.name.clone(),
                 number,
@@ -167,6 +191,7 @@ impl TableWorker {
             writer.begin(table, ExistingRows::Replace).await?;
             writer.write(&batch.rows).await?;
             writer.commit(&receipt).await?;
+
             self.context.progress.update(|p| p.rows += receipt.rows);
             number += 1;
         }
@@ -178,10 +203,8 @@ impl TableWorker {
 mod tests {
     use oms_core::{ContinuityProof, LsnPosition};
 
-    use super::{
-        super::{record::CopyBatch, state::TablePhase},
-        *,
-    };
+    use super::*;
+    use crate::table_sync::state::{record::CopyBatch, transitions::TablePhase};
 
     fn name(table: &str) -> TableName {
         TableName::new("d", table)

@@ -8,8 +8,8 @@ use std::{
 use async_trait::async_trait;
 use oms_apply::{EventFeed, EventSource};
 use oms_core::{
-    Cascade, CascadeAction, Failure, LogEvent, Position, RowChange, Source, TableMap, TableName, TablePair,
-    TableSchema,
+    Cascade, CascadeAction, Failure, LogEvent, Position, Row, RowChange, Source, TableMap, TableName,
+    TablePair, TableSchema,
 };
 use oms_plan::CascadeTie;
 
@@ -36,6 +36,26 @@ pub(crate) fn replace_keys<'t>(keys: &mut UnloggedKeys, tables: impl IntoIterato
     }
 }
 
+/// Each key with its child table.
+fn all_keys(keys: &UnloggedKeys) -> impl Iterator<Item = (&TableName, &Cascade)> {
+    keys.iter()
+        .flat_map(|(child, keys)| keys.iter().map(move |key| (child, key)))
+}
+
+/// The ties between a child that the main stream applies and a parent whose changes were skipped.
+fn ties_to_skipped_parents(record: &TableStateRecord) -> Vec<CascadeTie> {
+    let mut ties = Vec::new();
+    for (child, key) in all_keys(&record.unlogged_keys) {
+        let is_streamed = record.tables.get(child).is_none_or(|table| table.is_streamed());
+        let parent = record.tables.get(&key.parent);
+        let was_skipped = parent.is_some_and(|table| table.phase == TablePhase::Waiting && !table.is_added());
+        if is_streamed && was_skipped {
+            ties.push((child.clone(), key.parent.clone()));
+        }
+    }
+    ties
+}
+
 impl TableStates {
     /// Records the keys of the streaming tables. Those of other tables stay, because an action can also change a table
     /// that is being copied.
@@ -51,28 +71,19 @@ impl TableStates {
         .map(drop)
     }
 
-    /// Lets the children of a table whose changes were skipped be sent again with it: nobody has seen whether keys acted.
+    /// Lets the children of a table whose changes were skipped be sent again with it, because the skipped changes may have cascaded.
     /// Where that needs the user's consent, they are reported instead. Says whether a state has changed.
     pub(crate) async fn detach_children(&self) -> Result<bool, Failure> {
-        let record = self.record();
-        let was_skipped = |parent: &TableName| {
-            let state = record.tables.get(parent);
-            state.is_some_and(|t| t.phase == TablePhase::Waiting && !t.is_added())
-        };
-        let mut ties: Vec<CascadeTie> = Vec::new();
-        for (child, keys) in &record.unlogged_keys {
-            if record.tables.get(child).is_none_or(|table| table.is_streamed()) {
-                let keys = keys.iter().filter(|key| was_skipped(&key.parent));
-                ties.extend(keys.map(|key| (child.clone(), key.parent.clone())));
-            }
-        }
+        let ties = ties_to_skipped_parents(&self.record());
         if ties.is_empty() {
             return Ok(false);
         }
+
         let children: BTreeSet<TableName> = ties.iter().map(|(child, _)| child.clone()).collect();
         if self.settings.removals.rebuilds && self.rebuild_obstacle(&children).await?.is_none() {
             return self.follow_parents(&ties).await;
         }
+
         let stale = ties.into_iter().map(|(child, parent)| {
             let reason =
                 format!("changes of {parent} were skipped, and its cascading foreign key may have acted");
@@ -84,13 +95,13 @@ impl TableStates {
 
     /// The log of a run over these tables. To a queue it reports the actions of foreign keys before it hands on their causes.
     pub(crate) fn watching_cascades(self: &Arc<Self>, log: LogEventSource) -> Box<dyn EventSource> {
-        match self.settings.publishes() {
-            true => Box::new(WatchedLog {
-                log,
-                states: self.clone(),
-            }),
-            false => Box::new(log),
+        if !self.settings.publishes() {
+            return Box::new(log);
         }
+        Box::new(WatchedLog {
+            log,
+            states: self.clone(),
+        })
     }
 }
 
@@ -103,20 +114,69 @@ struct ReferringKey {
 }
 
 impl ReferringKey {
+    /// Whether this change of the parent may trigger the key's action.
     fn acts_on(&self, change: &RowChange) -> bool {
-        let Some(before) = change.before.as_ref().filter(|_| change.cascades) else {
+        if !change.cascades {
             return false;
+        }
+        match (&change.before, &change.after) {
+            (None, _) => false,
+            (Some(_), None) => self.key.on_delete.is_some(),
+            (Some(before), Some(after)) => self.key.on_update.is_some() && self.may_differ(before, after),
+        }
+    }
+
+    /// Whether an update may have changed a column that the key refers to.
+    fn may_differ(&self, before: &Row, after: &Row) -> bool {
+        let Some(columns) = &self.columns else {
+            return true;
         };
-        let Some(after) = &change.after else {
-            return self.key.on_delete.is_some();
-        };
-        let differs =
-            |column: &usize| !after.get(*column).is_absent() && after.cell(*column) != before.cell(*column);
-        self.key.on_update.is_some()
-            && self
-                .columns
-                .as_ref()
-                .is_none_or(|columns| columns.iter().any(differs))
+        columns
+            .iter()
+            .any(|&column| !after.get(column).is_absent() && after.cell(column) != before.cell(column))
+    }
+}
+
+/// An action of a foreign key on its child table.
+#[derive(Clone, Copy)]
+struct TriggeredAction<'k> {
+    child: &'k TableName,
+    key: &'k Cascade,
+    /// Rows of the parent were deleted, not updated.
+    is_delete: bool,
+}
+
+impl TriggeredAction<'_> {
+    /// Why the child's topic is stale, for the user.
+    fn stale_reason(&self) -> String {
+        let cause = if self.is_delete { "delete" } else { "update" };
+        format!(
+            "its foreign key `{}` cascades on {cause} of {}, and the source does not log the rows that this changed",
+            self.key.name, self.key.parent
+        )
+    }
+}
+
+/// The actions whose consequences are yet to be traced. Takes each action only once, so that a cycle of keys ends.
+#[derive(Default)]
+struct PendingActions<'k> {
+    stack: Vec<TriggeredAction<'k>>,
+    seen: BTreeSet<(&'k TableName, &'k str, bool)>,
+}
+
+impl<'k> PendingActions<'k> {
+    fn push(&mut self, child: &'k TableName, key: &'k Cascade, is_delete: bool) {
+        if self.seen.insert((child, key.name.as_str(), is_delete)) {
+            self.stack.push(TriggeredAction {
+                child,
+                key,
+                is_delete,
+            });
+        }
+    }
+
+    fn pop(&mut self) -> Option<TriggeredAction<'k>> {
+        self.stack.pop()
     }
 }
 
@@ -130,10 +190,7 @@ impl ReferringKeys {
         parent_named: impl Fn(&TableName) -> Option<(u32, &'t TableSchema)>,
     ) -> Self {
         let mut all = Self::default();
-        for (child, key) in keys
-            .iter()
-            .flat_map(|(child, keys)| keys.iter().map(move |key| (child, key)))
-        {
+        for (child, key) in all_keys(keys) {
             let Some((number, parent)) = parent_named(&key.parent) else {
                 continue;
             };
@@ -152,37 +209,28 @@ impl ReferringKeys {
 
     /// The children and further descendants that these events may have changed.
     fn changed_by(&self, events: &[LogEvent], keys: &UnloggedKeys) -> StaleTables {
-        // A child, its key, and whether rows of the parent were deleted.
-        let mut open: Vec<(&TableName, &Cascade, bool)> = Vec::new();
-        let mut known: BTreeSet<(&TableName, &str, bool)> = BTreeSet::new();
+        let mut pending = PendingActions::default();
         for event in events {
             let LogEvent::Row(change) = event else { continue };
-            let is_delete = change.after.is_none();
-            for found in self.0.get(&change.table).into_iter().flatten() {
-                if found.acts_on(change) && known.insert((&found.child, found.key.name.as_str(), is_delete)) {
-                    open.push((&found.child, &found.key, is_delete));
-                }
+            let Some(referring) = self.0.get(&change.table) else {
+                continue;
+            };
+            for found in referring.iter().filter(|found| found.acts_on(change)) {
+                pending.push(&found.child, &found.key, change.after.is_none());
             }
         }
+
+        // An action changes its child, which may trigger the keys that refer to that child.
         let mut stale = StaleTables::new();
-        while let Some((table, key, is_delete)) = open.pop() {
-            stale.entry(table.clone()).or_insert_with(|| {
-                let cause = if is_delete { "delete" } else { "update" };
-                format!(
-                    "its foreign key `{}` cascades on {cause} of {}, and the source does not log the rows that this changed",
-                    key.name, key.parent
-                )
-            });
-            let deletes = is_delete && key.on_delete == Some(CascadeAction::Cascade);
-            for (child, next) in keys
-                .iter()
-                .flat_map(|(child, keys)| keys.iter().map(move |key| (child, key)))
-            {
-                if next.parent == *table
-                    && passes_on(key, next, deletes)
-                    && known.insert((child, next.name.as_str(), deletes))
-                {
-                    open.push((child, next, deletes));
+        while let Some(action) = pending.pop() {
+            stale
+                .entry(action.child.clone())
+                .or_insert_with(|| action.stale_reason());
+
+            let deletes = action.is_delete && action.key.on_delete == Some(CascadeAction::Cascade);
+            for (child, next) in all_keys(keys) {
+                if next.parent == *action.child && passes_on(action.key, next, deletes) {
+                    pending.push(child, next, deletes);
                 }
             }
         }
@@ -195,10 +243,18 @@ fn passes_on(key: &Cascade, next: &Cascade, deletes: bool) -> bool {
     if deletes {
         return next.on_delete.is_some();
     }
-    let is_changed = |column: &String| key.columns.iter().any(|own| own.eq_ignore_ascii_case(column));
-    next.on_update.is_some() && (next.parent_columns.is_empty() || next.parent_columns.iter().any(is_changed))
+
+    // A key without parent columns refers to the row key, which any update may have changed.
+    let refers_to_changed_column = next.parent_columns.is_empty()
+        || next.parent_columns.iter().any(|column| {
+            key.columns
+                .iter()
+                .any(|changed| changed.eq_ignore_ascii_case(column))
+        });
+    next.on_update.is_some() && refers_to_changed_column
 }
 
+/// A change log that reports the topics which its changes make stale.
 struct WatchedLog {
     log: LogEventSource,
     states: Arc<TableStates>,
@@ -230,21 +286,31 @@ struct WatchedFeed {
     keys: ReferringKeys,
 }
 
+impl WatchedFeed {
+    /// Rebuilds `keys` if the table states have changed.
+    fn refresh_keys(&mut self) {
+        let record = self.states.record();
+        if Arc::ptr_eq(&record, &self.record) {
+            return;
+        }
+
+        let tables = &self.tables;
+        self.keys = ReferringKeys::by_parent(&record.unlogged_keys, |name| {
+            let number = tables.find(name)?;
+            Some((number, &**tables.get(number)?))
+        });
+        self.record = record;
+    }
+}
+
 #[async_trait]
 impl EventFeed for WatchedFeed {
     async fn next(&mut self, max_bytes: usize) -> Result<Option<Vec<LogEvent>>, Failure> {
         let Some(events) = self.feed.next(max_bytes).await? else {
             return Ok(None);
         };
-        let record = self.states.record();
-        if !Arc::ptr_eq(&record, &self.record) {
-            let tables = &self.tables;
-            self.keys = ReferringKeys::by_parent(&record.unlogged_keys, |name| {
-                let number = tables.find(name)?;
-                Some((number, &**tables.get(number)?))
-            });
-            self.record = record;
-        }
+
+        self.refresh_keys();
         if !self.keys.0.is_empty() {
             let stale = self.keys.changed_by(&events, &self.record.unlogged_keys);
             self.states.report_stale(stale).await?;
@@ -255,7 +321,7 @@ impl EventFeed for WatchedFeed {
 
 #[cfg(test)]
 mod tests {
-    use oms_core::{Row, RowBuilder, Value};
+    use oms_core::{RowBuilder, Value};
 
     use super::*;
 

@@ -14,7 +14,7 @@ const ACTIVE: [StepState; 2] = [StepState::Running, StepState::Monitoring];
 /// and then, while the source is written to; both databases are restarted in between. The table without a key
 /// shows doubled rows at once.
 #[tokio::test(flavor = "multi_thread")]
-async fn twenty_kills_during_one_project_long() {
+async fn twenty_kills_during_one_project() {
     for seed in (oms_testbed::seed("KILL_SEED", 1).unwrap()..).take(5) {
         println!("seed {seed}");
         match Box::pin(twenty_kills(StdRng::seed_from_u64(seed))).await {

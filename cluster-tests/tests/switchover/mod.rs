@@ -304,7 +304,7 @@ async fn switches_over_under_load(destination: ServerKind) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mariadb_switches_over_to_mysql_under_load_long() {
+async fn mariadb_switches_over_to_mysql_under_load() {
     Box::pin(switches_over_under_load(ServerKind::Mysql97)).await;
 }
 

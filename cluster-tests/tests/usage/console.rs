@@ -111,7 +111,9 @@ async fn two_hundred_projects_are_filtered_sorted_and_batched_long() {
         let request = oms_proto::v1::CreateProjectRequest { spec: Some(spec) };
         projects.create_project(request).await.unwrap();
     }
-    browse("overview", &format!("http://{}/", scenario.node.address()), &[]);
+    let address = format!("http://{}/", scenario.node.address());
+    browse("overview", &address, &[]);
+    browse("mocked", &address, &[]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

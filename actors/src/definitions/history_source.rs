@@ -63,7 +63,7 @@ impl HistorySource {
     }
 
     /// The tables whose rows must not be decoded, as [`RefusingDecoder::refused`] holds them.
-    fn refusals(&self, numbers: &TableMap) -> BTreeMap<u32, (String, DecodeRefusal)> {
+    fn refusals(&self, numbers: &TableMap) -> BTreeMap<u32, (TableName, DecodeRefusal)> {
         let tables = self.tables.lock();
 
         let mut refused = BTreeMap::new();
@@ -72,7 +72,7 @@ impl HistorySource {
             if let Some(refusal) = &table.refusal
                 && let Some(number) = numbers.find(name)
             {
-                refused.insert(number, (name.to_string(), refusal.clone()));
+                refused.insert(number, (name.clone(), refusal.clone()));
             }
         }
         refused
@@ -161,8 +161,8 @@ impl Source for HistorySource {
 /// Fails at the first row of some tables.
 struct RefusingDecoder {
     inner: Box<dyn LogDecoder>,
-    /// By the table's number, with its quoted name.
-    refused: BTreeMap<u32, (String, DecodeRefusal)>,
+    /// By the table's number, with its name.
+    refused: BTreeMap<u32, (TableName, DecodeRefusal)>,
 }
 
 impl LogDecoder for RefusingDecoder {
@@ -185,10 +185,9 @@ impl LogDecoder for RefusingDecoder {
                 LogEvent::Row(change) => self.refused.get(&change.table),
                 _ => None,
             }),
-            Err(failure) if failure.code() == codes::schema::DEFINITION_DIFFERS => self
-                .refused
-                .values()
-                .find(|(name, _)| failure.detail().contains(name)),
+            Err(failure) if failure.code() == codes::schema::DEFINITION_DIFFERS => {
+                self.refused.values().find(|(name, _)| failure.is_about(name))
+            }
             Err(_) => None,
         };
 

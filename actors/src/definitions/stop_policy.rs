@@ -314,11 +314,10 @@ impl StopPolicy {
         }
 
         let tables = self.tables.lock().clone();
-        let named: Vec<(&TableName, &RunTable)> = tables
+        let misfit = tables
             .iter()
-            .filter(|(_, table)| failure.detail().contains(&table.schema.name.to_string()))
-            .collect();
-        let [(name, table)] = named[..] else {
+            .find(|(_, table)| failure.is_about(&table.schema.name));
+        let Some((name, table)) = misfit else {
             return Ok(());
         };
         if table.refusal.is_some() {

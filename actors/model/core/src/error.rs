@@ -65,6 +65,13 @@ impl Failure {
         self
     }
 
+    /// Whether [`Failure::about_table`] or [`Failure::of_table`] has named this table.
+    pub fn is_about(&self, table: &TableName) -> bool {
+        self.subject.as_ref().is_some_and(|subject| {
+            subject.fields.database == table.database && subject.fields.table == table.table
+        })
+    }
+
     /// Names the column.
     pub fn about_column(mut self, column: &str) -> Self {
         column.clone_into(&mut self.fields_mut().column);
@@ -244,6 +251,16 @@ impl StdError for Failure {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_failure_is_about_the_table_of_its_fields_not_of_its_text() {
+        let named = TableName::new("d", "t");
+        let quoted = TableName::new("d", "u");
+        let failure = Failure::new(oms_types::codes::api::INTERNAL, quoted.to_string()).about_table(&named);
+
+        assert!(failure.is_about(&named));
+        assert!(!failure.is_about(&quoted));
+    }
 
     #[test]
     fn fields_pass_through_contexts_and_wrappers() {

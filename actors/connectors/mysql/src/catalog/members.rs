@@ -34,7 +34,7 @@ impl Catalog<'_> {
                 .and_then(members_of);
             if known.is_some_and(|known| is_renumbered(known, &text(&row, 1), self.flavor)) {
                 let message = format!("the members of column `{name}` of {} have changed", table.name);
-                return Err(Failure::new(codes::schema::DEFINITION_DIFFERS, message));
+                return Err(Failure::new(codes::schema::DEFINITION_DIFFERS, message).about_table(&table.name));
             }
         }
         Ok(())

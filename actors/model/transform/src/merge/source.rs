@@ -250,7 +250,7 @@ impl MergeSetRegistry {
                 "{} is defined otherwise than when its tables were compared",
                 table.name
             );
-            return Err(Failure::new(codes::schema::DEFINITION_DIFFERS, message));
+            return Err(Failure::new(codes::schema::DEFINITION_DIFFERS, message).about_table(&table.name));
         };
         let read = if group.table.columns == table.columns && group.table.keys == table.keys {
             group.members.clone()

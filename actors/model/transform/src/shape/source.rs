@@ -150,7 +150,7 @@ impl TransformRegistry {
         let keys: Option<Vec<Key>> = table.keys.iter().map(key).collect();
         layout.keys = keys.ok_or_else(|| {
             let message = format!("{}: a column of the key does not move as it is", table.name);
-            Failure::new(codes::schema::DEFINITION_DIFFERS, message)
+            Failure::new(codes::schema::DEFINITION_DIFFERS, message).about_table(&table.name)
         })?;
         Ok(Some((shape, Arc::new(layout))))
     }

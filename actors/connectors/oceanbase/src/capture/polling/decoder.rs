@@ -92,7 +92,7 @@ impl PollingDecoder {
         };
         if self.digests.get(table as usize) != Some(&digest) {
             let message = format!("{name}: its columns are not those with which its changes were captured");
-            return Err(Failure::new(codes::schema::DEFINITION_DIFFERS, message));
+            return Err(Failure::new(codes::schema::DEFINITION_DIFFERS, message).about_table(&name));
         }
         while let Some(change) = batch.next().map_err(unreadable)? {
             let (before, after) = match change {

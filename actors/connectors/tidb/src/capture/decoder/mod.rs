@@ -74,7 +74,7 @@ impl EntryDecoder {
                 let change = table.change(kind, fields, &mut self.builder);
                 out.extend(
                     change
-                        .map_err(|e| e.context(&table.schema.name))?
+                        .map_err(|e| e.context(&table.schema.name).about_table(&table.schema.name))?
                         .map(LogEvent::Row),
                 );
             }

@@ -11,9 +11,9 @@ use std::{
 
 use async_trait::async_trait;
 use oms_connector::{DataSource, ProgramCopies, ProgramProblem, Site};
-use oms_core::{Failure, TableName, codes, listed};
+use oms_core::{Failure, PrecheckKey, TableName, codes, listed};
 use oms_meta::{MetaCommand, MetaState};
-use oms_plan::{SwitchoverScope, mappings, spec_of};
+use oms_plan::{SwitchoverScope, mappings, skips_precheck, spec_of};
 use oms_proto::{
     meta::{ProjectRecord, ReportPrograms},
     v1::{ProjectSpec, SiteState},
@@ -21,9 +21,6 @@ use oms_proto::{
 use tokio::{sync::Mutex, time::Instant};
 
 use crate::{BEHIND_MS, Behavior, Context, Metadata, ReportedFact, Reporter, RunCompletion, RunState};
-
-/// The precheck item by which the user takes a group's programs over.
-pub(crate) const TRIGGER_KEY: &str = "DB_TRIGGER";
 
 /// The least and the longest pause between two looks, and how many times as long as a look it is.
 const MIN_PAUSE: Duration = Duration::from_secs(2);
@@ -35,8 +32,7 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(3_600);
 
 /// Whether the spec leaves triggers to the user.
 pub(crate) fn skips_triggers(spec: &ProjectSpec) -> bool {
-    let mut skipped = spec.precheck.iter().flat_map(|options| &options.skip);
-    skipped.any(|key| key.eq_ignore_ascii_case(TRIGGER_KEY))
+    skips_precheck(spec, PrecheckKey::DbTrigger)
 }
 
 /// Whether a project is a link whose triggers omsnode looks after.

@@ -8,7 +8,7 @@ mod switchover;
 use std::{collections::BTreeSet, time::Duration};
 
 use oms_connector::{DataSource, RehearsedObjects, Route, Workload};
-use oms_core::{Failure, TableName, TableNameMapping, TableSchema, codes};
+use oms_core::{Failure, PrecheckKey, TableName, TableNameMapping, TableSchema, codes};
 use oms_meta::{MetaState, has_step};
 use oms_plan::{Findings, all_mappings, options::schema::convert_options, spec_of};
 use oms_proto::{
@@ -194,7 +194,11 @@ impl Assessor<'_> {
         }
         Box::pin(self.application(lag, &rehearsed, &mut findings)).await;
         report.findings = findings.into_sorted();
-        if report.findings.iter().any(|f| f.key == "DB_TIMEZONE") {
+        if report
+            .findings
+            .iter()
+            .any(|f| PrecheckKey::DbTimezone.matches(&f.key))
+        {
             // The precheck's warning names both zones as well.
             report.findings.retain(|f| f.key != "TIME_ZONE");
         }
@@ -235,13 +239,14 @@ impl Assessor<'_> {
             .step(StepKind::FullTransfer)
             .is_some_and(|s| s != StepState::Init);
         // The former only sums up the objects, which are reported one by one.
-        let precedes_import = item.key == "DB_TABLE_EMPTY" || item.key == "DB_DIRECT_LOAD";
-        if item.key == "DB_SCHEMA_CONVERSION" || precedes_import && has_imported {
+        let precedes_import =
+            PrecheckKey::DbTableEmpty.matches(&item.key) || PrecheckKey::DbDirectLoad.matches(&item.key);
+        if PrecheckKey::DbSchemaConversion.matches(&item.key) || precedes_import && has_imported {
             return;
         }
         let message = item.message.trim_start_matches(UNCHECKED_PREFIX);
         let severity = match item.status() {
-            PrecheckStatus::Passed if item.key == polling_cycle::KEY => FindingSeverity::Note,
+            PrecheckStatus::Passed if polling_cycle::KEY.matches(&item.key) => FindingSeverity::Note,
             PrecheckStatus::Passed => return,
             PrecheckStatus::Failed => FindingSeverity::Blocker,
             _ if item.unchecked => FindingSeverity::NotChecked,

@@ -3,7 +3,7 @@
 use oms_connector::{RehearsedObjects, SourceOptions};
 use oms_core::{Failure, ProjectId};
 use oms_meta::has_step;
-use oms_plan::{Findings, Operation, items::NOT_REHEARSED, route_obstacle};
+use oms_plan::{Findings, ItemKind, Operation, items::NOT_REHEARSED, route_obstacle};
 use oms_proto::v1::{
     CaptureMethod,
     FindingSeverity::{Blocker, NotChecked, Note, Warning},
@@ -188,7 +188,9 @@ impl Assessor<'_> {
         databases.sort();
         databases.dedup();
         for routine in self.source.as_source()?.catalog().routines(&databases).await? {
-            let name = format!("{}/{}.{}", routine.kind, routine.database, routine.name);
+            let name = ItemKind::named(&routine.kind)
+                .item_in(&routine.database, &routine.name)
+                .to_string();
             findings.entry(Warning, KEY, title).subject(&name, "");
         }
         Ok(())

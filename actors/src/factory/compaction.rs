@@ -4,12 +4,13 @@ use std::collections::BTreeSet;
 
 use async_trait::async_trait;
 use oms_connector::DataSource;
-use oms_core::Failure;
+use oms_core::{Failure, PrecheckKey};
+use oms_plan::skips_precheck;
 use oms_proto::v1::{KafkaOptions, ProjectSpec};
 use oms_publish::CompactionProbe;
 use parking_lot::Mutex;
 
-use crate::prechecks::topic_rows::{COMPACTION_KEY, compacts_new_topics};
+use crate::prechecks::topic_rows::compacts_new_topics;
 
 /// Asks a project's brokers, as the precheck `MQ_COMPACTION` does.
 pub(super) struct BrokerCompaction {
@@ -24,8 +25,7 @@ pub(super) struct BrokerCompaction {
 impl BrokerCompaction {
     /// `None` if the project skips the precheck.
     pub(super) fn new(spec: &ProjectSpec, options: &KafkaOptions, destination: &DataSource) -> Option<Self> {
-        let mut skipped = spec.precheck.iter().flat_map(|precheck| &precheck.skip);
-        (!skipped.any(|key| key == COMPACTION_KEY)).then(|| Self {
+        (!skips_precheck(spec, PrecheckKey::MqCompaction)).then(|| Self {
             destination: destination.clone(),
             compacts_new_topics: compacts_new_topics(options),
             uncompacted: Mutex::default(),

@@ -1,13 +1,13 @@
 //! The item `DB_AUTO_INCREMENT`: no two sites generate the same key.
 
 use oms_connector::{AutoIncrement, DataSource};
-use oms_core::{PrecheckItem, PrecheckSide, PrecheckStatus, TableName, listed};
+use oms_core::{PrecheckItem, PrecheckKey, PrecheckSide, PrecheckStatus, TableName, listed};
 use oms_plan::table_name;
 use oms_proto::{meta::SelectedObject, v1};
 
 use super::items::api_item;
 
-const KEY: &str = "DB_AUTO_INCREMENT";
+const KEY: PrecheckKey = PrecheckKey::DbAutoIncrement;
 /// The least increment that is advised, so that sites can join later.
 const ADVISED_INCREMENT: u32 = 10;
 

@@ -4,13 +4,14 @@ use std::collections::BTreeSet;
 
 use oms_apply::CascadeScope;
 use oms_core::{
-    Failure, PrecheckItem, PrecheckSide, PrecheckStatus, Source, TableName, TableSchema, codes, listed,
+    Failure, PrecheckItem, PrecheckKey, PrecheckSide, PrecheckStatus, Source, TableName, TableSchema, codes,
+    listed,
 };
-use oms_plan::{table_name, transforms};
+use oms_plan::{skips_precheck, table_name, transforms};
 use oms_proto::{meta::SelectedObject, v1::ProjectSpec};
 use oms_transform::MergedTables;
 
-pub(crate) const KEY: &str = "DB_NO_FOREIGN_KEY";
+pub(crate) const KEY: PrecheckKey = PrecheckKey::DbNoForeignKey;
 const REPRODUCED_MESSAGE: &str =
     "foreign keys with CASCADE or SET NULL, whose actions are reproduced at the destination";
 const REPORTED_MESSAGE: &str =
@@ -36,11 +37,7 @@ pub(crate) fn cascade_scope(spec: &ProjectSpec, selection: &[SelectedObject]) ->
         choices: transforms(spec, selection),
         merged: merged.iter().flat_map(|(_, all)| all.iter().cloned()).collect(),
         obstacle,
-        accepted: spec
-            .precheck
-            .iter()
-            .flat_map(|p| &p.skip)
-            .any(|key| key.eq_ignore_ascii_case(KEY)),
+        accepted: skips_precheck(spec, KEY),
     }
 }
 

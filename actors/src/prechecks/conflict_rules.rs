@@ -2,12 +2,13 @@
 
 use oms_connector::DataSource;
 use oms_core::{
-    ColumnType, PrecheckItem, PrecheckSide, PrecheckStatus, TableName, TableSchema, codes, listed,
+    ColumnType, PrecheckItem, PrecheckKey, PrecheckSide, PrecheckStatus, TableName, TableSchema, codes,
+    listed,
 };
 use oms_plan::options::conflicts::table_conflict_rule;
 use oms_proto::v1::{ConflictOptions, ConflictWinner, TableConflictRule};
 
-const KEY: &str = "DB_CONFLICT_RULE";
+const KEY: PrecheckKey = PrecheckKey::DbConflictRule;
 
 fn is_exact_number(ty: &ColumnType) -> bool {
     matches!(ty, ColumnType::Integer { .. } | ColumnType::Decimal { .. })

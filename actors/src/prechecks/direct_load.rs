@@ -3,8 +3,8 @@
 use oms_connector::DataSource;
 use oms_copy::DirectLoadPolicy;
 use oms_core::{
-    Failure, PrecheckItem, PrecheckPlan, PrecheckSide, PrecheckStatus, TableName, direct_load_obstacle,
-    listed,
+    Failure, PrecheckItem, PrecheckKey, PrecheckPlan, PrecheckSide, PrecheckStatus, TableName,
+    direct_load_obstacle, listed,
 };
 use oms_proto::v1::ProjectSpec;
 
@@ -21,7 +21,7 @@ pub(crate) async fn item(
         DirectLoadPolicy::On => obstacles(source, destination, plan).await,
     };
     let mut item = PrecheckItem::passed(
-        "DB_DIRECT_LOAD",
+        PrecheckKey::DbDirectLoad,
         PrecheckSide::Destination,
         "the server has direct load; the project's log tells for each table whether it was used",
     );

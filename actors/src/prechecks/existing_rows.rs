@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use futures::future::try_join_all;
 use oms_connector::DataSource;
-use oms_core::{Failure, PrecheckItem, PrecheckSide, PrecheckStatus, TableName, listed};
+use oms_core::{Failure, PrecheckItem, PrecheckKey, PrecheckSide, PrecheckStatus, TableName, listed};
 use oms_proto::v1::{OnExistingRows, ProjectSpec};
 
 /// Tables that are queried at once.
@@ -37,11 +37,16 @@ pub(crate) async fn item(
             advice,
         ),
         Err(failure) => {
-            return PrecheckItem::unchecked("DB_TABLE_EMPTY", PrecheckSide::Destination, &failure, "");
+            return PrecheckItem::unchecked(
+                PrecheckKey::DbTableEmpty,
+                PrecheckSide::Destination,
+                &failure,
+                "",
+            );
         }
     };
     PrecheckItem {
-        key: "DB_TABLE_EMPTY",
+        key: PrecheckKey::DbTableEmpty,
         side: PrecheckSide::Destination,
         status,
         skippable: true,

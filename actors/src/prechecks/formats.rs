@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use oms_codec::TablePlan;
 use oms_core::{
-    Failure, PrecheckItem, PrecheckSide, PrecheckStatus, Projection, Source, TableName, TableNameMapping,
-    codes, listed,
+    Failure, PrecheckItem, PrecheckKey, PrecheckSide, PrecheckStatus, Projection, Source, TableName,
+    TableNameMapping, codes, listed,
 };
 use oms_plan::{MessageOrigin, message_settings, published_tables};
 use oms_proto::v1::KafkaOptions;
@@ -18,7 +18,7 @@ pub(crate) async fn item(
     seen: &Projection,
     mappings: &[TableNameMapping],
 ) -> PrecheckItem {
-    let key = "MQ_FORMAT";
+    let key = PrecheckKey::MqFormat;
     let names: Vec<TableName> = mappings.iter().map(|m| m.source.clone()).collect();
     let schemas = match source.load_tables(&names).await {
         Ok(schemas) => schemas,

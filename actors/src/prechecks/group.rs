@@ -2,8 +2,8 @@
 
 use oms_connector::DataSource;
 use oms_core::{
-    Failure, PrecheckItem, PrecheckSide, PrecheckStatus, StorageEngineClass, TableName, TableSchema,
-    are_connected, codes, listed,
+    Failure, PrecheckItem, PrecheckKey, PrecheckSide, PrecheckStatus, StorageEngineClass, TableName,
+    TableSchema, are_connected, codes, listed,
 };
 use oms_plan::resolve;
 use oms_proto::v1::{self, GroupSpec, ProjectSpec, Steps};
@@ -12,7 +12,7 @@ use super::{
     auto_increment, conflict_rules,
     items::{api_item, plan},
 };
-use crate::trigger_watch::{TRIGGER_KEY, site_of, skips_triggers};
+use crate::trigger_watch::{site_of, skips_triggers};
 
 /// A site as the prechecks see it.
 pub struct CheckedSite {
@@ -131,7 +131,7 @@ pub async fn group_prechecks(
 
 /// The items about tables that a group takes less well than a one-way project. `is_polled`: some site is.
 fn table_items(tables: &[TableSchema], is_polled: bool) -> Vec<PrecheckItem> {
-    let item = |key: &'static str, status: PrecheckStatus, what: &str, names: Vec<String>, action: String| {
+    let item = |key: PrecheckKey, status: PrecheckStatus, what: &str, names: Vec<String>, action: String| {
         let message = format!("{what}: {}", listed(&names));
         (!names.is_empty()).then(|| PrecheckItem {
             status,
@@ -179,9 +179,9 @@ fn table_items(tables: &[TableSchema], is_polled: bool) -> Vec<PrecheckItem> {
         fix(&plain, "ENGINE = InnoDB")
     );
     let items = [
-        item("DB_UK_INDEX", status, what, keyless, add_key),
+        item(PrecheckKey::DbUkIndex, status, what, keyless, add_key),
         item(
-            "DB_ENGINE",
+            PrecheckKey::DbEngine,
             PrecheckStatus::Failed,
             "tables without transactions, whose changes would go round",
             plain,
@@ -203,7 +203,12 @@ async fn trigger_item(
         Ok(unguarded) => unguarded,
         Err(failure) if failure.code() == codes::precheck::TRIGGER_UNGUARDED => {
             let action = "`omsnode grants site` prints all that the account needs.";
-            return Ok(PrecheckItem::failed(TRIGGER_KEY, side, &failure, action));
+            return Ok(PrecheckItem::failed(
+                PrecheckKey::DbTrigger,
+                side,
+                &failure,
+                action,
+            ));
         }
         Err(failure) => return Err(failure),
     };
@@ -215,7 +220,7 @@ async fn trigger_item(
         ));
     }
     let passed = PrecheckItem::passed(
-        TRIGGER_KEY,
+        PrecheckKey::DbTrigger,
         side,
         "triggers will fire for the application's rows only",
     );
@@ -227,7 +232,7 @@ async fn trigger_item(
         return Ok(passed);
     }
     Ok(PrecheckItem {
-        key: "DB_ACCOUNT_PROGRAM_PRIVILEGE",
+        key: PrecheckKey::DbAccountProgramPrivilege,
         status: PrecheckStatus::Failed,
         skippable: true,
         code: Some(codes::precheck::TRIGGER_UNGUARDED),

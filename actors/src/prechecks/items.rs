@@ -4,8 +4,9 @@ use std::{sync::Arc, time::Instant};
 
 use oms_connector::{DataSource, SchemaPlan, SourceDatabase, SourceOptions};
 use oms_core::{
-    CapturedTables, Failure, META_DATABASE, PrecheckItem, PrecheckPlan, PrecheckSide, PrecheckStatus,
-    PrecheckSteps, Projection, TableName, TableNameMapping, TableSchema, are_connected, codes, listed,
+    CapturedTables, Failure, META_DATABASE, PrecheckItem, PrecheckKey, PrecheckPlan, PrecheckSide,
+    PrecheckStatus, PrecheckSteps, Projection, TableName, TableNameMapping, TableSchema, are_connected,
+    codes, listed,
 };
 use oms_meta::has_step;
 use oms_plan::{
@@ -86,7 +87,7 @@ async fn check_once(
             items.extend(queue.precheck(spec, tables.clone()).await);
             if items
                 .iter()
-                .all(|item| item.key != "MQ_CONNECT" || item.status == PrecheckStatus::Passed)
+                .all(|item| item.key != PrecheckKey::MqConnect || item.status == PrecheckStatus::Passed)
             {
                 items.extend(
                     Box::pin(topic_rows::items(spec, &options, &*reader, queue, &plan, &tables)).await,
@@ -181,7 +182,8 @@ async fn check_once(
 
 /// A backup lacks the DDL since its position, which is going to be replicated.
 fn allow_for_later_ddl(item: &mut PrecheckItem) {
-    let is_about_tables = ["RDB_TABLE_EXIST", "SYNC_SCHEMA_CONSISTENCY"].contains(&item.key);
+    let is_about_tables =
+        [PrecheckKey::RdbTableExist, PrecheckKey::SyncSchemaConsistency].contains(&item.key);
     if is_about_tables && item.side == PrecheckSide::Destination && item.status == PrecheckStatus::Failed {
         item.status = PrecheckStatus::Warning;
         "No action is needed if DDL since the backup explains this. Otherwise load the whole backup first."
@@ -269,7 +271,7 @@ async fn start(spec: &ProjectSpec, source: &dyn SourceDatabase, plan: &PrecheckP
         ),
     };
     PrecheckItem {
-        key: "DB_INCR_START",
+        key: PrecheckKey::DbIncrStart,
         side: PrecheckSide::Source,
         status,
         skippable: false,
@@ -284,7 +286,7 @@ async fn start(spec: &ProjectSpec, source: &dyn SourceDatabase, plan: &PrecheckP
 /// where each object can be decided.
 fn conversions(planned: Result<SchemaPlan, Failure>, spec: &ProjectSpec) -> PrecheckItem {
     let item = |status, message: String, action: &str| PrecheckItem {
-        key: "DB_SCHEMA_CONVERSION",
+        key: PrecheckKey::DbSchemaConversion,
         side: PrecheckSide::Both,
         status,
         skippable: true,
@@ -296,7 +298,8 @@ fn conversions(planned: Result<SchemaPlan, Failure>, spec: &ProjectSpec) -> Prec
     let plan = match planned {
         Ok(plan) => plan,
         Err(f) => {
-            return PrecheckItem::unchecked("DB_SCHEMA_CONVERSION", PrecheckSide::Both, &f, "").skippable();
+            return PrecheckItem::unchecked(PrecheckKey::DbSchemaConversion, PrecheckSide::Both, &f, "")
+                .skippable();
         }
     };
     let (mut refused, mut lossy) = (Vec::new(), Vec::new());
@@ -345,7 +348,7 @@ pub(crate) fn api_item(item: &PrecheckItem, skipped: &[String]) -> v1::PrecheckI
     };
     let code = item.code.map(|c| format!("{c} ")).unwrap_or_default();
     v1::PrecheckItem {
-        key: item.key.to_owned(),
+        key: item.key.to_string(),
         side: match item.side {
             PrecheckSide::Source => v1::Side::Source,
             PrecheckSide::Destination => v1::Side::Destination,

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use oms_copy::CascadePlanner;
 use oms_core::{
-    CascadeGraph, PrecheckItem, PrecheckSide, PrecheckStatus, Source, TableName, TablePair, TableSchema,
-    codes, listed,
+    CascadeGraph, PrecheckItem, PrecheckKey, PrecheckSide, PrecheckStatus, Source, TableName, TablePair,
+    TableSchema, codes, listed,
 };
 
 /// Bytes from which one snapshot takes long enough to matter.
@@ -32,7 +32,7 @@ pub(crate) async fn item(
     let found = large_snapshots(tables, is_same_product, resumes_ranges);
     let code = codes::precheck::LONG_SNAPSHOT;
     (!found.is_empty()).then(|| PrecheckItem {
-        key: "DB_LONG_SNAPSHOT",
+        key: PrecheckKey::DbLongSnapshot,
         side: PrecheckSide::Source,
         status: PrecheckStatus::Warning,
         skippable: true,

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use oms_connector::Catalog;
-use oms_core::{PrecheckItem, PrecheckSide, PrecheckStatus, Source, TableName, TableSchema, codes, listed};
+use oms_core::{
+    PrecheckItem, PrecheckKey, PrecheckSide, PrecheckStatus, Source, TableName, TableSchema, codes, listed,
+};
 use oms_plan::{table_transforms, transforms};
 use oms_proto::{meta::SelectedObject, v1::ProjectSpec};
 use oms_transform::{MergedSource, MergedTables, TransformedSource};
@@ -22,7 +24,7 @@ pub(crate) async fn items(
 ) -> Vec<PrecheckItem> {
     let merged = MergedTables::of(tables.iter().map(|(s, d)| (s, d)));
     let item = |status, code, message: String, action: &str| PrecheckItem {
-        key: "DB_MERGED_TABLES",
+        key: PrecheckKey::DbMergedTables,
         side: PrecheckSide::Source,
         status,
         skippable: false,
@@ -75,7 +77,7 @@ async fn common_keys(
     chosen: &(dyn Fn(&TableName) -> bool + Sync),
 ) -> PrecheckItem {
     let item = |status, code, message: String, action: &str| PrecheckItem {
-        key: "DB_MERGED_KEYS",
+        key: PrecheckKey::DbMergedKeys,
         side: PrecheckSide::Source,
         status,
         skippable: true,

@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use oms_connector::DataSource;
 use oms_core::{
-    Failure, KeyAccess, PrecheckItem, PrecheckSide, PrecheckStatus, SnapshotReader, TableName, TableSchema,
-    counted, listed,
+    Failure, KeyAccess, PrecheckItem, PrecheckKey, PrecheckSide, PrecheckStatus, SnapshotReader, TableName,
+    TableSchema, counted, listed,
 };
 use oms_meta::has_step;
 use oms_plan::{Operation, route_obstacle};
 use oms_proto::v1::{ProjectSpec, StepKind};
 
-pub(crate) const KEY: &str = "DB_POLLING_CYCLE";
+pub(crate) const KEY: PrecheckKey = PrecheckKey::DbPollingCycle;
 
 /// The measured cycle of a million rows of `ROW_BYTES`, of which 0.1 % have changed.
 const SECONDS_PER_MILLION_ROWS: f64 = 7.4;

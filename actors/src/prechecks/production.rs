@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use oms_connector::DataSource;
 use oms_core::{
-    Failure, PrecheckItem, PrecheckPlan, PrecheckSide, PrecheckStatus, TableName, TableNameMapping, codes,
+    Failure, PrecheckItem, PrecheckKey, PrecheckPlan, PrecheckSide, PrecheckStatus, TableName,
+    TableNameMapping, codes,
 };
 use oms_plan::ignores_existing_rows;
 use oms_proto::v1::ProjectSpec;
@@ -12,7 +13,7 @@ use oms_proto::v1::ProjectSpec;
 use super::existing_rows::existing;
 use crate::destination::production::{ProductionTable, describe, is_bound, marked_tables};
 
-const KEY: &str = "DB_TABLE_PRODUCTION";
+const KEY: PrecheckKey = PrecheckKey::DbTableProduction;
 
 /// The item, for a project that writes rows to a database. It cannot be skipped by name: only `overwrite_production` says what
 /// is given up.

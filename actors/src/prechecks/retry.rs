@@ -45,7 +45,7 @@ impl PrecheckRetries {
             return false;
         }
 
-        tracing::warn!(key = item.key, "{}; repeating the precheck", item.message);
+        tracing::warn!(key = %item.key, "{}; repeating the precheck", item.message);
         tokio::time::sleep(BACKOFF.pause(self.last.1)).await;
         self.last.1 += 1;
         self.total += 1;
@@ -78,7 +78,7 @@ fn allowed_retries(item: &PrecheckItem, took: Duration) -> u32 {
     if [src::TRANSIENT, dst::TRANSIENT].contains(&code) {
         BUSY_RETRIES
     } else if [src::UNREACHABLE, dst::UNREACHABLE].contains(&code) && !is_down {
-        match took > SLOW_LOGIN && item.key.ends_with("_CONNECT") {
+        match took > SLOW_LOGIN && item.key.is_connect() {
             true => SLOW_LOGIN_RETRIES,
             false => LOST_RETRIES,
         }
@@ -91,7 +91,7 @@ fn allowed_retries(item: &PrecheckItem, took: Duration) -> u32 {
 
 #[cfg(test)]
 mod tests {
-    use oms_core::{Failure, PrecheckSide};
+    use oms_core::{Failure, PrecheckKey, PrecheckSide};
 
     use super::*;
 
@@ -111,7 +111,7 @@ mod tests {
         ] {
             let failure = Failure::new(code, detail);
             let items = [PrecheckItem::failed(
-                "RDB_CONNECT",
+                PrecheckKey::RdbConnect,
                 PrecheckSide::Both,
                 &failure,
                 "",

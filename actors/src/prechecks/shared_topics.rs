@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use oms_core::{PrecheckItem, PrecheckSide, PrecheckStatus, TableName, codes, listed};
+use oms_core::{PrecheckItem, PrecheckKey, PrecheckSide, PrecheckStatus, TableName, codes, listed};
 use oms_meta::MetaState;
 use oms_plan::{mappings, message_options, published};
 use oms_proto::{
@@ -12,7 +12,7 @@ use oms_proto::{
 
 use super::items::api_item;
 
-const KEY: &str = "MQ_TOPIC_SHARED";
+const KEY: PrecheckKey = PrecheckKey::MqTopicShared;
 
 /// The topics that a project writes to, and the tables in each by their names in messages.
 fn topics(options: &KafkaOptions, project: &ProjectRecord) -> BTreeMap<String, BTreeSet<TableName>> {

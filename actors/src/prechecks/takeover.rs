@@ -6,15 +6,15 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use oms_connector::DataSource;
 use oms_core::{
-    Failure, MessageReader, PrecheckItem, PrecheckPlan, PrecheckSide, PrecheckStatus, Source, TableName,
-    TableNameMapping, listed,
+    Failure, MessageReader, PrecheckItem, PrecheckKey, PrecheckPlan, PrecheckSide, PrecheckStatus, Source,
+    TableName, TableNameMapping, listed,
 };
 use oms_plan::publication;
 use oms_proto::v1::{KafkaOptions, ProjectSpec};
 use serde_json::Value;
 use tokio::time::Instant;
 
-const KEY: &str = "MQ_TAKEOVER";
+const KEY: PrecheckKey = PrecheckKey::MqTakeover;
 /// The offsets that are read at the end of each partition, where tombstones and transaction markers may lie.
 const TAIL_OFFSETS: u64 = 16;
 /// No further topic is read after this time.

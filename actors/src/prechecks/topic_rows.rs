@@ -8,8 +8,8 @@ use std::{
 use oms_codec::{DeleteMode, TablePlan};
 use oms_connector::Queue;
 use oms_core::{
-    Failure, PrecheckItem, PrecheckPlan, PrecheckSide, PrecheckStatus, Source, TableName, TableNameMapping,
-    TableSchema, codes, listed,
+    Failure, PrecheckItem, PrecheckKey, PrecheckPlan, PrecheckSide, PrecheckStatus, Source, TableName,
+    TableNameMapping, TableSchema, codes, listed,
 };
 use oms_meta::has_step;
 use oms_plan::{MessageOrigin, RemovalMessages, follows_debezium, message_settings, project_topics};
@@ -17,9 +17,6 @@ use oms_proto::v1::{
     KafkaOptions, MessageDialect, MessageFormat, MessagePartition, OversizedMessages, ProjectSpec, StepKind,
 };
 use oms_publish::{CompactionLoss, lacks_message_key};
-
-const REBUILD_KEY: &str = "MQ_REBUILD";
-pub(crate) const COMPACTION_KEY: &str = "MQ_COMPACTION";
 
 /// A risk to consumers, and the action that avoids it.
 type ConsumerRisk = (String, String);
@@ -83,7 +80,7 @@ pub(crate) async fn items(
         hazards.extend(earlier_messages(spec, queue, &topics).await);
     }
     let passed = "changed keys, TRUNCATE and new tables have messages";
-    let mut items = vec![warning_of(REBUILD_KEY, hazards, passed)];
+    let mut items = vec![warning_of(PrecheckKey::MqRebuild, hazards, passed)];
     match queue.compaction(&topics).await {
         Ok(existing) => {
             let compacts_new = compacts_new_topics(options);
@@ -93,8 +90,13 @@ pub(crate) async fn items(
         Err(failure) => {
             let action = "Let the account describe the topics' settings.";
             items.push(
-                PrecheckItem::unchecked(COMPACTION_KEY, PrecheckSide::Destination, &failure, action)
-                    .skippable(),
+                PrecheckItem::unchecked(
+                    PrecheckKey::MqCompaction,
+                    PrecheckSide::Destination,
+                    &failure,
+                    action,
+                )
+                .skippable(),
             );
         }
     }
@@ -116,7 +118,7 @@ fn defaulted_columns(options: &KafkaOptions, table: TableSchema) -> Vec<String> 
         .collect()
 }
 
-fn warning_of(key: &'static str, hazards: Vec<ConsumerRisk>, passed: &str) -> PrecheckItem {
+fn warning_of(key: PrecheckKey, hazards: Vec<ConsumerRisk>, passed: &str) -> PrecheckItem {
     if hazards.is_empty() {
         return PrecheckItem::passed(key, PrecheckSide::Destination, passed);
     }
@@ -254,7 +256,7 @@ fn compaction(spec: &ProjectSpec, options: &KafkaOptions, tables: &[KeyedTable])
         let failure = Failure::new(codes::message::COMPACTED, messages.join("; "));
         return Some(
             PrecheckItem::failed(
-                COMPACTION_KEY,
+                PrecheckKey::MqCompaction,
                 PrecheckSide::Destination,
                 &failure,
                 &actions.join(" "),
@@ -290,7 +292,7 @@ fn compaction(spec: &ProjectSpec, options: &KafkaOptions, tables: &[KeyedTable])
         ));
     }
     Some(warning_of(
-        COMPACTION_KEY,
+        PrecheckKey::MqCompaction,
         hazards,
         "compaction keeps the last message of every row",
     ))
@@ -310,7 +312,7 @@ mod tests {
         };
         let mut options = KafkaOptions::default();
         let action = |spec: &ProjectSpec, options: &KafkaOptions| {
-            warning_of(REBUILD_KEY, option_hazards(spec, options), "").action
+            warning_of(PrecheckKey::MqRebuild, option_hazards(spec, options), "").action
         };
         assert_eq!(
             action(&spec, &options),

@@ -300,5 +300,8 @@ fn every_precheck_is_in_the_reference() {
     let rows = page
         .lines()
         .filter_map(|line| line.strip_prefix("| `")?.split('`').next());
-    assert_eq!(rows.collect::<BTreeSet<&str>>(), oms_core::PRECHECK_KEYS.into());
+    assert_eq!(
+        rows.collect::<BTreeSet<&str>>(),
+        oms_core::PrecheckKey::NAMES.iter().copied().collect()
+    );
 }

@@ -4,12 +4,11 @@ import { readFileSync } from "node:fs";
 import { PRECHECKS } from "../src/text/prechecks";
 
 const source = readFileSync(new URL("../../../actors/model/core/src/precheck/keys.rs", import.meta.url), "utf8");
-const [, length, list = ""] = /PRECHECK_KEYS: \[&str; (\d+)\] = \[(.*?)\];/s.exec(source) ?? [];
-const keys = [...list.matchAll(/"(\w+)"/g)].map(([, key]) => key);
+const [, variants = ""] = /pub enum PrecheckKey \{(.*?)\}/s.exec(source) ?? [];
+const keys = [...variants.matchAll(/\w+/g)].map(([name]) => name.replaceAll(/\B[A-Z]/g, "_$&").toUpperCase());
 const CHINESE = /\p{Script=Han}/u;
 
 test("the texts have exactly the node's keys", () => {
-  expect(keys).toHaveLength(Number(length));
   expect(Object.keys(PRECHECKS).toSorted()).toEqual(keys.toSorted());
 });
 

@@ -8,8 +8,8 @@ use oms_connector::{
     SourceOptions,
 };
 use oms_core::{
-    CatalogObject, ClaimToken, Failure, ObjectType, PrecheckItem, PrecheckPlan, PrecheckSide, Source,
-    SqlDialect, TableName, TableSchema, codes,
+    CatalogObject, ClaimToken, Failure, ObjectType, PrecheckItem, PrecheckKey, PrecheckPlan, PrecheckSide,
+    Source, SqlDialect, TableName, TableSchema, codes,
 };
 use oms_mysql_control::MysqlFamilyDestination;
 use oms_plan::MessageOrigin;
@@ -74,7 +74,7 @@ impl SourceDatabase for HbaseDatabase {
     async fn loop_test(&self, _: ClaimToken, side: PrecheckSide, _: &[TableName]) -> PrecheckItem {
         let failure = Failure::new(codes::api::INVALID_ARGUMENT, "omsnode does not write to HBase");
         PrecheckItem::failed(
-            "LOOP_TEST",
+            PrecheckKey::LoopTest,
             side,
             &failure,
             "Migrate without reverse replication.",

@@ -1,6 +1,6 @@
 //! Prechecks against real servers: a sound pair passes, and each fault is named.
 
-use oms_core::{PrecheckItem, PrecheckPlan, PrecheckStatus, PrecheckSteps, TableName};
+use oms_core::{PrecheckItem, PrecheckKey, PrecheckPlan, PrecheckStatus, PrecheckSteps, TableName};
 use oms_mysql::{
     connection::{Endpoint, Secret, TlsMode},
     precheck::run,
@@ -45,18 +45,18 @@ fn plan(tables: &[(&str, &str)], views: &[(&str, &str)]) -> PrecheckPlan {
     }
 }
 
-fn failed(items: &[PrecheckItem]) -> Vec<&'static str> {
+fn failed(items: &[PrecheckItem]) -> Vec<PrecheckKey> {
     let mut keys: Vec<_> = items
         .iter()
         .filter(|i| i.status == PrecheckStatus::Failed)
         .map(|i| i.key)
         .collect();
-    keys.sort_unstable();
+    keys.sort_unstable_by_key(|key| key.as_str());
     keys.dedup();
     keys
 }
 
-fn message(items: &[PrecheckItem], key: &str) -> String {
+fn message(items: &[PrecheckItem], key: PrecheckKey) -> String {
     let of_key = items.iter().filter(|i| i.key == key);
     of_key.map(|i| i.message.as_str()).collect::<Vec<_>>().join(" | ")
 }
@@ -88,10 +88,10 @@ async fn pair_is_judged(from: ServerKind, to: ServerKind) {
         &plan(&[("a", "a"), ("b", "b"), ("n", "n")], &[("v", "v")]),
     )
     .await;
-    assert_eq!(failed(&good), [] as [&str; 0], "{from} to {to}: {good:#?}");
-    assert!(message(&good, "DB_UK_INDEX").contains("`n`"));
+    assert_eq!(failed(&good), [], "{from} to {to}: {good:#?}");
+    assert!(message(&good, PrecheckKey::DbUkIndex).contains("`n`"));
     // The member is found to be a question mark, and nothing else.
-    assert!(!message(&good, "DB_DATA_TYPE").contains("`e`"));
+    assert!(!message(&good, PrecheckKey::DbDataType).contains("`e`"));
 
     let tables = [
         ("b", "x"),
@@ -104,27 +104,27 @@ async fn pair_is_judged(from: ServerKind, to: ServerKind) {
     let bad = run(&s, &d, &plan(&tables, &[("v", "v")])).await;
     let keys = failed(&bad);
     for key in [
-        "DB_ENGINE",
-        "DB_FOREIGN_REFERENCE",
-        "DB_TABLE_NAME_UNIQUE",
-        "DB_TABLE_TYPE",
-        "RDB_OBJECT_DEPENDENCY_INTEGRITY",
-        "RDB_TABLE_EXIST",
+        PrecheckKey::DbEngine,
+        PrecheckKey::DbForeignReference,
+        PrecheckKey::DbTableNameUnique,
+        PrecheckKey::DbTableType,
+        PrecheckKey::RdbObjectDependencyIntegrity,
+        PrecheckKey::RdbTableExist,
     ] {
         assert!(keys.contains(&key), "{key} is not in {keys:?}");
     }
-    assert!(!keys.contains(&"DB_DATA_TYPE_INDEX"), "{keys:?}");
-    assert!(message(&bad, "RDB_TABLE_EXIST").contains("`zz`"));
+    assert!(!keys.contains(&PrecheckKey::DbDataTypeIndex), "{keys:?}");
+    assert!(message(&bad, PrecheckKey::RdbTableExist).contains("`zz`"));
 
     let mut poor = endpoint(&source, "poor");
     poor.password = Secret::new("poor");
     let items = run(&poor, &d, &plan(&[("a", "a")], &[])).await;
     assert!(
-        message(&items, "DB_ACCOUNT_INCR_READ_PRIVILEGE").contains("REPLICATION SLAVE"),
+        message(&items, PrecheckKey::DbAccountIncrReadPrivilege).contains("REPLICATION SLAVE"),
         "{items:#?}"
     );
     assert!(
-        message(&items, "DB_ACCOUNT_FULL_READ_PRIVILEGE").contains("SELECT ON `shop`.`a`"),
+        message(&items, PrecheckKey::DbAccountFullReadPrivilege).contains("SELECT ON `shop`.`a`"),
         "{items:#?}"
     );
 
@@ -133,7 +133,7 @@ async fn pair_is_judged(from: ServerKind, to: ServerKind) {
     let items = run(&wrong, &d, &plan(&[("a", "a")], &[])).await;
     let connect = items
         .iter()
-        .find(|i| i.key == "RDB_CONNECT" && i.status == PrecheckStatus::Failed);
+        .find(|i| i.key == PrecheckKey::RdbConnect && i.status == PrecheckStatus::Failed);
     assert_eq!(
         connect.and_then(|i| i.code).map(|c| c.as_str()),
         Some("OMS-SRC-0002")
@@ -151,7 +151,7 @@ async fn pair_is_judged(from: ServerKind, to: ServerKind) {
             ("keyed", PrecheckStatus::Warning),
         ] {
             let items = run(&s, &d, &plan(&[("n", table)], &[])).await;
-            let named = |i: &&PrecheckItem| i.key == "DB_ENGINE" && i.message.contains(table);
+            let named = |i: &&PrecheckItem| i.key == PrecheckKey::DbEngine && i.message.contains(table);
             assert_eq!(items.iter().find(named).map(|i| i.status), Some(status));
         }
     }
@@ -167,7 +167,7 @@ async fn pair_is_judged(from: ServerKind, to: ServerKind) {
     let items = run(&s, &poor, &plan(&[("a", "a")], &[])).await;
     let item = items
         .iter()
-        .find(|i| i.key == "DB_ACCOUNT_DDL_PRIVILEGE")
+        .find(|i| i.key == PrecheckKey::DbAccountDdlPrivilege)
         .unwrap();
     assert_eq!(item.status, PrecheckStatus::Failed, "{item:?}");
     // Statements that are followed need it all, and the statement that grants it is there to be run.
@@ -185,7 +185,7 @@ async fn pair_is_judged(from: ServerKind, to: ServerKind) {
     let items = run(&s, &poor, &plan(&[("a", "a")], &[])).await;
     let item = items
         .iter()
-        .find(|i| i.key == "DB_ACCOUNT_DDL_PRIVILEGE")
+        .find(|i| i.key == PrecheckKey::DbAccountDdlPrivilege)
         .unwrap();
     assert_eq!(item.status, PrecheckStatus::Passed, "{item:?}");
 
@@ -195,7 +195,7 @@ async fn pair_is_judged(from: ServerKind, to: ServerKind) {
         &plan(&[("a", "a")], &[]),
     )
     .await;
-    assert_eq!(failed(&oms), [] as [&str; 0], "{from} to {to}: {oms:#?}");
+    assert_eq!(failed(&oms), [], "{from} to {to}: {oms:#?}");
 }
 
 #[tokio::test]
@@ -235,7 +235,10 @@ async fn the_retention_of_a_managed_service_counts() {
         );
         client.query_drop(&procedure).await.unwrap();
         let items = run(&root, &root, &plan(&[("a", "a")], &[])).await;
-        let item = items.iter().find(|item| item.key == "DB_INCR_LOG").unwrap();
+        let item = items
+            .iter()
+            .find(|item| item.key == PrecheckKey::DbIncrLog)
+            .unwrap();
         assert!(item.status == status && item.message.contains(phrase), "{item:?}");
         let retention = oms_core::RetentionReport::log_retention(&source).await.unwrap();
         assert_eq!(retention.age.map(|age| age.as_secs()), Some(kept * 3_600));

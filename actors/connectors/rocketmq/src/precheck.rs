@@ -1,6 +1,8 @@
 //! Prechecks of a RocketMQ destination.
 
-use oms_core::{Failure, MessageSink as _, PrecheckItem, PrecheckSide, TableNameMapping, codes, listed};
+use oms_core::{
+    Failure, MessageSink as _, PrecheckItem, PrecheckKey, PrecheckSide, TableNameMapping, codes, listed,
+};
 use oms_plan::{OversizePolicy, PublishedTable, as_kafka_options, oversized, published_to_rocketmq, topics};
 use oms_proto::v1::RocketmqOptions;
 
@@ -21,21 +23,26 @@ pub(crate) async fn items(
         Ok(facts) => {
             let version = facts.version.unwrap_or_else(|| "of unknown version".to_owned());
             vec![PrecheckItem::passed(
-                "MQ_CONNECT",
+                PrecheckKey::MqConnect,
                 side,
                 format!("{} brokers, {version}", facts.brokers),
             )]
         }
         Err(failure) => {
             let action = "Check the name servers' addresses, access key and secret key.";
-            return vec![PrecheckItem::failed("MQ_CONNECT", side, &failure, action)];
+            return vec![PrecheckItem::failed(
+                PrecheckKey::MqConnect,
+                side,
+                &failure,
+                action,
+            )];
         }
     };
     let tables = published_to_rocketmq(options, mappings.into_iter().map(|m| (m.source, m.destination)));
     items.push(match tables {
         Ok(tables) => topics_exist(sink, options, &tables, creates).await,
         Err(failure) => PrecheckItem::failed(
-            "MQ_TOPIC_EXIST",
+            PrecheckKey::MqTopicExist,
             PrecheckSide::Destination,
             &failure,
             "Correct `rocketmq.topic`.",
@@ -51,7 +58,7 @@ async fn topics_exist(
     tables: &[PublishedTable],
     creates: bool,
 ) -> PrecheckItem {
-    let key = "MQ_TOPIC_EXIST";
+    let key = PrecheckKey::MqTopicExist;
     let (mut missing, mut there) = (Vec::new(), 0);
     for topic in topics(&as_kafka_options(options), tables).into_keys() {
         match sink.partitions(topic).await {
@@ -85,7 +92,7 @@ async fn topics_exist(
 
 /// Reports the limit on message size, which future rows may exceed.
 async fn message_size(sink: &RocketmqSink, options: &RocketmqOptions) -> PrecheckItem {
-    let key = "MQ_MESSAGE_SIZE";
+    let key = PrecheckKey::MqMessageSize;
     let bytes = match sink.largest_message().await {
         Ok(Some(bytes)) => bytes,
         Ok(None) => {

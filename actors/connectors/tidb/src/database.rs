@@ -8,8 +8,8 @@ use oms_connector::{
     PreparedTransactions, Route, Routine, SchemaReader, SourceDatabase, SourceOptions,
 };
 use oms_core::{
-    CatalogObject, ClaimToken, Failure, IdentityCheck, Position, PrecheckItem, PrecheckPlan, PrecheckSide,
-    ProjectId, Source, SqlDialect, TableName, TableSchema, codes,
+    CatalogObject, ClaimToken, Failure, IdentityCheck, Position, PrecheckItem, PrecheckKey, PrecheckPlan,
+    PrecheckSide, ProjectId, Source, SqlDialect, TableName, TableSchema, codes,
 };
 use oms_mysql::{MysqlSql, connection::Endpoint, precheck::run_source};
 use oms_mysql_control::MysqlFamilyDestination;
@@ -143,7 +143,7 @@ impl SourceDatabase for TidbDatabase {
 
     async fn loop_test(&self, _: ClaimToken, side: PrecheckSide, _: &[TableName]) -> PrecheckItem {
         let message = "the other direction has stopped before changes come back, so none can go in a loop";
-        PrecheckItem::passed("LOOP_TEST", side, message)
+        PrecheckItem::passed(PrecheckKey::LoopTest, side, message)
     }
 
     async fn prepared_transactions(&self) -> Result<PreparedTransactions, Failure> {

@@ -52,7 +52,7 @@ pub use positions::receipt_merge::append_merged_receipts;
 pub use positions::record_flags::RecordFlags;
 pub use positions::tso_position::TsoPosition;
 pub use precheck::{
-    OldRowNeeds, PRECHECK_KEYS, PrecheckItem, PrecheckPlan, PrecheckSide, PrecheckStatus, PrecheckSteps,
+    OldRowNeeds, PrecheckItem, PrecheckKey, PrecheckPlan, PrecheckSide, PrecheckStatus, PrecheckSteps,
     Projection, are_connected, listed,
 };
 pub use progress::{CountersSnapshot, ProgressCounters};

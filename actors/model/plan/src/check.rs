@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use oms_core::{Capabilities, Failure, PRECHECK_KEYS, codes};
+use oms_core::{Capabilities, Failure, PrecheckKey, codes};
 use oms_meta::has_step;
 use oms_proto::v1::{MatchRules, ProjectSpec, StepKind};
 
@@ -40,10 +40,10 @@ pub fn check_spec(spec: &ProjectSpec, source: &Capabilities) -> Result<(), Failu
         check_rocketmq(spec, options, &mut problems);
     }
     let skipped = spec.precheck.iter().flat_map(|p| &p.skip);
-    for key in skipped.filter(|k| !PRECHECK_KEYS.iter().any(|known| known.eq_ignore_ascii_case(k))) {
+    for key in skipped.filter(|key| key.parse::<PrecheckKey>().is_err()) {
         problems.push(format!(
             "precheck.skip: {key:?} is not a precheck; there are {}",
-            PRECHECK_KEYS.join(", ")
+            PrecheckKey::NAMES.join(", ")
         ));
     }
     if problems.is_empty() {

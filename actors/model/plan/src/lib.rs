@@ -54,13 +54,13 @@ pub use old_rows::old_row_needs;
 pub use options::conflicts::table_conflict_rule;
 pub use own_rows::{requested_tables, tables_with_own_rows};
 pub use project::{DdlPolicy, DestinationKind, ProjectPlan, ProjectPositions, ProjectRole};
-pub use record::{facts, position, spec_of, steps_include};
+pub use record::{facts, position, skips_precheck, spec_of, steps_include};
 pub use reverse::{ReverseProjectRequest, ReverseStart, disallowed_reverse_keys, reverse_record};
 pub use selection::{
     NewTables, ResolvedObjects, check_against, databases, resolve, table_transforms, transforms,
 };
 pub use support::{Operation, RouteRefusal, ignores_existing_rows, route_obstacle};
-pub use switchover::{SwitchoverScope, items, kept};
+pub use switchover::{ItemKind, ItemName, SwitchoverScope, items, kept};
 pub use tables::{
     all_mappings, captured_tables, filtered, filtered_by, mappings, merged, qualified_name, selected_table,
     server_charsets, table_name, transformed,

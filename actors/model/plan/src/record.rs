@@ -1,6 +1,6 @@
 //! Accessors for the spec, steps and recorded progress in a project's record.
 
-use oms_core::{ComponentKind, Failure, Position, codes};
+use oms_core::{ComponentKind, Failure, Position, PrecheckKey, codes};
 use oms_proto::{
     meta::{ComponentFacts, ProjectRecord},
     v1::{ProjectSpec, StepKind},
@@ -10,6 +10,12 @@ use oms_proto::{
 pub fn spec_of(project: &ProjectRecord) -> ProjectSpec {
     let spec = project.public.as_ref().and_then(|p| p.spec.clone());
     spec.unwrap_or_default()
+}
+
+/// Whether the spec names this item in `precheck.skip`.
+pub fn skips_precheck(spec: &ProjectSpec, key: PrecheckKey) -> bool {
+    let mut skipped = spec.precheck.iter().flat_map(|options| &options.skip);
+    skipped.any(|text| key.matches(text))
 }
 
 /// Whether the project has this step.

@@ -4,8 +4,8 @@ use std::{cmp::Reverse, collections::BTreeMap, sync::Arc};
 
 use oms_connector::{DataSource, SourceFacts, SourceOptions};
 use oms_core::{
-    CapturedTables, Failure, LoggedDdl, META_DATABASE, Position, PrecheckPlan, PrecheckStatus, PrecheckSteps,
-    Source, TableName, TablePair, codes,
+    CapturedTables, Failure, LoggedDdl, META_DATABASE, Position, PrecheckKey, PrecheckPlan, PrecheckStatus,
+    PrecheckSteps, Source, TableName, TablePair, codes,
 };
 use oms_plan::{
     captured_tables, mappings, merged,
@@ -25,7 +25,7 @@ use crate::{definitions::ParsedDdl, pairs::load_pairs_each, switchover_ends::Swi
 /// Tables that are named.
 const MAX_NAMED_TABLES: usize = 50;
 /// The prechecks that verify that a log holds all changes and may be read.
-const LOG_PRECHECK_KEYS: [&str; 2] = ["DB_INCR_LOG", "DB_ACCOUNT_INCR_READ_PRIVILEGE"];
+const LOG_PRECHECK_KEYS: [PrecheckKey; 2] = [PrecheckKey::DbIncrLog, PrecheckKey::DbAccountIncrReadPrivilege];
 
 /// The logs of both ends. Unlike the project, their readers leave out nobody's writes.
 pub(crate) async fn change_logs(ends: &SwitchoverDatabases) -> Result<ChangeLogs, Failure> {

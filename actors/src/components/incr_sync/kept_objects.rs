@@ -5,7 +5,7 @@ use std::{convert::Infallible, time::Duration};
 use oms_connector::ObjectsReport;
 use oms_core::{ComponentKind, Failure, TableName};
 use oms_meta::MetaCommand;
-use oms_plan::{facts, items, position, spec_of, steps_include};
+use oms_plan::{ItemKind, facts, items, position, spec_of, steps_include};
 use oms_proto::{
     Feature,
     meta::{KeepObjects, KeptObjects, ProjectRecord},
@@ -344,5 +344,5 @@ fn missing_rows(name: String, why: String) -> SwitchoverItem {
 }
 
 fn table_item_name(table: &ObjectName) -> String {
-    format!("table/{}.{}", table.database, table.table)
+    ItemKind::Table.item_in(&table.database, &table.table).to_string()
 }

@@ -4,7 +4,7 @@ mod values;
 
 use async_trait::async_trait;
 use oms_connector::DataSource;
-use oms_core::{ClaimToken, Failure, PrecheckSide, TableName, codes, counted};
+use oms_core::{ClaimToken, Failure, PrecheckKey, PrecheckSide, TableName, codes, counted};
 use oms_meta::{MetaCommand, MetaState};
 use oms_plan::table_name;
 use oms_proto::{
@@ -136,7 +136,11 @@ impl Behavior for Precheck {
             items.extend(Box::pin(self.values_item(context)).await?);
         }
         // A switchover tests both ends before it stops writes.
-        let is_tested = items.iter().filter(|item| item.key == "LOOP_TEST").count() == 2;
+        let is_tested = items
+            .iter()
+            .filter(|item| PrecheckKey::LoopTest.matches(&item.key))
+            .count()
+            == 2;
         if !is_tested && (!self.spec.reverse_of.is_empty() || self.is_link_without_copy(context)?) {
             let loops = self.loops(context).await?;
             read_only_for_others(&mut items, &loops);

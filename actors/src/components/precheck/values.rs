@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use oms_core::{Failure, PrecheckItem, PrecheckSide, PrecheckStatus, TableName, codes, listed};
+use oms_core::{Failure, PrecheckItem, PrecheckKey, PrecheckSide, PrecheckStatus, TableName, codes, listed};
 use oms_meta::has_step;
 use oms_plan::{Findings, all_mappings};
 use oms_proto::{
@@ -16,7 +16,7 @@ use crate::{
     prechecks::{items::api_item, value_scan::ValueScan},
 };
 
-const KEY: &str = "DB_DATA_TYPE";
+const KEY: PrecheckKey = PrecheckKey::DbDataType;
 /// An assessment reads for longer.
 const SCAN_TIME_BUDGET: Duration = Duration::from_secs(15);
 const ACTION: &str = "Correct the rows at the source, or set a rule for their type or column, for example `omsnode project set PROJECT \
@@ -36,7 +36,7 @@ impl Precheck {
         context.progress.advance();
         let mut findings = Findings::default();
         if let Err(failure) = self.scan_values(&record, &mut findings).await {
-            findings.failed(KEY, "values that may not fit", &failure);
+            findings.failed(KEY.as_str(), "values that may not fit", &failure);
         }
         let skipped = self.spec.precheck.as_ref().map(|p| p.skip.as_slice());
         Ok(Some(api_item(

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use oms_core::{TableName, codes};
-use oms_plan::can_be_prepared;
 use oms_plan::losses;
+use oms_plan::{ItemKind, ItemName, can_be_prepared};
 use oms_proto::v1::{self, ErrorInfo, ObjectState, SchemaObject};
 
 use super::SchemaPhase;
@@ -42,15 +42,16 @@ pub(super) fn is_due(object: &SchemaObject, phase: SchemaPhase) -> bool {
 
 /// Whether the object is a refused trigger for defaults, and an item of the switchover has said that it may be.
 pub(super) fn is_announced_loss(object: &SchemaObject, items: &[v1::SwitchoverItem]) -> bool {
-    let kind = oms_plan::items::DEFAULT_TRIGGER;
     let names = [
-        format!("{kind}/{}.{}", object.database, object.table),
-        format!("{kind}/more"),
+        ItemKind::DefaultTrigger.item_in(&object.database, &object.table),
+        ItemKind::DefaultTrigger.remainder(),
     ];
     object.kind() == v1::ObjectKind::Trigger
         && object.state() == ObjectState::Failed
         && object.part.ends_with("_default_insert")
-        && items.iter().any(|i| !i.automatic && names.contains(&i.name))
+        && items
+            .iter()
+            .any(|i| !i.automatic && names.contains(&ItemName::parse(&i.name)))
 }
 
 /// Fails what would be created with a loss, unless the user has seen exactly these losses and tried again.

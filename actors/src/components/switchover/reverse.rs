@@ -3,7 +3,7 @@
 
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use oms_core::{ClaimToken, Failure, ObjectType, PrecheckSide, codes};
+use oms_core::{ClaimToken, Failure, ObjectType, PrecheckKey, PrecheckSide, codes};
 use oms_meta::{MetaCommand, MetaState, switched_over};
 use oms_plan::{
     NewTables, Operation, ReverseProjectRequest, ReverseStart, check_ends, check_spec, reverse_record,
@@ -27,9 +27,6 @@ use crate::{
     prechecks::items::{api_item, precheck_items},
     switchover_ends::SwitchoverDatabases,
 };
-
-/// The item about triggers on tables that are written. Those at the source are guarded at the end of `objects`, not before.
-pub(super) const TRIGGER_ITEM_KEY: &str = "DB_TRIGGER";
 
 /// Characters by which the id of a reverse project differs from those of its family.
 const OWN_ID_CHARS: usize = 7;
@@ -103,7 +100,8 @@ async fn failed_checks(
     let failed = record
         .precheck_items
         .iter()
-        .filter(|i| i.status() == PrecheckStatus::Failed && i.key != TRIGGER_ITEM_KEY)
+        // Triggers at the source are guarded at the end of `objects`, not before.
+        .filter(|i| i.status() == PrecheckStatus::Failed && !PrecheckKey::DbTrigger.matches(&i.key))
         .filter(|i| !(opened && i.side() == Side::Source && i.read_only));
     failed.map(describe_failure).collect()
 }

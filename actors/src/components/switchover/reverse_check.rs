@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use oms_core::Failure;
+use oms_core::{Failure, PrecheckKey};
 use oms_meta::switchover_order;
 use oms_proto::{
     meta::ProjectRecord,
@@ -54,7 +54,7 @@ impl ReverseCheck {
         let has_triggers = record
             .precheck_items
             .iter()
-            .any(|i| i.key == reverse::TRIGGER_ITEM_KEY && i.status() == PrecheckStatus::Failed);
+            .any(|i| PrecheckKey::DbTrigger.matches(&i.key) && i.status() == PrecheckStatus::Failed);
         if has_triggers && switchover.items.iter().all(|i| i.program.is_none()) {
             return None;
         }
@@ -149,12 +149,12 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_check_holds_only_while_it_is_recent_and_nobody_had_to_help() {
-        let item = |key: &str, status: PrecheckStatus| PrecheckItem {
-            key: key.to_owned(),
+        let item = |key: PrecheckKey, status: PrecheckStatus| PrecheckItem {
+            key: key.to_string(),
             status: status as i32,
             ..Default::default()
         };
-        let passed = item("DB_INCR_LOG", PrecheckStatus::Passed);
+        let passed = item(PrecheckKey::DbIncrLog, PrecheckStatus::Passed);
         let check = ReverseCheck {
             last: Mutex::new(Some(CompletedCheck {
                 number: 1,
@@ -162,7 +162,7 @@ mod tests {
                 record: Some(ProjectRecord {
                     precheck_items: vec![
                         passed.clone(),
-                        item(reverse::TRIGGER_ITEM_KEY, PrecheckStatus::Failed),
+                        item(PrecheckKey::DbTrigger, PrecheckStatus::Failed),
                     ],
                     ..Default::default()
                 }),

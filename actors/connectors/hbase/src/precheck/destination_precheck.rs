@@ -1,7 +1,7 @@
 //! The prechecks that only the tables of column families need at a destination.
 
 use mysql_async::Row;
-use oms_core::{PrecheckItem, PrecheckSide, PrecheckStatus, TableName, listed};
+use oms_core::{PrecheckItem, PrecheckKey, PrecheckSide, PrecheckStatus, TableName, listed};
 use oms_mysql::connection::{Endpoint, Side, connect};
 
 const SIDE: PrecheckSide = PrecheckSide::Destination;
@@ -24,7 +24,7 @@ pub(crate) fn long_names(tables: &[(TableName, TableName)]) -> Option<PrecheckIt
         action:
             "Give them shorter names with `rename_to` in the spec. OBKV's clients must then use those names."
                 .to_owned(),
-        ..PrecheckItem::passed("RDB_TABLE_EXIST", SIDE, message)
+        ..PrecheckItem::passed(PrecheckKey::RdbTableExist, SIDE, message)
     })
 }
 
@@ -48,7 +48,7 @@ fn expiry_with(enable_kv_ttl: &str) -> Option<PrecheckItem> {
     enable_kv_ttl.eq_ignore_ascii_case("false").then(|| PrecheckItem {
         status: PrecheckStatus::Warning,
         action: "ALTER SYSTEM SET enable_kv_ttl = true".to_owned(),
-        ..PrecheckItem::passed("HBASE_FAMILY_OPTIONS", SIDE, message)
+        ..PrecheckItem::passed(PrecheckKey::HbaseFamilyOptions, SIDE, message)
     })
 }
 

@@ -4,7 +4,7 @@ pub(crate) mod destination_precheck;
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use oms_core::{PrecheckItem, PrecheckPlan, PrecheckSide, PrecheckStatus, TableName, listed};
+use oms_core::{PrecheckItem, PrecheckKey, PrecheckPlan, PrecheckSide, PrecheckStatus, TableName, listed};
 
 use crate::{
     connection::{
@@ -24,14 +24,19 @@ pub(crate) async fn source(endpoint: &Endpoint, plan: &PrecheckPlan) -> (Vec<Pre
         Err(failure) => {
             let action = "The node must reach ZooKeeper, the master and every region server, by the host names that HBase uses.";
             return (
-                vec![PrecheckItem::failed("RDB_CONNECT", SIDE, &failure, action)],
+                vec![PrecheckItem::failed(
+                    PrecheckKey::RdbConnect,
+                    SIDE,
+                    &failure,
+                    action,
+                )],
                 Vec::new(),
             );
         }
     };
     let connected = format!("HBase answers; region servers: {}", status.servers.len());
     let mut items = vec![
-        PrecheckItem::passed("RDB_CONNECT", SIDE, connected),
+        PrecheckItem::passed(PrecheckKey::RdbConnect, SIDE, connected),
         version(&status),
     ];
     let names: Vec<TableName> = plan.tables.iter().map(|(table, _)| table.clone()).collect();
@@ -39,7 +44,7 @@ pub(crate) async fn source(endpoint: &Endpoint, plan: &PrecheckPlan) -> (Vec<Pre
         Ok(families) => families,
         Err(failure) => {
             items.push(PrecheckItem::failed(
-                "RDB_TABLE_EXIST",
+                PrecheckKey::RdbTableExist,
                 SIDE,
                 &failure,
                 "Select column families that exist.",
@@ -48,7 +53,7 @@ pub(crate) async fn source(endpoint: &Endpoint, plan: &PrecheckPlan) -> (Vec<Pre
         }
     };
     items.push(PrecheckItem::passed(
-        "RDB_TABLE_EXIST",
+        PrecheckKey::RdbTableExist,
         SIDE,
         format!("column families: {}", families.len()),
     ));
@@ -64,7 +69,7 @@ pub(crate) async fn source(endpoint: &Endpoint, plan: &PrecheckPlan) -> (Vec<Pre
 }
 
 /// An item that has failed for what was found, not for an error.
-fn failed_item(key: &'static str, found: String, action: &str) -> PrecheckItem {
+fn failed_item(key: PrecheckKey, found: String, action: &str) -> PrecheckItem {
     PrecheckItem {
         status: PrecheckStatus::Failed,
         action: action.to_owned(),
@@ -76,17 +81,17 @@ fn version(status: &ClusterStatus) -> PrecheckItem {
     let version = &status.version.text;
     if matches!(status.major_version(), 1 | 2) && !version.starts_with("1.0") && !version.starts_with("1.1.")
     {
-        return PrecheckItem::passed("DB_VERSION", SIDE, format!("HBase {version}"));
+        return PrecheckItem::passed(PrecheckKey::DbVersion, SIDE, format!("HBase {version}"));
     }
     failed_item(
-        "DB_VERSION",
+        PrecheckKey::DbVersion,
         format!("HBase {version} is not supported"),
         "Migrate from HBase 1.2 to 2.6.",
     )
 }
 
 async fn readable(cluster: &Arc<Cluster>, families: &[Family]) -> PrecheckItem {
-    const KEY: &str = "DB_ACCOUNT_FULL_READ_PRIVILEGE";
+    const KEY: PrecheckKey = PrecheckKey::DbAccountFullReadPrivilege;
     for family in families {
         let mut scan = RangeScan::new(cluster.clone(), family.clone(), 1, None, None).keys_only();
         if let Err(failure) = scan.next().await {
@@ -102,7 +107,7 @@ async fn readable(cluster: &Arc<Cluster>, families: &[Family]) -> PrecheckItem {
 }
 
 async fn replication(cluster: &Cluster) -> PrecheckItem {
-    const KEY: &str = "DB_INCR_LOG";
+    const KEY: PrecheckKey = PrecheckKey::DbIncrLog;
     let peers = async {
         cluster
             .zookeeper()
@@ -123,7 +128,7 @@ async fn replication(cluster: &Cluster) -> PrecheckItem {
 }
 
 fn scope(families: &[Family]) -> PrecheckItem {
-    const KEY: &str = "HBASE_REPLICATION_SCOPE";
+    const KEY: PrecheckKey = PrecheckKey::HbaseReplicationScope;
     let lacking: Vec<&Family> = families.iter().filter(|family| !family.is_replicated).collect();
     if lacking.is_empty() {
         return PrecheckItem::passed(KEY, SIDE, "every family has REPLICATION_SCOPE 1");
@@ -143,7 +148,7 @@ fn scope(families: &[Family]) -> PrecheckItem {
 
 /// Checks for families that bypass the WAL, whose edits are never replicated.
 fn check_wal_durability(families: &[Family]) -> PrecheckItem {
-    const KEY: &str = "HBASE_FAMILY_OPTIONS";
+    const KEY: PrecheckKey = PrecheckKey::HbaseFamilyOptions;
     let tables: BTreeSet<String> = families
         .iter()
         .filter(|f| f.skips_log)

@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use oms_core::{
-    Failure, MessageSink as _, PrecheckItem, PrecheckSide, PrecheckStatus, TableNameMapping, codes, listed,
+    Failure, MessageSink as _, PrecheckItem, PrecheckKey, PrecheckSide, PrecheckStatus, TableNameMapping,
+    codes, listed,
 };
 use oms_plan::{OversizePolicy, PublishedTable, oversized, published_tables, topics};
 use oms_proto::v1::{KafkaOptions, MessageCompression, MessageDialect, MessageFormat};
@@ -24,7 +25,8 @@ pub(super) async fn items(
     let side = PrecheckSide::Destination;
     let mut items: Vec<_> = match kafka.look().await {
         Ok(facts) => {
-            let connected = PrecheckItem::passed("MQ_CONNECT", side, format!("{} brokers", facts.brokers));
+            let connected =
+                PrecheckItem::passed(PrecheckKey::MqConnect, side, format!("{} brokers", facts.brokers));
             let delivery = delivery(kafka.clients.settings.old_brokers, facts, options);
             [connected, delivery]
                 .into_iter()
@@ -33,7 +35,7 @@ pub(super) async fn items(
         }
         Err(failure) => {
             return vec![PrecheckItem::failed(
-                "MQ_CONNECT",
+                PrecheckKey::MqConnect,
                 side,
                 &failure,
                 "Check addresses, account and encryption.",
@@ -44,7 +46,7 @@ pub(super) async fn items(
         Ok(tables) => tables,
         Err(failure) => {
             items.push(PrecheckItem::failed(
-                "MQ_TOPIC_EXIST",
+                PrecheckKey::MqTopicExist,
                 side,
                 &failure,
                 "Correct `kafka.topic`.",
@@ -60,13 +62,13 @@ pub(super) async fn items(
     items
 }
 
-fn warning(key: &'static str, message: String, action: &str) -> PrecheckItem {
+fn warning(key: PrecheckKey, message: String, action: &str) -> PrecheckItem {
     PrecheckItem::warning(key, PrecheckSide::Destination, message, action)
 }
 
 /// Whether changes arrive exactly once, and what old brokers cannot carry.
 fn delivery(old: Option<OldBrokers>, facts: KafkaFacts, options: &KafkaOptions) -> PrecheckItem {
-    let (key, side) = ("MQ_DELIVERY", PrecheckSide::Destination);
+    let (key, side) = (PrecheckKey::MqDelivery, PrecheckSide::Destination);
     let Some(old) = old else {
         return match facts.require_transactions() {
             Ok(()) => PrecheckItem::passed(key, side, "exactly once for consumers of committed messages"),
@@ -108,7 +110,7 @@ fn delivery(old: Option<OldBrokers>, facts: KafkaFacts, options: &KafkaOptions) 
 
 /// Whether the brokers take the compression, if there is one.
 fn compression(facts: KafkaFacts, options: &KafkaOptions) -> Option<PrecheckItem> {
-    let (key, side) = ("MQ_COMPRESSION", PrecheckSide::Destination);
+    let (key, side) = (PrecheckKey::MqCompression, PrecheckSide::Destination);
     Some(match options.compression() {
         MessageCompression::Unspecified | MessageCompression::None => return None,
         MessageCompression::Zstd if !facts.zstd => {
@@ -132,7 +134,7 @@ async fn topics_exist(
     tables: &[PublishedTable],
     creates: bool,
 ) -> PrecheckItem {
-    let key = "MQ_TOPIC_EXIST";
+    let key = PrecheckKey::MqTopicExist;
     let (mut missing, mut there, mut short) = (Vec::new(), 0, Vec::new());
     let metadata = oms_plan::metadata_topics(options);
     let mut wanted: Vec<(&str, u32)> = Vec::new();
@@ -208,7 +210,7 @@ async fn topics_exist(
 
 /// Whether the schema registry answers. Nothing is registered yet.
 async fn registry(kafka: &KafkaSink, options: &KafkaOptions) -> PrecheckItem {
-    let key = "MQ_REGISTRY";
+    let key = PrecheckKey::MqRegistry;
     let looked = match kafka.registry(&options.registry) {
         Ok(registry) => registry.check_reachable().await,
         Err(failure) => Err(failure),
@@ -230,7 +232,7 @@ async fn registry(kafka: &KafkaSink, options: &KafkaOptions) -> PrecheckItem {
 
 /// Reports the smallest limit on message size, which future rows may exceed.
 async fn message_size(kafka: &KafkaSink, options: &KafkaOptions, tables: &[PublishedTable]) -> PrecheckItem {
-    let key = "MQ_MESSAGE_SIZE";
+    let key = PrecheckKey::MqMessageSize;
     let mut least: Option<(u64, &str)> = None;
     let names: BTreeSet<&str> = topics(options, tables).into_keys().collect();
     for topic in names {

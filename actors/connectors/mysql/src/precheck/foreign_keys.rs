@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use mysql_async::Error;
-use oms_core::{Failure, PrecheckPlan, PrecheckSide, TableName, TableSchema, codes};
+use oms_core::{Failure, PrecheckKey, PrecheckPlan, PrecheckSide, TableName, TableSchema, codes};
 
 use super::{
     ledger::{PrecheckCollector, listed},
@@ -37,13 +37,13 @@ pub(super) async fn check(
     }
     if open.is_empty() {
         ledger.passed(
-            "DB_FOREIGN_REFERENCE",
+            PrecheckKey::DbForeignReference,
             side,
             "foreign keys refer to selected tables only",
         );
     } else {
         ledger.failed_skippable(
-            "DB_FOREIGN_REFERENCE",
+            PrecheckKey::DbForeignReference,
             side,
             None,
             format!("foreign keys that leave the selection: {}", listed(&open)),
@@ -63,7 +63,7 @@ pub(super) async fn snapshots(
     let changed: Vec<String> = changed.map(|table| table.name.to_string()).collect();
     if !changed.is_empty() && !privileges::can_place_snapshots(conn).await? {
         ledger.failed_skippable(
-            "DB_NO_FOREIGN_KEY",
+            PrecheckKey::DbNoForeignKey,
             PrecheckSide::Source,
             Some(codes::src::PRIVILEGE_MISSING),
             format!(

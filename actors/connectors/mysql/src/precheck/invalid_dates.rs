@@ -1,7 +1,7 @@
 //! Checks whether new columns at an OceanBase destination can store invalid dates, such as February 30.
 
 use mysql_async::Error;
-use oms_core::{ColumnType, PrecheckSide, TableSchema};
+use oms_core::{ColumnType, PrecheckKey, PrecheckSide, TableSchema};
 
 use super::ledger::PrecheckCollector;
 use crate::connection::{Conn, is_refusal};
@@ -25,7 +25,7 @@ pub(super) async fn check(
     };
     if kept.flatten().as_deref() != Some("2021-02-30") {
         ledger.warning(
-            "DB_DATA_TYPE",
+            PrecheckKey::DbDataType,
             PrecheckSide::Destination,
             "the destination cannot store dates such as 2021-02-30 or 1990-00-00; a row with one stops the project",
             "If the source has such dates, correct them, or run ALTER SYSTEM SET _enable_mysql_compatible_dates = true before the \

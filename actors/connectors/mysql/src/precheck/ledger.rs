@@ -1,6 +1,6 @@
 //! Collects the results of precheck items.
 
-use oms_core::{ErrorCode, Failure, PRECHECK_KEYS, PrecheckItem, PrecheckSide, PrecheckStatus};
+use oms_core::{ErrorCode, Failure, PrecheckItem, PrecheckKey, PrecheckSide, PrecheckStatus};
 
 /// At most this many names are listed in one message.
 const MAX_LISTED_NAMES: usize = 20;
@@ -12,13 +12,13 @@ pub(super) struct PrecheckCollector {
 }
 
 impl PrecheckCollector {
-    pub(super) fn passed(&mut self, key: &'static str, side: PrecheckSide, message: impl Into<String>) {
+    pub(super) fn passed(&mut self, key: PrecheckKey, side: PrecheckSide, message: impl Into<String>) {
         self.push(PrecheckItem::passed(key, side, message));
     }
 
     pub(super) fn warning(
         &mut self,
-        key: &'static str,
+        key: PrecheckKey,
         side: PrecheckSide,
         message: impl Into<String>,
         action: &str,
@@ -28,7 +28,7 @@ impl PrecheckCollector {
 
     pub(super) fn failed(
         &mut self,
-        key: &'static str,
+        key: PrecheckKey,
         side: PrecheckSide,
         code: ErrorCode,
         message: impl Into<String>,
@@ -43,7 +43,7 @@ impl PrecheckCollector {
 
     pub(super) fn failed_skippable(
         &mut self,
-        key: &'static str,
+        key: PrecheckKey,
         side: PrecheckSide,
         code: Option<ErrorCode>,
         message: impl Into<String>,
@@ -56,7 +56,7 @@ impl PrecheckCollector {
         });
     }
 
-    pub(super) fn not_checked(&mut self, key: &'static str, side: PrecheckSide, message: impl Into<String>) {
+    pub(super) fn not_checked(&mut self, key: PrecheckKey, side: PrecheckSide, message: impl Into<String>) {
         self.push(PrecheckItem {
             status: PrecheckStatus::NotChecked,
             ..PrecheckItem::passed(key, side, message)
@@ -64,7 +64,7 @@ impl PrecheckCollector {
     }
 
     /// The item fails as the failure says.
-    pub(super) fn failure(&mut self, key: &'static str, side: PrecheckSide, failure: &Failure) {
+    pub(super) fn failure(&mut self, key: PrecheckKey, side: PrecheckSide, failure: &Failure) {
         let code = failure.code();
         self.failed(
             key,
@@ -78,7 +78,7 @@ impl PrecheckCollector {
     /// Passes when nothing is listed.
     pub(super) fn none_of(
         &mut self,
-        key: &'static str,
+        key: PrecheckKey,
         side: PrecheckSide,
         code: ErrorCode,
         found: &[String],
@@ -93,11 +93,6 @@ impl PrecheckCollector {
     }
 
     pub(super) fn push(&mut self, item: PrecheckItem) {
-        debug_assert!(
-            PRECHECK_KEYS.binary_search(&item.key).is_ok(),
-            "{} is not listed",
-            item.key
-        );
         self.items.push(item);
     }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use mysql_async::{Error, Row};
-use oms_core::{Failure, PrecheckPlan, PrecheckSide, PrecheckStatus, codes};
+use oms_core::{Failure, PrecheckKey, PrecheckPlan, PrecheckSide, PrecheckStatus, codes};
 
 use super::ledger::{PrecheckCollector, listed};
 use crate::{
@@ -11,7 +11,7 @@ use crate::{
     connection::{Conn, Flavor, ServerInfo, Side, failure, is_refusal, variables},
 };
 
-const KEY: &str = "DB_INCR_LOG";
+const KEY: PrecheckKey = PrecheckKey::DbIncrLog;
 const SOURCE: PrecheckSide = PrecheckSide::Source;
 
 const LOG_UPDATES: &str =

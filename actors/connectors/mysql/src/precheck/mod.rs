@@ -22,4 +22,4 @@ pub use privileges::account_name;
 pub use replicas::check_replicas;
 pub use run::{run, run_destination, run_source};
 pub use system_views::MEMSTORE_QUERIES;
-pub use visibility::{HiddenPrograms, PROGRAMS_KEY, hidden_programs};
+pub use visibility::{HiddenPrograms, hidden_programs};

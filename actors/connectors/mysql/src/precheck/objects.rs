@@ -8,7 +8,7 @@ use std::{
 };
 
 use oms_core::{
-    ColumnType, Failure, PrecheckPlan, PrecheckSide, TableName, TablePair, TableSchema, codes,
+    ColumnType, Failure, PrecheckKey, PrecheckPlan, PrecheckSide, TableName, TablePair, TableSchema, codes,
     table_rules::{KeyProblem, key_problems, name_collisions},
 };
 
@@ -53,7 +53,7 @@ pub(super) async fn source(
         .collect();
     let code = codes::src::TABLE_MISSING;
     ledger.none_of(
-        "RDB_TABLE_EXIST",
+        PrecheckKey::RdbTableExist,
         side,
         code,
         &missing,
@@ -72,7 +72,7 @@ pub(super) async fn source(
         }
     }
     ledger.none_of(
-        "DB_TABLE_TYPE",
+        PrecheckKey::DbTableType,
         side,
         codes::src::TYPE_NOT_SUPPORTED,
         &wrong_type,
@@ -83,7 +83,7 @@ pub(super) async fn source(
     let unreadable = catalog.unreadable_columns(&readable).await?;
     let code = codes::src::TYPE_NOT_SUPPORTED;
     ledger.none_of(
-        "DB_DATA_TYPE",
+        PrecheckKey::DbDataType,
         side,
         code,
         &unreadable,
@@ -138,19 +138,19 @@ fn keys(tables: &[TableSchema], info: &ServerInfo, plan: &PrecheckPlan, ledger: 
         large += table.columns.iter().filter(|c| lob(&c.ty)).count();
     }
     ledger.passed(
-        "DB_DATA_TYPE_INDEX",
+        PrecheckKey::DbDataTypeIndex,
         side,
         format!("{float} tables have a key on FLOAT or DOUBLE; such keys are compared exactly"),
     );
     if plan.needs_old_rows.for_messages {
         ledger.passed(
-            "DB_GENERATED_KEY",
+            PrecheckKey::DbGeneratedKey,
             side,
             "messages carry generated columns, also in their keys",
         );
     } else if !generated.is_empty() && (plan.steps.full || plan.steps.incr) {
         ledger.failed_skippable(
-            "DB_GENERATED_KEY",
+            PrecheckKey::DbGeneratedKey,
             side,
             Some(codes::import::KEY_NOT_USABLE),
             format!("tables whose key holds a generated column: {}", listed(&generated)),
@@ -158,20 +158,24 @@ fn keys(tables: &[TableSchema], info: &ServerInfo, plan: &PrecheckPlan, ledger: 
              them out. If you skip this, schema migration makes such a column of a primary key an ordinary one, and there can be no reverse replication.",
         );
     } else {
-        ledger.passed("DB_GENERATED_KEY", side, "no key holds a generated column");
+        ledger.passed(
+            PrecheckKey::DbGeneratedKey,
+            side,
+            "no key holds a generated column",
+        );
     }
     if keyless.is_empty() {
-        ledger.passed("DB_UK_INDEX", side, "every table has a key");
+        ledger.passed(PrecheckKey::DbUkIndex, side, "every table has a key");
     } else if info.flavor == Flavor::Mysql && info.server.contains('@') && plan.steps.full {
         ledger.warning(
-            "DB_UK_INDEX",
+            PrecheckKey::DbUkIndex,
             side,
             format!("tables without a key: {}", listed(&keyless)),
             "They are read in one snapshot, whose position may not be known without GTID mode.",
         );
     } else {
         ledger.warning(
-            "DB_UK_INDEX",
+            PrecheckKey::DbUkIndex,
             side,
             format!("tables without a key: {}", listed(&keyless)),
             "They are read in one consistent snapshot, by one connection, and from the start after an interruption. A key \
@@ -179,17 +183,21 @@ fn keys(tables: &[TableSchema], info: &ServerInfo, plan: &PrecheckPlan, ledger: 
         );
     }
     if functional.is_empty() {
-        ledger.passed("DB_FUNCTION_BASED", side, "no unique key is on an expression");
+        ledger.passed(
+            PrecheckKey::DbFunctionBased,
+            side,
+            "no unique key is on an expression",
+        );
     } else {
         ledger.warning(
-            "DB_FUNCTION_BASED",
+            PrecheckKey::DbFunctionBased,
             side,
             format!("unique keys on expressions: {}", listed(&functional)),
             "Changes of these tables are applied one after the other, because conflicts cannot be foreseen.",
         );
     }
     ledger.none_of(
-        "DB_COLUMN_COUNT",
+        PrecheckKey::DbColumnCount,
         side,
         codes::schema::DEFINITION_DIFFERS,
         &wide,
@@ -197,7 +205,7 @@ fn keys(tables: &[TableSchema], info: &ServerInfo, plan: &PrecheckPlan, ledger: 
         "Leave them out.",
     );
     ledger.passed(
-        "DB_TABLE_LOB_SIZE",
+        PrecheckKey::DbTableLobSize,
         side,
         format!("{large} columns may hold values above 48 MB; they are carried up to 1 GB"),
     );
@@ -210,7 +218,7 @@ async fn views(
     fold: bool,
     ledger: &mut PrecheckCollector,
 ) -> Result<(), Failure> {
-    let (key, side) = ("RDB_OBJECT_DEPENDENCY_INTEGRITY", PrecheckSide::Source);
+    let (key, side) = (PrecheckKey::RdbObjectDependencyIntegrity, PrecheckSide::Source);
     if plan.views.is_empty() {
         ledger.passed(key, side, "no views are selected");
         return Ok(());
@@ -271,7 +279,7 @@ pub(super) async fn destination(
         .map(|d| (*d).to_owned())
         .collect();
     ledger.none_of(
-        "RDB_SCHEMA_EXIST",
+        PrecheckKey::RdbSchemaExist,
         side,
         codes::dst::TABLE_MISSING,
         &system,
@@ -292,10 +300,10 @@ pub(super) async fn destination(
         }
     }
     if triggers.is_empty() {
-        ledger.passed("DB_TRIGGER", side, "no triggers on destination tables");
+        ledger.passed(PrecheckKey::DbTrigger, side, "no triggers on destination tables");
     } else {
         ledger.failed_skippable(
-            "DB_TRIGGER",
+            PrecheckKey::DbTrigger,
             side,
             None,
             format!("triggers on destination tables: {}", listed(&triggers)),
@@ -316,7 +324,7 @@ pub(super) async fn destination(
             .collect();
         let code = codes::dst::TABLE_MISSING;
         ledger.none_of(
-            "RDB_TABLE_EXIST",
+            PrecheckKey::RdbTableExist,
             side,
             code,
             &missing,
@@ -339,7 +347,7 @@ pub(super) async fn destination(
         }
     }
     ledger.none_of(
-        "SYNC_SCHEMA_CONSISTENCY",
+        PrecheckKey::SyncSchemaConsistency,
         side,
         codes::schema::DEFINITION_DIFFERS,
         &different,
@@ -360,7 +368,7 @@ fn collisions(plan: &PrecheckPlan, fold: bool, ledger: &mut PrecheckCollector) {
         }
     }
     ledger.none_of(
-        "DB_TABLE_NAME_UNIQUE",
+        PrecheckKey::DbTableNameUnique,
         PrecheckSide::Destination,
         codes::schema::DEFINITION_DIFFERS,
         &same,
@@ -406,7 +414,7 @@ async fn existing_objects(
     }
     let code = codes::src::TABLE_MISSING;
     ledger.none_of(
-        "RDB_SCHEMA_EXIST",
+        PrecheckKey::RdbSchemaExist,
         side,
         code,
         &wrong,

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use mysql_async::Error;
-use oms_core::{PrecheckPlan, PrecheckSide, TableSchema, codes};
+use oms_core::{PrecheckKey, PrecheckPlan, PrecheckSide, TableSchema, codes};
 
 use super::ledger::PrecheckCollector;
 use crate::connection::{Conn, ServerInfo, is_refusal};
@@ -91,13 +91,13 @@ pub(super) fn check(
     );
     if to >= from {
         ledger.passed(
-            "DB_MAX_ALLOWED_PACKET",
+            PrecheckKey::DbMaxAllowedPacket,
             BOTH,
             format!("{to} bytes at the destination, {from} at the source"),
         );
     } else {
         ledger.warning(
-            "DB_MAX_ALLOWED_PACKET",
+            PrecheckKey::DbMaxAllowedPacket,
             BOTH,
             format!("max_allowed_packet is {to} at the destination and {from} at the source"),
             "Raise max_allowed_packet at the destination if rows may be larger than it; such a row would stop the \
@@ -111,10 +111,10 @@ pub(super) fn check(
     ] {
         let ahead = end.clock_ahead_us;
         if ahead.abs() <= 10_000_000 {
-            ledger.passed("DB_TIME_SYNC", side, "the clock agrees with ours");
+            ledger.passed(PrecheckKey::DbTimeSync, side, "the clock agrees with ours");
         } else {
             ledger.warning(
-                "DB_TIME_SYNC",
+                PrecheckKey::DbTimeSync,
                 side,
                 format!("the clock differs from ours by {} seconds", ahead / 1_000_000),
                 "Synchronize the clocks: delays are computed from the source's.",
@@ -122,10 +122,10 @@ pub(super) fn check(
         }
     }
     if source.zone_seconds == destination.zone_seconds {
-        ledger.passed("DB_TIMEZONE", BOTH, "both have the same time zone");
+        ledger.passed(PrecheckKey::DbTimezone, BOTH, "both have the same time zone");
     } else {
         ledger.warning(
-            "DB_TIMEZONE",
+            PrecheckKey::DbTimezone,
             BOTH,
             format!(
                 "the default time zone is {} seconds ahead of UTC at the source and {} at the destination",
@@ -142,7 +142,7 @@ fn same_table(
     destination: &ServerFacts,
     ledger: &mut PrecheckCollector,
 ) {
-    let key = "DB_TABLE_CYCLICALLY";
+    let key = PrecheckKey::DbTableCyclically;
     if source.identity != destination.identity {
         ledger.passed(key, BOTH, "source and destination are different servers");
         return;
@@ -165,7 +165,7 @@ fn same_table(
 }
 
 fn case(source: &ServerFacts, destination: &ServerFacts, ledger: &mut PrecheckCollector) {
-    let key = "DB_LOWER_CASE_TABLE_NAMES";
+    let key = PrecheckKey::DbLowerCaseTableNames;
     let (from, to) = (
         source.info.lower_case_table_names,
         destination.info.lower_case_table_names,
@@ -188,7 +188,7 @@ fn case(source: &ServerFacts, destination: &ServerFacts, ledger: &mut PrecheckCo
 }
 
 fn charsets(destination: &ServerFacts, tables: &[TableSchema], ledger: &mut PrecheckCollector) {
-    let key = "DB_CHARSET";
+    let key = PrecheckKey::DbCharset;
     let mut foreign: BTreeMap<&str, String> = BTreeMap::new();
     for table in tables {
         for column in &table.columns {
@@ -251,10 +251,14 @@ fn sql_mode(source: &ServerFacts, destination: &ServerFacts, ledger: &mut Preche
         .filter(|m| from.contains(*m) != to.contains(*m))
         .collect();
     if different.is_empty() {
-        ledger.passed("DB_SQL_MODE", BOTH, "no mode changes the meaning of statements");
+        ledger.passed(
+            PrecheckKey::DbSqlMode,
+            BOTH,
+            "no mode changes the meaning of statements",
+        );
     } else {
         ledger.warning(
-            "DB_SQL_MODE",
+            PrecheckKey::DbSqlMode,
             BOTH,
             format!("only one end has {}", different.join(", ")),
             "Rows are not affected. Applications, views and generated columns may behave differently.",

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use mysql_async::{Error, Row};
-use oms_core::{PrecheckPlan, PrecheckSide, TableName, TableSchema, codes};
+use oms_core::{PrecheckKey, PrecheckPlan, PrecheckSide, TableName, TableSchema, codes};
 
 use super::{
     grants::Grants,
@@ -42,7 +42,7 @@ pub(super) async fn source(
         unreadable.push(format!("SELECT ON {name}"));
     }
     ledger.none_of(
-        "DB_ACCOUNT_FULL_READ_PRIVILEGE",
+        PrecheckKey::DbAccountFullReadPrivilege,
         side,
         codes::src::PRIVILEGE_MISSING,
         &unreadable,
@@ -57,7 +57,7 @@ pub(super) async fn source(
             .map(|(v, _)| format!("SHOW VIEW ON {v}"))
             .collect();
         ledger.none_of(
-            "DB_MYSQL_SHOW_VIEW_PRIVILEGE",
+            PrecheckKey::DbMysqlShowViewPrivilege,
             side,
             codes::src::PRIVILEGE_MISSING,
             &views,
@@ -79,7 +79,7 @@ pub(super) async fn source(
             missing.push("REPLICATION CLIENT ON *.*".to_owned());
         }
         ledger.none_of(
-            "DB_ACCOUNT_INCR_READ_PRIVILEGE",
+            PrecheckKey::DbAccountIncrReadPrivilege,
             side,
             codes::src::PRIVILEGE_MISSING,
             &missing,
@@ -114,7 +114,7 @@ pub(super) async fn snapshots(
         .collect();
     if !keyless.is_empty() && !can_place_snapshots(conn).await? {
         ledger.failed(
-            "DB_UK_INDEX",
+            PrecheckKey::DbUkIndex,
             PrecheckSide::Source,
             codes::src::PRIVILEGE_MISSING,
             format!(
@@ -163,7 +163,7 @@ pub(super) async fn destination(
     }
     let code = codes::dst::PRIVILEGE_MISSING;
     ledger.none_of(
-        "DB_ACCOUNT_WRITER_PRIVILEGE",
+        PrecheckKey::DbAccountWriterPrivilege,
         side,
         code,
         &missing,
@@ -192,7 +192,7 @@ pub(super) async fn destination(
             missing.retain(|m| !(oceanbase && m.starts_with("REFERENCES")));
         }
         ledger.none_of(
-            "DB_ACCOUNT_CREATE_PRIVILEGE",
+            PrecheckKey::DbAccountCreatePrivilege,
             side,
             code,
             &missing,
@@ -234,7 +234,7 @@ async fn check_ddl_privileges(
         missing.extend(lacking.iter().map(|p| format!("{p} ON {scope}")));
     }
     ledger.none_of(
-        "DB_ACCOUNT_DDL_PRIVILEGE",
+        PrecheckKey::DbAccountDdlPrivilege,
         PrecheckSide::Destination,
         codes::dst::PRIVILEGE_MISSING,
         &missing,

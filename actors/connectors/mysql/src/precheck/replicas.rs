@@ -1,6 +1,8 @@
 //! Checks the failover hosts and the standby of a source.
 
-use oms_core::{Failure, GtidState, PrecheckItem, PrecheckPlan, PrecheckSide, PrecheckStatus, codes};
+use oms_core::{
+    Failure, GtidState, PrecheckItem, PrecheckKey, PrecheckPlan, PrecheckSide, PrecheckStatus, codes,
+};
 
 use super::{ledger::PrecheckCollector, log};
 use crate::{
@@ -8,7 +10,7 @@ use crate::{
     replicas::{Standby, find_primary, logged},
 };
 
-const KEY: &str = "DB_MASTER_SLAVE";
+const KEY: PrecheckKey = PrecheckKey::DbMasterSlave;
 const SOURCE: PrecheckSide = PrecheckSide::Source;
 
 /// Whether the standby can be read, and whether capture could continue at each failover host. `None`: the source names neither.

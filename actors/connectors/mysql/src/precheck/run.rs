@@ -1,7 +1,7 @@
 //! Runs all precheck items of a project.
 
 use futures::future::BoxFuture;
-use oms_core::{Failure, PrecheckItem, PrecheckPlan, PrecheckSide, TableSchema};
+use oms_core::{Failure, PrecheckItem, PrecheckKey, PrecheckPlan, PrecheckSide, TableSchema};
 
 use super::{
     durability, foreign_keys, invalid_dates,
@@ -21,11 +21,11 @@ pub fn run_source<'f>(source: &'f Endpoint, plan: &'f PrecheckPlan) -> BoxFuture
         let mut ledger = PrecheckCollector::default();
         if let Some((mut conn, end)) = open(source, Side::Source, plan, &mut ledger).await {
             if let Err(e) = check_source(&mut conn, &end.info, plan, &mut ledger).await {
-                ledger.failure("DB_SERVICE_STATUS", PrecheckSide::Source, &e);
+                ledger.failure(PrecheckKey::DbServiceStatus, PrecheckSide::Source, &e);
             }
         } else {
             ledger.not_checked(
-                "DB_SERVICE_STATUS",
+                PrecheckKey::DbServiceStatus,
                 PrecheckSide::Source,
                 "there is no connection",
             );
@@ -45,7 +45,7 @@ pub fn run_destination<'f>(
         if let Some((mut conn, end)) = open(destination, Side::Destination, plan, &mut ledger).await {
             let found = objects::SourceObjects { tables };
             if let Err(e) = check_destination(&mut conn, &end.info, plan, &found, &mut ledger).await {
-                ledger.failure("DB_SERVICE_STATUS", PrecheckSide::Destination, &e);
+                ledger.failure(PrecheckKey::DbServiceStatus, PrecheckSide::Destination, &e);
             }
         }
         ledger.into_items()
@@ -69,7 +69,7 @@ pub fn run<'f>(
         if let Some((mut conn, end)) = from {
             match check_source(&mut conn, &end.info, plan, &mut ledger).await {
                 Ok(objects) => found = objects,
-                Err(e) => ledger.failure("DB_SERVICE_STATUS", PrecheckSide::Source, &e),
+                Err(e) => ledger.failure(PrecheckKey::DbServiceStatus, PrecheckSide::Source, &e),
             }
             // Only a project that follows its source switches over.
             if plan.steps.incr {
@@ -78,20 +78,20 @@ pub fn run<'f>(
             ends.0 = Some(end);
         } else {
             ledger.not_checked(
-                "DB_SERVICE_STATUS",
+                PrecheckKey::DbServiceStatus,
                 PrecheckSide::Source,
                 "there is no connection",
             );
         }
         if let Some((mut conn, end)) = to {
             if let Err(e) = check_destination(&mut conn, &end.info, plan, &found, &mut ledger).await {
-                ledger.failure("DB_SERVICE_STATUS", PrecheckSide::Destination, &e);
+                ledger.failure(PrecheckKey::DbServiceStatus, PrecheckSide::Destination, &e);
             }
             visibility::check(&mut conn, &end.info, plan, Side::Destination, &mut ledger).await;
             ends.1 = Some(end);
         } else {
             ledger.not_checked(
-                "DB_SERVICE_STATUS",
+                PrecheckKey::DbServiceStatus,
                 PrecheckSide::Destination,
                 "there is no connection",
             );
@@ -124,22 +124,22 @@ async fn open(
     };
     match opened.await {
         Err(e) => {
-            ledger.failure("RDB_CONNECT", place, &e);
+            ledger.failure(PrecheckKey::RdbConnect, place, &e);
             None
         }
         Ok((conn, end)) => {
             ledger.passed(
-                "RDB_CONNECT",
+                PrecheckKey::RdbConnect,
                 place,
                 format!("{}:{} answers", endpoint.host, endpoint.port),
             );
             let version = format!("{} ({})", end.info.flavor.name(), end.info.version);
             match (end.info.flavor, side) {
                 (Flavor::Mysql | Flavor::MariaDb | Flavor::OceanBase, _) => {
-                    ledger.passed("DB_VERSION", place, version);
+                    ledger.passed(PrecheckKey::DbVersion, place, version);
                 }
                 (Flavor::TiDb, _) => ledger.warning(
-                    "DB_VERSION",
+                    PrecheckKey::DbVersion,
                     place,
                     format!("{version} is not a server that this connector was tested with here"),
                     "Try it with data that you can lose.",
@@ -182,7 +182,7 @@ async fn check_source(
             .map_err(at)?;
     }
     ledger.passed(
-        "DB_SERVICE_STATUS",
+        PrecheckKey::DbServiceStatus,
         PrecheckSide::Source,
         "the server answers every query",
     );
@@ -217,7 +217,7 @@ async fn check_destination(
     objects::destination(&mut catalog, info, plan, found, ledger).await?;
     if on("read_only") || on("super_read_only") {
         ledger.failed(
-            "DB_SERVICE_STATUS",
+            PrecheckKey::DbServiceStatus,
             side,
             oms_core::codes::dst::STATEMENT_FAILED,
             "the destination is read-only",
@@ -226,7 +226,7 @@ async fn check_destination(
         ledger.set_read_only(true);
     } else {
         ledger.passed(
-            "DB_SERVICE_STATUS",
+            PrecheckKey::DbServiceStatus,
             side,
             "the server answers and may be written to",
         );

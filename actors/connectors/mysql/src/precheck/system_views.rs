@@ -1,7 +1,7 @@
 //! Checks access to the system views that are queried while writing to an OceanBase destination.
 
 use mysql_async::Error;
-use oms_core::{PrecheckPlan, PrecheckSide};
+use oms_core::{PrecheckKey, PrecheckPlan, PrecheckSide};
 
 use super::ledger::PrecheckCollector;
 use crate::{
@@ -18,7 +18,7 @@ pub const MEMSTORE_QUERIES: [&str; 3] = [
     "SELECT memstore_used, freeze_trigger, memstore_limit FROM oceanbase.__all_virtual_memstore_info LIMIT 1",
 ];
 
-const KEY: &str = "DB_SYSTEM_VIEWS";
+const KEY: PrecheckKey = PrecheckKey::DbSystemViews;
 
 /// Says what does not work at a destination whose release lacks these views, or whose account may not read them.
 pub(super) async fn check(

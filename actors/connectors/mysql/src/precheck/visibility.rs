@@ -3,16 +3,13 @@
 use std::collections::BTreeSet;
 
 use mysql_async::Error;
-use oms_core::{Failure, PrecheckPlan, PrecheckSide, TableName};
+use oms_core::{Failure, PrecheckKey, PrecheckPlan, PrecheckSide, TableName};
 
 use super::{grants::Grants, ledger::PrecheckCollector, privileges::account_name};
 use crate::{
     catalog::quoted,
     connection::{Conn, Flavor, ServerInfo, Side, failure, is_refusal},
 };
-
-/// The item about it.
-pub const PROGRAMS_KEY: &str = "DB_ACCOUNT_PROGRAM_PRIVILEGE";
 
 /// `ER_UNKNOWN_TABLE` and `ER_NO_SUCH_TABLE`.
 const NO_TABLE: [u16; 2] = [1109, 1146];
@@ -154,7 +151,7 @@ pub(super) async fn check(
     match hidden_programs(conn, info, &tables, side).await {
         Ok(hidden) if hidden.is_empty() => {
             ledger.passed(
-                PROGRAMS_KEY,
+                PrecheckKey::DbAccountProgramPrivilege,
                 place,
                 "the account sees triggers, routines and events",
             );
@@ -162,12 +159,12 @@ pub(super) async fn check(
         Ok(hidden) => {
             let (message, grants) = HiddenPrograms::message_and_grants(&hidden);
             ledger.warning(
-                PROGRAMS_KEY,
+                PrecheckKey::DbAccountProgramPrivilege,
                 place,
                 message,
                 &format!("{consequence} Run: {grants}"),
             );
         }
-        Err(e) => ledger.not_checked(PROGRAMS_KEY, place, e.detail()),
+        Err(e) => ledger.not_checked(PrecheckKey::DbAccountProgramPrivilege, place, e.detail()),
     }
 }

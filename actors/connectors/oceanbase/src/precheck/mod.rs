@@ -3,18 +3,18 @@
 pub(crate) mod binlog;
 pub(crate) mod polling;
 
-use oms_core::{Failure, PrecheckItem, PrecheckPlan, PrecheckSide, TableName, TableSchema};
+use oms_core::{Failure, PrecheckItem, PrecheckKey, PrecheckPlan, PrecheckSide, TableName, TableSchema};
 use oms_mysql::{
     catalog::Catalog,
     connection::{Conn, Flavor, Side},
 };
 
-const LOG: &str = "DB_INCR_LOG";
-const PRIVILEGE: &str = "DB_ACCOUNT_INCR_READ_PRIVILEGE";
-const SERVICE: &str = "DB_BINLOG_SERVICE";
+const LOG: PrecheckKey = PrecheckKey::DbIncrLog;
+const PRIVILEGE: PrecheckKey = PrecheckKey::DbAccountIncrReadPrivilege;
+const SERVICE: PrecheckKey = PrecheckKey::DbBinlogService;
 const SOURCE: PrecheckSide = PrecheckSide::Source;
 
-fn warning(key: &'static str, message: String, action: &str) -> PrecheckItem {
+fn warning(key: PrecheckKey, message: String, action: &str) -> PrecheckItem {
     PrecheckItem::warning(key, SOURCE, message, action)
 }
 

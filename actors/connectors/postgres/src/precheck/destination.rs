@@ -4,8 +4,8 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use oms_connector::DataSource;
 use oms_core::{
-    ClaimToken, Failure, PrecheckItem, PrecheckPlan, PrecheckSide, Sink as _, SinkOptions, TableName,
-    TablePair, are_connected, codes, listed,
+    ClaimToken, Failure, PrecheckItem, PrecheckKey, PrecheckPlan, PrecheckSide, Sink as _, SinkOptions,
+    TableName, TablePair, are_connected, codes, listed,
 };
 
 use crate::{
@@ -21,7 +21,7 @@ use crate::{
 
 const SIDE: PrecheckSide = PrecheckSide::Destination;
 
-fn item(key: &'static str, side: PrecheckSide, checked: Result<(), Failure>, passed: &str) -> PrecheckItem {
+fn item(key: PrecheckKey, side: PrecheckSide, checked: Result<(), Failure>, passed: &str) -> PrecheckItem {
     match checked {
         Ok(()) => PrecheckItem::passed(key, side, passed),
         Err(failure) => PrecheckItem::failed(key, side, &failure, failure.code().action()),
@@ -36,40 +36,47 @@ pub(crate) async fn destination(
 ) -> Vec<PrecheckItem> {
     let mut items = match source.as_source() {
         Ok(database) => database.precheck(plan).await,
-        Err(failure) => vec![item("RDB_CONNECT", PrecheckSide::Source, Err(failure), "")],
+        Err(failure) => vec![item(
+            PrecheckKey::RdbConnect,
+            PrecheckSide::Source,
+            Err(failure),
+            "",
+        )],
     };
     let session = match writing_session(endpoint).await {
         Ok(session) => session,
         Err(failure) => {
-            items.push(item("RDB_CONNECT", SIDE, Err(failure), ""));
+            items.push(item(PrecheckKey::RdbConnect, SIDE, Err(failure), ""));
             return items;
         }
     };
     items.push(PrecheckItem::passed(
-        "RDB_CONNECT",
+        PrecheckKey::RdbConnect,
         SIDE,
         format!("{}:{} answers", endpoint.host, endpoint.port),
     ));
     items.push(item(
-        "DB_VERSION",
+        PrecheckKey::DbVersion,
         SIDE,
         is_supported(&session, plan),
         "omsnode can write to it",
     ));
     let durability = super::durability(&session, SIDE).await;
-    items.push(durability.unwrap_or_else(|failure| item("DB_SERVICE_STATUS", SIDE, Err(failure), "")));
+    items.push(
+        durability.unwrap_or_else(|failure| item(PrecheckKey::DbServiceStatus, SIDE, Err(failure), "")),
+    );
     let tables = tables(&session, plan).await;
     if let Ok(tables) = &tables {
         let may_write = privileges(&session, endpoint, tables).await;
         items.push(item(
-            "DB_ACCOUNT_WRITER_PRIVILEGE",
+            PrecheckKey::DbAccountWriterPrivilege,
             SIDE,
             may_write,
             "the account may write the tables",
         ));
         items.push(
             item(
-                "DB_TRIGGER",
+                PrecheckKey::DbTrigger,
                 SIDE,
                 no_trigger_fires(&session, tables).await,
                 "no trigger fires for replicated rows",
@@ -79,7 +86,7 @@ pub(crate) async fn destination(
         if are_connected(&items) {
             let fit = definitions_fit(source, plan, tables).await;
             items.push(item(
-                "SYNC_SCHEMA_CONSISTENCY",
+                PrecheckKey::SyncSchemaConsistency,
                 PrecheckSide::Both,
                 fit,
                 "the tables have the source's columns and keys",
@@ -87,7 +94,7 @@ pub(crate) async fn destination(
         }
     }
     items.push(item(
-        "RDB_TABLE_EXIST",
+        PrecheckKey::RdbTableExist,
         SIDE,
         tables.map(drop),
         "all tables exist",
@@ -219,7 +226,7 @@ pub(crate) async fn loop_test(endpoint: &Endpoint, writer: ClaimToken, side: Pre
         }
     };
     item(
-        "LOOP_TEST",
+        PrecheckKey::LoopTest,
         side,
         tested.await,
         "the publications of this link have the marker of its writes",

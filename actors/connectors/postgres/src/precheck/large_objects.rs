@@ -1,7 +1,7 @@
 //! Precheck for columns that refer to large objects. Their contents are in no table of the project and not in the
 //! logical log.
 
-use oms_core::{Failure, PrecheckItem, PrecheckPlan, codes, listed};
+use oms_core::{Failure, PrecheckItem, PrecheckKey, PrecheckPlan, codes, listed};
 
 use super::{none_of, warning};
 use crate::{
@@ -9,7 +9,7 @@ use crate::{
     connection::Session,
 };
 
-const KEY: &str = "DB_TABLE_LOB_SIZE";
+const KEY: PrecheckKey = PrecheckKey::DbTableLobSize;
 const ACTION: &str = "Only the numbers in these columns would move. To move the contents, name all such columns in `omsnode project set \
     PROJECT values.large_objects=SCHEMA.TABLE.COLUMN,…` and resume. That needs a table with a key, and no array or composite type; \
     otherwise store the contents in the table (ALTER TABLE t ALTER c TYPE bytea USING lo_get(c)), or leave the column out. If you move them yourself, or the numbers mean something else, add \

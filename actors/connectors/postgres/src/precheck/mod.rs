@@ -9,7 +9,8 @@ mod tables;
 use std::collections::BTreeSet;
 
 use oms_core::{
-    ErrorCode, Failure, PrecheckItem, PrecheckPlan, PrecheckSide, PrecheckStatus, TableSchema, listed,
+    ErrorCode, Failure, PrecheckItem, PrecheckKey, PrecheckPlan, PrecheckSide, PrecheckStatus, TableSchema,
+    listed,
 };
 
 use crate::{
@@ -47,16 +48,20 @@ pub(crate) async fn source(
 ) -> SourcePrecheck {
     let mut checked = SourcePrecheck::default();
     match Session::open(endpoint, Side::Source).await {
-        Err(failure) => checked.items.push(failed("RDB_CONNECT", &failure)),
+        Err(failure) => checked.items.push(failed(PrecheckKey::RdbConnect, &failure)),
         Ok(session) => {
             checked.items.push(PrecheckItem::passed(
-                "RDB_CONNECT",
+                PrecheckKey::RdbConnect,
                 SIDE,
                 format!("{}:{} answers", endpoint.host, endpoint.port),
             ));
             let status = match Box::pin(check(&session, endpoint, plan, target, &mut checked)).await {
-                Ok(()) => PrecheckItem::passed("DB_SERVICE_STATUS", SIDE, "the server answers every query"),
-                Err(failure) => failed("DB_SERVICE_STATUS", &failure),
+                Ok(()) => PrecheckItem::passed(
+                    PrecheckKey::DbServiceStatus,
+                    SIDE,
+                    "the server answers every query",
+                ),
+                Err(failure) => failed(PrecheckKey::DbServiceStatus, &failure),
             };
             checked.items.push(status);
         }
@@ -77,21 +82,21 @@ async fn check(
     checked.items.push(
         match session.is_greenplum() || !TESTED_VERSIONS.contains(&session.version) {
             true => warning(
-                "DB_VERSION",
+                PrecheckKey::DbVersion,
                 format!("omsnode has not been run against {}", session.banner),
                 "Try it with data that you can lose.",
             ),
-            false => PrecheckItem::passed("DB_VERSION", SIDE, format!("PostgreSQL {version}")),
+            false => PrecheckItem::passed(PrecheckKey::DbVersion, SIDE, format!("PostgreSQL {version}")),
         },
     );
     checked.items.push(match encoding.as_str() {
         "SQL_ASCII" => warning(
-            "DB_CHARSET",
+            PrecheckKey::DbCharset,
             "the database has the encoding SQL_ASCII".to_owned(),
             "Its texts are read as UTF-8. One that is not stops the project, unless `values.rules` has a rule for the type `text`.",
         ),
         _ => PrecheckItem::passed(
-            "DB_CHARSET",
+            PrecheckKey::DbCharset,
             SIDE,
             format!("texts of {encoding} are read as UTF-8"),
         ),
@@ -142,16 +147,16 @@ async fn durability(session: &Session, side: PrecheckSide) -> Result<PrecheckIte
     Ok(PrecheckItem::durability(side, &settings))
 }
 
-fn failed(key: &'static str, failure: &Failure) -> PrecheckItem {
+fn failed(key: PrecheckKey, failure: &Failure) -> PrecheckItem {
     PrecheckItem::failed(key, SIDE, failure, failure.code().action())
 }
 
-fn warning(key: &'static str, message: String, action: &str) -> PrecheckItem {
+fn warning(key: PrecheckKey, message: String, action: &str) -> PrecheckItem {
     PrecheckItem::warning(key, SIDE, message, action)
 }
 
 /// Passes when nothing is listed.
-fn none_of(key: &'static str, code: ErrorCode, found: &[String], what: &str, action: &str) -> PrecheckItem {
+fn none_of(key: PrecheckKey, code: ErrorCode, found: &[String], what: &str, action: &str) -> PrecheckItem {
     match found {
         [] => PrecheckItem::passed(key, SIDE, format!("no {what}")),
         _ => PrecheckItem {

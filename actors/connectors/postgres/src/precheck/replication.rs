@@ -1,6 +1,6 @@
 //! Prechecks that changes can be captured without harm to the application.
 
-use oms_core::{Failure, GeneratedKind, PrecheckItem, PrecheckPlan, codes, listed};
+use oms_core::{Failure, GeneratedKind, PrecheckItem, PrecheckKey, PrecheckPlan, codes, listed};
 
 use super::{DestinationKind, SIDE, failed, none_of, side_effects, warning};
 use crate::{
@@ -23,7 +23,7 @@ pub(super) async fn check(
     items: &mut Vec<PrecheckItem>,
 ) -> Result<(), Failure> {
     if let Some(problem) = server_problem(session).await? {
-        items.push(failed("DB_INCR_LOG", &problem));
+        items.push(failed(PrecheckKey::DbIncrLog, &problem));
         return Ok(());
     }
     items.push(slots(session).await?);
@@ -31,7 +31,7 @@ pub(super) async fn check(
     items.push(identities(plan, tables));
     let refused: Vec<String> = tables.iter().filter_map(unpublishable).collect();
     items.push(none_of(
-        "DB_ENGINE",
+        PrecheckKey::DbEngine,
         codes::src::NO_LOGICAL_DECODING,
         &refused,
         "tables that cannot be published",
@@ -59,20 +59,20 @@ async fn slots(session: &Session) -> Result<PrecheckItem, Failure> {
             format!("{free} replication slots and WAL senders are free, and {REQUIRED_SLOTS} are needed"),
         );
         PrecheckItem::failed(
-            "DB_INCR_LOG",
+            PrecheckKey::DbIncrLog,
             SIDE,
             &failure,
             "Raise max_replication_slots and max_wal_senders and restart the server, or drop unused slots.",
         )
     } else if kept == "-1" {
         PrecheckItem::passed(
-            "DB_INCR_LOG",
+            PrecheckKey::DbIncrLog,
             SIDE,
             "wal_level is logical; the slot will keep WAL without a limit until it is applied or the project is released",
         )
     } else {
         PrecheckItem::passed(
-            "DB_INCR_LOG",
+            PrecheckKey::DbIncrLog,
             SIDE,
             format!(
                 "wal_level is logical; the slot will be lost if the destination falls more than {kept} behind (max_slot_wal_keep_size)"
@@ -130,7 +130,7 @@ async fn privileges(
     }
     let action = format!("Run at the source: {}", statements.join(" "));
     Ok(none_of(
-        "DB_ACCOUNT_INCR_READ_PRIVILEGE",
+        PrecheckKey::DbAccountIncrReadPrivilege,
         codes::src::PRIVILEGE_MISSING,
         &missing,
         "missing privileges",
@@ -139,7 +139,7 @@ async fn privileges(
 }
 
 fn identities(plan: &PrecheckPlan, tables: &[Table]) -> PrecheckItem {
-    const KEY: &str = "DB_REPLICA_IDENTITY";
+    const KEY: PrecheckKey = PrecheckKey::DbReplicaIdentity;
     let (mut lacking, mut statements, mut key_only) = (Vec::new(), Vec::new(), Vec::new());
     let mut will_be_set = plan.sets_replica_identity;
     for table in tables {
@@ -209,7 +209,7 @@ fn generated_columns(session: &Session, plan: &PrecheckPlan, tables: &[Table]) -
         found.extend(unlogged.map(|column| format!("{}.`{}`", table.name, column.name)));
     }
     none_of(
-        "DB_GENERATED_KEY",
+        PrecheckKey::DbGeneratedKey,
         codes::src::TYPE_NOT_SUPPORTED,
         &found,
         "generated columns that are not logged",
@@ -228,12 +228,12 @@ async fn long_transactions(session: &Session) -> Result<PrecheckItem, Failure> {
         .collect::<Result<_, _>>()?;
     Ok(match old.is_empty() {
         true => PrecheckItem::passed(
-            "DB_LONG_TRANSACTION",
+            PrecheckKey::DbLongTransaction,
             SIDE,
             "the account sees no writing transaction that is older than a minute",
         ),
         false => warning(
-            "DB_LONG_TRANSACTION",
+            PrecheckKey::DbLongTransaction,
             format!(
                 "transactions that have been open for more than a minute: {}",
                 listed(&old)

@@ -1,6 +1,6 @@
 //! Prechecks of what the publication and the replication connection mean for the application.
 
-use oms_core::{Failure, PrecheckItem};
+use oms_core::{Failure, PrecheckItem, PrecheckKey};
 
 use super::{SIDE, warning};
 use crate::{
@@ -9,7 +9,7 @@ use crate::{
 };
 
 pub(super) async fn synchronous_standby(session: &Session) -> Result<PrecheckItem, Failure> {
-    const KEY: &str = "DB_SYNC_STANDBY";
+    const KEY: PrecheckKey = PrecheckKey::DbSyncStandby;
     let [names] = session
         .texts("SELECT current_setting('synchronous_standby_names')")
         .await?;
@@ -25,7 +25,7 @@ pub(super) async fn synchronous_standby(session: &Session) -> Result<PrecheckIte
 }
 
 pub(super) async fn key_changes(session: &Session) -> Result<PrecheckItem, Failure> {
-    const KEY: &str = "DB_KEY_CHANGE";
+    const KEY: PrecheckKey = PrecheckKey::DbKeyChange;
     let name = key_guard::NAME;
     Ok(match key_guard::is_enabled(session).await? {
         true => PrecheckItem::passed(

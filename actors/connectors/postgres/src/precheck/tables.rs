@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use oms_core::{Failure, PrecheckItem, PrecheckPlan, TableName, codes, listed};
+use oms_core::{Failure, PrecheckItem, PrecheckKey, PrecheckPlan, TableName, codes, listed};
 
 use super::{SIDE, none_of, warning};
 use crate::{
@@ -32,7 +32,7 @@ pub(super) async fn check(
         .collect();
     let code = codes::src::TABLE_MISSING;
     items.push(none_of(
-        "RDB_TABLE_EXIST",
+        PrecheckKey::RdbTableExist,
         code,
         &missing,
         "missing objects",
@@ -47,7 +47,7 @@ pub(super) async fn check(
         selected.partition(|relation| relation.is_table() && !relation.is_partition);
     let others: Vec<String> = others.iter().map(|relation| relation.name.to_string()).collect();
     items.push(none_of(
-        "DB_TABLE_TYPE",
+        PrecheckKey::DbTableType,
         codes::src::TYPE_NOT_SUPPORTED,
         &others,
         "foreign tables, views or partitions among the tables",
@@ -75,7 +75,7 @@ pub(super) async fn check(
     }
     let action = format!("Run at the source: {}", Vec::from_iter(statements).join(" "));
     items.push(none_of(
-        "DB_ACCOUNT_FULL_READ_PRIVILEGE",
+        PrecheckKey::DbAccountFullReadPrivilege,
         codes::src::PRIVILEGE_MISSING,
         &unreadable,
         "tables that the account may not read whole",
@@ -91,8 +91,8 @@ pub(super) async fn check(
         .map(|table| table.name().to_string())
         .collect();
     items.push(match keyless.is_empty() {
-true => PrecheckItem::passed("DB_UK_INDEX", SIDE, "every table has a key"),
-false => warning("DB_UK_INDEX", format!("tables without a usable key: {}", listed(&keyless)),
+true => PrecheckItem::passed(PrecheckKey::DbUkIndex, SIDE, "every table has a key"),
+false => warning(PrecheckKey::DbUkIndex, format!("tables without a usable key: {}", listed(&keyless)),
 "They are read in one consistent snapshot, and from the start after an interruption. A key makes them faster."),
 });
     Ok(tables)

@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use oms_connector::{ObjectsReport, ServerObjects};
 use oms_core::{Failure, TableName, summary_of_counts};
 use oms_mysql_control::MysqlFamilyDestination;
-use oms_plan::{SwitchoverScope, items, kept};
+use oms_plan::{ItemKind, ItemName, SwitchoverScope, items, kept};
 use oms_proto::{meta::KeptObjects, v1::SwitchoverItem};
 
 use super::{nothing_to_activate, report, sequences::sequences, source_databases, untranslated};
@@ -36,11 +36,11 @@ impl FromPostgresObjects {
             {
                 let what = "copy their contents to the destination".to_owned();
                 let why = "the project moves only their numbers".to_owned();
+                let name = format!("{}.{}", column.table.table, column.name);
                 left.push(items::left(
-                    format!(
-                        "large-objects/{}.{}.{}",
-                        column.table.database, column.table.table, column.name
-                    ),
+                    ItemKind::LargeObjects
+                        .item_in(&column.table.database, &name)
+                        .to_string(),
                     what,
                     &[],
                     why,
@@ -122,7 +122,10 @@ impl ServerObjects for FromPostgresObjects {
 
     async fn keep(&self) -> Result<KeptObjects, Failure> {
         let (wanted, mut left) = self.inventory().await?;
-        for item in left.iter_mut().filter(|item| item.name.starts_with("sequence/")) {
+        for item in left
+            .iter_mut()
+            .filter(|item| ItemName::parse(&item.name).kind == ItemKind::Sequence)
+        {
             item.what
                 .push_str(", or after those that the source has given since it was last read");
         }

@@ -9,7 +9,7 @@ mod write_freeze;
 
 use oms_connector::{ObjectsReport, Routine};
 use oms_core::{Failure, counted};
-use oms_plan::{SwitchoverScope, items};
+use oms_plan::{ItemKind, SwitchoverScope, items};
 use oms_proto::v1::SwitchoverItem;
 
 pub(crate) use self::{from_postgres::FromPostgresObjects, to_postgres::ToPostgresObjects};
@@ -33,7 +33,8 @@ fn untranslated(scope: &SwitchoverScope, routines: Vec<Routine>) -> Vec<Switchov
         .into_iter()
         .map(|Routine { kind, database, name }| {
             let what = format!("write the {kind} for the destination, if applications need it there");
-            items::left(format!("{kind}/{database}.{name}"), what, &[], why())
+            let item = ItemKind::named(&kind).item_in(&database, &name);
+            items::left(item.to_string(), what, &[], why())
         })
         .collect();
     if scope

@@ -1,6 +1,7 @@
 //! Reads the sequences of the given schemas, and the columns that use them.
 
 use oms_core::{Failure, TableName};
+use oms_plan::ItemKind;
 
 use crate::{connection::Session, sql};
 
@@ -15,7 +16,9 @@ pub(super) struct Sequence {
 
 impl Sequence {
     pub(super) fn item_name(&self) -> String {
-        format!("sequence/{}.{}", self.name.database, self.name.table)
+        ItemKind::Sequence
+            .item_in(&self.name.database, &self.name.table)
+            .to_string()
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use oms_core::{Failure, PrecheckItem, PrecheckPlan, codes};
+use oms_core::{Failure, PrecheckItem, PrecheckKey, PrecheckPlan, codes};
 use oms_kafka::TopicMessage;
 
 use super::{SIDE, warning};
@@ -14,7 +14,7 @@ use crate::{
     tso,
 };
 
-const KEY: &str = "DB_CHANGEFEED";
+const KEY: PrecheckKey = PrecheckKey::DbChangefeed;
 /// Messages at the end of each partition that are read.
 const TAIL_MESSAGES: i64 = 16;
 /// How long marks are waited for. TiCDC sends one every second.

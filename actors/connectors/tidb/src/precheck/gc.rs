@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use jiff::SignedDuration;
-use oms_core::{Failure, PrecheckItem, PrecheckPlan, TableSchema, codes};
+use oms_core::{Failure, PrecheckItem, PrecheckKey, PrecheckPlan, TableSchema, codes};
 use oms_mysql::connection::Conn;
 
 use super::{SIDE, setting, value, warning};
 
-const KEY: &str = "DB_GC_LIFE_TIME";
+const KEY: PrecheckKey = PrecheckKey::DbGcLifeTime;
 /// A slow import, for the estimate.
 const BYTES_PER_SECOND: u64 = 10 << 20;
 /// Below this, a pause or a failover may outlast the snapshot.

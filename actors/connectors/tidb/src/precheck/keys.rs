@@ -1,6 +1,6 @@
 //! Checks that every table has a usable key, and warns if the cluster compares text keys by their bytes.
 
-use oms_core::{Failure, PrecheckItem, TableSchema, codes, listed};
+use oms_core::{Failure, PrecheckItem, PrecheckKey, TableSchema, codes, listed};
 use oms_mysql::connection::Conn;
 
 use super::{SIDE, setting, warning};
@@ -15,7 +15,7 @@ pub(super) fn check_usable_keys(tables: &[TableSchema]) -> Option<PrecheckItem> 
     );
     let action = "Give them a key, or leave them out and copy them with a project without incremental synchronization.";
     let failure = Failure::new(codes::import::KEY_NOT_USABLE, message);
-    (!names.is_empty()).then(|| PrecheckItem::failed("DB_UK_INDEX", SIDE, &failure, action))
+    (!names.is_empty()).then(|| PrecheckItem::failed(PrecheckKey::DbUkIndex, SIDE, &failure, action))
 }
 
 /// A cluster without the new collation framework compares bytes, whatever collation a column names.
@@ -46,5 +46,5 @@ pub(super) async fn collations(
     );
     let action =
         "Make sure that there are no such keys, or create these tables with a NO PAD binary collation.";
-    Ok(Some(warning("DB_CHARSET", message, action)))
+    Ok(Some(warning(PrecheckKey::DbCharset, message, action)))
 }

@@ -4,7 +4,9 @@ mod changefeed;
 mod gc;
 mod keys;
 
-use oms_core::{Failure, PrecheckItem, PrecheckPlan, PrecheckSide, PrecheckStatus, TableName, TableSchema};
+use oms_core::{
+    Failure, PrecheckItem, PrecheckKey, PrecheckPlan, PrecheckSide, PrecheckStatus, TableName, TableSchema,
+};
 use oms_mysql::{
     catalog::Catalog,
     connection::{Conn, Endpoint, Flavor, Side, failure, is_refusal},
@@ -21,14 +23,15 @@ pub(crate) async fn amend(
     changefeed: Option<&Changefeed>,
     plan: &PrecheckPlan,
 ) -> Vec<PrecheckItem> {
-    let is_connected = |i: &PrecheckItem| i.key == "RDB_CONNECT" && i.status == PrecheckStatus::Passed;
+    let is_connected =
+        |i: &PrecheckItem| i.key == PrecheckKey::RdbConnect && i.status == PrecheckStatus::Passed;
     if !items.iter().any(|item| item.side == SIDE && is_connected(item)) {
         return items;
     }
     let own = Box::pin(own_items(endpoint, changefeed, plan)).await;
     let own = own.unwrap_or_else(|e| {
         vec![PrecheckItem::failed(
-            "DB_SERVICE_STATUS",
+            PrecheckKey::DbServiceStatus,
             SIDE,
             &e,
             e.code().action(),
@@ -83,6 +86,6 @@ async fn setting(conn: &mut Conn, name: &'static str) -> Result<Option<String>, 
     value(conn, &query).await
 }
 
-fn warning(key: &'static str, message: String, action: &str) -> PrecheckItem {
+fn warning(key: PrecheckKey, message: String, action: &str) -> PrecheckItem {
     PrecheckItem::warning(key, SIDE, message, action)
 }

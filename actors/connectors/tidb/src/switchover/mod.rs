@@ -13,7 +13,7 @@ use oms_mysql::{
     connection::{Endpoint, Flavor, Side},
 };
 use oms_mysql_control::MysqlFamilyDestination;
-use oms_plan::{SwitchoverScope, items, kept};
+use oms_plan::{ItemKind, SwitchoverScope, items, kept};
 use oms_proto::{meta::KeptObjects, v1::SwitchoverItem};
 
 use crate::{schema::translate, source::open};
@@ -53,7 +53,9 @@ impl TidbObjects {
                 if !matches!(&object.object_type, ObjectType::Other(kind) if kind == "SEQUENCE") {
                     continue;
                 }
-                let name = format!("sequence/{database}.{}", object.name.table);
+                let name = ItemKind::Sequence
+                    .item_in(database, &object.name.table)
+                    .to_string();
                 let what = format!(
                     "create the sequence {0} at the destination, beginning at the NEXT_GLOBAL_ROW_ID of \
                      `SHOW TABLE {0} NEXT_ROW_ID` once writes have stopped",

@@ -2,7 +2,7 @@
 
 use oms_types::ErrorCode;
 
-use crate::Failure;
+use crate::{Failure, PrecheckKey};
 
 /// The side of the project that a precheck item concerns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -42,8 +42,8 @@ pub enum PrecheckStatus {
 /// One item of a precheck.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PrecheckItem {
-    /// Stable key, for example `DB_INCR_LOG`; with the side it names the item.
-    pub key: &'static str,
+    /// With the side it names the item.
+    pub key: PrecheckKey,
     /// Which end it is about.
     pub side: PrecheckSide,
     /// The result of the check.
@@ -62,7 +62,7 @@ pub struct PrecheckItem {
 
 impl PrecheckItem {
     /// An item that has passed.
-    pub fn passed(key: &'static str, side: PrecheckSide, message: impl Into<String>) -> Self {
+    pub fn passed(key: PrecheckKey, side: PrecheckSide, message: impl Into<String>) -> Self {
         Self {
             key,
             side,
@@ -76,7 +76,7 @@ impl PrecheckItem {
     }
 
     /// An item that holds nothing up.
-    pub fn warning(key: &'static str, side: PrecheckSide, message: impl Into<String>, action: &str) -> Self {
+    pub fn warning(key: PrecheckKey, side: PrecheckSide, message: impl Into<String>, action: &str) -> Self {
         Self {
             status: PrecheckStatus::Warning,
             action: action.to_owned(),
@@ -85,7 +85,7 @@ impl PrecheckItem {
     }
 
     /// An item that an error has kept from being checked.
-    pub fn unchecked(key: &'static str, side: PrecheckSide, failure: &Failure, action: &str) -> Self {
+    pub fn unchecked(key: PrecheckKey, side: PrecheckSide, failure: &Failure, action: &str) -> Self {
         Self {
             status: PrecheckStatus::NotChecked,
             ..Self::failed(key, side, failure, action)
@@ -93,7 +93,7 @@ impl PrecheckItem {
     }
 
     /// An item that has failed and cannot be skipped.
-    pub fn failed(key: &'static str, side: PrecheckSide, failure: &Failure, action: &str) -> Self {
+    pub fn failed(key: PrecheckKey, side: PrecheckSide, failure: &Failure, action: &str) -> Self {
         Self {
             key,
             side,
@@ -108,7 +108,7 @@ impl PrecheckItem {
 
     /// The item `DB_DURABILITY`, given name, value and safe value of each setting by which a crash loses commits.
     pub fn durability(side: PrecheckSide, settings: &[(&str, &str, &str)]) -> Self {
-        let passed = Self::passed("DB_DURABILITY", side, "each commit is synced to disk");
+        let passed = Self::passed(PrecheckKey::DbDurability, side, "each commit is synced to disk");
         if settings.is_empty() {
             return passed;
         }
@@ -142,7 +142,7 @@ impl PrecheckItem {
     /// Whether the item holds up the start when the items named in `skipped` are skipped.
     pub fn blocks(&self, skipped: &[String]) -> bool {
         self.status == PrecheckStatus::Failed
-            && !(self.skippable && skipped.iter().any(|s| s.eq_ignore_ascii_case(self.key)))
+            && !(self.skippable && skipped.iter().any(|s| self.key.matches(s)))
     }
 }
 
@@ -160,7 +160,7 @@ pub fn listed(names: &[String]) -> String {
 pub fn are_connected(items: &[PrecheckItem]) -> bool {
     !items
         .iter()
-        .any(|i| i.key == "RDB_CONNECT" && i.status == PrecheckStatus::Failed)
+        .any(|i| i.key == PrecheckKey::RdbConnect && i.status == PrecheckStatus::Failed)
 }
 
 #[cfg(test)]
@@ -170,7 +170,7 @@ mod tests {
     #[test]
     fn only_failed_items_block_and_only_skippable_ones_can_be_skipped() {
         let item = |status, skippable| PrecheckItem {
-            key: "DB_X",
+            key: PrecheckKey::DbTimeSync,
             side: PrecheckSide::Source,
             status,
             skippable,
@@ -179,7 +179,7 @@ mod tests {
             action: String::new(),
             read_only: false,
         };
-        let skip = ["db_x".to_owned()];
+        let skip = ["db_time_sync".to_owned()];
         assert!(item(PrecheckStatus::Failed, true).blocks(&[]));
         assert!(!item(PrecheckStatus::Failed, true).blocks(&skip));
         assert!(item(PrecheckStatus::Failed, false).blocks(&skip));

@@ -1,76 +1,114 @@
 //! The keys of all precheck items.
 
-/// Keys of all items, sorted. A project's list of items to skip may name only these.
-pub const PRECHECK_KEYS: [&str; 71] = [
-    "DB_ACCOUNT_CREATE_PRIVILEGE",
-    "DB_ACCOUNT_DDL_PRIVILEGE",
-    "DB_ACCOUNT_FULL_READ_PRIVILEGE",
-    "DB_ACCOUNT_INCR_READ_PRIVILEGE",
-    "DB_ACCOUNT_PROGRAM_PRIVILEGE",
-    "DB_ACCOUNT_WRITER_PRIVILEGE",
-    "DB_AUTO_INCREMENT",
-    "DB_BINLOG_SERVICE",
-    "DB_CHANGEFEED",
-    "DB_CHARSET",
-    "DB_COLUMN_COUNT",
-    "DB_CONFLICT_RULE",
-    "DB_DATA_TYPE",
-    "DB_DATA_TYPE_INDEX",
-    "DB_DIRECT_LOAD",
-    "DB_DURABILITY",
-    "DB_ENGINE",
-    "DB_FOREIGN_REFERENCE",
-    "DB_FUNCTION_BASED",
-    "DB_GC_LIFE_TIME",
-    "DB_GENERATED_KEY",
-    "DB_INCR_LOG",
-    "DB_INCR_START",
-    "DB_KEY_CHANGE",
-    "DB_LONG_SNAPSHOT",
-    "DB_LONG_TRANSACTION",
-    "DB_LOWER_CASE_TABLE_NAMES",
-    "DB_MASTER_SLAVE",
-    "DB_MAX_ALLOWED_PACKET",
-    "DB_MERGED_KEYS",
-    "DB_MERGED_TABLES",
-    "DB_MYSQL_SHOW_VIEW_PRIVILEGE",
-    "DB_NO_FOREIGN_KEY",
-    "DB_POLLING_CYCLE",
-    "DB_REHEARSAL",
-    "DB_REPLICA_IDENTITY",
-    "DB_SCHEMA_CONVERSION",
-    "DB_SERVICE_STATUS",
-    "DB_SQL_MODE",
-    "DB_SYNC_STANDBY",
-    "DB_SYSTEM_VIEWS",
-    "DB_TABLE_CYCLICALLY",
-    "DB_TABLE_EMPTY",
-    "DB_TABLE_LOB_SIZE",
-    "DB_TABLE_NAME_UNIQUE",
-    "DB_TABLE_PRODUCTION",
-    "DB_TABLE_TYPE",
-    "DB_TIMEZONE",
-    "DB_TIME_SYNC",
-    "DB_TRIGGER",
-    "DB_UK_INDEX",
-    "DB_VERSION",
-    "HBASE_FAMILY_OPTIONS",
-    "HBASE_REPLICATION_SCOPE",
-    "LOOP_TEST",
-    "MQ_COMPACTION",
-    "MQ_COMPRESSION",
-    "MQ_CONNECT",
-    "MQ_DELIVERY",
-    "MQ_FORMAT",
-    "MQ_MESSAGE_SIZE",
-    "MQ_REBUILD",
-    "MQ_TAKEOVER",
-    "MQ_REGISTRY",
-    "MQ_TOPIC_EXIST",
-    "MQ_TOPIC_SHARED",
-    "RDB_CONNECT",
-    "RDB_OBJECT_DEPENDENCY_INTEGRITY",
-    "RDB_SCHEMA_EXIST",
-    "RDB_TABLE_EXIST",
-    "SYNC_SCHEMA_CONSISTENCY",
-];
+use strum::{Display, EnumString, IntoStaticStr, VariantNames};
+
+/// Names a precheck item. Specs and the API spell it as OMS does, such as `DB_INCR_LOG`, in any case.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Display, EnumString, IntoStaticStr, VariantNames)]
+#[strum(serialize_all = "SCREAMING_SNAKE_CASE", ascii_case_insensitive)]
+#[expect(missing_docs, reason = "the reference describes each item")]
+pub enum PrecheckKey {
+    DbAccountCreatePrivilege,
+    DbAccountDdlPrivilege,
+    DbAccountFullReadPrivilege,
+    DbAccountIncrReadPrivilege,
+    DbAccountProgramPrivilege,
+    DbAccountWriterPrivilege,
+    DbAutoIncrement,
+    DbBinlogService,
+    DbChangefeed,
+    DbCharset,
+    DbColumnCount,
+    DbConflictRule,
+    DbDataType,
+    DbDataTypeIndex,
+    DbDirectLoad,
+    DbDurability,
+    DbEngine,
+    DbForeignReference,
+    DbFunctionBased,
+    DbGcLifeTime,
+    DbGeneratedKey,
+    DbIncrLog,
+    DbIncrStart,
+    DbKeyChange,
+    DbLongSnapshot,
+    DbLongTransaction,
+    DbLowerCaseTableNames,
+    DbMasterSlave,
+    DbMaxAllowedPacket,
+    DbMergedKeys,
+    DbMergedTables,
+    DbMysqlShowViewPrivilege,
+    DbNoForeignKey,
+    DbPollingCycle,
+    DbRehearsal,
+    DbReplicaIdentity,
+    DbSchemaConversion,
+    DbServiceStatus,
+    DbSqlMode,
+    DbSyncStandby,
+    DbSystemViews,
+    DbTableCyclically,
+    DbTableEmpty,
+    DbTableLobSize,
+    DbTableNameUnique,
+    DbTableProduction,
+    DbTableType,
+    DbTimezone,
+    DbTimeSync,
+    DbTrigger,
+    DbUkIndex,
+    DbVersion,
+    HbaseFamilyOptions,
+    HbaseReplicationScope,
+    LoopTest,
+    MqCompaction,
+    MqCompression,
+    MqConnect,
+    MqDelivery,
+    MqFormat,
+    MqMessageSize,
+    MqRebuild,
+    MqRegistry,
+    MqTakeover,
+    MqTopicExist,
+    MqTopicShared,
+    RdbConnect,
+    RdbObjectDependencyIntegrity,
+    RdbSchemaExist,
+    RdbTableExist,
+    SyncSchemaConsistency,
+}
+
+impl PrecheckKey {
+    /// The spellings of all keys.
+    pub const NAMES: &[&str] = <Self as VariantNames>::VARIANTS;
+
+    /// The key as specs and the API spell it.
+    pub fn as_str(self) -> &'static str {
+        self.into()
+    }
+
+    /// Whether `text`, from a spec or the API, spells this key.
+    pub fn matches(self, text: &str) -> bool {
+        self.as_str().eq_ignore_ascii_case(text)
+    }
+
+    /// Whether the item tests the login to a database or a broker.
+    pub fn is_connect(self) -> bool {
+        matches!(self, Self::RdbConnect | Self::MqConnect)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_key_is_written_as_in_oms_and_read_in_any_case() {
+        assert_eq!(PrecheckKey::DbUkIndex.to_string(), "DB_UK_INDEX");
+        assert_eq!("mq_Compaction".parse(), Ok(PrecheckKey::MqCompaction));
+        assert!(PrecheckKey::MqCompaction.matches("mq_compaction"));
+        assert!("DB_UK".parse::<PrecheckKey>().is_err());
+    }
+}

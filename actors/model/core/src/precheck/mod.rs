@@ -6,6 +6,6 @@ mod old_rows;
 mod plan;
 
 pub use item::{PrecheckItem, PrecheckSide, PrecheckStatus, are_connected, listed};
-pub use keys::PRECHECK_KEYS;
+pub use keys::PrecheckKey;
 pub use old_rows::OldRowNeeds;
 pub use plan::{PrecheckPlan, PrecheckSteps, Projection};

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use oms_core::{Capabilities, TableName};
+use crate::skips_precheck;
+use oms_core::{Capabilities, PrecheckKey, TableName};
 use oms_proto::v1::{ProjectSpec, UnfitValueAction};
 
 /// The types that a rule may name.
@@ -64,8 +65,7 @@ pub fn has_large_objects(spec: &ProjectSpec, table: &TableName) -> bool {
 
 /// Whether the user has chosen to move references as numbers: the spec skips their precheck, and names no column.
 pub fn keeps_references(spec: &ProjectSpec) -> bool {
-    let mut skipped = spec.precheck.iter().flat_map(|precheck| &precheck.skip);
-    skipped.any(|key| key.eq_ignore_ascii_case("DB_TABLE_LOB_SIZE"))
+    skips_precheck(spec, PrecheckKey::DbTableLobSize)
         && spec.values.as_ref().is_none_or(|v| v.large_objects.is_empty())
 }
 

@@ -7,13 +7,13 @@ use oms_meta::MAX_PROGRAM_ITEMS;
 use oms_proto::v1::SwitchoverItem;
 use prost::Message as _;
 
+use super::ItemName;
+
 /// Bytes of all items. They are part of every answer about the project.
 const MAX_BYTES: usize = 2 << 20;
 
 /// The name of the item that stands for all accounts, where they cannot be listed or moved.
 pub const ACCOUNTS: &str = "accounts";
-/// The kind of the items about tables whose defaults need triggers that the destination may refuse.
-pub const DEFAULT_TRIGGER: &str = "default-trigger";
 /// The name of the item that says that the destination does not run events.
 pub const EVENT_SCHEDULER: &str = "event-scheduler";
 /// Begins `what` of a stored program that could not be rehearsed.
@@ -51,9 +51,7 @@ pub fn is_done_by_user(items: &[SwitchoverItem], name: &str) -> bool {
 pub fn close_unlisted(known: &[SwitchoverItem], listed: &mut Vec<SwitchoverItem>) {
     let names: BTreeSet<String> = listed.iter().map(|i| i.name.clone()).collect();
     for item in known.iter().filter(|i| i.needs_user() && !i.schema_difference) {
-        let is_account = ["account/", "changed-account/"]
-            .iter()
-            .any(|kind| item.name.starts_with(*kind));
+        let is_account = ItemName::parse(&item.name).kind.is_account();
         if names.contains(&item.name) || (is_account && names.contains(ACCOUNTS)) {
             continue;
         }

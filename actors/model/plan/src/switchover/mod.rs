@@ -1,5 +1,6 @@
 //! The scope of a switchover, read from the metadata.
 
+mod item_name;
 pub mod items;
 pub mod kept;
 
@@ -13,6 +14,7 @@ use oms_proto::{
 };
 use oms_schema::TableDefinition;
 
+pub use self::item_name::{ItemKind, ItemName};
 use crate::{all_mappings, mappings};
 
 /// The metadata of a project that its switchover needs.

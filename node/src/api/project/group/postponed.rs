@@ -1,14 +1,14 @@
 //! Prechecks for the parts of a table's schema that are deferred until a switchover, which a site that joins a group would never get.
 
 use oms_connector::DataSource;
-use oms_core::{Failure, listed};
-use oms_plan::{label, spec_of};
+use oms_core::{Failure, PrecheckKey, listed};
+use oms_plan::{label, skips_precheck, spec_of};
 use oms_proto::{
     meta::ProjectRecord,
     v1::{ObjectState, PrecheckItem, PrecheckStatus, Side},
 };
 
-const KEY: &str = "DB_SCHEMA_CONVERSION";
+const KEY: PrecheckKey = PrecheckKey::DbSchemaConversion;
 
 /// The item of a link that copies to a joining site; `None` if the site gets all parts.
 pub(super) async fn item(
@@ -24,14 +24,13 @@ pub(super) async fn item(
     if objects.is_empty() {
         return Ok(None);
     }
-    let mut skipped = spec.precheck.iter().flat_map(|options| &options.skip);
-    let status = match skipped.any(|key| key.eq_ignore_ascii_case(KEY)) {
+    let status = match skips_precheck(&spec, KEY) {
         true => PrecheckStatus::Skipped,
         false => PrecheckStatus::Failed,
     };
     let names: Vec<String> = objects.iter().map(label).collect();
     Ok(Some(PrecheckItem { unchecked: false, read_only: false,
-        key: KEY.to_owned(),
+        key: KEY.to_string(),
         side: Side::Both as i32,
         status: status as i32,
         skippable: true,

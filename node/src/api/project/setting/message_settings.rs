@@ -1,10 +1,10 @@
 //! Checks a change of the `kafka` or `rocketmq` options against the brokers, and creates the topics that it needs.
 
-use oms_core::{Failure, MessageSink, PrecheckItem, PrecheckStatus, codes};
+use oms_core::{Failure, MessageSink, PrecheckItem, PrecheckKey, PrecheckStatus, codes};
 use oms_meta::MetaState;
 use oms_plan::{
-    MessageOrigin, creates_topics, mappings, message_options, message_settings, project_topics, spec_of,
-    topic_plan,
+    MessageOrigin, creates_topics, mappings, message_options, message_settings, project_topics,
+    skips_precheck, spec_of, topic_plan,
 };
 use oms_proto::{
     meta::ProjectRecord,
@@ -98,19 +98,13 @@ impl ProjectApi {
             needed.push(after.oversized_topic.as_str());
         }
 
-        let skipped: Vec<&str> = new
-            .precheck
-            .iter()
-            .flat_map(|p| &p.skip)
-            .map(String::as_str)
-            .collect();
         let mut failed = queue.precheck(new, mappings(record)).await;
-        failed.retain(|item| has_failed(item) && !(item.skippable && skipped.contains(&item.key)));
+        failed.retain(|item| has_failed(item) && !(item.skippable && skips_precheck(new, item.key)));
         if !failed.is_empty() {
             let earlier = queue.precheck(&old, mappings(record)).await;
             // Without an answer of the brokers nothing was checked.
             let is_known = |item: &PrecheckItem| {
-                item.key != "MQ_CONNECT"
+                item.key != PrecheckKey::MqConnect
                     && earlier
                         .iter()
                         .any(|other| other.key == item.key && has_failed(other))

@@ -7,6 +7,7 @@ use std::{
 
 use oms_connector::RehearsedObjects;
 use oms_core::Failure;
+use oms_plan::ItemKind;
 use oms_sql::{Dialect, Token, leading_tokens};
 
 use super::statement::Statement;
@@ -47,7 +48,8 @@ pub(super) struct RoutineCalls {
 }
 
 fn item(kind: &str, database: &str, name: &str) -> String {
-    format!("{kind}/{database}.{name}").to_lowercase()
+    let item = ItemKind::named(kind).item_in(database, name);
+    item.to_string().to_lowercase()
 }
 
 impl RoutineCalls {

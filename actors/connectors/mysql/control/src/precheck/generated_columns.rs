@@ -3,7 +3,9 @@
 
 use std::collections::BTreeSet;
 
-use oms_core::{Failure, PrecheckItem, PrecheckPlan, PrecheckSide, PrecheckStatus, TableName, codes, listed};
+use oms_core::{
+    Failure, PrecheckItem, PrecheckKey, PrecheckPlan, PrecheckSide, PrecheckStatus, TableName, codes, listed,
+};
 use oms_mysql::{
     catalog::Catalog,
     connection::{Endpoint, ServerInfo, Side, connect},
@@ -29,7 +31,7 @@ pub(super) async fn item(destination: &Endpoint, plan: &PrecheckPlan, reverse: b
         ),
         Err(failure) if failure.code() == codes::import::KEY_NOT_USABLE => {
             return Some(PrecheckItem::failed(
-                "DB_GENERATED_KEY",
+                PrecheckKey::DbGeneratedKey,
                 PrecheckSide::Destination,
                 &failure,
                 "Give the table another key, or do without this direction.",
@@ -37,7 +39,7 @@ pub(super) async fn item(destination: &Endpoint, plan: &PrecheckPlan, reverse: b
         }
         Err(failure) => {
             return Some(PrecheckItem::unchecked(
-                "DB_TIMEZONE",
+                PrecheckKey::DbTimezone,
                 PrecheckSide::Destination,
                 &failure.context("generated columns of the destination"),
                 "",
@@ -45,7 +47,7 @@ pub(super) async fn item(destination: &Endpoint, plan: &PrecheckPlan, reverse: b
         }
     };
     Some(PrecheckItem {
-        key: "DB_TIMEZONE",
+        key: PrecheckKey::DbTimezone,
         side: PrecheckSide::Destination,
         status,
         skippable: true,

@@ -5,15 +5,15 @@ use std::{sync::Arc, time::Duration};
 
 use oms_connector::{DestinationDatabase as _, SinkSettings, SourceDatabase as _, SourceOptions};
 use oms_core::{
-    ClaimToken, Failure, LoopFilter, LoopPrevention, PrecheckItem, PrecheckSide, PrecheckStatus, RecordFlags,
-    SinkOptions, TableMap, TableName, codes, listed,
+    ClaimToken, Failure, LoopFilter, LoopPrevention, PrecheckItem, PrecheckKey, PrecheckSide, PrecheckStatus,
+    RecordFlags, SinkOptions, TableMap, TableName, codes, listed,
 };
 use oms_plan::server_id;
 use tokio::time::timeout;
 
 use crate::database::MysqlFamilyDatabase;
 
-const KEY: &str = "LOOP_TEST";
+const KEY: PrecheckKey = PrecheckKey::LoopTest;
 /// How long a marker may take to come out of the log.
 const MARKER_TIMEOUT: Duration = Duration::from_secs(60);
 

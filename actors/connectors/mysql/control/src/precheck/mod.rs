@@ -4,7 +4,7 @@ mod generated_columns;
 pub(crate) mod loop_test;
 mod reference_systems;
 
-use oms_core::{PrecheckItem, PrecheckPlan, PrecheckSide, PrecheckStatus, are_connected};
+use oms_core::{PrecheckItem, PrecheckKey, PrecheckPlan, PrecheckSide, PrecheckStatus, are_connected};
 use oms_mysql::precheck::run;
 
 use crate::{database::MysqlFamilyDatabase, site::guard_advice};
@@ -29,13 +29,13 @@ pub(crate) async fn items(
     if reverse {
         // The switchover names such tables in an item, and the loop test refuses them while both directions run.
         for item in &mut items {
-            if item.key == "DB_ENGINE"
+            if item.key == PrecheckKey::DbEngine
                 && item.side == PrecheckSide::Destination
                 && item.status == PrecheckStatus::Failed
             {
                 (item.status, item.code) = (PrecheckStatus::Warning, None);
             }
-            if item.key == "DB_TRIGGER" && item.status == PrecheckStatus::Failed {
+            if item.key == PrecheckKey::DbTrigger && item.status == PrecheckStatus::Failed {
                 let tables: Vec<_> = plan.tables.iter().map(|(_, table)| table.clone()).collect();
                 // The item fails with its general advice if the triggers cannot be read.
                 if let Ok(Some(advice)) = Box::pin(guard_advice(to, &tables)).await {

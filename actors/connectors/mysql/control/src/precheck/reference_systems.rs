@@ -3,7 +3,8 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use oms_core::{
-    ColumnType, Failure, PrecheckItem, PrecheckPlan, PrecheckSide, PrecheckStatus, TableName, codes, listed,
+    ColumnType, Failure, PrecheckItem, PrecheckKey, PrecheckPlan, PrecheckSide, PrecheckStatus, TableName,
+    codes, listed,
 };
 use oms_mysql::{
     catalog::Catalog,
@@ -76,7 +77,7 @@ pub(super) async fn item(
 
 fn to_item(found: Result<SridFindings, Failure>) -> Option<PrecheckItem> {
     let item = |status, message, action: &str| PrecheckItem {
-        key: "DB_DATA_TYPE",
+        key: PrecheckKey::DbDataType,
         side: PrecheckSide::Both,
         status,
         skippable: true,

@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use oms_core::{PrecheckItem, PrecheckSide, PrecheckStatus, TableName, codes, listed};
+use oms_core::{PrecheckItem, PrecheckKey, PrecheckSide, PrecheckStatus, TableName, codes, listed};
 use oms_schema::Construct;
 
-const KEY: &str = "DB_REHEARSAL";
+const KEY: PrecheckKey = PrecheckKey::DbRehearsal;
 
 #[derive(Debug, Default)]
 pub(super) struct RehearsalFindings {

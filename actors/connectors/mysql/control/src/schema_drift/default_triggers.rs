@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use oms_connector::DriftAction;
 use oms_core::{Failure, ObjectKind, TableName};
 use oms_mysql::connection::Endpoint;
-use oms_plan::items::DEFAULT_TRIGGER;
+use oms_plan::ItemKind;
 use oms_proto::v1;
 use oms_schema::{
     ColumnDefinition, Flavor, MigrationPlan, ObjectRecord, ObjectState, PlannedObject, TableDefinition,
@@ -69,7 +69,7 @@ impl SchemaComparison<'_> {
         for object in &plan.objects {
             let record = &object.record;
             let table = TableName::new(&record.source.database, &record.source.table);
-            let item = item_name(DEFAULT_TRIGGER, &table, "");
+            let item = item_name(ItemKind::DefaultTrigger, &table, "");
             let Some(trial) = pending_trial(plan, record).filter(|_| self.is_tried(&item)) else {
                 continue;
             };

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use oms_connector::DriftAction;
 use oms_core::{Failure, TableName, listed};
 use oms_mysql::connection::{bound, failure, query_batch};
-use oms_plan::items;
+use oms_plan::{ItemKind, items};
 
 use super::SchemaComparison;
 use crate::{schema_check::OpenSource, server::ServerSession};
@@ -59,7 +59,7 @@ impl SchemaComparison<'_> {
             .collect();
         for database in tables.iter().map(|name| &name.database).collect::<BTreeSet<_>>() {
             for [kind, name, table, definer] in programs(source, database).await? {
-                let item = format!("{kind}/{database}.{name}");
+                let item = ItemKind::named(&kind).item_in(database, &name).to_string();
                 let moves = (table.is_empty() || tables.contains(&TableName::new(database, table)))
                     && !items::is_done_by_user(self.scope.items(), &item);
                 // OceanBase quotes both parts.

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use oms_connector::DriftReport;
 use oms_core::{Failure, TableName};
-use oms_plan::{SwitchoverScope, items};
+use oms_plan::{ItemKind, ItemName, SwitchoverScope, items};
 use oms_proto::v1::{SchemaBaseline, SwitchoverItem, SwitchoverState};
 
 /// Open items of one kind. More become one item.
@@ -15,9 +15,10 @@ const MAX_CLOSED_ITEMS: usize = 2_000;
 const MAX_ERROR_CHARS: usize = 400;
 
 /// The name of an item about a view or table, or a part of it.
-pub(super) fn item_name(kind: &str, object: &TableName, part: &str) -> String {
+pub(super) fn item_name(kind: ItemKind, object: &TableName, part: &str) -> String {
     let dot = if part.is_empty() { "" } else { "." };
-    format!("{kind}/{}.{}{dot}{part}", object.database, object.table)
+    let name = format!("{}{dot}{part}", object.table);
+    kind.item_in(&object.database, &name).to_string()
 }
 
 #[derive(Default)]
@@ -95,10 +96,10 @@ impl DriftFindings {
         }
         let (mut closed, mut by_kind) = (Vec::new(), BTreeMap::<String, Vec<SwitchoverItem>>::new());
         for (name, item) in self.items {
-            let kind = name.split('/').next().unwrap_or_default();
+            let kind = ItemName::parse(&name).kind;
             match item.automatic {
                 true => closed.push(item),
-                false => by_kind.entry(kind.to_owned()).or_default().push(item),
+                false => by_kind.entry(kind.to_string()).or_default().push(item),
             }
         }
         let mut all: Vec<SwitchoverItem> = Vec::new();
@@ -109,7 +110,12 @@ impl DriftFindings {
                 let what =
                     "`omsnode project objects` lists all conversions; accept these together".to_owned();
                 let why = format!("{} more of this kind, from {} on", more.len(), first.name);
-                all.push(items::left(format!("{kind}/more"), what, &[], why));
+                all.push(items::left(
+                    ItemKind::named(&kind).remainder().to_string(),
+                    what,
+                    &[],
+                    why,
+                ));
             }
         }
         closed.truncate(MAX_CLOSED_ITEMS);

@@ -4,7 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use oms_connector::DriftAction;
 use oms_core::{Failure, ObjectKind, TableName, listed};
-use oms_plan::options::schema::{convert_options, resolved, stops_at_losses};
+use oms_plan::{
+    ItemKind,
+    options::schema::{convert_options, resolved, stops_at_losses},
+};
 use oms_proto::{
     meta::SelectedObject,
     v1::{self, ConstraintMoment, ObjectState, SchemaBaseline},
@@ -303,7 +306,7 @@ impl SchemaComparison<'_> {
             let Some(wanted) = &object.definition else {
                 let why = record.error.as_ref().map_or("", |e| e.text.as_str());
                 self.found.record_resolved(
-                    item_name("table", &from, ""),
+                    item_name(ItemKind::Table, &from, ""),
                     &format!("not compared: {why}"),
                     None,
                 );
@@ -334,8 +337,11 @@ impl SchemaComparison<'_> {
                     continue;
                 }
                 if !existing.as_ref().is_ok_and(|table| loss.is_made_up_for(table)) {
-                    self.found
-                        .open(item_name(loss.kind, &from, &loss.part), &why, &[]);
+                    self.found.open(
+                        item_name(ItemKind::named(loss.kind), &from, &loss.part),
+                        &why,
+                        &[],
+                    );
                 }
             }
             let mut existing = match existing {
@@ -343,12 +349,12 @@ impl SchemaComparison<'_> {
                 Err(why) if has_changed => {
                     let why =
                         format!("it has changed at the source, and cannot be read at the destination: {why}");
-                    self.found.open(item_name("table", &from, ""), &why, &[]);
+                    self.found.open(item_name(ItemKind::Table, &from, ""), &why, &[]);
                     continue;
                 }
                 Err(why) => {
                     self.found.record_resolved(
-                        item_name("table", &from, ""),
+                        item_name(ItemKind::Table, &from, ""),
                         &format!("not compared: {why}"),
                         None,
                     );
@@ -371,7 +377,7 @@ impl SchemaComparison<'_> {
                 };
                 let mut altered = existing.clone();
                 let drift = SwitchoverDrift {
-                    item: item_name(kind, &from, &name),
+                    item: item_name(ItemKind::named(kind), &from, &name),
                     statements: difference.apply(&to, &mut altered, &self.traits),
                     difference,
                 };
@@ -406,7 +412,7 @@ impl SchemaComparison<'_> {
         for (record, _) in due {
             let table = source_of(record);
             if self.action != DriftAction::List && !unsettled.contains(&table) {
-                let name = item_name("table", &table, "");
+                let name = item_name(ItemKind::Table, &table, "");
                 let baseline = SchemaBaseline {
                     database: table.database,
                     name: table.table,

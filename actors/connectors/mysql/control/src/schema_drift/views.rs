@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use oms_connector::DriftAction;
 use oms_core::{Failure, ObjectType, TableName, TableNameMapping, codes};
 use oms_mysql::connection::{Endpoint, Side};
-use oms_plan::{NewTables, SwitchoverScope, selected_table, server_id, table_name};
+use oms_plan::{ItemKind, ItemName, NewTables, SwitchoverScope, selected_table, server_id, table_name};
 use oms_proto::{
     meta::SelectedObject,
     v1::{self, ObjectState, SchemaBaseline, SchemaObject},
@@ -167,7 +167,7 @@ impl SchemaComparison<'_> {
     }
 
     pub(super) async fn dropped_view(&mut self, from: &TableName, to: &TableName) -> Result<(), Failure> {
-        let name = item_name("view", from, "");
+        let name = item_name(ItemKind::View, from, "");
         let checksum = match existing_view(&mut self.destination, to).await? {
             ExistingView::Absent => return Ok(()),
             _ if self.found.is_accepted(&name) => return Ok(()),
@@ -201,15 +201,18 @@ impl SchemaComparison<'_> {
     pub(super) async fn view(&mut self, record: &ObjectRecord) -> Result<(), Failure> {
         let from = TableName::new(&record.source.database, &record.source.table);
         let to = TableName::new(&record.name.database, &record.name.table);
-        let name = item_name("view", &from, "");
+        let name = item_name(ItemKind::View, &from, "");
         if self.found.is_accepted(&name) || self.recorded.get(&from).is_some_and(|o| is_left_out(o)) {
             return Ok(());
         }
         for (loss, why) in self.undecided_losses(record) {
             // Whether a view that cannot be translated is missing is seen below.
             if loss.kind != "view" {
-                self.found
-                    .open(item_name(loss.kind, &from, &loss.part), &why, &[]);
+                self.found.open(
+                    item_name(ItemKind::named(loss.kind), &from, &loss.part),
+                    &why,
+                    &[],
+                );
             }
         }
         let (former, checksum) = (self.former_checksum(&from), server_id(&record.source_definition));
@@ -404,7 +407,9 @@ pub(super) async fn list_changed(
     let were_listed: BTreeSet<String> = scope
         .earlier
         .iter()
-        .filter_map(|item| Some(item.name.strip_prefix("view/")?.split_once('.')?.1.to_lowercase()))
+        .map(|item| ItemName::parse(&item.name))
+        .filter(|name| name.kind == ItemKind::View)
+        .filter_map(|name| Some(name.object?.split_once('.')?.1.to_lowercase()))
         .collect();
     let mut databases: BTreeSet<String> = scope.tables().into_iter().map(|t| t.database).collect();
     databases.extend(known.keys().map(|view| view.database.clone()));
@@ -429,7 +434,7 @@ pub(super) async fn list_changed(
         let why = format!(
             "it {change} at the source since the switchover, and is not translated for the destination"
         );
-        found.open(item_name("view", &view, ""), &why, &[]);
+        found.open(item_name(ItemKind::View, &view, ""), &why, &[]);
     }
     Ok(())
 }

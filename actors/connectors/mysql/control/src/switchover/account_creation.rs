@@ -10,7 +10,7 @@ use oms_mysql::{
     connection::Flavor,
     precheck::{GrantLine, GrantScope, account_name},
 };
-use oms_plan::items;
+use oms_plan::{ItemKind, items};
 use oms_proto::v1::SwitchoverItem;
 
 use super::{
@@ -496,7 +496,7 @@ impl<'a> AccountMover<'a> {
             revoke(destination, statements, &mut progress).await?;
             if !progress.problems.is_empty() {
                 all.push(manual_item(
-                    format!("changed-account/{plain}"),
+                    ItemKind::ChangedAccount.item(&plain).to_string(),
                     &progress.problems,
                 ));
             }

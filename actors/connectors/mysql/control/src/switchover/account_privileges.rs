@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use oms_core::Failure;
 use oms_mysql::precheck::{GrantLine, GrantScope};
+use oms_plan::ItemName;
 use oms_proto::v1::SwitchoverItem;
 use oms_schema::NameMapping;
 use oms_sql::quote_identifier;
@@ -50,14 +51,13 @@ pub(super) fn stale_grants(name: &str, earlier: &[String], now: &[String]) -> Ve
 pub(super) fn refused_revocations(items: &[SwitchoverItem]) -> BTreeMap<String, Vec<String>> {
     let mut all: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for item in items.iter().filter(|item| item.needs_user()) {
-        let Some(("account" | "changed-account", plain)) = item.name.split_once('/') else {
+        let name = ItemName::parse(&item.name);
+        let Some(plain) = name.object.filter(|_| name.kind.is_account()) else {
             continue;
         };
         for statement in item.statement.split_terminator(";\n") {
             if statement.starts_with("REVOKE ") || statement.starts_with("SET DEFAULT ROLE NONE ") {
-                all.entry(plain.to_owned())
-                    .or_default()
-                    .push(statement.to_owned());
+                all.entry(plain.clone()).or_default().push(statement.to_owned());
             }
         }
     }

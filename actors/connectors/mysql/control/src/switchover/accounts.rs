@@ -8,6 +8,7 @@ use oms_mysql::{
     connection::Flavor,
     precheck::{GrantLine, GrantScope, account_name},
 };
+use oms_plan::ItemKind;
 use oms_proto::v1::SwitchoverAccount;
 use oms_schema::NameMapping;
 use oms_sql::{Token, TokenKind, quote_identifier};
@@ -78,7 +79,7 @@ pub(super) struct Account {
 
 impl Account {
     pub(super) fn item(&self) -> String {
-        format!("account/{}", self.plain)
+        ItemKind::Account.item(&self.plain).to_string()
     }
 }
 

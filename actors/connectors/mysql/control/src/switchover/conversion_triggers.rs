@@ -10,7 +10,7 @@ use oms_mysql::{
     catalog::ProgramDefinition,
     connection::{Endpoint, Side},
 };
-use oms_plan::{SwitchoverScope, items};
+use oms_plan::{ItemKind, SwitchoverScope, items};
 use oms_proto::v1::{SavedProgram, SwitchoverItem};
 use oms_sql::quote_identifier;
 
@@ -84,7 +84,9 @@ pub(super) async fn find(
 }
 
 fn item_name(trigger: &ProgramDefinition) -> String {
-    format!("trigger/{}.{}", trigger.database, trigger.name)
+    ItemKind::Trigger
+        .item_in(&trigger.database, &trigger.name)
+        .to_string()
 }
 
 /// The item that saves one for the next switchover.

@@ -8,7 +8,7 @@ use oms_mysql::{
     catalog::ObjectType,
     connection::{Endpoint, Flavor, Side},
 };
-use oms_plan::items;
+use oms_plan::{ItemKind, items};
 use oms_proto::v1::SwitchoverItem;
 use oms_sql::{Dialect, Lexer};
 
@@ -97,7 +97,9 @@ pub(super) async fn raise(
 }
 
 fn item(table: &TableName) -> String {
-    format!("counter/{}.{}", table.database, table.table)
+    ItemKind::Counter
+        .item_in(&table.database, &table.table)
+        .to_string()
 }
 
 fn raise_description(table: &TableName) -> String {
@@ -214,7 +216,9 @@ pub(super) async fn advance_sequences(
     let renames = inventory::renames(ends, destination);
     for database in renames.databases.keys() {
         for object in source.catalog().objects(database).await? {
-            let name = format!("sequence/{database}.{}", object.name.table);
+            let name = ItemKind::Sequence
+                .item_in(database, &object.name.table)
+                .to_string();
             let is_sequence = matches!(&object.object_type, ObjectType::Other(kind) if kind == "SEQUENCE");
             if !is_sequence || items::is_done_by_user(ends.items(), &name) {
                 continue;
@@ -256,7 +260,7 @@ pub(super) async fn sequence_items(
             let to = renames.table(&object.name);
             let statements = sequence(source, &object.name, &to, destination.info.flavor).await?;
             all.push(items::left(
-                format!("sequence/{database}.{}", object.name.table),
+                ItemKind::Sequence.item_in(database, &object.name.table).to_string(),
                 format!("create the sequence {to} at the destination, and advance it past the numbers that its rows use"),
                 &statements.unwrap_or_default(),
                 "the source may have given more numbers since it was last read".to_owned(),

@@ -11,6 +11,7 @@ use oms_mysql::{
     connection::Side,
 };
 use oms_plan::{
+    ItemKind, ItemName,
     items::{self, NOT_REHEARSED},
     server_id,
 };
@@ -220,27 +221,29 @@ fn settle_former(ends: &SwitchoverServers, items: &mut Vec<SwitchoverItem>) {
         .iter()
         .filter(|i| i.completed_at_ms == 0 && !met.contains(&i.name))
     {
-        let kind = former.name.split('/').next().unwrap_or_default();
+        let kind = ItemName::parse(&former.name).kind;
         items.push(match kind {
-            listing::FALLBACK => former.clone(),
-            "function" | "procedure" if !former.creation_mark.is_empty() => SwitchoverItem {
+            ItemKind::Fallback => former.clone(),
+            ItemKind::Function | ItemKind::Procedure if !former.creation_mark.is_empty() => SwitchoverItem {
                 what: format!("drop the {kind} at the destination, unless applications need it there"),
                 error: "it was created before writes stopped, and the source does not show it any more"
                     .to_owned(),
                 ..former.clone()
             },
             // Whether the routine was dropped for good or only for the reverse project, the user knows.
-            "trigger" | "event" | "function" | "procedure" => SwitchoverItem {
-                what: format!("create the {kind} at the destination, if applications need it there"),
-                error: "the source had it at the precheck, and does not show it any more".to_owned(),
-                statement: former
-                    .program
-                    .as_ref()
-                    .map_or(&former.statement, |p| &p.statement)
-                    .clone(),
-                program: None,
-                ..former.clone()
-            },
+            ItemKind::Trigger | ItemKind::Event | ItemKind::Function | ItemKind::Procedure => {
+                SwitchoverItem {
+                    what: format!("create the {kind} at the destination, if applications need it there"),
+                    error: "the source had it at the precheck, and does not show it any more".to_owned(),
+                    statement: former
+                        .program
+                        .as_ref()
+                        .map_or(&former.statement, |p| &p.statement)
+                        .clone(),
+                    program: None,
+                    ..former.clone()
+                }
+            }
             _ => items::done(former.name.clone(), "nothing is left to do".to_owned()),
         });
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use oms_core::{Failure, TableName};
 use oms_mysql::catalog::{ProgramDefinition, StoredProgram};
-use oms_plan::{items, transforms};
+use oms_plan::{ItemKind, items, transforms};
 use oms_proto::{
     meta::QualifiedName,
     v1::{SavedProgram, SwitchoverItem},
@@ -187,7 +187,9 @@ async fn read(
     database: &str,
     listed: StoredProgram,
 ) -> Result<PlannedRoutine, Failure> {
-    let name = format!("{}/{database}.{}", listed.kind, listed.name);
+    let name = ItemKind::named(&listed.kind)
+        .item_in(database, &listed.name)
+        .to_string();
     let read = source
         .catalog()
         .create_program(database, &listed.kind, &listed.name)
@@ -275,7 +277,9 @@ fn restore(ends: &SwitchoverServers, unchanged: &RoutineTarget, all: &mut Vec<Pl
             None if item.automatic && !conversion_triggers::is_saved(&saved) => {}
             None if item.automatic && saved.name.ends_with(conversion_triggers::DEFAULT_UPDATE) => {}
             None => all.push(PlannedRoutine {
-                name: format!("{}/{}.{}", original.kind, original.database, original.name),
+                name: ItemKind::named(&original.kind)
+                    .item_in(&original.database, &original.name)
+                    .to_string(),
                 database: original.database.clone(),
                 saved: Some(SavedProgram {
                     database: String::new(),

@@ -2,12 +2,12 @@
 //! the privileges to see.
 
 use oms_connector::{ObjectsPreview, ObjectsReport};
-use oms_core::{Failure, StorageEngineClass, TableName, TableSchema, codes, listed};
+use oms_core::{Failure, PrecheckKey, StorageEngineClass, TableName, TableSchema, codes, listed};
 use oms_mysql::{
     connection::{Flavor, Side},
-    precheck::{HiddenPrograms, PROGRAMS_KEY},
+    precheck::HiddenPrograms,
 };
-use oms_plan::items;
+use oms_plan::{ItemKind, items, skips_precheck};
 use oms_proto::v1::SwitchoverItem;
 
 use super::{
@@ -16,9 +16,6 @@ use super::{
     inventory, triggers,
 };
 use crate::server::ServerSession;
-
-/// The kind of the items about tables that reverse replication cannot keep exact.
-pub(super) const FALLBACK: &str = "fallback";
 
 /// Lists stored programs and accounts with what will become of them, so that nothing is found out after writes have stopped.
 pub(super) async fn list(ends: &SwitchoverServers, stage: CreationStage) -> Result<ObjectsReport, Failure> {
@@ -63,7 +60,7 @@ async fn fallback_items(
     });
     let item = |table: TableSchema| {
         items::left(
-            format!("{FALLBACK}/{}.{}", table.name.database, table.name.table),
+            ItemKind::Fallback.item_in(&table.name.database, &table.name.table).to_string(),
             "accept that `omsnode project verify` and `repair` of the reverse project may be needed for this table, or cancel and \
              convert it to InnoDB at the source"
                 .to_owned(),
@@ -164,11 +161,7 @@ async fn trigger_refusal(
 /// spec skips that item.
 pub(super) async fn hidden_programs(ends: &SwitchoverServers) -> Result<Vec<String>, Failure> {
     let spec = ends.record.public.as_ref().and_then(|p| p.spec.as_ref());
-    let mut skipped = spec
-        .and_then(|s| s.precheck.as_ref())
-        .into_iter()
-        .flat_map(|p| &p.skip);
-    if skipped.any(|key| key.eq_ignore_ascii_case(PROGRAMS_KEY)) {
+    if spec.is_some_and(|spec| skips_precheck(spec, PrecheckKey::DbAccountProgramPrivilege)) {
         return Ok(Vec::new());
     }
     let (from, to): (Vec<_>, Vec<_>) = ends.all_tables().into_iter().unzip();

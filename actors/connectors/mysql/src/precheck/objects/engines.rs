@@ -1,6 +1,6 @@
 //! Checks the storage engines of the source and destination tables.
 
-use oms_core::{Failure, PrecheckPlan, PrecheckSide, StorageEngineClass, TableSchema, codes};
+use oms_core::{Failure, PrecheckKey, PrecheckPlan, PrecheckSide, StorageEngineClass, TableSchema, codes};
 
 use crate::{
     catalog::Catalog,
@@ -11,7 +11,7 @@ use crate::{
     },
 };
 
-const KEY: &str = "DB_ENGINE";
+const KEY: PrecheckKey = PrecheckKey::DbEngine;
 const SIDE: PrecheckSide = PrecheckSide::Source;
 
 fn format_tables(tables: &[&TableSchema]) -> String {

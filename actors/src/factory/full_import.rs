@@ -8,7 +8,7 @@ use std::{
 use oms_connector::SourceOptions;
 use oms_copy::{DirectLoadPolicy, ExistingPolicy};
 use oms_core::{ComponentKind, Epoch, Failure, TableName};
-use oms_plan::{Operation, captured_tables, mappings, options::full, transformed};
+use oms_plan::{DestinationKind, Operation, captured_tables, mappings, options::full, transformed};
 use oms_proto::meta::ProjectRecord;
 
 use super::AssignedComponent;
@@ -54,6 +54,9 @@ impl AssignedComponent<'_> {
             left_out,
             guard,
             baseline: self.import_baseline(&server)?,
+            topics: self
+                .topic_sink()?
+                .filter(|_| self.plan.synchronizes && self.plan.destination == DestinationKind::Kafka),
             sync: self.plan.synchronizes.then(|| StoppedSync {
                 epoch: sync_epoch(project),
                 restart: start

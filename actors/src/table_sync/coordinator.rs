@@ -122,6 +122,7 @@ impl TableCoordinator {
         if let Some(worker) = &self.worker {
             worker.main.send_replace(at.clone());
         } else {
+            Box::pin(self.states.check_batch_keys(&record, &batch)).await?;
             self.worker = Some(self.spawn_worker(context, record, batch, members, at)?);
         }
         Ok(false)

@@ -2,7 +2,7 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use oms_proto::v1::{ProjectSpec, TakeActionRequest};
+use oms_proto::v1::{ProjectSpec, StepKind, StepState, TakeActionRequest};
 use oms_testbed::{Postgres, ProjectClient, Server, ServerKind, ServerOptions};
 use serde_json::Value;
 
@@ -10,16 +10,19 @@ use super::{
     bed::{KafkaFixture, committed},
     verification::{assert_verified, omsnode},
 };
-use crate::usage::stop_advice::sql;
+use crate::{operations::until, usage::stop_advice::sql};
 
-/// Starts a project in Debezium's dialect whose tables go to the topics `NAME.TABLE`.
-async fn launch(bed: &KafkaFixture, name: &str, more: &str) -> ProjectClient {
+/// A project in Debezium's dialect whose tables go to the topics `NAME.TABLE`.
+fn spec(name: &str, more: &str) -> ProjectSpec {
     let text = format!(
         "{{name: {name}, destination: dst, {more}, kafka: {{topic: '{name}.${{table}}', partitions: 3, \
          format: debezium, dialect: debezium_3, debezium: {{keep_nulls: true, send_truncates: true}}}}}}"
     );
-    let spec: ProjectSpec = yaml_serde::from_str(&text).unwrap();
-    let project = bed.launch(spec).await;
+    yaml_serde::from_str(&text).unwrap()
+}
+
+async fn launch(bed: &KafkaFixture, name: &str, more: &str) -> ProjectClient {
+    let project = bed.launch(spec(name, more)).await;
     bed.following(&project).await;
     project
 }
@@ -101,6 +104,35 @@ async fn a_wider_key_sends_no_delete_and_the_offered_action_gives_a_right_topic(
     assert_eq!(stale(&bed, &project).await, []);
     assert_verified(&bed, &project, &[]).await;
     assert_eq!(operations(&bed, "sc-key.t"), "r".repeat(10));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_key_that_grows_during_the_import_needs_a_new_topic() {
+    let bed = KafkaFixture::shared(&[]).await;
+    let source = Postgres::start(Postgres::USUAL, &[]).await.unwrap();
+    source.register(&bed.node, "pg").await.unwrap();
+    let client = source.client().await.unwrap();
+    let table =
+        "CREATE TABLE t (id serial PRIMARY KEY, v int); INSERT INTO t (v) SELECT generate_series(1, 10)";
+    client.execute(table).await.unwrap();
+
+    // The limit keeps the import running after its first chunk.
+    let options = "source: pg, databases: [{name: public}], incremental: {ddl: follow}, \
+                   full: {chunk_rows: 1, max_rows_per_second: 1}";
+    let project = bed.launch(spec("sc-early", options)).await;
+    let begun = [StepState::Running];
+    project
+        .wait_step(&bed.node, StepKind::FullTransfer, &begun)
+        .await
+        .unwrap();
+    until("the first row", async || envelopes(&bed, "sc-early.t").pop()).await;
+
+    client
+        .execute("ALTER TABLE t ALTER id TYPE bigint")
+        .await
+        .unwrap();
+    bed.following(&project).await;
+    assert_eq!(stale(&bed, &project).await, [("t".to_owned(), true)]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

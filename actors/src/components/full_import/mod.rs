@@ -43,6 +43,8 @@ pub(crate) struct FullImport {
     pub(crate) guard: Arc<DestinationGuard>,
     /// Reads the definitions of these tables before their first row, for the schema history.
     pub(crate) baseline: Option<(BaselineReader, Vec<TableName>)>,
+    /// Kafka's topics, whose message keys incremental synchronization must know.
+    pub(crate) topics: Option<oms_publish::TopicSink>,
     /// `None` in a project without incremental synchronization.
     pub(crate) sync: Option<StoppedSync>,
     /// The source may cease to serve the import's snapshot, and incremental synchronization can copy the rest.
@@ -224,6 +226,9 @@ impl FullImport {
             pairs => pairs?,
         };
         Box::pin(self.store_baseline(&fill)).await?;
+        if let Some(topics) = &self.topics {
+            Box::pin(fill.store_first_keys(topics, &pairs)).await?;
+        }
         // Single tables begin where they were emptied, because their earlier changes may have other columns.
         let first = pairs
             .first()

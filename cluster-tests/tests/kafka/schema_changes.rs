@@ -186,10 +186,11 @@ async fn a_polled_oceanbase_sends_updates_as_updates_from_a_time_on() {
         "CREATE DATABASE shop",
         "CREATE TABLE shop.person (id INT PRIMARY KEY, mail VARCHAR(50) UNIQUE)",
         "INSERT INTO shop.person VALUES (1, 'a'), (2, 'b'), (3, 'c')",
-        "DO SLEEP(0.01)",
+        // A spec has the time in whole seconds.
+        "DO SLEEP(1.1)",
     ];
     sql(&source, &before).await;
-    let start_ms = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis();
+    let start_seconds = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs();
     let exchange = [
         "UPDATE shop.person SET mail = 'x' WHERE id = 1",
         "UPDATE shop.person SET mail = 'a' WHERE id = 2",
@@ -197,7 +198,7 @@ async fn a_polled_oceanbase_sends_updates_as_updates_from_a_time_on() {
     sql(&source, &exchange).await;
 
     let more = format!(
-        "source: ob, databases: [{{name: shop}}], steps: {{schema: true, incremental: true}}, incremental: {{start_at: {start_ms}}}"
+        "source: ob, databases: [{{name: shop}}], steps: {{schema: true, incremental: true}}, incremental: {{start_at: {start_seconds}}}"
     );
     let project = launch(&bed, "sc-polled", &more).await;
     project.wait_caught_up(&bed.node).await.unwrap();
@@ -206,8 +207,8 @@ async fn a_polled_oceanbase_sends_updates_as_updates_from_a_time_on() {
     })
     .await;
 
-    let too_early = more.replace(&start_ms.to_string(), "1000000000000");
-    let spec = format!("{{name: sc-early, destination: dst, {too_early}, kafka: {{topic: sc-early}}}}");
+    let too_early = more.replace(&start_seconds.to_string(), "1000000000");
+    let spec = format!("{{name: sc-old, destination: dst, {too_early}, kafka: {{topic: sc-old}}}}");
     let refused = bed.launch(yaml_serde::from_str(&spec).unwrap()).await;
     refused.wait_failed(&bed.node).await.unwrap();
     let items = refused.precheck_items(&bed.node).await.unwrap();

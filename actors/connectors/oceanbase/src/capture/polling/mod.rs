@@ -294,7 +294,8 @@ impl TimeSearch for OceanBaseSource {
         let scn = time_ns.saturating_sub(1).min(now.scn);
 
         match self.position_of(scn, now.clone()).await {
-            Err(failure) if failure.code() == codes::src::LOG_PURGED => {
+            // Before a table's creation, the server complains of its definition instead.
+            Err(failure) if !failure.is_transient() => {
                 let retention = self.log_retention().await?.age.unwrap_or_default();
                 let earliest_us = (now.scn / 1_000).saturating_sub(retention.as_secs() * 1_000_000);
                 let earliest_us = i64::try_from(earliest_us).unwrap_or(i64::MAX);

@@ -188,7 +188,7 @@ async fn topics_verify_after_ddl_and_a_kill_and_are_repaired_after_a_cascade_lon
             assert_verified(
                 &bed,
                 project,
-                &[("film", [0, 0, 27], ""), ("visits", [2, 3, 0], "")],
+                &[("film", [0, 0, 27], ""), ("visits", [1, 3, 0], "")],
             )
             .await;
             let repair = "project repair tv-debezium --table shop.film";

@@ -54,6 +54,8 @@ pub(crate) fn is_known(report: &ReportTableStates, project: &ProjectRecord) -> b
 }
 
 /// The tables that have a state, and that the project's record does not list yet.
+///
+/// A table that the main stream applies is never new. If the record lacks it, replicated DDL has dropped or renamed it.
 pub(crate) fn new_tables(record: &TableStateRecord, project: &ProjectRecord) -> Vec<TableNameMapping> {
     let listed: BTreeSet<TableName> = all_mappings(project)
         .into_iter()
@@ -62,7 +64,7 @@ pub(crate) fn new_tables(record: &TableStateRecord, project: &ProjectRecord) -> 
     record
         .tables
         .iter()
-        .filter(|(name, table)| !table.is_view && !listed.contains(name))
+        .filter(|(name, table)| !table.is_view && !table.is_streamed() && !listed.contains(name))
         .map(|(name, table)| TableNameMapping {
             source: name.clone(),
             destination: table.destination.clone(),
@@ -211,6 +213,18 @@ mod tests {
             .collect();
 
         assert_eq!(states, [TableState::Incomplete, TableState::Waiting]);
+    }
+
+    #[test]
+    fn a_table_that_was_renamed_while_queued_for_a_copy_is_not_listed_again() {
+        let mut record = TableStateRecord::default();
+        record.tables.insert(name("created"), waiting());
+        record.tables.insert(name("renamed"), waiting().queued());
+
+        let added = new_tables(&record, &ProjectRecord::default());
+
+        let names: Vec<TableName> = added.into_iter().map(|table| table.source).collect();
+        assert_eq!(names, [name("created")]);
     }
 
     #[test]

@@ -139,10 +139,17 @@ impl TableStates {
         };
 
         // The worker deals with unreadable definitions, and the main stream must go on while the source is down.
-        match tokio::time::timeout(DEFINITIONS_TIMEOUT, fill.pairs_of(|_| true)).await {
-            Ok(Ok(pairs)) => self.check_message_keys(&pairs).await,
-            Ok(Err(_)) | Err(_) => Ok(()),
+        let reading = tokio::time::timeout(DEFINITIONS_TIMEOUT, fill.pairs_of(|_| true));
+        if let Ok(Ok(pairs)) = reading.await {
+            return self.check_message_keys(&pairs).await;
         }
+
+        fill.context.log.warn(format!(
+            "the definitions of batch {} could not be read, so its message keys are checked only when its copy ends; \
+             if a key changes before then, run `omsnode project verify`",
+            batch.number
+        ));
+        Ok(())
     }
 
     /// Forgets the key layout of a table whose topic is new.

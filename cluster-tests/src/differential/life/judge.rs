@@ -25,6 +25,9 @@ const CONCURRENT_DDL: [u16; 3] = [1049, 1146, 1412];
 /// The orders of partitions in which a consumer reads the topics at each claim.
 const READ_ORDERS: u64 = 12;
 
+/// What Debezium's formats send for a column whose value the source's log lacks.
+const UNAVAILABLE_VALUE: &str = "__debezium_unavailable_value";
+
 /// Whether a rebuild uses the table. Applications do not read it, and its rows count once it is swapped in.
 fn is_shadow(table: &str) -> bool {
     table.starts_with("_omsnode_new_") || table.starts_with("_omsnode_old_")
@@ -84,12 +87,14 @@ fn row_images(messages: Vec<Message>) -> Vec<(String, NamedRow)> {
     rows
 }
 
-/// Whether the rows agree in the columns that both have, and the further ones of `found` are as ADD COLUMN leaves them, or renamed.
+/// Whether the rows agree in the columns that both have, and the further ones of `found` are as ADD COLUMN leaves them,
+/// renamed, or marked as unavailable.
 fn is_same_but_for_columns(found: &NamedRow, committed: &NamedRow) -> bool {
     found.iter().all(|(column, value)| match committed.get(column) {
         Some(committed_value) => committed_value == value,
         None => {
             is_initial_value(value)
+                || value == UNAVAILABLE_VALUE
                 || committed
                     .iter()
                     .any(|(other, old)| old == value && !found.contains_key(other))
@@ -239,4 +244,27 @@ fn compare(claim: &str, expected: &RowsByTable, found: &RowsByTable) -> anyhow::
         );
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn row(columns: &[(&str, &str)]) -> NamedRow {
+        columns
+            .iter()
+            .map(|(column, value)| ((*column).to_owned(), (*value).to_owned()))
+            .collect()
+    }
+
+    #[test]
+    fn only_a_column_that_the_committed_row_lacks_may_be_unavailable() {
+        let found = row(&[("id", "1"), ("note", UNAVAILABLE_VALUE)]);
+
+        assert!(is_same_but_for_columns(&found, &row(&[("id", "1")])));
+        assert!(!is_same_but_for_columns(
+            &found,
+            &row(&[("id", "1"), ("note", "a")])
+        ));
+    }
 }

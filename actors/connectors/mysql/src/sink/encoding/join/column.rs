@@ -12,8 +12,9 @@ use crate::sink::encoding::{
     value::{self, UnfitValue},
 };
 
-/// OceanBase gives a list's strings the type VARCHAR, which is bounded.
-const MAX_LISTED_BYTES: usize = 128 << 10;
+/// Servers give a list's strings the type VARCHAR, and MariaDB 10.5 truncates one of over 65,535 bytes without a warning.
+/// Conversion to UTF-8 can triple a value's length.
+const MAX_LISTED_BYTES: usize = 65_535 / 3;
 /// A kept value is copied, which beyond this length costs more than another statement.
 const MAX_KEPT_BYTES: usize = 4 << 10;
 

@@ -213,6 +213,7 @@ impl Importer {
     async fn cascade_sets(
         &self,
         claim: &dyn Claim,
+        work: &TableScheduler,
     ) -> Result<(Vec<SnapshotSet>, Vec<ChunkedCascadeSet>), Failure> {
         let tables = self.tables.as_slice();
         let sink = &*self.sink;
@@ -221,6 +222,13 @@ impl Importer {
         let mut in_snapshot = Vec::new();
         let mut chunked = Vec::new();
         for set in snapshot_sets(tables, &self.config, &*self.source, sink, claim).await? {
+            // A copy in one snapshot empties its tables, and removes the marker that chunks were abandoned. Two sets that both
+            // went back to chunks would end each other's passes for ever.
+            if set.tables.iter().any(|table| work.is_grouped(*table)) {
+                in_snapshot.push(set);
+                continue;
+            }
+
             let begun = ChunkedCascadeSet::begin(
                 &set,
                 &planner,
@@ -265,7 +273,7 @@ impl Importer {
         let (in_snapshot, chunked) = tokio::select! {
             biased;
             () = cancel.cancelled() => return Ok(()),
-            sets = Box::pin(self.cascade_sets(&*claim)) => sets?,
+            sets = Box::pin(self.cascade_sets(&*claim, work)) => sets?,
         };
 
         let probing = Box::pin(empty_tables::report(&self.tables, &*self.source, &*claim));

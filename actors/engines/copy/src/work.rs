@@ -19,6 +19,8 @@ pub(super) struct TableScheduler {
 struct ScheduledTable {
     /// Whether the table is copied in chunks, which several workers can do at once.
     keyed: bool,
+    /// Whether a pass has given the table to a copy in one snapshot. Later passes keep that.
+    is_grouped: bool,
     workers: usize,
     /// Nothing is left to take; the last worker on it finishes it.
     taken: bool,
@@ -40,6 +42,7 @@ impl ScheduledTable {
     fn new(pair: &TablePair, target_rows: u64) -> Self {
         Self {
             keyed: pair.key.is_some(),
+            is_grouped: false,
             workers: 0,
             taken: false,
             finished: false,
@@ -186,12 +189,18 @@ impl TableScheduler {
         for (index, number) in members.iter().enumerate() {
             tables.update(*number, |table| {
                 table.keyed = false;
+                table.is_grouped = true;
                 table.remaining = most_rows;
                 if index > 0 {
                     table.taken = true;
                 }
             });
         }
+    }
+
+    /// Whether this or an earlier pass has called [`Self::group`] for the table.
+    pub(super) fn is_grouped(&self, table: usize) -> bool {
+        self.tables().get(table).is_some_and(|table| table.is_grouped)
     }
 
     /// Assigns a worker to the open table with the fewest workers. Among equals, the one with the most remaining

@@ -307,3 +307,76 @@ async fn all_sets_stay_exact_under_writes_kills_and_ddl_of_one() {
     }
     assert!(restarts >= 10, "{restarts}");
 }
+
+/// A parent with text keys of this collation, and two children that are a set each.
+fn two_text_sets(collation: &str) -> Vec<Arc<TableSchema>> {
+    let mut schemas = text_schemas(collation);
+    schemas.push(Arc::new(TableSchema {
+        name: TableName::new("d", "sibling"),
+        ..TableSchema::clone(&schemas[1])
+    }));
+    schemas
+}
+
+#[tokio::test(start_paused = true)]
+async fn sets_that_need_one_snapshot_do_not_end_each_others_copies_for_ever() {
+    const CHILDREN: i64 = 200;
+    let ours = two_text_sets("utf8mb4_0900_ai_ci");
+    let theirs = two_text_sets("utf8mb4_general_ci");
+    let source = MemorySource::new(ours.iter().cloned());
+    let insert = |table: u32, values: [Value<'_>; 3]| RowChange {
+        table,
+        before: None,
+        after: Some(RowBuilder::build(values.into_iter()).unwrap()),
+        cascades: false,
+    };
+
+    let plain = Value::Text(b"e");
+    let accented = Value::Text("ü".as_bytes());
+    let mut rows = Vec::from([plain, accented].map(|key| insert(0, [key, Value::Int(0), Value::Int(0)])));
+    for id in 0..CHILDREN {
+        // Each set is abandoned after the other's snapshot has begun, and before it ends.
+        let parent = if id == 4 { accented } else { plain };
+        rows.extend([1, 2].map(|table| insert(table, [Value::Int(id), parent, Value::Int(id)])));
+    }
+    source.commit(rows);
+
+    let log = Arc::new(LogWithoutActions::new(source.clone(), &ours));
+    let sink = MemorySink::new(theirs.iter().cloned(), 0, 300);
+    let pairs = ours
+        .iter()
+        .zip(&theirs)
+        .map(|(ours, theirs)| TablePair::by_name(ours.clone(), theirs.clone()).unwrap());
+    let config = ImportConfig {
+        tuning: ImportTuning {
+            workers: ImportWorkers::Fixed(3),
+            ..ImportTuning::default()
+        },
+        chunk_rows: 2,
+        batch_bytes: 1,
+        ..ImportConfig::default()
+    };
+    let importer = Importer::new(
+        Arc::new(source),
+        Arc::new(sink.clone()),
+        token("full-import", 1),
+        Arc::new(pairs.collect()),
+        config,
+    )
+    .with_log(Some(log.clone()));
+
+    let cancel = CancellationToken::new();
+    let ended = timeout(Duration::from_secs(120), Box::pin(importer.run(&cancel))).await;
+
+    let ImportEnd::Finished(report) = ended.expect("the import does not end").unwrap() else {
+        panic!("the import was cancelled");
+    };
+    assert!(report.is_complete(), "{report:?}");
+    let copied: Vec<usize> = sink_contents(&theirs, &sink)
+        .iter()
+        .map(|rows| rows.len())
+        .collect();
+    assert_eq!(copied, [2, 200, 200]);
+    let warnings = log.warnings.lock().unwrap();
+    assert_eq!(warnings.len(), 2, "{warnings:?}");
+}

@@ -20,7 +20,7 @@ use crate::wording::{NEWER_VERSION, UNPROVEN_NODE};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// The feature level of this version.
-const LEVEL: u32 = 9;
+const LEVEL: u32 = 10;
 /// The feature level that templates need, and all that is told of objects.
 const TEMPLATES: u32 = 4;
 /// The feature level from which on nodes talk under TLS.

@@ -21,6 +21,8 @@ use crate::wording::{NEWER_VERSION, UNPROVEN_NODE};
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// The feature level of this version.
 const LEVEL: u32 = 10;
+/// The last feature level that changed how schemas are converted.
+const CONVERSION_LEVEL: u32 = 9;
 /// The feature level that templates need, and all that is told of objects.
 const TEMPLATES: u32 = 4;
 /// The feature level from which on nodes talk under TLS.
@@ -148,7 +150,11 @@ async fn conversion_level(d: &Deployment, through: u8) -> u32 {
 
 /// While an old node is there, nothing that it would not understand is let in, whoever is asked, and everything else is.
 async fn mixed(d: &Deployment, bank: &Bank, new: u8, old: u8, level: u32, when: &str) {
-    assert_eq!(conversion_level(d, new).await, level, "{when}");
+    assert_eq!(
+        conversion_level(d, new).await,
+        level.min(CONVERSION_LEVEL),
+        "{when}"
+    );
     for through in [new, old] {
         let name = format!("{when} {new} {through}").replace(' ', "_");
         let said = template(d, through, &name, ProjectSpec::default()).await;
@@ -306,7 +312,7 @@ async fn an_older_version_is_upgraded_node_by_node_long() {
     restart(&mut d, &bank, leader, "upgraded").await;
     assert_eq!(d.cluster.cluster(leader).await.unwrap().feature_level, LEVEL);
     for number in d.cluster.numbers() {
-        assert_eq!(conversion_level(&d, number).await, LEVEL);
+        assert_eq!(conversion_level(&d, number).await, CONVERSION_LEVEL);
     }
 
     // From now on the older version stays outside, as a newcomer and as a member that goes back.

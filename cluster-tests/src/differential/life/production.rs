@@ -153,12 +153,27 @@ impl LifeCycleRun<'_> {
                 "rule 4: {table} has {found:?} instead of {expected:?}"
             );
         }
-        ensure!(
-            new.rows(&format!("SHOW DATABASES LIKE '{HIDDEN}'"))
-                .await?
-                .is_empty(),
-            "rule 4: {HIDDEN} is left"
-        );
-        Ok(())
+        check_hidden_database_is_gone(&mut new).await
     }
+}
+
+/// Rule 4: a release drops the hidden database. A failure shows the first rows that have kept it.
+async fn check_hidden_database_is_gone(session: &mut Session) -> anyhow::Result<()> {
+    let databases = session.rows(&format!("SHOW DATABASES LIKE '{HIDDEN}'")).await?;
+    if databases.is_empty() {
+        return Ok(());
+    }
+
+    let mut left = Vec::new();
+    for table in session
+        .rows(&format!("SHOW TABLES FROM {HIDDEN}"))
+        .await?
+        .concat()
+    {
+        let rows = session
+            .rows(&format!("SELECT * FROM {HIDDEN}.{table} LIMIT 20"))
+            .await;
+        left.push(format!("{table}: {rows:?}"));
+    }
+    anyhow::bail!("rule 4: {HIDDEN} is left, with {left:#?}")
 }

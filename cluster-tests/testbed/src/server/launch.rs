@@ -36,6 +36,8 @@ pub(crate) fn mysqld_arguments(
     command.arg(format!("--socket={}", folder.join("s.sock").display()));
     command.arg(format!("--pid-file={}", folder.join("server.pid").display()));
     command.arg(format!("--tmpdir={}", folder.display()));
+    // Galera's state transfer scripts use the variable, and may run as a user who cannot write to the test's folder.
+    command.env("TMPDIR", folder);
     command.arg(format!("--port={}", launch.port));
     if rustix::process::geteuid().is_root() && !launch.options.variables.contains_key("user") {
         command.arg("--user=root");

@@ -7,6 +7,8 @@ use oms_testbed::{Client, OmsNode};
 use super::workload::Workload;
 use crate::operations::get;
 
+const ROWS_READ: &str = "Handler_read%";
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum End {
     Source,
@@ -44,7 +46,7 @@ pub(super) type Counts = BTreeMap<Counter, u64>;
 /// The work of all sessions but that of `client`, which must be the test's only one.
 pub(super) async fn of_server(client: &mut Client, end: End) -> Counts {
     let variables = [
-        (Counter::RowsRead(end), "Handler_read%"),
+        (Counter::RowsRead(end), ROWS_READ),
         (Counter::Statements(end), "Questions"),
         (Counter::NetworkBytes(end), "Bytes%"),
     ];
@@ -56,6 +58,13 @@ pub(super) async fn of_server(client: &mut Client, end: End) -> Counts {
         counts.insert(counter, all - own);
     }
     counts
+}
+
+/// The rows that `client` reads while it runs these statements.
+pub(super) async fn rows_read_by(client: &mut Client, statements: &[String]) -> u64 {
+    let before = status(client, "SESSION", ROWS_READ).await;
+    client.run_all(statements).await.unwrap();
+    status(client, "SESSION", ROWS_READ).await - before
 }
 
 async fn status(client: &mut Client, scope: &str, pattern: &str) -> u64 {

@@ -54,6 +54,8 @@ struct Migration {
     source: Client,
     destination: Client,
     scenario: Scenario,
+    /// What the server reads for the plain CREATE TABLE statements.
+    rows_read_by_schema: u64,
     at_phase_start: Counts,
     costs: Costs,
 }
@@ -67,12 +69,16 @@ impl Migration {
             .unwrap();
 
         let mut source = session(&scenario.source).await;
-        source.run_all(&workload.schema_and_rows()).await.unwrap();
+        source.run_all(&["SET foreign_key_checks = 0"]).await.unwrap();
+        let rows_read_by_schema = counts::rows_read_by(&mut source, &workload.schema()).await;
+        source.run_all(&["SET foreign_key_checks = 1"]).await.unwrap();
+        source.run_all(&workload.initial_rows()).await.unwrap();
 
         let mut migration = Self {
             source,
             destination: session(&scenario.destination).await,
             scenario,
+            rows_read_by_schema,
             at_phase_start: Counts::new(),
             costs: Costs::new(),
         };
@@ -87,6 +93,10 @@ impl Migration {
 
         self.wait_for_import().await;
         self.end_phase(Phase::Schema).await;
+
+        // For each new child table, MySQL reads all foreign keys of its parent again. No client can avoid that.
+        let rows_read = (Phase::Schema, Counter::RowsRead(End::Destination));
+        *self.costs.get_mut(&rows_read).unwrap() -= self.rows_read_by_schema;
     }
 
     async fn import(&mut self, changes: &[String]) {
@@ -110,7 +120,15 @@ impl Migration {
     async fn find_differences(&mut self, damage: &[String]) {
         self.destination.run_all(damage).await.unwrap();
 
-        let result = self.scenario.project.verify(&self.scenario.node).await.unwrap();
+        // Each differing table is read again after a pause of seconds. The command fails because of the differences.
+        let Scenario { project, node, .. } = &self.scenario;
+        node.client(&["project", "verify", "test", "--wait", "--timeout=15m"])
+            .unwrap_err();
+
+        let verified = project
+            .wait_step(node, StepKind::FullVerifier, &[StepState::Finished])
+            .await;
+        let result = verified.unwrap().verification.unwrap();
         assert!(
             result.destination_only > 0 && result.failed_tables == 0,
             "{result:?}"

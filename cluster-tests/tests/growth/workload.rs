@@ -72,16 +72,18 @@ impl Workload {
         if self.partitions > 0 { 1_000 } else { 100 }
     }
 
-    pub(super) fn schema_and_rows(&self) -> Vec<String> {
+    pub(super) fn schema(&self) -> Vec<String> {
+        let mut statements = vec!["CREATE TABLE owner (id INT PRIMARY KEY)".to_owned()];
+        statements.extend((0..self.tables).map(|table| self.create_table(table)));
+        statements
+    }
+
+    pub(super) fn initial_rows(&self) -> Vec<String> {
         let owners: Vec<String> = (0..OWNERS).map(|id| format!("({id})")).collect();
-        let mut statements = vec![
-            "CREATE TABLE owner (id INT PRIMARY KEY)".to_owned(),
-            format!("INSERT INTO owner VALUES {}", owners.join(", ")),
-        ];
+        let mut statements = vec![format!("INSERT INTO owner VALUES {}", owners.join(", "))];
 
         let ids: Vec<usize> = (0..self.rows).collect();
         for table in 0..self.tables {
-            statements.push(self.create_table(table));
             statements.extend(
                 ids.chunks(ROWS_PER_INSERT)
                     .map(|ids| self.insert(table, ids, "'copied'")),

@@ -7,6 +7,9 @@ use oms_mysql::{
     sink::{FENCE_TABLE, JOURNAL_TABLE},
 };
 
+/// `ER_BAD_DB_ERROR` and `ER_NO_SUCH_TABLE`.
+const NOT_FOUND_ERRORS: [u16; 2] = [1049, 1146];
+
 /// As [`oms_connector::DestinationDatabase::drop_hidden_tables`].
 pub(crate) async fn drop_if_unused(conn: &mut Conn) -> Result<(), Error> {
     let query =
@@ -27,9 +30,17 @@ pub(crate) async fn drop_if_unused(conn: &mut Conn) -> Result<(), Error> {
             _ => return Ok(()),
         }
     }
-    if !tables.is_empty() && conn.query_first(format!("SELECT {}", uses.join(" OR "))).await? == Some(false) {
-        conn.query_drop(format!("DROP DATABASE IF EXISTS {META_DATABASE}"))
-            .await?;
+    if tables.is_empty() {
+        return Ok(());
     }
-    Ok(())
+
+    match conn.query_first(format!("SELECT {}", uses.join(" OR "))).await {
+        Ok(Some(false)) => {
+            conn.query_drop(format!("DROP DATABASE IF EXISTS {META_DATABASE}"))
+                .await
+        }
+        // The removal of another component has dropped the database meanwhile.
+        Err(Error::Server(error)) if NOT_FOUND_ERRORS.contains(&error.code) => Ok(()),
+        is_used => is_used.map(drop),
+    }
 }

@@ -48,8 +48,11 @@ pub(crate) async fn drop_if_unused(session: &Session) -> Result<(), Failure> {
     if !exists(session).await? {
         return Ok(());
     }
+
+    // The removal of another component may drop the tables while this one waits for the lock.
     let statements = format!(
         "SET TRANSACTION READ WRITE; SET LOCAL lock_timeout = '2s'; {SETUP}; DO $$ BEGIN \
+         IF to_regclass('{FENCE}') IS NULL THEN RETURN; END IF; \
          IF NOT EXISTS (SELECT FROM {FENCE} WHERE lane <> -1 OR epoch <> {} UNION ALL SELECT FROM {RECEIPT} UNION ALL SELECT FROM {RECORD}) \
          THEN DROP TABLE {FENCE}, {RECEIPT}, {RECORD}, {MARKER}; DROP SCHEMA omsnode_meta; END IF; END $$",
         Epoch::ENDED

@@ -1,5 +1,4 @@
-//! Tests releasing a project whose destination is gone: it waits and reports why, and a forced release abandons the
-//! clean-up.
+//! Tests the clean-up of a release. If the destination is gone, it waits and reports why, and a forced release abandons it.
 #![allow(clippy::print_stdout, reason = "tests")]
 
 use std::time::{Duration, Instant};
@@ -153,4 +152,47 @@ async fn a_release_waits_for_mariadb_or_is_forced() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_release_waits_for_oceanbase_or_is_forced_long() {
     Box::pin(trial(ServerKind::SeekDb)).await;
+}
+
+/// The components are removed side by side, so their order differs from release to release.
+#[tokio::test(flavor = "multi_thread")]
+async fn each_component_is_removed_once_long() {
+    let scenario = Scenario::start(ServerKind::MariaDb, ServerKind::MariaDb)
+        .await
+        .unwrap();
+    let mut source = scenario.source.client().await.unwrap();
+    let schema = ["CREATE DATABASE d", "CREATE TABLE d.t (id INT PRIMARY KEY)"];
+    source.run_all(&schema).await.unwrap();
+    let mut destination = scenario.destination.client().await.unwrap();
+    let general_log = ["SET GLOBAL log_output = 'TABLE'", "SET GLOBAL general_log = 1"];
+    destination.run_all(&general_log).await.unwrap();
+
+    for _ in 0..20 {
+        scenario.launch(scenario.spec(&["d"])).await.unwrap();
+        let Scenario { project, node, .. } = &scenario;
+        project
+            .wait_step(node, StepKind::FullVerifier, &[StepState::Finished])
+            .await
+            .unwrap();
+
+        project.pause(node).await.unwrap().unwrap();
+        project.release(node).await.unwrap().unwrap();
+        wait(&scenario, "release", |p| p.state() == ProjectState::Released).await;
+        let hidden = destination.query_one("SHOW DATABASES LIKE 'omsnode_meta'").await;
+        assert_eq!(hidden.unwrap(), None);
+
+        project.delete(node).await.unwrap().unwrap();
+        destination.query_drop("DROP DATABASE d").await.unwrap();
+    }
+
+    // The site's rows are named after the store, and any removal may delete them.
+    let most_removals = "SELECT COUNT(*) FROM mysql.general_log \
+        WHERE argument LIKE 'DELETE FROM %fence_v1%' AND argument NOT LIKE '%.store%' GROUP BY argument ORDER BY 1 DESC";
+    let most_removals = destination.query_one(most_removals).await.unwrap();
+    assert_eq!(most_removals.as_deref(), Some("1"));
+    assert!(
+        !scenario.node.log().contains("may remain"),
+        "{}",
+        scenario.node.log()
+    );
 }

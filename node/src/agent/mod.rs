@@ -250,6 +250,15 @@ impl Agent {
         if w.component.removed || self.removals.is_busy(id) {
             return Ok(());
         }
+
+        // An attempt may have ended since this round read its state. Nothing would wait for a second one, which
+        // recreates the hidden tables for a moment.
+        let state = self.metadata.state()?;
+        let current = state.component(id.project().as_str(), id.kind());
+        if current.is_none_or(|component| component.removed) {
+            return Ok(());
+        }
+
         self.host
             .stop_within(id, STOP_TIMEOUT)
             .await

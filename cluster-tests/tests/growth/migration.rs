@@ -10,7 +10,8 @@ use super::{
     workload::Workload,
 };
 
-/// The throttle keeps the import running until the changes are written.
+/// The throttle keeps the import running until the changes are written. Nothing is written during a verification, so a
+/// second round would only add a pause of seconds for each differing table.
 const SPEC: &str = "
 name: test
 source: src
@@ -19,6 +20,7 @@ databases: [{name: app}]
 schema: {postpone_indexes: true}
 full: {workers: 2, chunk_rows: CHUNK_ROWS, max_rows_per_second: 1}
 incremental: {ddl: follow}
+verify: {recheck_rounds: 1}
 ";
 
 /// Phases are counted apart, so that the fixed cost of one does not hide the growth of another.
@@ -120,15 +122,7 @@ impl Migration {
     async fn find_differences(&mut self, damage: &[String]) {
         self.destination.run_all(damage).await.unwrap();
 
-        // Each differing table is read again after a pause of seconds. The command fails because of the differences.
-        let Scenario { project, node, .. } = &self.scenario;
-        node.client(&["project", "verify", "test", "--wait", "--timeout=15m"])
-            .unwrap_err();
-
-        let verified = project
-            .wait_step(node, StepKind::FullVerifier, &[StepState::Finished])
-            .await;
-        let result = verified.unwrap().verification.unwrap();
+        let result = self.scenario.project.verify(&self.scenario.node).await.unwrap();
         assert!(
             result.destination_only > 0 && result.failed_tables == 0,
             "{result:?}"

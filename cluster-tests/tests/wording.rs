@@ -374,6 +374,9 @@ phrases! {
         NO_TENANT = "no tenant",
         NO_CLUSTER = "no cluster",
     }
+    "actors/src/destination/hidden_tables.rs" {
+        MAY_REMAIN = "may remain",
+    }
     "node/src/agent/removal.rs" {
         REMOVING = "removing",
     }

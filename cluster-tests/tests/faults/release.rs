@@ -7,7 +7,7 @@ use oms_proto::v1::{ListComponentsRequest, Project, ProjectState, StepKind, Step
 use oms_testbed::{Scenario, ServerKind};
 use tokio::time::sleep;
 
-use crate::wording::REMOVING;
+use crate::wording::{MAY_REMAIN, REMOVING};
 
 const TIMEOUT: Duration = Duration::from_secs(90);
 
@@ -191,7 +191,7 @@ async fn each_component_is_removed_once_long() {
     let most_removals = destination.query_one(most_removals).await.unwrap();
     assert_eq!(most_removals.as_deref(), Some("1"));
     assert!(
-        !scenario.node.log().contains("may remain"),
+        !scenario.node.log().contains(MAY_REMAIN),
         "{}",
         scenario.node.log()
     );

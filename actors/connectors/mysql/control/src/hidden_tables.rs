@@ -3,12 +3,9 @@
 use mysql_async::Error;
 use oms_core::{Epoch, META_DATABASE, TableName};
 use oms_mysql::{
-    connection::Conn,
+    connection::{Conn, NOT_FOUND_ERRORS},
     sink::{FENCE_TABLE, JOURNAL_TABLE},
 };
-
-/// `ER_BAD_DB_ERROR` and `ER_NO_SUCH_TABLE`.
-const NOT_FOUND_ERRORS: [u16; 2] = [1049, 1146];
 
 /// As [`oms_connector::DestinationDatabase::drop_hidden_tables`].
 pub(crate) async fn drop_if_unused(conn: &mut Conn) -> Result<(), Error> {

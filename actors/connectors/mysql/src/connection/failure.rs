@@ -7,6 +7,9 @@ use oms_core::{ErrorCode, Failure, codes};
 
 use super::{ServerAssertion, Side, oceanbase_errors};
 
+/// `ER_BAD_DB_ERROR` and `ER_NO_SUCH_TABLE`.
+pub const NOT_FOUND_ERRORS: [u16; 2] = [1049, 1146];
+
 /// The class of an error, independent of whether it occurred at the source or the destination.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ErrorClass {

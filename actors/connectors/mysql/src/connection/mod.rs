@@ -26,7 +26,7 @@ pub(crate) use conn::{Purpose, connect_for};
 pub use driver::{DriverConnection, Results};
 pub use endpoint::{Endpoint, Side, TlsMode};
 pub(crate) use failure::ErrorClass;
-pub use failure::{catalog_failure, failure, is_refusal};
+pub use failure::{NOT_FOUND_ERRORS, catalog_failure, failure, is_refusal};
 pub(crate) use identity::PROCESS_IDENTITY;
 pub use identity::identity;
 pub use oms_core::Secret;

@@ -9,7 +9,7 @@ use mysql_async::Error;
 use oms_connector::ForeignWrites;
 use oms_core::{Capture as _, CapturedTables, Failure, Position, ProjectId, TableName};
 use oms_mysql::{
-    connection::{Conn, Endpoint, Side, failure},
+    connection::{Conn, Endpoint, NOT_FOUND_ERRORS, Side, failure},
     sink::{FENCE_TABLE, META_DATABASE},
 };
 
@@ -27,8 +27,6 @@ use crate::{
 
 /// Commits without a marker that wait for a sign that the changefeed has markers.
 const MAX_UNMARKED_COMMITS: usize = 1_000;
-/// `ER_BAD_DB_ERROR` and `ER_NO_SUCH_TABLE`.
-const NOT_FOUND_ERRORS: [u16; 2] = [1049, 1146];
 
 /// As [`oms_connector::SourceDatabase::written_by_others`].
 pub(crate) async fn find_foreign_writes(

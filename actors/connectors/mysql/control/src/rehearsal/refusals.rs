@@ -5,13 +5,11 @@
 
 use mysql_async::Error;
 use oms_core::{Failure, META_DATABASE, TableName};
-use oms_mysql::connection::{Conn, Side, failure};
+use oms_mysql::connection::{Conn, NOT_FOUND_ERRORS, Side, failure};
 use oms_schema::Construct;
 
 use crate::server::{ServerSession, StatementResult};
 
-/// `ER_BAD_DB_ERROR` and `ER_NO_SUCH_TABLE`: nothing was ever refused.
-const NO_RECORD: [u16; 2] = [1049, 1146];
 /// `ER_DBACCESS_DENIED_ERROR` and `ER_TABLEACCESS_DENIED_ERROR`: such an account cannot rehearse either, which the precheck says.
 const ACCESS_DENIED_ERRORS: [u16; 2] = [1044, 1142];
 
@@ -24,7 +22,10 @@ pub(crate) async fn recorded(conn: &mut Conn) -> Result<Vec<Construct>, Failure>
     let query = format!("SELECT construct FROM {}", table());
     let names: Vec<String> = match conn.query(query).await {
         Ok(names) => names,
-        Err(Error::Server(e)) if NO_RECORD.contains(&e.code) || ACCESS_DENIED_ERRORS.contains(&e.code) => {
+        // Without the table, nothing was ever refused.
+        Err(Error::Server(e))
+            if NOT_FOUND_ERRORS.contains(&e.code) || ACCESS_DENIED_ERRORS.contains(&e.code) =>
+        {
             Vec::new()
         }
         Err(e) => return Err(failure(e, Side::Destination).context(table())),

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use oms_connector::DriftAction;
 use oms_core::{Failure, ObjectType, TableName, TableNameMapping, codes};
-use oms_mysql::connection::{Endpoint, Side};
+use oms_mysql::connection::{Endpoint, NOT_FOUND_ERRORS, Side};
 use oms_plan::{ItemKind, ItemName, NewTables, SwitchoverScope, selected_table, server_id, table_name};
 use oms_proto::{
     meta::SelectedObject,
@@ -44,8 +44,6 @@ enum ExistingView {
 }
 
 async fn existing_view(server: &mut ServerSession, name: &TableName) -> Result<ExistingView, Failure> {
-    /// `ER_BAD_DB_ERROR` and `ER_NO_SUCH_TABLE`.
-    const NOT_FOUND_ERRORS: [u16; 2] = [1049, 1146];
     Ok(
         match server.value(&format!("SHOW CREATE VIEW {name}"), 1).await? {
             Ok(text) => match ViewDefinition::parse(&text) {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use oms_plan::ItemName;
 use oms_proto::v1::{
     ConversionSeverity, ListObjectsRequest, ObjectKind, ObjectState, PrecheckStatus, Project, ProjectRequest,
     SchemaObject, Switchover, SwitchoverState,
@@ -74,11 +75,19 @@ fn items_by_kind(switchover: &Switchover, automatic: bool, suffix: &str) -> Vec<
         .items
         .iter()
         .filter(|item| item.automatic == automatic && !(automatic && item.schema_difference));
-    let named = items.map(|item| item.name.split_once('/').unwrap_or(("item", &item.name)));
-    by_kind(
-        named.map(|(kind, name)| (kind.replace('-', " "), name.to_owned())),
-        suffix,
-    )
+    let names = items.map(|item| ItemName::parse(&item.name));
+
+    by_kind(names.map(kind_and_object), suffix)
+}
+
+/// The noun that an item is counted under, and its name in that line.
+fn kind_and_object(name: ItemName) -> (String, String) {
+    let kind = name.kind.to_string();
+
+    match name.object {
+        Some(object) => (kind.replace('-', " "), object),
+        None => ("item".to_owned(), kind),
+    }
 }
 
 impl ClosingReport {

@@ -21,8 +21,8 @@ const MAX_EMPTY_CHUNKS: u32 = 3;
 /// ([`crate::KeyEstimator::key_near`]), and its index estimates the rows before that key. If the estimate misses the target,
 /// the search continues between that key and one of the two.
 ///
-/// If the server gives no estimates or wrong ones, and after several empty chunks of an integer key, keys are scanned
-/// up to the bound instead ([`SnapshotReader::chunk_end`]).
+/// If the server gives no estimates or wrong ones, if guesses do not converge, and after several empty chunks of an
+/// integer key, keys are scanned up to the bound instead ([`SnapshotReader::chunk_end`]).
 ///
 /// A table whose index finds no ranges is one chunk, because each further chunk would scan it again.
 ///

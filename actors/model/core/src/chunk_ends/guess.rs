@@ -54,8 +54,16 @@ impl KeyColumnModel {
             ColumnType::Decimal { scale, .. } => (OpaqueTextKind::Other, usize::from(scale)),
             _ => (OpaqueTextKind::Other, 0),
         };
+        let max_symbols = match column.ty {
+            ColumnType::Char { length, .. }
+            | ColumnType::VarChar { length, .. }
+            | ColumnType::Binary { length }
+            | ColumnType::VarBinary { length } => length as usize,
+            _ => usize::MAX,
+        };
+
         Self {
-            alphabet: KeyAlphabet::new(column.ty.charset(), column.ty.collation()),
+            alphabet: KeyAlphabet::new(column.ty.charset(), column.ty.collation(), max_symbols),
             kind,
             fraction,
             turned: None,

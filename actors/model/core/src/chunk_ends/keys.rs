@@ -6,6 +6,9 @@ use super::{
 };
 use crate::{ChunkRange, Failure, Row, RowBuilder, SnapshotReader, TableSchema, codes};
 
+/// Consecutive failed searches after which no more keys are guessed.
+const MAX_FAILED_SEARCHES: u32 = 3;
+
 /// Finds the chunk boundaries of a table whose key is not a single integer column.
 ///
 /// A bound is always a key that the server returned, greater in the server's order than the previous bound. A guess
@@ -21,7 +24,9 @@ pub(super) struct GeneralKeySplitter {
     wanted: u64,
     /// Chunks that held about as many rows as estimated.
     proofs: u32,
-    /// The server's estimates are wrong: keys are read instead.
+    /// Searches that have used up their probes since the last one that succeeded.
+    failed_searches: u32,
+    /// The server's estimates are wrong, or guesses lead nowhere: keys are read instead.
     reads: bool,
 }
 
@@ -44,6 +49,7 @@ impl GeneralKeySplitter {
             limit: limit.cloned(),
             wanted: 0,
             proofs: 0,
+            failed_searches: 0,
             reads: false,
         })
     }
@@ -149,7 +155,14 @@ impl GeneralKeySplitter {
             rows: u64::from(after.is_none()),
         };
         let mut on_one_side = 0i32;
-        for _ in 0..MAX_PROBES {
+        for probe in 0.. {
+            if probe == MAX_PROBES {
+                // Bad guesses advance by one key each, so `few` may be very near, whatever its estimate.
+                self.failed_searches += 1;
+                self.reads = self.failed_searches >= MAX_FAILED_SEARCHES;
+                return Ok(None);
+            }
+
             let missing = rows.saturating_sub(few.rows) as f64;
             let share = match many.rows.checked_sub(few.rows) {
                 // Keys are not spread evenly: the guess would stay near one end for long.
@@ -183,6 +196,7 @@ impl GeneralKeySplitter {
                 few = KnownKey { key, rows: held };
                 on_one_side = on_one_side.min(0) - 1;
             } else {
+                self.failed_searches = 0;
                 return Ok(Some(key));
             }
         }

@@ -424,3 +424,39 @@ fn statistics_that_know_of_no_rows_do_not_make_one_chunk_of_a_table() {
     let chunks = chunks(&mut model, &table(&[text_type()]), 100, |_, _| {});
     assert!((25..=60).contains(&chunks.len()), "{}", chunks.len());
 }
+
+/// The estimate for a table of 200 partitions, each of which counts at least one row.
+fn in_partitions(rows: u64, _: u64) -> u64 {
+    rows + 200
+}
+
+#[test]
+fn texts_with_nothing_between_them_are_passed_with_a_few_dives() {
+    let keys = ["a", "a!", "b", "b!"]
+        .into_iter()
+        .flat_map(|text| (0..4_000).map(move |id| row([Value::Text(text.as_bytes()), Value::Int(id)])));
+    let mut model = ModelServer::new(keys, folded);
+    model.estimate = Some(in_partitions);
+
+    let table = table(&[text_type(), number_type()]);
+    let chunks = chunks(&mut model, &table, 1_000, |_, _| {});
+
+    assert!((8..=40).contains(&chunks.len()), "{}", chunks.len());
+    assert!(model.reads <= 1, "{}", model.reads);
+    assert!(model.dives <= 8 * chunks.len(), "{}", model.dives);
+}
+
+#[test]
+fn guesses_that_do_not_converge_are_given_up() {
+    // Every guess is shorter than the keys, and so precedes them all.
+    let shortest_first: TextOrder = |a, b| a.len().cmp(&b.len()).then(a.cmp(b));
+    let keys = (0..20_000).map(|n| row([Value::Text(format!("{n:05}{:x<40}", "").as_bytes())]));
+    let mut model = ModelServer::new(keys, shortest_first);
+    model.estimate = Some(in_partitions);
+
+    let chunks = chunks(&mut model, &table(&[text_type()]), 1_000, |_, _| {});
+
+    assert!((10..=40).contains(&chunks.len()), "{}", chunks.len());
+    assert!(model.reads >= 10, "{}", model.reads);
+    assert!(model.dives <= 100, "{}", model.dives);
+}

@@ -127,6 +127,8 @@ pub(super) struct KeyAlphabet {
     form: SymbolEncoding,
     /// Letters of both cases stand in one place.
     fold: bool,
+    /// The column's length. MySQL finds no index range for a longer text, and would scan.
+    max_symbols: usize,
     /// All symbols, by place in the order.
     all: BTreeMap<u32, u32>,
     places: Vec<ObservedSymbols>,
@@ -142,12 +144,13 @@ struct ObservedSymbols {
 }
 
 impl KeyAlphabet {
-    pub(super) fn new(charset: Option<&str>, collation: Option<&str>) -> Self {
+    pub(super) fn new(charset: Option<&str>, collation: Option<&str>, max_symbols: usize) -> Self {
         let exact =
             |c: &str| c.ends_with("_bin") || c == "binary" || c.contains("_cs") || c.contains("_as_cs");
         Self {
             form: SymbolEncoding::for_charset(charset),
             fold: collation.is_some_and(|c| !exact(c)),
+            max_symbols,
             all: BTreeMap::new(),
             places: Vec::new(),
         }
@@ -218,10 +221,23 @@ impl KeyAlphabet {
         a.len() == b.len() && a.iter().zip(&b).all(|(a, b)| self.order(*a) == self.order(*b))
     }
 
-    /// A text that lies between two others by that share of the way. `None`: they are no texts of the character set.
+    /// A text that lies between two others by that share of the way, or `high` if there is none.
+    /// `None`: they are no texts of the character set.
     pub(super) fn between(&self, low: &[u8], high: &[u8], share: f64) -> Option<Vec<u8>> {
         let (low, high) = (self.form.split(low)?, self.form.split(high)?);
-        let pairs = low.iter().zip(&high);
+
+        // A guess that equals `low` would only find the next key.
+        for share in [share, 0.5] {
+            let guess = self.interpolate(&low, &high, share)?;
+            if self.precedes(&low, &guess) || !self.precedes(&low, &high) {
+                return self.form.join(&guess);
+            }
+        }
+        self.form.join(&high)
+    }
+
+    fn interpolate(&self, low: &[u32], high: &[u32], share: f64) -> Option<Vec<u32>> {
+        let pairs = low.iter().zip(high);
         let common = pairs
             .take_while(|(a, b)| self.order(**a) == self.order(**b))
             .count();
@@ -247,7 +263,14 @@ impl KeyAlphabet {
                 break;
             }
         }
-        self.form.join(&symbols)
+
+        symbols.truncate(self.max_symbols);
+        Some(symbols)
+    }
+
+    fn precedes(&self, first: &[u32], second: &[u32]) -> bool {
+        let order = |symbol: &u32| self.order(*symbol);
+        first.iter().map(order).lt(second.iter().map(order))
     }
 
     /// The symbols as the digits of a number from 0 to 1. The end of a text comes before every symbol.
@@ -270,7 +293,7 @@ mod tests {
     use super::*;
 
     fn learned(charset: Option<&str>, collation: Option<&str>, texts: &[&[u8]]) -> KeyAlphabet {
-        let mut alphabet = KeyAlphabet::new(charset, collation);
+        let mut alphabet = KeyAlphabet::new(charset, collation, usize::MAX);
         texts.iter().for_each(|text| alphabet.learn(text));
         alphabet
     }
@@ -284,6 +307,23 @@ mod tests {
         let narrow = alphabet.between(b"user-120000@x", b"user-129999@x", 0.5).unwrap();
         assert!(narrow.starts_with(b"user-12"), "{narrow:?}");
         assert!(matches!(narrow.get(7), Some(b'4'..=b'5')), "{narrow:?}");
+    }
+
+    #[test]
+    fn a_guess_fits_the_column_and_follows_the_lower_text() {
+        let mut alphabet = KeyAlphabet::new(Some("latin1"), Some("latin1_bin"), 2);
+        for text in ["AT", "DE", "DK", "US"] {
+            alphabet.learn(text.as_bytes());
+        }
+
+        for share in [0.001, 0.5, 0.999] {
+            let guess = alphabet.between(b"AT", b"US", share).unwrap();
+            assert!(
+                guess.len() <= 2 && guess.as_slice() > b"AT".as_slice(),
+                "{guess:?}"
+            );
+            assert_eq!(alphabet.between(b"DE", b"DK", share).unwrap(), b"DK");
+        }
     }
 
     #[test]
@@ -331,7 +371,7 @@ mod tests {
             share in 0.0f64..=1.0,
         ) {
             texts.sort();
-            let mut alphabet = KeyAlphabet::new(Some("utf8mb4"), Some("utf8mb4_bin"));
+            let mut alphabet = KeyAlphabet::new(Some("utf8mb4"), Some("utf8mb4_bin"), usize::MAX);
             texts.iter().for_each(|t| alphabet.learn(t.as_bytes()));
             let (low, high) = (texts[0].as_bytes(), texts[texts.len() - 1].as_bytes());
             let guess = alphabet.between(low, high, share).unwrap();

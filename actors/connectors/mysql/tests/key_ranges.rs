@@ -381,6 +381,19 @@ impl Fixture {
         self.expect_reads(table, "filtered chunks", 2 * ROWS).await;
     }
 
+    /// The keys have the same leading value, and lie in many partitions.
+    async fn check_lookups_in_hash_partitions(&mut self) {
+        let key = "PRIMARY KEY (a, id)) PARTITION BY HASH (id) PARTITIONS 32";
+        let table = self.create(&shape("widely_spread", "INT", "1", key)).await;
+        let rows = self.chunks(&table, &[]).await.concat();
+        let keys: Vec<Row> = rows[..200].iter().map(|row| key_of(&table, row)).collect();
+        self.rows_read().await;
+
+        self.reader.read_keys(table.clone(), &keys).await.unwrap();
+        assert_eq!(drain(&mut self.reader).await.len(), keys.len());
+        self.expect_reads(&table, "lookups", ROWS / 4).await;
+    }
+
     /// The reader's schema lacks the new member.
     async fn check_added_member(&mut self) {
         let table = self
@@ -409,6 +422,7 @@ async fn reads_by_key_are_ranges(kind: ServerKind) {
     for shape in shapes(kind) {
         fixture.check(&shape).await;
     }
+    fixture.check_lookups_in_hash_partitions().await;
     fixture.check_added_member().await;
     assert!(fixture.excesses.is_empty(), "{kind}: {:#?}", fixture.excesses);
 }

@@ -11,6 +11,8 @@ use crate::connection::{Flavor, failure};
 /// The properties of a key's index that a [`TableSchema`] lacks.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct IndexLayout {
+    /// The names of its columns, in order. Empty if the server has no such index.
+    pub(crate) columns: Vec<String>,
     /// The names of the columns that are stored in descending order.
     pub(crate) descending: BTreeSet<String>,
     pub(crate) is_hash: bool,
@@ -41,6 +43,7 @@ impl Catalog<'_> {
             if text(&row, 2) != key.name {
                 continue;
             }
+            layout.columns.push(text(&row, 4));
             if text(&row, 5) == "D" {
                 layout.descending.insert(text(&row, 4));
             }

@@ -240,7 +240,7 @@ impl SnapshotReader for MysqlSnapshotReader {
     }
 
     async fn read_keys(&mut self, table: Arc<TableSchema>, keys: &[Row]) -> Result<(), Failure> {
-        let key = self.key_for_lookups(&table).await?;
+        let key = self.key_for_list(&table, keys.len()).await?;
         let statements = statement::keys(&key, keys, self.view())?;
         self.start(table, statements).await
     }

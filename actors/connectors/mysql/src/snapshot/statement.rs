@@ -293,8 +293,13 @@ pub(super) fn keys_with(
         .server
         .map(|server| format!("{server} AND "))
         .unwrap_or_default();
+    let index = if key.has_ranged_index() {
+        force(key, view.flavor)
+    } else {
+        String::new()
+    };
     let head = format!(
-        "{} {list} FROM {} WHERE {assertion}",
+        "{} {list} FROM {}{index} WHERE {assertion}",
         select(table, view),
         place(table, view)
     );

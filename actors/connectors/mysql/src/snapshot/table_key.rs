@@ -20,6 +20,8 @@ pub(super) struct TableKey<'t> {
     pub(super) index: &'t Key,
     pub(super) parts: Vec<KeyColumn<'t>>,
     is_hash: bool,
+    /// Whether the layout has shown an index on exactly these columns.
+    has_index: bool,
 }
 
 impl<'t> TableKey<'t> {
@@ -53,11 +55,15 @@ impl<'t> TableKey<'t> {
             index,
             parts,
             is_hash: false,
+            has_index: false,
         })
     }
 
     pub(super) fn set_layout(&mut self, layout: &IndexLayout) {
+        let names = self.parts.iter().map(|part| &part.column.name);
+        self.has_index = names.eq(&layout.columns);
         self.is_hash = layout.is_hash;
+
         for part in &mut self.parts {
             part.is_descending = layout.descending.contains(&part.column.name);
         }
@@ -94,6 +100,11 @@ impl<'t> TableKey<'t> {
     /// Whether the index finds the range between any two keys.
     pub(super) fn is_fully_ranged(&self) -> bool {
         self.ranged_columns() == self.parts.len()
+    }
+
+    /// Whether the server is known to have an index that finds each key as a range.
+    pub(super) fn has_ranged_index(&self) -> bool {
+        self.has_index && self.is_fully_ranged()
     }
 
     pub(super) fn access(&self) -> KeyAccess {

@@ -7,8 +7,12 @@ use oms_core::{Failure, TableName, TableSchema};
 use super::MysqlSnapshotReader;
 use crate::{
     catalog::{Catalog, ColumnLimits, IndexLayout},
+    connection::Flavor,
     snapshot::table_key::TableKey,
 };
+
+/// For fewer keys, a wrong plan reads too few rows to be worth a query of the catalog.
+const MIN_MISESTIMATED_KEYS: usize = 50;
 
 /// The details that a connection has read, by the names of table and key.
 #[derive(Debug, Default)]
@@ -42,6 +46,22 @@ impl MysqlSnapshotReader {
         let limits = self.catalog().await?.column_limits(table, key.index).await?;
         key.set_limits(&limits);
         self.layouts.limits.insert(name, limits);
+        Ok(key)
+    }
+
+    /// Like [`Self::key_for_lookups`], for a list of `count` keys. MariaDB estimates a row for each key in each partition,
+    /// and then prefers to scan, so a partitioned table's key gets its layout, which lets the query name the index.
+    pub(super) async fn key_for_list<'t>(
+        &mut self,
+        table: &'t TableSchema,
+        count: usize,
+    ) -> Result<TableKey<'t>, Failure> {
+        let mut key = self.key_for_lookups(table).await?;
+
+        let may_scan = self.flavor == Flavor::MariaDb && count >= MIN_MISESTIMATED_KEYS;
+        if may_scan && self.partition_count(&table.name).await? > 1 {
+            self.add_layout(&mut key).await?;
+        }
         Ok(key)
     }
 

@@ -7,7 +7,12 @@ use oms_testbed::{Client, OmsNode};
 use super::workload::Workload;
 use crate::operations::get;
 
-const ROWS_READ: &str = "Handler_read%";
+const ROWS_READ: &str = "LIKE 'Handler_read%'";
+/// `Questions` would count a compound statement as one, and timing decides which transactions become one.
+/// Pings and the steps of a prepared statement are left out.
+const STATEMENTS: &str =
+    "WHERE Variable_name REGEXP '^Com_' AND Variable_name NOT REGEXP '^Com_(admin_commands|stmt_)'";
+const NETWORK_BYTES: &str = "LIKE 'Bytes%'";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum End {
@@ -47,14 +52,14 @@ pub(super) type Counts = BTreeMap<Counter, u64>;
 pub(super) async fn of_server(client: &mut Client, end: End) -> Counts {
     let variables = [
         (Counter::RowsRead(end), ROWS_READ),
-        (Counter::Statements(end), "Questions"),
-        (Counter::NetworkBytes(end), "Bytes%"),
+        (Counter::Statements(end), STATEMENTS),
+        (Counter::NetworkBytes(end), NETWORK_BYTES),
     ];
 
     let mut counts = Counts::new();
-    for (counter, pattern) in variables {
-        let own = status(client, "SESSION", pattern).await;
-        let all = status(client, "GLOBAL", pattern).await;
+    for (counter, filter) in variables {
+        let own = status(client, "SESSION", filter).await;
+        let all = status(client, "GLOBAL", filter).await;
         counts.insert(counter, all - own);
     }
     counts
@@ -67,8 +72,8 @@ pub(super) async fn rows_read_by(client: &mut Client, statements: &[String]) -> 
     status(client, "SESSION", ROWS_READ).await - before
 }
 
-async fn status(client: &mut Client, scope: &str, pattern: &str) -> u64 {
-    let statement = format!("SHOW {scope} STATUS LIKE '{pattern}'");
+async fn status(client: &mut Client, scope: &str, filter: &str) -> u64 {
+    let statement = format!("SHOW {scope} STATUS {filter}");
     let rows = client.query_strings(&statement).await.unwrap();
     rows.iter().map(|row| row[1].parse::<u64>().unwrap()).sum()
 }

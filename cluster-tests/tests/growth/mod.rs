@@ -7,17 +7,9 @@ mod workload;
 
 use oms_testbed::ServerKind;
 
-use counts::{Counter, End};
-use migration::Phase;
 use workload::{Axis, Workload};
 
-fn max_growth(phase: Phase, counter: Counter) -> f64 {
-    match (phase, counter) {
-        // Each chunk's bound is found by bisection, so 1,000 chunks take 15 times the statements of 100.
-        (Phase::Import, Counter::Statements(End::Source)) => 20.0,
-        _ => 15.0,
-    }
-}
+const MAX_GROWTH: f64 = 15.0;
 
 async fn assert_linear(server: ServerKind, axis: Axis, n: usize) {
     let seed = oms_testbed::seed("GROWTH_SEED", 1).unwrap();
@@ -31,7 +23,7 @@ async fn assert_linear(server: ServerKind, axis: Axis, n: usize) {
         let growth = after as f64 / before.max(counter.noise(&workload)) as f64;
         let line = format!("{axis:?}, {phase:?}, {counter:?}: {before} -> {after} ({growth:.1} x)");
         println!("{line}");
-        if growth > max_growth(phase, counter) {
+        if growth > MAX_GROWTH {
             excessive.push(line);
         }
     }

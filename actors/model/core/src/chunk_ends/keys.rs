@@ -1,5 +1,7 @@
 //! Chunk boundaries for arbitrary keys: guesses a key and asks the server for an existing key near it.
 
+use std::collections::VecDeque;
+
 use super::{
     CONFIRMATIONS_TO_TRUST, DIRECT_READ_KEYS, DISTRUST_FACTOR, ESTIMATE_SLACK_ROWS, MAX_OVERSIZE_FACTOR,
     MAX_PROBES, guess::KeyColumnModel,
@@ -8,6 +10,8 @@ use crate::{ChunkRange, Failure, Row, RowBuilder, SnapshotReader, TableSchema, c
 
 /// Consecutive failed searches after which no more keys are guessed.
 const MAX_FAILED_SEARCHES: u32 = 3;
+/// The most keys kept for later searches.
+const MAX_KEYS_AHEAD: usize = 64;
 
 /// Finds the chunk boundaries of a table whose key is not a single integer column.
 ///
@@ -26,6 +30,11 @@ pub(super) struct GeneralKeySplitter {
     proofs: u32,
     /// Searches that have used up their probes since the last one that succeeded.
     failed_searches: u32,
+    /// The bound that the last search found.
+    last_bound: Option<Row>,
+    /// Keys after `last_bound` that were too far for their chunk, nearest first. A search tries them before it guesses,
+    /// so that its cost does not grow with the rest of the table.
+    keys_ahead: VecDeque<Row>,
     /// The server's estimates are wrong, or guesses lead nowhere: keys are read instead.
     reads: bool,
 }
@@ -50,6 +59,8 @@ impl GeneralKeySplitter {
             wanted: 0,
             proofs: 0,
             failed_searches: 0,
+            last_bound: None,
+            keys_ahead: VecDeque::new(),
             reads: false,
         })
     }
@@ -123,6 +134,12 @@ impl GeneralKeySplitter {
         if let Some(after) = after {
             self.learn(after);
         }
+
+        // Only the server orders keys, so those ahead are known to follow the last bound and no other key.
+        if fresh || after.is_none() || self.last_bound.as_ref() != after {
+            self.keys_ahead.clear();
+        }
+
         let found = self.search(
             reader,
             table,
@@ -134,7 +151,10 @@ impl GeneralKeySplitter {
             },
             rows,
         );
-        match found.await? {
+        let found = found.await;
+        self.last_bound = found.as_ref().ok().cloned().flatten();
+
+        match found? {
             Some(end) => Ok(Some(end)),
             None => reader.chunk_end(table, after, rows).await,
         }
@@ -155,6 +175,7 @@ impl GeneralKeySplitter {
             rows: u64::from(after.is_none()),
         };
         let mut on_one_side = 0i32;
+        let mut overshot = false;
         for probe in 0.. {
             if probe == MAX_PROBES {
                 // Bad guesses advance by one key each, so `few` may be very near, whatever its estimate.
@@ -170,14 +191,22 @@ impl GeneralKeySplitter {
                 None | Some(0) => 0.5,
                 Some(between) => (missing / between as f64).min(1.0),
             };
-            let Some(guess) = self.guess(&few.key, &many.key, share)? else {
+            let kept = if overshot {
+                None
+            } else {
+                self.keys_ahead.pop_front()
+            };
+            let key = match kept {
+                Some(key) => Some(key),
+                None => {
+                    self.key_between(reader, table, &few.key, &many.key, share)
+                        .await?
+                }
+            };
+            let Some(key) = key else {
                 break;
             };
-            let Some(key) = reader.key_near(table, &few.key, &many.key, &guess).await? else {
-                // Nothing lies between the two.
-                break;
-            };
-            self.learn(&key);
+
             let range = ChunkRange {
                 after: after.cloned(),
                 through: Some(key.clone()),
@@ -190,6 +219,9 @@ impl GeneralKeySplitter {
                     .saturating_mul(MAX_OVERSIZE_FACTOR)
                     .saturating_add(ESTIMATE_SLACK_ROWS)
             {
+                self.keys_ahead.push_front(key.clone());
+                self.keys_ahead.truncate(MAX_KEYS_AHEAD);
+                overshot = true;
                 many = KnownKey { key, rows: held };
                 on_one_side = on_one_side.max(0) + 1;
             } else if held < rows.div_ceil(2) {
@@ -202,6 +234,26 @@ impl GeneralKeySplitter {
         }
         // Somewhat too few rows are better than another way to look for them.
         Ok((few.rows > rows / 16 && after != Some(&few.key)).then_some(few.key))
+    }
+
+    /// An existing key at about that share of the way between two. `None`: there is none, or no guess.
+    async fn key_between(
+        &mut self,
+        reader: &mut dyn SnapshotReader,
+        table: &TableSchema,
+        low: &Row,
+        high: &Row,
+        share: f64,
+    ) -> Result<Option<Row>, Failure> {
+        let Some(guess) = self.guess(low, high, share)? else {
+            return Ok(None);
+        };
+
+        let key = reader.key_near(table, low, high, &guess).await?;
+        if let Some(key) = &key {
+            self.learn(key);
+        }
+        Ok(key)
     }
 
     /// The beginning of a key that lies between two by that share of the way. `None`: nothing can be said.

@@ -460,3 +460,29 @@ fn guesses_that_do_not_converge_are_given_up() {
     assert!(model.reads >= 10, "{}", model.reads);
     assert!(model.dives <= 100, "{}", model.dives);
 }
+
+/// The statements that split these keys into chunks of 50 rows.
+fn statements_to_split(texts: impl Iterator<Item = String>, estimate: fn(u64, u64) -> u64) -> usize {
+    let keys = texts.map(|text| row([Value::Text(text.as_bytes())]));
+    let mut model = ModelServer::new(keys, |a, b| a.cmp(b));
+    model.estimate = Some(estimate);
+
+    let chunks = chunks(&mut model, &table(&[text_type()]), 50, |_, _| {});
+
+    assert!(ascend(&model, &chunks));
+    model.estimates as usize + model.dives + model.reads
+}
+
+#[test]
+fn a_bound_takes_few_statements_where_guesses_miss() {
+    let clustered = (0..10_000_usize).map(|n| format!("{}-{}", ["a", "b!", "zq"][n % 3], n * n));
+    let statements = statements_to_split(clustered, |rows, _| rows);
+    assert!(statements <= 4 * 200, "{statements} with clustered keys");
+
+    let even = (0..10_000).map(|n| format!("user-{n:07}@example.org"));
+    let statements = statements_to_split(even, |rows, _| if rows > 300 { rows * 5 } else { rows });
+    assert!(
+        statements <= 5 * 200,
+        "{statements} with long ranges overestimated"
+    );
+}

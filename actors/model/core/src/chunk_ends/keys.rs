@@ -12,6 +12,8 @@ use crate::{ChunkRange, Failure, Row, RowBuilder, SnapshotReader, TableSchema, c
 const MAX_FAILED_SEARCHES: u32 = 3;
 /// The most keys kept for later searches.
 const MAX_KEYS_AHEAD: usize = 64;
+/// The greatest factor by which guesses are corrected, in either direction.
+const MAX_CORRECTION: f64 = 8.0;
 
 /// Finds the chunk boundaries of a table whose key is not a single integer column.
 ///
@@ -35,6 +37,9 @@ pub(super) struct GeneralKeySplitter {
     /// Keys after `last_bound` that were too far for their chunk, nearest first. A search tries them before it guesses,
     /// so that its cost does not grow with the rest of the table.
     keys_ahead: VecDeque<Row>,
+    /// The factor on the distance of a search's first guess. InnoDB doubles its estimates of long ranges and counts
+    /// short ones, so plain interpolation would give chunks of half their size.
+    correction: f64,
     /// The server's estimates are wrong, or guesses lead nowhere: keys are read instead.
     reads: bool,
 }
@@ -61,6 +66,7 @@ impl GeneralKeySplitter {
             failed_searches: 0,
             last_bound: None,
             keys_ahead: VecDeque::new(),
+            correction: 1.0,
             reads: false,
         })
     }
@@ -176,6 +182,7 @@ impl GeneralKeySplitter {
         };
         let mut on_one_side = 0i32;
         let mut overshot = false;
+        let mut has_guessed = false;
         for probe in 0.. {
             if probe == MAX_PROBES {
                 // Bad guesses advance by one key each, so `few` may be very near, whatever its estimate.
@@ -185,17 +192,19 @@ impl GeneralKeySplitter {
             }
 
             let missing = rows.saturating_sub(few.rows) as f64;
+            let correction = if has_guessed { 1.0 } else { self.correction };
             let share = match many.rows.checked_sub(few.rows) {
                 // Keys are not spread evenly: the guess would stay near one end for long.
                 _ if on_one_side.abs() >= 2 => 0.5,
                 None | Some(0) => 0.5,
-                Some(between) => (missing / between as f64).min(1.0),
+                Some(between) => (correction * missing / between as f64).min(1.0),
             };
             let kept = if overshot {
                 None
             } else {
                 self.keys_ahead.pop_front()
             };
+            let is_first_guess = kept.is_none() && !has_guessed;
             let key = match kept {
                 Some(key) => Some(key),
                 None => {
@@ -214,6 +223,12 @@ impl GeneralKeySplitter {
             let Some(held) = reader.estimate_rows(table, &range).await? else {
                 return Ok(None);
             };
+
+            if is_first_guess {
+                self.correct_guesses(missing, held.saturating_sub(few.rows));
+                has_guessed = true;
+            }
+
             if held
                 > rows
                     .saturating_mul(MAX_OVERSIZE_FACTOR)
@@ -234,6 +249,12 @@ impl GeneralKeySplitter {
         }
         // Somewhat too few rows are better than another way to look for them.
         Ok((few.rows > rows / 16 && after != Some(&few.key)).then_some(few.key))
+    }
+
+    /// Moves later first guesses toward the wanted size; only halfway, because one chunk may be unlike the next.
+    fn correct_guesses(&mut self, wanted: f64, estimated: u64) {
+        let error = wanted / estimated.max(1) as f64;
+        self.correction = (self.correction * error.sqrt()).clamp(1.0 / MAX_CORRECTION, MAX_CORRECTION);
     }
 
     /// An existing key at about that share of the way between two. `None`: there is none, or no guess.

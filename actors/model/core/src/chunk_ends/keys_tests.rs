@@ -486,3 +486,15 @@ fn a_bound_takes_few_statements_where_guesses_miss() {
         "{statements} with long ranges overestimated"
     );
 }
+
+#[test]
+fn chunks_keep_their_size_where_long_ranges_are_estimated_double() {
+    let keys = (0..10_000).map(|id| row([Value::Int(7), Value::Int(5 * id)]));
+    let mut model = ModelServer::new(keys, |a, b| a.cmp(b));
+    model.estimate = Some(|rows, _| if rows > 300 { rows * 2 } else { rows });
+
+    let chunks = chunks(&mut model, &table(&[number_type(), number_type()]), 50, |_, _| {});
+
+    assert!(ascend(&model, &chunks));
+    assert!((180..=220).contains(&chunks.len()), "{} chunks", chunks.len());
+}

@@ -293,6 +293,14 @@ impl Fixture {
     }
 
     async fn check(&mut self, shape: &KeyShape) {
+        if self.kind == ServerKind::SeekDb {
+            // The plans of earlier shapes would crowd this shape's out of the cache.
+            self.client
+                .query_drop("ALTER SYSTEM FLUSH PLAN CACHE")
+                .await
+                .unwrap();
+        }
+
         let name = shape.name;
         let table = self.create(shape).await;
         let all = self.chunks(&table, &[]).await.concat();

@@ -10,7 +10,7 @@ use oms_proto::v1::{CreateTokenRequest, Project, SwitchStepKind, SwitchStepState
 use oms_testbed::{Client, JoinArguments, OmsNode, Server, ServerKind, ServerOptions};
 
 use super::{
-    LEVEL_8, LEVEL_9, Release, command_line,
+    LEVEL_8, LEVEL_9, LEVEL_10, Release, command_line,
     databases::{ACCOUNT, FixedPorts},
     routes::{WAIT, change, create, id, rows},
     servers::{create_account, load_mysql, save_mysql},
@@ -307,4 +307,10 @@ async fn a_group_table_copies_shards_and_a_switchover_carry_on() {
 async fn the_cluster_of_level_9_carries_on_with_its_groups_history() {
     let lines = Box::pin(open_folders(LEVEL_9)).await;
     LEVEL_9.assert_kept("cluster.txt", &lines);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_cluster_of_level_10_carries_on() {
+    let lines = Box::pin(open_folders(LEVEL_10)).await;
+    LEVEL_10.assert_kept("cluster.txt", &lines);
 }

@@ -9,7 +9,7 @@ use std::process::{Command, Stdio};
 use oms_testbed::{OmsNode, Server, ServerKind, ServerOptions};
 
 use super::{
-    LEVEL_9, Release, command_line,
+    LEVEL_9, LEVEL_10, Release, command_line,
     databases::{ACCOUNT, FixedPorts},
     routes::{change, create, rows},
     servers::{create_account, load_mysql, save_mysql},
@@ -165,4 +165,10 @@ pub(super) async fn open_directories(release: Release) -> BTreeSet<String> {
 async fn directories_of_migrate_and_client_credentials_of_level_9_carry_on() {
     let lines = Box::pin(open_directories(LEVEL_9)).await;
     LEVEL_9.assert_kept("migrate.txt", &lines);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn directories_of_migrate_and_production_marks_of_level_10_carry_on() {
+    let lines = Box::pin(open_directories(LEVEL_10)).await;
+    LEVEL_10.assert_kept("migrate.txt", &lines);
 }

@@ -15,4 +15,4 @@ mod servers;
 mod stored;
 mod topics;
 
-use releases::{LATEST, LEVEL_6, LEVEL_7, LEVEL_8, LEVEL_9, Release};
+use releases::{LATEST, LEVEL_6, LEVEL_7, LEVEL_8, LEVEL_9, LEVEL_10, Release};

@@ -32,8 +32,13 @@ pub(super) const LEVEL_9: Release = Release {
     level: 9,
     first_port: 20_931,
 };
+pub(super) const LEVEL_10: Release = Release {
+    commit: "762d1db9",
+    level: 10,
+    first_port: 20_911,
+};
 /// The release whose fixtures the ignored tests write.
-pub(super) const LATEST: Release = LEVEL_9;
+pub(super) const LATEST: Release = LEVEL_10;
 
 impl Release {
     pub(super) fn fixture(self, name: &str) -> PathBuf {

@@ -10,7 +10,7 @@ use oms_testbed::{OmsNode, Server};
 use serde_json::Value;
 
 use super::{
-    LEVEL_7, LEVEL_8, LEVEL_9, Release, command_line, http,
+    LEVEL_7, LEVEL_8, LEVEL_9, LEVEL_10, Release, command_line, http,
     servers::FixtureServers,
     stored::{pack, unpack},
 };
@@ -305,6 +305,12 @@ pub(super) async fn open_folder(release: Release, expected: &BTreeSet<String>) -
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn every_route_of_level_10_carries_on_and_http_keeps_its_keys() {
+    let lines = Box::pin(open_folder(LEVEL_10, &LEVEL_10.lines("routes.txt"))).await;
+    LEVEL_10.assert_kept("routes.txt", &lines);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn every_route_of_level_9_carries_on_and_http_keeps_its_keys() {
     let lines = Box::pin(open_folder(LEVEL_9, &LEVEL_9.lines("routes.txt"))).await;
     LEVEL_9.assert_kept("routes.txt", &lines);
@@ -328,7 +334,7 @@ async fn an_older_version_is_upgraded_on_every_route_long() {
     let old = std::env::var("OMSNODE_OLD_BIN").expect("deploy/test --long sets OMSNODE_OLD_BIN");
     let folder = tempfile::tempdir().unwrap();
     let data = folder.path().join("node");
-    let servers = Box::pin(FixtureServers::start(LEVEL_9)).await;
+    let servers = Box::pin(FixtureServers::start(LEVEL_10)).await;
     let mut node = OmsNode::start_with(&data, &[("OMSNODE_BIN", &old)])
         .await
         .unwrap();

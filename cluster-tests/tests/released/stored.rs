@@ -10,7 +10,7 @@ use oms_testbed::{OmsNode, ProjectClient, Server, compare_tables};
 
 use super::databases::{FixtureDatabases, PROJECTS, TABLES};
 use super::servers::load_log;
-use super::{LEVEL_6, LEVEL_7, LEVEL_8, LEVEL_9, Release, command_line};
+use super::{LEVEL_6, LEVEL_7, LEVEL_8, LEVEL_9, LEVEL_10, Release, command_line};
 use crate::operations::shell::Shell;
 
 /// The projects whose source was written to before the node was killed.
@@ -227,6 +227,12 @@ async fn level_8_carries_on_and_json_output_keeps_its_keys() {
 async fn level_9_carries_on_and_json_output_keeps_its_keys() {
     LEVEL_9.assert_kept("json.txt", &open_folder(LEVEL_9).await);
     open_backup(LEVEL_9).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn level_10_carries_on_and_json_output_keeps_its_keys() {
+    LEVEL_10.assert_kept("json.txt", &open_folder(LEVEL_10).await);
+    open_backup(LEVEL_10).await;
 }
 
 async fn open_backup(release: Release) {

@@ -9,9 +9,9 @@ mod releases;
 
 use std::collections::BTreeSet;
 
-use releases::{LATEST, LEVEL_6, LEVEL_7, LEVEL_8, LEVEL_9, Release};
+use releases::{LATEST, LEVEL_6, LEVEL_7, LEVEL_8, LEVEL_9, LEVEL_10, Release};
 
-const RELEASES: [Release; 4] = [LEVEL_6, LEVEL_7, LEVEL_8, LEVEL_9];
+const RELEASES: [Release; 5] = [LEVEL_6, LEVEL_7, LEVEL_8, LEVEL_9, LEVEL_10];
 
 /// [`Release::assert_kept`] of every release.
 fn assert_kept(name: &str, now: &BTreeSet<String>) {

@@ -36,7 +36,7 @@ fn text(value: &str) -> String {
 /// As [`oms_core::Sink::records_of_ended`]. The small fence table gives the prefixes of the records' key.
 pub(crate) async fn read_of_ended(session: &mut Session, list: &str) -> Result<Vec<Bytes>, Failure> {
     let sql = format!(
-        "SELECT STRAIGHT_JOIN r.content FROM {} f JOIN {} r ON r.component=f.component AND r.list_name={} \
+        "SELECT r.content FROM {} f JOIN {} r ON r.component=f.component AND r.list_name={} \
          WHERE f.lane={COMPONENT_ROW} AND f.epoch={}",
         session.meta().fence(),
         session.meta().record(),

@@ -7,13 +7,6 @@ use oms_mysql::{
 };
 use oms_schema::{AlterClause, DdlStatement, Flavor, StatementContext};
 
-/// The DDL operations after an SCN. The versions are microseconds of the same clock, given a little before the commit: they only narrow
-/// down what is looked at, by an hour to spare. Definitions of accounts belong to no database, and may hold passwords. Of a database that is
-/// gone (no name) only that counts.
-const OPERATIONS: &str = "SELECT o.ora_rowscn, o.schema_version, IFNULL(d.database_name, ''), o.table_id, o.operation_type, \
-    IFNULL(o.ddl_stmt_str, '') FROM oceanbase.__all_ddl_operation o LEFT JOIN oceanbase.__all_database d \
-    ON d.database_id = o.database_id WHERE o.database_id > 0 AND IFNULL(d.database_name, '') <> 'oceanbase' \
-    AND (d.database_name IS NOT NULL OR o.operation_type = 204)";
 const HOUR_US: u64 = 3_600_000_000;
 const SETTLED_US: u64 = 60_000_000;
 /// The MySQL version with which OceanBase reads versioned comments.
@@ -46,6 +39,22 @@ pub(super) struct DdlOperation {
     pub(super) statement: Option<DdlStatement>,
 }
 
+/// The query for the DDL operations after an SCN. The versions are microseconds of the same clock, given a little before the commit: they
+/// only narrow down what is looked at, by an hour to spare. Definitions of accounts belong to no database, and may hold passwords. Of a
+/// database that is gone (no name) only that counts.
+fn operations_after(scn: u64) -> String {
+    let version = (scn / 1_000).saturating_sub(HOUR_US);
+
+    // OceanBase CE knows `ora_rowscn` only for a table that is no operand of a join.
+    format!(
+        "SELECT o.scn, o.schema_version, IFNULL(d.database_name, ''), o.table_id, o.operation_type, IFNULL(o.ddl_stmt_str, '') \
+         FROM (SELECT h.ora_rowscn AS scn, h.schema_version, h.database_id, h.table_id, h.operation_type, h.ddl_stmt_str \
+         FROM oceanbase.__all_ddl_operation h WHERE h.database_id > 0 AND h.ora_rowscn > {scn} AND h.schema_version > {version}) o \
+         LEFT JOIN oceanbase.__all_database d ON d.database_id = o.database_id \
+         WHERE IFNULL(d.database_name, '') <> 'oceanbase' AND (d.database_name IS NOT NULL OR o.operation_type = 204)"
+    )
+}
+
 /// Reads all DDL after an SCN, in the order in which it took effect.
 ///
 /// # Errors
@@ -55,10 +64,8 @@ pub(super) async fn read(
     behind: u64,
     lower_case: bool,
 ) -> Result<Vec<DdlOperation>, Failure> {
-    let version = (behind / 1_000).saturating_sub(HOUR_US);
-    let query = format!("{OPERATIONS} AND o.ora_rowscn > {behind} AND o.schema_version > {version}");
     let rows: Vec<(u64, u64, String, u64, i64, String)> = conn
-        .query(query)
+        .query(operations_after(behind))
         .await
         .map_err(|e| failure(e, Side::Source).context("DDL statements"))?;
     let mut all: Vec<DdlOperation> = rows

@@ -1,7 +1,8 @@
 //! Builds the SQL queries of a polling cycle. No I/O.
 //!
 //! `n` is a row at the cycle's end, `o` the same row at its start, and `d` a row from the delta scan. The SCN of a
-//! row's last change can be used in conditions, but not in the select list.
+//! row's last change can be used in conditions, but not in the select list. OceanBase CE knows it only for a table that
+//! is no operand of a join.
 
 use std::sync::Arc;
 
@@ -286,16 +287,15 @@ impl DiffScope {
             return None;
         }
         Some(format!(
-            "SELECT {}COUNT(*) FROM {} LEFT JOIN {} ON {} WHERE n.ora_rowscn IN ({}) AND o.{} IS NULL",
+            "SELECT {}COUNT(*) FROM {} LEFT JOIN {} ON {} WHERE o.{} IS NULL",
             if self.is_hidden() {
                 FULL_SCAN_WITH_HIDDEN_KEY
             } else {
                 FULL_SCAN_HINT
             },
-            self.at(b.to, "n"),
+            self.filtered(b.to, &format!("n.ora_rowscn IN ({})", self.left_out)),
             self.before(b.from),
             self.same_identity("n", "o"),
-            self.left_out,
             self.first_identity_column()
         ))
     }
@@ -326,30 +326,52 @@ impl DiffScope {
         }
     }
 
-    /// Rows `n` that changed since the beginning and are there at the end, up to the condition; `join`: what of the beginning
-    /// is wanted beside them.
-    fn changes(&self, b: ScnInterval, join: &str) -> String {
+    /// The rows `n` at an SCN that meet a condition on their `ora_rowscn`, as a derived table.
+    fn filtered(&self, scn: u64, condition: &str) -> String {
+        let named = self.table.columns.iter().map(|column| column.name.as_str());
+        let hidden = self.is_hidden().then_some(HIDDEN_KEY);
+        let columns: Vec<String> = named
+            .chain(hidden)
+            .map(|name| format!("n.{}", quoted(name)))
+            .collect();
+
+        format!(
+            "(SELECT /*+ FULL(n) */ {} FROM {} WHERE {condition}) n",
+            columns.join(", "),
+            self.at(scn, "n")
+        )
+    }
+
+    /// The FROM and WHERE clauses for the rows `n` that changed since the beginning and are there at the end. `join` is the
+    /// kind of their join with the rows `o` of the beginning, and `condition` selects among the pairs.
+    fn changes(&self, b: ScnInterval, join: &str, condition: Option<&str>) -> String {
         let old = format!(
             "{join} JOIN {} ON {}",
             self.before(b.from),
             self.same_identity("n", "o")
         );
-        match self.reading {
-            DiffMethod::Difference => format!(
-                "{} {old} WHERE n.ora_rowscn > {}{}",
-                self.at(b.to, "n"),
-                b.from,
-                self.foreign_write_filter()
-            ),
+        let wanted = self.foreign_write_filter();
+
+        let (rows, conjunction) = match self.reading {
+            DiffMethod::Difference => {
+                let new = self.filtered(b.to, &format!("n.ora_rowscn > {}{wanted}", b.from));
+                (format!("{new} {old}"), "WHERE")
+            }
             // Long values cannot be selected from the scan itself as soon as a row is gone.
-            DiffMethod::Delta => format!(
-                "{} INNER JOIN {} ON {} {old} WHERE d.ora_rowscn > {}{}",
-                self.at(b.to, "d"),
-                self.at(b.to, "n"),
-                self.same_identity("d", "n"),
-                b.from,
-                self.foreign_write_filter()
-            ),
+            DiffMethod::Delta => {
+                let scanned = format!(
+                    "{} INNER JOIN {} ON {} {old} WHERE d.ora_rowscn > {}{wanted}",
+                    self.at(b.to, "d"),
+                    self.at(b.to, "n"),
+                    self.same_identity("d", "n"),
+                    b.from,
+                );
+                (scanned, "AND")
+            }
+        };
+        match condition {
+            Some(condition) => format!("{rows} {conjunction} ({condition})"),
+            None => rows,
         }
     }
 
@@ -418,7 +440,7 @@ impl DiffScope {
             self.first_identity_column(),
             self.moves.as_deref().unwrap_or("FALSE"),
             self.delta_scan_column(),
-            self.changes(b, "LEFT"),
+            self.changes(b, "LEFT", None),
         )
     }
 
@@ -432,7 +454,7 @@ impl DiffScope {
                 self.hint(),
                 image_list(&self.table.columns, "o"),
                 self.delta_scan_column(),
-                self.changes(b, "INNER"),
+                self.changes(b, "INNER", None),
             )
         })
     }
@@ -441,11 +463,11 @@ impl DiffScope {
     pub(super) fn moved_rows(&self, b: ScnInterval) -> Option<String> {
         let moves = self.moves.as_deref().filter(|_| !self.is_new())?;
         Some(format!(
-            "SELECT {}{}{} FROM {} AND ({moves})",
+            "SELECT {}{}{} FROM {}",
             self.hint(),
             image_list(&self.table.columns, "o"),
             self.delta_scan_column(),
-            self.changes(b, "INNER"),
+            self.changes(b, "INNER", Some(moves)),
         ))
     }
 

@@ -41,6 +41,9 @@ fn table(keys: &[(&str, &[Option<usize>])]) -> Arc<TableSchema> {
 }
 
 const B: ScnInterval = ScnInterval { from: 3, to: 9 };
+/// The rows that changed in that interval.
+const CHANGED: &str =
+    "(SELECT /*+ FULL(n) */ n.`a`, n.`b```, n.`c` FROM `d`.`t` AS OF SNAPSHOT 9 n WHERE n.ora_rowscn > 3) n";
 
 #[test]
 fn rows_are_found_by_the_whole_key() {
@@ -56,9 +59,10 @@ fn rows_are_found_by_the_whole_key() {
     assert!(!scope.has_moves());
     assert_eq!(
         scope.changed_rows(B),
-        "SELECT /*+ FULL(n) FULL(o) */ o.`b``` IS NULL, FALSE, n.`a`, n.`b```, n.`c`, o.`a`, o.`b```, o.`c` FROM \
-         `d`.`t` AS OF SNAPSHOT 9 n LEFT JOIN `d`.`t` AS OF SNAPSHOT 3 o ON n.`b``` = o.`b``` AND n.`a` = o.`a` \
-         WHERE n.ora_rowscn > 3"
+        format!(
+            "SELECT /*+ FULL(n) FULL(o) */ o.`b``` IS NULL, FALSE, n.`a`, n.`b```, n.`c`, o.`a`, o.`b```, o.`c` FROM \
+             {CHANGED} LEFT JOIN `d`.`t` AS OF SNAPSHOT 3 o ON n.`b``` = o.`b``` AND n.`a` = o.`a`"
+        )
     );
     assert_eq!(
         scope.deleted_rows(B).unwrap(),
@@ -81,8 +85,10 @@ fn behind_statements_only_kept_partitions_are_compared() {
     let one = scopes_after_ddl(&keyed, &parts, &kept).unwrap().remove(0);
     assert_eq!(
         one.changed_rows(B),
-        "SELECT /*+ FULL(n) FULL(o) */ o.`a` IS NULL, FALSE, n.`a`, n.`b```, n.`c`, o.`a`, o.`b```, o.`c` FROM `d`.`t` AS OF SNAPSHOT 9 n \
-         LEFT JOIN `d`.`t` PARTITION (`p0`, `p1`) AS OF SNAPSHOT 3 o ON n.`a` = o.`a` WHERE n.ora_rowscn > 3"
+        format!(
+            "SELECT /*+ FULL(n) FULL(o) */ o.`a` IS NULL, FALSE, n.`a`, n.`b```, n.`c`, o.`a`, o.`b```, o.`c` FROM \
+             {CHANGED} LEFT JOIN `d`.`t` PARTITION (`p0`, `p1`) AS OF SNAPSHOT 3 o ON n.`a` = o.`a`"
+        )
     );
     assert!(
         one.count_before(3)
@@ -126,13 +132,17 @@ fn images_with_values_beside_the_row_are_asked_for_apart() {
     // Nor may a condition look at such values of both SCNs.
     assert_eq!(
         scope.changed_rows(B),
-        "SELECT /*+ FULL(n) FULL(o) */ o.`a` IS NULL, TRUE, n.`a`, n.`a`, n.`b```, n.`c` FROM `d`.`t` AS OF SNAPSHOT 9 n LEFT JOIN \
-         `d`.`t` AS OF SNAPSHOT 3 o ON n.`a` = o.`a` WHERE n.ora_rowscn > 3 ORDER BY n.`a`"
+        format!(
+            "SELECT /*+ FULL(n) FULL(o) */ o.`a` IS NULL, TRUE, n.`a`, n.`a`, n.`b```, n.`c` FROM \
+             {CHANGED} LEFT JOIN `d`.`t` AS OF SNAPSHOT 3 o ON n.`a` = o.`a` ORDER BY n.`a`"
+        )
     );
     assert_eq!(
         scope.before_images(B).unwrap(),
-        "SELECT /*+ FULL(n) FULL(o) */ n.`a`, o.`a`, o.`b```, o.`c` FROM `d`.`t` AS OF SNAPSHOT 9 n INNER JOIN \
-         `d`.`t` AS OF SNAPSHOT 3 o ON n.`a` = o.`a` WHERE n.ora_rowscn > 3 ORDER BY n.`a`"
+        format!(
+            "SELECT /*+ FULL(n) FULL(o) */ n.`a`, o.`a`, o.`b```, o.`c` FROM \
+             {CHANGED} INNER JOIN `d`.`t` AS OF SNAPSHOT 3 o ON n.`a` = o.`a` ORDER BY n.`a`"
+        )
     );
     with.keys.clear();
     let hidden = scopes(&Arc::new(with), &["p".into()], DiffMethod::Difference)
@@ -181,7 +191,7 @@ fn values_of_other_unique_keys_are_watched() {
         .remove(0);
     let moved = scope.moved_rows(B).unwrap();
     assert!(
-        moved.ends_with("WHERE n.ora_rowscn > 3 AND (NOT (n.`b``` <=> o.`b```) OR NOT (n.`c` <=> o.`c`))"),
+        moved.ends_with("ON n.`a` = o.`a` WHERE (NOT (n.`b``` <=> o.`b```) OR NOT (n.`c` <=> o.`c`))"),
         "{moved}"
     );
     let keys: &[(&str, &[Option<usize>])] = &[("PRIMARY", &[Some(0)]), ("u", &[None])];
@@ -204,8 +214,8 @@ fn tables_without_a_key_are_read_by_partition() {
     );
     assert!(
         changed.ends_with(
-            "FROM `d`.`t` PARTITION (`p1`) AS OF SNAPSHOT 9 n LEFT JOIN `d`.`t` PARTITION (`p1`) AS OF SNAPSHOT 3 o \
-             ON n.`__pk_increment` = o.`__pk_increment` WHERE n.ora_rowscn > 3"
+            "n.`c`, n.`__pk_increment` FROM `d`.`t` PARTITION (`p1`) AS OF SNAPSHOT 9 n WHERE n.ora_rowscn > 3) n \
+             LEFT JOIN `d`.`t` PARTITION (`p1`) AS OF SNAPSHOT 3 o ON n.`__pk_increment` = o.`__pk_increment`"
         ),
         "{changed}"
     );

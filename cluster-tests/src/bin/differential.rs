@@ -20,7 +20,7 @@ struct Arguments {
     /// The first seed
     #[arg(long, default_value_t = 0)]
     from: u64,
-    /// Sources; with --life also postgres
+    /// Sources; with --life also postgres, seekdb and seekdb12
     #[arg(long, value_delimiter = ',', default_value = "mariadb,mysql57,mysql97")]
     #[arg(default_value_if("life", "true", "mariadb"))]
     source: Vec<SourceKind>,
@@ -46,6 +46,9 @@ struct Arguments {
     /// These operations instead of the seed's
     #[arg(long, value_delimiter = ',', requires = "life")]
     operations: Option<Vec<Operation>>,
+    /// From OceanBase, a column of this type in every primary key, instead of the seed's keys; may be repeated
+    #[arg(long, requires = "life")]
+    key_type: Vec<String>,
 }
 
 async fn run_lives(
@@ -58,6 +61,7 @@ async fn run_lives(
         let mut plan = LifeCyclePlan::for_route(seed, route, a.no_restores);
         plan.ddl = a.ddl.unwrap_or(plan.ddl);
         plan.operations = a.operations.clone().unwrap_or(plan.operations);
+        plan.key_types = a.key_type.clone();
         plan
     });
     let print = |report: life::LifeCycleReport| {

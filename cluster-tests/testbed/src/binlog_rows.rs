@@ -22,7 +22,7 @@ pub type NamedRow = BTreeMap<String, String>;
 
 /// Every row that an INSERT or UPDATE has left in the database, with its table, from the start of the binary log.
 ///
-/// Needs `binlog_row_metadata=FULL`. Fails on types other than integers, decimals, strings and ENUM.
+/// Needs `binlog_row_metadata=FULL`. A TIMESTAMP is given as seconds since 1970. Fails on JSON.
 pub async fn binlog_rows(server: &Server, database: &str) -> anyhow::Result<Vec<(String, NamedRow)>> {
     let mut connection = Conn::from_url(format!("{}?prefer_socket=false", server.url())).await?;
     connection.query_drop("SET @mariadb_slave_capability = 4").await?;
@@ -54,34 +54,61 @@ pub async fn binlog_rows(server: &Server, database: &str) -> anyhow::Result<Vec<
 
 fn named(table: &TableMapEvent<'_>, row: &BinlogRow) -> anyhow::Result<NamedRow> {
     let mut enums: Vec<Vec<String>> = Vec::new();
+    let mut sets: Vec<Vec<String>> = Vec::new();
     for field in table.iter_optional_meta() {
-        if let OptionalMetadataField::EnumStrValue(columns) = field? {
-            for members in columns.iter_values() {
-                let members = members?;
-                let labels = members.values().iter().map(|m| m.value().into_owned());
-                enums.push(std::iter::once(String::new()).chain(labels).collect());
+        match field? {
+            OptionalMetadataField::EnumStrValue(columns) => {
+                for members in columns.iter_values() {
+                    let members = members?;
+                    let labels = members.values().iter().map(|m| m.value().into_owned());
+                    enums.push(std::iter::once(String::new()).chain(labels).collect());
+                }
             }
+            OptionalMetadataField::SetStrValue(columns) => {
+                for members in columns.iter_values() {
+                    sets.push(members?.values().iter().map(|m| m.value().into_owned()).collect());
+                }
+            }
+            _ => {}
         }
     }
+
     let mut enums = enums.into_iter();
+    let mut sets = sets.into_iter();
     let mut named = NamedRow::new();
     for (at, column) in row.columns_ref().iter().enumerate() {
-        let is_enum = column.column_type() == ColumnType::MYSQL_TYPE_ENUM;
-        let labels = is_enum.then(|| enums.next().unwrap_or_default());
+        let labels = match column.column_type() {
+            ColumnType::MYSQL_TYPE_ENUM => Some(enums.next().unwrap_or_default()),
+            ColumnType::MYSQL_TYPE_SET => Some(sets.next().unwrap_or_default()),
+            _ => None,
+        };
         let text = match (row.as_ref(at), labels) {
             (Some(BinlogValue::Value(Value::NULL)), _) => "NULL".to_owned(),
             (Some(BinlogValue::Value(Value::Int(index))), Some(labels)) => labels
                 .get(usize::try_from(*index)?)
                 .context("no such ENUM member")?
                 .clone(),
-            (Some(BinlogValue::Value(Value::Int(number))), None) => number.to_string(),
-            (Some(BinlogValue::Value(Value::UInt(number))), None) => number.to_string(),
-            (Some(BinlogValue::Value(Value::Bytes(bytes))), None) => {
-                String::from_utf8_lossy(bytes).into_owned()
-            }
+            (Some(BinlogValue::Value(Value::Bytes(bits))), Some(labels)) => set_members(bits, &labels),
+            (Some(BinlogValue::Value(value)), None) => text(value),
             (other, _) => bail!("column {} has an unsupported value: {other:?}", column.name_str()),
         };
         named.insert(column.name_str().into_owned(), text);
     }
     Ok(named)
+}
+
+fn set_members(bits: &[u8], labels: &[String]) -> String {
+    let is_member = |at: &usize| bits.get(at / 8).is_some_and(|byte| (byte >> (at % 8)) & 1 == 1);
+    let members: Vec<&str> = (0..labels.len())
+        .filter(is_member)
+        .map(|at| labels[at].as_str())
+        .collect();
+    members.join(",")
+}
+
+fn text(value: &Value) -> String {
+    match value {
+        Value::Bytes(bytes) => String::from_utf8_lossy(bytes).into_owned(),
+        other => other.as_sql(true).trim_matches('\'').to_owned(),
+    }
 }

@@ -83,6 +83,7 @@ async fn a_reset_during_the_import_and_a_restore_before_manual_ddl_are_named() {
         ddl: DdlMode::Stop,
         no_restores: false,
         operations: operations.to_vec(),
+        key_types: Vec::new(),
     };
     let plans = vec![
         plan(&[Write, ResetLog, Write]),
@@ -128,6 +129,7 @@ async fn a_migration_to_oceanbase_survives_a_backlog_and_every_restore_long() {
         ddl: DdlMode::Stop,
         no_restores: false,
         operations: events.concat(),
+        key_types: Vec::new(),
     };
     let route = Route {
         destination: DestinationKind::Database(ServerKind::SeekDb),
@@ -190,4 +192,75 @@ async fn a_consumer_has_the_sources_rows_after_other_keys_and_defaults_long() {
         });
         assert_eq!(end_equal(route, plans.collect()).await, [""; 0]);
     }
+}
+
+fn from_oceanbase(source: ServerKind, destination: DestinationKind) -> Route {
+    Route {
+        source: SourceKind::Mysql(source),
+        destination,
+    }
+}
+
+/// A short life whose primary keys begin with these types.
+fn with_key(route: Route, seed: u64, types: &[&str]) -> LifeCyclePlan {
+    use Operation::*;
+    LifeCyclePlan {
+        operations: vec![CatchUp, Write, Write, Write],
+        key_types: types.iter().map(|ty| (*ty).to_owned()).collect(),
+        ..LifeCyclePlan::for_route(seed, route, false)
+    }
+}
+
+/// Each of the first two lives fails if polling joins keys by `=` and `IS NULL`.
+#[tokio::test(flavor = "multi_thread")]
+async fn lives_from_oceanbase_end_equal_with_members_and_zero_dates_in_keys() {
+    use Operation::*;
+    let route = from_oceanbase(ServerKind::SeekDb, Route::MARIADB.destination);
+    let plans = vec![
+        with_key(route, 1, &["ENUM('c','b','a')", "SET('c','a','b')"]),
+        with_key(route, 1, &["DATE"]),
+        LifeCyclePlan {
+            operations: vec![CatchUp, KillNode, Write, Alter, Write, Recopy, Write],
+            ..LifeCyclePlan::for_route(3, route, false)
+        },
+    ];
+    assert_eq!(end_equal(route, plans).await, [""; 0]);
+}
+
+/// Consecutive seeds have both DDL modes, and each format of messages.
+async fn seeded_lives_from_oceanbase(source: ServerKind, destination: DestinationKind, count: u64) {
+    let route = from_oceanbase(source, destination);
+    let first = oms_testbed::seed("LIFE_SEED", 0).unwrap();
+    let seeds = (0..count).map(|number| first.wrapping_add(number));
+    let plans = seeds.map(|seed| LifeCyclePlan::for_route(seed, route, false));
+    end_equal(route, plans.collect()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn seeded_lives_from_oceanbase_to_databases_end_equal_long() {
+    for (source, destination) in [
+        (ServerKind::SeekDb, ServerKind::Mysql84),
+        (ServerKind::SeekDb, ServerKind::SeekDb),
+        (ServerKind::SeekDb12, ServerKind::MariaDb),
+    ] {
+        seeded_lives_from_oceanbase(source, DestinationKind::Database(destination), 2).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn seeded_lives_from_oceanbase_to_kafka_end_equal_long() {
+    seeded_lives_from_oceanbase(ServerKind::SeekDb, DestinationKind::Kafka, 3).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_life_from_oceanbase_reconciles_after_ddl_and_switches_over_and_back_long() {
+    use Operation::*;
+    let route = from_oceanbase(ServerKind::SeekDb, DestinationKind::Database(ServerKind::SeekDb));
+    let plan = LifeCyclePlan {
+        ddl: DdlMode::Stop,
+        operations: vec![CatchUp, Write, MoveColumn, Write, SwitchOverAndBack],
+        ..with_key(route, 0, &["DATE", "ENUM('c','b','a')"])
+    };
+    let stops = end_equal(route, vec![plan]).await;
+    assert!(stops.iter().any(|stop| stop == "OMS-SRC-0019"), "{stops:?}");
 }

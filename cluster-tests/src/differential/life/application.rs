@@ -2,7 +2,11 @@
 //! oracle.
 
 use super::{
-    DdlMode, postgres_ddl::adds_label, project::LifeCycleRun, session::Session, stops::StopCause,
+    DdlMode,
+    postgres_ddl::adds_label,
+    project::LifeCycleRun,
+    session::{NOT_STRICT, Session},
+    stops::StopCause,
     workload::DdlKind,
 };
 use crate::differential::catalog::Table;
@@ -24,12 +28,42 @@ impl LifeCycleRun<'_> {
         self.judge.record(session).await
     }
 
+    /// From OceanBase, gives the tables their first rows.
+    async fn fill_empty_tables(&mut self) -> anyhow::Result<()> {
+        if !self.route.is_from_oceanbase() {
+            return Ok(());
+        }
+
+        let mut session = self.source.session().await?;
+        session.execute(NOT_STRICT).await?;
+        let content = session.content().await?;
+        for table in session.tables().await? {
+            if content.get(&table.name).is_some_and(Vec::is_empty) {
+                let insert = self.workload.first_rows(&table);
+                self.in_session(&mut session, &insert).await?;
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) async fn create_table(&mut self) -> anyhow::Result<()> {
+        let create = self.workload.create_table();
+        self.at_source(&create).await?;
+        self.fill_empty_tables().await
+    }
+
     /// Runs some transactions on the database that the application uses.
     pub(super) async fn write(&mut self) -> anyhow::Result<()> {
         let (side, mut session) = match self.is_switched_over {
             true => ("destination", Session::mysql(self.destination.database()?).await?),
             false => ("source", self.source.session().await?),
         };
+        if self.route.is_from_oceanbase() {
+            session.execute(NOT_STRICT).await?;
+        }
+        // Polling never sees the rows inside a transaction.
+        let is_polled = self.route.is_from_oceanbase() && !self.is_switched_over;
+
         let tables = session.tables().await?;
         for (statements, commits) in self.workload.transactions(&tables, session.dialect()) {
             let end = if commits { "COMMIT" } else { "ROLLBACK" };
@@ -38,9 +72,12 @@ impl LifeCycleRun<'_> {
             session.execute("BEGIN").await?;
             for statement in statements {
                 session.execute(&statement).await?;
-                if commits {
+                if commits && !is_polled {
                     self.judge.record(&mut session).await?;
                 }
+            }
+            if commits && is_polled {
+                self.judge.record(&mut session).await?;
             }
             session.execute(end).await?;
         }
@@ -56,6 +93,7 @@ impl LifeCycleRun<'_> {
         }
         if self.ddl == DdlMode::Stop {
             self.causes.insert(StopCause::ManualDdl);
+            self.end_reconciling().await?;
         }
         let tables = self.source_tables().await?;
         let statement = self.workload.ddl(kind, &tables);
@@ -64,8 +102,11 @@ impl LifeCycleRun<'_> {
         } else {
             self.at_source(&statement).await?;
         }
+        if self.route.is_from_oceanbase() {
+            self.judge.apply_to_earlier_rows(&statement);
+        }
         self.source_ddl.push(statement);
-        Ok(())
+        self.fill_empty_tables().await
     }
 
     /// Runs DDL in one transaction with changes of rows before and after it.

@@ -11,13 +11,16 @@ use super::{
     session::{Dialect, Session},
 };
 
-/// Begins the names of the tables that only get DDL.
+/// Begins the names of the tables that the workload does not write.
 pub(super) const PREFIX: &str = "k_";
 
 const TABLES: [&str; 2] = [
     "CREATE TABLE IF NOT EXISTS k_parent (id INT PRIMARY KEY, v VARCHAR(9))",
     "CREATE TABLE IF NOT EXISTS k_child (id INT PRIMARY KEY, p INT, n INT DEFAULT 1, v VARCHAR(9), CONSTRAINT f FOREIGN KEY (p) REFERENCES k_parent (id) ON DELETE CASCADE)",
 ];
+
+/// seekdb does not report that an index of an empty table is complete, so polling would wait a minute for it.
+const FIRST_ROW: &str = "INSERT IGNORE INTO k_child (id, n, v) VALUES (1, NULL, 'v')";
 
 /// Clauses for `k_child`. A server refuses those of other dialects, and those that do not fit the table.
 const CLAUSES: [&str; 12] = [
@@ -35,13 +38,19 @@ const CLAUSES: [&str; 12] = [
     "ADD COLUMN w VARCHAR(9) DEFAULT 'w'",
 ];
 
+const STANDARD_KEYS: &str = "SELECT k.table_name, c.constraint_type, k.column_name FROM information_schema.key_column_usage k \
+    JOIN information_schema.table_constraints c USING (constraint_schema, constraint_name, table_name) WHERE";
+/// With prefixes, for which the standard view of OceanBase shows a hidden column.
+const MYSQL_KEYS: &str = "SELECT table_name, IF(index_name = 'PRIMARY', 'PRIMARY KEY', 'UNIQUE'), column_name, sub_part \
+    FROM information_schema.statistics k WHERE non_unique = 0 AND";
+
 /// One line for each column, each column of a key, and each foreign key.
-async fn catalog(session: &mut Session, has_collations: bool) -> anyhow::Result<BTreeSet<String>> {
+async fn catalog(session: &mut Session, is_mysql_family: bool) -> anyhow::Result<BTreeSet<String>> {
     let mut lines = BTreeSet::new();
     let own = session
         .rows(&format!(
             "SELECT {} FROM information_schema.schemata WHERE schema_name = '{NAME}'",
-            if has_collations {
+            if is_mysql_family {
                 "default_collation_name"
             } else {
                 "'-'"
@@ -49,16 +58,18 @@ async fn catalog(session: &mut Session, has_collations: bool) -> anyhow::Result<
         ))
         .await?
         .concat();
-    let collation = if has_collations { "collation_name" } else { "''" };
-    let keys = "information_schema.key_column_usage k JOIN information_schema.table_constraints c USING (constraint_schema, constraint_name, table_name)";
+    let collation = if is_mysql_family { "collation_name" } else { "''" };
+    let keys = if is_mysql_family {
+        MYSQL_KEYS
+    } else {
+        STANDARD_KEYS
+    };
     let references = "information_schema.key_column_usage k JOIN information_schema.referential_constraints r USING (constraint_schema, constraint_name)";
     for query in [
         format!(
             "SELECT table_name, column_name, is_nullable, COALESCE(column_default, 'NULL'), {collation} FROM information_schema.columns WHERE table_schema = '{NAME}'"
         ),
-        format!(
-            "SELECT k.table_name, c.constraint_type, k.column_name FROM {keys} WHERE k.table_schema = '{NAME}'"
-        ),
+        format!("{keys} k.table_schema = '{NAME}'"),
         format!(
             "SELECT k.table_name, k.column_name, r.delete_rule, r.update_rule FROM {references} WHERE k.table_schema = '{NAME}'"
         ),
@@ -90,13 +101,18 @@ impl LifeCycleRun<'_> {
             false => self.source.session().await?,
         };
         let clauses: Vec<_> = (0..6).filter_map(|_| CLAUSES.choose(&mut self.timing)).collect();
-        for statement in TABLES.map(str::to_owned).into_iter().chain(
+        let mut statements = TABLES.map(str::to_owned).to_vec();
+        statements.extend(self.route.is_from_oceanbase().then(|| FIRST_ROW.to_owned()));
+        statements.extend(
             clauses
                 .iter()
                 .map(|clause| format!("ALTER TABLE k_child {clause}")),
-        ) {
+        );
+
+        for statement in statements {
             if session.execute(&statement).await.is_ok() {
                 self.trace.add(format!("application> {statement};"));
+                self.judge.record(&mut session).await?;
             }
         }
         Ok(())
@@ -107,10 +123,10 @@ impl LifeCycleRun<'_> {
             self.source.session().await?,
             Session::mysql(self.destination.database()?).await?,
         );
-        let has_collations = source.dialect() == Dialect::Mysql;
+        let is_mysql_family = source.dialect() == Dialect::Mysql;
         let (ours, theirs) = (
-            catalog(&mut source, has_collations).await?,
-            catalog(&mut destination, has_collations).await?,
+            catalog(&mut source, is_mysql_family).await?,
+            catalog(&mut destination, is_mysql_family).await?,
         );
         ensure!(
             ours == theirs,

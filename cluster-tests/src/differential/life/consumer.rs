@@ -2,17 +2,16 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
 use oms_testbed::NamedRow;
 use rand::{Rng, rngs::StdRng};
 
 use super::{
+    ddl_effect::DdlEffect,
     judge::RowsByTable,
     message::{Effect, Message},
+    workload::is_key,
 };
-
-/// The key of every table that goes to Kafka.
-pub(super) const KEY: &str = "id";
 
 /// A row with the columns of its last message, and the partition by which that came.
 struct ConsumedRow {
@@ -22,10 +21,12 @@ struct ConsumedRow {
 
 /// The rows of each table by their key.
 #[derive(Default)]
-pub(super) struct Consumer(BTreeMap<String, BTreeMap<String, ConsumedRow>>);
+pub(super) struct Consumer(BTreeMap<String, BTreeMap<Vec<String>, ConsumedRow>>);
 
-fn key(row: &NamedRow) -> anyhow::Result<String> {
-    row.get(KEY).cloned().context("the row has no key")
+/// The values of the row's key. Every table that goes to Kafka has one.
+pub(super) fn key(row: &NamedRow) -> Vec<String> {
+    let columns = row.iter().filter(|(name, _)| is_key(name));
+    columns.map(|(_, value)| value.clone()).collect()
 }
 
 /// The messages in one of the orders that Kafka allows: runs of random length from random partitions.
@@ -68,11 +69,13 @@ impl Consumer {
 
         match &message.effect {
             Effect::Change { before, after } => {
+                let has_key = |row: &NamedRow| row.contains_key("id");
+                ensure!(before.iter().chain(after).all(has_key), "the row has no key");
                 if let Some(before) = before {
-                    rows.remove(&key(before)?);
+                    rows.remove(&key(before));
                 }
                 if let Some(columns) = after.clone() {
-                    rows.insert(key(&columns)?, ConsumedRow { partition, columns });
+                    rows.insert(key(&columns), ConsumedRow { partition, columns });
                 }
             }
             Effect::Truncate => rows.retain(|_, row| row.partition != partition),
@@ -83,25 +86,22 @@ impl Consumer {
 
     /// A statement comes by every partition, and concerns the rows that came by the same.
     fn apply_ddl(&mut self, message: &Message, statement: &str) {
-        let tokens: Vec<&str> = statement.split_whitespace().collect();
-
-        if let ["RENAME", "TABLE", old, "TO", new] = tokens.as_slice() {
-            let rows = self.0.entry((*old).to_owned()).or_default();
-            let (renamed, others): (BTreeMap<_, _>, _) = std::mem::take(rows)
-                .into_iter()
-                .partition(|(_, row)| row.partition == message.partition);
-            *rows = others;
-            self.0.entry((*new).to_owned()).or_default().extend(renamed);
-            return;
-        }
-
-        let clause = tokens
-            .iter()
-            .position(|token| *token == message.table)
-            .map(|at| &tokens[at + 1..]);
-        let rows = self.0.entry(message.table.clone()).or_default().values_mut();
-        for row in rows.filter(|row| row.partition == message.partition) {
-            alter(&mut row.columns, clause.unwrap_or_default());
+        match DdlEffect::of(statement) {
+            Some(DdlEffect::RenameTable { old, new }) => {
+                let rows = self.0.entry(old).or_default();
+                let (renamed, others): (BTreeMap<_, _>, _) = std::mem::take(rows)
+                    .into_iter()
+                    .partition(|(_, row)| row.partition == message.partition);
+                *rows = others;
+                self.0.entry(new).or_default().extend(renamed);
+            }
+            Some(DdlEffect::Alter { table, column }) => {
+                let rows = self.0.entry(table).or_default().values_mut();
+                for row in rows.filter(|row| row.partition == message.partition) {
+                    column.apply(&mut row.columns);
+                }
+            }
+            None => {}
         }
     }
 
@@ -121,21 +121,6 @@ impl Consumer {
             content.insert(table, rows);
         }
         content
-    }
-}
-
-/// Applies the clause of an ALTER TABLE to a row.
-fn alter(row: &mut NamedRow, clause: &[&str]) {
-    match clause {
-        ["CHANGE", old, new, ..] => {
-            if let Some(value) = row.remove(*old) {
-                row.insert((*new).to_owned(), value);
-            }
-        }
-        ["ADD", "COLUMN", name, "INT", "NOT", "NULL", "DEFAULT", "0", ..] => {
-            row.entry((*name).to_owned()).or_insert_with(|| "0".to_owned());
-        }
-        _ => {}
     }
 }
 

@@ -3,13 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::ensure;
-use oms_testbed::{Client, NamedRow, Server, ServerKind, binlog_rows};
+use oms_testbed::{Client, NamedRow, Server, ServerKind, TestbedError, binlog_rows};
 use rand::{SeedableRng, rngs::StdRng};
 
 use super::{
     NAME,
-    consumer::{Consumer, KEY},
+    consumer::{Consumer, key},
+    ddl_effect::DdlEffect,
     destination::Destination,
+    key_values::{Encoding, normalized},
     message::{Effect, Message},
     session::Session,
     topic::{TopicFormat, Topics},
@@ -34,7 +36,8 @@ fn is_shadow(table: &str) -> bool {
 }
 
 /// The rows of the test's database as the session sees them.
-pub(super) async fn content(session: &mut Client) -> oms_testbed::Result<RowsByTable> {
+pub(super) async fn content(session: &mut Client) -> anyhow::Result<RowsByTable> {
+    session.query_drop("SET time_zone = '+00:00'").await?;
     let mut content = RowsByTable::new();
     for table in session
         .query_strings(&format!("SHOW TABLES FROM {NAME}"))
@@ -44,9 +47,13 @@ pub(super) async fn content(session: &mut Client) -> oms_testbed::Result<RowsByT
         if is_shadow(&table) {
             continue;
         }
-        let mut rows = session
+        let read = session
             .query_named(&format!("SELECT * FROM {NAME}.{table}"))
             .await?;
+        let mut rows = Vec::new();
+        for row in read {
+            rows.push(normalized(row, Encoding::Query)?);
+        }
         rows.sort();
         content.insert(table, rows);
     }
@@ -69,6 +76,14 @@ fn rows(content: RowsByTable) -> impl Iterator<Item = (String, NamedRow)> {
     content
         .into_iter()
         .flat_map(|(table, rows)| rows.into_iter().map(move |row| (table.clone(), row)))
+}
+
+/// Every new row in the server's binary log, with its table.
+async fn logged_rows(server: &Server) -> anyhow::Result<Vec<(String, NamedRow)>> {
+    let logged = Box::pin(binlog_rows(server, NAME)).await?.into_iter();
+    logged
+        .map(|(table, row)| Ok((table, normalized(row, Encoding::BinaryLog)?)))
+        .collect()
 }
 
 /// Every old and new row in the messages, with its table.
@@ -114,6 +129,30 @@ impl ContentOracle {
         Ok(())
     }
 
+    /// Polling emits DDL before the changes of its cycle, so the statement may meet earlier versions of the table's rows.
+    pub(super) fn apply_to_earlier_rows(&mut self, statement: &str) {
+        let mut changed = Vec::new();
+        // The workload's only computed default.
+        match DdlEffect::of(&statement.replace("(1 - 1)", "0")) {
+            Some(DdlEffect::RenameTable { old, new }) => {
+                changed.extend(self.rows_of(&old).map(|row| (new.clone(), row)));
+            }
+            Some(DdlEffect::Alter { table, column }) => {
+                for mut row in self.rows_of(&table) {
+                    column.apply(&mut row);
+                    changed.push((table.clone(), row));
+                }
+            }
+            None => {}
+        }
+        self.committed.extend(changed);
+    }
+
+    fn rows_of(&self, table: &str) -> impl Iterator<Item = NamedRow> {
+        let committed = self.committed.iter().filter(move |(name, _)| name == table);
+        committed.map(|(_, row)| row.clone())
+    }
+
     /// Rule 1, for the rows that a database has now. A topic keeps every row until [`Self::check_log`].
     pub(super) async fn check_rows(&self, destination: &Destination) -> anyhow::Result<()> {
         let Destination::Database(server) = destination else {
@@ -122,7 +161,8 @@ impl ContentOracle {
         match content(&mut server.client().await?).await {
             Err(error)
                 if error
-                    .server_code()
+                    .downcast_ref()
+                    .and_then(TestbedError::server_code)
                     .is_some_and(|code| CONCURRENT_DDL.contains(&code)) =>
             {
                 Ok(())
@@ -136,7 +176,7 @@ impl ContentOracle {
     pub(super) async fn check_log(&self, destination: &Destination) -> anyhow::Result<Option<usize>> {
         let mut written = match destination {
             Destination::Database(server) if !logs_column_names(server.kind()) => return Ok(None),
-            Destination::Database(server) => Box::pin(binlog_rows(server, NAME)).await?,
+            Destination::Database(server) => logged_rows(server).await?,
             Destination::Kafka(topic) => row_images(topic.messages().await?),
         };
         written.retain(|(table, _)| !is_shadow(table));
@@ -210,7 +250,7 @@ pub(super) async fn check_deletes(present: &RowsByTable, destination: &Destinati
         {
             let mut rows = present.get(&message.table).into_iter().flatten();
             ensure!(
-                rows.all(|row| row.get(KEY) != deleted.get(KEY)),
+                rows.all(|row| key(row) != key(deleted)),
                 "rule 6: a row that exists was deleted by {message:?}"
             );
         }

@@ -7,7 +7,10 @@ use apache_avro::{Schema, reader::datum::GenericDatumReader};
 use oms_testbed::{NamedRow, SchemaRegistry};
 use serde_json::Value;
 
-use super::topic::TopicFormat;
+use super::{
+    key_values::{Encoding, normalized},
+    topic::TopicFormat,
+};
 
 /// What a message tells a consumer.
 #[derive(Clone, Debug)]
@@ -79,9 +82,11 @@ impl<'r> MessageDecoder<'r> {
 fn of_default(message: &Value) -> anyhow::Result<(String, Effect)> {
     let metadata = &message["allMetaData"];
     let effect = match (message["recordType"].as_str(), metadata["ddlType"].as_str()) {
-        (Some("ROW" | "INSERT" | "UPDATE" | "DELETE"), _) => {
-            change(&message["prevStruct"], &message["postStruct"])
-        }
+        (Some("ROW" | "INSERT" | "UPDATE" | "DELETE"), _) => change(
+            &message["prevStruct"],
+            &message["postStruct"],
+            Encoding::DefaultMessage,
+        )?,
         (Some("DDL"), Some("TRUNCATE_TABLE" | "DROP_TABLE")) => Effect::Truncate,
         (Some("DDL"), _) => Effect::Statement(text(&message["postStruct"]["ddl"])),
         _ => bail!("unknown record type in {message}"),
@@ -91,18 +96,21 @@ fn of_default(message: &Value) -> anyhow::Result<(String, Effect)> {
 
 fn of_debezium(envelope: &Value) -> anyhow::Result<(String, Effect)> {
     let effect = match envelope["op"].as_str() {
-        Some("r" | "c" | "u" | "d") => change(&envelope["before"], &envelope["after"]),
+        Some("r" | "c" | "u" | "d") => {
+            change(&envelope["before"], &envelope["after"], Encoding::DebeziumMessage)?
+        }
         Some("t") => Effect::Truncate,
         _ => bail!("unknown operation in {envelope}"),
     };
     Ok((text(&envelope["source"]["table"]), effect))
 }
 
-fn change(before: &Value, after: &Value) -> Effect {
-    Effect::Change {
-        before: image(before),
-        after: image(after),
-    }
+fn change(before: &Value, after: &Value, encoding: Encoding) -> anyhow::Result<Effect> {
+    let row = |member| image(member).map(|row| normalized(row, encoding)).transpose();
+    Ok(Effect::Change {
+        before: row(before)?,
+        after: row(after)?,
+    })
 }
 
 fn image(member: &Value) -> Option<NamedRow> {

@@ -108,11 +108,12 @@ impl Operation {
             | BackUpMetadata
             | RestoreMetadata
             | MoveSourceAddress
-            | MoveDestinationAddress => route.is_mysql_family() && !no_restores,
+            | MoveDestinationAddress => route.is_mysql_family() && !route.is_from_oceanbase() && !no_restores,
             SwitchOverWithReverse | SwitchOverAndBack => route.is_mysql_family(),
-            // MySQL 5.7 has no default of a TEXT column.
+            // MySQL 5.7 and OceanBase have no default of a TEXT column.
             LockDuringCopy | SwitchOverAndLeave => {
                 !route.is_to_kafka()
+                    && !route.is_from_oceanbase()
                     && route.source != SourceKind::Mysql(ServerKind::Mysql57)
                     && route.destination != DestinationKind::Database(ServerKind::Mysql57)
             }
@@ -182,6 +183,8 @@ pub struct LifeCyclePlan {
     pub no_restores: bool,
     /// Performed in order, from the start of the full import on.
     pub operations: Vec<Operation>,
+    /// The types before `id` in the primary key of every table. Empty: the seed decides the keys.
+    pub key_types: Vec<String>,
 }
 
 impl LifeCyclePlan {
@@ -190,7 +193,7 @@ impl LifeCyclePlan {
         Self::for_route(seed, Route::MARIADB, false)
     }
 
-    /// The plan of a seed, made of the episodes that the route can perform. Only plans with restores run under `stop`.
+    /// The plan of a seed, made of the episodes that the route can perform. Even ones run under `stop`, if that is possible.
     pub fn for_route(seed: u64, route: Route, no_restores: bool) -> Self {
         let is_possible = |operation: Operation| operation.is_possible(route, no_restores);
         let has_restores = is_possible(Operation::RestoreMetadata);
@@ -201,7 +204,9 @@ impl LifeCyclePlan {
         let mut episodes: Vec<&[Operation]> = (0..count)
             .filter_map(|_| Some(possible.choose_weighted(&mut random, |e| e.0).ok()?.1))
             .collect();
-        let switches_over = random.random_bool(0.25) && is_possible(Operation::SwitchOver);
+        // Lives from other sources may also end with `SwitchOverAndLeave`.
+        let switchover_share = if route.is_from_oceanbase() { 0.45 } else { 0.25 };
+        let switches_over = random.random_bool(switchover_share) && is_possible(Operation::SwitchOver);
         if switches_over && has_restores {
             episodes.push(&[Operation::BackUpMetadata]);
         }
@@ -237,7 +242,7 @@ impl LifeCyclePlan {
             operations.extend(random.random_bool(0.4).then_some(Operation::LockDuringCopy));
             operations.push(Operation::SwitchOverAndLeave);
         }
-        let ddl = if has_restores && seed.is_multiple_of(2) {
+        let ddl = if allows_manual_ddl(route, no_restores) && seed.is_multiple_of(2) {
             DdlMode::Stop
         } else {
             DdlMode::Follow
@@ -247,6 +252,7 @@ impl LifeCyclePlan {
             ddl,
             no_restores,
             operations,
+            key_types: Vec::new(),
         }
     }
 
@@ -259,8 +265,12 @@ impl LifeCyclePlan {
     /// Fails if a life on the route cannot follow the plan.
     pub(super) fn check(&self, route: Route) -> anyhow::Result<()> {
         ensure!(
-            self.ddl == DdlMode::Follow || (route.is_mysql_family() && !self.no_restores),
+            self.ddl == DdlMode::Follow || allows_manual_ddl(route, self.no_restores),
             "only --ddl follow is possible: {route} {self}"
+        );
+        ensure!(
+            self.key_types.is_empty() || route.is_from_oceanbase(),
+            "--key-type needs OceanBase as the source: {route} {self}"
         );
         for operation in &self.operations {
             ensure!(
@@ -270,6 +280,10 @@ impl LifeCyclePlan {
         }
         Ok(())
     }
+}
+
+fn allows_manual_ddl(route: Route, no_restores: bool) -> bool {
+    route.is_mysql_family() && !no_restores
 }
 
 /// The options of `deploy/differential --life` that repeat the plan.
@@ -284,7 +298,10 @@ impl fmt::Display for LifeCyclePlan {
             if self.no_restores { " --no-restores" } else { "" },
             ddl.get_name(),
             operations.join(",")
-        )
+        )?;
+        self.key_types
+            .iter()
+            .try_for_each(|ty| write!(f, " --key-type \"{ty}\""))
     }
 }
 

@@ -21,7 +21,7 @@ use super::{
     backup::{DestinationBackup, DiskSnapshot},
     destination::Destination,
     judge::{ContentOracle, check_destination, check_topics},
-    session::Session,
+    session::{NOT_STRICT, Session},
     source::Source,
     stops::{NoWayOut, StopCause, parked_table},
     trace::OperationLog,
@@ -77,6 +77,8 @@ pub(super) struct LifeCycleRun<'s> {
     /// If the metadata's backup was taken during a copy, the length of [`LifeCycleRun::source_ddl`] at that time.
     pub(super) backup_during_copy: Option<usize>,
     pub(super) is_switched_over: bool,
+    /// The way out of a stop has set `lost_changes: reconcile`.
+    pub(super) is_reconciling: bool,
     /// The next stop may date from before a restore, so its DDL may not be due at the destination.
     pub(super) is_stop_stale: bool,
     /// Decides timing only, so that the statements of a seed are always the same.
@@ -137,9 +139,10 @@ impl<'s> LifeCycleRun<'s> {
             is_copying: true,
             backup_during_copy: None,
             is_switched_over: false,
+            is_reconciling: false,
             is_stop_stale: false,
             timing: StdRng::seed_from_u64(plan.seed),
-            workload: Workload::new(plan.seed, route),
+            workload: Workload::new(plan, route),
             directory,
         })
     }
@@ -188,8 +191,7 @@ impl<'s> LifeCycleRun<'s> {
 
     async fn launch(&mut self, plan: &LifeCyclePlan) -> anyhow::Result<()> {
         for _ in 0..2 {
-            let create = self.workload.create_table();
-            self.at_source(&create).await?;
+            self.create_table().await?;
             self.write().await?;
         }
         if plan.has_any(&[Operation::MoveSourceAddress, Operation::MoveDestinationAddress]) {
@@ -243,6 +245,9 @@ impl<'s> LifeCycleRun<'s> {
     pub(super) async fn at_destination(&mut self, statement: &str) -> anyhow::Result<()> {
         self.trace.add(format!("destination> {statement};"));
         let mut session = Session::mysql(self.destination.database()?).await?;
+        if self.route.is_from_oceanbase() {
+            session.execute(NOT_STRICT).await?;
+        }
         session.execute(statement).await
     }
 

@@ -7,7 +7,7 @@ use oms_testbed::ServerKind;
 /// The kind of a source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SourceKind {
-    /// MySQL or MariaDB.
+    /// MySQL, MariaDB or OceanBase.
     Mysql(ServerKind),
     /// PostgreSQL.
     Postgres,
@@ -40,6 +40,11 @@ impl Route {
 
     pub(super) fn is_from_postgres(self) -> bool {
         self.source == SourceKind::Postgres
+    }
+
+    /// Whether the source is OceanBase, which is polled.
+    pub(super) fn is_from_oceanbase(self) -> bool {
+        matches!(self.source, SourceKind::Mysql(kind) if kind.is_oceanbase())
     }
 
     pub(super) fn is_to_kafka(self) -> bool {

@@ -2,11 +2,10 @@
 
 use std::{cell::RefCell, fmt};
 
-use anyhow::ensure;
 use futures::future::try_join_all;
 
 use super::{
-    LifeCyclePlan, Route, SourceKind, destination::Destination, project::LifeCycleRun, source::Source,
+    LifeCyclePlan, Route, destination::Destination, project::LifeCycleRun, source::Source,
     topic::KafkaServers,
 };
 
@@ -63,8 +62,6 @@ pub async fn run(
     jobs: usize,
     report: impl FnMut(LifeCycleReport),
 ) -> anyhow::Result<()> {
-    let is_from_oceanbase = matches!(route.source, SourceKind::Mysql(kind) if kind.is_oceanbase());
-    ensure!(!is_from_oceanbase, "a life needs a source with a log");
     let broker = match route.is_to_kafka() {
         true => Some(Box::pin(KafkaServers::start()).await?),
         false => None,

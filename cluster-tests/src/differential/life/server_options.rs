@@ -4,6 +4,10 @@ use oms_testbed::{ServerKind, ServerOptions};
 
 /// Options that make snapshots and restarts cheap.
 pub(super) fn small(kind: ServerKind, options: ServerOptions) -> ServerOptions {
+    if kind.is_oceanbase() {
+        return options;
+    }
+
     // A frozen process must have no write in flight.
     let options = options
         .set("innodb_use_native_aio", "0")

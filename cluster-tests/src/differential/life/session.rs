@@ -21,6 +21,9 @@ const POSTGRES_COLUMNS: &str = "
     WHERE n.nspname = current_schema() AND c.relkind = 'r' AND a.attnum > 0 AND NOT a.attisdropped
     ORDER BY c.relname, a.attnum";
 
+/// Lets a session write generated keys, which may exceed their type or be the zero date.
+pub(super) const NOT_STRICT: &str = "SET sql_mode = ''";
+
 /// Rule 3, with room for a busy machine.
 const LONGEST_WAIT: Duration = Duration::from_secs(30);
 
@@ -89,7 +92,7 @@ impl Session {
     /// The rows as the session sees them.
     pub(super) async fn content(&mut self) -> anyhow::Result<RowsByTable> {
         match self {
-            Self::Mysql(client) => Ok(content(client).await?),
+            Self::Mysql(client) => content(client).await,
             Self::Postgres(client) => postgres_content(client).await,
         }
     }

@@ -64,6 +64,7 @@ impl Source {
     pub(super) async fn crash(&mut self) -> anyhow::Result<()> {
         match self {
             Self::Mysql(server) => {
+                server.settled().await?;
                 server.kill()?;
                 Box::pin(server.restart()).await?;
             }

@@ -69,6 +69,7 @@ enum WayOut {
     Resume,
     AcceptDestination,
     ApplyDdl,
+    Reconcile,
     RecopyAll,
     RemoveTables,
     RebuildTables,
@@ -101,6 +102,7 @@ const STOPS: &[(&str, &[StopCause], WayOut)] = {
         ("OMS-SRC-0008", &[SourceWentBack], RecopyAll),
         ("OMS-SRC-0011", &[DdlDuringCopy], RecopyAll),
         ("OMS-SRC-0014", &[SourceWentBack], RecopyAll),
+        ("OMS-SRC-0019", &[ManualDdl], Reconcile),
         ("OMS-SRC-0035", &[SourceWentBack], RecopyAll),
         ("OMS-SRC-0042", &[AddressMoved], Resume),
     ]
@@ -177,6 +179,7 @@ impl LifeCycleRun<'_> {
             WayOut::Resume => self.command("project resume life").await,
             WayOut::AcceptDestination => self.command("project resume life --accept-destination").await,
             WayOut::ApplyDdl => self.apply_ddl(message).await,
+            WayOut::Reconcile => self.reconcile().await,
             WayOut::RecopyAll => self.recopy_all().await,
             WayOut::RemoveTables => self.remove_tables(message).await,
             WayOut::RebuildTables => self.rebuild_tables(message).await,
@@ -200,6 +203,30 @@ impl LifeCycleRun<'_> {
             self.at_destination(&statement).await?;
         }
         self.command("project resume life --ddl-applied").await
+    }
+
+    /// Polling does not name the statements at which it stops, so the destination gets all that it lacks.
+    async fn reconcile(&mut self) -> anyhow::Result<()> {
+        for statement in self.source_ddl.clone() {
+            if self.applied_ddl.insert(statement.clone()) {
+                self.at_destination(&statement).await?;
+            }
+        }
+
+        self.is_copying = true;
+        self.is_reconciling = true;
+        self.command("project set life incremental.lost_changes=reconcile")
+            .await?;
+        self.command("project resume life").await
+    }
+
+    /// Makes the project stop at the next DDL again.
+    pub(super) async fn end_reconciling(&mut self) -> anyhow::Result<()> {
+        if std::mem::take(&mut self.is_reconciling) {
+            self.command("project set life incremental.lost_changes=stop")
+                .await?;
+        }
+        Ok(())
     }
 
     async fn recopy_all(&mut self) -> anyhow::Result<()> {

@@ -8,8 +8,8 @@ use std::{
 
 use anyhow::ensure;
 use oms_proto::v1::{
-    Connection, CreateDataSourceRequest, DataSourceKind, DebeziumOptions, KafkaOptions, MessageDialect,
-    MessageEncoding, MessageFormat,
+    Connection, CreateDataSourceRequest, DataSourceKind, DebeziumOptions, DecimalHandling, KafkaOptions,
+    MessageDialect, MessageEncoding, MessageFormat,
 };
 use oms_testbed::{KafkaCluster, Listener, OmsNode, SchemaRegistry};
 use rdkafka::{
@@ -137,6 +137,7 @@ impl Topics {
             debezium: Some(DebeziumOptions {
                 send_truncates: true,
                 keep_nulls: true,
+                decimal_handling: DecimalHandling::String as i32,
                 ..Default::default()
             }),
             ..Default::default()

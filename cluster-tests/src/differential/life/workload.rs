@@ -2,6 +2,7 @@
 //!
 //! Types are few, so that every destination takes every statement and no stop is excused. Columns share types, so that a row
 //! decoded with another definition still fits. No number is written twice, so that such a row is one that the source never had.
+//! From OceanBase, tables also get the keys of the differential test, because polling pairs rows by their keys.
 
 use rand::{
     Rng, SeedableRng,
@@ -9,11 +10,15 @@ use rand::{
     seq::{IndexedRandom, SliceRandom},
 };
 
-use super::{Route, session::Dialect};
+use super::{LifeCyclePlan, Route, session::Dialect};
 use crate::differential::{
     catalog::{Column, Table},
+    key::{key_column_type, key_value, oceanbase_key, primary_key},
     types::pick,
 };
+
+/// The columns that a table of the MySQL family begins with, after its key.
+const COLUMNS: &str = "price INT, cost INT, state ENUM('new','paid'), note VARCHAR(20)";
 
 /// A family of DDL statements.
 #[derive(Clone, Copy)]
@@ -29,9 +34,14 @@ pub(super) fn is_initial_value(value: &str) -> bool {
     ["NULL", "0"].contains(&value)
 }
 
+/// Whether the column is part of the key of its table, if that has one.
+pub(super) fn is_key(column: &str) -> bool {
+    column == "id" || key_column_type(column).is_some()
+}
+
 /// The columns that DDL may drop or rename.
 pub(super) fn free_columns(table: &Table) -> Vec<&Column> {
-    let is_free = |c: &&Column| !["id", "price", "cost"].contains(&c.name.as_str());
+    let is_free = |c: &&Column| !is_key(&c.name) && !["price", "cost", "body"].contains(&c.name.as_str());
     table.columns.iter().filter(is_free).collect()
 }
 
@@ -40,14 +50,20 @@ pub(super) struct Workload {
     pub(super) route: Route,
     pub(super) random: StdRng,
     counter: u32,
+    /// [`LifeCyclePlan::key_types`].
+    key_types: Vec<String>,
+    /// Rows up to this `id` may have had a change of another key column.
+    rekeyed_up_to: u32,
 }
 
 impl Workload {
-    pub(super) fn new(seed: u64, route: Route) -> Self {
+    pub(super) fn new(plan: &LifeCyclePlan, route: Route) -> Self {
         Self {
             route,
-            random: StdRng::seed_from_u64(!seed),
+            random: StdRng::seed_from_u64(!plan.seed),
             counter: 0,
+            key_types: plan.key_types.clone(),
+            rekeyed_up_to: 0,
         }
     }
 
@@ -69,13 +85,39 @@ impl Workload {
         if self.route.is_from_postgres() {
             return self.create_postgres_table(key);
         }
+        if self.route.is_from_oceanbase() {
+            return self.create_polled_table(key);
+        }
         format!(
-            "CREATE TABLE t{} (id INT NOT NULL{key}, price INT, cost INT, state ENUM('new','paid'), note VARCHAR(20))",
+            "CREATE TABLE t{} (id INT NOT NULL{key}, {COLUMNS})",
             self.number()
         )
     }
 
+    /// Polling has other queries for a table with a large column, a second unique key, or partitions and no key.
+    fn create_polled_table(&mut self, plain_key: &str) -> String {
+        let random = &mut self.random;
+        let key = match self.key_types.as_slice() {
+            [] if random.random_bool(0.25) => format!("id INT NOT NULL{plain_key}"),
+            [] => oceanbase_key(random),
+            types => primary_key(types),
+        };
+        let large = pick(random, &["", "", ", body TEXT"]);
+
+        // To Kafka, DDL changes the type of `id`, which a partitioning column cannot.
+        let end = match random.random_range(0..5) {
+            0 => ", UNIQUE KEY (price))",
+            1 if !self.route.is_to_kafka() => ") PARTITION BY HASH (id) PARTITIONS 2",
+            _ => ")",
+        };
+        format!("CREATE TABLE t{} ({key}, {COLUMNS}{large}{end}", self.number())
+    }
+
     fn value(&mut self, column: &Column) -> String {
+        if key_column_type(&column.name).is_some() {
+            return key_value(&mut self.random, &column.ty).to_owned();
+        }
+
         let members: Vec<&str> = column.ty.split('\'').skip(1).step_by(2).collect();
         match members.choose(&mut self.random) {
             _ if column.nullable && self.random.random_bool(0.1) => "NULL".to_owned(),
@@ -85,9 +127,30 @@ impl Workload {
         }
     }
 
-    fn insert(&mut self, table: &Table) -> String {
-        let values: Vec<String> = table.columns.iter().map(|c| self.value(c)).collect();
-        format!("INSERT INTO {} VALUES ({})", table.name, values.join(", "))
+    fn insert(&mut self, table: &Table, rows: usize) -> String {
+        let row = |_| {
+            let values: Vec<String> = table.columns.iter().map(|c| self.value(c)).collect();
+            format!("({})", values.join(", "))
+        };
+        let rows: Vec<String> = (0..rows).map(row).collect();
+        format!("INSERT INTO {} VALUES {}", table.name, rows.join(", "))
+    }
+
+    /// OceanBase joins tables of a few rows by other methods than real ones, so they get a dozen at least.
+    pub(super) fn first_rows(&mut self, table: &Table) -> String {
+        let rows = self.random.random_range(12..40);
+        self.insert(table, rows)
+    }
+
+    /// Changes a key column before `id`, at most once for each `id`: rule 6 needs keys that are never used again.
+    fn change_key_once(&mut self, table: &Table, column: &Column) -> String {
+        let after = std::mem::replace(&mut self.rekeyed_up_to, self.counter);
+        format!(
+            "UPDATE {} SET {} = {} WHERE id > {after} ORDER BY id LIMIT 3",
+            table.name,
+            column.name,
+            self.value(column)
+        )
     }
 
     pub(super) fn change(&mut self, table: &Table, dialect: Dialect) -> String {
@@ -103,25 +166,34 @@ impl Workload {
         ) {
             (0, _) => format!("DELETE FROM {name} {row}"),
             (1, _) => format!("UPDATE {name} SET cost = {} WHERE id >= {from}", self.number()),
+            (2..5, Some(column)) if self.route.is_to_kafka() && key_column_type(&column.name).is_some() => {
+                self.change_key_once(table, column)
+            }
             (2..5, Some(column)) => {
                 format!("UPDATE {name} SET {} = {} {row}", column.name, self.value(column))
             }
-            _ => self.insert(table),
+            _ => self.insert(table, 1),
         }
     }
 
     /// Some transactions, each with whether it commits. Every table gets a new row.
     pub(super) fn transactions(&mut self, tables: &[Table], dialect: Dialect) -> Vec<(Vec<String>, bool)> {
+        // A polling cycle drops the changes that later ones replace, so it gets more.
+        let lengths = if self.route.is_from_oceanbase() {
+            3..9
+        } else {
+            1..4
+        };
         let mut all = Vec::new();
         for _ in 0..self.random.random_range(0..4) {
             let mut statements = Vec::new();
-            for _ in 0..self.random.random_range(1..4) {
+            for _ in 0..self.random.random_range(lengths.clone()) {
                 let table = self.table(tables);
                 statements.push(self.change(table, dialect));
             }
             all.push((statements, self.random.random_bool(0.85)));
         }
-        all.extend(tables.iter().map(|table| (vec![self.insert(table)], true)));
+        all.extend(tables.iter().map(|table| (vec![self.insert(table, 1)], true)));
         all
     }
 

@@ -24,14 +24,7 @@ pub(crate) async fn grant_switchover(node: &OmsNode, server: &Server, role: &str
     let printed = Shell::at(node).ok(&format!(
         "grants {role} --kind {kind} --user migrator@% --database shop --steps switchover"
     ));
-    let mut statements: Vec<&str> = printed.lines().filter(|line| !line.starts_with("--")).collect();
-    // As its comment says, this release refuses the last one.
-    if server.kind() == ServerKind::SeekDb {
-        assert!(
-            statements.pop().unwrap().starts_with("GRANT EVENT ON"),
-            "{printed}"
-        );
-    }
+    let statements: Vec<&str> = printed.lines().filter(|line| !line.starts_with("--")).collect();
     sql(server, &statements).await;
 }
 

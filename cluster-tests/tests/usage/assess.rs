@@ -133,11 +133,14 @@ async fn urls_are_assessed_before_anything_exists() {
         "{report:#?}"
     );
     // Reverse replication writes at the source, too.
-    for grants in [&report.source_grants, &report.destination_grants] {
+    for (grants, writing) in [
+        (&report.source_grants, "INSERT"),
+        (&report.destination_grants, "ALL PRIVILEGES"),
+    ] {
         assert!(
             grants
                 .iter()
-                .any(|grant| grant.contains("INSERT") && grant.contains("`shop`.*")),
+                .any(|grant| grant.contains(writing) && grant.contains("`shop`.*")),
             "{grants:?}"
         );
     }

@@ -65,7 +65,8 @@ async fn prepare(server: &Server, role: &str, product: &str) {
         .unwrap();
     assert_eq!(String::from_utf8(printed.stdout).unwrap(), grants);
     let statements = blocks("prepare-databases.md", "Accounts", "sql").concat() + &grants;
-    run(server, &statements.lines().collect::<Vec<_>>()).await;
+    let statements: Vec<&str> = statements.lines().filter(|s| !s.starts_with("--")).collect();
+    run(server, &statements).await;
 }
 
 pub(crate) async fn run(server: &Server, statements: &[&str]) {
@@ -160,10 +161,10 @@ async fn the_tutorial_works_as_written() {
         )
     };
     step(grants);
-    for (server, file, refused) in [(old, "source.sql", 0), (new, "destination.sql", 1)] {
+    for (server, file) in [(old, "source.sql"), (new, "destination.sql")] {
         let script = account.to_owned() + &std::fs::read_to_string(directory.path().join(file)).unwrap();
         let statements: Vec<&str> = script.lines().filter(|line| !line.starts_with("--")).collect();
-        run(server, &statements[..statements.len() - refused]).await;
+        run(server, &statements).await;
     }
     // `switchover::cutover` tests what the script does to an application.
     let proxy = HaProxy::start(old, new).await;

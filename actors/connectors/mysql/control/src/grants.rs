@@ -16,6 +16,11 @@ pub fn grants(flavor: Flavor, request: &GrantRequest) -> Vec<String> {
     let mut newer = NEWER_OCEANBASE_PRIVILEGES.to_vec();
     newer.retain(|(privilege, _)| flavor == Flavor::OceanBase && own.contains(privilege));
     own.retain(|privilege| newer.iter().all(|(other, _)| other != privilege));
+    // An account that needs them all needs every privilege on a database, and every release accepts that form.
+    if newer.len() == NEWER_OCEANBASE_PRIVILEGES.len() {
+        own = vec!["ALL PRIVILEGES"];
+        newer.clear();
+    }
 
     let account = account_name(&request.account);
     let grant = |privileges: &str, scope: &str| format!("GRANT {privileges} ON {scope} TO {account}");
@@ -41,18 +46,15 @@ pub fn grants(flavor: Flavor, request: &GrantRequest) -> Vec<String> {
     if moves_programs && flavor != Flavor::OceanBase {
         statements.push("SET GLOBAL log_bin_trust_function_creators = ON;".to_owned());
     }
-    if moves_programs && !newer.is_empty() {
-        statements.push("-- A release that refuses one of these does not need it:".to_owned());
+    if !newer.is_empty() {
+        statements.push(comment(
+            "A release that refuses one of these needs neither it nor those after it:",
+        ));
     }
     for (privilege, [first, second]) in newer {
-        let except = if privilege == "EVENT" {
-            ", but not seekdb 1.4"
-        } else {
-            ""
-        };
         for scope in &scopes {
             let statement = grant(privilege, scope);
-            statements.push(format!("{statement} /* from {first} and {second}{except} */;"));
+            statements.push(format!("{statement} /* from {first} and {second} */;"));
         }
     }
 
@@ -86,8 +88,8 @@ fn privileges(
             // For the stored functions that views call.
             own.push("CREATE ROUTINE");
         }
-        // The precheck of schema migration rehearses on a scratch table there.
-        let on_checkpoints = match is_destination && (steps.schema || switches) {
+        // The precheck of schema migration and DDL replication rehearses on a scratch table there.
+        let on_checkpoints = match is_destination && (steps.schema || request.replicates_ddl || switches) {
             true => "SELECT, INSERT, UPDATE, DELETE, CREATE, ALTER, INDEX, DROP",
             false => "SELECT, INSERT, UPDATE, DELETE, CREATE, DROP",
         };
@@ -272,13 +274,29 @@ mod tests {
 
     #[test]
     fn newer_privileges_of_oceanbase_come_last_and_alone() {
-        let mut statements = for_switchover(Flavor::OceanBase, "shop");
-        statements.retain(|line| !line.starts_with("--"));
-        let (older, newer) = statements.split_at(statements.len() - NEWER_OCEANBASE_PRIVILEGES.len());
-        for (statement, (privilege, [release, _])) in newer.iter().zip(NEWER_OCEANBASE_PRIVILEGES) {
-            let is_alone = statement.starts_with(&format!("GRANT {privilege} ON `shop`.*"));
+        let request = GrantRequest {
+            replicates_ddl: true,
+            ..request(AccountRole::Destination)
+        };
+        let mut needed = NEWER_OCEANBASE_PRIVILEGES.to_vec();
+        needed.retain(|(privilege, _)| !["ALTER ROUTINE", "EVENT"].contains(privilege));
+
+        let statements = grants(Flavor::OceanBase, &request);
+        let (older, newer) = statements.split_at(statements.len() - needed.len());
+        assert!(older.last().unwrap().starts_with("--"), "{older:#?}");
+        for (statement, (privilege, [release, _])) in newer.iter().zip(needed) {
+            let is_alone = statement.starts_with(&format!("GRANT {privilege} ON `a``b`.*"));
             assert!(is_alone && statement.contains(release), "{statement}");
             assert!(older.iter().all(|other| !other.contains(privilege)), "{older:#?}");
+        }
+    }
+
+    #[test]
+    fn a_switchover_names_no_privilege_that_a_release_of_oceanbase_lacks() {
+        let script = for_switchover(Flavor::OceanBase, "shop").join("\n");
+        assert!(script.starts_with("GRANT ALL PRIVILEGES ON `shop`.*"), "{script}");
+        for (privilege, _) in NEWER_OCEANBASE_PRIVILEGES {
+            assert!(!script.contains(privilege), "{script}");
         }
     }
 

@@ -12,6 +12,7 @@ use oms_mysql::{
 };
 use oms_plan::{ItemKind, items};
 use oms_proto::v1::SwitchoverItem;
+use oms_sql::quote_identifier;
 
 use super::{
     SwitchoverServers,
@@ -30,6 +31,8 @@ const FOUND_MARK: &str = "privileges";
 
 /// No client has this host.
 const SCRATCH_ACCOUNT: &str = "_omsnode_probe@omsnode.invalid";
+/// Nobody is granted this role.
+const SCRATCH_ROLE: &str = "_omsnode_probe_role";
 
 /// Something that is left to the user.
 struct AccountProblem {
@@ -122,6 +125,27 @@ async fn revoke(
     Ok(())
 }
 
+/// Tries on the scratch role the statement that would create this one.
+async fn rehearse_role(
+    destination: &mut ServerSession,
+    scratch: &mut ScratchSession,
+    role: &Account,
+    progress: &mut AccountProgress,
+) -> Result<(), Failure> {
+    let removal = format!("DROP ROLE {SCRATCH_ROLE}");
+    scratch.clear(&removal).await?.ok();
+    scratch.begin(&removal);
+    let created = destination
+        .execute(&format!("CREATE ROLE {SCRATCH_ROLE}"))
+        .await?;
+    scratch.end(created.is_ok()).await?;
+
+    if let Err(refusal) = created {
+        progress.withhold(refusal.to_string(), vec![format!("CREATE ROLE {}", role.name)]);
+    }
+    Ok(())
+}
+
 fn manual_item(name: String, problems: &[AccountProblem]) -> SwitchoverItem {
     let statements: Vec<String> = problems.iter().flat_map(|p| p.statements.clone()).collect();
     let reasons: BTreeSet<&str> = problems.iter().map(|p| p.reason.as_str()).collect();
@@ -182,7 +206,8 @@ impl<'a> AccountMover<'a> {
             .into_iter()
             .map(|(user, host)| format!("{user}@{host}"))
             .collect();
-        let removal = format!("DROP USER IF EXISTS {}", account_name(SCRATCH_ACCOUNT));
+        // OceanBase 4.2.1 has no IF EXISTS here.
+        let removal = format!("DROP USER {}", account_name(SCRATCH_ACCOUNT));
         if self.stage != CreationStage::Rehearsal && there.contains(SCRATCH_ACCOUNT) {
             scratch.clear(&removal).await?.ok();
         }
@@ -217,6 +242,9 @@ impl<'a> AccountMover<'a> {
                     Vec::new(),
                 ),
                 Ok(login) if self.stage == CreationStage::Rehearsal => {
+                    if account.is_role && mark.is_empty() {
+                        rehearse_role(destination, scratch, account, &mut progress).await?;
+                    }
                     scratch.clear(&removal).await?.ok();
                     scratch.begin(&removal);
                     let exists = Box::pin(self.rehearse(destination, account, login, &mut progress)).await?;
@@ -269,7 +297,7 @@ impl<'a> AccountMover<'a> {
             grant_all(destination, &statements, &mut tried).await?;
         }
         if is_created || !exists {
-            progress.is_withheld = tried.is_withheld;
+            progress.is_withheld |= tried.is_withheld;
             for AccountProblem { reason, statements } in tried.problems {
                 let statements = statements
                     .iter()
@@ -342,19 +370,31 @@ impl<'a> AccountMover<'a> {
         progress: &mut AccountProgress,
     ) -> Result<(), Failure> {
         let flavor = destination.info.flavor;
+        // omsnode's account has GRANT OPTION only on the project's databases.
+        let tables = self.ends.all_tables();
+        let scope = tables
+            .first()
+            .map_or_else(|| "*".to_owned(), |(_, to)| quote_identifier(&to.database));
+
+        let mut code = 0;
         for (clause, mark) in self.passwords(login, flavor) {
+            // OceanBase's ALTER USER takes no hash, and its GRANT ignores an empty password.
+            let is_empty = mark == WITH_PASSWORD && login.password == Password::Empty;
             let statement = match flavor {
-                // OceanBase's ALTER USER takes no hash.
-                Flavor::OceanBase => format!("GRANT USAGE ON *.* TO {name} {clause}"),
+                Flavor::OceanBase if !is_empty => format!("GRANT USAGE ON {scope}.* TO {name} {clause}"),
                 _ => format!("ALTER USER {name} {clause}"),
             };
-            if destination.execute(&statement).await?.is_ok() {
-                progress.mark = mark;
-                return Ok(());
+            match destination.execute(&statement).await? {
+                Ok(()) => {
+                    progress.mark = mark;
+                    return Ok(());
+                }
+                // The server's message may quote the hash.
+                Err(refusal) => code = refusal.code,
             }
         }
         progress.problem(
-            "its password has changed at the source, and the destination refuses the change".to_owned(),
+            format!("its password has changed at the source, and the destination refuses the change with error {code}"),
             vec![format!("ALTER USER {name} IDENTIFIED BY '<password>'")],
         );
         Ok(())

@@ -1,4 +1,4 @@
-//! Parses an account's authentication and restrictions from `SHOW CREATE USER`.
+//! Parses an account's authentication and restrictions from `SHOW CREATE USER`, or from OceanBase's `mysql.user`.
 
 use oms_core::Failure;
 use oms_mysql::{
@@ -30,6 +30,13 @@ pub(super) enum Password {
     Native(String),
     /// The clause IDENTIFIED, for a server of the same kind.
     Other(String),
+    /// A hash of an unknown kind, which cannot be given to another account.
+    Opaque(String),
+}
+
+fn is_native_hash(text: &str) -> bool {
+    let digits = text.strip_prefix('*');
+    text.len() == NO_NATIVE.len() && digits.is_some_and(|h| h.bytes().all(|b| b.is_ascii_hexdigit()))
 }
 
 impl Password {
@@ -51,7 +58,16 @@ impl Password {
             Self::Other(clause) if from == to && !clause.contains(char::REPLACEMENT_CHARACTER) => {
                 vec![clause.clone()]
             }
-            Self::Other(_) => Vec::new(),
+            Self::Other(_) | Self::Opaque(_) => Vec::new(),
+        }
+    }
+
+    fn from_hash(hash: &str) -> Self {
+        match hash {
+            "" => Self::Empty,
+            _ if hash.eq_ignore_ascii_case(NO_NATIVE) => Self::Unset,
+            _ if is_native_hash(hash) => Self::Native(hash.to_uppercase()),
+            _ => Self::Opaque(hash.to_owned()),
         }
     }
 
@@ -61,19 +77,13 @@ impl Password {
             _ => token.name(),
         };
         let words: Vec<String> = clause.iter().filter_map(content).collect();
-        let is_hash = |word: &&String| {
-            word.len() == NO_NATIVE.len()
-                && word
-                    .strip_prefix('*')
-                    .is_some_and(|h| h.bytes().all(|b| b.is_ascii_hexdigit()))
-        };
         if words
             .iter()
             .any(|word| word == NO_SHA2 || word.eq_ignore_ascii_case(NO_NATIVE))
         {
             return Self::Unset;
         }
-        match (words.iter().find(is_hash), words.as_slice()) {
+        match (words.iter().find(|word| is_native_hash(word)), words.as_slice()) {
             // The hash alone would let in without the further factors.
             _ if clause.iter().any(|t| t.is("AND")) => Self::Other(text.to_owned()),
             (Some(hash), _) => Self::Native(hash.to_uppercase()),
@@ -135,6 +145,9 @@ impl AccountLogin {
         plain: &str,
     ) -> Result<Result<Self, String>, Failure> {
         let (flavor, name) = (server.info.flavor, account_name(plain));
+        if flavor == Flavor::OceanBase {
+            return Self::read_user_table(server, plain).await;
+        }
         if flavor == Flavor::Mysql {
             // Hashes of MySQL 8 are bytes. Older releases do not know the setting.
             server
@@ -146,21 +159,73 @@ impl AccountLogin {
             Ok(shown) => shown,
             Err(refusal) => return Ok(Err(refusal.to_string())),
         };
-        let Some(mut login) = Self::parse(&shown) else {
-            return Ok(Err("SHOW CREATE USER is not understood".to_owned()));
+        Ok(Self::parse(&shown).ok_or_else(|| "SHOW CREATE USER is not understood".to_owned()))
+    }
+
+    /// OceanBase 4.2.1 has no `SHOW CREATE USER`, and later releases print no lock there.
+    async fn read_user_table(
+        server: &mut ServerSession,
+        plain: &str,
+    ) -> Result<Result<Self, String>, Failure> {
+        // The columns ignore case, and names of accounts do not.
+        let query = format!(
+            "SELECT password, account_locked, ssl_type, ssl_cipher, x509_issuer, x509_subject, max_connections, \
+             max_user_connections FROM mysql.user WHERE HEX(CONCAT(user, '@', host)) = '{}'",
+            hex::encode_upper(plain)
+        );
+        let rows = match server.rows(&query).await? {
+            Ok(rows) => rows,
+            Err(refusal) => return Ok(Err(refusal.to_string())),
         };
-        if flavor == Flavor::OceanBase {
-            // OceanBase prints no lock, and a withheld hash looks like a missing one.
-            let locked = "SELECT CONCAT(user, '@', host) FROM mysql.user WHERE account_locked = 'Y'";
-            match server.rows(locked).await? {
-                Ok(rows) => login.locked = rows.iter().flatten().any(|account| account == plain),
-                Err(refusal) => return Ok(Err(refusal.to_string())),
-            }
-            if login.password == Password::Empty && server.side == Side::Source {
-                login.password = Password::Unset;
-            }
+        let Some(mut login) = rows.first().and_then(|row| Self::from_user_row(row)) else {
+            return Ok(Err(
+                "its row of mysql.user is missing or not understood".to_owned()
+            ));
+        };
+
+        // A withheld hash looks like a missing one.
+        if login.password == Password::Empty && server.side == Side::Source {
+            login.password = Password::Unset;
         }
         Ok(Ok(login))
+    }
+
+    fn from_user_row(row: &[String]) -> Option<Self> {
+        let [hash, locked, ssl_type, cipher, issuer, subject, per_hour, at_once] = row else {
+            return None;
+        };
+
+        let require = match ssl_type.as_str() {
+            "" => None,
+            "ANY" => Some("REQUIRE SSL".to_owned()),
+            "X509" => Some("REQUIRE X509".to_owned()),
+            "SPECIFIED" => {
+                let options = [("SUBJECT", subject), ("ISSUER", issuer), ("CIPHER", cipher)];
+                let given = options.into_iter().filter(|(_, value)| !value.is_empty());
+                let given: Vec<String> = given
+                    .map(|(option, value)| {
+                        format!("{option} '{}'", value.replace('\\', "\\\\").replace('\'', "''"))
+                    })
+                    .collect();
+                Some(format!("REQUIRE {}", given.join(" AND ")))
+            }
+            _ => return None,
+        };
+
+        let limits = [
+            ("MAX_CONNECTIONS_PER_HOUR", per_hour),
+            ("MAX_USER_CONNECTIONS", at_once),
+        ];
+        let limits = limits.into_iter().filter(|(_, value)| *value != "0");
+        Some(Self {
+            password: Password::from_hash(hash),
+            locked: locked == "Y",
+            require,
+            limits: limits
+                .map(|(name, value)| format!("WITH {name} {value}"))
+                .collect(),
+            ..Self::default()
+        })
     }
 
     fn parse(statement: &str) -> Option<Self> {
@@ -234,6 +299,31 @@ mod tests {
             login.password.clauses(Flavor::Mysql, Flavor::MariaDb),
             [format!("IDENTIFIED BY PASSWORD '{HASH}'")]
         );
+    }
+
+    #[test]
+    fn a_row_of_oceanbase_gives_the_clauses_of_other_servers() {
+        let read = |row: [&str; 8]| AccountLogin::from_user_row(&row.map(str::to_owned));
+        let lower = HASH.to_lowercase();
+
+        let login = read([&lower, "Y", "SPECIFIED", "", "/CN=ca", "/CN=o'ms", "0", "6"]).unwrap();
+        assert!(login.locked && login.password == Password::Native(HASH.to_owned()));
+        assert_eq!(
+            login.require.as_deref(),
+            Some("REQUIRE SUBJECT '/CN=o''ms' AND ISSUER '/CN=ca'")
+        );
+        assert_eq!(login.limits, ["WITH MAX_USER_CONNECTIONS 6"]);
+
+        let login = read(["$A$005$other", "N", "", "", "", "", "0", "0"]).unwrap();
+        assert!(!login.locked && login.require.is_none() && login.limits.is_empty());
+        assert!(
+            login
+                .password
+                .clauses(Flavor::OceanBase, Flavor::OceanBase)
+                .is_empty()
+        );
+
+        assert!(read([&lower, "N", "NEWER", "", "", "", "0", "0"]).is_none());
     }
 
     #[test]

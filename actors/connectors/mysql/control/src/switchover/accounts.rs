@@ -146,7 +146,7 @@ pub(super) async fn list(
         all.insert(plain, lines);
     }
     let flavor = destination.info.flavor;
-    let has_roles = flavor != Flavor::Mysql || !destination.info.version.starts_with("5.");
+    let has_roles = has_syntax(destination, "CREATE ROLE omsnode_probe").await?;
     let moving = privileged_accounts(&all, &renames, flavor);
     let granted: BTreeSet<String> = all
         .values()
@@ -337,7 +337,20 @@ fn add_grants(
     }
 }
 
-/// Takes the privileges out of the statements that the destination's grammar lacks. What they allow does not exist there either.
+/// Whether the server's grammar has a statement, which is not executed.
+async fn has_syntax(server: &mut ServerSession, statement: &str) -> Result<bool, Failure> {
+    let error = server.prepare_error(statement).await?;
+    Ok(!error.is_some_and(|code| SYNTAX_ERRORS.contains(&code)))
+}
+
+/// Whether the server knows a privilege.
+pub(super) async fn has_privilege(server: &mut ServerSession, privilege: &str) -> Result<bool, Failure> {
+    let grant = format!("GRANT {privilege} ON {META_DATABASE}.* TO omsnode_probe");
+    has_syntax(server, &grant).await
+}
+
+/// Takes the privileges out of the statements that the destination's grammar lacks. What they allow there either does not exist
+/// or is open to everybody; [`super::routine_security`] reports the latter for EXECUTE.
 async fn drop_unknown_privileges(
     listed: &mut [Account],
     destination: &mut ServerSession,
@@ -355,12 +368,7 @@ async fn drop_unknown_privileges(
                 // The others are parts of a list of columns.
                 let is_name = privilege.bytes().all(|b| b.is_ascii_uppercase() || b == b' ');
                 if is_name && !known.contains_key(&privilege) {
-                    let grant = format!("GRANT {privilege} ON {META_DATABASE}.* TO omsnode_probe");
-                    let error = destination.prepare_error(&grant).await?;
-                    known.insert(
-                        privilege.clone(),
-                        !error.is_some_and(|code| SYNTAX_ERRORS.contains(&code)),
-                    );
+                    known.insert(privilege.clone(), has_privilege(destination, &privilege).await?);
                 }
                 if known.get(&privilege) == Some(&false) {
                     account.lacking.insert(privilege);

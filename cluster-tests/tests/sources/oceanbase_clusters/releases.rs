@@ -1,7 +1,10 @@
 //! Tests OceanBase releases that lack features according to their documentation, and accounts with limited read access.
 
-use oms_proto::v1::{PrecheckStatus, ProjectSpec, Side, Steps};
-use oms_testbed::{Scenario, ServerKind, ServerOptions};
+use oms_proto::v1::{
+    PrecheckStatus, ProjectSpec, ProjectState, Side, StartSwitchoverRequest, Steps, SwitchStepKind,
+    SwitchStepState, SwitchoverItem,
+};
+use oms_testbed::{Client, Scenario, ServerKind, ServerOptions};
 
 use super::{
     assert_item, prechecked, project,
@@ -10,6 +13,7 @@ use super::{
 };
 use crate::{
     operations::sql,
+    switchover::grants::grant_switchover,
     wording::{NEEDS_OCEANBASE_42, NO_CURRENT_SCN, NO_DBA_OBJECTS, POLLING_NEEDS_KEY, SCN_UNIT},
 };
 
@@ -40,6 +44,13 @@ const RELEASE_41: Rewrites = &[
 ];
 /// Also 4.3.
 const RELEASE_42: Rewrites = &[("current_scn(", "no_such_function(")];
+const ACCOUNTS_OF_421: Rewrites = &[
+    ("DROP USER IF EXISTS", "DROP NO SUCH"),
+    ("SHOW CREATE USER", "SHOW NO SUCH"),
+    ("CREATE ROLE", "CREATE NO SUCH"),
+    ("DEFAULT ROLE", "NO SUCH"),
+    ("GRANT EXECUTE", "GRANT NO SUCH"),
+];
 const WITHOUT_HIDDEN_KEYS: Rewrites = &[("hidden_column_visible', 'true", "hidden_column_visible', 'false")];
 
 const SHOP: [&str; 5] = [
@@ -188,4 +199,86 @@ async fn release_3_and_an_ordinary_account_migrate_without_system_views() {
     };
     let item = prechecked(node, polling, "DB_ACCOUNT_INCR_READ_PRIVILEGE", Side::Source).await;
     assert_item(&item, PrecheckStatus::Failed, &["GRANT SELECT ON oceanbase.*"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn accounts_move_to_release_421_and_its_unprotected_routines_are_named() {
+    let scenario = Scenario::start(ServerKind::MariaDb, ServerKind::SeekDb)
+        .await
+        .unwrap();
+    let Scenario {
+        source,
+        destination: tenant,
+        node,
+        project,
+        ..
+    } = &scenario;
+    let accounts = [
+        "GRANT ALL ON *.* TO oms",
+        "CREATE PROCEDURE shop.clean_up() DELETE FROM shop.items",
+        "CREATE PROCEDURE shop.count_up() SQL SECURITY INVOKER SELECT COUNT(*) FROM shop.items",
+        "CREATE ROLE reader",
+        "GRANT SELECT, EXECUTE ON shop.* TO reader",
+        "CREATE USER app IDENTIFIED BY 'pw' WITH MAX_USER_CONNECTIONS 9",
+        "CREATE USER barred IDENTIFIED BY 'pw' ACCOUNT LOCK",
+        "CREATE USER secure IDENTIFIED BY 'pw' REQUIRE SSL",
+        "GRANT reader TO app",
+        "SET DEFAULT ROLE reader FOR app",
+        "GRANT SELECT ON shop.* TO barred, secure",
+    ];
+    sql(source, &[&SHOP[..], &accounts].concat()).await;
+    let migrator = format!("CREATE USER migrator IDENTIFIED BY '{}'", tenant.password());
+    sql(tenant, &[&migrator]).await;
+    grant_switchover(node, tenant, "destination --move-accounts", "oceanbase").await;
+    let proxy = Proxy::before(tenant, ACCOUNTS_OF_421, None).await;
+    shell(node, tenant).ok(&format!(
+        "datasource update dst --user migrator --port {}",
+        proxy.port
+    ));
+    scenario.launch(scenario.spec(&["shop"])).await.unwrap();
+    verified(project, node).await;
+    let assert_only_routines_are_left = |items: &[SwitchoverItem]| {
+        let left: Vec<&SwitchoverItem> = items.iter().filter(|item| item.needs_user()).collect();
+        assert!(left.len() == 1 && left[0].name == "routine-security", "{left:#?}");
+        assert!(
+            left[0].error.contains("clean_up") && !left[0].error.contains("count_up"),
+            "{left:#?}"
+        );
+    };
+
+    let request = StartSwitchoverRequest {
+        project: project.name.clone(),
+        dry_run: true,
+        move_accounts: true,
+        ..Default::default()
+    };
+    let mut projects = node.projects().await.unwrap();
+    let plan = projects.start_switchover(request).await.unwrap().into_inner();
+    assert!(plan.missing.is_empty(), "{:?}", plan.missing);
+    assert_only_routines_are_left(&plan.switchover.unwrap().items);
+
+    shell(node, tenant).ok("project switchover start test --move-accounts --no-reverse unneeded");
+    let asking = project.wait(node, "the question", |p| {
+        let mut steps = p.switchovers.iter().flat_map(|s| &s.steps);
+        steps.any(|s| s.kind() == SwitchStepKind::WritesStopped && s.state() == SwitchStepState::NeedsUser)
+    });
+    assert_only_routines_are_left(&asking.await.unwrap().switchovers[0].items);
+
+    sql(source, &["ALTER USER app IDENTIFIED BY 'new'"]).await;
+    shell(node, tenant).ok("project switchover complete test routine-security");
+    shell(node, tenant).ok("project switchover confirm test writes-stopped");
+    let done = project.wait(node, "the switchover", |p| p.state() == ProjectState::Finished);
+    done.await.unwrap();
+
+    let mut app = Client::connect_to(tenant.host(), tenant.port(), "app", "new")
+        .await
+        .unwrap();
+    assert_eq!(
+        app.query_count("SELECT COUNT(*) FROM shop.items").await.unwrap(),
+        2
+    );
+    let moved = "SELECT CONCAT_WS(' ', user, account_locked, ssl_type, max_user_connections) FROM mysql.user \
+                 WHERE user IN ('app', 'barred', 'secure', 'reader') OR user LIKE '%omsnode%' ORDER BY user";
+    let moved = tenant.client().await.unwrap().query_strings(moved).await.unwrap();
+    assert_eq!(moved.concat(), ["app N  9", "barred Y  0", "secure N ANY 0"]);
 }

@@ -156,6 +156,11 @@ pub(crate) fn rename_in(
     Ok(format!("{before}{renamed}{after}"))
 }
 
+/// Whether a function or procedure is known to run with its caller's rights.
+pub(crate) fn has_invokers_rights(program: &ProgramDefinition) -> bool {
+    RoutineParts::parse(program).is_some_and(|parts| parts.has_invokers_rights())
+}
+
 /// The name of the trigger that tests whether a server accepts another.
 pub(crate) const PROBE_TRIGGER: &str = "omsnode_probe";
 

@@ -69,6 +69,12 @@ impl<'t> RoutineParts<'t> {
         self.tokens.get(..self.body).unwrap_or_default()
     }
 
+    /// Whether a function or procedure has SQL SECURITY INVOKER.
+    pub(super) fn has_invokers_rights(&self) -> bool {
+        let mut pairs = self.header().windows(2);
+        pairs.any(|pair| matches!(pair, [first, second] if first.is("SECURITY") && second.is("INVOKER")))
+    }
+
     /// When a trigger fires.
     pub(super) fn timing(&self) -> String {
         let words = self.header().iter().take_while(|t| !t.is("ON"));

@@ -24,7 +24,7 @@ use super::{
     behaviour, conversion_triggers, counters,
     definers::Definers,
     inventory::{self, PlannedRoutine},
-    listing,
+    listing, routine_security,
     scratch::{self, RehearsalOutcome, ScratchSession},
     triggers::{drop_trigger, probe},
 };
@@ -122,6 +122,7 @@ pub(super) async fn move_objects(
     }
     let programs = Box::pin(inventory::programs(ends, source, destination)).await?;
     let mut items = Box::pin(create_programs(ends, stage, &programs, destination, scratch)).await?;
+    items.extend(routine_security::item(&programs, source, destination).await?);
     if moves_accounts {
         items.extend(Box::pin(mover.grant(destination)).await?);
     }

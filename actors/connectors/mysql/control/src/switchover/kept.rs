@@ -15,7 +15,7 @@ use super::{
     conversion_triggers, counters,
     creation::{CreationStage, create_programs},
     inventory::{self, PlannedRoutine},
-    listing, saved,
+    listing, routine_security, saved,
     scratch::ScratchSession,
 };
 use crate::{routines::RenderedRoutine, server::ServerSession};
@@ -91,6 +91,7 @@ pub(super) async fn read(ends: &SwitchoverServers) -> Result<KeptObjects, Failur
         .await?
         .to_api_accounts();
     let mut left = counters::sequence_items(ends, &mut source, &destination).await?;
+    left.extend(routine_security::item(&programs, &mut source, &mut destination).await?);
     let hidden = listing::hidden_programs(ends).await?;
     if !hidden.is_empty() {
         let what =

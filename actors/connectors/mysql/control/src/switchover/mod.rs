@@ -14,6 +14,7 @@ pub(crate) mod inventory;
 mod kept;
 mod listing;
 pub(crate) mod open_transactions;
+mod routine_security;
 mod saved;
 pub(crate) mod scratch;
 pub(crate) mod triggers;

@@ -157,12 +157,14 @@ async fn check_once(
             items.push(existing_rows::item(spec, destination, &plan.tables).await);
             items.extend(Box::pin(direct_load::item(spec, source, destination, &plan)).await);
         }
-        if let Some(route) = route.filter(|_| plan.steps.schema) {
+        // A reverse project may be checked while writes are stopped.
+        let rehearses_ddl = spec.replicates_ddl() && spec.reverse_of.is_empty();
+        if let Some(route) = route.filter(|_| plan.steps.schema || rehearses_ddl) {
             let (planned, rehearsal) = match route.rehearse_schema(spec, selection).await {
                 Ok((planned, rehearsal)) => (Ok(planned), rehearsal),
                 Err(failure) => (Err(failure), None),
             };
-            items.push(conversions(planned, spec));
+            items.extend(plan.steps.schema.then(|| conversions(planned, spec)));
             items.extend(rehearsal);
         }
         if start_at_us(spec).is_some() || !spec.start_position.is_empty() {

@@ -32,6 +32,8 @@ pub trait Route: Send + Sync {
     /// later plans avoid the unsupported ones. Scratch objects are removed, and no project replicates or verifies
     /// them.
     ///
+    /// For a project that replicates DDL it probes for all such constructs. Without schema migration, the plan is empty.
+    ///
     /// The precheck item is `None` if there was nothing to try, and passes only if everything was tried.
     async fn rehearse_schema(
         &self,

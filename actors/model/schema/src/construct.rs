@@ -38,11 +38,13 @@ pub enum Construct {
     Srid,
     /// PARTITION BY.
     Partitioning,
+    /// A foreign key whose referenced columns are not those of a primary or unique key.
+    NonUniqueReference,
 }
 
 impl Construct {
     /// All of them, in order.
-    pub const ALL: [Self; 14] = [
+    pub const ALL: [Self; 15] = [
         Self::FullTextIndex,
         Self::PostponedFullTextIndex,
         Self::NgramParser,
@@ -57,6 +59,7 @@ impl Construct {
         Self::Check,
         Self::Srid,
         Self::Partitioning,
+        Self::NonUniqueReference,
     ];
 
     /// The construct's name for people. Destinations record refusals under it, so it must not change.
@@ -76,6 +79,7 @@ impl Construct {
             Self::Check => "CHECK constraint",
             Self::Srid => "SRID attribute",
             Self::Partitioning => "partitioning",
+            Self::NonUniqueReference => "foreign key to a non-unique key",
         }
     }
 
@@ -87,8 +91,9 @@ impl Construct {
             Self::DescendingIndex => "made ascending",
             Self::InvisibleIndex | Self::InvisibleColumn => "made visible",
             Self::ExpressionDefault => "left out unless it is a literal",
-            Self::FullTextIndex
-            | Self::MultiValuedIndex
+            Self::FullTextIndex => "left out, so that no view can use MATCH",
+            Self::NonUniqueReference => "not created",
+            Self::MultiValuedIndex
             | Self::FunctionalIndex
             | Self::SpatialIndex
             | Self::LargeDefault
@@ -114,7 +119,7 @@ impl Construct {
                     | Self::Srid
                     | Self::Partitioning
             ),
-            Flavor::MySql => self != Self::PostponedFullTextIndex,
+            Flavor::MySql => !matches!(self, Self::PostponedFullTextIndex | Self::NonUniqueReference),
             Flavor::MariaDb => matches!(
                 self,
                 Self::DescendingIndex | Self::InvisibleIndex | Self::InvisibleColumn | Self::Partitioning
@@ -145,6 +150,7 @@ impl Construct {
             Self::Check => check.as_str(),
             Self::Srid => "a GEOMETRY SRID 0",
             Self::Partitioning => "a INT",
+            Self::NonUniqueReference => "a INT, b INT, KEY k (a)",
         };
         let engine = match flavor {
             Flavor::OceanBase => "",
@@ -158,8 +164,18 @@ impl Construct {
                 vec![create, format!("ALTER TABLE {table} ADD FULLTEXT KEY k (a)")]
             }
             Self::Partitioning => vec![format!("{create} PARTITION BY HASH (id) PARTITIONS 2")],
+            Self::NonUniqueReference => vec![
+                create,
+                format!("ALTER TABLE {table} ADD FOREIGN KEY (b) REFERENCES {table} (a)"),
+            ],
             _ => vec![create],
         }
+    }
+
+    /// The number of an error that means "not supported" only as the answer to this construct's trial.
+    pub fn refusal_code(self) -> Option<u16> {
+        // ER_CANNOT_ADD_FOREIGN
+        (self == Self::NonUniqueReference).then_some(1215)
     }
 
     /// The text that `SHOW CREATE TABLE` must print after the trial, where some releases accept the construct and
@@ -172,8 +188,8 @@ impl Construct {
         }
     }
 
-    /// The constructs that a table uses. Whether an index is postponed is known only to the plan.
-    pub(crate) fn of_table(table: &TableDefinition) -> Vec<Self> {
+    /// The constructs that a table uses. Only the plan knows which indexes are postponed, and what foreign keys refer to.
+    pub fn of_table(table: &TableDefinition) -> Vec<Self> {
         let mut found: Vec<Self> = table.indexes.iter().flat_map(Self::of_index).collect();
         for column in &table.columns {
             if matches!(column.default, Some(DefaultValue::Expression(_))) {
@@ -230,6 +246,7 @@ impl SupportedFeatures {
             Construct::Check => (self.checks, self.unenforced_checks) = (false, false),
             Construct::Srid => self.srid = false,
             Construct::Partitioning => self.partitioning = false,
+            Construct::NonUniqueReference => self.foreign_keys_need_unique = true,
         }
     }
 }

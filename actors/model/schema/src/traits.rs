@@ -174,6 +174,9 @@ pub struct SupportedFeatures {
     pub foreign_key_set_default: bool,
     /// Foreign keys between character columns of different lengths.
     pub foreign_key_lengths_differ: bool,
+    /// Foreign keys must refer to the columns of a primary or unique key.
+    #[serde(default)]
+    pub foreign_keys_need_unique: bool,
     /// SQL SECURITY and ALGORITHM of views.
     pub view_attributes: bool,
     /// Comments of databases.
@@ -249,6 +252,7 @@ impl SupportedFeatures {
             default_list_partition: !mysql,
             foreign_key_set_default: false,
             foreign_key_lengths_differ: !oceanbase,
+            foreign_keys_need_unique: false,
             view_attributes: !oceanbase,
             database_comments: mariadb,
             periods: mariadb,

@@ -20,6 +20,8 @@ const RELEASE_421: Rewrites = &[
     ("FULLTEXT KEY", "NO SUCH KEY"),
     (" array)", " no_such_type)"),
     ("DEFAULT (", "DEFAULT no such ("),
+    // Without any key, seekdb refuses the trial's foreign key with the same error.
+    ("a INT, b INT, KEY k (a)", "a INT, b INT"),
 ];
 const RELEASE_432: Rewrites = &[("ADD FULLTEXT", "ADD NO SUCH")];
 const WITHOUT_A_FUNCTION: Rewrites = &[("regexp_like(", "no_such_function(")];
@@ -184,6 +186,96 @@ async fn each_release_of_oceanbase_gets_what_it_accepts() {
     assert!(!item.message.contains("`price`"), "{item:#?}");
     verified(&project("kept"), node).await;
     assert_no_scratch_table(tenant).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_a_release_lacks_is_known_before_ddl_brings_it() {
+    let scenario = Scenario::start(ServerKind::Mysql80, ServerKind::SeekDb)
+        .await
+        .unwrap();
+    let Scenario {
+        source,
+        destination: tenant,
+        node,
+        ..
+    } = &scenario;
+    let shop = [
+        "CREATE DATABASE shop",
+        "CREATE TABLE shop.kinds (id INT PRIMARY KEY, code INT, KEY (code))",
+        "CREATE TABLE shop.posts (id INT PRIMARY KEY, code INT, body TEXT, tags JSON)",
+        "INSERT INTO shop.kinds VALUES (1, 7)",
+    ];
+    sql(source, &shop).await;
+    let account = [
+        &format!("CREATE USER plain IDENTIFIED BY '{}'", tenant.password()),
+        "GRANT ALL ON plain.* TO plain",
+        "GRANT SELECT ON oceanbase.* TO plain",
+        "GRANT SELECT, INSERT, UPDATE, DELETE, CREATE, DROP ON omsnode_meta.* TO plain",
+    ];
+    sql(tenant, &account).await;
+    let proxy = Proxy::before(tenant, RELEASE_421, None).await;
+    let following = |name: &str, user: &str| ProjectSpec {
+        steps: None,
+        schema: None,
+        incremental: Some(IncrementalOptions {
+            ddl: DdlSynchronization::Follow as i32,
+            ..Default::default()
+        }),
+        ..copy(&scenario, name, user, proxy.port)
+    };
+
+    // Without a rehearsal the project stops, and says at what.
+    let item = prechecked(node, following("plain", "plain"), KEY, Side::Destination).await;
+    assert_item(&item, PrecheckStatus::Warning, &[NOT_CHECKED, "FULLTEXT index"]);
+    verified(&project("plain"), node).await;
+    sql(source, &["ALTER TABLE shop.posts ADD FULLTEXT KEY early (body)"]).await;
+    let (_, message) = project("plain").wait_failed(node).await.unwrap();
+    assert!(
+        message.contains("FULLTEXT index") && message.contains("project recopy"),
+        "{message}"
+    );
+    sql(source, &["ALTER TABLE shop.posts DROP KEY early"]).await;
+
+    let item = prechecked(node, following("later", "oms"), KEY, Side::Destination).await;
+    let lacking = ["FULLTEXT index (", "multi-valued index (", "non-unique key ("];
+    assert_item(&item, PrecheckStatus::Passed, &lacking);
+    verified(&project("later"), node).await;
+    let changes = [
+        "ALTER TABLE shop.posts ADD FULLTEXT KEY words (body)",
+        "CREATE INDEX by_tag ON shop.posts ((CAST(tags AS UNSIGNED ARRAY)))",
+        "ALTER TABLE shop.posts ADD CONSTRAINT of_kind FOREIGN KEY (code) REFERENCES shop.kinds (code)",
+        "INSERT INTO shop.posts VALUES (1, 7, 'words', '[1]')",
+    ];
+    sql(source, &changes).await;
+    project("later").wait_caught_up(node).await.unwrap();
+    let posts = definition(tenant, "later.posts").await;
+    assert!(
+        ["words", "by_tag", "FOREIGN KEY"]
+            .iter()
+            .all(|part| !posts.contains(part)),
+        "{posts}"
+    );
+    let mut client = tenant.client().await.unwrap();
+    assert_eq!(
+        client
+            .query_count("SELECT COUNT(*) FROM later.posts")
+            .await
+            .unwrap(),
+        1
+    );
+
+    let view = "CREATE VIEW shop.found AS SELECT id FROM shop.posts WHERE MATCH (body) AGAINST ('words')";
+    sql(source, &[view]).await;
+    let (_, message) = project("later").wait_failed(node).await.unwrap();
+    assert!(message.contains("FULLTEXT"), "{message}");
+
+    let spec = copy(&scenario, "first", "oms", proxy.port);
+    let item = prechecked(node, spec, "DB_SCHEMA_CONVERSION", Side::Both).await;
+    assert_item(
+        &item,
+        PrecheckStatus::Warning,
+        &["of_kind", "non-unique key", "found", "MATCH"],
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

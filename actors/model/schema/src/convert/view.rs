@@ -5,7 +5,7 @@ use oms_core::{ObjectKind, ObjectName};
 use super::{
     ConvertOptions, ConvertedObject, DestinationStatement, expression, loss::Loss, report::ConversionReport,
 };
-use crate::{DestinationTraits, SchemaError, TableName, ViewDefinition};
+use crate::{DestinationTraits, SchemaError, TableName, ViewDefinition, syntax};
 
 /// Converts a view of a source database. All tables in it are named in full.
 ///
@@ -35,6 +35,9 @@ pub(crate) fn convert_view_as(
     match expression::adapt(&body, destination) {
         Some(adapted) => body = adapted,
         None => report.refuse_construct("the query holds a text in a character set the destination lacks"),
+    }
+    if !destination.supports.fulltext_indexes && syntax::has_full_text_search(&body) {
+        report.refuse_construct("the query uses MATCH, and the destination has no FULLTEXT indexes");
     }
     let mut view = ViewDefinition {
         body,

@@ -10,8 +10,8 @@ use super::{
 };
 use crate::{
     CheckPolicy, ConversionNote, ConversionOutcome, ConvertOptions, ConvertedObject, DdlStatement,
-    ForeignKeyPolicy, IndexPolicy, SchemaTracker, TableDefinition, choose::choose_columns,
-    convert::is_generated_check_name, convert_table, syntax,
+    ForeignKeyPolicy, IndexPolicy, Loss, SchemaTracker, TableDefinition, choose::choose_columns,
+    convert::is_generated_check_name, convert_table, definition::foreign_key_clause, syntax,
 };
 
 /// Why statements about a table mean nothing for the destination, if so.
@@ -49,17 +49,19 @@ pub(super) fn converted(
     to: &TableName,
 ) -> std::result::Result<ConvertedObject, crate::ConversionRefusal> {
     match tracker.table(name) {
-        Some(definition) => converted_as(r, definition.clone(), name, to),
+        Some(definition) => converted_as(r, tracker, definition.clone(), name, to),
         None => refuse(format!("the definition of {name} is not known")),
     }
 }
 
 fn converted_as(
     r: &DdlRequest<'_>,
+    tracker: &SchemaTracker,
     mut definition: TableDefinition,
     name: &TableName,
     to: &TableName,
 ) -> std::result::Result<ConvertedObject, crate::ConversionRefusal> {
+    let left_out = leave_out_non_unique_references(r, tracker, name, &mut definition);
     let chosen = match choose_columns(&mut definition, name, r.options) {
         Ok(notes) => notes,
         Err(reason) => return refuse(format!("{name}: {reason}")),
@@ -82,7 +84,37 @@ fn converted_as(
         }
     }
     converted.notes.splice(0..0, chosen);
+    converted.notes.extend(left_out);
     Ok(converted)
+}
+
+/// Removes the foreign keys that the destination would refuse because they refer to a non-unique key.
+fn leave_out_non_unique_references(
+    r: &DdlRequest<'_>,
+    tracker: &SchemaTracker,
+    name: &TableName,
+    definition: &mut TableDefinition,
+) -> Vec<ConversionNote> {
+    if !r.destination.supports.foreign_keys_need_unique {
+        return Vec::new();
+    }
+
+    let refused = definition.foreign_keys.extract_if(.., |key| {
+        let parent = TableName::new(key.database.as_deref().unwrap_or(&name.database), &key.table);
+        tracker
+            .table(&parent)
+            .is_some_and(|parent| !parent.has_unique_key_on(&key.referenced))
+    });
+    refused
+        .map(|key| ConversionNote {
+            object: format!("foreign key {}", syntax::identifier(&key.name)),
+            what: "foreign key to a non-unique key, which the destination lacks".to_owned(),
+            from: foreign_key_clause(&key),
+            to: String::new(),
+            lossy: true,
+            loss: Some(Loss::ForeignKey),
+        })
+        .collect()
 }
 
 /// A name that two columns have.
@@ -199,7 +231,7 @@ pub(super) fn create(
     let mut definition = definition.clone();
     super::original::inherit_collations(r, &to, &mut definition);
     let renamed = rename_checks(r, name, &mut definition);
-    let converted = converted_as(r, definition, name, &to)?;
+    let converted = converted_as(r, r.after, definition, name, &to)?;
     let definition = converted.definition.clone();
     // LIKE another table, its times are known as they are in UTC.
     if let (DdlStatement::CreateTable(create), Some(table)) = (r.statement, &definition) {

@@ -40,6 +40,17 @@ impl TableDefinition {
     pub fn primary_key(&self) -> Option<&IndexDefinition> {
         self.indexes.iter().find(|i| i.kind == IndexKind::Primary)
     }
+
+    /// Whether the primary key or a unique key has exactly these whole columns, in any order.
+    pub fn has_unique_key_on(&self, columns: &[String]) -> bool {
+        let unique = self.indexes.iter().filter(|index| index.is_unique());
+        unique.filter_map(IndexDefinition::whole_columns).any(|parts| {
+            parts.len() == columns.len()
+                && parts
+                    .iter()
+                    .all(|part| columns.iter().any(|column| same_name(part, column)))
+        })
+    }
 }
 
 /// Options of a table.

@@ -449,6 +449,7 @@ impl PlanBuilder<'_> {
             ))
         } else {
             self.type_mismatch(&table, &parent, &key)
+                .or_else(|| self.missing_unique_key(&parent, &key))
         };
         if let Some(reason) = reason {
             record.not_supported(
@@ -484,6 +485,19 @@ impl PlanBuilder<'_> {
         let first = names.next()?;
         let is_deferred = |name: &ObjectName| self.deferred.contains(name);
         (is_deferred(&first) && names.all(|name| is_deferred(&name))).then_some(first)
+    }
+
+    /// Where a foreign key must refer to a primary or unique key.
+    fn missing_unique_key(&self, parent: &TableName, key: &ForeignKeyDefinition) -> Option<String> {
+        let is_missing = self.request.destination.supports.foreign_keys_need_unique
+            && !self.tables.get(parent)?.has_unique_key_on(&key.referenced);
+        is_missing.then(|| {
+            format!(
+                "the destination has no foreign key to a non-unique key, and {parent} has no unique key on exactly ({}); add one, \
+                 or skip the foreign key",
+                key.referenced.join(", ")
+            )
+        })
     }
 
     /// Where columns of a foreign key must have the very same type.

@@ -5,12 +5,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use oms_core::{ObjectKind, TableName};
 
 use super::{MigrationPlan, ObjectState, ValueTrial};
-use crate::{ColumnDefinition, Construct, IndexKind, IndexPartKey, TableDefinition, syntax::identifier};
+use crate::{
+    ColumnDefinition, Construct, IndexKind, IndexPartKey, TableDefinition,
+    syntax::{has_full_text_search, identifier},
+};
 
 /// The statements and values to try at the destination for a plan. Tables have their names at the destination.
 #[derive(Clone, Debug, Default)]
 pub struct RehearsalPlan {
-    /// The constructs that the plan uses, each with its tables.
+    /// The constructs that the plan uses, each with its tables and views. One that only later DDL may bring has none.
     pub constructs: BTreeMap<Construct, BTreeSet<TableName>>,
     /// The tables that have deferred parts.
     pub deferred: BTreeMap<TableName, DeferredParts>,
@@ -55,6 +58,11 @@ impl RehearsalPlan {
                 tables.entry(name).or_insert(table);
                 continue;
             }
+            if record.name.kind == ObjectKind::View {
+                let searches = record.statements.iter().any(|sql| has_full_text_search(sql));
+                found.add(&name, searches.then_some(Construct::FullTextIndex));
+                continue;
+            }
             let Some(table) = tables.get(&name).filter(|_| record.state == ObjectState::Ready) else {
                 continue;
             };
@@ -81,6 +89,18 @@ impl RehearsalPlan {
                     }
                     ("key", constructs)
                 }
+                ObjectKind::ForeignKey => {
+                    let key = table.foreign_keys.iter().find(|key| key.name == record.name.part);
+                    let is_non_unique = key.is_some_and(|key| {
+                        let parent =
+                            TableName::new(key.database.as_deref().unwrap_or(&name.database), &key.table);
+                        tables
+                            .get(&parent)
+                            .is_some_and(|parent| !parent.has_unique_key_on(&key.referenced))
+                    });
+                    found.add(&name, is_non_unique.then_some(Construct::NonUniqueReference));
+                    continue;
+                }
                 _ => continue,
             };
             let prefix = format!("ALTER TABLE {name} ADD ");
@@ -98,6 +118,13 @@ impl RehearsalPlan {
             });
         }
         found
+    }
+
+    /// Adds the constructs that the plan does not use, since replicated DDL may bring any of them.
+    pub fn add_unused_constructs(&mut self) {
+        for construct in Construct::ALL {
+            self.constructs.entry(construct).or_default();
+        }
     }
 
     /// Whether there is nothing to try.

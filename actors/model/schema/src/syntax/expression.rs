@@ -207,6 +207,13 @@ pub(crate) fn call_name(expression: &str) -> Option<(String, String)> {
     all.then(|| (name, if inner == "()" { String::new() } else { inner }))
 }
 
+/// Whether a query has MATCH … AGAINST.
+pub(crate) fn has_full_text_search(query: &str) -> bool {
+    let is_match =
+        |token: &Token| matches!(&token.kind, TokenKind::Word(w) if w.eq_ignore_ascii_case("match"));
+    has_function(query, "against") && tokens(query).iter().any(is_match)
+}
+
 /// With parentheses around the columns of MATCH, which MySQL prints without.
 pub(crate) fn enclose_match_columns(expression: &str) -> String {
     let (mut out, mut against) = (expression.to_owned(), None);

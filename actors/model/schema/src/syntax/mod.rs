@@ -21,8 +21,8 @@ pub(crate) use ddl::{parse_ddl, tier_of, without_modes};
 pub(crate) use equivalence::compare_expressions;
 pub use equivalence::{Equivalence, comparable};
 pub(crate) use expression::{
-    as_literal, call_name, enclose_match_columns, has_function, rename_columns, replace_columns,
-    strip_introducers, unwrap_parentheses, words,
+    as_literal, call_name, enclose_match_columns, has_full_text_search, has_function, rename_columns,
+    replace_columns, strip_introducers, unwrap_parentheses, words,
 };
 pub(crate) use operations::{compares_strings, is_only_argument_of, json_decimals_as_text, operations};
 pub(crate) use quote::{identifier, text};

@@ -23,6 +23,7 @@ const ALL_PARTS: &str = "`id` int NOT NULL,
   KEY `m` ((cast(`j` as unsigned array))),
   SPATIAL KEY `p` (`g`),
   FULLTEXT KEY `w` (`a`) /*!50100 WITH PARSER `ngram` */ ,
+  CONSTRAINT `r` FOREIGN KEY (`h`) REFERENCES `t` (`n`),
   CONSTRAINT `c` CHECK ((`n` > 0))";
 
 fn planned(definition: String, lacking: Option<Construct>) -> MigrationPlan {
@@ -145,8 +146,15 @@ fn a_plan_does_without_each_construct_and_says_so() {
             !RehearsalPlan::of(&plan).constructs.contains_key(&construct),
             "{construct:?}: {table:#?}"
         );
+        let mut errors = plan.objects.iter().filter_map(|o| o.record.error.as_ref());
+        let is_refused = errors.any(|error| error.text.contains(construct.name()));
+        assert_eq!(
+            is_refused,
+            construct == Construct::NonUniqueReference,
+            "{construct:?}"
+        );
         // The same index, only earlier, needs no note.
-        let is_noted = construct != Construct::PostponedFullTextIndex;
+        let is_noted = construct != Construct::PostponedFullTextIndex && !is_refused;
         assert_eq!(table.notes.len() > notes, is_noted, "{construct:?}: {table:#?}");
     }
     let plan = with_all(Some(Construct::ExpressionDefault));

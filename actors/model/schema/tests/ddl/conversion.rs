@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use oms_schema::{DdlOutcome, Flavor};
+use oms_schema::{Construct, DdlOutcome, Flavor, Loss};
 
 use crate::cells;
 
@@ -48,6 +48,39 @@ fn table(flavor: Flavor) -> String {
         }
     }
     text
+}
+
+#[test]
+fn a_foreign_key_to_a_non_unique_key_is_left_out_where_it_is_refused() {
+    const NON_UNIQUE: &str = "ALTER TABLE child ADD CONSTRAINT f FOREIGN KEY (x) REFERENCES q (b)";
+    let mut traits = cells::destination(Flavor::OceanBase);
+    assert!(!cells::convert(&[NON_UNIQUE], &traits).0.steps.is_empty());
+    traits.supports.remove(Construct::NonUniqueReference);
+
+    let (added, ..) = cells::convert(&[NON_UNIQUE], &traits);
+    assert!(added.steps.is_empty(), "{added:#?}");
+    assert_eq!(added.notes[0].loss, Some(Loss::ForeignKey));
+
+    let (dropped, ..) = cells::convert(&[NON_UNIQUE, "ALTER TABLE child DROP FOREIGN KEY f"], &traits);
+    assert!(matches!(dropped.outcome, DdlOutcome::Ignored(_)), "{dropped:#?}");
+
+    let unique = "ALTER TABLE child ADD CONSTRAINT f FOREIGN KEY (x) REFERENCES q (a)";
+    assert!(!cells::convert(&[unique], &traits).0.steps.is_empty());
+}
+
+#[test]
+fn a_view_with_match_stops_where_there_are_no_full_text_indexes() {
+    let mut traits = cells::destination(Flavor::OceanBase);
+    traits.supports.remove(Construct::FullTextIndex);
+    let outcome = |view| cells::convert(&[view], &traits).0.outcome;
+
+    let searching = outcome("CREATE VIEW w AS SELECT id FROM t WHERE MATCH (e) AGAINST ('a')");
+    assert!(
+        matches!(&searching, DdlOutcome::Unsupported(refusal) if refusal.reason.contains("FULLTEXT")),
+        "{searching:?}"
+    );
+    let quoting = outcome("CREATE VIEW w AS SELECT id FROM t WHERE e = 'MATCH (e) AGAINST (1)'");
+    assert_eq!(quoting, DdlOutcome::Converted);
 }
 
 #[test]

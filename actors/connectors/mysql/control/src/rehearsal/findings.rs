@@ -11,7 +11,7 @@ const KEY: PrecheckKey = PrecheckKey::DbRehearsal;
 pub(super) struct RehearsalFindings {
     /// The names of what the destination has accepted.
     pub(super) accepted: Vec<String>,
-    /// The constructs that it lacks, with its answer and the tables that use them.
+    /// The constructs that it lacks, with its answer and the tables that use them, if any do yet.
     pub(super) lacking: BTreeMap<Construct, (String, BTreeSet<TableName>)>,
     /// The deferred parts that it refuses, each with its answer.
     pub(super) refused: Vec<String>,
@@ -28,17 +28,29 @@ pub(super) struct RehearsalFindings {
 impl RehearsalFindings {
     /// `None` if there was nothing to try.
     pub(super) fn item(&self) -> Option<PrecheckItem> {
+        let (unused, used): (Vec<_>, Vec<_>) = self
+            .lacking
+            .iter()
+            .partition(|(_, (_, tables))| tables.is_empty());
+        let unused: Vec<String> = unused
+            .into_iter()
+            .map(|(construct, _)| format!("{} ({})", construct.name(), construct.conversion()))
+            .collect();
+        let for_later = (!unused.is_empty())
+            .then(|| format!("not supported, should later DDL bring it: {}", unused.join(", ")));
+
         let status = if !self.refused.is_empty() || !self.unfit_types.is_empty() {
             PrecheckStatus::Failed
-        } else if !self.lacking.is_empty() || !self.unfit_defaults.is_empty() {
+        } else if !used.is_empty() || !self.unfit_defaults.is_empty() {
             PrecheckStatus::Warning
         } else if !self.unchecked.is_empty() {
             PrecheckStatus::NotChecked
-        } else if self.accepted.is_empty() {
-            return None;
         } else {
-            let message = format!("the destination accepts: {}", listed(&self.accepted));
-            return Some(PrecheckItem::passed(KEY, PrecheckSide::Destination, message));
+            let accepted = (!self.accepted.is_empty())
+                .then(|| format!("the destination accepts: {}", listed(&self.accepted)));
+            let message = Vec::from_iter(accepted.into_iter().chain(for_later)).join(". ");
+            return (!message.is_empty())
+                .then(|| PrecheckItem::passed(KEY, PrecheckSide::Destination, message));
         };
         let causes = [
             (!self.refused.is_empty()).then_some(codes::schema::DEFERRED_OBJECT_REFUSED),
@@ -70,7 +82,7 @@ impl RehearsalFindings {
                     .to_owned(),
             );
         }
-        for (construct, (answer, tables)) in &self.lacking {
+        for (construct, (answer, tables)) in &used {
             let tables: Vec<String> = tables.iter().map(ToString::to_string).collect();
             message.push(format!(
                 "{} is not supported ({answer}) and is {}: {}",
@@ -79,7 +91,7 @@ impl RehearsalFindings {
                 listed(&tables)
             ));
         }
-        if !self.lacking.is_empty() {
+        if !used.is_empty() {
             action.push(
                 "See each change with `omsnode project preview --changes`. To keep these constructs, use a newer release."
                     .to_owned(),
@@ -96,6 +108,7 @@ impl RehearsalFindings {
                     .to_owned(),
             );
         }
+        message.extend(for_later);
         action.extend(
             self.grant
                 .iter()
@@ -125,9 +138,16 @@ mod tests {
         assert_eq!(status(&findings), None);
         findings.accepted.push("spatial index".to_owned());
         assert_eq!(status(&findings), Some(PrecheckStatus::Passed));
+        findings.lacking.insert(Construct::Srid, Default::default());
+        let item = findings.item().unwrap();
+        assert!(
+            item.status == PrecheckStatus::Passed && item.message.contains("SRID"),
+            "{item:?}"
+        );
         findings.unchecked.push("partitioning".to_owned());
         assert_eq!(status(&findings), Some(PrecheckStatus::NotChecked));
-        findings.lacking.insert(Construct::Check, Default::default());
+        let users = [TableName::new("d", "t")].into();
+        findings.lacking.insert(Construct::Check, (String::new(), users));
         assert_eq!(status(&findings), Some(PrecheckStatus::Warning));
         findings.refused.push("key `k`".to_owned());
         let item = findings.item().unwrap();

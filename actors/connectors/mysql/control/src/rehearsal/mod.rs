@@ -18,7 +18,10 @@ use oms_mysql::{
     connection::{Endpoint, Side, failure},
     precheck::{Grants, account_name},
 };
-use oms_schema::{Construct, DeferredParts, DestinationTraits, Flavor, MigrationPlan, RehearsalPlan};
+use oms_proto::v1::ProjectSpec;
+use oms_schema::{
+    Construct, DeferredParts, DestinationTraits, Flavor, MigrationPlan, RehearsalPlan, TableDefinition,
+};
 
 use crate::{
     server::{ServerSession, StatementRefusal},
@@ -66,17 +69,21 @@ pub(crate) struct RehearsalOutcome {
 /// Rehearses a plan that was made without regard to recorded refusals, and updates that record.
 pub(crate) async fn rehearse(
     destination: &Endpoint,
-    project: &str,
+    spec: &ProjectSpec,
     plan: &MigrationPlan,
 ) -> RehearsalOutcome {
-    let plan = RehearsalPlan::of(plan);
+    let mut plan = RehearsalPlan::of(plan);
+    if spec.replicates_ddl() {
+        plan.add_unused_constructs();
+    }
+
     let findings = if plan.is_empty() {
         RehearsalFindings::default()
     } else {
         // A task of its own, which removes the scratch table even if the caller has gone.
         let task = tokio::spawn(Box::pin(run(
             destination.clone(),
-            oms_plan::server_id(project),
+            oms_plan::server_id(&spec.name),
             plan,
         )));
         let unchecked = |why: String| RehearsalFindings {
@@ -210,6 +217,15 @@ pub(crate) fn is_not_supported(refusal: &StatementRefusal) -> bool {
     NOT_SUPPORTED.contains(&refusal.code) || refusal.message.contains("--skip-partition")
 }
 
+/// Names the constructs of a refused CREATE TABLE that some releases lack, if the error may be about one.
+pub(crate) fn suspected_constructs(statement: &str, flavor: Flavor, failure: &Failure) -> Vec<&'static str> {
+    let table = TableDefinition::parse(statement).ok();
+    let table = table.filter(|_| NOT_SUPPORTED.iter().any(|code| failure.is_server_error(code)));
+    let used: BTreeSet<Construct> = table.iter().flat_map(Construct::of_table).collect();
+    let varying = used.into_iter().filter(|construct| construct.varies_in(flavor));
+    varying.map(Construct::name).collect()
+}
+
 /// The trials of one session. The scratch table does not exist between them.
 struct RehearsalSession<'a> {
     server: ServerSession,
@@ -237,8 +253,15 @@ impl RehearsalSession<'_> {
                 .is_ignored(construct)
                 .await?
                 .then(|| "silently ignored".to_owned()),
-            Err(refusal) if is_not_supported(&refusal) => Some(format!("error {}", refusal.code)),
-            Err(refusal) => return Err(fatal_failure(refusal).context(construct.name())),
+            Err(refusal) if is_not_supported(&refusal) || construct.refusal_code() == Some(refusal.code) => {
+                Some(format!("error {}", refusal.code))
+            }
+            // It must not keep the other constructs from being tried.
+            Err(refusal) => {
+                let message = format!("{}: {refusal}", construct.name());
+                self.findings.unchecked.push(message);
+                return self.scratch.remove(&mut self.server).await;
+            }
         };
         self.scratch.remove(&mut self.server).await?;
         match answer {

@@ -11,10 +11,15 @@ use oms_proto::{
     meta::{ProjectRecord, SelectedObject},
     v1::{ObjectKind, ObjectState, SchemaObject},
 };
-use oms_schema::{TableDefinition, TablePart};
+use oms_schema::{Flavor, TableDefinition, TablePart};
 use oms_sql::quote_identifier;
 
-use crate::{ddl::outline::outline, server::ServerSession, traits::destination_traits};
+use crate::{
+    ddl::outline::outline,
+    rehearsal::suspected_constructs,
+    server::ServerSession,
+    traits::{destination_traits, dialect},
+};
 
 /// Rebuilds tables of a MySQL-family destination by the route's schema plan.
 pub(crate) struct MysqlTableRebuilder {
@@ -58,6 +63,25 @@ async fn create(object: &SchemaObject, session: &mut dyn DdlExecutor) -> Result<
     creating
         .await
         .map_err(|f: Failure| f.of_table(&source_of(object)))
+}
+
+/// Adds a way out to the refusal of a table with constructs that the destination may lack, and that no rehearsal has recorded.
+fn with_suspected_constructs(failure: Failure, table: &SchemaObject, flavor: Flavor) -> Failure {
+    let statement = table.statements.first().map_or("", String::as_str);
+    let suspected = suspected_constructs(statement, flavor, &failure);
+    if suspected.is_empty() {
+        return failure;
+    }
+
+    let message = format!(
+        "{}. The table has what some releases lack: {}. Create or alter it at the destination without that, and run `omsnode \
+         project recopy` for it",
+        failure.detail(),
+        suspected.join(", ")
+    );
+    Failure::new(failure.code(), message)
+        .with_fields_of(&failure)
+        .of_table(&source_of(table))
 }
 
 /// A warning for a statement that the destination refuses.
@@ -257,7 +281,9 @@ impl TableRebuilder for MysqlTableRebuilder {
         }
         let mut warnings = Self::free_check_names(&mut server, tables, &planned, session).await?;
         for object in planned {
-            create(object, session).await?;
+            let created = create(object, session).await;
+            created
+                .map_err(|failure| with_suspected_constructs(failure, object, dialect(server.info.flavor)))?;
             for index in &plan {
                 if index.kind() == ObjectKind::Index
                     && index.state() == ObjectState::Ready

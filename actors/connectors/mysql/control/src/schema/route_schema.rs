@@ -52,6 +52,13 @@ impl RouteSchema {
         selection: &'f [SelectedObject],
     ) -> BoxFuture<'f, Result<(SchemaPlan, Option<PrecheckItem>), Failure>> {
         Box::pin(async move {
+            // Only replicated DDL will create anything.
+            if spec.steps.is_some_and(|steps| steps.incremental && !steps.schema) {
+                let outcome =
+                    crate::rehearsal::rehearse(&self.destination, spec, &MigrationPlan::default()).await;
+                return Ok((SchemaPlan::default(), outcome.item));
+            }
+
             let (plan, existing) = Box::pin(plan_schema(
                 &self.source,
                 &self.destination,
@@ -62,7 +69,7 @@ impl RouteSchema {
             .await?;
             let mut planned = (plan, BTreeSet::from_iter(existing.into_keys()));
 
-            let outcome = crate::rehearsal::rehearse(&self.destination, &spec.name, &planned.0).await;
+            let outcome = crate::rehearsal::rehearse(&self.destination, spec, &planned.0).await;
             if outcome.outdates_plan {
                 planned = self.migration_plan(spec, selection).await?;
             }

@@ -3,6 +3,7 @@
 use oms_core::listed;
 use oms_proto::v1::{
     Project, ProjectState, SwitchStep, SwitchStepKind, SwitchStepState, Switchover, SwitchoverState,
+    TrafficState,
 };
 
 use super::finding::{Finding, FindingCause, listed_zh};
@@ -31,7 +32,8 @@ fn changed_at_ms(switchover: &Switchover) -> i64 {
 
 /// Since when the project's switchover has the applications' writes stopped.
 pub(crate) fn writes_stopped_at_ms(project: &Project) -> Option<i64> {
-    let switchover = under_way(project)?;
+    // Traffic moves before the last sub-steps, which may fail.
+    let switchover = under_way(project).filter(|s| s.traffic() != TrafficState::Released)?;
     if switchover.writes_stopped_at_ms != 0 {
         return Some(switchover.writes_stopped_at_ms);
     }

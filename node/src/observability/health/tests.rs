@@ -6,7 +6,7 @@ use oms_proto::{
     v1::{
         ComponentState, ErrorInfo, Health, HealthState, ObjectName, Project, ProjectSpec, ProjectState,
         SourceWrites, Step, StepKind, StepProgress, StepState, SwitchStep, SwitchStepKind, SwitchStepState,
-        Switchover, SwitchoverState, TableState, TableStatus, Verdict, VerificationExpiry,
+        Switchover, SwitchoverState, TableState, TableStatus, TrafficState, Verdict, VerificationExpiry,
         VerificationResult,
     },
 };
@@ -251,6 +251,19 @@ fn stopped_writes_have_a_clock_and_rank_first() {
     assert_eq!(clocks, [0, 600, 600, 550]);
     let ranks = [waits, drains, health(Case::fail), asks, health(|_| ())].map(|h| h.rank);
     assert!(ranks.windows(2).all(|pair| pair[0] < pair[1]), "{ranks:?}");
+}
+
+#[test]
+fn writes_are_not_stopped_once_traffic_has_moved() {
+    let clock = |traffic: TrafficState| {
+        let failed = health(|c| {
+            c.switch(SwitchStepKind::WayBack, SwitchStepState::Failed, 600);
+            c.project.switchovers[0].set_traffic(traffic);
+        });
+        assert_eq!(failed.failure.unwrap().code, error().code);
+        failed.writes_stopped_at_ms
+    };
+    assert_eq!([TrafficState::Held, TrafficState::Released].map(clock), [600, 0]);
 }
 
 #[test]

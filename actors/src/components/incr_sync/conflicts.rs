@@ -93,6 +93,7 @@ impl IncrSync {
         let rules = self.settings.conflicts.as_ref();
         let (pairs, versioning) = match &self.topology {
             Some(topology) if scope.is_some() => {
+                check_same_keys(&run.pairs)?;
                 let pairs = self.with_foreign_keys(&run.pairs).await?;
                 let versioning = self
                     .versioning(context, run, topology, &mut resolution.log)
@@ -229,4 +230,17 @@ impl IncrSync {
             self.report_conflicts(context, resolution).await?;
         }
     }
+}
+
+/// Each site keeps the versions of its rows under its own key, so its peers must have that key.
+fn check_same_keys(pairs: &[TablePair]) -> Result<(), Failure> {
+    let Some(pair) = pairs.iter().find(|pair| !pair.uses_source_row_key()) else {
+        return Ok(());
+    };
+
+    let detail = format!(
+        "{} has no unique key over the columns of the key of {}, which bidirectional replication needs; add one",
+        pair.destination.name, pair.source.name
+    );
+    Err(Failure::new(codes::schema::DEFINITION_DIFFERS, detail).of_table(&pair.source.name))
 }

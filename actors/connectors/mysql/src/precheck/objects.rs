@@ -336,14 +336,20 @@ pub(super) async fn destination(
     let loaded = catalog.load_tables(&names).await?;
     engines::destination(&loaded, ledger);
     let mut different = Vec::new();
-    for ((from, _), definition) in existing.iter().zip(loaded) {
+    let is_merged = |to: &TableName| plan.tables.iter().filter(|(_, d)| d == to).count() > 1;
+    for ((from, to), definition) in existing.iter().zip(loaded) {
         let Some(table) = source.tables.iter().find(|t| t.name == *from) else {
             continue;
         };
         let pair = (plan.seen)(table.clone())
             .and_then(|seen| TablePair::by_name(Arc::new(seen), Arc::new(definition)));
-        if let Err(e) = pair {
-            different.push(e.detail().to_owned());
+        match pair {
+            Err(e) => different.push(e.detail().to_owned()),
+            // Only values of their own key are checked for occurring in two of the merged tables.
+            Ok(pair) if !pair.uses_source_row_key() && is_merged(to) => different.push(format!(
+                "{to} has no unique key over the columns of the key of {from}, which is merged into it"
+            )),
+            Ok(_) => {}
         }
     }
     ledger.none_of(
@@ -352,7 +358,9 @@ pub(super) async fn destination(
         codes::schema::DEFINITION_DIFFERS,
         &different,
         "existing tables that cannot take the source's rows",
-        "Change or drop these tables at the destination.",
+        // A switchover shows this for its reverse project, whose destination is in production: it must not advise a DROP.
+        "Add the missing columns at the destination. Where a key is missing, add a unique key over NOT NULL columns at \
+         either end, so that both tables have it.",
     );
     Ok(())
 }

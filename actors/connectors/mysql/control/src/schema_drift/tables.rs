@@ -13,8 +13,8 @@ use oms_proto::{
     v1::{self, ConstraintMoment, ObjectState, SchemaBaseline},
 };
 use oms_schema::{
-    ChangeOrigin, DefaultValue, Difference, Element, ForeignKeyPolicy, MigrationPlan, ObjectRecord,
-    SourceTraits, TableDefinition, TablePart, differences,
+    ChangeOrigin, DefaultValue, Difference, Element, ForeignKeyPolicy, IndexDefinition, MigrationPlan,
+    ObjectRecord, SourceTraits, TableDefinition, TablePart, differences,
 };
 
 use super::{
@@ -34,6 +34,21 @@ fn apply_order(drift: &Difference) -> u8 {
         (TablePart::ForeignKey, Some(_)) => 2,
         _ => 1,
     }
+}
+
+/// Whether a missing unique key has the columns of the destination's primary key, as where one end is partitioned otherwise.
+/// It would enforce nothing, and could be built while writes are stopped.
+fn repeats_primary_key(difference: &Difference, table: &TableDefinition) -> bool {
+    let (Some(Element::Index(wanted)), None) = (&difference.wanted, &difference.existing) else {
+        return false;
+    };
+
+    let columns = |key: &IndexDefinition| {
+        let names = key.whole_columns()?.into_iter().map(str::to_lowercase);
+        Some(names.collect::<BTreeSet<_>>())
+    };
+    let primary = table.primary_key().and_then(columns);
+    wanted.is_unique() && primary.is_some() && columns(wanted) == primary
 }
 
 /// A difference that a switchover deals with.
@@ -367,6 +382,7 @@ impl SchemaComparison<'_> {
             {
                 self.doubt_origin(&mut difference);
                 let counts = !self.is_deferred(&difference)
+                    && !repeats_primary_key(&difference, &existing)
                     && (difference.is_certain || difference.origin != ChangeOrigin::NoBaseline);
                 let Some(kind) = self.item_kind(&difference).filter(|_| counts) else {
                     continue;

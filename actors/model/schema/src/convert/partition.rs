@@ -1,12 +1,16 @@
 //! Converts a table's partitioning for the destination.
 
 use super::{expression, report::ConversionReport, table::ConversionContext};
-use crate::{PartitionMethod, PartitionValues, Partitioning};
+use crate::{
+    Flavor, IndexDefinition, IndexPartKey, PartitionMethod, PartitionValues, Partitioning, TableDefinition,
+    definition::same_name, syntax,
+};
 
-/// `None` if the table is not partitioned at the destination.
+/// `None` if the table is not partitioned at the destination. `table` has its converted columns and keys.
 pub(super) fn convert(
     work: &ConversionContext<'_>,
     old: &Partitioning,
+    table: &TableDefinition,
     report: &mut ConversionReport,
 ) -> Option<Partitioning> {
     let supports = &work.destination.supports;
@@ -17,6 +21,16 @@ pub(super) fn convert(
     }
     if !supports.partitioning {
         report.lost("table", "partitions; the destination has none", "PARTITION BY");
+        return None;
+    }
+    if work.destination.flavor != Flavor::OceanBase
+        && let Some((key, column)) = global_unique_key(work, old, table)
+    {
+        let what = format!(
+            "partitions; the unique key `{}` lacks their column `{column}`, which the destination does not allow",
+            key.name
+        );
+        report.lost("table", &what, "PARTITION BY");
         return None;
     }
     if old
@@ -32,7 +46,7 @@ pub(super) fn convert(
             );
             return None;
         }
-        if work.destination.flavor == crate::Flavor::OceanBase {
+        if work.destination.flavor == Flavor::OceanBase {
             for partition in &mut new.definitions {
                 if partition.values == PartitionValues::Default {
                     partition.values = PartitionValues::In(vec!["DEFAULT".to_owned()]);
@@ -63,6 +77,46 @@ pub(super) fn convert(
         directories(&mut new, report);
     }
     Some(new)
+}
+
+/// A unique key that spans partitions, with a partition column that it lacks.
+fn global_unique_key<'t>(
+    work: &ConversionContext<'_>,
+    partitioning: &Partitioning,
+    table: &'t TableDefinition,
+) -> Option<(&'t IndexDefinition, &'t str)> {
+    // MySQL and MariaDB have accepted the prefixes in their own tables.
+    let counts_prefixes = work.source.flavor != Flavor::OceanBase;
+    let has = |key: &IndexDefinition, column: &str| {
+        let mut parts = key
+            .parts
+            .iter()
+            .filter(|part| part.prefix.is_none() || counts_prefixes);
+        parts.any(|part| matches!(&part.key, IndexPartKey::Column(name) if same_name(name, column)))
+    };
+
+    let spreads_by = |method: &PartitionMethod, column: &str| match method {
+        PartitionMethod::Range(text) | PartitionMethod::List(text) | PartitionMethod::Hash(text) => {
+            syntax::replace_columns(text, &|name| same_name(name, column).then(String::new)) != *text
+        }
+        PartitionMethod::Key(names) if names.is_empty() => {
+            table.primary_key().is_some_and(|key| has(key, column))
+        }
+        PartitionMethod::RangeColumns(names)
+        | PartitionMethod::ListColumns(names)
+        | PartitionMethod::Key(names) => names.iter().any(|name| same_name(name, column)),
+        PartitionMethod::SystemTime(_) => false,
+    };
+    let is_partition_column = |column: &&str| {
+        let sub = partitioning.sub.as_ref();
+        spreads_by(&partitioning.method, column) || sub.is_some_and(|sub| spreads_by(&sub.method, column))
+    };
+
+    let columns = table.columns.iter().map(|column| column.name.as_str());
+    columns.filter(is_partition_column).find_map(|column| {
+        let mut unique_keys = table.indexes.iter().filter(|index| index.is_unique());
+        Some((unique_keys.find(|key| !has(key, column))?, column))
+    })
 }
 
 fn expressions(p: &mut Partitioning) -> Vec<&mut String> {

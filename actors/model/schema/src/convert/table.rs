@@ -135,7 +135,7 @@ pub(crate) fn convert_existing_table(
         report.refuse_construct(format!("the table has the period `{}`", period.name));
     }
     if let Some(old) = &definition.partitioning {
-        new.partitioning = partition::convert(&work, old, &mut report);
+        new.partitioning = partition::convert(&work, old, &new, &mut report);
     }
     // Triggers run in the order of their creation, and generated columns read defaults.
     let mut zone_dependent = default_trigger::statements(&work, &name, &new);

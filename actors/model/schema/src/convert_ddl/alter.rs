@@ -137,6 +137,9 @@ fn changes(
             result.notes.push(left_out(clause, why));
         }
     }
+    if let Some(change) = partition::ImpliedChange::of(r, to, before, after, &alter.clauses) {
+        change.add_to(&mut result, r, to, before, after)?;
+    }
     result.expected.push((to.clone(), Some(expected)));
     Ok(result)
 }

@@ -4,10 +4,70 @@ use oms_core::TableName;
 
 use super::{ConvertedDdl, DdlPart, DdlPostcondition, DdlRequest, PartialConversion, refuse};
 use crate::{
-    AlterClause, Flavor, PartitionMethod, PartitionNames, Partitioning, TableDefinition,
+    AlterClause, ConversionRefusal, Flavor, PartitionMethod, PartitionNames, Partitioning, TableDefinition,
     definition::{partition_clause, partitioning_clause},
     syntax::identifier,
 };
+
+/// What a statement does to the destination's partitioning without saying so: a unique key that it adds may rule partitions out,
+/// and one that it drops may allow them again. Later statements rely on the table being as it is converted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ImpliedChange {
+    /// Before the other steps.
+    Remove,
+    /// After them.
+    Restore,
+}
+
+impl ImpliedChange {
+    pub(super) fn of(
+        r: &DdlRequest<'_>,
+        to: &TableName,
+        old: &TableDefinition,
+        new: &TableDefinition,
+        clauses: &[AlterClause],
+    ) -> Option<Self> {
+        // A table that was partitioned only at the new database stays as it is at the old one.
+        let original = r.selection.original(to);
+        if r.destination.flavor == Flavor::OceanBase
+            || original.is_some_and(|table| table.partitioning.is_none())
+        {
+            return None;
+        }
+
+        let removes = clauses
+            .iter()
+            .any(|c| matches!(c, AlterClause::RemovePartitioning));
+        let partitions = clauses.iter().any(|c| matches!(c, AlterClause::PartitionBy(_)));
+        match (&old.partitioning, &new.partitioning) {
+            (Some(_), None) if !removes => Some(Self::Remove),
+            (None, Some(_)) if !partitions => Some(Self::Restore),
+            _ => None,
+        }
+    }
+
+    /// Adds its step to those of the statement.
+    pub(super) fn add_to(
+        self,
+        converted: &mut ConvertedDdl,
+        r: &DdlRequest<'_>,
+        to: &TableName,
+        old: &TableDefinition,
+        new: &TableDefinition,
+    ) -> Result<(), ConversionRefusal> {
+        let later = match self {
+            Self::Remove => std::mem::take(&mut converted.steps),
+            Self::Restore => Vec::new(),
+        };
+
+        converted.and(match self {
+            Self::Remove => remove(r, to, old)?,
+            Self::Restore => partition_by(to, new)?,
+        });
+        converted.steps.extend(later);
+        Ok(())
+    }
+}
 
 /// Converts a clause about partitions; `None` if it is about something else.
 pub(super) fn convert(
@@ -32,7 +92,7 @@ pub(super) fn convert(
         AlterClause::TruncatePartitions(names) => truncate(r, to, old, names),
         AlterClause::ReorganizePartitions { names, into } => {
             let into: Vec<&str> = into.iter().map(|d| d.name.as_str()).collect();
-            reorganize(r, to, new, names, &into)
+            reorganize(r, to, old, new, names, &into)
         }
         AlterClause::PartitionMaintenance { verb, .. } => Ok(ConvertedDdl::ignored(format!(
             "{} PARTITION changes no row",
@@ -215,6 +275,7 @@ fn truncate(
 fn reorganize(
     r: &DdlRequest<'_>,
     to: &TableName,
+    old: &TableDefinition,
     new: &TableDefinition,
     names: &[String],
     into: &[&str],
@@ -225,6 +286,11 @@ fn reorganize(
     if r.destination.flavor == Flavor::OceanBase {
         // OceanBase has no REORGANIZE PARTITION. Rows that fit no partition any more make this fail.
         return partition_by(to, new);
+    }
+    if old.partitioning.is_none() {
+        return Ok(ConvertedDdl::ignored(
+            "the destination's table is not partitioned",
+        ));
     }
     let Some(list) = definitions(new, into) else {
         return refuse("a partition that was reorganized is not known afterwards");

@@ -3,6 +3,7 @@
 #[path = "../../fuzz/any_ddl.rs"]
 mod any_ddl;
 mod conversion;
+mod global_keys;
 mod property;
 mod reading;
 mod refusals;

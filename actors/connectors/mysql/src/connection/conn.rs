@@ -18,7 +18,7 @@ use oms_session::{
 };
 
 use super::{
-    Endpoint, Flavor, Side,
+    Endpoint, Flavor, IdleLimit, Side,
     driver::DriverConnection,
     facts::LoginFacts,
     failure,
@@ -50,6 +50,7 @@ pub struct DriverSession {
     flavor: Flavor,
     /// How long the server waits for this session.
     timeout: Duration,
+    idle_limit: IdleLimit,
     /// The results of [`Conn::query_once`].
     executed: HashMap<String, Arc<[Row]>>,
 }
@@ -85,10 +86,18 @@ impl SessionFactory for ConnectionFactory {
             mut driver,
             version,
             id,
+            idle_limit,
             facts,
         } = open_session(&self.endpoint, self.side).await?;
-        let watch = session_watch(&self.endpoint, self.side, facts.identity.clone(), id);
-        driver.set_watch(watch, self.read_timeout());
+        if idle_limit == IdleLimit::Short {
+            driver.set_watch(session_watch(
+                &self.endpoint,
+                self.side,
+                facts.identity.clone(),
+                id,
+            ));
+        }
+        driver.set_read_timeout(self.read_timeout());
         driver.effect = SessionEffect::None;
 
         let session = DriverSession {
@@ -96,6 +105,7 @@ impl SessionFactory for ConnectionFactory {
             flavor: Flavor::of(&version),
             version,
             timeout: IDLE_TIMEOUT,
+            idle_limit,
             executed: HashMap::new(),
         };
         Ok((session, facts))
@@ -162,7 +172,7 @@ pub(crate) fn connect_for(
         session.driver.effect = SessionEffect::None;
 
         if session.timeout != timeout {
-            let statement = timeouts(timeout);
+            let statement = timeouts(timeout, session.idle_limit);
             let set = session.driver.query_unpinned(&statement).await;
             set.map_err(|error| failure(error, side))?;
             session.timeout = timeout;

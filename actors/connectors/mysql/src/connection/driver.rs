@@ -137,8 +137,11 @@ impl DriverConnection {
         }
     }
 
-    pub(super) fn set_watch(&mut self, watch: SessionWatch, read_timeout: Option<ReadTimeout>) {
+    pub(super) fn set_watch(&mut self, watch: SessionWatch) {
         self.driver.set_watch(watch);
+    }
+
+    pub(super) fn set_read_timeout(&mut self, read_timeout: Option<ReadTimeout>) {
         self.status.read_timeout = read_timeout;
     }
 

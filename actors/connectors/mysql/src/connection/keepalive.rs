@@ -29,7 +29,7 @@ struct Slot<C> {
 #[derive(Debug)]
 pub(crate) struct KeptAlive<C> {
     slot: Arc<Mutex<Slot<C>>>,
-    /// `None` during a login, which has a deadline.
+    /// `None` during a login, which has a deadline, and without a [short idle limit](super::IdleLimit).
     watch: Option<SessionWatch>,
     _keepalives: AbortOnDropHandle<()>,
 }

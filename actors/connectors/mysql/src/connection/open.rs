@@ -8,7 +8,7 @@ use oms_core::Failure;
 use tokio::time::Instant;
 
 use super::{
-    DriverConnection, Endpoint, Flavor, Side, TlsMode, TlsSettings,
+    DriverConnection, Endpoint, Flavor, IdleLimit, Side, TlsMode, TlsSettings,
     facts::LoginFacts,
     failure::{ErrorClass, client_meaning, failure},
     greeting::{ProbeResult, ask},
@@ -42,6 +42,7 @@ pub(super) struct OpenSession {
     pub(super) version: String,
     /// The result of `CONNECTION_ID()`. Behind a proxy it differs from the id of the handshake.
     pub(super) id: u64,
+    pub(super) idle_limit: IdleLimit,
     pub(super) facts: LoginFacts,
 }
 
@@ -64,7 +65,7 @@ pub(super) async fn open_session(endpoint: &Endpoint, side: Side) -> Result<Open
     };
     let to_failure = |error| failure(error, side).context(endpoint.place());
     let prepared = async {
-        let (version, id) = session::prepare(&mut driver, side).await.map_err(to_failure)?;
+        let (version, id, idle_limit) = session::prepare(&mut driver, side).await.map_err(to_failure)?;
         let facts = LoginFacts::read(&mut driver, Flavor::of(&version))
             .await
             .map_err(to_failure)?;
@@ -72,6 +73,7 @@ pub(super) async fn open_session(endpoint: &Endpoint, side: Side) -> Result<Open
             driver,
             version,
             id,
+            idle_limit,
             facts,
         })
     };

@@ -47,6 +47,25 @@ impl Flavor {
     }
 }
 
+/// The release of OceanBase that `VERSION()` and `@@version_comment` name. Only for what cannot be probed.
+pub(crate) fn oceanbase_release(version: &str) -> Option<Vec<u32>> {
+    let version = version.to_ascii_lowercase();
+    // seekdb counts its releases from 1.0 again.
+    if version.contains("seekdb") {
+        return None;
+    }
+
+    let (_, rest) = version.split_once("oceanbase")?;
+    rest.split(|c: char| !c.is_ascii_digit() && c != '.')
+        .map(release_numbers)
+        .find(|found| found.len() >= 3)
+}
+
+/// The numbers at the beginning of a text such as `4.2.1`.
+pub(crate) fn release_numbers(release: &str) -> Vec<u32> {
+    release.split('.').map_while(|n| n.parse().ok()).collect()
+}
+
 /// Properties of a server, probed rather than derived from its version number.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServerInfo {

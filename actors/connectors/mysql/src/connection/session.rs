@@ -5,7 +5,7 @@ use std::{collections::VecDeque, time::Duration};
 use mysql_async::Error;
 use oms_session::silence::IDLE_TIMEOUT;
 
-use super::{DriverConnection, Flavor, Side};
+use super::{DriverConnection, Flavor, Side, oceanbase_release, release_numbers};
 
 /// Source: nothing is written, and an empty mode keeps every statement's meaning the same on every
 /// server (no ANSI_QUOTES, no PIPES_AS_CONCAT, no NO_BACKSLASH_ESCAPES, no PAD_CHAR_TO_FULL_LENGTH,
@@ -18,26 +18,72 @@ const SOURCE_MODE: &str = "";
 /// [`crate::capture::OwnWrites`] knows its bits.
 const DESTINATION_MODE: &str = "STRICT_ALL_TABLES,ALLOW_INVALID_DATES,NO_AUTO_VALUE_ON_ZERO";
 
-/// Sets what [`super::connect`] promises. Returns the server's version and the session's id.
-pub(super) async fn prepare(conn: &mut DriverConnection, side: Side) -> Result<(String, u64), Error> {
+/// When the server ends an idle session. See `node/docs/design/connections.md`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum IdleLimit {
+    /// Soon after the last keepalive. A request fails if the session is gone.
+    Short,
+    /// By its own `wait_timeout`, because keepalives do not keep the session. Nor does its end show that a request is lost.
+    ServerDefault,
+}
+
+impl IdleLimit {
+    /// By the ids of the handshake and of `CONNECTION_ID()`. A proxy with ids of its own answers pings itself, and may have several
+    /// sessions for one connection.
+    pub(crate) fn by_ids(handshake: u32, session: u64) -> Self {
+        // A handshake has only the lower half of a long id.
+        match u64::from(handshake) == session & u64::from(u32::MAX) {
+            true => Self::Short,
+            false => Self::ServerDefault,
+        }
+    }
+
+    /// By the versions of the handshake and of the session.
+    fn by_versions(handshake: (u16, u16, u16), session: &str) -> Self {
+        if Flavor::of(session) != Flavor::OceanBase {
+            return Self::Short;
+        }
+
+        // ODP can be set to give all sessions of a connection its id, but it still greets with a version of its own.
+        let number = session.split(['-', ' ']).next().unwrap_or_default();
+        let is_proxied = release_numbers(number) != <[u16; 3]>::from(handshake).map(u32::from);
+        let ignores_pings = oceanbase_release(session).is_some_and(|release| release < vec![4, 1]);
+        match is_proxied || ignores_pings {
+            true => Self::ServerDefault,
+            false => Self::Short,
+        }
+    }
+}
+
+/// Sets what [`super::connect`] promises. Returns the server's version, and the session's id and idle limit.
+pub(super) async fn prepare(
+    conn: &mut DriverConnection,
+    side: Side,
+) -> Result<(String, u64, IdleLimit), Error> {
     let first_query = "SELECT CONCAT(VERSION(), ' ', @@version_comment), CONNECTION_ID()";
     let row: Option<(String, u64)> = conn.query_first(first_query).await?;
     let (version, id) = row.unwrap_or_default();
+    let idle_limit = match IdleLimit::by_ids(conn.id(), id) {
+        IdleLimit::Short => IdleLimit::by_versions(conn.server_version(), &version),
+        other => other,
+    };
 
-    let mut setup = SessionSetup::new(Flavor::of(&version), side);
+    let mut setup = SessionSetup::new(Flavor::of(&version), side, idle_limit);
     while let Some(statement) = setup.statement() {
         let outcome = conn.query_drop(statement).await;
         setup.advance(outcome)?;
     }
-    Ok((version, id))
+    Ok((version, id, idle_limit))
 }
 
-/// The statement by which the server ends the session when it has been idle, or has not taken its rows, for this long.
-pub(super) fn timeouts(timeout: Duration) -> String {
+/// The statement by which the server ends the session when it has not taken its rows for this long, or has been idle.
+pub(super) fn timeouts(timeout: Duration, idle_limit: IdleLimit) -> String {
     let seconds = timeout.as_secs();
-    format!(
-        "SET SESSION net_write_timeout = {seconds}, net_read_timeout = {seconds}, wait_timeout = {seconds}"
-    )
+    let network = format!("SET SESSION net_write_timeout = {seconds}, net_read_timeout = {seconds}");
+    match idle_limit {
+        IdleLimit::Short => format!("{network}, wait_timeout = {seconds}"),
+        IdleLimit::ServerDefault => network,
+    }
 }
 
 /// One statement of a [`SessionSetup`].
@@ -73,7 +119,7 @@ impl SetupStep {
 pub(crate) struct SessionSetup(VecDeque<SetupStep>);
 
 impl SessionSetup {
-    pub(crate) fn new(flavor: Flavor, side: Side) -> Self {
+    pub(crate) fn new(flavor: Flavor, side: Side, idle_limit: IdleLimit) -> Self {
         let [names, required] = required_settings(side).map(SetupStep::Required);
         let (mut steps, mut together) = (VecDeque::new(), Vec::new());
         match flavor {
@@ -82,7 +128,7 @@ impl SessionSetup {
             Flavor::OceanBase | Flavor::TiDb => steps.push_back(names),
         }
         together.push(required);
-        together.push(SetupStep::Optional(timeouts(IDLE_TIMEOUT)));
+        together.push(SetupStep::Optional(timeouts(IDLE_TIMEOUT, idle_limit)));
         let optional = |statement: &str| SetupStep::Optional(statement.to_owned());
         together.extend(optional_settings(flavor, side).into_iter().map(optional));
         steps.push_back(SetupStep::combined(together));
@@ -200,7 +246,8 @@ mod tests {
 
     /// The statements that a server gets which answers those that contain `refused` with this error.
     fn sent(flavor: Flavor, refused: &str, code: u16) -> Result<Vec<String>, Error> {
-        let (mut setup, mut all) = (SessionSetup::new(flavor, Side::Destination), Vec::new());
+        let mut setup = SessionSetup::new(flavor, Side::Destination, IdleLimit::Short);
+        let mut all = Vec::new();
         while let Some(statement) = setup.statement() {
             let refusal = Error::Server(ServerError {
                 code,
@@ -228,6 +275,29 @@ mod tests {
         assert!(old.contains(&DESTINATION_LOCK_WAITS.to_owned()));
         assert!(sent(Flavor::MariaDb, "time_zone", 1193).is_err());
         assert!(sent(Flavor::MariaDb, "max_statement_time", 1053).is_err());
+    }
+
+    #[test]
+    fn the_idle_limit_is_short_only_where_pings_keep_the_session() {
+        use IdleLimit::{ServerDefault, Short};
+        assert_eq!(IdleLimit::by_ids(7, 7), Short);
+        assert_eq!(IdleLimit::by_ids(7, (1 << 40) + 7), Short);
+        assert_eq!(IdleLimit::by_ids(7, 3_221_487_617), ServerDefault);
+
+        for (handshake, session, limit) in [
+            ((5, 5, 5), "10.11.6-MariaDB Debian 12", Short),
+            ((5, 7, 25), "5.7.25-OceanBase seekdb-v1.2.0.0", Short),
+            ((5, 7, 25), "5.7.25-OceanBase_CE-v4.2.1.6", Short),
+            ((5, 6, 25), "5.7.25-OceanBase_CE-v4.2.1.6", ServerDefault),
+            ((5, 7, 25), "5.7.25-OceanBase_CE-v4.0.0.0", ServerDefault),
+            (
+                (5, 7, 25),
+                "5.7.25 OceanBase 3.1.4 (r10000092022071511)",
+                ServerDefault,
+            ),
+        ] {
+            assert_eq!(IdleLimit::by_versions(handshake, session), limit, "{session}");
+        }
     }
 
     #[test]

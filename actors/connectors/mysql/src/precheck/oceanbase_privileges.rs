@@ -2,6 +2,8 @@
 //!
 //! The release decides, because no query shows them: `SHOW PRIVILEGES` omits them even where they exist.
 
+use crate::connection::{oceanbase_release, release_numbers};
+
 /// Each privilege with the first release that has it in the 4.2 series and in the 4.3 series, oldest first.
 pub const NEWER_OCEANBASE_PRIVILEGES: [(&str, [&str; 2]); 6] = [
     ("EXECUTE", ["4.2.2", "4.3.1"]),
@@ -14,29 +16,16 @@ pub const NEWER_OCEANBASE_PRIVILEGES: [(&str, [&str; 2]); 6] = [
 
 /// The privileges that a server lacks, given its `VERSION()` and `@@version_comment`. None if they name no release of OceanBase.
 pub(super) fn unsupported_privileges(version: &str) -> Vec<&'static str> {
-    let Some(release) = release(&version.to_ascii_lowercase()) else {
+    let Some(release) = oceanbase_release(version) else {
         return Vec::new();
     };
-    let series = usize::from(release >= numbers("4.3"));
-    let lacked = NEWER_OCEANBASE_PRIVILEGES
-        .into_iter()
-        .filter(|(_, since)| since.get(series).is_some_and(|since| release < numbers(since)));
+    let series = usize::from(release >= release_numbers("4.3"));
+    let lacked = NEWER_OCEANBASE_PRIVILEGES.into_iter().filter(|(_, since)| {
+        since
+            .get(series)
+            .is_some_and(|since| release < release_numbers(since))
+    });
     lacked.map(|(privilege, _)| privilege).collect()
-}
-
-fn release(version: &str) -> Option<Vec<u32>> {
-    // seekdb counts its releases from 1.0 again.
-    if version.contains("seekdb") {
-        return None;
-    }
-    let (_, rest) = version.split_once("oceanbase")?;
-    rest.split(|c: char| !c.is_ascii_digit() && c != '.')
-        .map(numbers)
-        .find(|found| found.len() >= 3)
-}
-
-fn numbers(release: &str) -> Vec<u32> {
-    release.split('.').map_while(|n| n.parse().ok()).collect()
 }
 
 #[cfg(test)]

@@ -9,8 +9,8 @@ use oms_core::Failure;
 
 use crate::{
     connection::{
-        self, CONNECT_TIMEOUT, Conn, Endpoint, Flavor, PROCESS_IDENTITY, Purpose, SessionSetup, Side,
-        keepalive::KeptAlive,
+        self, CONNECT_TIMEOUT, Conn, Endpoint, Flavor, IdleLimit, PROCESS_IDENTITY, Purpose, SessionSetup,
+        Side, keepalive::KeptAlive,
     },
     wire::{BulkParameters, Client, StatementOutcome},
 };
@@ -201,7 +201,7 @@ async fn open_own(endpoint: &Endpoint, flavor: Flavor) -> Result<Option<KeptAliv
         return Ok(None);
     };
     let to_failure = |error| connection::failure(error, Side::Destination);
-    let mut setup = SessionSetup::new(flavor, Side::Destination);
+    let mut setup = SessionSetup::new(flavor, Side::Destination, IdleLimit::Short);
     while let Some(statement) = setup.statement() {
         let outcome = client.rows(statement.as_bytes()).await;
         setup.advance(outcome.map(drop)).map_err(to_failure)?;
@@ -214,6 +214,12 @@ async fn open_own(endpoint: &Endpoint, flavor: Flavor) -> Result<Option<KeptAliv
     };
     if let Some(check) = &endpoint.identity_check {
         check.admit(&identity).await?;
+    }
+
+    if IdleLimit::by_ids(client.id, id) == IdleLimit::ServerDefault {
+        let reset = client.rows(b"SET SESSION wait_timeout = DEFAULT").await;
+        reset.map_err(to_failure)?;
+        return Ok(Some(KeptAlive::new(client)));
     }
 
     let mut client = KeptAlive::new(client);

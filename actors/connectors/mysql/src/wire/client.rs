@@ -69,6 +69,8 @@ pub(crate) struct BulkParameters {
 #[derive(Debug)]
 pub(crate) struct Client {
     packets: PacketStream<Stream>,
+    /// The connection id of the handshake.
+    pub(crate) id: u32,
     /// The statement that was prepared last, of which rows are sent again and again.
     prepared: Option<(Vec<u8>, u32)>,
     /// Everything that was asked is answered.
@@ -121,12 +123,14 @@ impl Client {
             flags: FOUND_ROWS | LOCAL_FILES | MULTI_STATEMENTS | MULTI_RESULTS,
             mariadb: BULK_CAPABILITY,
         };
-        let (packets, able) = login::open(endpoint, MAX_RESPONSE_BYTES, within, wanted).await?;
+        let (packets, login) = login::open(endpoint, MAX_RESPONSE_BYTES, within, wanted).await?;
+        let able = login.able;
         // A server that takes no files leaves that flag out.
         let needed = wanted.flags & !LOCAL_FILES;
         let is_able = able.flags & needed == needed && able.mariadb == BULK_CAPABILITY;
         Ok(is_able.then_some(Self {
             packets,
+            id: login.connection_id,
             prepared: None,
             resting: true,
         }))

@@ -32,8 +32,19 @@ pub(crate) struct ClientCapabilities {
     pub(crate) mariadb: u32,
 }
 
+/// What a login has shown.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Login {
+    /// The wanted capabilities that the server has, too.
+    pub(crate) able: ClientCapabilities,
+    /// The id of the handshake.
+    pub(crate) connection_id: u32,
+    method: AuthMethod,
+}
+
 /// The server's initial handshake packet.
 struct ServerGreeting {
+    connection_id: u32,
     capabilities: u32,
     /// MariaDB's own.
     mariadb: u32,
@@ -48,7 +59,7 @@ impl ServerGreeting {
             return None;
         }
         r.until_zero().ok()?;
-        r.u32().ok()?;
+        let connection_id = r.u32().ok()?;
         let mut nonce = r.take(8).ok()?.to_vec();
         r.u8().ok()?;
         let low = u32::from(r.u16().ok()?);
@@ -72,6 +83,7 @@ impl ServerGreeting {
             Err(_) => r.rest(),
         };
         Some(Self {
+            connection_id,
             capabilities,
             mariadb,
             nonce,
@@ -113,7 +125,7 @@ pub(crate) fn broken(error: io::Error) -> Failure {
     failure(Error::Io(IoError::Io(error)), Side::Source)
 }
 
-/// Opens a connection and logs in; gives the abilities that the server has, too, of those that are wanted.
+/// Opens a connection and logs in.
 ///
 /// # Errors
 /// `OMS-SRC-0001` to `-0004`.
@@ -122,10 +134,10 @@ pub(crate) async fn open(
     limit: usize,
     within: Duration,
     wanted: ClientCapabilities,
-) -> Result<(PacketStream<Stream>, ClientCapabilities), Failure> {
+) -> Result<(PacketStream<Stream>, Login), Failure> {
     let place = format!("{}:{}", endpoint.host, endpoint.port);
     match tokio::time::timeout(within, log_in(endpoint, limit, wanted)).await {
-        Ok(Ok((packets, able, _))) => Ok((packets, able)),
+        Ok(Ok(opened)) => Ok(opened),
         Ok(Err(failure)) => Err(failure.context(place)),
         Err(_) => Err(Failure::new(
             codes::src::UNREACHABLE,
@@ -136,12 +148,12 @@ pub(crate) async fn open(
 
 /// Whether the account logs in, and by a signature.
 pub(crate) async fn succeeds_by_signature(endpoint: &Endpoint) -> bool {
-    let Ok((mut packets, _, method)) = log_in(endpoint, 1 << 16, ClientCapabilities::default()).await else {
+    let Ok((mut packets, login)) = log_in(endpoint, 1 << 16, ClientCapabilities::default()).await else {
         return false;
     };
     // The result is known, so a failed COM_QUIT does not matter.
     let _ = packets.command(&[COM_QUIT]).await;
-    method.signs()
+    login.method.signs()
 }
 
 /// Logs in and out on a connection whose greeting is still unread. Servers block hosts that abort many handshakes.
@@ -154,7 +166,7 @@ async fn log_in(
     endpoint: &Endpoint,
     limit: usize,
     wanted: ClientCapabilities,
-) -> Result<(PacketStream<Stream>, ClientCapabilities, AuthMethod), Failure> {
+) -> Result<(PacketStream<Stream>, Login), Failure> {
     let tcp = TcpStream::connect((endpoint.host.as_str(), endpoint.port))
         .await
         .map_err(broken)?;
@@ -175,7 +187,7 @@ async fn handshake(
     endpoint: &Endpoint,
     limit: usize,
     wanted: ClientCapabilities,
-) -> Result<(PacketStream<Stream>, ClientCapabilities, AuthMethod), Failure> {
+) -> Result<(PacketStream<Stream>, Login), Failure> {
     tcp.set_nodelay(true).map_err(broken)?;
     set_tcp_keepalive(&tcp).map_err(broken)?;
     let mut packets = PacketStream::new(tcp, limit);
@@ -236,8 +248,12 @@ async fn handshake(
     // A greeting has no room for the nonce of a signature: the server then asks again.
     let method = AuthMethod::from_plugin_name(&greeting.method).filter(|method| !method.signs());
     let method = method.unwrap_or(AuthMethod::NativePassword);
-    let method = authenticate(endpoint, &mut packets, head, greeting, method, encrypted).await?;
-    Ok((packets, able, method))
+    let login = Login {
+        able,
+        connection_id: greeting.connection_id,
+        method: authenticate(endpoint, &mut packets, head, greeting, method, encrypted).await?,
+    };
+    Ok((packets, login))
 }
 
 async fn authenticate(

@@ -90,6 +90,11 @@ pub trait Dialect: Send + Sync + std::fmt::Debug {
         ""
     }
 
+    /// The keyword, between spaces, that joins tables in the written order together with [`Self::index_join_hint`].
+    fn ordered_join(&self) -> &'static str {
+        " STRAIGHT_JOIN "
+    }
+
     /// The fixed cost of a transaction, which batches grow to make up for. `None`: they keep their usual size.
     fn batch_overhead(&self, _server: &ServerInfo, network_delay: Option<Duration>) -> Option<Duration> {
         network_delay

@@ -47,7 +47,7 @@ impl MysqlGauge {
         address: ReplicaAddress,
         statements: &[&str],
     ) -> Result<Vec<R>, Failure> {
-        let Some((first, others)) = statements.split_first() else {
+        let Some((last, preferred)) = statements.split_last() else {
             return Ok(Vec::new());
         };
         let mut session = match self.sessions.remove(&address) {
@@ -55,20 +55,33 @@ impl MysqlGauge {
             None => {
                 let mut shared = (*self.shared).clone();
                 (shared.endpoint.host, shared.endpoint.port) = address.clone();
+                // A replica may be of another release, and a server that comes back may have been upgraded.
+                shared.refusals = Arc::default();
                 Session::open(&Arc::new(shared)).await?
             }
         };
-        let mut answer = session.rows(*first).await;
-        for other in others {
-            // The query's syntax or its table is unknown.
-            if answer
-                .as_ref()
-                .is_err_and(|error| matches!(error.number, Some(1064 | 1146)))
-            {
-                answer = session.rows(*other).await;
+
+        let mut answer = None;
+        for statement in preferred {
+            if session.refusals().has_refused(statement) {
+                continue;
+            }
+            match session.rows(*statement).await {
+                // The query's syntax or its table is unknown.
+                Err(error) if matches!(error.number, Some(1064 | 1146)) => {
+                    session.refusals().note_refused(statement)
+                }
+                known => {
+                    answer = Some(known?);
+                    break;
+                }
             }
         }
-        let rows = answer?;
+        let rows = match answer {
+            Some(rows) => rows,
+            None => session.rows(*last).await?,
+        };
+
         self.sessions.insert(address, session);
         Ok(rows)
     }

@@ -23,6 +23,7 @@ mod gauge;
 pub mod journal;
 mod meta;
 mod mysql_sink;
+mod refusals;
 mod restore;
 mod session;
 mod site_writer;

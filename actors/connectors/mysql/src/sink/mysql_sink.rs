@@ -1,6 +1,6 @@
 //! The sink for destinations that speak the MySQL protocol.
 
-use std::sync::{Arc, atomic::AtomicBool};
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use oms_core::{
@@ -60,7 +60,7 @@ impl MysqlSink {
             protects_other_rows: false,
             lookup_indexes: None,
             collator: None,
-            joins_deletes: Arc::new(AtomicBool::new(true)),
+            refusals: Arc::default(),
             last_plans: Arc::default(),
         })
     }

@@ -1,7 +1,7 @@
 //! A session at the destination: executes statements, and refuses values that the server altered.
 
 use std::{
-    sync::{Arc, atomic::AtomicBool},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -17,6 +17,7 @@ use super::{
     encoding::plan::TablePlans,
     encoding::statement::Statement,
     meta::MetaTables,
+    refusals::Refusals,
 };
 use crate::{
     connection::{self, Endpoint, Process, Purpose, ServerInfo, Side},
@@ -39,8 +40,8 @@ pub(crate) struct SinkContext {
     pub(crate) lookup_indexes: Option<IndexRetryTimes>,
     /// The source's collations.
     pub(crate) collator: Option<Arc<dyn Collator>>,
-    /// Whether referential actions may delete descendants by joins. Cleared for all later claims once a trigger prevents that.
-    pub(crate) joins_deletes: Arc<AtomicBool>,
+    /// They hold for later claims, too.
+    pub(crate) refusals: Arc<Refusals>,
     /// The plans of the last claim, while it is in use.
     pub(crate) last_plans: Arc<parking_lot::Mutex<std::sync::Weak<TablePlans>>>,
 }
@@ -213,8 +214,8 @@ impl Session {
         self.shared.collator.clone()
     }
 
-    pub(crate) fn joins_deletes(&self) -> &AtomicBool {
-        &self.shared.joins_deletes
+    pub(crate) fn refusals(&self) -> &Refusals {
+        &self.shared.refusals
     }
 
     pub(crate) fn dialect(&self) -> &dyn Dialect {
@@ -230,10 +231,17 @@ impl Session {
             return Ok(syntax);
         }
 
+        if self.refusals().has_refused(RowListSyntax::PROBE) {
+            return Ok(*self.row_list_syntax.insert(RowListSyntax::UnionSelects));
+        }
+
         let syntax = match self.rows_once::<mysql_async::Row>(RowListSyntax::PROBE).await {
             Ok(_) => RowListSyntax::ValuesRow,
             Err(error) if error.number.is_none() || error.failure.is_transient() => return Err(error),
-            Err(_) => RowListSyntax::UnionSelects,
+            Err(_) => {
+                self.refusals().note_refused(RowListSyntax::PROBE);
+                RowListSyntax::UnionSelects
+            }
         };
         Ok(*self.row_list_syntax.insert(syntax))
     }

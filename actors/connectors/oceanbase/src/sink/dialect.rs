@@ -120,7 +120,12 @@ impl Dialect for OceanBaseDialect {
 
     fn index_join_hint(&self) -> &'static str {
         // A hash join reads the whole table, and its plan stays cached while the table grows.
-        "/*+ OPT_PARAM('hash_join_enabled','false') OPT_PARAM('optimizer_sortmerge_join_enabled','false') */ "
+        "/*+ ORDERED OPT_PARAM('hash_join_enabled','false') OPT_PARAM('optimizer_sortmerge_join_enabled','false') */ "
+    }
+
+    fn ordered_join(&self) -> &'static str {
+        // STRAIGHT_JOIN exists only from 4.2.
+        " JOIN "
     }
 
     fn batch_overhead(&self, server: &ServerInfo, network_delay: Option<Duration>) -> Option<Duration> {

@@ -1,5 +1,7 @@
 //! Writes a batch of changes in a transaction: plans it, encodes its steps and executes them.
 
+use std::time::Instant;
+
 use oms_core::{Failure, RowOp, codes};
 
 use super::{
@@ -53,6 +55,14 @@ pub(crate) async fn execute(
         let Err(failure) = Box::pin(write(session, packet, plans, ops)).await else {
             return Ok(());
         };
+
+        if let Some(table) = session.fallback.refused_join(&failure) {
+            tracing::info!(
+                "a join was refused, so its table's rows are written one by one for now: {failure}"
+            );
+            let name = &plans.get(table)?.name;
+            session.refusals().note_refused_join(name, Instant::now());
+        }
 
         // An optimized statement follows the savepoint, so the rollback cannot reach that of an earlier batch.
         let is_undone = may_fall_back

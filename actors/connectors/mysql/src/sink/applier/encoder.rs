@@ -1,6 +1,6 @@
 //! Encodes the steps of a batch as statements, each with the outcome that it must have. Pure.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Instant};
 
 use oms_batch::{BatchRow, BatchStep, Presence, RowUpdate};
 use oms_core::{Failure, Row};
@@ -61,7 +61,10 @@ pub(super) struct StepEncoder<'p> {
 impl<'p> StepEncoder<'p> {
     pub(super) fn new(session: &Session, syntax: RowListSyntax, table: u32, plan: &'p TablePlan) -> Self {
         // A failed join must be rolled back. Without an index, a single statement at least ends at its first match.
-        let may_join = plan.transactional && !plan.lookup.needs_scans() && session.fallback.may_join(table);
+        let may_join = plan.transactional
+            && !plan.lookup.needs_scans()
+            && session.fallback.may_join(table)
+            && session.refusals().may_join(&plan.name, Instant::now());
         Self {
             table,
             plan,

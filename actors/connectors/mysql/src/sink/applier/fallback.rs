@@ -34,6 +34,16 @@ impl Fallback {
         !self.ordered.contains(&table)
     }
 
+    pub(crate) fn has_failed_join(&self) -> bool {
+        self.failed.is_joined
+    }
+
+    /// The table whose join has just failed, if the server has refused the statement itself and not its rows.
+    pub(super) fn refused_join(&self, failure: &Failure) -> Option<u32> {
+        let is_refusal = failure.code() == codes::dst::STATEMENT_FAILED && !failure.is_transient();
+        (self.failed.is_joined && is_refusal).then_some(self.failed.table)
+    }
+
     /// Turns off the optimization that may have caused a failure, for its table. `false`: there is none, so the failure stands.
     pub(super) fn disable_cause(&mut self, failure: &Failure) -> bool {
         let failed = std::mem::take(&mut self.failed);

@@ -272,6 +272,10 @@ fn verify(
     expect: ExpectedOutcome,
     origin: &StatementOrigin,
 ) -> Result<(), Failure> {
+    if origin.optimizations.is_joined {
+        session.refusals().note_accepted_join();
+    }
+
     let failure = match expect {
         ExpectedOutcome::Rows(wanted) if wanted != affected => {
             let detail = format!(

@@ -8,12 +8,16 @@ use crate::sink::{dialect::Dialect, encoding::plan::TablePlans};
 /// Most paths from an action's table to its descendants. Beyond that, reading finds out sooner which have no rows.
 const MAX_PATHS: usize = 24;
 
-/// `ER_CANT_UPDATE_USED_TABLE_IN_SF_OR_TRG`.
-const TABLE_IN_USE: &str = "1442";
+/// `ER_CANT_UPDATE_USED_TABLE_IN_SF_OR_TRG`, since a trigger cannot write a table that its statement reads; `ER_PARSE_ERROR` and
+/// `ER_NOT_SUPPORTED_YET`.
+const JOIN_REFUSALS: [u16; 3] = [1442, 1064, 1235];
 
-/// A transient failure in place of one that a join may have caused: a trigger cannot write a table that its statement reads.
+/// A transient failure in place of one that a join may have caused.
 pub(super) fn join_refusal(failure: &Failure) -> Option<Failure> {
-    (failure.fields().server_code == TABLE_IN_USE).then(|| {
+    let is_refusal = JOIN_REFUSALS
+        .iter()
+        .any(|number| failure.is_server_error(*number));
+    is_refusal.then(|| {
         let message = format!(
             "{}; the transaction is applied again without joins",
             failure.detail()
@@ -45,7 +49,7 @@ pub(super) fn statements(
             return Ok(None);
         };
         let from = &plans.get(action.table)?.target;
-        if delete_descendants(plans, &[action.table], from, &condition, &mut all).is_none() {
+        if delete_descendants(plans, dialect, &[action.table], from, &condition, &mut all).is_none() {
             return Ok(None);
         }
         for sql in &mut all {
@@ -82,6 +86,7 @@ fn delete_condition(plans: &TablePlans, action: &ReferentialAction) -> Option<Ve
 /// Adds a DELETE, without that word, for each path that continues this one, children before their parents. `None`: a join cannot express one.
 fn delete_descendants(
     plans: &TablePlans,
+    dialect: &dyn Dialect,
     path: &[u32],
     from: &[u8],
     condition: &[u8],
@@ -113,8 +118,16 @@ fn delete_descendants(
         }
         // The order is fixed, because stale statistics could make the server scan the child.
         let equal = equal.join(b" AND ".as_slice());
-        let from = [from, b" STRAIGHT_JOIN ", &child.target, b" ON ", &equal].concat();
-        delete_descendants(plans, &[path, &[edge.child]].concat(), &from, condition, all)?;
+        let join = dialect.ordered_join().as_bytes();
+        let from = [from, join, &child.target, b" ON ", &equal].concat();
+        delete_descendants(
+            plans,
+            dialect,
+            &[path, &[edge.child]].concat(),
+            &from,
+            condition,
+            all,
+        )?;
         all.push([child.target.as_slice(), b" FROM ", &from, b" WHERE ", condition].concat());
     }
     Some(())
@@ -159,10 +172,12 @@ mod tests {
     }
 
     #[test]
-    fn a_trigger_that_writes_a_joined_table_leads_to_a_retry_without_joins() {
+    fn a_refused_join_leads_to_a_retry_without_joins() {
         let failure =
             |number: u16| Failure::new(codes::dst::STATEMENT_FAILED, "").with_server_error(number, "");
-        assert!(join_refusal(&failure(1442)).unwrap().is_transient());
+        for number in [1442, 1064, 1235] {
+            assert!(join_refusal(&failure(number)).unwrap().is_transient());
+        }
         assert!(join_refusal(&failure(1062)).is_none());
 
         let plans = plans(&[(0, CascadeAction::Cascade), (1, CascadeAction::Cascade)]);

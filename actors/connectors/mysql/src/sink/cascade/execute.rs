@@ -1,6 +1,6 @@
 //! Writes a sequence of changes that includes referential actions of foreign keys.
 
-use std::{borrow::Cow, sync::atomic::Ordering};
+use std::borrow::Cow;
 
 use oms_batch::stages;
 use oms_core::{Failure, RowOp, codes};
@@ -35,7 +35,7 @@ pub(crate) async fn write(
     ops: &[RowOp],
     journal: Option<&mut Journal>,
 ) -> Result<(), Failure> {
-    let may_join = session.joins_deletes().load(Ordering::Relaxed);
+    let may_join = session.refusals().may_join_deletes();
     let mut writer = CascadeWriter {
         packet,
         session,
@@ -46,10 +46,13 @@ pub(crate) async fn write(
     let Err(failure) = writer.write_stages(ops).await else {
         return Ok(());
     };
-    let Some(refusal) = direct::join_refusal(&failure).filter(|_| may_join) else {
+
+    // The join of a row list has a fallback of its own.
+    let is_suspect = may_join && !writer.session.fallback.has_failed_join();
+    let Some(refusal) = direct::join_refusal(&failure).filter(|_| is_suspect) else {
         return Err(failure);
     };
-    writer.session.joins_deletes().store(false, Ordering::Relaxed);
+    writer.session.refusals().note_refused_delete_join();
     Err(refusal)
 }
 
@@ -60,7 +63,7 @@ pub(crate) async fn add_without_reads(
     plans: &TablePlans,
     ops: &[RowOp],
 ) -> Result<bool, Failure> {
-    let may_join = session.joins_deletes().load(Ordering::Relaxed);
+    let may_join = session.refusals().may_join_deletes();
     for stage in stages(ops, plans) {
         for action in &merged(&stage.actions, plans)? {
             let Some(statements) = direct::statements(plans, session.dialect(), action, may_join)? else {

@@ -130,7 +130,11 @@ impl<'p> TableJoin<'p> {
     /// Ends the list of these rows, and joins the table to it.
     fn join(&self, list: RowList, rows: &[&Row]) -> Vec<u8> {
         let mut sql = list.finish();
-        sql.extend_from_slice(b" STRAIGHT_JOIN ");
+        sql.extend_from_slice(match self.flavor {
+            // The hint sets the order. STRAIGHT_JOIN exists only from 4.2.
+            Flavor::OceanBase => b" JOIN ",
+            Flavor::Mysql | Flavor::MariaDb | Flavor::TiDb => b" STRAIGHT_JOIN ",
+        });
         sql.extend_from_slice(&self.plan.target);
 
         // With stale statistics InnoDB could scan the table, and lock all its rows.

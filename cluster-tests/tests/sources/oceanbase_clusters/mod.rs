@@ -4,6 +4,7 @@ mod binlog;
 mod dropped_ddl;
 mod ocp;
 mod ocp_stand_in;
+mod odp;
 mod profile;
 mod proxy;
 mod rehearsal;

@@ -16,13 +16,16 @@ use tokio::{
 };
 
 use super::{
+    profile::SERVICE_2_BEHIND_ODP_421,
     service::{BinlogServiceStandIn, uncomment},
-    wire::{COM_QUERY, COM_STMT_PREPARE, Packet, PacketStream, contains, error, replace},
+    wire::{COM_QUERY, COM_STMT_PREPARE, Packet, PacketStream, contains, error, ok, replace},
 };
 
 const COM_QUIT: u8 = 0x01;
+const COM_PING: u8 = 0x0e;
 const COM_BINLOG_DUMP: u8 = 0x12;
 const COM_REGISTER_SLAVE: u8 = 0x15;
+const NOT_CONNECTED: &str = "OBProxy connect binlog service failed";
 /// Statements with these texts are logged in the order of their commits.
 const ORDERED: [&str; 7] = [
     "binlog_marker",
@@ -110,7 +113,13 @@ impl Proxy {
     }
 
     pub(super) fn has_rewritten(&self, text: &str) -> bool {
-        self.shared.made.lock().unwrap().contains(&text)
+        self.rewrite_count(text) > 0
+    }
+
+    /// The number of packets in which a text was rewritten.
+    pub(super) fn rewrite_count(&self, text: &str) -> usize {
+        let made = self.shared.made.lock().unwrap();
+        made.iter().filter(|made| **made == text).count()
     }
 }
 
@@ -132,11 +141,12 @@ impl ProxyState {
             let left = self.service_left.notified();
             let answer = match &mut logged {
                 _ if command[0] == COM_QUIT => return Ok(()),
+                // Neither reaches a server: ODP answers pings, and knows sessions by its own ids.
+                _ if command[0] == COM_PING => vec![ok()],
+                _ if command.starts_with(b"\x03KILL ") => vec![error(1094, "Unknown thread id")],
+                None if is_for_service => vec![error(SERVICE_2_BEHIND_ODP_421.unreachable, NOT_CONNECTED)],
                 Some((service, _)) if is_for_service && self.is_service_away.load(Ordering::SeqCst) => {
-                    vec![error(
-                        service.profile.unreachable,
-                        "OBProxy connect binlog service failed",
-                    )]
+                    vec![error(service.profile.unreachable, NOT_CONNECTED)]
                 }
                 Some((service, mysql)) if command[0] == COM_BINLOG_DUMP => {
                     mysql.send(&command).await?;
@@ -160,10 +170,7 @@ impl ProxyState {
         for (text, other) in self.rewrites {
             if matches!(command[0], COM_QUERY | COM_STMT_PREPARE) && contains(&command, text) {
                 replace(&mut command, text, other);
-                let mut made = self.made.lock().unwrap();
-                if !made.contains(text) {
-                    made.push(text);
-                }
+                self.made.lock().unwrap().push(text);
             }
         }
         command
@@ -197,5 +204,5 @@ fn may_write(command: &[u8]) -> bool {
             .get(..word.len())
             .is_some_and(|start| contains(start, word))
     };
-    command[0] == COM_QUERY && !["SELECT", "SHOW", "KILL"].iter().any(begins)
+    command[0] == COM_QUERY && !["SELECT", "SHOW"].iter().any(begins)
 }

@@ -47,11 +47,16 @@ impl PacketStream {
     }
 
     /// Passes a login on, without its tenant and cluster. Results then end with EOF packets, whatever both sides could do.
+    ///
+    /// The greeting gets ODP's own version and connection id.
     pub(super) async fn relay_login(client: &mut Self, server: &mut Self) -> io::Result<()> {
         let mut greeting = server.read().await?;
         let version_end = greeting.iter().position(|byte| *byte == 0).unwrap();
         // CLIENT_DEPRECATE_EOF, in the upper half of the capabilities.
         greeting[version_end + 20] &= !1;
+        // The ids of a server have the highest bit, and those of ODP do not.
+        greeting[version_end + 4] ^= 0x80;
+        greeting.splice(1..version_end, *b"5.6.25");
         client.write(&[greeting]).await?;
         loop {
             let mut request = client.read().await?;
@@ -160,6 +165,11 @@ fn after_number(bytes: &[u8]) -> &[u8] {
 
 pub(super) fn query(text: &str) -> Packet {
     [&[COM_QUERY], text.as_bytes()].concat()
+}
+
+pub(super) fn ok() -> Packet {
+    const AUTOCOMMIT: u8 = 0x02;
+    vec![OK, 0, 0, AUTOCOMMIT, 0, 0, 0]
 }
 
 pub(super) fn error(number: u16, message: &str) -> Packet {

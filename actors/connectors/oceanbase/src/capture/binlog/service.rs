@@ -6,7 +6,7 @@ use mysql_async::{Error, Row};
 use oms_core::{BinlogPosition, ContinuityProof, Failure, GtidState, Position, codes};
 use oms_mysql::connection::{Conn, ServerInfo, Side, failure, is_refusal};
 
-/// ODP knows of a service and cannot reach it, or the service has no log of this tenant.
+/// ODP cannot reach a service, or the service has no log of this tenant. By default ODP tries even if it has no address of one.
 const NOT_CONNECTED: u16 = 10102;
 /// The same error in ODP 4.2.1. From 4.2.3 on this number means another.
 const NOT_CONNECTED_421: u16 = 10025;
@@ -14,18 +14,30 @@ const NOT_CONNECTED_421: u16 = 10025;
 const MAX_POLLS: u32 = 10;
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
+/// The same error means that a service is away and that there has never been one.
+const NOT_CONNECTED_ADVICE: &str = "ODP reaches no Binlog Service. If the cluster has one, check that it runs and that ODP's \
+    binlog_service_ip names it. Otherwise give the data source `--capture polling`";
+
+fn is_not_connected(refused: &Failure) -> bool {
+    refused.is_server_error(NOT_CONNECTED)
+        || refused.is_server_error(NOT_CONNECTED_421) && refused.detail().contains("binlog service")
+}
+
 /// Says what ODP's refusal of a statement or a command for the service means.
 pub(super) fn explain_refusal(refused: Failure) -> Failure {
-    let is = |number: u16| refused.is_server_error(number);
+    if is_not_connected(&refused) {
+        let detail = format!("{}; {NOT_CONNECTED_ADVICE}", refused.detail());
+        return Failure::new(codes::src::BINLOG_SERVICE_BEHIND, detail);
+    }
+
     // A tenant without a service does not know the statements (1064, 1235) or the commands (1047).
-    let code = if is(NOT_CONNECTED) || is(NOT_CONNECTED_421) && refused.detail().contains("binlog service") {
-        codes::src::BINLOG_SERVICE_BEHIND
-    } else if is(1064) || is(1235) || is(1047) {
-        codes::src::NO_BINLOG_SERVICE
-    } else {
-        return refused;
-    };
-    Failure::new(code, refused.detail().to_owned())
+    let is_unknown = [1064, 1235, 1047]
+        .into_iter()
+        .any(|number| refused.is_server_error(number));
+    match is_unknown {
+        true => Failure::new(codes::src::NO_BINLOG_SERVICE, refused.detail().to_owned()),
+        false => refused,
+    }
 }
 
 async fn files(conn: &mut Conn, statement: &str) -> Result<Vec<(String, u64)>, Error> {
@@ -34,12 +46,15 @@ async fn files(conn: &mut Conn, statement: &str) -> Result<Vec<(String, u64)>, E
     Ok(rows.iter().filter_map(file).collect())
 }
 
-/// Whether a service has a log of this tenant.
+/// Whether a service answers now, and has a log of this tenant. `false` does not show that there is none.
 pub(crate) async fn has_tenant_log(conn: &mut Conn) -> Result<bool, Failure> {
     match files(conn, "SHOW MASTER STATUS").await {
         Ok(found) => Ok(!found.is_empty()),
         Err(error) if is_refusal(&error) => Ok(false),
-        Err(e) => Err(failure(e, Side::Source)),
+        Err(error) => match failure(error, Side::Source) {
+            refused if is_not_connected(&refused) => Ok(false),
+            other => Err(other),
+        },
     }
 }
 

@@ -8,6 +8,7 @@ mod capture;
 mod connection;
 mod connector;
 mod precheck;
+mod row_identity;
 mod scn;
 mod sink;
 mod snapshot;

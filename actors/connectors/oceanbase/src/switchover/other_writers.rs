@@ -12,13 +12,16 @@ use mysql_async::{Row, Value};
 use oms_connector::ForeignWrites;
 use oms_core::{ContinuityProof, Failure, Position, ProjectId, ScnPosition, TableName, codes};
 use oms_mysql::{
-    connection::{Conn, Endpoint, Side, failure},
+    catalog::Catalog,
+    connection::{Conn, Endpoint, Flavor, Side, failure},
     sink::{FENCE_TABLE, META_DATABASE},
 };
 
 use crate::{
-    capture::polling::{FULL_SCAN_WITH_HIDDEN_KEY, HIDDEN_KEY, quoted, redefined_by_others},
-    connection, scn,
+    capture::polling::{FULL_SCAN_WITH_HIDDEN_KEY, quoted, redefined_by_others},
+    connection,
+    row_identity::RowIdentity,
+    scn,
 };
 
 /// Deleted rows whose keys are listed at a time.
@@ -33,31 +36,6 @@ enum ChangeOrigin {
     Own,
     Other,
     Unknown,
-}
-
-/// A column of the key by which deleted rows are looked up.
-struct KeyColumn {
-    quoted: String,
-    /// Follows its name, and makes a number of a value whose text would not find it again.
-    conversion: &'static str,
-}
-
-impl KeyColumn {
-    fn new(name: &str, column_type: &str) -> Self {
-        let conversion = match column_type.split(['(', ' ']).next() {
-            Some("enum" | "set" | "bit") => " + 0",
-            Some("float") => " + 0e0",
-            _ => "",
-        };
-        Self {
-            quoted: quoted(name),
-            conversion,
-        }
-    }
-}
-
-fn join_terms(key: &[KeyColumn], term: fn(&KeyColumn) -> String, separator: &str) -> String {
-    key.iter().map(term).collect::<Vec<_>>().join(separator)
 }
 
 fn text(row: &Row, at: usize) -> Option<String> {
@@ -208,10 +186,9 @@ impl WriterSearch {
         if self.count(&whole, &untouched, to).await? == rows {
             return Ok(ChangeOrigin::Own);
         }
-        let mut key = self.primary_key(table, to).await?;
+        let key = self.identity(table).await?;
         let mut parts = Vec::new();
-        if key.is_empty() {
-            key.push(KeyColumn::new(HIDDEN_KEY, ""));
+        if key.is_hidden() {
             // Each partition numbers its rows by itself.
             parts = self.partitions(table, to).await?;
         }
@@ -227,19 +204,14 @@ impl WriterSearch {
         Ok(ChangeOrigin::Own)
     }
 
-    async fn primary_key(&mut self, table: &TableName, at: u64) -> Result<Vec<KeyColumn>, Failure> {
-        let parts = self.rows(format!("SHOW INDEX FROM {table}"), at).await?;
-        let columns = self.rows(format!("SHOW COLUMNS FROM {table}"), at).await?;
-        let types: HashMap<String, String> = columns
-            .iter()
-            .filter_map(|column| text(column, 0).zip(text(column, 1)))
-            .collect();
-        Ok(parts
-            .iter()
-            .filter(|part| text(part, 2).as_deref() == Some("PRIMARY"))
-            .filter_map(|part| text(part, 4))
-            .map(|name| KeyColumn::new(&name, types.get(&name).map_or("", String::as_str)))
-            .collect())
+    /// The primary key, or else the hidden one. Another unique key may be younger than the rows.
+    async fn identity(&mut self, table: &TableName) -> Result<RowIdentity, Failure> {
+        let mut catalog = Catalog::new(&mut self.conn, Flavor::OceanBase, Side::Source);
+        let Some(schema) = catalog.load_tables(std::slice::from_ref(table)).await?.pop() else {
+            return Err(Failure::new(codes::src::TABLE_MISSING, table.to_string()));
+        };
+
+        RowIdentity::new(&schema, schema.keys.iter().find(|key| key.primary))
     }
 
     /// The table's name with the PARTITION clause of each of its smallest partitions.
@@ -260,16 +232,16 @@ impl WriterSearch {
     async fn deleted_keys(
         &mut self,
         table: &str,
-        key: &[KeyColumn],
+        key: &RowIdentity,
         from: u64,
         to: u64,
     ) -> Result<Vec<String>, Failure> {
         let query = format!(
             "SELECT {FULL_SCAN_WITH_HIDDEN_KEY}{} FROM {table} AS OF SNAPSHOT {from} o LEFT JOIN {table} AS OF SNAPSHOT {to} n ON {} \
              WHERE {} LIMIT {MAX_TRACED_ROWS}",
-            join_terms(key, |c| format!("o.{}{}", c.quoted, c.conversion), ", "),
-            join_terms(key, |c| format!("n.{0} = o.{0}", c.quoted), " AND "),
-            join_terms(key, |c| format!("n.{} IS NULL", c.quoted), " AND "),
+            key.printable_values("o").join(", "),
+            key.equality("n", "o"),
+            key.absence("n"),
         );
         Ok(self.rows(query, from).await?.iter().map(tuple).collect())
     }
@@ -279,10 +251,10 @@ impl WriterSearch {
     async fn trace_deletes(
         &mut self,
         table: &str,
-        key: &[KeyColumn],
+        key: &RowIdentity,
         interval: (u64, u64),
     ) -> Result<ChangeOrigin, Failure> {
-        let columns = join_terms(key, |c| format!("n.{}{}", c.quoted, c.conversion), ", ");
+        let columns = key.printable_values("n").join(", ");
         let (mut intervals, mut deadline) = (vec![interval], None);
         while let Some((mut from, end)) = intervals.pop() {
             let deleted = self.deleted_keys(table, key, from, end).await?;

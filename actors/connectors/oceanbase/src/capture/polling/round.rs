@@ -13,7 +13,7 @@ use super::{
     own_writes::ReplicatedWrites,
     record_encoder::{ReceiverGone, RecordEncoder},
     scn,
-    statement::{DiffMethod, DiffScope, ScnInterval},
+    statement::{CONDITIONS, DiffMethod, DiffScope, ScnInterval},
 };
 
 /// Changes of one table that are held until what is gone is known, in bytes. With more of them, what is gone is asked for
@@ -64,7 +64,7 @@ pub(super) struct PollConnections {
 /// is free when it is taken, unless the scope is [without moves](DiffScope::without_moves).
 ///
 /// # Errors
-/// `OMS-SRC-0020` when the numbers of rows do not add up; `OMS-SRC-0008` and `-0019` when an SCN cannot be read.
+/// `OMS-SRC-0020` when the numbers of rows do not add up, or the images of an update have different keys; `OMS-SRC-0008` and `-0019` when an SCN cannot be read.
 pub(super) async fn compare(
     connections: &mut PollConnections,
     scope: &DiffScope,
@@ -125,20 +125,29 @@ pub(super) async fn compare(
         let mut read = |wire: &mysql_async::Row, from| {
             image(&mut builder, columns, wire, from, Side::Source).map_err(|e| e.context(&scope.table.name))
         };
-        let after = read(&wire, 2 + identified_by)?;
+        let after = read(&wire, CONDITIONS + identified_by)?;
         let change = if new {
             inserted += 1;
             DiffChange::Insert(after)
         } else if let Some(earlier) = &mut earlier_result {
             let then = earlier.next().await.map_err(at_source)?;
-            let then = then.filter(|then| (0..identified_by).all(|i| then.as_ref(i) == wire.as_ref(2 + i)));
+            let then =
+                then.filter(|then| (0..identified_by).all(|i| then.as_ref(i) == wire.as_ref(CONDITIONS + i)));
             let then = then.ok_or_else(|| unpaired_images_failure(scope, between))?;
             let before = read(&then, identified_by)?;
             DiffChange::Update { before, after }
         } else {
-            let before = read(&wire, 2 + columns.len())?;
+            let before = read(&wire, CONDITIONS + columns.len())?;
             DiffChange::Update { before, after }
         };
+
+        // No count would show a false pair, and its update would move or delete another row.
+        if let DiffChange::Update { before, after } = &change
+            && !(flag(&wire, 2)? && scope.identity.other_parts_agree(before, after))
+        {
+            return Err(unpaired_images_failure(scope, between).into());
+        }
+
         if flowing {
             emitter.emit(change, moved).await?;
             continue;
@@ -191,7 +200,7 @@ pub(super) async fn compare(
     Ok(computed)
 }
 
-/// The two statements that give the images of changed rows did not give the same rows.
+/// The server has paired the images of different rows.
 fn unpaired_images_failure(scope: &DiffScope, between: ScnInterval) -> Failure {
     let message = format!(
         "{}: the images of the rows that changed between SCN {} and SCN {} are not of the same rows",

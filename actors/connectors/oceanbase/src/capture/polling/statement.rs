@@ -6,23 +6,27 @@
 
 use std::sync::Arc;
 
-use oms_core::{Column, ColumnType, Failure, Key, TableName, TableSchema, codes};
+use oms_core::{Column, ColumnType, Failure, Key, TableName, TableSchema};
 use oms_mysql::snapshot::image_list;
 pub(crate) use oms_sql::quote_identifier as quoted;
 
 use super::past::RetainedRows;
+use crate::row_identity::{HIDDEN_KEY, RowIdentity, comparable};
 
 /// The tables themselves are read. By itself the server may take any index, and one that was made after an SCN is
 /// refused when it is asked for that SCN, with the error of a table that was redefined.
 const FULL_SCAN_HINT: &str = "/*+ FULL(n) FULL(o) */ ";
-/// The key that OceanBase gives to rows of tables without one, and what shows it.
-pub(crate) const HIDDEN_KEY: &str = "__pk_increment";
+/// Also shows the key that OceanBase gives to the rows of tables without one.
 pub(crate) const FULL_SCAN_WITH_HIDDEN_KEY: &str =
     "/*+ FULL(n) FULL(o) opt_param('hidden_column_visible', 'true') */ ";
 const WHOLE_BY_DELTA: &str = "/*+ FULL(d) FULL(n) FULL(o) opt_param('hidden_column_visible', 'true') */ ";
 /// The column that makes a read at one SCN with a condition on `ora_rowscn` a delta scan: only when it is selected does the kernel
 /// read the changes alone, and rows that are gone with them. `N`: the row is there; `O`: it is gone.
 const DELTA_SCAN_COLUMN: &str = "d.OLD_NEW$$";
+
+/// The values with which a row of [`DiffScope::changed_rows`] begins: whether it is new, whether it is moved, and whether the collated
+/// parts of its two keys agree.
+pub(super) const CONDITIONS: usize = 3;
 
 /// How changed rows are found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,8 +63,7 @@ pub(super) struct DiffScope {
     pub(super) table: Arc<TableSchema>,
     /// Empty: the whole table.
     partition: String,
-    /// Columns that identify a row.
-    identity: Vec<String>,
+    pub(super) identity: RowIdentity,
     /// Whether a row that stays changes a value of another unique key; none: it has no such keys.
     moves: Option<String>,
     /// Whether the two images of a row have to be asked for apart.
@@ -118,28 +121,16 @@ fn scopes_by(
     partitions: &[String],
     reading: DiffMethod,
 ) -> Result<Vec<DiffScope>, Failure> {
-    let name = |index: usize| {
-        let column = table.columns.get(index).map(|c| quoted(&c.name));
-        column.ok_or_else(|| {
-            let message = format!("{}: a key has a column that the table lacks", table.name);
-            Failure::new(codes::schema::DEFINITION_DIFFERS, message)
-        })
-    };
-    let mut identity = Vec::new();
-    for column in key
-        .iter()
-        .flat_map(|key| &key.parts)
-        .filter_map(|part| part.column)
-    {
-        identity.push(name(column)?);
-    }
     let mut moved = Vec::new();
     for other in table.keys.iter().filter(|other| Some(*other) != key) {
         for part in &other.parts {
-            moved.push(match part.column {
-                Some(column) if !table.columns.get(column).is_some_and(may_be_out_of_row) => {
-                    let column = name(column)?;
-                    format!("NOT (n.{column} <=> o.{column})")
+            moved.push(match part.column.and_then(|place| table.columns.get(place)) {
+                Some(column) if !may_be_out_of_row(column) => {
+                    format!(
+                        "NOT ({} <=> {})",
+                        comparable(column, "n"),
+                        comparable(column, "o")
+                    )
                 }
                 // An expression would need evaluating, and an out-of-row value another statement: assume that any
                 // change moves the key.
@@ -147,21 +138,17 @@ fn scopes_by(
             });
         }
     }
-    let mut scope = DiffScope {
+    let scope = DiffScope {
         table: table.clone(),
         partition: String::new(),
-        identity,
+        identity: RowIdentity::new(table, key)?,
         moves: (!moved.is_empty()).then(|| moved.join(" OR ")),
         apart: table.columns.iter().any(may_be_out_of_row),
         reading,
         earlier: BaselineRows::All,
         left_out: String::new(),
     };
-    if key.is_some() {
-        return Ok(vec![scope]);
-    }
-    scope.identity = vec![quoted(HIDDEN_KEY)];
-    if partitions.is_empty() {
+    if key.is_some() || partitions.is_empty() {
         return Ok(vec![scope]);
     }
     let of = |name: &String| DiffScope {
@@ -287,16 +274,16 @@ impl DiffScope {
             return None;
         }
         Some(format!(
-            "SELECT {}COUNT(*) FROM {} LEFT JOIN {} ON {} WHERE o.{} IS NULL",
-            if self.is_hidden() {
+            "SELECT {}COUNT(*) FROM {} LEFT JOIN {} ON {} WHERE {}",
+            if self.identity.is_hidden() {
                 FULL_SCAN_WITH_HIDDEN_KEY
             } else {
                 FULL_SCAN_HINT
             },
             self.filtered(b.to, &format!("n.ora_rowscn IN ({})", self.left_out)),
             self.before(b.from),
-            self.same_identity("n", "o"),
-            self.first_identity_column()
+            self.identity.equality("n", "o"),
+            self.identity.absence("o")
         ))
     }
 
@@ -305,15 +292,10 @@ impl DiffScope {
         self.reading = reading;
     }
 
-    /// Whether rows are identified by the key that OceanBase gives them.
-    fn is_hidden(&self) -> bool {
-        self.first_identity_column() == quoted(HIDDEN_KEY)
-    }
-
     fn hint(&self) -> &'static str {
         match self.reading {
             DiffMethod::Delta => WHOLE_BY_DELTA,
-            DiffMethod::Difference if self.is_hidden() => FULL_SCAN_WITH_HIDDEN_KEY,
+            DiffMethod::Difference if self.identity.is_hidden() => FULL_SCAN_WITH_HIDDEN_KEY,
             DiffMethod::Difference => FULL_SCAN_HINT,
         }
     }
@@ -329,7 +311,7 @@ impl DiffScope {
     /// The rows `n` at an SCN that meet a condition on their `ora_rowscn`, as a derived table.
     fn filtered(&self, scn: u64, condition: &str) -> String {
         let named = self.table.columns.iter().map(|column| column.name.as_str());
-        let hidden = self.is_hidden().then_some(HIDDEN_KEY);
+        let hidden = self.identity.is_hidden().then_some(HIDDEN_KEY);
         let columns: Vec<String> = named
             .chain(hidden)
             .map(|name| format!("n.{}", quoted(name)))
@@ -348,7 +330,7 @@ impl DiffScope {
         let old = format!(
             "{join} JOIN {} ON {}",
             self.before(b.from),
-            self.same_identity("n", "o")
+            self.identity.equality("n", "o")
         );
         let wanted = self.foreign_write_filter();
 
@@ -363,7 +345,7 @@ impl DiffScope {
                     "{} INNER JOIN {} ON {} {old} WHERE d.ora_rowscn > {}{wanted}",
                     self.at(b.to, "d"),
                     self.at(b.to, "n"),
-                    self.same_identity("d", "n"),
+                    self.identity.equality("d", "n"),
                     b.from,
                 );
                 (scanned, "AND")
@@ -390,55 +372,46 @@ impl DiffScope {
         )
     }
 
-    fn same_identity(&self, a: &str, b: &str) -> String {
-        let each = self.identity.iter().map(|c| format!("{a}.{c} = {b}.{c}"));
-        each.collect::<Vec<_>>().join(" AND ")
-    }
-
-    fn first_identity_column(&self) -> &str {
-        self.identity.first().map_or(HIDDEN_KEY, String::as_str)
-    }
-
-    /// How many values, from the first on, identify a row in [`DiffScope::changed_rows`] (after its two conditions) and in
+    /// How many values, from the first on, identify a row in [`DiffScope::changed_rows`] (after its [`CONDITIONS`]) and in
     /// [`DiffScope::before_images`]; none where one statement gives both images.
     pub(super) fn identified_by(&self) -> usize {
         if self.apart && !self.is_new() {
-            self.identity.len()
+            self.identity.values("o").len()
         } else {
             0
         }
     }
 
-    /// The expressions that identify the rows that exist at the end.
-    fn identity(&self) -> String {
-        let each = self.identity.iter().map(|c| format!("n.{c}"));
-        each.collect::<Vec<_>>().join(", ")
+    /// The identity of the rows of an alias, as a list of SQL.
+    fn identity_list(&self, alias: &str) -> String {
+        self.identity.values(alias).join(", ")
     }
 
-    /// Rows that are there at the end and changed since the beginning: whether they are new, whether they are moved,
-    /// their image at the end and the one at the beginning. Where [`DiffScope::before_images`] gives the latter: what
-    /// identifies them and their image at the end, in the order of what identifies them.
+    /// Rows that are there at the end and changed since the beginning: the [`CONDITIONS`], their image at the end and the one at the
+    /// beginning. Where [`DiffScope::before_images`] gives the latter: the conditions, the identity at the beginning and the image at
+    /// the end, in the order of their keys.
     pub(super) fn changed_rows(&self, b: ScnInterval) -> String {
         let new = image_list(&self.table.columns, "n");
         if self.is_new() {
             return format!(
-                "SELECT {}TRUE, FALSE, {new} FROM {}",
+                "SELECT {}TRUE, FALSE, TRUE, {new} FROM {}",
                 self.hint(),
                 self.at(b.to, "n")
             );
         }
         let (images, order) = if self.apart {
-            let identity = self.identity();
-            (format!("{identity}, {new}"), format!(" ORDER BY {identity}"))
+            let images = format!("{}, {new}", self.identity_list("o"));
+            (images, format!(" ORDER BY {}", self.identity_list("n")))
         } else {
             let old = image_list(&self.table.columns, "o");
             (format!("{new}, {old}"), String::new())
         };
         format!(
-            "SELECT {}o.{} IS NULL, {}, {images}{} FROM {}{order}",
+            "SELECT {}{}, {}, {}, {images}{} FROM {}{order}",
             self.hint(),
-            self.first_identity_column(),
+            self.identity.absence("o"),
             self.moves.as_deref().unwrap_or("FALSE"),
+            self.identity.collated_parts_agree("n", "o"),
             self.delta_scan_column(),
             self.changes(b, "LEFT", None),
         )
@@ -448,13 +421,14 @@ impl DiffScope {
     /// where that query returns them.
     pub(super) fn before_images(&self, b: ScnInterval) -> Option<String> {
         (self.apart && !self.is_new()).then(|| {
-            let identity = self.identity();
             format!(
-                "SELECT {}{identity}, {}{} FROM {} ORDER BY {identity}",
+                "SELECT {}{}, {}{} FROM {} ORDER BY {}",
                 self.hint(),
+                self.identity_list("o"),
                 image_list(&self.table.columns, "o"),
                 self.delta_scan_column(),
                 self.changes(b, "INNER", None),
+                self.identity_list("n"),
             )
         })
     }
@@ -480,24 +454,24 @@ impl DiffScope {
         let (hint, fate) = (self.hint(), self.delta_scan_column());
         Some(match self.reading {
             DiffMethod::Difference => format!(
-                "SELECT {hint}{old} FROM {} LEFT JOIN {} ON {} WHERE n.{} IS NULL",
+                "SELECT {hint}{old} FROM {} LEFT JOIN {} ON {} WHERE {}",
                 self.before(b.from),
                 self.at(b.to, "n"),
-                self.same_identity("n", "o"),
-                self.first_identity_column()
+                self.identity.equality("n", "o"),
+                self.identity.absence("n")
             ),
             DiffMethod::Delta => format!(
                 "SELECT {hint}{old}{fate} FROM {} INNER JOIN {} ON {} WHERE d.ora_rowscn > {} AND {DELTA_SCAN_COLUMN} = 'O'",
                 self.at(b.to, "d"),
                 self.at(b.from, "o"),
-                self.same_identity("d", "o"),
+                self.identity.equality("d", "o"),
                 b.from
             ),
         })
     }
 
     fn count(&self, rows: &str) -> String {
-        let hint = if self.is_hidden() {
+        let hint = if self.identity.is_hidden() {
             FULL_SCAN_WITH_HIDDEN_KEY
         } else {
             FULL_SCAN_HINT

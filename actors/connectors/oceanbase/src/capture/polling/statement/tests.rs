@@ -60,14 +60,14 @@ fn rows_are_found_by_the_whole_key() {
     assert_eq!(
         scope.changed_rows(B),
         format!(
-            "SELECT /*+ FULL(n) FULL(o) */ o.`b``` IS NULL, FALSE, n.`a`, n.`b```, n.`c`, o.`a`, o.`b```, o.`c` FROM \
+            "SELECT /*+ FULL(n) FULL(o) */ o.`b``` <=> NULL, FALSE, TRUE, n.`a`, n.`b```, n.`c`, o.`a`, o.`b```, o.`c` FROM \
              {CHANGED} LEFT JOIN `d`.`t` AS OF SNAPSHOT 3 o ON n.`b``` = o.`b``` AND n.`a` = o.`a`"
         )
     );
     assert_eq!(
         scope.deleted_rows(B).unwrap(),
         "SELECT /*+ FULL(n) FULL(o) */ o.`a`, o.`b```, o.`c` FROM `d`.`t` AS OF SNAPSHOT 3 o LEFT JOIN `d`.`t` AS OF SNAPSHOT 9 n \
-         ON n.`b``` = o.`b``` AND n.`a` = o.`a` WHERE n.`b``` IS NULL"
+         ON n.`b``` = o.`b``` AND n.`a` = o.`a` WHERE n.`b``` <=> NULL"
     );
     assert_eq!(
         scope.count_after(9),
@@ -86,7 +86,7 @@ fn behind_statements_only_kept_partitions_are_compared() {
     assert_eq!(
         one.changed_rows(B),
         format!(
-            "SELECT /*+ FULL(n) FULL(o) */ o.`a` IS NULL, FALSE, n.`a`, n.`b```, n.`c`, o.`a`, o.`b```, o.`c` FROM \
+            "SELECT /*+ FULL(n) FULL(o) */ o.`a` <=> NULL, FALSE, TRUE, n.`a`, n.`b```, n.`c`, o.`a`, o.`b```, o.`c` FROM \
              {CHANGED} LEFT JOIN `d`.`t` PARTITION (`p0`, `p1`) AS OF SNAPSHOT 3 o ON n.`a` = o.`a`"
         )
     );
@@ -100,7 +100,7 @@ fn behind_statements_only_kept_partitions_are_compared() {
         .remove(0);
     assert_eq!(
         new.changed_rows(B),
-        "SELECT /*+ FULL(n) FULL(o) */ TRUE, FALSE, n.`a`, n.`b```, n.`c` FROM `d`.`t` AS OF SNAPSHOT 9 n"
+        "SELECT /*+ FULL(n) FULL(o) */ TRUE, FALSE, TRUE, n.`a`, n.`b```, n.`c` FROM `d`.`t` AS OF SNAPSHOT 9 n"
     );
     assert_eq!(
         (new.deleted_rows(B), new.count_before(3), new.identified_by()),
@@ -133,14 +133,14 @@ fn images_with_values_beside_the_row_are_asked_for_apart() {
     assert_eq!(
         scope.changed_rows(B),
         format!(
-            "SELECT /*+ FULL(n) FULL(o) */ o.`a` IS NULL, TRUE, n.`a`, n.`a`, n.`b```, n.`c` FROM \
+            "SELECT /*+ FULL(n) FULL(o) */ o.`a` <=> NULL, TRUE, TRUE, o.`a`, n.`a`, n.`b```, n.`c` FROM \
              {CHANGED} LEFT JOIN `d`.`t` AS OF SNAPSHOT 3 o ON n.`a` = o.`a` ORDER BY n.`a`"
         )
     );
     assert_eq!(
         scope.before_images(B).unwrap(),
         format!(
-            "SELECT /*+ FULL(n) FULL(o) */ n.`a`, o.`a`, o.`b```, o.`c` FROM \
+            "SELECT /*+ FULL(n) FULL(o) */ o.`a`, o.`a`, o.`b```, o.`c` FROM \
              {CHANGED} INNER JOIN `d`.`t` AS OF SNAPSHOT 3 o ON n.`a` = o.`a` ORDER BY n.`a`"
         )
     );
@@ -150,7 +150,7 @@ fn images_with_values_beside_the_row_are_asked_for_apart() {
         .remove(0);
     let earlier = hidden.before_images(B).unwrap();
     assert!(earlier.starts_with(
-        "SELECT /*+ FULL(n) FULL(o) opt_param('hidden_column_visible', 'true') */ n.`__pk_increment`, o.`a`"
+        "SELECT /*+ FULL(n) FULL(o) opt_param('hidden_column_visible', 'true') */ o.`__pk_increment`, o.`a`"
     ));
     assert!(earlier.ends_with(" ORDER BY n.`__pk_increment`"));
 }
@@ -163,7 +163,7 @@ fn a_delta_scan_finds_the_same_rows() {
     assert_eq!(
         scope.changed_rows(B),
         format!(
-            "SELECT {hint} o.`a` IS NULL, NOT (n.`c` <=> o.`c`), n.`a`, n.`b```, n.`c`, o.`a`, o.`b```, o.`c`, d.OLD_NEW$$ FROM \
+            "SELECT {hint} o.`a` <=> NULL, NOT (n.`c` <=> o.`c`), TRUE, n.`a`, n.`b```, n.`c`, o.`a`, o.`b```, o.`c`, d.OLD_NEW$$ FROM \
              `d`.`t` AS OF SNAPSHOT 9 d INNER JOIN `d`.`t` AS OF SNAPSHOT 9 n ON d.`a` = n.`a` LEFT JOIN \
              `d`.`t` AS OF SNAPSHOT 3 o ON n.`a` = o.`a` WHERE d.ora_rowscn > 3"
         )
@@ -198,7 +198,7 @@ fn values_of_other_unique_keys_are_watched() {
     let scope = scopes(&table(keys), &[], DiffMethod::Difference)
         .unwrap()
         .remove(0);
-    assert!(scope.changed_rows(B).contains(" IS NULL, TRUE, "));
+    assert!(scope.changed_rows(B).contains(" <=> NULL, TRUE, TRUE, "));
 }
 
 #[test]
@@ -208,7 +208,7 @@ fn tables_without_a_key_are_read_by_partition() {
     let changed = all[1].changed_rows(B);
     assert!(
         changed.starts_with(
-            "SELECT /*+ FULL(n) FULL(o) opt_param('hidden_column_visible', 'true') */ o.`__pk_increment` IS NULL, FALSE, n.`a`"
+            "SELECT /*+ FULL(n) FULL(o) opt_param('hidden_column_visible', 'true') */ o.`__pk_increment` <=> NULL, FALSE, TRUE, n.`a`"
         ),
         "{changed}"
     );

@@ -207,6 +207,11 @@ impl DdlOperation {
         } else {
             understood(&text, database, lower_case)
         };
+        let text = match statement.is_none() && drops_not_null_check(&text) {
+            true => String::new(),
+            false => text,
+        };
+
         Self {
             at,
             database,
@@ -328,6 +333,13 @@ impl DdlOperation {
             _ => false,
         }
     }
+}
+
+/// Whether this is the statement by which OceanBase CE removes its own check for a NOT NULL that the rows violate. The user's statement
+/// has then failed, and is not recorded.
+fn drops_not_null_check(text: &str) -> bool {
+    let name = text.rsplit_once(" DROP CHECK (`").map(|(_, name)| name);
+    name.is_some_and(|name| name.contains("_OBNOTNULL_") && name.ends_with("`)"))
 }
 
 /// The default database of a statement, as far as it needs one, and what it says. The server notes the database of the table instead.
@@ -471,6 +483,26 @@ mod tests {
         let named = operation(second, 7, 3, "alter table t add constraint one check (a > 5)");
         let other = operation(2 * second, 7, 3, "ALTER TABLE `d`.`t` DROP CHECK (`other`)");
         assert_eq!(given(&[named, other], 5 * second).unwrap().len(), 2);
+    }
+
+    #[test]
+    fn a_refused_not_null_is_no_statement() {
+        let all = [operation(
+            5,
+            7,
+            3,
+            "ALTER TABLE `d`.`t` DROP CHECK (`t_OBNOTNULL_17`)",
+        )];
+        assert!(lasting_statements(&all, None, 9).unwrap().is_empty());
+
+        // A user's statement may name anything.
+        let all = [operation(
+            5,
+            7,
+            3,
+            "ALTER TABLE t COMMENT ' DROP CHECK (`t_OBNOTNULL_17`)'",
+        )];
+        assert_eq!(lasting_statements(&all, None, 9).unwrap().len(), 1);
     }
 
     #[test]

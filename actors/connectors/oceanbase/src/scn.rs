@@ -81,7 +81,7 @@ pub(crate) async fn check_retained(conn: &mut Conn, table: &TableName, scn: u64)
 ///
 /// OceanBase gives 4344 and 4138 for an SCN that is not kept any more, 1210 for one that it cannot read, and 1412 for a
 /// table whose storage is younger than the SCN. A table that was renamed has 4344 for what was before, also when it has
-/// its old name again. Only columns are asked for that were there: one that is not known (1054) was dropped or renamed meanwhile.
+/// its old name again. An unknown column (1054) may have other causes than DDL, so only a caller that compares the layout can explain it.
 ///
 /// 4725 stays transient: a tablet is also missing while it moves to another server. If DDL removed it, the next attempt shows that.
 pub(crate) fn explain_refusal(refused: Failure, scn: u64) -> Failure {
@@ -91,7 +91,7 @@ pub(crate) fn explain_refusal(refused: Failure, scn: u64) -> Failure {
     let is = |number: u32| refused.is_server_error(number);
     let code = if is(4344) || is(4138) || is(1210) {
         codes::src::LOG_PURGED
-    } else if is(1412) || is(1054) {
+    } else if is(1412) {
         codes::src::REDEFINED
     } else {
         return refused;
@@ -120,7 +120,10 @@ mod tests {
             codes::src::LOG_PURGED
         );
         assert_eq!(code("error 1412 (HY000): changed"), codes::src::REDEFINED);
-        assert_eq!(code("error 1054 (42S22): Unknown column"), codes::src::REDEFINED);
+        assert_eq!(
+            code("error 1054 (42S22): Unknown column"),
+            codes::src::STATEMENT_FAILED
+        );
         assert_eq!(
             code("error 1064 (42000): near 4344"),
             codes::src::STATEMENT_FAILED

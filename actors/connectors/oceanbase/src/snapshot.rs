@@ -13,6 +13,9 @@ use tokio::sync::Semaphore;
 
 use crate::scn;
 
+/// `ER_BAD_FIELD_ERROR`.
+const UNKNOWN_COLUMN: u32 = 1054;
+
 /// Maps snapshot SCNs to log positions.
 #[async_trait]
 pub(crate) trait SnapshotProvider: Send + Sync + std::fmt::Debug {
@@ -84,11 +87,21 @@ impl OceanBaseReader {
         Ok(snapshot)
     }
 
-    fn explain_failure<T>(&self, result: Result<T, Failure>) -> Result<T, Failure> {
-        result.map_err(|failed| match self.scn {
-            Some(scn) => scn::explain_refusal(failed, scn),
-            None => failed,
-        })
+    async fn explain_failure<T>(&mut self, result: Result<T, Failure>) -> Result<T, Failure> {
+        let (failed, scn) = match (result, self.scn) {
+            (Err(failed), Some(scn)) => (failed, scn),
+            (result, _) => return result,
+        };
+
+        // A new position is refused if the layout differs from that of the SCN that is read.
+        if failed.is_server_error(UNKNOWN_COLUMN)
+            && self.always.is_some()
+            && let Err(refusal) = self.snapshots.take().await
+            && (refusal.code() == codes::src::REDEFINED || refusal.is_transient())
+        {
+            return Err(refusal);
+        }
+        Err(scn::explain_refusal(failed, scn))
     }
 }
 
@@ -98,12 +111,12 @@ impl SnapshotReader for OceanBaseReader {
     async fn key_span(&mut self, table: &TableSchema) -> Result<Option<(Row, Row)>, Failure> {
         self.check_captured(&table.name)?;
         let found = self.inner.key_span(table).await;
-        self.explain_failure(found)
+        self.explain_failure(found).await
     }
 
     async fn key_access(&mut self, table: &TableSchema) -> Result<KeyAccess, Failure> {
         let found = self.inner.key_access(table).await;
-        self.explain_failure(found)
+        self.explain_failure(found).await
     }
 
     async fn chunk_end(
@@ -113,7 +126,7 @@ impl SnapshotReader for OceanBaseReader {
         rows: u64,
     ) -> Result<Option<Row>, Failure> {
         let found = self.inner.chunk_end(table, after, rows).await;
-        self.explain_failure(found)
+        self.explain_failure(found).await
     }
 
     async fn read_chunk(
@@ -124,7 +137,7 @@ impl SnapshotReader for OceanBaseReader {
     ) -> Result<(), Failure> {
         self.check_captured(&table.name)?;
         let begun = self.inner.read_chunk(table, range, order).await;
-        self.explain_failure(begun)
+        self.explain_failure(begun).await
     }
 
     fn restrict(&mut self, table: &TableName, condition: Option<&RowCondition>) {
@@ -134,7 +147,7 @@ impl SnapshotReader for OceanBaseReader {
     async fn read_keys(&mut self, table: Arc<TableSchema>, keys: &[Row]) -> Result<(), Failure> {
         self.check_captured(&table.name)?;
         let begun = self.inner.read_keys(table, keys).await;
-        self.explain_failure(begun)
+        self.explain_failure(begun).await
     }
 
     fn share_room(&mut self, room: Arc<Semaphore>, permits: u32) {
@@ -164,17 +177,17 @@ impl SnapshotReader for OceanBaseReader {
     async fn read_all(&mut self, table: Arc<TableSchema>) -> Result<TableRead, Failure> {
         self.check_captured(&table.name)?;
         let begun = self.inner.read_all(table).await;
-        self.explain_failure(begun)
+        self.explain_failure(begun).await
     }
 
     async fn next_batch(&mut self, max_bytes: usize) -> Result<Option<RowBatch>, Failure> {
         let batch = self.inner.next_batch(max_bytes).await;
-        self.explain_failure(batch)
+        self.explain_failure(batch).await
     }
 
     async fn count(&mut self, table: &TableSchema) -> Result<u64, Failure> {
         let counted = self.inner.count(table).await;
-        self.explain_failure(counted)
+        self.explain_failure(counted).await
     }
 
     fn has_expired(&self, table: &TableSchema, key: &Row) -> bool {
@@ -202,7 +215,7 @@ impl KeyEstimator for OceanBaseReader {
         range: &ChunkRange,
     ) -> Result<Option<u64>, Failure> {
         let found = self.inner.estimate_rows(table, range).await;
-        self.explain_failure(found)
+        self.explain_failure(found).await
     }
 
     async fn key_near(
@@ -213,7 +226,7 @@ impl KeyEstimator for OceanBaseReader {
         guess: &Row,
     ) -> Result<Option<Row>, Failure> {
         let found = self.inner.key_near(table, after, before, guess).await;
-        self.explain_failure(found)
+        self.explain_failure(found).await
     }
 }
 
@@ -267,7 +280,7 @@ impl RangeReader for OceanBaseReader {
     async fn share_snapshot(&mut self, table: &TableSchema, rows: u64) -> Result<Option<Row>, Failure> {
         self.check_captured(&table.name)?;
         let handle = self.inner.share_row_ids(table, rows).await;
-        self.explain_failure(handle)
+        self.explain_failure(handle).await
     }
 
     async fn range_end(
@@ -279,7 +292,7 @@ impl RangeReader for OceanBaseReader {
     ) -> Result<Option<Row>, Failure> {
         let snapshot = self.join(&table.name, handle)?;
         let end = self.inner.row_id_end(&table.name, &snapshot, after, rows).await;
-        self.explain_failure(end)
+        self.explain_failure(end).await
     }
 
     async fn read_range(
@@ -290,6 +303,6 @@ impl RangeReader for OceanBaseReader {
     ) -> Result<(), Failure> {
         let snapshot = self.join(&table.name, handle)?;
         let begun = self.inner.read_row_ids(table, &snapshot, range).await;
-        self.explain_failure(begun)
+        self.explain_failure(begun).await
     }
 }

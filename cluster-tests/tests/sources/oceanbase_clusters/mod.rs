@@ -7,6 +7,7 @@ mod ocp_stand_in;
 mod odp;
 mod profile;
 mod proxy;
+mod refused_polling;
 mod rehearsal;
 mod releases;
 mod service;

@@ -1,48 +1,73 @@
 //! Prechecks for capture by polling.
 
-use mysql_async::Error;
 use oms_core::{Failure, PrecheckItem, PrecheckPlan, codes};
-use oms_mysql::connection::{Conn, Endpoint, Side, failure};
+use oms_mysql::connection::{Conn, Endpoint};
 
 use super::{LOG, PRIVILEGE, SERVICE, SOURCE, tables, warning};
-use crate::{capture::binlog::service, connection::open, scn};
+use crate::{
+    capture::{
+        binlog::service,
+        polling::{PollingTrial, RefusedTable},
+    },
+    connection::open,
+    scn,
+};
 
 /// OceanBase's default undo retention, in seconds.
 const USUAL_RETENTION: u64 = 1_800;
 /// An SCN below this counts microseconds, as those of releases 3 and 4.0 do.
 const NANOSECONDS_FROM: u64 = 1_000_000_000_000_000_000;
-const NO_SUCH_TABLE: u16 = 1146;
+const NO_SUCH_TABLE: u32 = 1146;
 const UPGRADE_ADVICE: &str = "Polling needs OceanBase 4.2 or later in MySQL mode. From an earlier release, leave out the step \
                        `incremental` and stop writing during the migration.";
 
-/// Tries what polling asks, and looks how long the past is kept.
+/// Runs the statements of polling, and reads how long earlier snapshots are retained.
 pub(crate) async fn items(endpoint: &Endpoint, plan: &PrecheckPlan) -> Result<Vec<PrecheckItem>, Failure> {
     let (mut conn, _) = open(endpoint).await?;
-    let mut items = match refusal(&mut conn, "SELECT 1 FROM oceanbase.DBA_OBJECTS LIMIT 1").await? {
-        None => vec![
-            PrecheckItem::passed(PRIVILEGE, SOURCE, "the account may read what tables are like"),
-            log(&mut conn, plan).await?,
-        ],
-        Some(NO_SUCH_TABLE) => vec![cannot_compare("this release has no oceanbase.DBA_OBJECTS")],
-        Some(number) => vec![
-            PrecheckItem::failed(
-                PRIVILEGE,
-                SOURCE,
-                &Failure::new(
-                    codes::src::PRIVILEGE_MISSING,
-                    format!("oceanbase.DBA_OBJECTS cannot be read: error {number}"),
-                ),
-                "GRANT SELECT ON oceanbase.* TO the account: without it a table that is truncated or redefined between two \
-                 snapshots would not be noticed.",
-            ),
-            log(&mut conn, plan).await?,
+    let (trial, unread) = match tables(&mut conn, plan).await {
+        Ok(all) => (PollingTrial::new(all), None),
+        Err(failure) => (PollingTrial::new(Vec::new()), Some(failure)),
+    };
+
+    let mut items = match (trial.try_storage(&mut conn).await, unread) {
+        (Err(failure), _) if failure.is_transient() => return Err(failure),
+        (Err(failure), _) if failure.is_server_error(NO_SUCH_TABLE) => {
+            vec![cannot_compare("this release has no oceanbase.DBA_OBJECTS")]
+        }
+        (Err(failure), _) => vec![cannot_read_dictionary(&failure), not_tried(&failure)],
+        (Ok(()), unread) => vec![
+            PrecheckItem::passed(PRIVILEGE, SOURCE, "the account may read the data dictionary"),
+            match unread {
+                Some(failure) if failure.is_transient() => return Err(failure),
+                Some(failure) => not_tried(&failure),
+                None => log(&mut conn, &trial, plan).await?,
+            },
         ],
     };
-    if service::has_tenant_log(&mut conn).await? {
+
+    // Only a hint, so no error counts: ODP answers with one where it has no service.
+    if let Ok(true) = service::has_tenant_log(&mut conn).await {
         let message = "a Binlog Service answers, but this data source polls; one with `--capture binlog` would get every change";
         items.push(PrecheckItem::passed(SERVICE, SOURCE, message));
     }
     Ok(items)
+}
+
+fn cannot_read_dictionary(cause: &Failure) -> PrecheckItem {
+    let message = format!("oceanbase.DBA_OBJECTS cannot be read: {}", cause.detail());
+    PrecheckItem::failed(
+        PRIVILEGE,
+        SOURCE,
+        &Failure::new(codes::src::PRIVILEGE_MISSING, message),
+        "GRANT SELECT ON oceanbase.* TO the account: without it a table that is truncated or redefined between two \
+         snapshots would not be noticed.",
+    )
+}
+
+/// Another item reports the cause, with its remedy.
+fn not_tried(cause: &Failure) -> PrecheckItem {
+    let failure = Failure::new(cause.code(), format!("polling was not tried: {}", cause.detail()));
+    PrecheckItem::unchecked(LOG, SOURCE, &failure, cause.code().action())
 }
 
 fn cannot_compare(why: &str) -> PrecheckItem {
@@ -55,7 +80,7 @@ fn cannot_compare(why: &str) -> PrecheckItem {
     )
 }
 
-async fn log(conn: &mut Conn, plan: &PrecheckPlan) -> Result<PrecheckItem, Failure> {
+async fn log(conn: &mut Conn, trial: &PollingTrial, plan: &PrecheckPlan) -> Result<PrecheckItem, Failure> {
     let scn = match scn::current(conn).await {
         Ok(scn @ NANOSECONDS_FROM..) => scn,
         Ok(_) => return Ok(cannot_compare("the SCNs of this release are not nanoseconds")),
@@ -64,51 +89,48 @@ async fn log(conn: &mut Conn, plan: &PrecheckPlan) -> Result<PrecheckItem, Failu
         }
         Err(failure) => return Err(failure),
     };
-    let dictionary = [
-        ("__all_ddl_operation", "o.ora_rowscn", String::new()),
-        ("DBA_OBJECTS", "1", format!(" AS OF SNAPSHOT {scn}")),
-        ("__all_column", "1", format!(" AS OF SNAPSHOT {scn}")),
-    ];
-    for (table, what, when) in dictionary.iter().filter(|_| plan.steps.follows_ddl) {
-        let query = format!("SELECT {what} FROM oceanbase.{table}{when} o LIMIT 1");
-        if let Some(number) = refusal(conn, &query).await? {
-            let message = format!("DDL cannot be replicated: oceanbase.{table}: error {number}");
-            return Ok(PrecheckItem::failed(
-                LOG,
-                SOURCE,
-                &Failure::new(codes::src::LOG_DISABLED, message),
-                "GRANT SELECT ON oceanbase.* TO the account, or leave `incremental.ddl` at `stop`.",
-            ));
+
+    if let Some(refused) = trial.try_cycle(conn, scn).await? {
+        return Ok(cannot_poll(&refused));
+    }
+
+    if plan.steps.follows_ddl {
+        match trial.try_ddl_history(conn, scn).await {
+            Ok(()) => {}
+            Err(failure) if failure.is_transient() => return Err(failure),
+            Err(failure) => return Ok(cannot_replicate_ddl(&failure)),
         }
     }
-    if let Some((table, _)) = plan.tables.first() {
-        let query =
-            format!("SELECT 1 FROM {table} AS OF SNAPSHOT {scn} n WHERE n.ora_rowscn > {scn} LIMIT 1");
-        if let Some(number) = refusal(conn, &query).await? {
-            return Ok(cannot_compare(&format!("{table}: error {number}")));
-        }
-    }
-    // Other items say why tables cannot be read.
-    let all = tables(conn, plan).await.unwrap_or_default();
-    if let Some(table) = all.iter().find(|table| table.row_key().is_none()) {
-        let query = format!(
-            "SELECT /*+ opt_param('hidden_column_visible', 'true') */ __pk_increment FROM {} LIMIT 1",
-            table.name
-        );
-        if let Some(number) = refusal(conn, &query).await? {
-            let message = format!(
-                "{} has no key, and its hidden one cannot be read: error {number}",
-                table.name
-            );
-            return Ok(PrecheckItem::failed(
-                LOG,
-                SOURCE,
-                &Failure::new(codes::src::LOG_DISABLED, message),
-                "Give tables without a key a primary key, or leave them out.",
-            ));
-        }
-    }
+
     retention(conn).await
+}
+
+fn cannot_poll(refused: &RefusedTable) -> PrecheckItem {
+    if !refused.is_keyless {
+        return cannot_compare(refused.cause.detail());
+    }
+
+    let message = format!(
+        "{} has no key, and polling by its hidden one is refused: {}",
+        refused.name,
+        refused.cause.detail()
+    );
+    PrecheckItem::failed(
+        LOG,
+        SOURCE,
+        &Failure::new(codes::src::LOG_DISABLED, message),
+        "Give tables without a key a primary key, or leave them out.",
+    )
+}
+
+fn cannot_replicate_ddl(cause: &Failure) -> PrecheckItem {
+    let message = format!("DDL cannot be replicated: {}", cause.detail());
+    PrecheckItem::failed(
+        LOG,
+        SOURCE,
+        &Failure::new(codes::src::LOG_DISABLED, message),
+        "GRANT SELECT ON oceanbase.* TO the account, or leave `incremental.ddl` at `stop`.",
+    )
 }
 
 async fn retention(conn: &mut Conn) -> Result<PrecheckItem, Failure> {
@@ -134,13 +156,4 @@ async fn retention(conn: &mut Conn) -> Result<PrecheckItem, Failure> {
             "See to it that undo_retention is longer than full import takes, and than any interruption may last.",
         ),
     })
-}
-
-/// The number of the error with which the server refuses a query; `None`: it answers.
-async fn refusal(conn: &mut Conn, query: &str) -> Result<Option<u16>, Failure> {
-    match conn.query_drop(query).await {
-        Ok(()) => Ok(None),
-        Err(Error::Server(e)) => Ok(Some(e.code)),
-        Err(e) => Err(failure(e, Side::Source)),
-    }
 }

@@ -22,6 +22,7 @@ mod selection;
 mod shape;
 mod shared_cycles;
 mod statement;
+mod trial;
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -44,6 +45,7 @@ pub(crate) use operations::redefined_by_others;
 pub(crate) use redefinition::{Redefinition, redefinitions_since};
 use selection::SelectionHistory;
 pub(crate) use statement::{FULL_SCAN_WITH_HIDDEN_KEY, quoted};
+pub(crate) use trial::{PollingTrial, RefusedTable};
 
 use crate::{
     connection, scn,

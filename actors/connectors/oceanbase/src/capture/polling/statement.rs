@@ -4,14 +4,14 @@
 //! row's last change can be used in conditions, but not in the select list. OceanBase CE knows it only for a table that
 //! is no operand of a join.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use oms_core::{Column, ColumnType, Failure, Key, TableName, TableSchema};
 use oms_mysql::snapshot::image_list;
 pub(crate) use oms_sql::quote_identifier as quoted;
 
 use super::past::RetainedRows;
-use crate::row_identity::{HIDDEN_KEY, RowIdentity, comparable};
+use crate::row_identity::{Comparison, HIDDEN_KEY, RowIdentity, comparable};
 
 /// The tables themselves are read. By itself the server may take any index, and one that was made after an SCN is
 /// refused when it is asked for that SCN, with the error of a table that was redefined.
@@ -72,6 +72,15 @@ pub(super) struct DiffScope {
     earlier: BaselineRows,
     /// Numbers of commits whose rows are left out, as a list of SQL; empty: none.
     left_out: String,
+}
+
+/// The features of a scope that decide which SQL its queries use.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct ScopeForm {
+    comparisons: BTreeSet<Comparison>,
+    is_partition: bool,
+    has_moves: bool,
+    apart: bool,
 }
 
 /// The rows at the first SCN that are compared with those at the second.
@@ -194,6 +203,15 @@ pub(super) fn scopes_after_ddl(
 }
 
 impl DiffScope {
+    pub(super) fn form(&self) -> ScopeForm {
+        ScopeForm {
+            comparisons: self.identity.comparisons().collect(),
+            is_partition: !self.partition.is_empty(),
+            has_moves: self.has_moves(),
+            apart: self.apart,
+        }
+    }
+
     /// Whether no row of the beginning is looked at: all that are there at the end are given as new.
     pub(super) fn is_new(&self) -> bool {
         self.earlier == BaselineRows::None

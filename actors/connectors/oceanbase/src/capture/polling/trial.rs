@@ -1,0 +1,123 @@
+//! Tries the statements of polling, for the precheck. They are built by the code that polls, and read no rows.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use oms_core::{CapturedTables, Failure, TableName, TableSchema};
+use oms_mysql::{
+    connection::{Conn, Side, failure},
+    sink::{FENCE_TABLE, META_DATABASE},
+};
+
+use super::{
+    operations::{self, DdlWatermark},
+    scn, shape,
+    statement::{DiffMethod, DiffScope, ScnInterval, scopes},
+};
+
+/// A table whose polling the server refuses.
+#[derive(Debug)]
+pub(crate) struct RefusedTable {
+    pub(crate) name: TableName,
+    /// It has no key, so it is polled by the hidden one.
+    pub(crate) is_keyless: bool,
+    pub(crate) cause: Failure,
+}
+
+/// The statements of polling for some tables.
+#[derive(Debug)]
+pub(crate) struct PollingTrial {
+    tables: Vec<Arc<TableSchema>>,
+    captured: CapturedTables,
+}
+
+impl PollingTrial {
+    pub(crate) fn new(tables: Vec<TableSchema>) -> Self {
+        let mut names: Vec<TableName> = tables.iter().map(|table| table.name.clone()).collect();
+        if names.is_empty() {
+            // The dictionary is queried only for some table, which need not exist.
+            names.push(TableName::new(META_DATABASE, FENCE_TABLE));
+        }
+
+        Self {
+            tables: tables.into_iter().map(Arc::new).collect(),
+            captured: CapturedTables::these(names),
+        }
+    }
+
+    /// Reads the tables' storage, by which polling notices DDL.
+    pub(crate) async fn try_storage(&self, conn: &mut Conn) -> Result<(), Failure> {
+        shape::storage(conn, &self.captured, None).await.map(drop)
+    }
+
+    /// Reads the DDL history, and the dictionary as of an SCN.
+    pub(crate) async fn try_ddl_history(&self, conn: &mut Conn, scn: u64) -> Result<(), Failure> {
+        DdlWatermark::take(conn, scn).await?;
+        operations::read(conn, scn, false).await?;
+        shape::storage(conn, &self.captured, Some(scn)).await?;
+        shape::columns(conn, &self.captured, scn).await.map(drop)
+    }
+
+    /// Runs a cycle's queries over the empty interval at an SCN, for one table of each form. Tables with a key come first.
+    ///
+    /// # Errors
+    /// Transient ones, and those of the dictionary.
+    pub(crate) async fn try_cycle(&self, conn: &mut Conn, scn: u64) -> Result<Option<RefusedTable>, Failure> {
+        let storage = shape::storage(conn, &self.captured, None).await?;
+        let mut all = Vec::new();
+        for table in &self.tables {
+            let partitions = storage
+                .get(&table.name)
+                .map(shape::partitions)
+                .unwrap_or_default();
+            all.extend(
+                scopes(table, &partitions, DiffMethod::Difference)?
+                    .into_iter()
+                    .take(1),
+            );
+        }
+
+        let mut forms = BTreeSet::new();
+        all.retain(|scope| forms.insert(scope.form()));
+        all.sort_by_key(|scope| scope.identity.is_hidden());
+
+        for scope in &mut all {
+            match try_scope(conn, scope, scn).await {
+                Ok(()) => {}
+                Err(cause) if cause.is_transient() => return Err(cause),
+                Err(cause) => {
+                    return Ok(Some(RefusedTable {
+                        name: scope.table.name.clone(),
+                        is_keyless: scope.identity.is_hidden(),
+                        cause,
+                    }));
+                }
+            }
+        }
+        Ok(None)
+    }
+}
+
+async fn try_scope(conn: &mut Conn, scope: &mut DiffScope, scn: u64) -> Result<(), Failure> {
+    scn::check_retained(conn, &scope.table.name, scn).await?;
+
+    // As in reverse replication, whose queries have the others' clauses and more.
+    scope.leave_out(&scn.to_string());
+    let interval = ScnInterval { from: scn, to: scn };
+    let queries = [
+        Some(scope.changed_rows(interval)),
+        scope.before_images(interval),
+        scope.moved_rows(interval),
+        scope.deleted_rows(interval),
+        scope.new_left_out(interval),
+        Some(scope.count_after(scn)),
+    ];
+
+    let at_source = |error| failure(error, Side::Source).context(&scope.table.name);
+    for query in queries.into_iter().flatten() {
+        // Even an empty interval would scan the table.
+        let prepared = conn.prep(format!("{query} LIMIT 0")).await.map_err(at_source)?;
+        let _: Vec<mysql_async::Row> = conn.exec(&prepared, ()).await.map_err(at_source)?;
+        conn.close(prepared).await.map_err(at_source)?;
+    }
+    Ok(())
+}

@@ -3,6 +3,7 @@
 mod characters;
 mod literals;
 mod reference_systems;
+mod unescaped_members;
 
 use futures::future::BoxFuture;
 use mysql_async::{Row, Value};
@@ -23,7 +24,8 @@ pub struct ViewDefinition {
 }
 
 impl Catalog<'_> {
-    /// The text of `SHOW CREATE TABLE`, with the real characters and bytes where the server shows `?` in their place.
+    /// The text of `SHOW CREATE TABLE`, with the real characters and bytes where the server shows `?` in their place, and with
+    /// all strings escaped.
     ///
     /// # Errors
     /// `OMS-SCHEMA-0009` names the column of which they cannot be read.
@@ -35,8 +37,11 @@ impl Catalog<'_> {
                 _ => Vec::new(),
             };
             let shown = bytes(self.show(&statement).await?);
-            let is_exact = matches!(self.flavor, Flavor::OceanBase | Flavor::TiDb);
-            if is_exact || !literals::find(&shown).iter().any(characters::is_doubtful) {
+            if self.flavor == Flavor::OceanBase {
+                let printed = String::from_utf8_lossy(&shown).into_owned();
+                return self.with_escaped_members(name, printed).await;
+            }
+            if self.flavor == Flavor::TiDb || !literals::find(&shown).iter().any(characters::is_doubtful) {
                 return Ok(String::from_utf8_lossy(&shown).into_owned());
             }
             // MySQL keeps the characters of expressions, and loses them only when it converts the result.

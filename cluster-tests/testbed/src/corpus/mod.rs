@@ -48,6 +48,11 @@ impl Corpus {
     ///
     /// seekdb, which is no source of a binlog, gets one too, without the character sets and dates that it refuses.
     pub fn new(kind: ServerKind, database: &str) -> Self {
+        Self::with_dates(kind, database, true)
+    }
+
+    /// As [`Self::new`]. `partial_dates`: it has dates with a zero month or day, unless it is for seekdb.
+    pub(crate) fn with_dates(kind: ServerKind, database: &str, partial_dates: bool) -> Self {
         let (release, kind) = (kind, kind.dialect());
         let session = [
             "SET NAMES utf8mb4",
@@ -72,7 +77,7 @@ impl Corpus {
         corpus.seed.clone_from(&begin);
         corpus.mutate.clone_from(&begin);
         corpus.large.clone_from(&begin);
-        for table in types::tables(release) {
+        for table in types::tables(release, partial_dates && kind != ServerKind::SeekDb) {
             corpus.create.push(table.create());
             corpus.seed.extend(table.seed());
             corpus.mutate.extend(table.mutate());

@@ -12,25 +12,25 @@ fn texts(values: &[&str]) -> Vec<String> {
 }
 
 /// All type tables of a kind.
-pub(super) fn tables(release: ServerKind) -> Vec<TypeTable> {
+pub(super) fn tables(release: ServerKind, partial_dates: bool) -> Vec<TypeTable> {
     let kind = release.dialect();
     let mut tables = vec![
         integers(),
         decimals(),
         floats(),
         bits(),
-        dates(kind),
+        dates(partial_dates),
         datetimes(
             "types_datetime",
             "DATETIME",
             ["1000-01-01 00:00:00", "9999-12-31 23:59:59"],
-            kind,
+            partial_dates,
         ),
         datetimes(
             "types_timestamp",
             "TIMESTAMP",
             ["1970-01-01 00:00:01", "2038-01-19 03:14:07"],
-            kind,
+            partial_dates,
         ),
         times(),
         texts_of(kind),
@@ -173,11 +173,10 @@ fn bits() -> TypeTable {
     table
 }
 
-/// seekdb refuses dates with a zero month or day also without strict mode.
-fn odd_dates(kind: ServerKind) -> &'static [&'static str] {
-    match kind {
-        SeekDb => &["0000-00-00"],
-        _ => &[
+fn odd_dates(partial_dates: bool) -> &'static [&'static str] {
+    match partial_dates {
+        false => &["0000-00-00"],
+        true => &[
             "0000-00-00",
             "2020-00-00",
             "2020-01-00",
@@ -187,7 +186,7 @@ fn odd_dates(kind: ServerKind) -> &'static [&'static str] {
     }
 }
 
-fn dates(kind: ServerKind) -> TypeTable {
+fn dates(partial_dates: bool) -> TypeTable {
     let mut dates = vec![
         "1000-01-01",
         "9999-12-31",
@@ -195,13 +194,13 @@ fn dates(kind: ServerKind) -> TypeTable {
         "2000-02-29",
         "1582-10-10",
     ];
-    dates.extend(odd_dates(kind));
+    dates.extend(odd_dates(partial_dates));
     TypeTable::new("types_date")
         .column("DATE", texts(&dates))
         .column("YEAR", ["1901", "2155", "0", "2026", "1970"])
 }
 
-fn datetimes(name: &'static str, base: &str, limits: [&str; 2], kind: ServerKind) -> TypeTable {
+fn datetimes(name: &'static str, base: &str, limits: [&str; 2], partial_dates: bool) -> TypeTable {
     let mut table = TypeTable::new(name);
     for digits in 0..=6 {
         let fraction = |digit: char| match digits {
@@ -223,7 +222,7 @@ fn datetimes(name: &'static str, base: &str, limits: [&str; 2], kind: ServerKind
         ];
         if base == "DATETIME" {
             values.extend(
-                odd_dates(kind)
+                odd_dates(partial_dates)
                     .iter()
                     .map(|date| format!("{date} 01:02:03{}", fraction('7'))),
             );

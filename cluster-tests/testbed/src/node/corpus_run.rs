@@ -2,12 +2,12 @@
 
 use anyhow::{Context, bail, ensure};
 use oms_proto::v1::{
-    IncrementalOptions, ListObjectsRequest, ObjectState, PartialRows, ProjectRequest, ProjectState, StepKind,
-    StepState, VerificationResult,
+    IncrementalOptions, ListObjectsRequest, ObjectState, PartialRows, ProjectRequest, ProjectSpec,
+    ProjectState, StepKind, StepState, VerificationResult,
 };
 
-use super::Scenario;
-use crate::{Corpus, ServerKind, ServerOptions};
+use super::{OmsNode, ProjectClient, Scenario};
+use crate::{Client, Corpus, ServerKind, ServerOptions, compare_tables};
 
 /// A schema that is there, with its rows, before the project starts: queries read it.
 const COPIED: &str = "copied";
@@ -22,6 +22,7 @@ pub struct CorpusRun {
     options: ServerOptions,
     destination: ServerKind,
     partial_rows: bool,
+    partial_dates: bool,
     session: Vec<String>,
     excluded: Vec<&'static str>,
 }
@@ -34,6 +35,7 @@ impl CorpusRun {
             options: ServerOptions::source(),
             destination,
             partial_rows: false,
+            partial_dates: true,
             session: Vec::new(),
             excluded: Corpus::excluded(destination),
         }
@@ -54,6 +56,12 @@ impl CorpusRun {
     /// `incremental.partial_rows: apply`.
     pub fn partial_rows(mut self) -> Self {
         self.partial_rows = true;
+        self
+    }
+
+    /// Whether the corpus has dates with a zero month or day, which OceanBase before 4.2.5 cannot hold.
+    pub fn partial_dates(mut self, on: bool) -> Self {
+        self.partial_dates = on;
         self
     }
 
@@ -80,9 +88,38 @@ impl CorpusRun {
             ServerOptions::destination(),
         )
         .await?;
-        let copied = Corpus::new(self.source, COPIED);
-        let logged = Corpus::new(self.source, LOGGED);
-        let mut client = scenario.source.client().await?;
+        let mut source = scenario.source.client().await?;
+        let mut destination = scenario.destination.client().await?;
+        if !self.options.gives_gtids() && self.source.dialect() != ServerKind::MariaDb {
+            // Where an InnoDB snapshot stands among files and offsets is known from the list of transactions only.
+            let user = scenario.source.oms_user();
+            source
+                .query_drop(&format!("GRANT PROCESS ON *.* TO '{user}'@'%'"))
+                .await?;
+        }
+
+        let spec = scenario.spec(&[COPIED, LOGGED]);
+        Box::pin(self.run_between(&scenario.node, spec, &mut source, &mut destination)).await
+    }
+
+    /// As [`Self::run`], between servers of the caller's. The spec has two whole databases, which do not exist yet: one for rows that
+    /// are imported, and one for rows that arrive as changes. `client` is a session at the source.
+    pub async fn run_between(
+        &self,
+        node: &OmsNode,
+        mut spec: ProjectSpec,
+        client: &mut Client,
+        destination: &mut Client,
+    ) -> anyhow::Result<VerificationResult> {
+        let [copied, logged] = spec.databases.as_slice() else {
+            bail!("the spec must have two databases");
+        };
+        let copied = Corpus::with_dates(self.source, &copied.name, self.partial_dates);
+        let logged = Corpus::with_dates(self.source, &logged.name, self.partial_dates);
+        let project = &ProjectClient {
+            name: spec.name.clone(),
+        };
+
         client.run_all(&copied.create).await?;
         client.run_all(&self.in_session(&copied.seed)).await?;
         client.run_all(&logged.create).await?;
@@ -96,14 +133,6 @@ impl CorpusRun {
                 .any(|known| known == **name)
         };
         let excluded: Vec<&str> = self.excluded.iter().filter(there).copied().collect();
-        if !self.options.gives_gtids() && self.source.dialect() != ServerKind::MariaDb {
-            // Where an InnoDB snapshot stands among files and offsets is known from the list of transactions only.
-            let user = scenario.source.oms_user();
-            client
-                .query_drop(&format!("GRANT PROCESS ON *.* TO '{user}'@'%'"))
-                .await?;
-        }
-        let mut spec = scenario.spec(&[COPIED, LOGGED]);
         for database in &mut spec.databases {
             database.exclude = excluded.iter().map(|name| (*name).to_owned()).collect();
         }
@@ -113,22 +142,21 @@ impl CorpusRun {
                 ..Default::default()
             });
         }
-        scenario.launch(spec).await?;
-        let followed = scenario.followed().await;
+        node.launch(spec).await?;
+        let followed = project.followed(node).await;
         if let Err(error) = followed {
-            bail!("{error}\n{}", open_objects(&scenario).await?.join("\n"));
+            bail!("{error}\n{}", open_objects(project, node).await?.join("\n"));
         }
         client.run_all(&self.in_session(&logged.seed)).await?;
         client.run_all(&self.in_session(&logged.mutate)).await?;
         client.run_all(&self.in_session(&copied.mutate)).await?;
-        let (project, node) = (&scenario.project, &scenario.node);
         project
             .wait_step(node, StepKind::FullVerifier, &[StepState::Finished])
             .await?;
         project.wait_caught_up(node).await?;
 
         let result = project.verify(node).await?;
-        let mut found = open_objects(&scenario).await?;
+        let mut found = open_objects(project, node).await?;
         if !result.consistent {
             found.push(format!("verification: {result:?}"));
             for table in project.verified_tables(node).await? {
@@ -161,8 +189,13 @@ impl CorpusRun {
                     continue;
                 }
                 tables += u64::from(corpus.tables.contains(name));
-                if let Err(error) = scenario.assert_equal(&corpus.database, &[name]).await {
-                    found.push(format!("judge: {error}"));
+                let database = corpus.database.as_str();
+                match compare_tables((client, database, name), (destination, database, name)).await {
+                    Ok(comparison) if comparison.is_equal() => {}
+                    Ok(comparison) => {
+                        found.push(format!("judge: {database}.{name} differs: {comparison:#?}"))
+                    }
+                    Err(error) => found.push(format!("judge: {error}")),
                 }
             }
         }
@@ -187,32 +220,31 @@ impl CorpusRun {
     }
 }
 
-impl Scenario {
+impl ProjectClient {
     /// Waits until changes are being followed.
-    async fn followed(&self) -> anyhow::Result<()> {
-        self.project
-            .wait(&self.node, "following", |p| {
-                p.state() == ProjectState::Failed
-                    || p.steps
-                        .iter()
-                        .any(|s| s.kind() == StepKind::IncrTransfer && s.state() == StepState::Monitoring)
-            })
-            .await
-            .and_then(|p| match p.error {
-                Some(error) if p.state() == ProjectState::Failed => bail!("{} {}", error.code, error.message),
-                _ => Ok(()),
-            })
+    async fn followed(&self, node: &OmsNode) -> anyhow::Result<()> {
+        self.wait(node, "following", |p| {
+            p.state() == ProjectState::Failed
+                || p.steps
+                    .iter()
+                    .any(|s| s.kind() == StepKind::IncrTransfer && s.state() == StepState::Monitoring)
+        })
+        .await
+        .and_then(|p| match p.error {
+            Some(error) if p.state() == ProjectState::Failed => bail!("{} {}", error.code, error.message),
+            _ => Ok(()),
+        })
     }
 }
 
 /// Objects of the schema migration that are not at the destination.
-async fn open_objects(scenario: &Scenario) -> anyhow::Result<Vec<String>> {
+async fn open_objects(project: &ProjectClient, node: &OmsNode) -> anyhow::Result<Vec<String>> {
     let request = ListObjectsRequest {
-        project: scenario.project.name.clone(),
+        project: project.name.clone(),
         with_statements: true,
         ..Default::default()
     };
-    let mut projects = scenario.node.projects().await?;
+    let mut projects = node.projects().await?;
     let listed = projects.list_objects(request).await?.into_inner();
     let done = [ObjectState::Completed, ObjectState::Converted];
     let open = listed.objects.into_iter().filter(|o| !done.contains(&o.state()));

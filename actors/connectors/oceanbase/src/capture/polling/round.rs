@@ -61,7 +61,7 @@ pub(super) struct PollConnections {
 /// is gone.
 ///
 /// A row that stays and passes a value of a unique key on is given as a delete and an insert, so that every such value
-/// is free when it is taken, unless the scope is [without moves](DiffScope::without_moves).
+/// is free when it is taken, unless the scope is [for messages](DiffScope::for_messages).
 ///
 /// # Errors
 /// `OMS-SRC-0020` when the numbers of rows do not add up, or the images of an update have different keys; `OMS-SRC-0008` and `-0019` when an SCN cannot be read.

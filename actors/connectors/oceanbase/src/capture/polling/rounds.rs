@@ -31,7 +31,7 @@ use super::{
     selection::{self, SelectionHistory},
     shape::{self, CapturedLayout, DictionaryColumns},
     shared_cycles::SharedCycles,
-    statement::{DiffMethod, ScnInterval, delta_probe, scopes, scopes_after_ddl},
+    statement::{DiffMethod, DiffScope, ScnInterval, delta_probe, scopes, scopes_after_ddl},
 };
 
 /// With a delta scan rows are counted in the second polling cycle and then once in so many: on a table that was written
@@ -170,17 +170,20 @@ impl<'s> SnapshotPoller<'s> {
         let mut all = Vec::new();
         for schema in schemas {
             for scope in scopes(schema, &shape.partitions(&schema.name), self.reading)? {
-                let scope = if self.for_messages {
-                    scope.without_moves()
-                } else {
-                    scope
-                };
-                all.push(PolledScope::from(scope));
+                all.push(self.polled(scope));
             }
         }
         self.known = Some((shape, all));
         self.rounds = 0;
         Ok(())
+    }
+
+    /// The scope as the project's destination needs it.
+    fn polled(&self, scope: DiffScope) -> PolledScope {
+        match self.for_messages {
+            true => scope.for_messages().into(),
+            false => scope.into(),
+        }
     }
 
     /// Gives what lies between the last position and now.
@@ -569,7 +572,7 @@ impl<'s> SnapshotPoller<'s> {
         for schema in tables {
             let past = pasts.get(&schema.name).unwrap_or(&RetainedRows::Lost);
             for scope in scopes_after_ddl(schema, &now.partitions(&schema.name), past)? {
-                compared.push(PolledScope::from(scope));
+                compared.push(self.polled(scope));
             }
         }
         let between = ScnInterval {

@@ -130,9 +130,31 @@ fn scopes_by(
     partitions: &[String],
     reading: DiffMethod,
 ) -> Result<Vec<DiffScope>, Failure> {
+    let scope = DiffScope {
+        table: table.clone(),
+        partition: String::new(),
+        identity: RowIdentity::new(table, key)?,
+        moves: changes_a_key(table, table.keys.iter().filter(|other| Some(*other) != key)),
+        apart: table.columns.iter().any(may_be_out_of_row),
+        reading,
+        earlier: BaselineRows::All,
+        left_out: String::new(),
+    };
+    if key.is_some() || partitions.is_empty() {
+        return Ok(vec![scope]);
+    }
+    let of = |name: &String| DiffScope {
+        partition: format!(" PARTITION ({})", quoted(name)),
+        ..scope.clone()
+    };
+    Ok(partitions.iter().map(of).collect())
+}
+
+/// The condition that a row has changed its value of one of these keys; `None` if there is no key.
+fn changes_a_key<'k>(table: &TableSchema, keys: impl IntoIterator<Item = &'k Key>) -> Option<String> {
     let mut moved = Vec::new();
-    for other in table.keys.iter().filter(|other| Some(*other) != key) {
-        for part in &other.parts {
+    for key in keys {
+        for part in &key.parts {
             moved.push(match part.column.and_then(|place| table.columns.get(place)) {
                 Some(column) if !may_be_out_of_row(column) => {
                     format!(
@@ -147,24 +169,7 @@ fn scopes_by(
             });
         }
     }
-    let scope = DiffScope {
-        table: table.clone(),
-        partition: String::new(),
-        identity: RowIdentity::new(table, key)?,
-        moves: (!moved.is_empty()).then(|| moved.join(" OR ")),
-        apart: table.columns.iter().any(may_be_out_of_row),
-        reading,
-        earlier: BaselineRows::All,
-        left_out: String::new(),
-    };
-    if key.is_some() || partitions.is_empty() {
-        return Ok(vec![scope]);
-    }
-    let of = |name: &String| DiffScope {
-        partition: format!(" PARTITION ({})", quoted(name)),
-        ..scope.clone()
-    };
-    Ok(partitions.iter().map(of).collect())
+    (!moved.is_empty()).then(|| moved.join(" OR "))
 }
 
 /// The scopes of a table for the polling cycle in which DDL changed it: as [`scopes`], and by comparison. Another key than the
@@ -258,9 +263,14 @@ impl DiffScope {
         format!("(SELECT {hint}{number}, {}, {rest})", fact as u8)
     }
 
-    /// Gives every row that stays as an update, also one that passes on a value of a unique key.
-    pub(super) fn without_moves(self) -> Self {
-        Self { moves: None, ..self }
+    /// Gives a row as an update if it keeps the key of its messages, even if it passes on a value of another unique key.
+    pub(super) fn for_messages(self) -> Self {
+        // After DDL, the rows of a table with only a unique key are paired by the hidden one.
+        let message_key = self.table.row_key().filter(|_| self.identity.is_hidden());
+        Self {
+            moves: changes_a_key(&self.table, message_key),
+            ..self
+        }
     }
 
     /// Whether rows that stay may pass values of unique keys among each other.

@@ -122,6 +122,21 @@ fn behind_statements_only_kept_partitions_are_compared() {
 }
 
 #[test]
+fn after_ddl_only_a_changed_row_key_becomes_a_delete_message() {
+    let moves = |keys: &[(&str, &[Option<usize>])]| {
+        let mut scopes = scopes_after_ddl(&table(keys), &[], &RetainedRows::Whole).unwrap();
+        scopes.remove(0).for_messages().moves
+    };
+
+    assert_eq!(moves(&[("PRIMARY", &[Some(0)]), ("u", &[Some(2)])]), None);
+    assert_eq!(moves(&[("expression", &[None])]), None);
+    assert_eq!(
+        moves(&[("first", &[Some(0)]), ("second", &[Some(2)])]).as_deref(),
+        Some("NOT (n.`a` <=> o.`a`)")
+    );
+}
+
+#[test]
 fn images_with_values_beside_the_row_are_asked_for_apart() {
     let mut with = TableSchema::clone(&table(&[("PRIMARY", &[Some(0)]), ("u", &[Some(2)])]));
     with.columns[2].ty = ColumnType::Blob { tier: 4 };

@@ -67,6 +67,7 @@ impl Source {
                 server.settled().await?;
                 server.kill()?;
                 Box::pin(server.restart()).await?;
+                await_transactions(server).await?;
             }
             Self::Postgres(server) => {
                 server.crash().await?;
@@ -81,6 +82,20 @@ impl Source {
         match self {
             Self::Mysql(server) => Ok(server.as_mut()),
             Self::Postgres(_) => bail!("the source is not of the MySQL family"),
+        }
+    }
+}
+
+/// After a restart, seekdb 1.2 answers queries before it can begin a transaction.
+async fn await_transactions(server: &Server) -> anyhow::Result<()> {
+    const ID_NOT_READY: u16 = 4383;
+    let deadline = Deadline::new();
+    loop {
+        match server.client().await?.run_all(&["BEGIN", "ROLLBACK"]).await {
+            Err(error) if error.server_code() == Some(ID_NOT_READY) => {
+                deadline.retry("a transaction").await?
+            }
+            result => return Ok(result?),
         }
     }
 }

@@ -139,7 +139,7 @@ async fn an_optional_form_is_refused_once() {
     const REFUSED: Rewrites = &[
         ("(VALUES ROW(", "(NO SUCH LIST("),
         ("omsnode_rows JOIN", "omsnode_rows NO SUCH KEYWORD"),
-        ("/*+ ORDERED", "NO SUCH KEYWORD /*+"),
+        ("/*+ ORDERED USE_NL(`t2`) ", "NO SUCH KEYWORD /*+ "),
     ];
     let (scenario, proxy) = behind_odp(REFUSED).await;
     let Scenario {

@@ -85,9 +85,9 @@ pub trait Dialect: Send + Sync + std::fmt::Debug {
         false
     }
 
-    /// The hint, with a trailing space, that makes a DELETE join its tables by index lookups.
-    fn index_join_hint(&self) -> &'static str {
-        ""
+    /// The hint, with a trailing space, that makes a DELETE join these tables by index lookups. Their names are quoted.
+    fn index_join_hint(&self, _tables: &[String]) -> String {
+        String::new()
     }
 
     /// The keyword, between spaces, that joins tables in the written order together with [`Self::index_join_hint`].

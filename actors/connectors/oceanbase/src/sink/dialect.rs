@@ -118,9 +118,11 @@ impl Dialect for OceanBaseDialect {
         Some(if rows <= between { between } else { power })
     }
 
-    fn index_join_hint(&self) -> &'static str {
-        // A hash join reads the whole table, and its plan stays cached while the table grows.
-        "/*+ ORDERED OPT_PARAM('hash_join_enabled','false') OPT_PARAM('optimizer_sortmerge_join_enabled','false') */ "
+    fn index_join_hint(&self, tables: &[String]) -> String {
+        // A hash join reads the whole table, and its plan stays cached while the table grows. Release 4.2.1 ignores the
+        // parameters that turn such joins off, so each table is named.
+        let lookups: String = tables.iter().map(|table| format!("USE_NL({table}) ")).collect();
+        format!("/*+ ORDERED {lookups}*/ ")
     }
 
     fn ordered_join(&self) -> &'static str {

@@ -1,9 +1,13 @@
 //! Builds the statements of an action that needs no read, so that they share a round trip with the batch. Pure.
 
 use oms_core::{CascadeAction, ColumnType, Failure, codes};
+use oms_sql::quote_identifier;
 
 use super::{action::ReferentialAction, plan::column_of};
-use crate::sink::{dialect::Dialect, encoding::plan::TablePlans};
+use crate::sink::{
+    dialect::Dialect,
+    encoding::{join::fits_in_hint, plan::TablePlans},
+};
 
 /// Most paths from an action's table to its descendants. Beyond that, reading finds out sooner which have no rows.
 const MAX_PATHS: usize = 24;
@@ -52,14 +56,6 @@ pub(super) fn statements(
         if delete_descendants(plans, dialect, &[action.table], from, &condition, &mut all).is_none() {
             return Ok(None);
         }
-        for sql in &mut all {
-            *sql = [
-                b"DELETE ".as_slice(),
-                dialect.index_join_hint().as_bytes(),
-                sql.as_slice(),
-            ]
-            .concat();
-        }
     }
     all.push(action.statement(plans)?);
     Ok(Some(all))
@@ -83,7 +79,7 @@ fn delete_condition(plans: &TablePlans, action: &ReferentialAction) -> Option<Ve
     Some([name.as_slice(), b" IN(", &keys?.join(&b','), b")"].concat())
 }
 
-/// Adds a DELETE, without that word, for each path that continues this one, children before their parents. `None`: a join cannot express one.
+/// Adds a DELETE for each path that continues this one, children before their parents. `None`: a join cannot express one.
 fn delete_descendants(
     plans: &TablePlans,
     dialect: &dyn Dialect,
@@ -120,15 +116,24 @@ fn delete_descendants(
         let equal = equal.join(b" AND ".as_slice());
         let join = dialect.ordered_join().as_bytes();
         let from = [from, join, &child.target, b" ON ", &equal].concat();
-        delete_descendants(
-            plans,
-            dialect,
-            &[path, &[edge.child]].concat(),
-            &from,
-            condition,
-            all,
-        )?;
-        all.push([child.target.as_slice(), b" FROM ", &from, b" WHERE ", condition].concat());
+        let path = [path, &[edge.child]].concat();
+        delete_descendants(plans, dialect, &path, &from, condition, all)?;
+
+        let joined = path.iter().skip(1).filter_map(|table| plans.get(*table).ok());
+        let names = joined.map(|plan| quote_identifier(&plan.name.table));
+        let hint = dialect.index_join_hint(&Vec::from_iter(names.filter(|name| fits_in_hint(name))));
+        all.push(
+            [
+                b"DELETE ",
+                hint.as_bytes(),
+                &child.target,
+                b" FROM ",
+                &from,
+                b" WHERE ",
+                condition,
+            ]
+            .concat(),
+        );
     }
     Some(())
 }

@@ -20,6 +20,11 @@ use super::{
 };
 use crate::{connection::Flavor, sink::LOOKUP_INDEX};
 
+/// Whether a quoted name can stand in a hint. Others could end its comment or the statement.
+pub(crate) fn fits_in_hint(name: &str) -> bool {
+    !name.contains(['*', ';', '\'', '"', '\\'])
+}
+
 /// Builds the joins of one table. Each list begins with the columns that identify a row.
 #[derive(Debug)]
 pub(crate) struct TableJoin<'p> {
@@ -110,8 +115,7 @@ impl<'p> TableJoin<'p> {
         let database = oms_sql::quote_identifier(&self.plan.name.database);
         let name = format!("{database}.{table}");
         match self.flavor {
-            // Such a name could end the comment or the statement.
-            _ if name.contains(['*', ';', '\'', '"', '\\']) => String::new(),
+            _ if !fits_in_hint(&name) => String::new(),
             Flavor::OceanBase => format!("/*+ LEADING({ALIAS}) USE_NL({table}) */ "),
             Flavor::TiDb => format!("/*+ INL_JOIN({name}) */ "),
             Flavor::Mysql | Flavor::MariaDb => String::new(),

@@ -141,9 +141,8 @@ impl ProxyState {
             let left = self.service_left.notified();
             let answer = match &mut logged {
                 _ if command[0] == COM_QUIT => return Ok(()),
-                // Neither reaches a server: ODP answers pings, and knows sessions by its own ids.
+                // ODP answers pings itself.
                 _ if command[0] == COM_PING => vec![ok()],
-                _ if command.starts_with(b"\x03KILL ") => vec![error(1094, "Unknown thread id")],
                 None if is_for_service => vec![error(SERVICE_2_BEHIND_ODP_421.unreachable, NOT_CONNECTED)],
                 Some((service, _)) if is_for_service && self.is_service_away.load(Ordering::SeqCst) => {
                     vec![error(service.profile.unreachable, NOT_CONNECTED)]
@@ -204,5 +203,5 @@ fn may_write(command: &[u8]) -> bool {
             .get(..word.len())
             .is_some_and(|start| contains(start, word))
     };
-    command[0] == COM_QUERY && !["SELECT", "SHOW"].iter().any(begins)
+    command[0] == COM_QUERY && !["SELECT", "SHOW", "KILL"].iter().any(begins)
 }

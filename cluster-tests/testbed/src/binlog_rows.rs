@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use anyhow::{Context, bail};
 use futures::TryStreamExt;
 use mysql_async::{
-    BinlogStreamRequest, Conn, Value,
+    BinlogStreamRequest, Column, Conn, Value,
     binlog::{
         events::{EventData, OptionalMetadataField, TableMapEvent},
         row::BinlogRow,
         value::BinlogValue,
     },
-    consts::ColumnType,
+    consts::{ColumnFlags, ColumnType},
     prelude::Queryable,
 };
 
@@ -89,12 +89,21 @@ fn named(table: &TableMapEvent<'_>, row: &BinlogRow) -> anyhow::Result<NamedRow>
                 .context("no such ENUM member")?
                 .clone(),
             (Some(BinlogValue::Value(Value::Bytes(bits))), Some(labels)) => set_members(bits, &labels),
+            // The driver does not extend the sign of three bytes.
+            (Some(BinlogValue::Value(Value::Int(number))), None) if is_signed_mediumint(column) => {
+                ((number << 40) >> 40).to_string()
+            }
             (Some(BinlogValue::Value(value)), None) => text(value),
             (other, _) => bail!("column {} has an unsupported value: {other:?}", column.name_str()),
         };
         named.insert(column.name_str().into_owned(), text);
     }
     Ok(named)
+}
+
+fn is_signed_mediumint(column: &Column) -> bool {
+    column.column_type() == ColumnType::MYSQL_TYPE_INT24
+        && !column.flags().contains(ColumnFlags::UNSIGNED_FLAG)
 }
 
 fn set_members(bits: &[u8], labels: &[String]) -> String {

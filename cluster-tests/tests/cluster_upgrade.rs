@@ -20,7 +20,7 @@ use crate::wording::{NEWER_VERSION, UNPROVEN_NODE};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// The feature level of this version.
-const LEVEL: u32 = 10;
+const LEVEL: u32 = 11;
 /// The last feature level that changed how schemas are converted.
 const CONVERSION_LEVEL: u32 = 9;
 /// The feature level that templates need, and all that is told of objects.

@@ -104,6 +104,14 @@ pub(crate) fn explain_refusal(refused: Failure, scn: u64) -> Failure {
     Failure::new(code, format!("SCN {scn}: {}{renamed}", refused.detail()))
 }
 
+/// As [`explain_refusal`], for a join. OceanBase also answers 1210 for an expression that it cannot evaluate.
+pub(crate) fn explain_join_refusal(refused: Failure, scn: u64) -> Failure {
+    match refused.is_server_error(1210) {
+        true => refused,
+        false => explain_refusal(refused, scn),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -126,6 +134,11 @@ mod tests {
         );
         assert_eq!(
             code("error 1064 (42000): near 4344"),
+            codes::src::STATEMENT_FAILED
+        );
+        let invalid = Failure::new(codes::src::STATEMENT_FAILED, "error 1210").with_server_error("1210", "");
+        assert_eq!(
+            explain_join_refusal(invalid, 7).code(),
             codes::src::STATEMENT_FAILED
         );
         let moving = Error::Server(mysql_async::ServerError {

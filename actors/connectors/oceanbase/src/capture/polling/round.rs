@@ -83,7 +83,7 @@ pub(super) async fn compare(
     } = connections;
     let at_source = |e| {
         let failed = failure(e, Side::Source).context(&scope.table.name);
-        scn::explain_refusal(failed, between.from)
+        scn::explain_join_refusal(failed, between.from)
     };
     let counts = counts || scope.diff_method() == DiffMethod::Difference;
     let before = match (known, scope.count_before(between.from)) {
@@ -232,7 +232,7 @@ async fn delete(
 ) -> Result<u64, PollAbort> {
     let at_source = |e| {
         let failed = failure(e, Side::Source).context(&scope.table.name);
-        scn::explain_refusal(failed, between.from)
+        scn::explain_join_refusal(failed, between.from)
     };
     let mut builder = RowBuilder::new();
     let mut deleted = 0;

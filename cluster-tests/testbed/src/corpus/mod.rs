@@ -51,7 +51,7 @@ impl Corpus {
         Self::with_dates(kind, database, true)
     }
 
-    /// As [`Self::new`]. `partial_dates`: it has dates with a zero month or day, unless it is for seekdb.
+    /// As [`Self::new`]. `partial_dates`: it has dates with a zero month or day, and the zero date with a time.
     pub(crate) fn with_dates(kind: ServerKind, database: &str, partial_dates: bool) -> Self {
         let (release, kind) = (kind, kind.dialect());
         let session = [
@@ -77,7 +77,7 @@ impl Corpus {
         corpus.seed.clone_from(&begin);
         corpus.mutate.clone_from(&begin);
         corpus.large.clone_from(&begin);
-        for table in types::tables(release, partial_dates && kind != ServerKind::SeekDb) {
+        for table in types::tables(release, partial_dates) {
             corpus.create.push(table.create());
             corpus.seed.extend(table.seed());
             corpus.mutate.extend(table.mutate());

@@ -3,6 +3,8 @@
 use super::type_table::TypeTable;
 use crate::server::ServerKind::{self, MariaDb, Mysql97, SeekDb};
 
+const ZERO_DATE: &str = "0000-00-00";
+
 fn text(value: &str) -> String {
     format!("'{}'", value.replace('\\', "\\\\").replace('\'', "''"))
 }
@@ -13,24 +15,25 @@ fn texts(values: &[&str]) -> Vec<String> {
 
 /// All type tables of a kind.
 pub(super) fn tables(release: ServerKind, partial_dates: bool) -> Vec<TypeTable> {
+    let odd = if partial_dates { odd_dates(release) } else { &[] };
     let kind = release.dialect();
     let mut tables = vec![
         integers(),
         decimals(),
         floats(),
         bits(),
-        dates(partial_dates),
+        dates(odd),
         datetimes(
             "types_datetime",
             "DATETIME",
             ["1000-01-01 00:00:00", "9999-12-31 23:59:59"],
-            partial_dates,
+            odd,
         ),
         datetimes(
             "types_timestamp",
             "TIMESTAMP",
             ["1970-01-01 00:00:01", "2038-01-19 03:14:07"],
-            partial_dates,
+            odd,
         ),
         times(),
         texts_of(kind),
@@ -173,34 +176,30 @@ fn bits() -> TypeTable {
     table
 }
 
-fn odd_dates(partial_dates: bool) -> &'static [&'static str] {
-    match partial_dates {
-        false => &["0000-00-00"],
-        true => &[
-            "0000-00-00",
-            "2020-00-00",
-            "2020-01-00",
-            "2020-00-15",
-            "0000-01-01",
-        ],
+/// Dates with a zero in them, which also get a time of day. seekdb refuses those with a zero month or day also without strict mode.
+fn odd_dates(kind: ServerKind) -> &'static [&'static str] {
+    match kind {
+        SeekDb => &[ZERO_DATE],
+        _ => &[ZERO_DATE, "2020-00-00", "2020-01-00", "2020-00-15", "0000-01-01"],
     }
 }
 
-fn dates(partial_dates: bool) -> TypeTable {
+fn dates(odd: &[&str]) -> TypeTable {
     let mut dates = vec![
         "1000-01-01",
         "9999-12-31",
         "1970-01-01",
         "2000-02-29",
         "1582-10-10",
+        ZERO_DATE,
     ];
-    dates.extend(odd_dates(partial_dates));
+    dates.extend(odd.iter().filter(|date| **date != ZERO_DATE));
     TypeTable::new("types_date")
         .column("DATE", texts(&dates))
         .column("YEAR", ["1901", "2155", "0", "2026", "1970"])
 }
 
-fn datetimes(name: &'static str, base: &str, limits: [&str; 2], partial_dates: bool) -> TypeTable {
+fn datetimes(name: &'static str, base: &str, limits: [&str; 2], odd: &[&str]) -> TypeTable {
     let mut table = TypeTable::new(name);
     for digits in 0..=6 {
         let fraction = |digit: char| match digits {
@@ -221,11 +220,7 @@ fn datetimes(name: &'static str, base: &str, limits: [&str; 2], partial_dates: b
             "0000-00-00 00:00:00".to_owned(),
         ];
         if base == "DATETIME" {
-            values.extend(
-                odd_dates(partial_dates)
-                    .iter()
-                    .map(|date| format!("{date} 01:02:03{}", fraction('7'))),
-            );
+            values.extend(odd.iter().map(|date| format!("{date} 01:02:03{}", fraction('7'))));
         }
         table = table.column(
             &format!("{base}({digits})"),

@@ -5,7 +5,8 @@ use std::io::Write;
 use anyhow::{Context, bail};
 use clap::{Parser, Subcommand, ValueEnum};
 use oms_testbed::{
-    Client, Corpus, KafkaCluster, Listener, PooledClients, Role, Server, ServerKind, ServerOptions,
+    Client, Corpus, KafkaCluster, Listener, OceanBaseCluster, PooledClients, Role, Server, ServerKind,
+    ServerOptions,
 };
 
 /// Starts the database servers that `deploy/servers` installed.
@@ -62,6 +63,23 @@ enum Command {
         #[arg(long)]
         file: std::path::PathBuf,
     },
+    /// Run an OceanBase 4 cluster with one tenant, until Ctrl-C or the end of standard input.
+    Oceanbase(OceanBaseArguments),
+}
+
+#[derive(clap::Args)]
+struct OceanBaseArguments {
+    /// The program `observer`.
+    observer: std::path::PathBuf,
+    /// The number of servers. Each takes up to 6 GB of memory and 7 GB of disk.
+    #[arg(long, default_value_t = 1)]
+    observers: usize,
+    /// The program `obproxy`, to run in front of them.
+    #[arg(long)]
+    odp: Option<std::path::PathBuf>,
+    /// Gets one line once the tenant answers: USER@TENANT@HOST:PORT, and the password.
+    #[arg(long)]
+    file: std::path::PathBuf,
 }
 
 #[derive(clap::Args)]
@@ -194,6 +212,19 @@ async fn share_kafka(file: &std::path::Path) -> anyhow::Result<()> {
     end_asked(true).await
 }
 
+async fn run_oceanbase(arguments: &OceanBaseArguments) -> anyhow::Result<()> {
+    let observer = std::path::absolute(&arguments.observer)?;
+    let mut cluster = Box::pin(OceanBaseCluster::start(&observer, arguments.observers)).await?;
+    if let Some(odp) = &arguments.odp {
+        Box::pin(cluster.start_odp(&std::path::absolute(odp)?)).await?;
+    }
+
+    let staged = arguments.file.with_extension("new");
+    std::fs::write(&staged, format!("{} {}\n", cluster.address(), cluster.password()))?;
+    std::fs::rename(staged, &arguments.file)?;
+    end_asked(true).await
+}
+
 async fn end_asked(until_eof: bool) -> anyhow::Result<()> {
     use tokio::signal::unix::{SignalKind, signal};
     let mut terminate = signal(SignalKind::terminate())?;
@@ -274,6 +305,7 @@ fn main() -> anyhow::Result<()> {
             until_eof,
         } => runtime.block_on(up(&servers, format, file, &set, until_eof)),
         Command::Kafka { file } => runtime.block_on(share_kafka(&file)),
+        Command::Oceanbase(arguments) => runtime.block_on(run_oceanbase(&arguments)),
         Command::Clients {
             port,
             user,

@@ -24,6 +24,13 @@ impl Client {
 
     /// Connects to any MySQL-like server.
     pub async fn connect_to(host: &str, port: u16, user: &str, password: &str) -> Result<Self> {
+        let mut client = Self::log_in(host, port, user, password).await?;
+        client.query_drop("SET NAMES utf8mb4").await?;
+        Ok(client)
+    }
+
+    /// Connects without a statement, of which an OceanBase takes few before its bootstrap.
+    pub(crate) async fn log_in(host: &str, port: u16, user: &str, password: &str) -> Result<Self> {
         let opts = OptsBuilder::default()
             .ip_or_hostname(host)
             .tcp_port(port)
@@ -31,11 +38,10 @@ impl Client {
             .pass(Some(password))
             .prefer_socket(false)
             .max_allowed_packet(Some(1 << 30))
+            .wait_timeout(Some(28_800))
             .stmt_cache_size(Some(8));
         let conn = Conn::new(Opts::from(opts)).await.map_err(error("connect"))?;
-        let mut client = Self { conn };
-        client.query_drop("SET NAMES utf8mb4").await?;
-        Ok(client)
+        Ok(Self { conn })
     }
 
     /// Runs a statement and drops what it returns.

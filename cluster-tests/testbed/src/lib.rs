@@ -47,7 +47,7 @@ pub use port::PortLease;
 pub use seed::seed;
 pub use server::{
     Authority, Debezium, HbaseClient, HbaseCluster, HbaseRelease, HttpsServer, KafkaCluster, KafkaRelease,
-    Listener, PgBouncer, Postgres, PostgresClient, RocketmqCluster, RocketmqRelease, Role, SchemaRegistry,
+    Listener, OceanBaseCluster, PgBouncer, Postgres, PostgresClient, RocketmqCluster, RocketmqRelease, Role, SchemaRegistry,
     Server, ServerKind, ServerOptions, TokenEndpoint, servers_folder,
 };
 pub use statement_counter::{StatementCounter, StatementCounts};

@@ -135,6 +135,76 @@ async fn a_table_that_is_partitioned_at_the_destination_moves_there_and_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_migration_does_without_the_functions_and_views_that_only_seekdb_is_asked_for() {
+    const LACKING: Rewrites = &[
+        ("GET_LOCK(", "no_such_function("),
+        ("CURRENT_ROLE(", "no_such_function("),
+        ("SHA2(", "no_such_function("),
+        ("INT INVISIBLE", "INT NO SUCH ATTRIBUTE"),
+        (".V$OB_PROCESSLIST", ".no_such_view"),
+    ];
+    let (scenario, proxy) = behind_odp(LACKING).await;
+    let Scenario {
+        source,
+        destination,
+        node,
+        project,
+        ..
+    } = &scenario;
+    let shop = [
+        "CREATE DATABASE shop",
+        "CREATE TABLE shop.items (id INT PRIMARY KEY, n INT, note INT INVISIBLE)",
+        "CREATE TRIGGER shop.doubled BEFORE INSERT ON shop.items FOR EACH ROW SET NEW.n = NEW.n * 2",
+        "INSERT INTO shop.items (id, n, note) VALUES (1, 1, 7)",
+    ];
+    sql(source, &shop).await;
+    scenario.launch(scenario.spec(&["shop"])).await.unwrap();
+    verified(project, node).await;
+
+    let mut client = destination.client().await.unwrap();
+    assert_eq!(
+        client.query_strings("SELECT * FROM shop.items").await.unwrap(),
+        [["1", "2", "7"]]
+    );
+
+    // Without checksums, verification reads the rows.
+    sql(destination, &["UPDATE shop.items SET note = 8"]).await;
+    assert!(!project.verify(node).await.unwrap().consistent);
+    sql(destination, &["UPDATE shop.items SET note = 7"]).await;
+
+    let reverse = format!("{} (reverse)", project.name);
+    for (id, name, writer) in [(2, &project.name, destination), (3, &reverse, source)] {
+        let start = [
+            "project",
+            "switchover",
+            "start",
+            name,
+            "--traffic-command",
+            "/bin/true",
+            "--timeout",
+            "200s",
+        ];
+        node.client(&start).unwrap();
+        sql(
+            writer,
+            &[&format!("INSERT INTO shop.items (id, n) VALUES ({id}, 5)")],
+        )
+        .await;
+    }
+
+    until("both rows with their trigger's value", async || {
+        let doubled = client
+            .query_count("SELECT COUNT(*) FROM shop.items WHERE n = 10")
+            .await;
+        (doubled.unwrap() == 2).then_some(())
+    })
+    .await;
+    for (text, _) in LACKING {
+        assert!(proxy.has_rewritten(text), "{text}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_optional_form_is_refused_once() {
     const REFUSED: Rewrites = &[
         ("(VALUES ROW(", "(NO SUCH LIST("),

@@ -47,8 +47,8 @@ pub use port::PortLease;
 pub use seed::seed;
 pub use server::{
     Authority, Debezium, HbaseClient, HbaseCluster, HbaseRelease, HttpsServer, KafkaCluster, KafkaRelease,
-    Listener, OceanBaseCluster, PgBouncer, Postgres, PostgresClient, RocketmqCluster, RocketmqRelease, Role, SchemaRegistry,
-    Server, ServerKind, ServerOptions, TokenEndpoint, servers_folder,
+    Listener, OceanBaseCluster, PgBouncer, Postgres, PostgresClient, RocketmqCluster, RocketmqRelease, Role,
+    SchemaRegistry, Server, ServerKind, ServerOptions, TokenEndpoint, servers_folder,
 };
 pub use statement_counter::{StatementCounter, StatementCounts};
 pub use sysbench::{Sysbench, SysbenchLoad};

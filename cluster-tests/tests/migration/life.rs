@@ -264,3 +264,15 @@ async fn a_life_from_oceanbase_reconciles_after_ddl_and_switches_over_and_back_l
     let stops = end_equal(route, vec![plan]).await;
     assert!(stops.iter().any(|stop| stop == "OMS-SRC-0019"), "{stops:?}");
 }
+
+/// The seed gives Avro, and a table whose only key has a prefix, so that its repair needs a truncate event.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_repair_truncates_the_avro_topic_of_a_table_without_a_row_key_long() {
+    use Operation::*;
+    let route = from_oceanbase(ServerKind::SeekDb, DestinationKind::Kafka);
+    let plan = LifeCyclePlan {
+        operations: vec![Repair, Repair],
+        ..LifeCyclePlan::for_route(281, route, false)
+    };
+    assert_eq!(end_equal(route, vec![plan]).await, [""; 0]);
+}

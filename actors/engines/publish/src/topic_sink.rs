@@ -53,6 +53,11 @@ impl TopicSink {
         }
     }
 
+    /// Whether only a claim that has a table can send its truncate event. Avro has no event without the table's schema.
+    pub fn truncates_need_schema(&self) -> bool {
+        self.publication.settings.encoding == oms_codec::Encoding::Avro
+    }
+
     /// Names the components that published its tables, or wrote to their topics, before it. It keeps their partition
     /// counts. Their notes must be there until it has claimed.
     #[must_use]

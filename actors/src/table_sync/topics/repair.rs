@@ -102,8 +102,10 @@ impl TableWorker {
         let (cleared, mut truncated) = (fill.delete_stale_rows(&pairs).await?, self.record.rebuilt());
         // A consumer that applies RENAME has rows whose messages name another table, and those get no deletes.
         truncated.retain(|table| fill.settings.removals.statements || !cleared.contains(&table.names.source));
-        self.announce(&*fill.claim(Arc::default()).await?, &truncated)
-            .await?;
+        let topics = fill.settings.topics.as_ref();
+        let needs_schemas = topics.is_some_and(|topics| topics.truncates_need_schema());
+        let known = if needs_schemas { pairs } else { Arc::default() };
+        self.announce(&*fill.claim(known).await?, &truncated).await?;
         Box::pin(self.states.report_copied_topics(&self.record, &cleared)).await
     }
 

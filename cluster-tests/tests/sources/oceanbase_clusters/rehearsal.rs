@@ -231,7 +231,7 @@ async fn what_a_release_lacks_is_known_before_ddl_brings_it() {
     sql(source, &["ALTER TABLE shop.posts ADD FULLTEXT KEY early (body)"]).await;
     let (_, message) = project("plain").wait_failed(node).await.unwrap();
     assert!(
-        message.contains("FULLTEXT index") && message.contains("project recopy"),
+        message.contains("FULLTEXT index") && message.contains("omsnode project recopy"),
         "{message}"
     );
     sql(source, &["ALTER TABLE shop.posts DROP KEY early"]).await;

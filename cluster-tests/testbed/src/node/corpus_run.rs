@@ -1,5 +1,7 @@
 //! Migrates the corpus from one server to another and compares the result.
 
+use std::time::Duration;
+
 use anyhow::{Context, bail, ensure};
 use oms_proto::v1::{
     IncrementalOptions, ListObjectsRequest, ObjectState, PartialRows, ProjectRequest, ProjectSpec,
@@ -13,6 +15,9 @@ use crate::{Client, Corpus, ServerKind, ServerOptions, compare_tables};
 const COPIED: &str = "copied";
 /// A schema whose rows are written while changes are followed: they come through the log.
 const LOGGED: &str = "logged";
+
+/// A cluster takes seconds to create each of the corpus' tables.
+const IMPORT_TIMEOUT: Duration = Duration::from_secs(900);
 
 /// Moves the [`Corpus`] by both paths and has two judges compare every table: the project's full verification and
 /// [`crate::compare_tables`].
@@ -223,7 +228,7 @@ impl CorpusRun {
 impl ProjectClient {
     /// Waits until changes are being followed.
     async fn followed(&self, node: &OmsNode) -> anyhow::Result<()> {
-        self.wait(node, "following", |p| {
+        self.wait_within(node, "following", IMPORT_TIMEOUT, |p| {
             p.state() == ProjectState::Failed
                 || p.steps
                     .iter()

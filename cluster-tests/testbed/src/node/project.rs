@@ -72,8 +72,19 @@ impl ProjectClient {
         what: &str,
         wanted: impl Fn(&Project) -> bool,
     ) -> anyhow::Result<Project> {
+        self.wait_within(node, what, TIMEOUT, wanted).await
+    }
+
+    /// Like [`Self::wait`], with the caller's timeout.
+    pub(super) async fn wait_within(
+        &self,
+        node: &OmsNode,
+        what: &str,
+        timeout: Duration,
+        wanted: impl Fn(&Project) -> bool,
+    ) -> anyhow::Result<Project> {
         let begun = Instant::now();
-        let deadline = begun + TIMEOUT;
+        let deadline = begun + timeout;
         let mut last;
         // One connection for all looks: each costs the node a handshake, which a bench would count as work.
         let mut client = None;

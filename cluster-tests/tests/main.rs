@@ -12,6 +12,7 @@ mod growth;
 mod hbase;
 mod kafka;
 mod migration;
+mod oceanbase;
 mod operations;
 mod postgres;
 mod queues;

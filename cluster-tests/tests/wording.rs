@@ -16,6 +16,9 @@ phrases! {
     "actors/engines/apply/src/cascade/scope.rs" {
         PARENT_FILTERED = "is filtered",
     }
+    "actors/connectors/mysql/control/src/grants.rs" {
+        MAY_BE_REFUSED = "A release that refuses",
+    }
     "actors/engines/copy/src/pacing/back_pressure.rs" {
         LAG_UNREADABLE = "cannot be read",
         NO_REPLICAS = "lists no replica",

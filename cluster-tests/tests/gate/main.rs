@@ -7,5 +7,6 @@ mod docs;
 #[path = "../wording.rs"]
 mod phrases;
 mod released;
+mod statement_shapes;
 mod structure;
 mod wording;

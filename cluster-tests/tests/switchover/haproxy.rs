@@ -40,6 +40,12 @@ async fn spawn(directory: &Path) -> Child {
 
 impl HaProxy {
     pub(crate) async fn start(source: &Server, destination: &Server) -> Self {
+        let address = |server: &Server| format!("{}:{}", server.host(), server.port());
+        Self::between(&address(source), &address(destination)).await
+    }
+
+    /// As [`Self::start`], for servers at these `HOST:PORT`.
+    pub(crate) async fn between(source: &str, destination: &str) -> Self {
         let directory = tempfile::tempdir().unwrap();
         let front = PortLease::take().unwrap();
         let closed = PortLease::take().unwrap();
@@ -50,8 +56,8 @@ impl HaProxy {
             .unwrap()
             .replace("127.0.0.1:1 ", &local(closed.port()))
             .replace("127.0.0.1:3307", &local(front.port()))
-            .replace("10.0.0.5:3306", &local(source.port()))
-            .replace("10.0.0.9:2881", &local(destination.port()))
+            .replace("10.0.0.5:3306", source)
+            .replace("10.0.0.9:2881", destination)
             .replace("/run/haproxy", place)
             .replace("/var/lib/haproxy", place);
         fs::write(directory.path().join("haproxy.cfg"), configuration).unwrap();

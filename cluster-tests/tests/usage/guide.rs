@@ -3,7 +3,6 @@
 use std::{
     collections::BTreeSet,
     io::{BufRead as _, BufReader},
-    os::unix::fs::PermissionsExt as _,
     path::Path,
     process::{Command, Output, Stdio},
 };
@@ -13,7 +12,7 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use crate::{
     ddl::table_states::value,
-    switchover::{grants::grant_switchover, haproxy::HaProxy},
+    switchover::grants::grant_switchover,
     wording::{CHECK_URL, OTHER_MIGRATION, all_equal},
 };
 
@@ -117,85 +116,6 @@ async fn shop(source: (ServerKind, &str), destination: (ServerKind, &str)) -> Sc
     prepare(&scenario.source, "Source", source.1).await;
     prepare(&scenario.destination, "Destination", destination.1).await;
     scenario
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn the_tutorial_works_as_written() {
-    let text = page_text("tutorial.md");
-    assert!(text.split_whitespace().count() <= 1_200 && text.matches("\nomsnode ").count() <= 8);
-    let commands: Vec<&str> = code_blocks(&text)
-        .filter(|block| block.0 != "text")
-        .map(|block| block.1)
-        .collect();
-    let [account, grants, variables, assess, migrate, over, back, release] = commands[..] else {
-        panic!("{commands:?}");
-    };
-    let scenario = Scenario::start(ServerKind::MariaDb, ServerKind::SeekDb)
-        .await
-        .unwrap();
-    let (old, new, directory) = (
-        &scenario.source,
-        &scenario.destination,
-        tempfile::tempdir().unwrap(),
-    );
-    run(old, &SHOP).await;
-    // OceanBase prints only the beginning of so long a mode.
-    let trigger = "CREATE TRIGGER shop.named BEFORE INSERT ON shop.customers FOR EACH ROW SET NEW.name = UPPER(NEW.name)";
-    run(
-        old,
-        &[
-            "GRANT ALL ON shop.* TO clerk IDENTIFIED BY 'till'",
-            "SET sql_mode = 'TRADITIONAL'",
-            trigger,
-        ],
-    )
-    .await;
-    let step = |command: &str| {
-        ended(
-            shell(
-                &scenario,
-                directory.path(),
-                &format!("{variables}{} --yes", command.trim_end()),
-            ),
-            0,
-        )
-    };
-    step(grants);
-    for (server, file) in [(old, "source.sql"), (new, "destination.sql")] {
-        let script = account.to_owned() + &std::fs::read_to_string(directory.path().join(file)).unwrap();
-        let statements: Vec<&str> = script.lines().filter(|line| !line.starts_with("--")).collect();
-        run(server, &statements).await;
-    }
-    // `switchover::cutover` tests what the script does to an application.
-    let proxy = HaProxy::start(old, new).await;
-    let traffic = directory.path().join("traffic");
-    std::fs::write(
-        &traffic,
-        format!("#!/bin/sh\nexec {} \"$@\"\n", proxy.traffic_command()),
-    )
-    .unwrap();
-    std::fs::set_permissions(&traffic, std::fs::Permissions::from_mode(0o755)).unwrap();
-    step(assess);
-    step(migrate);
-    run(
-        old,
-        &[
-            "ALTER TABLE shop.orders ADD note INT",
-            "INSERT INTO shop.orders VALUES (3, 1, 3)",
-        ],
-    )
-    .await;
-    step(over);
-    assert_eq!(
-        value(new, "SELECT insert_priv FROM mysql.db WHERE user = 'clerk'").await,
-        "Y"
-    );
-    run(new, &["INSERT INTO shop.orders VALUES (4, 1, 4)"]).await;
-    step(back);
-    run(old, &["INSERT INTO shop.orders VALUES (5, 1, 5)"]).await;
-    step(over);
-    assert_eq!(step(release).matches(": RELEASED").count(), 4);
-    assert_eq!(scenario.assert_equal("shop", &TABLES).await.unwrap(), 7);
 }
 
 #[tokio::test(flavor = "multi_thread")]

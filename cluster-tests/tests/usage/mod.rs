@@ -6,7 +6,7 @@ mod bad_decisions;
 mod bad_input;
 pub(crate) mod console;
 mod effective_spec;
-mod guide;
+pub(crate) mod guide;
 pub(crate) mod other_clients;
 mod packaging;
 pub(crate) mod stop_advice;

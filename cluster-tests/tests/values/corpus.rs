@@ -10,7 +10,7 @@ async fn arrives(source: ServerKind, destination: ServerKind) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mariadb_to_oceanbase() {
+async fn mariadb_to_oceanbase_long() {
     arrives(ServerKind::MariaDb, ServerKind::SeekDb).await;
 }
 

@@ -18,7 +18,7 @@ use oms_mysql::{
 };
 
 use crate::{
-    capture::polling::{FULL_SCAN_WITH_HIDDEN_KEY, quoted, redefined_by_others},
+    capture::polling::{FULL_SCAN_WITH_HIDDEN_KEY, count_by_scn, quoted, redefined_by_others},
     connection,
     row_identity::RowIdentity,
     scn,
@@ -181,9 +181,10 @@ impl WriterSearch {
 
     /// Finds the origin of deletes. A deleted row leaves no SCN, so its commit is searched by counting rows.
     async fn deleter(&mut self, table: &TableName, from: u64, to: u64) -> Result<ChangeOrigin, Failure> {
-        let (whole, untouched) = (table.to_string(), format!("WHERE n.ora_rowscn <= {from}"));
+        let whole = table.to_string();
         let rows = self.count(&whole, "", from).await?;
-        if self.count(&whole, &untouched, to).await? == rows {
+        let untouched = count_by_scn(&whole, to, &format!("n.ora_rowscn <= {from}"));
+        if self.numbers(untouched, to).await? == [rows] {
             return Ok(ChangeOrigin::Own);
         }
         let key = self.identity(table).await?;

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use oms_core::{CapturedTables, Failure, ScnPosition, ScnProof, TableName, codes};
 use oms_mysql::connection::{Conn, Side, failure};
 
-use super::{scn, selection::SelectionHistory, shape};
+use super::{scn, selection::SelectionHistory, shape, statement::count_by_scn};
 
 /// The age in nanoseconds at which the snapshot of a proof is replaced: far below what a tenant keeps.
 pub(super) const PROOF_RENEWAL_NS: u64 = 60_000_000_000;
@@ -102,19 +102,13 @@ async fn difference(
     let names: Vec<TableName> = counted.names().cloned().collect();
     let mut found = None;
     if let Some(rows) = proof.rows {
-        let shown = count(conn, &names, at.scn, "").await?;
+        let shown = count(conn, &names, at.scn, None).await?;
         found =
             (shown != rows).then(|| format!("{rows} rows, and the source now shows {shown} for that SCN"));
     }
     if found.is_none() && proof.written > 0 {
         let ScnProof { written, since, .. } = proof;
-        let shown = count(
-            conn,
-            &names,
-            proof.as_of,
-            &format!("WHERE n.ora_rowscn > {since}"),
-        )
-        .await?;
+        let shown = count(conn, &names, proof.as_of, Some(since)).await?;
         found = (shown < written)
             .then(|| format!("{written} rows newer than SCN {since}, and the source now shows {shown}"));
     }
@@ -128,10 +122,18 @@ async fn difference(
     Ok(found)
 }
 
-async fn count(conn: &mut Conn, tables: &[TableName], scn: u64, condition: &str) -> Result<u64, Failure> {
+/// The query for a table's number of rows at an SCN, or of those that were written after `since`.
+pub(super) fn count_query(table: &TableName, scn: u64, since: Option<u64>) -> String {
+    match since {
+        Some(since) => count_by_scn(&table.to_string(), scn, &format!("n.ora_rowscn > {since}")),
+        None => format!("SELECT /*+ FULL(n) */ COUNT(*) FROM {table} AS OF SNAPSHOT {scn} n"),
+    }
+}
+
+async fn count(conn: &mut Conn, tables: &[TableName], scn: u64, since: Option<u64>) -> Result<u64, Failure> {
     let mut sum = 0;
     for table in tables {
-        let query = format!("SELECT /*+ FULL(n) */ COUNT(*) FROM {table} AS OF SNAPSHOT {scn} n {condition}");
+        let query = count_query(table, scn, since);
         let counted = conn.query_first::<u64, _>(query).await;
         sum += counted
             .map_err(|e| scn::explain_refusal(failure(e, Side::Source).context(table), scn))?

@@ -44,7 +44,7 @@ use oms_mysql::{
 pub(crate) use operations::redefined_by_others;
 pub(crate) use redefinition::{Redefinition, redefinitions_since};
 use selection::SelectionHistory;
-pub(crate) use statement::{FULL_SCAN_WITH_HIDDEN_KEY, quoted};
+pub(crate) use statement::{FULL_SCAN_WITH_HIDDEN_KEY, count_by_scn, quoted};
 pub(crate) use trial::{PollingTrial, RefusedTable};
 
 use crate::{

@@ -44,6 +44,14 @@ pub(super) fn delta_probe(table: &TableName, scn: u64) -> String {
     )
 }
 
+/// Counts the rows `n` of a table at an SCN that meet a condition on their `ora_rowscn`. CE 4.3.1 refuses that if it can push the count
+/// down to its storage, which the derived table prevents.
+pub(crate) fn count_by_scn(table: &str, scn: u64, condition: &str) -> String {
+    format!(
+        "SELECT COUNT(*) FROM (SELECT /*+ NO_MERGE FULL(n) */ 1 FROM {table} AS OF SNAPSHOT {scn} n WHERE {condition}) c"
+    )
+}
+
 /// The fact about a scope that one query of a change probe returns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ProbeFact {

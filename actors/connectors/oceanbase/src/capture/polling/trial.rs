@@ -1,4 +1,4 @@
-//! Tries the statements of polling, for the precheck. They are built by the code that polls, and read no rows.
+//! Tries the statements of polling, for the precheck. They are built by the code that polls, and scan no large table.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -9,10 +9,14 @@ use oms_mysql::{
 };
 
 use super::{
+    continuity,
     operations::{self, DdlWatermark},
     scn, shape,
     statement::{DiffMethod, DiffScope, ScnInterval, scopes},
 };
+
+/// Tables up to this size are scanned in a trial.
+const SMALL_TABLE_ROWS: u64 = 1_000;
 
 /// A table whose polling the server refuses.
 #[derive(Debug)]
@@ -57,7 +61,7 @@ impl PollingTrial {
         shape::columns(conn, &self.captured, scn).await.map(drop)
     }
 
-    /// Runs a cycle's queries over the empty interval at an SCN, for one table of each form. Tables with a key come first.
+    /// Runs a cycle's queries over the empty interval at an SCN, for the smallest table of each form. Tables with a key come first.
     ///
     /// # Errors
     /// Transient ones, and those of the dictionary.
@@ -77,6 +81,7 @@ impl PollingTrial {
         }
 
         let mut forms = BTreeSet::new();
+        all.sort_by_key(|scope| scope.table.estimated_rows);
         all.retain(|scope| forms.insert(scope.form()));
         all.sort_by_key(|scope| scope.identity.is_hidden());
 
@@ -110,12 +115,24 @@ async fn try_scope(conn: &mut Conn, scope: &mut DiffScope, scn: u64) -> Result<(
         scope.deleted_rows(interval),
         scope.new_left_out(interval),
         Some(scope.count_after(scn)),
+        Some(continuity::count_query(&scope.table.name, scn, Some(scn))),
     ];
 
     let at_source = |error| failure(error, Side::Source).context(&scope.table.name);
+    let beyond_small = format!(
+        "SELECT 1 FROM {} LIMIT 1 OFFSET {SMALL_TABLE_ROWS}",
+        scope.table.name
+    );
+    let is_large = conn
+        .query_first::<u8, _>(beyond_small)
+        .await
+        .map_err(at_source)?
+        .is_some();
+
+    // Even an empty interval scans the table. With the limit, only the server's storage gets no chance to refuse.
+    let limit = if is_large { " LIMIT 0" } else { "" };
     for query in queries.into_iter().flatten() {
-        // Even an empty interval would scan the table.
-        let prepared = conn.prep(format!("{query} LIMIT 0")).await.map_err(at_source)?;
+        let prepared = conn.prep(format!("{query}{limit}")).await.map_err(at_source)?;
         let _: Vec<mysql_async::Row> = conn.exec(&prepared, ()).await.map_err(at_source)?;
         conn.close(prepared).await.map_err(at_source)?;
     }

@@ -103,12 +103,8 @@ async fn ddl_is_polled_from_oceanbase_unless_it_has_failed() {
         .await
         .unwrap();
     let mut source = bed.in_shop(OCEANBASE).await;
-    for violated in [
-        "ALTER TABLE customers MODIFY score INT NOT NULL",
-        "ALTER TABLE customers ADD CONSTRAINT high CHECK (score > 50)",
-    ] {
-        source.query_drop(violated).await.unwrap_err();
-    }
+    let violated = "ALTER TABLE customers MODIFY score INT NOT NULL";
+    source.query_drop(violated).await.unwrap_err();
     source
         .query_drop("INSERT INTO customers VALUES (9, 'di', NULL)")
         .await

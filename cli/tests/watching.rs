@@ -106,7 +106,6 @@ fn a_pipe_gets_state_changes_and_a_line_now_and_then() {
         lines,
         [
             "1970-01-01T00:00:10Z  project       RUNNING",
-            "1970-01-01T00:00:10Z  precheck      FINISHED  (9.9s)",
             "1970-01-01T00:00:10Z  full import   RUNNING  0%  0/1,000 rows  100 rows/s  2.0 MB/s  (9.9s)",
             "1970-01-01T00:00:15Z  full import   RUNNING  50%  500/1,000 rows  100 rows/s  2.0 MB/s  (14s)",
             "1970-01-01T00:00:30Z  project       FINISHED",
@@ -115,6 +114,61 @@ fn a_pipe_gets_state_changes_and_a_line_now_and_then() {
         ]
     );
     assert!(ran.err.is_empty(), "{ran:?}");
+}
+
+/// A snapshot of a much later time, whose steps have finished at these times.
+fn with_ends(mut snapshot: ProjectSnapshot, ends_ms: &[i64]) -> ProjectSnapshot {
+    let project = snapshot.project.as_mut().unwrap();
+    project.version = 6;
+    for (step, end_ms) in project.steps.iter_mut().zip(ends_ms) {
+        step.finished_at_ms = *end_ms;
+    }
+
+    snapshot.at_ms = 900_000;
+    snapshot
+}
+
+#[test]
+fn steps_that_ended_before_the_command_are_left_out_unless_they_are_its_answer() {
+    let result = || vec![with_ends(verified(true), &[1_000, 900_000, 2_000])];
+    let daemon = daemon(vec![result(), result()]);
+    let command = ["project", "watch", "shop", "--until", "verified"];
+
+    let piped = daemon.run(&command).out;
+    let (_, drawn) = on_terminal(&daemon, &command, "", "never");
+
+    for shown in [piped, drawn] {
+        assert!(!shown.contains("precheck"), "{shown}");
+        assert!(
+            shown.contains("full import") && shown.contains("verification"),
+            "{shown}"
+        );
+    }
+}
+
+#[test]
+fn health_gets_a_line_once_something_is_wrong() {
+    let judged = |mut snapshot: ProjectSnapshot, state: HealthState| {
+        snapshot.project.as_mut().unwrap().health = Some(Health {
+            state: state as i32,
+            ..Default::default()
+        });
+        snapshot
+    };
+    let daemon = daemon(vec![vec![
+        judged(running(0, 10_000), HealthState::Healthy),
+        judged(running(0, 11_000), HealthState::Retrying),
+        judged(finished(), HealthState::Healthy),
+    ]]);
+
+    let ran = daemon.run(&["project", "watch", "shop"]);
+
+    let states: Vec<&str> = ran
+        .out
+        .lines()
+        .filter_map(|line| Some(line.split_once(" health ")?.1.trim()))
+        .collect();
+    assert_eq!(states, ["retrying", "healthy"]);
 }
 
 #[test]
@@ -308,6 +362,34 @@ fn a_terminal_gets_bars() {
         "{shown}"
     );
     assert!(shown.contains("\x1b["), "{shown}");
+}
+
+#[test]
+fn a_wait_shows_the_import_within_80_columns() {
+    let mut importing = running(450_000, 600_000);
+    importing.progress[0] = StepProgress {
+        total_rows: 1_000_000,
+        total_objects: 64,
+        rows_per_second: 52_000,
+        eta_seconds: 11,
+        ..importing.progress[0].clone()
+    };
+    let daemon = daemon(vec![vec![importing]]);
+    daemon.script().caught_up = vec![CaughtUpProgress::default()];
+
+    // A terminal that does not say its size counts as 80 columns wide.
+    let (code, shown) = on_terminal(
+        &daemon,
+        &["project", "wait", "shop", "--timeout", "4s"],
+        "",
+        "never",
+    );
+
+    assert_eq!(code, 4, "{shown}");
+    assert!(
+        shown.contains("] 45%  450,000/1,000,000 rows  ETA 11s  52,000 rows"),
+        "{shown}"
+    );
 }
 
 #[test]

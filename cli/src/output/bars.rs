@@ -53,17 +53,13 @@ impl Bars {
             self.bars.push(self.group.add(ProgressBar::new(1000)));
         }
         for (drawn, bar) in self.bars.iter().zip(bars) {
-            let paint = if colour { "{bar:24.green}" } else { "{bar:24}" };
+            // Short, so that the numbers fit into 80 columns.
+            let paint = if colour { "{bar:10.green}" } else { "{bar:10}" };
             let template = match bar.filled {
                 Some(_) => format!("  {{prefix:13}} [{paint}] {{wide_msg}}"),
-                None => "  {prefix:13} [{spinner:24}] {wide_msg}".to_owned(),
+                None => "  {prefix:13} [{spinner:10}] {wide_msg}".to_owned(),
             };
-            let travelling = [
-                "<=>                     ",
-                "      <=>               ",
-                "            <=>         ",
-                "                  <=>   ",
-            ];
+            let travelling = ["<=>       ", "  <=>     ", "     <=>  ", "       <=>"];
             drawn.set_style(style(&template).progress_chars("=> ").tick_strings(&travelling));
             drawn.set_prefix(bar.name.clone());
             drawn.set_message(printable(&bar.text));

@@ -8,16 +8,21 @@
 pub(crate) mod actions;
 mod bars;
 pub(crate) mod health;
+mod history;
 mod human;
 mod table;
 
-use std::io::{self, IsTerminal as _, Write as _};
+use std::{
+    io::{self, IsTerminal as _, Write as _},
+    sync::Arc,
+};
 
 use serde::Serialize;
 
 use crate::error::CliError;
 
 pub(crate) use bars::{Bar, Bars};
+pub(crate) use history::History;
 pub(crate) use human::{TimeFormatter, amount, bytes, count, duration_ms, timestamp};
 pub(crate) use table::Table;
 
@@ -36,6 +41,7 @@ pub(crate) struct Output {
     format: Format,
     colour: bool,
     live: bool,
+    history: Arc<History>,
 }
 
 impl Output {
@@ -48,6 +54,7 @@ impl Output {
             format,
             colour: terminal && !no_color && !dumb && !set("NO_COLOR"),
             live: terminal && !dumb && format == Format::Table,
+            history: Arc::new(History::new()),
         }
     }
 
@@ -59,6 +66,11 @@ impl Output {
     /// Whether bars can be drawn.
     pub(crate) fn is_live(&self) -> bool {
         self.live
+    }
+
+    /// What the command need not report, shared by all of its watches.
+    pub(crate) fn history(&self) -> &History {
+        &self.history
     }
 
     /// Whether colours can be used.
@@ -140,7 +152,7 @@ impl Output {
         if self.is_json() {
             self.note(&serde_json::json!({ "warning": text }).to_string())
         } else {
-            self.note(&format!("warning: {text}"))
+            self.note(&warning_text(text))
         }
     }
 
@@ -206,6 +218,11 @@ impl Output {
     }
 }
 
+/// Further lines are indented, so that they do not read as messages of their own.
+fn warning_text(text: &str) -> String {
+    format!("warning: {}", text.replace('\n', "\n  "))
+}
+
 fn unserialisable(error: serde_json::Error) -> CliError {
     CliError::Output(io::Error::other(error))
 }
@@ -224,6 +241,14 @@ pub(crate) fn printable(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_advice_of_a_warning_is_indented() {
+        assert_eq!(
+            warning_text("it is so\nDo this."),
+            "warning: it is so\n  Do this."
+        );
+    }
 
     #[test]
     fn no_text_steers_a_terminal() {

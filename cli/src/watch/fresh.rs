@@ -30,7 +30,8 @@ pub(crate) async fn follow_resumed(
     ) {
         return follow(context, &resumed.id, resumed.version, arguments).await;
     }
-    let mut view = WatchView::new(&context.out, arguments.interval);
+    let shows_verification = arguments.until == WatchCondition::Verified && !is_stale;
+    let mut view = WatchView::new(&context.out, arguments.interval, shows_verification);
     let reached = follow_into(context, &resumed.id, resumed.version, arguments, &mut view).await;
     view.finish();
     let (mut end, mut project) = reached?;

@@ -24,6 +24,9 @@ use view::WatchView;
 /// Pause between two attempts to reach the daemon again.
 const RECONNECT_DELAY: Duration = Duration::from_millis(500);
 
+/// Work that ends sooner needs no progress bars.
+const BARS_DELAY: Duration = Duration::from_secs(1);
+
 /// The options of a watch: its stop condition and time limits.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct FollowArgs {
@@ -77,11 +80,42 @@ pub(crate) async fn follow(
     from_version: u64,
     arguments: &FollowArgs,
 ) -> Result<Exit, CliError> {
-    let mut view = WatchView::new(&context.out, arguments.interval);
+    let shows_verification = arguments.until == WatchCondition::Verified;
+    let mut view = WatchView::new(&context.out, arguments.interval, shows_verification);
     let result = follow_into(context, name, from_version, arguments, &mut view).await;
     view.finish();
     let (verdict, project) = result?;
     report(context, verdict, &project)
+}
+
+/// Awaits `work`. Meanwhile a terminal shows the bars of the project.
+pub(crate) async fn with_bars<T>(context: &Context, name: &str, work: impl Future<Output = T>) -> T {
+    if !context.out.is_live() {
+        return work.await;
+    }
+
+    let arguments = FollowArgs {
+        until: WatchCondition::Released,
+        ..FollowArgs::default()
+    };
+    let mut view = None;
+    let draw = async {
+        tokio::time::sleep(BARS_DELAY).await;
+        let view = view.insert(WatchView::new(&context.out, arguments.interval, false));
+
+        // The work alone decides the outcome; it meets the same failures.
+        drop(follow_into(context, name, 0, &arguments, view).await);
+        std::future::pending().await
+    };
+    let outcome = tokio::select! {
+        outcome = work => outcome,
+        never = draw => never,
+    };
+
+    if let Some(view) = view {
+        view.finish();
+    }
+    outcome
 }
 
 /// Says how a watch ended.

@@ -42,6 +42,7 @@ fn retrying_text(p: &StepProgress) -> Option<String> {
         .map(|e| format!("retrying after {} {}", e.code, e.message))
 }
 
+/// What matters most comes first, because a terminal cuts off the rest.
 fn text_of(p: &StepProgress, filled: Option<u16>, total_rows: u64) -> String {
     let mut parts = Vec::new();
     if let Some(filled) = filled {
@@ -52,8 +53,11 @@ fn text_of(p: &StepProgress, filled: Option<u16>, total_rows: u64) -> String {
     } else if p.rows > 0 {
         parts.push(amount(p.rows, "row"));
     }
-    if p.total_objects > 0 {
-        parts.push(format!("{}/{} objects", count(p.objects), count(p.total_objects)));
+    if p.eta_seconds > 0 {
+        parts.push(format!("ETA {}", duration_ms(p.eta_seconds.saturating_mul(1000))));
+    }
+    if let Some(lag) = p.lag_ms {
+        parts.push(format!("lag {}", duration_ms(lag)));
     }
     if p.rows_per_second > 0 {
         parts.push(format!("{} rows/s", count(p.rows_per_second)));
@@ -61,11 +65,8 @@ fn text_of(p: &StepProgress, filled: Option<u16>, total_rows: u64) -> String {
     if p.bytes_per_second > 0 {
         parts.push(format!("{}/s", bytes(p.bytes_per_second)));
     }
-    if p.eta_seconds > 0 {
-        parts.push(format!("ETA {}", duration_ms(p.eta_seconds.saturating_mul(1000))));
-    }
-    if let Some(lag) = p.lag_ms {
-        parts.push(format!("lag {}", duration_ms(lag)));
+    if p.total_objects > 0 {
+        parts.push(format!("{}/{} objects", count(p.objects), count(p.total_objects)));
     }
     if let Some(retained) = p.retained_bytes {
         parts.push(format!("source retains {}", bytes(retained)));
@@ -108,10 +109,17 @@ pub(crate) fn bar(step: &Step, progress: Option<&StepProgress>, now_ms: i64) -> 
         StepState::Failed => Some(known.unwrap_or_default()),
         StepState::Init | StepState::Skipped | StepState::Unspecified => Some(0),
     };
+
+    // A percentage says that the step runs, and the numbers need the room.
+    let text = step_text(step, progress, now_ms);
+    let text = match text.strip_prefix("RUNNING  ") {
+        Some(numbers) if known.is_some() => numbers.to_owned(),
+        _ => text,
+    };
     Bar {
         name: step_name(step.kind()).to_owned(),
         filled,
-        text: step_text(step, progress, now_ms),
+        text,
         moving,
     }
 }
@@ -153,7 +161,7 @@ pub(crate) fn step_text(step: &Step, progress: Option<&StepProgress>, now_ms: i6
         } else {
             now_ms
         };
-        if let Ok(took) = u64::try_from(end.saturating_sub(step.started_at_ms)) {
+        if let Ok(took @ 100..) = u64::try_from(end.saturating_sub(step.started_at_ms)) {
             add(&format!("({})", duration_ms(took / 100 * 100)));
         }
     }
@@ -176,7 +184,7 @@ mod tests {
         };
         assert_eq!(
             progress_text(&p),
-            "45%  450,000/1,000,000 rows  52,000 rows/s  8.1 MB/s  ETA 11s"
+            "45%  450,000/1,000,000 rows  ETA 11s  52,000 rows/s  8.1 MB/s"
         );
         let p = StepProgress {
             rows: 7,
@@ -185,6 +193,17 @@ mod tests {
         };
         assert_eq!(progress_text(&p), "7 rows  lag 300ms");
         assert_eq!(progress_text(&StepProgress::default()), "");
+    }
+
+    #[test]
+    fn a_step_that_has_just_begun_shows_no_duration() {
+        let step = Step {
+            state: StepState::Running as i32,
+            started_at_ms: 1_000,
+            ..Default::default()
+        };
+        assert_eq!(step_text(&step, None, 1_099), "RUNNING");
+        assert_eq!(step_text(&step, None, 1_250), "RUNNING  (200ms)");
     }
 
     #[test]

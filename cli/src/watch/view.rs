@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use oms_proto::v1::{HealthState, Project, ProjectSnapshot, StepState};
+use oms_proto::v1::{HealthState, Project, ProjectSnapshot, Step, StepKind, StepState};
 
 use super::progress::{bar, step_name, step_text, steps};
 use crate::{
@@ -15,6 +15,10 @@ pub(crate) struct WatchView<'a> {
     out: &'a Output,
     interval: Duration,
     bars: Option<Bars>,
+    /// The steps that had ended before the command began, or that it has shown before. Known from the first snapshot on.
+    earlier_steps: Option<Vec<Step>>,
+    /// The verification is the command's answer, and so is shown whenever it ended: its summary says what was not compared.
+    shows_verification: bool,
     last_states: Vec<(String, String)>,
     last_health: Option<(HealthState, bool)>,
     last_advice: Vec<String>,
@@ -23,12 +27,14 @@ pub(crate) struct WatchView<'a> {
 }
 
 impl<'a> WatchView<'a> {
-    pub(crate) fn new(out: &'a Output, interval: Duration) -> Self {
+    pub(crate) fn new(out: &'a Output, interval: Duration, shows_verification: bool) -> Self {
         let bars = out.is_live().then(Bars::new);
         Self {
             out,
             interval,
             bars,
+            earlier_steps: None,
+            shows_verification,
             last_states: Vec::new(),
             last_health: None,
             last_advice: Vec::new(),
@@ -37,9 +43,13 @@ impl<'a> WatchView<'a> {
         }
     }
 
-    /// Goes on after [`Self::finish`], without repeating the lines of steps that have not changed.
+    /// Goes on after [`Self::finish`] with a new verification, without repeating the steps that have not changed.
     pub(crate) fn reopen(&mut self) {
         self.bars = self.out.is_live().then(Bars::new);
+        self.earlier_steps = None;
+        self.shows_verification = true;
+        self.last_states
+            .retain(|(step, _)| step != step_name(StepKind::FullVerifier));
     }
 
     /// Shows a snapshot.
@@ -51,11 +61,14 @@ impl<'a> WatchView<'a> {
         let Some(project) = &snapshot.project else {
             return Ok(());
         };
+        self.note_earlier_steps(project, snapshot.at_ms);
+
         let advice = self.new_advice(project);
+        let drawn: Vec<_> = steps(snapshot)
+            .filter(|(step, _)| self.bars.is_some() && !self.is_earlier(step))
+            .map(|(step, progress)| bar(step, progress, snapshot.at_ms))
+            .collect();
         if let Some(bars) = &mut self.bars {
-            let drawn: Vec<_> = steps(snapshot)
-                .map(|(step, progress)| bar(step, progress, snapshot.at_ms))
-                .collect();
             let mut headline = format!("{}  {}", name(project), project.state().name());
             if let Some(judged) = &project.health {
                 headline = format!("{headline}  {}", health::line(judged, snapshot.at_ms));
@@ -68,6 +81,24 @@ impl<'a> WatchView<'a> {
         }
         self.lines(project, snapshot)?;
         advice.iter().try_for_each(|line| self.out.note(line))
+    }
+
+    fn note_earlier_steps(&mut self, project: &Project, now_ms: i64) {
+        let history_ends_ms = self.out.history().advance(now_ms);
+        let is_earlier = |step: &&Step| {
+            matches!(step.state(), StepState::Finished | StepState::Skipped)
+                && step.finished_at_ms <= history_ends_ms
+                && !(self.shows_verification && step.kind() == StepKind::FullVerifier)
+        };
+
+        if self.earlier_steps.is_none() {
+            self.earlier_steps = Some(project.steps.iter().filter(is_earlier).cloned().collect());
+        }
+    }
+
+    /// A step that runs again is no longer equal to its earlier self.
+    fn is_earlier(&self, step: &Step) -> bool {
+        self.earlier_steps.iter().flatten().any(|earlier| earlier == step)
     }
 
     /// The failure and the actions of a project that waits for a person, when they have changed. A watch ends with the
@@ -107,7 +138,7 @@ impl<'a> WatchView<'a> {
         for ((step, progress), state) in steps(snapshot).zip(states.iter().skip(1)) {
             let waiting = matches!(step.state(), StepState::Init | StepState::Unspecified);
             let moving = matches!(step.state(), StepState::Running | StepState::Monitoring);
-            if (!known(state) && !waiting) || (due && moving) {
+            if (!known(state) && !waiting && !self.is_earlier(step)) || (due && moving) {
                 lines.push(format!(
                     "{at}  {:13} {}",
                     state.0,
@@ -120,7 +151,9 @@ impl<'a> WatchView<'a> {
             let present = Some((judged.state(), are_stopped));
             let is_quiet =
                 matches!(judged.state(), HealthState::Healthy | HealthState::Inactive) && !are_stopped;
-            if present != self.last_health || (due && !is_quiet) {
+            // That all is well is news only after it was not.
+            let is_news = present != self.last_health && (self.last_health.is_some() || !is_quiet);
+            if is_news || (due && !is_quiet) {
                 lines.push(format!(
                     "{at}  {:13} {}",
                     "health",

@@ -6,9 +6,9 @@ use oms_proto::v1::{CaughtUpProgress, ErrorInfo, ProjectRequest};
 use oms_types::codes;
 use tokio_stream::StreamExt as _;
 
-use crate::{client::Context, error::CliError, exit::Exit, output::duration_ms};
+use crate::{client::Context, error::CliError, exit::Exit, output::duration_ms, watch::with_bars};
 
-/// How often progress is shown to people.
+/// How often a line of progress is printed where no bars can be drawn.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
 pub(super) async fn caught_up(
@@ -20,8 +20,8 @@ pub(super) async fn caught_up(
     let began = Instant::now();
     let work = Box::pin(listen(context, &name, &mut last));
     let done = match timeout {
-        None => work.await?,
-        Some(limit) => match tokio::time::timeout(limit, work).await {
+        None => Box::pin(with_bars(context, &name, work)).await?,
+        Some(limit) => match Box::pin(with_bars(context, &name, tokio::time::timeout(limit, work))).await {
             Ok(done) => done?,
             Err(_) => {
                 let limit = duration_ms(u64::try_from(limit.as_millis()).unwrap_or(u64::MAX));
@@ -64,7 +64,7 @@ async fn listen(
         let progress = progress.map_err(context.failed())?;
         if context.out.is_json() {
             context.out.json_line(&progress)?;
-        } else if !progress.done && shown.elapsed() >= PROGRESS_INTERVAL {
+        } else if !progress.done && !context.out.is_live() && shown.elapsed() >= PROGRESS_INTERVAL {
             shown = Instant::now();
             let applied = if progress.applied.is_empty() {
                 "nothing yet"

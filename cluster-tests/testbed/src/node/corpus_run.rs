@@ -162,6 +162,7 @@ impl CorpusRun {
 
         let result = project.verify(node).await?;
         let mut found = open_objects(project, node).await?;
+        found.extend(unread_definitions(project, node).await?);
         if !result.consistent {
             found.push(format!("verification: {result:?}"));
             for table in project.verified_tables(node).await? {
@@ -240,6 +241,16 @@ impl ProjectClient {
             _ => Ok(()),
         })
     }
+}
+
+/// The summaries of steps that could not parse a definition. Verification only notes that, and still finds the rows equal.
+async fn unread_definitions(project: &ProjectClient, node: &OmsNode) -> anyhow::Result<Vec<String>> {
+    let steps = project.get(node).await?.steps;
+    let summaries = steps.into_iter().map(|step| step.summary);
+
+    Ok(summaries
+        .filter(|summary| summary.contains("not understood"))
+        .collect())
 }
 
 /// Objects of the schema migration that are not at the destination.

@@ -23,6 +23,8 @@ const BUSY_FACTOR: f64 = 2.0;
 /// The pause after a cycle is twice its duration, within these seconds.
 const MIN_PAUSE: f64 = 0.5;
 const MAX_PAUSE: f64 = 60.0;
+/// A cycle up to this long costs nothing to speak of, and gets no advice.
+const CHEAP_CYCLE_SECONDS: f64 = 1.0;
 /// A longer cycle gets a warning for its lag alone.
 const LONG_CYCLE_SECONDS: f64 = 60.0;
 
@@ -166,16 +168,21 @@ fn row_limit(retention: f64) -> u64 {
 
 fn item(side: PrecheckSide, sizes: &TableSizes, retention: Option<Duration>) -> PrecheckItem {
     let subject = match side {
-        PrecheckSide::Destination => "a polling cycle of the fallback (reverse replication)",
+        PrecheckSide::Destination => "a polling cycle of reverse replication",
         PrecheckSide::Source | PrecheckSide::Both => "a polling cycle",
     };
     let shown = retention.map_or("unknown".to_owned(), |time| format!("{} s", time.as_secs()));
     let (status, verdict, action) = verdict(sizes, retention);
 
-    let message = format!(
-        "{subject} {}; undo_retention is {shown}: {verdict}",
-        sizes.describe_cycle()
-    );
+    let message = if status == PrecheckStatus::Passed && sizes.cycle_seconds() <= CHEAP_CYCLE_SECONDS {
+        let rows = counted(sizes.rows, "row");
+        format!("{subject} is cheap for {rows} (undo_retention is {shown})")
+    } else {
+        format!(
+            "{subject} {}; undo_retention is {shown}: {verdict}",
+            sizes.describe_cycle()
+        )
+    };
     PrecheckItem {
         status,
         ..PrecheckItem::warning(KEY, side, message, &action)
@@ -264,6 +271,18 @@ mod tests {
         ] {
             assert_item(&sizes(rows, bytes), Some(retention), status, text);
         }
+    }
+
+    #[test]
+    fn a_small_database_gets_one_short_line_unless_its_retention_is_too_short() {
+        let small = sizes(228, 0);
+        let item = item(PrecheckSide::Source, &small, Some(Duration::from_secs(1_800)));
+        assert_eq!(
+            item.message,
+            "a polling cycle is cheap for 228 rows (undo_retention is 1800 s)"
+        );
+
+        assert_item(&small, Some(0), Warning, "Service is needed");
     }
 
     #[test]

@@ -315,13 +315,16 @@ async fn update(
 }
 
 fn facts_text(facts: Option<&ServerFacts>) -> String {
-    facts.map_or_else(
-        || "no facts".to_owned(),
-        |f| match f.time_zone.as_str() {
-            "" => format!("{} {}", f.flavor, f.version),
-            zone => format!("{} {}, time zone {zone}", f.flavor, f.version),
-        },
-    )
+    let Some(facts) = facts else {
+        return "no facts".to_owned();
+    };
+
+    // The details of the build follow in parentheses; `datasource show` has them.
+    let version = facts.version.split(" (").next().unwrap_or_default();
+    match facts.time_zone.as_str() {
+        "" => format!("{} {version}", facts.flavor),
+        zone => format!("{} {version}, time zone {zone}", facts.flavor),
+    }
 }
 
 fn properties(d: &DataSource) -> Table {
@@ -365,6 +368,17 @@ mod tests {
     use oms_proto::v1::{Connection, TlsMode};
 
     use super::*;
+
+    #[test]
+    fn a_server_is_named_without_the_details_of_its_build() {
+        let facts = ServerFacts {
+            flavor: "OceanBase".to_owned(),
+            version: "4.2.1.0 (r1-7b0f4369) (Built Sep 28 2023)".to_owned(),
+            time_zone: "+08:00".to_owned(),
+            ..Default::default()
+        };
+        assert_eq!(facts_text(Some(&facts)), "OceanBase 4.2.1.0, time zone +08:00");
+    }
 
     #[test]
     fn a_stored_ca_that_is_ignored_gets_a_warning() {

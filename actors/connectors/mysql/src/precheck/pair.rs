@@ -74,6 +74,14 @@ fn offset(name: &str) -> Option<i64> {
     Some(sign * (hours.parse::<i64>().ok()? * 3_600 + minutes.parse::<i64>().ok()? * 60))
 }
 
+/// An offset in seconds as `time_zone` takes it, such as `+08:00`.
+fn offset_text(seconds: i64) -> String {
+    let sign = if seconds < 0 { '-' } else { '+' };
+    let minutes = seconds.unsigned_abs() / 60;
+
+    format!("{sign}{:02}:{:02}", minutes / 60, minutes % 60)
+}
+
 /// Adds the items that compare both ends.
 pub(super) fn check(
     plan: &PrecheckPlan,
@@ -128,8 +136,9 @@ pub(super) fn check(
             PrecheckKey::DbTimezone,
             BOTH,
             format!(
-                "the default time zone is {} seconds ahead of UTC at the source and {} at the destination",
-                source.zone_seconds, destination.zone_seconds
+                "the default time zone is {} at the source and {} at the destination",
+                offset_text(source.zone_seconds),
+                offset_text(destination.zone_seconds)
             ),
             "Values are carried exactly either way. Set one zone if applications use the server's default.",
         );
@@ -276,5 +285,13 @@ mod tests {
         assert_eq!(offset("-03:30"), Some(-12_600));
         assert_eq!(offset("UTC"), Some(0));
         assert_eq!(offset("Asia/Shanghai"), None);
+    }
+
+    #[test]
+    fn offsets_are_shown_as_they_are_set() {
+        assert_eq!(
+            [28_800, -12_600, 0].map(offset_text),
+            ["+08:00", "-03:30", "+00:00"]
+        );
     }
 }

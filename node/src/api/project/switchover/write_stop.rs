@@ -107,7 +107,8 @@ impl WriteStop<'_> {
         let polling = work.source_cycles * (timings.source_cycle_ms + pause)
             + work.destination_cycles * timings.destination_cycle_ms;
         basis.push_str(&match self.timings {
-            Some(_) => format!("; {requests} ms of requests to the databases"),
+            Some(_) if requests == 0 => String::new(),
+            Some(_) => format!("; {requests} ms of requests"),
             None => "; the databases could not be measured".to_owned(),
         });
         if polling > 0 {
@@ -188,6 +189,27 @@ mod tests {
     use oms_proto::meta::WantedWayBack;
 
     use super::*;
+
+    #[test]
+    fn requests_that_take_no_time_are_not_named() {
+        let basis = |round_trip_ms| {
+            let write_stop = WriteStop {
+                record: &ProjectRecord::default(),
+                wanted: &StartSwitchover::default(),
+                lag_ms: Some(300),
+                untracked: None,
+                programs: 0,
+                timings: Some(DatabaseTimings {
+                    round_trip_ms,
+                    ..Default::default()
+                }),
+            };
+            write_stop.estimates().remove(0).basis
+        };
+
+        assert_eq!(basis(0), "the present lag of 300 ms");
+        assert_eq!(basis(1), "the present lag of 300 ms; 70 ms of requests");
+    }
 
     #[test]
     fn the_reverse_project_ddl_and_polling_cycles_count() {

@@ -606,6 +606,32 @@ fn the_throttle_limits_rows_per_second() {
 }
 
 #[test]
+fn a_table_without_a_key_commits_every_second_under_a_low_limit() {
+    let world = ImportFixture::keyless(5);
+    let config = ImportConfig {
+        tuning: ImportTuning {
+            rows_per_second: Some(5),
+            ..ImportTuning::default()
+        },
+        batch_bytes: 1 << 20,
+        ..small()
+    };
+    let importer = world.importer(1, config);
+    let cancel = CancellationToken::new();
+
+    let (end, rows_meanwhile) = runtime().block_on(async {
+        tokio::join!(importer.run(&cancel), async {
+            tokio::time::sleep(Duration::from_millis(3_500)).await;
+            importer.progress().read()[0].rows
+        })
+    });
+
+    assert!(matches!(end.unwrap(), ImportEnd::Finished(report) if report.is_complete()));
+    assert_eq!(rows_meanwhile, 20);
+    assert!(world.is_equal());
+}
+
+#[test]
 fn limits_and_workers_change_while_it_runs() {
     runtime().block_on(async {
         let world = ImportFixture::new(12);

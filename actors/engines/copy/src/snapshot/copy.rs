@@ -55,6 +55,24 @@ impl<'t> BatchSequence<'t> {
         self.written.rows
     }
 
+    /// Writes a batch as the throttle allows, in parts of at most a second's worth. As a whole it would overdraw the
+    /// throttle for minutes under a low limit, and no worker would commit, or notice a lost destination, until then.
+    pub(crate) async fn write_throttled(
+        &mut self,
+        pass: &Arc<ImportPass>,
+        mut batch: RowBatch,
+        connections: &mut WorkerConnections,
+    ) -> Result<(), CopyFailure> {
+        while !batch.rows.is_empty() {
+            let (max_rows, max_bytes) = pass.tuning.borrow().bound_chunk(u64::MAX, u64::MAX);
+            let part = take_part(&mut batch, max_rows, max_bytes);
+
+            pass.throttle.pass(part.rows.len() as u64, part.bytes).await;
+            self.write(pass, part, connections).await?;
+        }
+        Ok(())
+    }
+
     /// Commits a batch, or gives it to an idle writer. An empty one ends the table, so [`Self::finish`] must precede it.
     pub(crate) async fn write(
         &mut self,
@@ -84,6 +102,24 @@ impl<'t> BatchSequence<'t> {
     /// Waits for every write. Call it after a failure, too.
     pub(crate) async fn finish(&mut self) -> Result<(), CopyFailure> {
         self.writers.finish().await
+    }
+}
+
+/// Takes the first rows of a batch that fit the limits by its mean row size; at least one.
+fn take_part(batch: &mut RowBatch, max_rows: u64, max_bytes: u64) -> RowBatch {
+    let all_rows = batch.rows.len() as u64;
+    let mean_row_bytes = batch.bytes / all_rows.max(1);
+    let rows = max_rows.min(max_bytes / mean_row_bytes.max(1)).max(1);
+    if rows >= all_rows {
+        return std::mem::take(batch);
+    }
+
+    let bytes = rows * mean_row_bytes;
+    batch.bytes -= bytes;
+    RowBatch {
+        rows: batch.rows.drain(..rows as usize).collect(),
+        bytes,
+        room: batch.room.clone(),
     }
 }
 
@@ -264,8 +300,7 @@ impl ImportPass {
                 if batch.rows.is_empty() {
                     return Ok(());
                 }
-                self.throttle.pass(batch.rows.len() as u64, batch.bytes).await;
-                batches.write(self, batch, connections).await?;
+                batches.write_throttled(self, batch, connections).await?;
             }
         };
         let copied: Result<(), CopyFailure> = Box::pin(copying).await;

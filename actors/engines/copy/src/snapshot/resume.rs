@@ -206,13 +206,14 @@ impl ImportPass {
             kept.subtract(&mut batch)
                 .await
                 .map_err(ResumeError::of_copied_rows)?;
+
+            // Rows that are not copied are the same load for the source and the network.
             match batches.as_deref_mut().filter(|_| !batch.rows.is_empty()) {
                 Some(batches) => {
-                    self.throttle.pass(batch.rows.len() as u64, bytes).await;
-                    batches.write(self, batch, connections).await?;
+                    self.throttle.pass(0, bytes.saturating_sub(batch.bytes)).await;
+                    batches.write_throttled(self, batch, connections).await?;
                 }
                 None => {
-                    // No row is copied, but the source and the network have the same load.
                     self.throttle.pass(0, bytes).await;
                     self.note_step();
                 }

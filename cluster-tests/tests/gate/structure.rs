@@ -68,7 +68,8 @@ fn dependencies() -> BTreeMap<String, BTreeSet<String>> {
 }
 
 fn is_for_tests(name: &str) -> bool {
-    name.ends_with("-tests") || name.ends_with("-fuzz") || ["oms-testbed", "oms-bench"].contains(&name)
+    let tools = ["oms-testbed", "oms-bench", "oms-test-features"];
+    name.ends_with("-tests") || name.ends_with("-fuzz") || tools.contains(&name)
 }
 
 /// Asserts that a `main.rs` or `mod.rs` names every module in its folder, and counts them.

@@ -101,7 +101,10 @@ impl OperationSubmitter {
                 .timings
                 .heartbeat
                 .min(deadline.saturating_duration_since(Instant::now()));
-            if let Ok(Err(_)) = tokio::time::timeout(pause, metrics.changed()).await {
+            if quorum_missing {
+                // The attempt itself has changed the metrics, so waiting for them would spin.
+                tokio::time::sleep(pause).await;
+            } else if let Ok(Err(_)) = tokio::time::timeout(pause, metrics.changed()).await {
                 return Err(RaftError::Stopped("it was shut down".to_owned()));
             }
             // Not tried once more at the very end: a proposal cut off at once would leave its outcome open.

@@ -108,7 +108,7 @@ async fn measured_process() {
 
 /// In a process of its own, because other tests' memory would count.
 #[test]
-fn memory_levels_off() {
+fn memory_levels_off_long() {
     let output = Command::new(std::env::current_exe().unwrap())
         .args(["--exact", "memory::measured_process", "--ignored"])
         // glibc keeps freed memory in up to eight arenas for each core. The node has another allocator.

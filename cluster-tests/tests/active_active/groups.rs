@@ -127,7 +127,7 @@ async fn three_sites_converge_after_kills_smoke() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn sites_join_and_leave_under_writes() {
+async fn sites_join_and_leave_under_writes_long() {
     let bed = Box::pin(mariadb(3)).await;
     let (east, west, north) = (&bed.servers[0], &bed.servers[1], &bed.servers[2]);
     bed.shop.apply("east, west", COUNTERS);
@@ -200,7 +200,7 @@ async fn ddl_and_new_tables_come_from_the_ddl_site() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_unlogged_difference_alerts_and_is_repaired_on_request() {
+async fn an_unlogged_difference_alerts_and_is_repaired_on_request_long() {
     let bed = Box::pin(mariadb(2)).await;
     let (east, west) = (&bed.servers[0], &bed.servers[1]);
     let keyless = [

@@ -110,7 +110,7 @@ async fn strict_order_on_six_lanes_long() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn relaxed_order_with_every_preset() {
+async fn relaxed_order_with_every_preset_long() {
     for concurrency in [Concurrency::Stable, Concurrency::Fast, Concurrency::Auto] {
         with(IncrementalOptions {
             concurrency: concurrency as i32,

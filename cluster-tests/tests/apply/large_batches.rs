@@ -4,7 +4,7 @@ use oms_proto::v1::{ProjectSpec, StepKind, StepState};
 use oms_testbed::{DelayedLink, Scenario, ServerKind};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_gets_large_batches_of_whole_transactions() {
+async fn a_cluster_gets_large_batches_of_whole_transactions_long() {
     let scenario = Scenario::start(ServerKind::MariaDb, ServerKind::SeekDb)
         .await
         .unwrap();

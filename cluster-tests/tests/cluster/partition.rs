@@ -82,7 +82,7 @@ async fn the_owner_is_cut_off() {
 
 /// The leader reaches both nodes, so neither is lost.
 #[tokio::test(flavor = "multi_thread")]
-async fn incr_sync_leaves_a_node_that_cannot_reach_the_change_log() {
+async fn incr_sync_leaves_a_node_that_cannot_reach_the_change_log_long() {
     let d = Deployment::start(DeploymentOptions::default()).await.unwrap();
     let bank = d.follow_bank(&BankOptions::default()).await.unwrap();
     let cluster = &d.cluster;

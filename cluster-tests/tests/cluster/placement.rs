@@ -106,7 +106,7 @@ async fn every_node_tells_how_far_components_of_others_are_long() {
 /// Quotas hold for a failover and for a move by hand; a frozen component stays on its dead node, and says why, until it is let
 /// go; a node leaves.
 #[tokio::test(flavor = "multi_thread")]
-async fn operators_decide() {
+async fn operators_decide_long() {
     let mut d = Deployment::start(DeploymentOptions::default()).await.unwrap();
     let bank = d.follow_bank(&BankOptions::default()).await.unwrap();
     let auditor = Auditor::start(&d.destination, bank.database()).await.unwrap();
@@ -237,7 +237,7 @@ fn loads(running: &[Component]) -> BTreeMap<u64, usize> {
 /// Two nodes join one that runs two projects: components go over, one by one and each after its minimum residence, until the
 /// spread is even; nothing is lost or doubled by that.
 #[tokio::test(flavor = "multi_thread")]
-async fn components_spread_after_a_join() {
+async fn components_spread_after_a_join_long() {
     // One move may wait for the residence, the next for the pause between two, and the machine may be busy.
     const REBALANCE_TIMEOUT: Duration = Duration::from_secs(240);
     let options = DeploymentOptions {

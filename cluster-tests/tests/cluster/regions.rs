@@ -131,7 +131,7 @@ async fn any_region_is_lost() {
 /// One node in each of two regions and a witness in the third: whichever region is lost, the project continues, and never at the
 /// witness.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_witness_votes_and_runs_nothing() {
+async fn a_witness_votes_and_runs_nothing_long() {
     let options = DeploymentOptions {
         places: vec![
             NodeLocation::new("north", "a"),

@@ -44,7 +44,7 @@ pub(crate) fn resumed(node: &OmsNode, table: &str) -> (u64, u64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn changed_rows_in_partitions_and_under_a_unique_key_resume_at_oceanbase() {
+async fn changed_rows_in_partitions_and_under_a_unique_key_resume_at_oceanbase_long() {
     const TABLES: [&str; 2] = ["events", "coupons"];
     let mut scenario = Scenario::start(ServerKind::MariaDb, ServerKind::SeekDb)
         .await

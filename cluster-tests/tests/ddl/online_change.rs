@@ -72,7 +72,7 @@ async fn assert_changed(scenario: &Scenario, bank: Bank) {
 
 /// pt-online-schema-change on a table that is written to.
 #[tokio::test(flavor = "multi_thread")]
-async fn pt_online_schema_change() {
+async fn pt_online_schema_change_long() {
     let (scenario, bank) = banking(ServerKind::MariaDb).await;
     let server = &scenario.source;
     let dsn = format!(

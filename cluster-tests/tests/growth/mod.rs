@@ -47,10 +47,6 @@ macro_rules! axes {
 axes! {
     rows: MariaDb, Rows, 1_000;
     tables: MariaDb, Tables, 6;
-    partitions: MariaDb, Partitions, 4;
-    ddl_statements: MariaDb, Ddl, 8;
-    backlog: MariaDb, Backlog, 20;
-    differing_rows: MariaDb, Differences, 30;
 
     rows_long: MariaDb, Rows, 10_000;
     tables_long: MariaDb, Tables, 60;

@@ -199,7 +199,7 @@ const NEW_ROW: &str = "INSERT INTO later VALUES (7)";
 const NEW_COLUMN: &str = "ALTER TABLE t ADD c INT";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn from_mariadb_nothing_is_missed() {
+async fn from_mariadb_nothing_is_missed_long() {
     let folder = tempfile::tempdir().unwrap();
     let source = Server::start(ServerKind::MariaDb, ServerOptions::source().gtid(true))
         .await

@@ -92,7 +92,7 @@ fn assert_hidden(bed: &KafkaFixture, secret: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_certificate_and_a_registry_login_are_used_and_kept_sealed() {
+async fn a_client_certificate_and_a_registry_login_are_used_and_kept_sealed_long() {
     let mut bed = KafkaFixture::start(1, &COUNTERS).await;
     let authority = bed.kafka.authority();
     let registry = SchemaRegistry::start().await.unwrap();

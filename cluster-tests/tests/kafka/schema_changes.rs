@@ -107,7 +107,7 @@ async fn a_wider_key_sends_no_delete_and_the_offered_action_gives_a_right_topic(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_key_that_grows_during_the_import_needs_a_new_topic() {
+async fn a_key_that_grows_during_the_import_needs_a_new_topic_long() {
     let bed = KafkaFixture::shared(&[]).await;
     let source = Postgres::start(Postgres::USUAL, &[]).await.unwrap();
     source.register(&bed.node, "pg").await.unwrap();

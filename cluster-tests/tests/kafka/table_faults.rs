@@ -81,7 +81,7 @@ fn parked(project: &Project) -> BTreeMap<String, String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_tables_fault_stops_the_project_or_that_table_with_its_cause() {
+async fn a_tables_fault_stops_the_project_or_that_table_with_its_cause_long() {
     let mut tables = Vec::from(FAULTS.map(|(table, ..)| table));
     tables.push("other");
     let (bed, registry) = tokio::join!(

@@ -64,7 +64,7 @@ async fn application_is_unharmed(source: SourceKind, destination: ServerKind) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_application_goes_first_and_works_at_oceanbase_without_omsnode() {
+async fn the_application_goes_first_and_works_at_oceanbase_without_omsnode_long() {
     application_is_unharmed(Route::MARIADB.source, ServerKind::SeekDb).await;
 }
 

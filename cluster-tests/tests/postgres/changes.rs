@@ -206,7 +206,7 @@ async fn columns_are_followed_at_mysql_long() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn columns_are_followed_at_oceanbase() {
+async fn columns_are_followed_at_oceanbase_long() {
     Box::pin(columns_are_followed(ServerKind::SeekDb)).await;
 }
 

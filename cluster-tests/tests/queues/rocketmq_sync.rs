@@ -247,7 +247,7 @@ async fn rebuild_under_kills(release: RocketmqRelease) {
 
 /// Wrong keys, a missing topic, a broker that is down when the project starts: each is said, and fixed without a new project.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_wrong_is_said_and_can_be_mended() {
+async fn what_is_wrong_is_said_and_can_be_mended_long() {
     let mut cluster = RocketmqCluster::start_with_accounts(RocketmqRelease::V4)
         .await
         .unwrap();
@@ -422,7 +422,7 @@ async fn its_options_are_those_of_kafka_long() {
 /// DDL statements are in every queue, at least once, between the changes before and after them, also when the node
 /// is killed meanwhile; a new table's rows come, too.
 #[tokio::test(flavor = "multi_thread")]
-async fn statements_come_in_their_place() {
+async fn statements_come_in_their_place_long() {
     const ROUNDS: usize = 3;
     let cluster = RocketmqCluster::start(RocketmqRelease::V5, 1).await.unwrap();
     let mut bed = RocketmqFixture::start().await;
@@ -651,7 +651,7 @@ async fn objects_and_queues_come_and_go_long() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn oceanbase_streams_its_rows_and_changes() {
+async fn oceanbase_streams_its_rows_and_changes_long() {
     let cluster = RocketmqCluster::start(RocketmqRelease::V5, 1).await.unwrap();
     let bed = RocketmqFixture::start().await;
     let source = Server::start(ServerKind::SeekDb, ServerOptions::source())

@@ -298,13 +298,13 @@ pub(super) async fn open_folders(release: Release) -> BTreeSet<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_group_table_copies_shards_and_a_switchover_carry_on() {
+async fn a_group_table_copies_shards_and_a_switchover_carry_on_long() {
     let lines = Box::pin(open_folders(LEVEL_8)).await;
     LEVEL_8.assert_kept("cluster.txt", &lines);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_cluster_of_level_9_carries_on_with_its_groups_history() {
+async fn the_cluster_of_level_9_carries_on_with_its_groups_history_long() {
     let lines = Box::pin(open_folders(LEVEL_9)).await;
     LEVEL_9.assert_kept("cluster.txt", &lines);
 }

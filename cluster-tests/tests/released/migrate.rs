@@ -162,7 +162,7 @@ pub(super) async fn open_directories(release: Release) -> BTreeSet<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn directories_of_migrate_and_client_credentials_of_level_9_carry_on() {
+async fn directories_of_migrate_and_client_credentials_of_level_9_carry_on_long() {
     let lines = Box::pin(open_directories(LEVEL_9)).await;
     LEVEL_9.assert_kept("migrate.txt", &lines);
 }

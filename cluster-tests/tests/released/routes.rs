@@ -311,19 +311,19 @@ async fn every_route_of_level_10_carries_on_and_http_keeps_its_keys() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_route_of_level_9_carries_on_and_http_keeps_its_keys() {
+async fn every_route_of_level_9_carries_on_and_http_keeps_its_keys_long() {
     let lines = Box::pin(open_folder(LEVEL_9, &LEVEL_9.lines("routes.txt"))).await;
     LEVEL_9.assert_kept("routes.txt", &lines);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_route_of_level_8_carries_on_and_http_keeps_its_keys() {
+async fn every_route_of_level_8_carries_on_and_http_keeps_its_keys_long() {
     let lines = Box::pin(open_folder(LEVEL_8, &LEVEL_8.lines("routes.txt"))).await;
     LEVEL_8.assert_kept("routes.txt", &lines);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_route_of_level_7_carries_on_and_http_keeps_its_keys() {
+async fn every_route_of_level_7_carries_on_and_http_keeps_its_keys_long() {
     let lines = Box::pin(open_folder(LEVEL_7, &LEVEL_7.lines("routes.txt"))).await;
     LEVEL_7.assert_kept("routes.txt", &lines);
 }

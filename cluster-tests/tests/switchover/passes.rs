@@ -75,7 +75,7 @@ async fn assert_write_stop_read_no_table(migration: &Migration, name: &str) {
 
 /// The forward project reads a binary log and polls its destination, and the reverse project does the opposite.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_waiting_switchover_or_switch_back_reads_only_the_altered_table_again() {
+async fn a_waiting_switchover_or_switch_back_reads_only_the_altered_table_again_long() {
     let servers = shop(ServerKind::SeekDb).await;
     let migration = servers.migration();
 

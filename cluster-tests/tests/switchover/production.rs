@@ -69,7 +69,7 @@ async fn another_directory_overwrites_production_only_by_its_option() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_merge_goes_on_and_a_dropped_rehearsal_binds_nobody() {
+async fn a_merge_goes_on_and_a_dropped_rehearsal_binds_nobody_long() {
     let servers = Servers::start(ServerKind::SeekDb, &SHOP).await;
     let rehearsal = servers.migration();
     rehearsal

@@ -112,7 +112,7 @@ async fn objects(client: &mut Client) -> Vec<String> {
 const READ: &str = "SELECT * FROM d.p";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn oceanbase_gets_what_it_can_hold_and_the_rest_is_named_before_writes_stop() {
+async fn oceanbase_gets_what_it_can_hold_and_the_rest_is_named_before_writes_stop_long() {
     let setup = [
         "CREATE TABLE p (id INT PRIMARY KEY)",
         "CREATE TABLE line (id INT PRIMARY KEY, p INT, FOREIGN KEY (p) REFERENCES p (id) ON DELETE CASCADE)",

@@ -76,7 +76,7 @@ async fn an_emergency_creates_no_trigger_that_was_dropped() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_fallback_changes_only_what_a_statement_has_changed() {
+async fn the_fallback_changes_only_what_a_statement_has_changed_long() {
     let s = Scenario::start(ServerKind::Mysql80, ServerKind::SeekDb)
         .await
         .unwrap();

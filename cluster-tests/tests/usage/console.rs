@@ -132,7 +132,7 @@ async fn stops_are_left_by_buttons_alone_smoke() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_group_is_created_and_a_losing_row_restored() {
+async fn a_group_is_created_and_a_losing_row_restored_long() {
     let bed = Box::pin(GroupBed::start(ServerKind::MariaDb, 2)).await;
     let url = format!("http://{}/", bed.node.address());
     browse("groups", &url, &addresses(&bed.servers[0], &bed.servers[1]));

@@ -129,7 +129,7 @@ fn unpack_deb(deb: &Path, root: &Path) -> (PathBuf, PathBuf) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_tarball_and_the_deb_each_run_a_migration() {
+async fn the_tarball_and_the_deb_each_run_a_migration_long() {
     let temporary = tempfile::tempdir().unwrap();
     let dir = temporary.path();
     let mut package = Command::new(deploy("package"));

@@ -122,7 +122,7 @@ async fn compresses(kafka: &KafkaCluster, settings: &KafkaSettings, zstd: bool) 
 }
 
 #[tokio::test]
-async fn batches_are_compressed() {
+async fn batches_are_compressed_long() {
     let (kafka, settings) = start(KafkaRelease::V3_9, 1).await;
     compresses(&kafka, &settings, true).await;
 }

@@ -203,7 +203,7 @@ async fn mysql57() {
 }
 
 #[tokio::test]
-async fn mysql97_compressed() {
+async fn mysql97_compressed_long() {
     let options = ServerOptions::source()
         .gtid(false)
         .set("binlog_transaction_compression", "ON");

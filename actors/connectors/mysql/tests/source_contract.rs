@@ -198,7 +198,7 @@ async fn mysql_97_with_gtid() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mysql_57_with_gtid() {
+async fn mysql_57_with_gtid_long() {
     hold(ServerKind::Mysql57, ServerOptions::source()).await;
 }
 

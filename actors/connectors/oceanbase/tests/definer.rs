@@ -22,7 +22,7 @@ async fn definer(sink: &dyn Sink, component: &str, epoch: u64) -> Box<dyn DdlExe
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_rename_that_waits_is_waited_for() {
+async fn a_rename_that_waits_is_waited_for_long() {
     let server = Server::start(ServerKind::SeekDb, ServerOptions::destination())
         .await
         .unwrap();

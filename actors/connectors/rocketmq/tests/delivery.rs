@@ -289,7 +289,7 @@ async fn release_5_keeps_every_message_in_order_long() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn accounts_are_asked_for() {
+async fn accounts_are_asked_for_long() {
     with_accounts(&RocketmqRelease::ALL).await;
 }
 

@@ -150,7 +150,7 @@ async fn rocketmq_loses_its_journal_and_a_topic_long() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_topic_that_is_deleted_during_the_import_is_sent_again() {
+async fn a_topic_that_is_deleted_during_the_import_is_sent_again_long() {
     let bed = bed::KafkaFixture::shared(&SCHEMA).await;
     sql(
         &bed.source,

@@ -176,7 +176,7 @@ fn with_rows(mut records: Vec<TopicRecord>) -> Vec<TopicRecord> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn messages_from_postgres_are_debeziums() {
+async fn messages_from_postgres_are_debeziums_long() {
     let folder = tempfile::tempdir().unwrap();
     let settings = ["max_replication_slots = 20", "max_wal_senders = 20"];
     let source = Postgres::start(Postgres::USUAL, &settings).await.unwrap();

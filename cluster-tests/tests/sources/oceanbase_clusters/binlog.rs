@@ -315,7 +315,7 @@ async fn another_log_stops_the_project_until_it_is_copied_again_long() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_way_to_capture_is_probed_once_and_stays() {
+async fn the_way_to_capture_is_probed_once_and_stays_long() {
     let scenario = Scenario::start(ServerKind::SeekDb, ServerKind::MariaDb)
         .await
         .unwrap();

@@ -13,7 +13,7 @@ use super::{
 use crate::operations::until;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn ddl_that_service_4_drops_stops_the_project_before_later_rows() {
+async fn ddl_that_service_4_drops_stops_the_project_before_later_rows_long() {
     let scenario = Scenario::start(ServerKind::SeekDb, ServerKind::MariaDb)
         .await
         .unwrap();

@@ -40,7 +40,7 @@ fn any_file_holds(folder: &Path, text: &str) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn tenants_become_data_sources() {
+async fn tenants_become_data_sources_long() {
     let folder = tempfile::tempdir().unwrap();
     let (tenant, proxy, ocp, mut node) = start(&folder.path().join("node")).await;
     Shell::at(&node).ok("user create ann --role root");

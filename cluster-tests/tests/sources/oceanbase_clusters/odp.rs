@@ -56,7 +56,7 @@ async fn definitions(scenario: &Scenario) -> Vec<Vec<Vec<String>>> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_table_that_is_partitioned_at_the_destination_moves_there_and_back() {
+async fn a_table_that_is_partitioned_at_the_destination_moves_there_and_back_long() {
     const SHORT_IDLE_LIMIT: &str = ", wait_timeout = ";
     let (scenario, proxy) = behind_odp(&[(SHORT_IDLE_LIMIT, SHORT_IDLE_LIMIT)]).await;
     let Scenario {

@@ -189,7 +189,7 @@ async fn each_release_of_oceanbase_gets_what_it_accepts() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_release_lacks_is_known_before_ddl_brings_it() {
+async fn what_a_release_lacks_is_known_before_ddl_brings_it_long() {
     let scenario = Scenario::start(ServerKind::Mysql80, ServerKind::SeekDb)
         .await
         .unwrap();

@@ -97,7 +97,7 @@ async fn is_source_and_destination(release: OldRelease) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_stand_in_of_55_is_source_and_destination() {
+async fn a_stand_in_of_55_is_source_and_destination_long() {
     Box::pin(is_source_and_destination(OldRelease::Mysql55)).await;
 }
 

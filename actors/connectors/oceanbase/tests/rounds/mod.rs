@@ -109,7 +109,7 @@ async fn rounds_go_on_behind_statements_long() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn delta_scans_go_on_behind_statements() {
+async fn delta_scans_go_on_behind_statements_long() {
     soak(ServerKind::SeekDb12, DdlHandling::Follow).await;
 }
 

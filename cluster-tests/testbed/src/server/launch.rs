@@ -19,6 +19,8 @@ pub(crate) struct LaunchSettings<'a> {
     pub(crate) program: &'a Path,
     pub(crate) folder: &'a Path,
     pub(crate) port: u16,
+    /// Where seekdb serves its redo log, if it does.
+    pub(crate) rpc_port: Option<u16>,
     pub(crate) server_id: u32,
     pub(crate) options: &'a ServerOptions,
     /// Only at the first start: a file of statements that create the accounts.

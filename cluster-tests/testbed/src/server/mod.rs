@@ -81,6 +81,8 @@ pub struct Server {
     program: PathBuf,
     folder: TempDir,
     port: PortLease,
+    /// Set for seekdb, also while its RPC service is off.
+    rpc_port: Option<PortLease>,
     password: String,
     server_id: u32,
     /// Set for a seekdb whose data directory began as a copy.
@@ -103,6 +105,7 @@ impl Server {
                 .collect()
         };
         let port = PortLease::take()?;
+        let rpc_port = kind.is_oceanbase().then(PortLease::take).transpose()?;
         // Unique among the servers of this machine, as the binlog protocol wants it.
         let server_id = 100_000 + u32::from(port.port());
         let mut server = Self {
@@ -112,6 +115,7 @@ impl Server {
             program,
             folder,
             port,
+            rpc_port,
             password,
             server_id,
             template: None,
@@ -162,6 +166,7 @@ impl Server {
                         return Err(self.timeout_error(format!("the system tables of {kind}")));
                     }
                     parameters = seekdb12::parameter_statements(&self.options);
+                    parameters.extend(seekdb12::rpc_statements(self.open_rpc_port()));
                 }
                 for statement in parameters
                     .into_iter()
@@ -185,6 +190,7 @@ impl Server {
             program: &self.program,
             folder: self.folder.path(),
             port: self.port.port(),
+            rpc_port: self.open_rpc_port(),
             server_id: self.server_id,
             options: &self.options,
             init_file,
@@ -271,6 +277,15 @@ impl Server {
     /// The port; the same for the whole life of this value.
     pub fn port(&self) -> u16 {
         self.port.port()
+    }
+
+    /// The port of seekdb's redo log; the same for the whole life of this value, also while [`ServerOptions::rpc_service`] is off.
+    pub fn rpc_port(&self) -> Option<u16> {
+        self.rpc_port.as_ref().map(PortLease::port)
+    }
+
+    fn open_rpc_port(&self) -> Option<u16> {
+        self.rpc_port().filter(|_| self.options.rpc_service)
     }
 
     /// The account that may do everything.
@@ -376,9 +391,22 @@ impl Server {
         self.wait_ready(&password).await?.close().await
     }
 
-    /// [`Server::restart`] with other options from then on (seekdb keeps its stored parameters).
+    /// [`Server::restart`] with other options from then on (seekdb keeps its stored parameters, except for its RPC service).
     pub async fn restart_with(&mut self, options: ServerOptions) -> Result<()> {
+        let switches_rpc = options.rpc_service != self.options.rpc_service;
         self.options = options;
+
+        // This release takes no parameters at its start.
+        if switches_rpc && self.kind == ServerKind::SeekDb12 {
+            if self.process.is_none() {
+                self.restart().await?;
+            }
+            let mut client = self.client().await?;
+            client
+                .run_all(&seekdb12::rpc_statements(self.open_rpc_port()))
+                .await?;
+            client.close().await?;
+        }
         self.restart().await
     }
 }

@@ -18,6 +18,7 @@ pub struct ServerOptions {
     pub(crate) gtid: bool,
     pub(crate) binlog: bool,
     pub(crate) durable: bool,
+    pub(crate) rpc_service: bool,
     pub(crate) variables: BTreeMap<String, Option<String>>,
 }
 
@@ -29,6 +30,7 @@ impl ServerOptions {
             gtid: true,
             binlog: true,
             durable: false,
+            rpc_service: true,
             variables: BTreeMap::new(),
         }
     }
@@ -40,6 +42,7 @@ impl ServerOptions {
             gtid: false,
             binlog: false,
             durable: false,
+            rpc_service: true,
             variables: BTreeMap::new(),
         }
     }
@@ -65,6 +68,14 @@ impl ServerOptions {
     /// does.
     pub fn durable(mut self, on: bool) -> Self {
         self.durable = on;
+        self
+    }
+
+    /// Whether seekdb serves its redo log at [`Server::rpc_port`](super::Server::rpc_port), as it does by default.
+    ///
+    /// The service listens on all interfaces, which no parameter changes, and asks for no password.
+    pub fn rpc_service(mut self, on: bool) -> Self {
+        self.rpc_service = on;
         self
     }
 

@@ -38,7 +38,7 @@ pub(super) const PARAMETERS: [(&str, &str); 6] = [
     ("major_freeze_duty_time", "disable"),
 ];
 
-/// The start command. Parameters are stored by the server, so a restart needs only port and directory.
+/// The start command. Parameters are stored by the server, so a restart needs only ports and directory.
 pub(crate) fn command(launch: &LaunchSettings<'_>, start: StartMode) -> Command {
     let mut command = Command::new(launch.program);
     command.env("TELEMETRY_ENABLED", "false");
@@ -60,7 +60,17 @@ pub(crate) fn command(launch: &LaunchSettings<'_>, start: StartMode) -> Command 
             command.arg("--parameter").arg(format!("{name}={value}"));
         }
     }
+    for (name, value) in rpc_parameters(launch.rpc_port) {
+        command.arg("--parameter").arg(format!("{name}={value}"));
+    }
     command
+}
+
+/// The parameters that open the RPC service at a port, or close it.
+pub(super) fn rpc_parameters(port: Option<u16>) -> Vec<(&'static str, String)> {
+    let enabled = ("enable_rpc_service", port.is_some().to_string());
+    let port = port.map(|port| ("rpc_port", port.to_string()));
+    port.into_iter().chain([enabled]).collect()
 }
 
 /// The line that the server logs every three seconds once it has loaded its packages.

@@ -40,6 +40,14 @@ pub(crate) fn parameter_statements(launch: &super::ServerOptions) -> Vec<String>
         .collect()
 }
 
+/// Statements that open its RPC service at a port, at once, or leave it closed from the next start on.
+pub(crate) fn rpc_statements(port: Option<u16>) -> Vec<String> {
+    let parameters = seekdb::rpc_parameters(port).into_iter();
+    parameters
+        .map(|(name, value)| format!("ALTER SYSTEM SET {name} = '{value}'"))
+        .collect()
+}
+
 /// The line that it logs when it has created its system tables.
 const BOOTSTRAP_DONE: &[u8] = b"] cluster bootstrap success.\n";
 

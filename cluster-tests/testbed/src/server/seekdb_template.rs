@@ -71,6 +71,7 @@ pub(super) async fn copy(launch: &LaunchSettings<'_>) -> Result<TemplateLease> {
         prepare(
             &LaunchSettings {
                 folder: &folder,
+                rpc_port: None,
                 ..*launch
             },
             &ready,

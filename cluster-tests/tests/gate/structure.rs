@@ -6,7 +6,7 @@ use serde_json::Value;
 
 /// Crates in layers: a crate may depend on crates of lower layers only.
 const LAYERS: &[&[&str]] = &[
-    &["oms-types", "oms-charset", "oms-sql"],
+    &["oms-types", "oms-charset", "oms-sql", "oms-redo"],
     &["oms-core", "oms-proto", "oms-kv", "oms-config", "oms-telemetry"],
     &[
         "oms-changelog",

@@ -1,0 +1,268 @@
+//! The typed values of a row's key.
+
+use jiff::SignedDuration;
+use jiff::civil::{self, datetime};
+use num_bigint::{BigInt, Sign};
+
+use super::wire::Cursor;
+use super::{Dialect, Malformed};
+
+const ZERO_DATE_DAYS: i32 = -106_751_991;
+const ZERO_DATE_MICROS: i64 = -9_223_372_022_400_000_000;
+
+/// Above the server's limits, and low enough that damaged bytes cost no time.
+const MAX_DECIMAL_BYTES: u64 = 64;
+const MAX_DECIMAL_SCALE: i32 = 255;
+
+/// One column of a key. A zero date has 0 in all its fields.
+#[derive(Debug, Clone, PartialEq)]
+#[allow(missing_docs, reason = "the fields of dates and times")]
+pub enum KeyValue {
+    /// `NULL`, which only the keys of indexes and of partitioned tables without a primary key hold.
+    Null,
+    /// A signed integer.
+    Signed(i64),
+    /// An unsigned integer, or the hidden key of a table without one.
+    Unsigned(u64),
+    /// `FLOAT`.
+    Float(f32),
+    /// `DOUBLE`.
+    Double(f64),
+    /// `DECIMAL`, in plain digits, without zeros at the end of its fraction.
+    Decimal(String),
+    /// `DATE`.
+    Date { year: u16, month: u8, day: u8 },
+    /// `DATETIME`.
+    DateTime {
+        year: u16,
+        month: u8,
+        day: u8,
+        hour: u8,
+        minute: u8,
+        second: u8,
+        microsecond: u32,
+    },
+    /// `TIMESTAMP`, since 1970 in UTC.
+    Timestamp { micros: i64 },
+    /// The `TIMESTAMP` `0000-00-00 00:00:00`.
+    ZeroTimestamp,
+    /// `TIME`.
+    Time { micros: i64 },
+    /// `YEAR`: 0, or from 1901.
+    Year(u16),
+    /// A string in the column's character set. `CHAR` has no trailing blanks, and `BINARY` is padded.
+    Bytes(Vec<u8>),
+    /// `BIT`.
+    Bit(u64),
+    /// `ENUM`: the number of its label, from 1.
+    Enum(u64),
+    /// `SET`: a bit for each label.
+    Set(u64),
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum KeyError {
+    UnknownType(u8),
+    Malformed,
+}
+
+impl From<Malformed> for KeyError {
+    fn from(_: Malformed) -> Self {
+        Self::Malformed
+    }
+}
+
+pub(crate) fn read_key(cursor: &mut Cursor<'_>, dialect: Dialect) -> Result<Vec<KeyValue>, KeyError> {
+    (0..cursor.var()?).map(|_| read_value(cursor, dialect)).collect()
+}
+
+fn read_value(cursor: &mut Cursor<'_>, dialect: Dialect) -> Result<KeyValue, KeyError> {
+    let [stated_type, _collation_level, _collation, _scale] = cursor.fixed()?;
+    // seekdb removed eleven types from 36 on. The numbers below are CE's.
+    let is_shifted = dialect != Dialect::Ce && stated_type >= 36;
+    let value_type = if is_shifted {
+        stated_type.saturating_add(11)
+    } else {
+        stated_type
+    };
+
+    Ok(match value_type {
+        0 => KeyValue::Null,
+        1 => KeyValue::Signed(cursor.byte()?.cast_signed().into()),
+        2..=4 => KeyValue::Signed(cursor.var_i32()?.into()),
+        5 => KeyValue::Signed(cursor.var()?.cast_signed()),
+        6 => KeyValue::Unsigned(cursor.byte()?.into()),
+        7..=9 => KeyValue::Unsigned(cursor.var_i32()?.cast_unsigned().into()),
+        10 => KeyValue::Unsigned(cursor.var()?),
+        11 | 13 => KeyValue::Float(f32::from_bits(cursor.var_i32()?.cast_unsigned())),
+        12 | 14 => KeyValue::Double(f64::from_bits(cursor.var()?)),
+        15 | 16 => read_number(cursor)?,
+        17 => datetime_from_micros(cursor.var()?.cast_signed())?,
+        18 => match cursor.var()?.cast_signed() {
+            ZERO_DATE_MICROS => KeyValue::ZeroTimestamp,
+            micros => KeyValue::Timestamp { micros },
+        },
+        19 => date_from_days(cursor.var_i32()?)?,
+        20 => KeyValue::Time {
+            micros: cursor.var()?.cast_signed(),
+        },
+        21 => match cursor.byte()? {
+            0 => KeyValue::Year(0),
+            offset => KeyValue::Year(1900 + u16::from(offset)),
+        },
+        22..=24 => KeyValue::Bytes(cursor.text()?.to_vec()),
+        31 => KeyValue::Bit(cursor.var()?),
+        32 => KeyValue::Enum(cursor.var()?),
+        33 => KeyValue::Set(cursor.var()?),
+        50 => read_scaled_integer(cursor)?,
+        52 => unpack_date(cursor.var_i32()?.cast_unsigned()),
+        53 => unpack_datetime(cursor.var()?),
+        _ => return Err(KeyError::UnknownType(stated_type)),
+    })
+}
+
+/// The older `DECIMAL`: a sign, an exponent, and digits to the base 10^9.
+fn read_number(cursor: &mut Cursor<'_>) -> Result<KeyValue, KeyError> {
+    let [sign_and_exponent, _, _, count] = cursor.fixed()?;
+    let mut magnitude = BigInt::ZERO;
+    for _ in 0..count {
+        magnitude = magnitude * 1_000_000_000_u32 + cursor.u32_le()?;
+    }
+
+    let is_positive = sign_and_exponent >= 0x80;
+    let stored_exponent = i32::from(sign_and_exponent & 0x7F) - 64;
+    let (value, exponent) = if is_positive {
+        (magnitude, stored_exponent)
+    } else {
+        (-magnitude, -stored_exponent)
+    };
+    // The exponent is that of the first digit.
+    Ok(decimal(&value, 9 * (i32::from(count) - 1 - exponent)))
+}
+
+/// The newer `DECIMAL`: an integer and a scale.
+fn read_scaled_integer(cursor: &mut Cursor<'_>) -> Result<KeyValue, KeyError> {
+    let length = cursor.var()?;
+    let scale = cursor.var_i32()?;
+    if length > MAX_DECIMAL_BYTES || !(0..=MAX_DECIMAL_SCALE).contains(&scale) {
+        return Err(KeyError::Malformed);
+    }
+    Ok(decimal(
+        &BigInt::from_signed_bytes_le(cursor.take(length)?),
+        scale,
+    ))
+}
+
+/// `value` divided by 10 to the power of `scale`.
+fn decimal(value: &BigInt, scale: i32) -> KeyValue {
+    let sign = match value.sign() {
+        Sign::NoSign => return KeyValue::Decimal("0".to_owned()),
+        Sign::Minus => "-",
+        Sign::Plus => "",
+    };
+    let digits = value.magnitude().to_string();
+    let places = scale.unsigned_abs() as usize;
+    if scale <= 0 {
+        return KeyValue::Decimal(format!("{sign}{digits}{}", "0".repeat(places)));
+    }
+
+    let padded = format!("{digits:0>width$}", width = places + 1);
+    let (whole, fraction) = padded.split_at(padded.len() - places);
+    let text = format!("{sign}{whole}.{fraction}");
+    KeyValue::Decimal(text.trim_end_matches('0').trim_end_matches('.').to_owned())
+}
+
+fn after_epoch(elapsed: SignedDuration) -> Result<civil::DateTime, KeyError> {
+    let time = datetime(1970, 1, 1, 0, 0, 0, 0).checked_add(elapsed).ok();
+    time.filter(|time| time.year() >= 0).ok_or(KeyError::Malformed)
+}
+
+fn date_from_days(days: i32) -> Result<KeyValue, KeyError> {
+    if days == ZERO_DATE_DAYS {
+        return Ok(unpack_date(0));
+    }
+    let date = after_epoch(SignedDuration::from_hours(24 * i64::from(days)))?;
+    Ok(KeyValue::Date {
+        year: date.year().cast_unsigned(),
+        month: date.month().cast_unsigned(),
+        day: date.day().cast_unsigned(),
+    })
+}
+
+fn datetime_from_micros(micros: i64) -> Result<KeyValue, KeyError> {
+    if micros == ZERO_DATE_MICROS {
+        return Ok(unpack_datetime(0));
+    }
+    let time = after_epoch(SignedDuration::from_micros(micros))?;
+    Ok(KeyValue::DateTime {
+        year: time.year().cast_unsigned(),
+        month: time.month().cast_unsigned(),
+        day: time.day().cast_unsigned(),
+        hour: time.hour().cast_unsigned(),
+        minute: time.minute().cast_unsigned(),
+        second: time.second().cast_unsigned(),
+        microsecond: time.subsec_nanosecond().cast_unsigned() / 1000,
+    })
+}
+
+fn unpack_date(packed: u32) -> KeyValue {
+    KeyValue::Date {
+        year: (packed >> 9) as u16,
+        month: (packed >> 5 & 15) as u8,
+        day: (packed & 31) as u8,
+    }
+}
+
+fn unpack_datetime(packed: u64) -> KeyValue {
+    let year_and_month = packed >> 46;
+    KeyValue::DateTime {
+        year: (year_and_month / 13) as u16,
+        month: (year_and_month % 13) as u8,
+        day: (packed >> 41 & 31) as u8,
+        hour: (packed >> 36 & 31) as u8,
+        minute: (packed >> 30 & 63) as u8,
+        second: (packed >> 24 & 63) as u8,
+        microsecond: (packed & 0xFF_FFFF) as u32,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn decimals_are_plain_digits() {
+        for (value, scale, text) in [
+            (0, 4, "0"),
+            (-5, 3, "-0.005"),
+            (1000, 2, "10"),
+            (1230, 2, "12.3"),
+            (7, -9, "7000000000"),
+            (100, 0, "100"),
+        ] {
+            assert_eq!(
+                decimal(&BigInt::from(value), scale),
+                KeyValue::Decimal(text.to_owned())
+            );
+        }
+    }
+
+    #[test]
+    fn type_numbers_depend_on_the_dialect() {
+        let key = [1, 39, 0, 0, 1, 1, 1, 15];
+        assert_eq!(
+            read_key(&mut Cursor::new(&key), Dialect::SeekDb14),
+            Ok(vec![KeyValue::Decimal("1.5".to_owned())])
+        );
+        assert_eq!(
+            read_key(&mut Cursor::new(&key), Dialect::Ce),
+            Err(KeyError::UnknownType(39))
+        );
+    }
+
+    #[test]
+    fn dates_outside_the_calendar_are_refused() {
+        assert_eq!(date_from_days(i32::MAX), Err(KeyError::Malformed));
+        assert_eq!(datetime_from_micros(i64::MIN), Err(KeyError::Malformed));
+    }
+}

@@ -1,0 +1,16 @@
+//! Reads OceanBase's redo log over the network, and gives the keys that each transaction changed, in commit order.
+//!
+//! A [`RedoReader`] starts from an SCN alone. It runs no SQL: a [`Topology`] tells it which log streams exist and which servers
+//! hold them. `node/docs/design/redo-log.md` has the guarantees and their reasons.
+#![cfg_attr(not(test), warn(clippy::indexing_slicing))]
+
+mod decode;
+mod error;
+mod topology;
+mod transaction;
+
+pub use decode::key::KeyValue;
+pub use decode::row::{RowOperation, TabletId};
+pub use error::RedoError;
+pub use topology::{Replica, StreamId, Topology};
+pub use transaction::{Gap, GapCause, RowKey};

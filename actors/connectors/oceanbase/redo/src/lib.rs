@@ -6,6 +6,8 @@
 
 mod decode;
 mod error;
+mod row_store;
+mod spool;
 mod topology;
 mod transaction;
 
@@ -13,4 +15,4 @@ pub use decode::key::KeyValue;
 pub use decode::row::{RowOperation, TabletId};
 pub use error::RedoError;
 pub use topology::{Replica, StreamId, Topology};
-pub use transaction::{Gap, GapCause, RowKey};
+pub use transaction::{Gap, GapCause, RowKey, Transaction};

@@ -1,6 +1,28 @@
 //! A committed transaction, as the reader emits it.
 
-use crate::{KeyValue, RowOperation, StreamId, TabletId};
+use crate::row_store::RowStore;
+use crate::{KeyValue, RedoError, RowOperation, StreamId, TabletId};
+
+/// A committed transaction, with its rows from all streams.
+#[derive(Debug)]
+pub struct Transaction {
+    /// The server's transaction id.
+    pub id: u64,
+    /// The first SCN at which a snapshot shows its changes. Several transactions may share one.
+    pub commit_scn: u64,
+    /// The changes that its rows do not name.
+    pub gaps: Vec<Gap>,
+    pub(crate) stores: Vec<RowStore>,
+}
+
+impl Transaction {
+    /// The changed rows in any order, without locks and rolled-back rows. A row is named once for each change.
+    ///
+    /// A large transaction is read from the spill file, with blocking calls. That works after the reader is dropped too.
+    pub fn rows(self) -> impl Iterator<Item = Result<RowKey, RedoError>> + Send {
+        self.stores.into_iter().flat_map(RowStore::into_rows)
+    }
+}
 
 /// One change of a row.
 #[derive(Debug, Clone, PartialEq)]

@@ -6,10 +6,12 @@
 
 mod decode;
 mod error;
+mod replicas;
 mod row_store;
 mod spool;
 mod topology;
 mod transaction;
+mod transport;
 
 pub use decode::key::KeyValue;
 pub use decode::row::{RowOperation, TabletId};

@@ -4,11 +4,18 @@
 //! hold them. `node/docs/design/redo-log.md` has the guarantees and their reasons.
 #![cfg_attr(not(test), warn(clippy::indexing_slicing))]
 
+mod assembler;
 mod decode;
+mod earlier;
 mod error;
+mod group_index;
+mod merge;
+mod reader;
 mod replicas;
 mod row_store;
 mod spool;
+mod start;
+mod stream;
 mod topology;
 mod transaction;
 mod transport;
@@ -16,5 +23,7 @@ mod transport;
 pub use decode::key::KeyValue;
 pub use decode::row::{RowOperation, TabletId};
 pub use error::RedoError;
+pub use group_index::ResumePoint;
+pub use reader::{ReaderConfig, RedoReader};
 pub use topology::{Replica, StreamId, Topology};
 pub use transaction::{Gap, GapCause, RowKey, Transaction};

@@ -173,8 +173,17 @@ fn decimal(value: &BigInt, scale: i32) -> KeyValue {
 }
 
 fn after_epoch(elapsed: SignedDuration) -> Result<civil::DateTime, KeyError> {
-    let time = datetime(1970, 1, 1, 0, 0, 0, 0).checked_add(elapsed).ok();
-    time.filter(|time| time.year() >= 0).ok_or(KeyError::Malformed)
+    let mut time = datetime(1970, 1, 1, 0, 0, 0, 0).checked_add(elapsed);
+
+    // The server counts the days of year 0 one too high. It stores 0000-12-31 as 0001-01-01.
+    if let Ok(early) = time
+        && early.year() == 0
+    {
+        time = early.yesterday();
+    }
+    time.ok()
+        .filter(|time| time.year() >= 0)
+        .ok_or(KeyError::Malformed)
 }
 
 fn date_from_days(days: i32) -> Result<KeyValue, KeyError> {

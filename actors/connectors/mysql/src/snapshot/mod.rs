@@ -11,6 +11,7 @@ mod gap;
 mod images;
 mod json_types;
 mod key_column;
+mod key_conditions;
 mod literal;
 mod reader;
 mod rounds;
@@ -21,5 +22,6 @@ mod wire_row;
 
 pub use condition::sql_condition;
 pub use images::{connect_for_images, image, image_list};
+pub use key_conditions::key_conditions;
 pub use reader::{MysqlSnapshotReader, RowIdSnapshot};
 pub(crate) use visibility::await_visible;

@@ -2,7 +2,7 @@
 
 use oms_core::{ChunkRange, Column, ColumnType, Failure, KeyOrder, Row, TableSchema};
 
-use super::{key_column::Direction, literal, table_key::TableKey};
+use super::{key_column::Direction, key_conditions::conditions_on, table_key::TableKey};
 use crate::catalog::quoted;
 use crate::connection::{Flavor, ServerAssertion};
 
@@ -85,11 +85,6 @@ fn select_with_hint(table: &TableSchema) -> String {
         None => format!("SELECT /*+ INDEX({name} {index}) */"),
     }
 }
-
-/// Rows whose keys are named in one statement.
-const KEYS_PER_STATEMENT: usize = 200;
-/// Bytes of such a statement.
-const KEY_BYTES_PER_STATEMENT: usize = 1 << 19;
 
 /// All columns of the table in its order. ENUM and SET as numbers: their texts are ambiguous (the
 /// invalid value and an empty member look alike) and depend on character sets. `+ 0` would make a
@@ -303,45 +298,13 @@ pub(super) fn keys_with(
         select(table, view),
         place(table, view)
     );
-    let mut statements = Vec::new();
-    let mut conditions: Vec<String> = Vec::new();
-    let mut bytes = 0;
-    let single = matches!(key.parts.as_slice(), [only] if only.has_uniform_equality());
-    let mut flush = |conditions: &mut Vec<String>| {
-        if conditions.is_empty() {
-            return;
-        }
-        let first = key.parts.first().map(|part| part.name()).unwrap_or_default();
-        statements.push(if single {
-            format!("{head}{first} IN ({})", conditions.join(", "))
-        } else {
-            format!("{head}{}", conditions.join(" OR "))
-        });
-        conditions.clear();
-    };
-    for row in wanted {
-        key.check(row)?;
-        let mut condition = String::new();
-        for (part, value) in key.parts.iter().zip(row.iter()) {
-            if single {
-                literal::push(&mut condition, part.column, value)?;
-                continue;
-            }
-            condition.push_str(if condition.is_empty() { "(" } else { " AND " });
-            condition.push_str(&part.equals(value)?);
-        }
-        if !single {
-            condition.push(')');
-        }
-        if conditions.len() >= KEYS_PER_STATEMENT || bytes + condition.len() > KEY_BYTES_PER_STATEMENT {
-            flush(&mut conditions);
-            bytes = 0;
-        }
-        bytes += condition.len();
-        conditions.push(condition);
-    }
-    flush(&mut conditions);
-    Ok(statements)
+
+    wanted.iter().try_for_each(|row| key.check(row))?;
+    let conditions = conditions_on(&key.parts, wanted)?;
+    Ok(conditions
+        .iter()
+        .map(|condition| format!("{head}{condition}"))
+        .collect())
 }
 
 /// All rows that are wanted.

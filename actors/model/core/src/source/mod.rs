@@ -1,5 +1,6 @@
 //! The traits for reading from a source database: table schemas and the log.
 
+pub(crate) mod change_detection;
 pub(crate) mod extensions;
 pub(crate) mod loop_filter;
 pub(crate) mod reader_extensions;
@@ -11,8 +12,8 @@ use async_trait::async_trait;
 use bytes::Bytes;
 
 use crate::{
-    Failure, LogEvent, Position, RecordFlags, Row, SnapshotReader, SourceExtensions, TableMap, TableName,
-    TableSchema,
+    ChangeDetection, Failure, LogEvent, Position, RecordFlags, Row, SnapshotReader, SourceExtensions,
+    TableMap, TableName, TableSchema,
 };
 
 /// By table and column: the value that the table's rows got when the column was added, as a row of its own.
@@ -161,6 +162,11 @@ pub trait Capture: Send {
     /// then may transactions be applied before they are durable on our side.
     fn is_repeatable(&self) -> bool {
         false
+    }
+
+    /// How the last polling cycle found its rows. `None` before the first one, and for a source that is not polled.
+    fn change_detection(&self) -> Option<ChangeDetection> {
+        None
     }
 }
 

@@ -1,8 +1,10 @@
 //! System change numbers (SCNs): reads the current one, and checks that the source still retains an earlier one.
 
-use mysql_async::{Error, Row};
+use mysql_async::Error;
 use oms_core::{Failure, Position, ScnPosition, TableName, codes};
-use oms_mysql::connection::{Conn, ServerInfo, Side, failure, is_refusal};
+use oms_mysql::connection::{Conn, ServerInfo, Side, failure};
+
+use crate::parameter;
 
 /// The SCN of a position.
 pub(crate) fn from_position(position: &Position) -> Result<&ScnPosition, Failure> {
@@ -53,19 +55,8 @@ pub(crate) async fn current(conn: &mut Conn) -> Result<u64, Failure> {
 
 /// `undo_retention` in seconds; `None`: it is not shown.
 pub(crate) async fn undo_retention(conn: &mut Conn) -> Result<Option<u64>, Failure> {
-    let row: Option<Row> = match conn.query_first("SHOW PARAMETERS LIKE 'undo_retention'").await {
-        Ok(row) => row,
-        Err(error) if is_refusal(&error) => return Ok(None),
-        Err(e) => return Err(failure(e, Side::Source).context("undo_retention")),
-    };
-    // The columns before and after it differ between releases.
-    let at = |row: &Row| {
-        let columns = row.columns_ref();
-        columns
-            .iter()
-            .position(|c| c.name_str().eq_ignore_ascii_case("value"))
-    };
-    Ok(row.and_then(|row| row.get_opt::<String, _>(at(&row)?)?.ok()?.trim().parse().ok()))
+    let seconds = parameter::read(conn, "undo_retention").await?;
+    Ok(seconds.and_then(|text| text.parse().ok()))
 }
 
 /// Tries to read a table as it was.

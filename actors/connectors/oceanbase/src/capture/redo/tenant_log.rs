@@ -1,0 +1,233 @@
+//! A tenant's redo log as all of a process's readers share it: its feeds, whether it is trusted, and when it is tried again.
+
+use std::{
+    collections::HashMap,
+    sync::{Arc, LazyLock},
+    time::Duration,
+};
+
+use oms_core::TableName;
+use oms_mysql::connection::{Endpoint, ServerInfo};
+use oms_redo::TabletId;
+use parking_lot::Mutex;
+use tokio::time::{Instant, sleep_until, timeout};
+
+use super::{LoggedChanges, RedoLogAccess, ScanReason, feed::KeyFeed};
+
+/// One feed serves the readers that are current, and another one that catches up.
+const MAX_FEEDS: usize = 2;
+/// A feed that nobody asks for so long is closed.
+const FEED_LIFETIME: Duration = Duration::from_secs(120);
+/// The pause before a log that could not be read is tried again.
+const RETRY_PAUSE: Duration = Duration::from_secs(10);
+/// How long a cycle waits for that attempt, which goes on without it: a firewall may never answer.
+const RETRY_WAIT: Duration = Duration::from_millis(500);
+/// The pause before a log that has failed its first comparison with a scan is compared again.
+const DISPROVEN_PAUSE: Duration = Duration::from_secs(600);
+
+/// What decides which log is read. A server of another release must earn trust again.
+#[derive(PartialEq, Eq, Hash)]
+struct TenantKey {
+    address: (String, u16),
+    user: String,
+    server: String,
+    version: String,
+    access: RedoLogAccess,
+}
+
+static TENANT_LOGS: LazyLock<Mutex<HashMap<TenantKey, Arc<SharedLog>>>> = LazyLock::new(Mutex::default);
+
+#[derive(Default)]
+struct SharedLog {
+    state: Mutex<LogState>,
+}
+
+#[derive(Default)]
+struct LogState {
+    feeds: Vec<Arc<KeyFeed>>,
+    is_trusted: bool,
+    outage: Option<Outage>,
+}
+
+/// The time in which the log is not read.
+struct Outage {
+    reason: ScanReason,
+    /// `None`: never in this process.
+    retry_at: Option<Instant>,
+}
+
+/// A handle to a tenant's redo log.
+#[derive(Clone)]
+pub(crate) struct TenantLog {
+    shared: Arc<SharedLog>,
+    endpoint: Endpoint,
+    access: RedoLogAccess,
+}
+
+impl TenantLog {
+    /// The log of the tenant that has answered at this endpoint. Nothing is opened yet.
+    pub(crate) fn of(endpoint: &Endpoint, info: &ServerInfo, access: &RedoLogAccess) -> Self {
+        let key = TenantKey {
+            address: (endpoint.host.clone(), endpoint.port),
+            user: endpoint.user.clone(),
+            server: info.server.clone(),
+            version: info.version.clone(),
+            access: access.clone(),
+        };
+        Self {
+            shared: TENANT_LOGS.lock().entry(key).or_default().clone(),
+            endpoint: endpoint.clone(),
+            access: access.clone(),
+        }
+    }
+
+    /// Whether the log has named all changed rows that a scan found, so that it may replace scans.
+    pub(crate) fn is_trusted(&self) -> bool {
+        self.shared.state.lock().is_trusted
+    }
+
+    /// Trusts the log, unless it has failed meanwhile.
+    pub(crate) fn trust(&self) {
+        let mut state = self.shared.state.lock();
+        if state.outage.is_none() && !state.is_trusted {
+            tracing::info!(
+                "the redo log has named the rows that a scan found; polling reads only its keys from now on"
+            );
+            state.is_trusted = true;
+        }
+    }
+
+    /// Stops reading a log that has missed rows of this table. One that was trusted is never read again.
+    pub(crate) fn distrust(&self, table: &TableName) -> ScanReason {
+        let mut state = self.shared.state.lock();
+        let outage = match std::mem::take(&mut state.is_trusted) {
+            true => Outage {
+                reason: ScanReason::AuditFailed(table.clone()),
+                retry_at: None,
+            },
+            false => Outage {
+                reason: ScanReason::Disproven(table.clone()),
+                retry_at: Some(Instant::now() + DISPROVEN_PAUSE),
+            },
+        };
+        tracing::error!("polling scans: {}", outage.reason);
+
+        state.feeds.clear();
+        if state
+            .outage
+            .as_ref()
+            .is_some_and(|known| known.retry_at.is_none())
+        {
+            return outage.reason;
+        }
+        state.outage.insert(outage).reason.clone()
+    }
+
+    /// The changes of these tablets after `from`, up to `to`, which the server must have reached. Cancel safe.
+    pub(crate) async fn changes(
+        &self,
+        tablets: Vec<TabletId>,
+        from: u64,
+        to: u64,
+    ) -> Result<LoggedChanges, ScanReason> {
+        if self.access == RedoLogAccess::Off {
+            return Err(ScanReason::TurnedOff);
+        }
+        let last_failure = self.begin_attempt()?;
+
+        // A task of its own, because other callers share the reader, which a cancelled read would break.
+        let log = self.clone();
+        let reading = tokio::spawn(async move { log.read(&tablets, from, to).await });
+        let read = match last_failure {
+            None => reading.await,
+            Some(reason) => timeout(RETRY_WAIT, reading).await.map_err(|_| reason)?,
+        };
+        read.unwrap_or_else(|error| Err(ScanReason::Unreadable(error.to_string())))
+    }
+
+    /// Refuses an attempt during an outage, unless it is time to try again. Then returns the outage's reason.
+    fn begin_attempt(&self) -> Result<Option<ScanReason>, ScanReason> {
+        let mut state = self.shared.state.lock();
+        let Some(outage) = &mut state.outage else {
+            return Ok(None);
+        };
+        if outage.retry_at.is_none_or(|at| Instant::now() < at) {
+            return Err(outage.reason.clone());
+        }
+
+        outage.retry_at = Some(Instant::now() + RETRY_PAUSE);
+        Ok(Some(outage.reason.clone()))
+    }
+
+    async fn read(&self, tablets: &[TabletId], from: u64, to: u64) -> Result<LoggedChanges, ScanReason> {
+        let feed = self.feed_for(tablets, from);
+        let read = feed
+            .changes(&self.endpoint, &self.access, tablets, (from, to))
+            .await;
+
+        let mut state = self.shared.state.lock();
+        if !state.feeds.iter().any(|known| Arc::ptr_eq(known, &feed)) {
+            // The feed was replaced or distrusted meanwhile, so its result says nothing about the log's state.
+            return match &state.outage {
+                Some(outage) => Err(outage.reason.clone()),
+                None => read,
+            };
+        }
+        if read.is_err() {
+            state.feeds.retain(|known| !Arc::ptr_eq(known, &feed));
+        }
+
+        match &read {
+            // A later interval may be there.
+            Ok(_) | Err(ScanReason::LogGone(_)) => state.outage = None,
+            Err(reason) => {
+                if state.outage.is_none() {
+                    tracing::info!("polling scans: {reason}");
+                }
+                // The address may lead to another server when it answers again.
+                state.is_trusted = false;
+                state.outage = Some(Outage {
+                    reason: reason.clone(),
+                    retry_at: Some(Instant::now() + RETRY_PAUSE),
+                });
+            }
+        }
+        read
+    }
+
+    /// The feed that has read furthest among those that reach back to `from`, or else a new one.
+    fn feed_for(&self, tablets: &[TabletId], from: u64) -> Arc<KeyFeed> {
+        let mut state = self.shared.state.lock();
+        let usable = state
+            .feeds
+            .iter()
+            .filter_map(|feed| Some((feed.progress_for(tablets, from)?, feed)));
+        let known = usable.max_by_key(|(end, _)| *end).map(|(_, feed)| feed.clone());
+
+        let feed = known.unwrap_or_else(|| {
+            state
+                .feeds
+                .sort_by_key(|feed| std::cmp::Reverse(feed.last_used()));
+            state.feeds.truncate(MAX_FEEDS - 1);
+
+            let feed = Arc::new(KeyFeed::new(from));
+            state.feeds.push(feed.clone());
+            tokio::spawn(close_when_idle(self.shared.clone(), Arc::downgrade(&feed)));
+            feed
+        });
+        feed.want(tablets);
+        feed
+    }
+}
+
+async fn close_when_idle(log: Arc<SharedLog>, feed: std::sync::Weak<KeyFeed>) {
+    while let Some(expiry) = feed.upgrade().map(|feed| feed.last_used() + FEED_LIFETIME) {
+        // The log's own reference is the only one while nobody reads.
+        if expiry <= Instant::now() && feed.strong_count() == 1 {
+            let mut state = log.state.lock();
+            state.feeds.retain(|known| Arc::as_ptr(known) != feed.as_ptr());
+            return;
+        }
+        sleep_until(expiry.max(Instant::now() + RETRY_PAUSE)).await;
+    }
+}

@@ -21,7 +21,7 @@ use oms_proto::{
 };
 
 use crate::{
-    OceanBaseSource,
+    OceanBaseSource, RedoLogAccess,
     capture::binlog::{BinlogSource, missing_privileges, service},
     connection, oceanbase_sink, precheck,
     switchover::other_writers,
@@ -83,6 +83,7 @@ impl Connector for OceanBaseConnector {
     fn open(&self, connection: &Connection, credentials: &Credentials) -> Result<Arc<dyn Database>, Failure> {
         let member = TenantMember {
             has_service: connection.capture() == CaptureMethod::Binlog,
+            redo_log: RedoLogAccess::Auto,
         };
         open(Arc::new(member), connection, credentials)
     }
@@ -95,6 +96,7 @@ impl Connector for OceanBaseConnector {
 /// A tenant, with the way in which its data source captures.
 struct TenantMember {
     has_service: bool,
+    redo_log: RedoLogAccess,
 }
 
 #[async_trait]
@@ -147,6 +149,7 @@ impl MysqlFamilyMember for TenantMember {
         }
         let mut source = OceanBaseSource::new(endpoint, options.tables)
             .with_selection_changes(options.selection_changes)
+            .with_redo_log(self.redo_log.clone())
             .for_messages(options.for_messages);
         if let Some(position) = &options.as_of {
             source = source.reading_as_of(position)?;
@@ -165,7 +168,11 @@ impl MysqlFamilyMember for TenantMember {
         since: &Position,
     ) -> Result<Option<ForeignWrites>, Failure> {
         Box::pin(other_writers::find_foreign_writes(
-            endpoint, project, tables, since,
+            endpoint,
+            &self.redo_log,
+            project,
+            tables,
+            since,
         ))
         .await
         .map(Some)

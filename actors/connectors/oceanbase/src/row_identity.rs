@@ -2,11 +2,26 @@
 //!
 //! Every join of a table with itself takes its key equality from here.
 
-use oms_core::{Column, ColumnType, Failure, Key, Row, TableSchema, Value, codes};
+use oms_core::{Column, ColumnDeclaration, ColumnType, Failure, Key, Row, TableSchema, Value, codes};
 use oms_sql::quote_identifier as quoted;
 
 /// The key that OceanBase gives to the rows of a table without one. It is unique within a partition.
 pub(crate) const HIDDEN_KEY: &str = "__pk_increment";
+
+/// The hidden key as a column.
+pub(crate) fn hidden_key_column() -> Column {
+    Column {
+        name: HIDDEN_KEY.to_owned(),
+        ty: ColumnType::Integer {
+            bytes: 8,
+            unsigned: true,
+        },
+        nullable: false,
+        generated: None,
+        invisible: true,
+        declared: ColumnDeclaration::default(),
+    }
+}
 
 /// How the values of a key column are compared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -68,6 +83,19 @@ impl RowIdentity {
 
     pub(crate) fn is_hidden(&self) -> bool {
         self.columns.is_empty()
+    }
+
+    /// Whether different values may be one key: texts under a collation, and the two zeros of a floating-point number.
+    pub(crate) fn has_other_spellings(&self) -> bool {
+        self.columns.iter().any(|(_, column)| {
+            Comparison::of(column) == Comparison::Collated
+                || matches!(column.ty, ColumnType::Float | ColumnType::Double)
+        })
+    }
+
+    /// The values of the key in an image of a row. None for the hidden key.
+    pub(crate) fn values_in<'r>(&self, row: &'r Row) -> impl Iterator<Item = Value<'r>> {
+        self.columns.iter().map(|(place, _)| row.get(*place))
     }
 
     pub(crate) fn comparisons(&self) -> impl Iterator<Item = Comparison> {

@@ -4,7 +4,7 @@
 //! journal of bidirectional replication, this asks nothing of the writer.
 
 use std::{
-    collections::HashMap,
+    collections::{BTreeMap, BTreeSet, HashMap},
     time::{Duration, Instant},
 };
 
@@ -18,7 +18,11 @@ use oms_mysql::{
 };
 
 use crate::{
-    capture::polling::{FULL_SCAN_WITH_HIDDEN_KEY, count_by_scn, quoted, redefined_by_others},
+    RedoLogAccess,
+    capture::{
+        polling::{FULL_SCAN_WITH_HIDDEN_KEY, count_by_scn, quoted, redefined_by_others, tablets_by_table},
+        redo::TenantLog,
+    },
     connection,
     row_identity::RowIdentity,
     scn,
@@ -45,6 +49,7 @@ fn text(row: &Row, at: usize) -> Option<String> {
 /// As [`oms_connector::SourceDatabase::written_by_others`].
 pub(crate) async fn find_foreign_writes(
     endpoint: &Endpoint,
+    redo_log: &RedoLogAccess,
     project: &ProjectId,
     tables: &[TableName],
     since: &Position,
@@ -67,8 +72,14 @@ pub(crate) async fn find_foreign_writes(
         codes::src::TABLE_MISSING,
     ];
     let (mut written, mut untraced) = (Vec::new(), Vec::new());
+    let log = TenantLog::of(endpoint, &info, redo_log);
+    let logged = logged_commits(&mut search.conn, &log, tables, from, to).await?;
     for table in tables {
-        match Box::pin(search.writer(table, from, to)).await {
+        let origin = match logged.get(table) {
+            Some(commits) => search.origin_of(commits).await,
+            None => Box::pin(search.writer(table, from, to)).await,
+        };
+        match origin {
             Ok(ChangeOrigin::Other) => written.push(table.clone()),
             Ok(ChangeOrigin::Unknown) => untraced.push(table.clone()),
             Err(failure) if !rewritten.contains(&failure.code()) => return Err(failure),
@@ -92,6 +103,35 @@ pub(crate) async fn find_foreign_writes(
         redefined,
         until: end.into(),
     })
+}
+
+/// The SCNs of the commits that have changed each table after `from`, up to `to`. A table is absent if only a scan can tell.
+async fn logged_commits(
+    conn: &mut Conn,
+    log: &TenantLog,
+    tables: &[TableName],
+    from: u64,
+    to: u64,
+) -> Result<BTreeMap<TableName, BTreeSet<u64>>, Failure> {
+    if !log.is_trusted() {
+        return Ok(BTreeMap::new());
+    }
+    let tablets = tablets_by_table(conn, tables).await?;
+    let Ok(changes) = log
+        .changes(tablets.values().flatten().copied().collect(), from, to)
+        .await
+    else {
+        return Ok(BTreeMap::new());
+    };
+
+    let commits = tablets.into_iter().filter_map(|(table, tablets)| {
+        let mut scns = BTreeSet::new();
+        for keys in tablets.iter().filter_map(|tablet| changes.get(tablet)) {
+            scns.extend(keys.as_ref().ok()?.iter().map(|key| key.scn));
+        }
+        (!tablets.is_empty()).then_some((table, scns))
+    });
+    Ok(commits.collect())
 }
 
 /// A row's values as SQL. Numbers have no quotes: with a string, a BIGINT may be compared as a double.
@@ -148,18 +188,33 @@ impl WriterSearch {
         }
     }
 
+    async fn is_own_commit(&mut self, commit: u64) -> Result<bool, Failure> {
+        if let Some(known) = self.own.get(&commit) {
+            return Ok(*known);
+        }
+        let is_own = self.has_own_commit(commit.saturating_sub(1), commit).await?;
+        self.own.insert(commit, is_own);
+        Ok(is_own)
+    }
+
+    /// The origin of commits that have changed rows.
+    async fn origin_of(&mut self, commits: &BTreeSet<u64>) -> Result<ChangeOrigin, Failure> {
+        for commit in commits {
+            if !self.is_own_commit(*commit).await? {
+                return Ok(ChangeOrigin::Other);
+            }
+        }
+        Ok(ChangeOrigin::Own)
+    }
+
+    /// Finds the origin of a table's changes by scans.
     async fn writer(&mut self, table: &TableName, from: u64, to: u64) -> Result<ChangeOrigin, Failure> {
         // A snapshot query cannot select `ora_rowscn`.
         let query = format!(
             "SELECT /*+ FULL(n) */ DISTINCT n.ora_rowscn FROM {table} n WHERE n.ora_rowscn > {from} AND n.ora_rowscn <= {to}"
         );
         for commit in self.numbers(query, to).await? {
-            let is_own = match self.own.get(&commit).copied() {
-                Some(known) => known,
-                None => self.has_own_commit(commit.saturating_sub(1), commit).await?,
-            };
-            self.own.insert(commit, is_own);
-            if !is_own && self.is_changed_at(&table.to_string(), commit).await? {
+            if !self.is_own_commit(commit).await? && self.is_changed_at(&table.to_string(), commit).await? {
                 return Ok(ChangeOrigin::Other);
             }
         }

@@ -3,9 +3,11 @@
 use std::{convert::Infallible, time::Duration};
 
 use async_trait::async_trait;
-use oms_core::{Capture, CapturedRecord, Failure, Position, ScnPosition, UnknownErrors, codes};
+use oms_core::{
+    Capture, CapturedRecord, ChangeDetection, Failure, Position, ScnPosition, UnknownErrors, codes,
+};
 use tokio::{
-    sync::mpsc,
+    sync::{mpsc, watch},
     task::JoinHandle,
     time::{Instant, sleep},
 };
@@ -21,16 +23,20 @@ use super::{
 const CHANNEL_CAPACITY: usize = 8;
 /// The shortest pause between two polling cycles.
 const MIN_PAUSE: Duration = Duration::from_millis(500);
+/// The pause after a cycle that has read changes by the log's keys.
+const LOG_PAUSE: Duration = Duration::from_millis(150);
 /// The longest: far below what any tenant keeps of the past.
 const MAX_PAUSE: Duration = Duration::from_secs(60);
 /// How long polling cycles may be postponed because tables are redefined.
 const MAX_POSTPONEMENT: Duration = Duration::from_secs(600);
 /// A pause takes so many times as long as the cycle before it: polling takes at most a third of one connection's time.
 const PAUSE_FACTOR: u32 = 2;
+
 /// Runs polling cycles in a task of its own, so that cancelling a read interrupts none.
 #[derive(Debug)]
 pub(super) struct PollingCapture {
     records: mpsc::Receiver<Result<CapturedRecord, Failure>>,
+    detection: watch::Receiver<Option<ChangeDetection>>,
     running: JoinHandle<()>,
 }
 
@@ -38,14 +44,19 @@ impl PollingCapture {
     /// Begins after a position that was checked.
     pub(super) fn start(source: OceanBaseSource, from: ScnPosition) -> Self {
         let (sender, records) = mpsc::channel(CHANNEL_CAPACITY);
+        let (reporter, detection) = watch::channel(None);
         let running = tokio::spawn(UnknownErrors::inherit(async move {
-            let Err(end) = poll_forever(&source, from, &sender).await;
+            let Err(end) = poll_forever(&source, from, &sender, &reporter).await;
             if let PollAbort::Failed(failure) = end {
                 // A dropped receiver does not need the error.
                 let _ = sender.send(Err(failure)).await;
             }
         }));
-        Self { records, running }
+        Self {
+            records,
+            detection,
+            running,
+        }
     }
 }
 
@@ -68,14 +79,19 @@ impl Capture for PollingCapture {
     async fn acknowledge(&mut self, _: &Position) -> Result<(), Failure> {
         Ok(())
     }
+
+    fn change_detection(&self) -> Option<ChangeDetection> {
+        self.detection.borrow().clone()
+    }
 }
 
 async fn poll_forever(
     source: &OceanBaseSource,
     from: ScnPosition,
     records: &mpsc::Sender<Result<CapturedRecord, Failure>>,
+    detection: &watch::Sender<Option<ChangeDetection>>,
 ) -> Result<Infallible, PollAbort> {
-    let mut rounds = SnapshotPoller::open(source, from.clone(), records).await?;
+    let mut rounds = SnapshotPoller::open(source, from.clone(), records, detection).await?;
     // A new reverse project then knows its lag, and writes need not stay stopped for its first cycle.
     if from.proof.is_none() && from.defined.is_none() {
         RecordEncoder::new(records, from.scn).finish(from).await?;
@@ -89,7 +105,11 @@ async fn poll_forever(
                 if rounds.is_behind() {
                     continue;
                 }
-                (begun.elapsed() * PAUSE_FACTOR).clamp(MIN_PAUSE, MAX_PAUSE)
+                match rounds.is_following_log() {
+                    // Its cost follows the changes, so a longer pause would save the source nothing.
+                    true => LOG_PAUSE,
+                    false => (begun.elapsed() * PAUSE_FACTOR).clamp(MIN_PAUSE, MAX_PAUSE),
+                }
             }
             PollOutcome::Nothing if last.elapsed() > MAX_POSTPONEMENT => {
                 let message = "no polling cycle was finished for ten minutes: tables are redefined all the time, or the server's dictionary \

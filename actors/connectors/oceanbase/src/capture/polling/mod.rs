@@ -1,14 +1,17 @@
 //! OceanBase as a polled source: each polling cycle (a "round" in the code) compares the snapshots at two SCNs. The
 //! design is in `node/docs/design/oceanbase-source.md`.
 
+mod audit;
 mod baselines;
 mod batch;
 mod capture;
 mod continuity;
 mod crossing;
+mod cycle;
 mod decoder;
 mod definition;
 mod emitter;
+mod key_lookup;
 mod operations;
 mod own_writes;
 mod past;
@@ -44,15 +47,16 @@ use oms_mysql::{
 pub(crate) use operations::redefined_by_others;
 pub(crate) use redefinition::{Redefinition, redefinitions_since};
 use selection::SelectionHistory;
+pub(crate) use shape::tablets_by_table;
 pub(crate) use statement::{FULL_SCAN_WITH_HIDDEN_KEY, count_by_scn, quoted};
 pub(crate) use trial::{PollingTrial, RefusedTable};
 
 use crate::{
-    connection, scn,
+    RedoLogAccess, connection, scn,
     snapshot::{OceanBaseReader, SnapshotProvider},
 };
 
-/// Reads from a tenant of OceanBase in MySQL mode, or from seekdb, over SQL alone.
+/// Reads from a tenant of OceanBase in MySQL mode, or from seekdb.
 ///
 /// The log of this source is produced by polling: each of its transactions is one polling cycle, the net difference of
 /// the captured tables between two system change numbers (SCNs). Positions compare by SCN; they also hold a checksum of
@@ -67,6 +71,8 @@ pub struct OceanBaseSource {
     as_of: Option<ScnPosition>,
     own: Option<ProjectId>,
     for_messages: bool,
+    redo_log: RedoLogAccess,
+    audit_pause: Duration,
 }
 
 impl OceanBaseSource {
@@ -79,6 +85,8 @@ impl OceanBaseSource {
             as_of: None,
             own: None,
             for_messages: false,
+            redo_log: RedoLogAccess::Off,
+            audit_pause: audit::FIRST_PAUSE,
         }
     }
 
@@ -113,6 +121,18 @@ impl OceanBaseSource {
     #[must_use]
     pub fn for_messages(self, for_messages: bool) -> Self {
         Self { for_messages, ..self }
+    }
+
+    /// Reads only the keys that the redo log names, where it can. Without this, every cycle scans.
+    #[must_use]
+    pub fn with_redo_log(self, redo_log: RedoLogAccess) -> Self {
+        Self { redo_log, ..self }
+    }
+
+    /// Sets the time before a capture's first audit of the redo log. Ten times as much lies between two passes over all tables.
+    #[must_use]
+    pub fn with_audit_pause(self, audit_pause: Duration) -> Self {
+        Self { audit_pause, ..self }
     }
 
     async fn open(&self) -> Result<(Conn, ServerInfo), Failure> {

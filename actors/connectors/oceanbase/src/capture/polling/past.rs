@@ -6,7 +6,7 @@ use oms_core::TableName;
 
 use super::{
     operations::DdlOperation,
-    shape::{TableStorage, partitions},
+    shape::{TableStorage, partitions, table_id},
 };
 
 /// The rows of a table that a destination retains if it was current at an earlier SCN and has executed the DDL since.
@@ -32,7 +32,7 @@ pub(super) fn retained_rows(
     now: &TableStorage,
     operations: &[DdlOperation],
 ) -> RetainedRows {
-    let Some(number) = number(now) else {
+    let Some(number) = table_id(now) else {
         return RetainedRows::Lost;
     };
     let about = |o: &&DdlOperation| !o.text.is_empty() && (o.table == number || o.names(table));
@@ -41,7 +41,7 @@ pub(super) fn retained_rows(
     if about.iter().any(|o| o.creates_table() && o.table == number) {
         return RetainedRows::Nothing;
     }
-    let Some(then) = then.filter(|then| self::number(then) == Some(number)) else {
+    let Some(then) = then.filter(|then| table_id(then) == Some(number)) else {
         return RetainedRows::Lost;
     };
     if !about.iter().all(|o| o.keeps_rows_alike()) {
@@ -81,11 +81,6 @@ pub(super) fn retained_rows(
 }
 
 /// The number of the table itself.
-fn number(storage: &TableStorage) -> Option<u64> {
-    let numbers = storage.get(&(String::new(), "TABLE".to_owned()))?;
-    numbers.split('/').next()?.parse().ok()
-}
-
 #[cfg(test)]
 mod tests {
     use oms_core::ScnStatement;

@@ -6,19 +6,25 @@ use mysql_async::Value;
 use oms_core::Failure;
 use oms_mysql::connection::{Conn, Side, failure};
 
-use super::statement::{DiffMethod, DiffScope, ProbeFact, ScnInterval};
+use super::{
+    key_lookup::ScopeStorage,
+    statement::{DiffMethod, DiffScope, ProbeFact, ScnInterval},
+};
 
 /// Scopes that one statement probes at most.
 pub(super) const SCOPES_PER_PROBE: usize = 100;
 
 /// A scope, with what the last polling cycle found.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct PolledScope {
     pub(super) scope: DiffScope,
     /// The scope's number of rows, where that is known.
     pub(super) rows: Option<u64>,
     /// The scope had changes. It probably has some again, so a probe would only add to its cost.
     pub(super) is_busy: bool,
+    /// The rows that it has gained since an audit began to count them. `None` at other times.
+    pub(super) growth: Option<i64>,
+    pub(super) storage: ScopeStorage,
 }
 
 impl From<DiffScope> for PolledScope {
@@ -27,11 +33,20 @@ impl From<DiffScope> for PolledScope {
             scope,
             rows: None,
             is_busy: false,
+            growth: None,
+            storage: ScopeStorage::default(),
         }
     }
 }
 
 impl PolledScope {
+    /// Forgets what a cycle has found that is not emitted.
+    pub(super) fn reset(&mut self) {
+        self.rows = None;
+        self.is_busy = false;
+        self.growth = None;
+    }
+
     /// Without a delta scan, only the counts show that a row is gone.
     fn is_counted(&self, counts: bool) -> bool {
         counts || self.scope.diff_method() == DiffMethod::Difference
@@ -59,7 +74,7 @@ pub(super) type IdleScopes = BTreeMap<usize, Option<u64>>;
 /// The values of a probe, by scope and [`ProbeFact`].
 type ProbeResults = BTreeMap<(usize, u8), u64>;
 
-/// Finds the scopes that have the same rows at both SCNs. `counts` is as for [`super::round::compare`].
+/// Finds the scopes that have the same rows at both SCNs. `counts` is as for [`super::round::ScopeDiff`].
 ///
 /// If the server refuses the statement, none is found: the comparison of each scope then names the table that fails.
 pub(super) async fn idle_scopes(

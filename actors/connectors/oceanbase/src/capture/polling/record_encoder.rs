@@ -24,7 +24,8 @@ pub(super) struct ReceiverGone;
 /// Encodes the changes of one polling cycle and sends the records.
 #[derive(Debug)]
 pub(super) struct RecordEncoder<'s> {
-    records: &'s mpsc::Sender<Result<CapturedRecord, Failure>>,
+    /// `None`: the records are discarded.
+    records: Option<&'s mpsc::Sender<Result<CapturedRecord, Failure>>>,
     time_us: i64,
     begun: bool,
     /// Rows that were inserted or updated.
@@ -38,8 +39,17 @@ impl<'s> RecordEncoder<'s> {
     /// For a polling cycle that ends at `scn`.
     pub(super) fn new(records: &'s mpsc::Sender<Result<CapturedRecord, Failure>>, scn: u64) -> Self {
         Self {
-            records,
+            records: Some(records),
             time_us: i64::try_from(scn / 1_000).unwrap_or(i64::MAX),
+            ..Self::discarding()
+        }
+    }
+
+    /// For a comparison of which only the totals are wanted.
+    pub(super) fn discarding() -> Self {
+        Self {
+            records: None,
+            time_us: 0,
             begun: false,
             written: 0,
             changes: 0,
@@ -108,7 +118,14 @@ impl<'s> RecordEncoder<'s> {
             position,
             payload,
         };
-        self.records.send(Ok(record)).await.map_err(|_| ReceiverGone)
+        self.deliver(record).await
+    }
+
+    async fn deliver(&self, record: CapturedRecord) -> Result<(), ReceiverGone> {
+        match self.records {
+            Some(records) => records.send(Ok(record)).await.map_err(|_| ReceiverGone),
+            None => Ok(()),
+        }
     }
 
     /// Aborts the cycle.
@@ -132,7 +149,7 @@ impl<'s> RecordEncoder<'s> {
             position: Some(Position::from(position)),
             payload: definition.encode(),
         };
-        self.records.send(Ok(record)).await.map_err(|_| ReceiverGone)
+        self.deliver(record).await
     }
 
     /// Ends the cycle; one without changes only moves the position.

@@ -6,33 +6,37 @@ use std::{
 };
 
 use oms_core::{
-    CapturedRecord, CapturedTables, ContinuityProof, Failure, ProjectId, ScnPosition, ScnProof, ScnStatement,
-    TableName, TableSchema, UNSEEN_WRITES, codes,
+    CapturedRecord, CapturedTables, ChangeDetection, ContinuityProof, Failure, ProjectId, ScnPosition,
+    ScnProof, ScnStatement, TableName, TableSchema, UNSEEN_WRITES, codes,
 };
 use oms_mysql::{
     catalog::Catalog,
     connection::{Conn, Flavor, ServerInfo, Side, failure, is_refusal},
-    snapshot::{MysqlSnapshotReader, connect_for_images},
 };
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 
 use super::{
-    OceanBaseSource, continuity,
+    OceanBaseSource,
+    audit::LogAudit,
+    continuity,
     crossing::DdlCrossing,
+    cycle::PollingCycle,
     definition::DdlPayload,
+    key_lookup::ScopeStorage,
     operations::{self, DdlOperation, DdlWatermark},
     own_writes::ReplicatedWrites,
     past::{RetainedRows, retained_rows},
-    probe::{self, PolledScope},
+    probe::PolledScope,
     record_encoder::RecordEncoder,
     rewind::rewound,
-    round::{PollAbort, PollConnections, compare},
+    round::{PollAbort, PollConnections},
     scn,
     selection::{self, SelectionHistory},
     shape::{self, CapturedLayout, DictionaryColumns},
     shared_cycles::SharedCycles,
     statement::{DiffMethod, DiffScope, ScnInterval, delta_probe, scopes, scopes_after_ddl},
 };
+use crate::capture::redo::TenantLog;
 
 /// With a delta scan rows are counted in the second polling cycle and then once in so many: on a table that was written
 /// to, counting costs more than the rest. Not in the first, which is the one that others wait for.
@@ -68,6 +72,10 @@ pub(super) struct SnapshotPoller<'s> {
     seen: u64,
     /// The table layout that was last read, with its watermark.
     looked: Option<(DdlWatermark, CapturedLayout)>,
+    log: TenantLog,
+    audit: LogAudit,
+    /// How the last cycle found its rows.
+    detection: &'s watch::Sender<Option<ChangeDetection>>,
 }
 
 /// Whether a polling cycle was completed.
@@ -84,6 +92,7 @@ impl<'s> SnapshotPoller<'s> {
         source: &'s OceanBaseSource,
         from: ScnPosition,
         records: &'s RecordSender,
+        detection: &'s watch::Sender<Option<ChangeDetection>>,
     ) -> Result<Self, Failure> {
         let OceanBaseSource {
             endpoint,
@@ -93,22 +102,18 @@ impl<'s> SnapshotPoller<'s> {
         } = source;
         let own = source.own.as_ref();
 
-        let mut connections = PollConnections {
-            rows: connect_for_images(endpoint, Side::Source).await?,
-            earlier: connect_for_images(endpoint, Side::Source).await?,
-            other: connect_for_images(endpoint, Side::Source).await?,
-            keys: match own {
-                Some(_) => Some(MysqlSnapshotReader::open(endpoint.clone(), Side::Source, None).await?),
-                None => None,
-            },
-        };
+        let mut connections = PollConnections::open(endpoint, own.is_some()).await?;
         let info = ServerInfo::probe(&mut connections.other, Side::Source).await?;
         let shape = shape::read(&mut connections.other, tables).await?;
         let added = history
             .resume(&mut connections.other, tables, &shape, &from)
             .await?;
         let reading = detect_diff_method(&mut connections.other, shape.names().next()).await?;
+        let log = TenantLog::of(endpoint, &info, &source.redo_log);
         let mut rounds = Self {
+            audit: LogAudit::new(endpoint.clone(), log.clone(), source.audit_pause, from.scn),
+            log,
+            detection,
             tables,
             history,
             added,
@@ -170,7 +175,7 @@ impl<'s> SnapshotPoller<'s> {
         let mut all = Vec::new();
         for schema in schemas {
             for scope in scopes(schema, &shape.partitions(&schema.name), self.reading)? {
-                all.push(self.polled(scope));
+                all.push(self.polled(scope, &shape));
             }
         }
         self.known = Some((shape, all));
@@ -179,17 +184,29 @@ impl<'s> SnapshotPoller<'s> {
     }
 
     /// The scope as the project's destination needs it.
-    fn polled(&self, scope: DiffScope) -> PolledScope {
-        match self.for_messages {
-            true => scope.for_messages().into(),
-            false => scope.into(),
+    fn polled(&self, scope: DiffScope, layout: &CapturedLayout) -> PolledScope {
+        let storage = ScopeStorage::of(&scope, layout.storage(&scope.table.name));
+        let scope = if self.for_messages {
+            scope.for_messages()
+        } else {
+            scope
+        };
+        PolledScope {
+            storage,
+            ..scope.into()
         }
+    }
+
+    /// Whether the last cycle had changes, and read only their keys. The next one is then cheap, and probably needed.
+    pub(super) fn is_following_log(&self) -> bool {
+        let mut scopes = self.known.iter().flat_map(|(_, scopes)| scopes);
+        *self.detection.borrow() == Some(ChangeDetection::RedoLog) && scopes.any(|polled| polled.is_busy)
     }
 
     /// Gives what lies between the last position and now.
     ///
     /// # Errors
-    /// `OMS-SRC-0019` where DDL is not replicated and there was one; those of [`compare`].
+    /// `OMS-SRC-0019` where DDL is not replicated and there was one; those of [`PollingCycle::emit`].
     pub(super) async fn next(&mut self) -> Result<PollOutcome, PollAbort> {
         let conn = &mut self.connections.other;
         let present = scn::current(conn).await?;
@@ -288,8 +305,8 @@ impl<'s> SnapshotPoller<'s> {
             .is_some_and(|shared| !shared.accepts(to, has_changes));
         if lacks_end || self.tables.has_ddl() && self.was_redefined(&known, failed.as_ref()).await? {
             record_encoder.abort_cycle().await?;
-            let fresh = compared.into_iter().map(|polled| PolledScope::from(polled.scope));
-            self.known = Some((known, fresh.collect()));
+            compared.iter_mut().for_each(PolledScope::reset);
+            self.known = Some((known, compared));
             return Ok(PollOutcome::Nothing);
         }
         if let Some(failure) = &failed
@@ -301,7 +318,7 @@ impl<'s> SnapshotPoller<'s> {
             self.reading = DiffMethod::Difference;
             for polled in &mut compared {
                 polled.scope.read_by(self.reading);
-                polled.rows = None;
+                polled.reset();
             }
             self.known = Some((known, compared));
             return Ok(PollOutcome::Nothing);
@@ -317,6 +334,7 @@ impl<'s> SnapshotPoller<'s> {
         let rows = compared.iter().map(|polled| polled.rows).sum();
         let proof = self.next_proof(&record_encoder, &known, to).await?;
         self.from.proof = ContinuityProof(Some(ScnProof { rows, ..proof }));
+        self.audit.advance(&mut compared, to);
         self.known = Some((known, compared));
         self.finish(record_encoder, to).await?;
         self.rounds += 1;
@@ -349,6 +367,13 @@ impl<'s> SnapshotPoller<'s> {
                 ScnProof { as_of: to, ..proof }
             }
             Some(proof) if to.saturating_sub(proof.as_of) < continuity::PROOF_RENEWAL_NS => proof,
+            // Finding the newest row would scan. The number of rows remains as the proof.
+            _ if self.log.is_trusted() => ScnProof {
+                rows: None,
+                written: 0,
+                since,
+                as_of: to,
+            },
             _ => {
                 let names: Vec<TableName> = shape.names().cloned().collect();
                 continuity::newest_row(&mut self.connections.other, &names, to).await?
@@ -373,48 +398,19 @@ impl<'s> SnapshotPoller<'s> {
                 .emit_notes(&mut self.connections.other, between, record_encoder)
                 .await?;
         }
-        // The groups are fixed, so that the server keeps the plans of those in which nothing changes.
-        for group in all.chunks_mut(probe::SCOPES_PER_PROBE) {
-            let probed: Vec<(usize, &PolledScope)> = group
-                .iter()
-                .enumerate()
-                .filter(|(_, polled)| self.is_probed(polled, &echoes))
-                .filter(|(_, polled)| crossing.readable_from(&polled.scope.table.name).is_none())
-                .collect();
-            let idle = probe::idle_scopes(&mut self.connections.other, &probed, between, counts).await?;
-            for (number, polled) in group.iter_mut().enumerate() {
-                if let Some(rows) = idle.get(&number) {
-                    polled.rows = *rows;
-                } else if !self.added.contains(&polled.scope.table.name) {
-                    let changes = record_encoder.changes;
-                    polled.scope.leave_out(echoes.commits());
-                    let name = &polled.scope.table.name;
-                    polled.rows = compare(
-                        &mut self.connections,
-                        &polled.scope,
-                        crossing.interval(name, between),
-                        crossing.readable_from(name),
-                        polled.rows,
-                        counts,
-                        &echoes,
-                        record_encoder,
-                    )
-                    .await?;
-                    polled.is_busy = record_encoder.changes > changes;
-                }
-            }
-        }
-        Ok(())
-    }
 
-    /// Whether a probe may spare a scope its comparison. Not where the other direction wrote: a row that it inserted and
-    /// somebody deleted is at neither SCN, and needs a delete.
-    fn is_probed(&self, polled: &PolledScope, echoes: &ReplicatedWrites) -> bool {
-        let name = &polled.scope.table.name;
-        !polled.is_busy
-            && polled.scope.can_be_probed()
-            && echoes.for_table(name).is_none()
-            && !self.added.contains(name)
+        let cycle = PollingCycle {
+            connections: &mut self.connections,
+            log: &self.log,
+            between,
+            crossing,
+            echoes: &echoes,
+            added: &self.added,
+            counts,
+        };
+        let detection = Box::pin(cycle.emit(all, record_encoder)).await?;
+        self.detection.send_replace(Some(detection));
+        Ok(())
     }
 
     async fn finish(&mut self, record_encoder: RecordEncoder<'_>, to: u64) -> Result<(), PollAbort> {
@@ -572,7 +568,7 @@ impl<'s> SnapshotPoller<'s> {
         for schema in tables {
             let past = pasts.get(&schema.name).unwrap_or(&RetainedRows::Lost);
             for scope in scopes_after_ddl(schema, &now.partitions(&schema.name), past)? {
-                compared.push(self.polled(scope));
+                compared.push(self.polled(scope, &now));
             }
         }
         let between = ScnInterval {
@@ -592,6 +588,7 @@ impl<'s> SnapshotPoller<'s> {
         }
         // The proof's rows may be gone with their table.
         self.from.proof = ContinuityProof::default();
+        self.audit.restart(to);
         if schemas == tables {
             self.adopt(&now);
             self.set_layout(now, schemas)?;

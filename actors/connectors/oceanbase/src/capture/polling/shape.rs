@@ -7,6 +7,7 @@ use oms_mysql::{
     catalog::SYSTEM_DATABASES,
     connection::{Conn, Side, catalog_failure},
 };
+use oms_redo::TabletId;
 
 use super::{scn, selection};
 
@@ -270,6 +271,33 @@ pub(super) fn partitions(storage: &TableStorage) -> Vec<String> {
     }
 }
 
+/// The id of a table.
+pub(super) fn table_id(storage: &TableStorage) -> Option<u64> {
+    let numbers = storage.get(&(String::new(), "TABLE".to_owned()))?;
+    numbers.split('/').next()?.parse().ok()
+}
+
+/// The tablets of a table, or of one of its smallest partitions.
+pub(super) fn tablets(storage: &TableStorage, partition: Option<&str>) -> Vec<TabletId> {
+    let parts = storage
+        .iter()
+        .filter(|((name, _), _)| partition.is_none_or(|wanted| wanted == name));
+    let ids = parts.filter_map(|(_, numbers)| numbers.split_once('/')?.1.parse().ok());
+    ids.filter(|id| *id != 0).map(TabletId).collect()
+}
+
+/// The tablets of those of these tables that exist.
+pub(crate) async fn tablets_by_table(
+    conn: &mut Conn,
+    names: &[TableName],
+) -> Result<BTreeMap<TableName, Vec<TabletId>>, Failure> {
+    let stored = storage(conn, &CapturedTables::these(names.to_vec()), None).await?;
+    let tablets = stored
+        .into_iter()
+        .map(|(name, storage)| (name, tablets(&storage, None)));
+    Ok(tablets.collect())
+}
+
 fn literal(text: &str) -> String {
     format!("'{}'", text.replace('\\', "\\\\").replace('\'', "''"))
 }
@@ -360,6 +388,22 @@ mod tests {
             ("p0s1", "TABLE SUBPARTITION", "3/4"),
         ];
         assert_eq!(shape(&both, &["a"]).partitions(&name), ["p0s1"]);
+    }
+
+    #[test]
+    fn only_the_smallest_partitions_have_tablets() {
+        let parts = [
+            ("", "TABLE", "5/0"),
+            ("p0", "TABLE PARTITION", "6/0"),
+            ("p0s0", "TABLE SUBPARTITION", "7/201"),
+            ("p0s1", "TABLE SUBPARTITION", "8/202"),
+        ];
+        let layout = shape(&parts, &["a"]);
+        let storage = layout.storage(&TableName::new("d", "t")).unwrap();
+
+        assert_eq!(table_id(storage), Some(5));
+        assert_eq!(tablets(storage, None), [TabletId(201), TabletId(202)]);
+        assert_eq!(tablets(storage, Some("p0s1")), [TabletId(202)]);
     }
 
     #[test]

@@ -71,6 +71,10 @@ pub(super) struct DiffScope {
     pub(super) table: Arc<TableSchema>,
     /// Empty: the whole table.
     partition: String,
+    /// The name of that partition.
+    pub(super) partition_name: Option<String>,
+    /// The condition for the only rows that are read, at both SCNs. `None`: all are.
+    keys: Option<Arc<str>>,
     pub(super) identity: RowIdentity,
     /// Whether a row that stays changes a value of another unique key; none: it has no such keys.
     moves: Option<String>,
@@ -79,7 +83,7 @@ pub(super) struct DiffScope {
     reading: DiffMethod,
     earlier: BaselineRows,
     /// Numbers of commits whose rows are left out, as a list of SQL; empty: none.
-    left_out: String,
+    left_out: Arc<str>,
 }
 
 /// The features of a scope that decide which SQL its queries use.
@@ -141,18 +145,21 @@ fn scopes_by(
     let scope = DiffScope {
         table: table.clone(),
         partition: String::new(),
+        partition_name: None,
+        keys: None,
         identity: RowIdentity::new(table, key)?,
         moves: changes_a_key(table, table.keys.iter().filter(|other| Some(*other) != key)),
         apart: table.columns.iter().any(may_be_out_of_row),
         reading,
         earlier: BaselineRows::All,
-        left_out: String::new(),
+        left_out: Arc::default(),
     };
     if key.is_some() || partitions.is_empty() {
         return Ok(vec![scope]);
     }
     let of = |name: &String| DiffScope {
         partition: format!(" PARTITION ({})", quoted(name)),
+        partition_name: Some(name.clone()),
         ..scope.clone()
     };
     Ok(partitions.iter().map(of).collect())
@@ -292,13 +299,13 @@ impl DiffScope {
     }
 
     /// Leaves out rows whose last change was made by one of these commits, from now on.
-    pub(super) fn leave_out(&mut self, commits: &str) {
-        commits.clone_into(&mut self.left_out);
+    pub(super) fn leave_out(&mut self, commits: &Arc<str>) {
+        self.left_out = commits.clone();
     }
 
     /// The condition that selects the wanted rows `n`, to append to another.
     fn foreign_write_filter(&self) -> String {
-        match self.left_out.as_str() {
+        match &*self.left_out {
             "" => String::new(),
             commits => format!(" AND n.ora_rowscn NOT IN ({commits})"),
         }
@@ -311,16 +318,26 @@ impl DiffScope {
         }
         Some(format!(
             "SELECT {}COUNT(*) FROM {} LEFT JOIN {} ON {} WHERE {}",
-            if self.identity.is_hidden() {
-                FULL_SCAN_WITH_HIDDEN_KEY
-            } else {
-                FULL_SCAN_HINT
-            },
+            self.table_hint(),
             self.filtered(b.to, &format!("n.ora_rowscn IN ({})", self.left_out)),
             self.before(b.from),
             self.identity.equality("n", "o"),
             self.identity.absence("o")
         ))
+    }
+
+    /// The part of the scope whose rows meet a condition on their row key, with unqualified columns.
+    pub(super) fn restricted_to(&self, keys: &str) -> Self {
+        Self {
+            keys: Some(keys.into()),
+            reading: DiffMethod::Difference,
+            ..self.clone()
+        }
+    }
+
+    /// Whether only some keys are read.
+    pub(super) fn is_restricted(&self) -> bool {
+        self.keys.is_some()
     }
 
     /// Finds changed rows in this way from now on.
@@ -331,8 +348,15 @@ impl DiffScope {
     fn hint(&self) -> &'static str {
         match self.reading {
             DiffMethod::Delta => WHOLE_BY_DELTA,
-            DiffMethod::Difference if self.identity.is_hidden() => FULL_SCAN_WITH_HIDDEN_KEY,
-            DiffMethod::Difference => FULL_SCAN_HINT,
+            DiffMethod::Difference => self.table_hint(),
+        }
+    }
+
+    /// The hint of a query that is no delta scan. The log may name the hidden key of a table that has another one.
+    fn table_hint(&self) -> &'static str {
+        match self.identity.is_hidden() || self.is_restricted() {
+            true => FULL_SCAN_WITH_HIDDEN_KEY,
+            false => FULL_SCAN_HINT,
         }
     }
 
@@ -346,17 +370,24 @@ impl DiffScope {
 
     /// The rows `n` at an SCN that meet a condition on their `ora_rowscn`, as a derived table.
     fn filtered(&self, scn: u64, condition: &str) -> String {
+        match &self.keys {
+            Some(keys) => self.derived(scn, "n", &format!("({keys}) AND {condition}")),
+            None => self.derived(scn, "n", condition),
+        }
+    }
+
+    fn derived(&self, scn: u64, alias: &str, condition: &str) -> String {
         let named = self.table.columns.iter().map(|column| column.name.as_str());
         let hidden = self.identity.is_hidden().then_some(HIDDEN_KEY);
         let columns: Vec<String> = named
             .chain(hidden)
-            .map(|name| format!("n.{}", quoted(name)))
+            .map(|name| format!("{alias}.{}", quoted(name)))
             .collect();
 
         format!(
-            "(SELECT /*+ FULL(n) */ {} FROM {} WHERE {condition}) n",
+            "(SELECT /*+ FULL({alias}) */ {} FROM {} WHERE {condition}) {alias}",
             columns.join(", "),
-            self.at(scn, "n")
+            self.stored(scn, alias)
         )
     }
 
@@ -401,7 +432,16 @@ impl DiffScope {
         }
     }
 
+    /// The scope's rows at an SCN.
     fn at(&self, scn: u64, alias: &str) -> String {
+        match &self.keys {
+            Some(keys) => self.derived(scn, alias, keys),
+            None => self.stored(scn, alias),
+        }
+    }
+
+    /// The whole table or partition at an SCN.
+    fn stored(&self, scn: u64, alias: &str) -> String {
         format!(
             "{}{} AS OF SNAPSHOT {scn} {alias}",
             self.table.name, self.partition
@@ -507,12 +547,7 @@ impl DiffScope {
     }
 
     fn count(&self, rows: &str) -> String {
-        let hint = if self.identity.is_hidden() {
-            FULL_SCAN_WITH_HIDDEN_KEY
-        } else {
-            FULL_SCAN_HINT
-        };
-        format!("SELECT {hint}COUNT(*) FROM {rows}")
+        format!("SELECT {}COUNT(*) FROM {rows}", self.table_hint())
     }
 
     /// How many rows of the beginning are looked at; `None`: there is none.

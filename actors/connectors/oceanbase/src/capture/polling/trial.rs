@@ -106,7 +106,7 @@ async fn try_scope(conn: &mut Conn, scope: &mut DiffScope, scn: u64) -> Result<(
     scn::check_retained(conn, &scope.table.name, scn).await?;
 
     // As in reverse replication, whose queries have the others' clauses and more.
-    scope.leave_out(&scn.to_string());
+    scope.leave_out(&scn.to_string().into());
     let interval = ScnInterval { from: scn, to: scn };
     let queries = [
         Some(scope.changed_rows(interval)),

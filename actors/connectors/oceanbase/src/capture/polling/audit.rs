@@ -1,0 +1,147 @@
+//! Keeps checking a trusted redo log: scans one scope at a time beside the polling cycles, and compares.
+//!
+//! An audit compares the changes of its last seconds. Its count of rows also shows every insert or delete that was missed since the
+//! scope was last counted.
+
+use std::time::Duration;
+
+use oms_core::UnknownErrors;
+use oms_mysql::connection::Endpoint;
+use tokio::{task::JoinSet, time::Instant};
+
+use super::{
+    cycle::logged_images,
+    own_writes::ReplicatedWrites,
+    probe::PolledScope,
+    round::{PollAbort, PollConnections, ScopeDiff},
+    statement::{DiffMethod, ScnInterval},
+};
+use crate::capture::redo::TenantLog;
+
+/// The changes that an audit compares, in nanoseconds.
+const AUDITED_NS: u64 = 10_000_000_000;
+/// A pause takes so many times as long as the audit before it: audits take 1 % of one connection's time.
+const PAUSE_FACTOR: u32 = 100;
+/// The pause before the first audit. Readers that live for one cycle, as in a write stop, start none.
+pub(super) const FIRST_PAUSE: Duration = Duration::from_secs(60);
+/// The pause after the last scope, in first pauses.
+const PAUSES_PER_PASS: u32 = 10;
+
+/// The audits of one poller.
+pub(super) struct LogAudit {
+    endpoint: Endpoint,
+    log: TenantLog,
+    first_pause: Duration,
+    due: Instant,
+    /// The place of the scope that is audited now or next.
+    place: usize,
+    /// The SCN since which the scopes have their storage.
+    since: u64,
+    /// At most one audit. It gives the scope's number of rows if it succeeds, and its duration.
+    running: JoinSet<(Option<u64>, Duration)>,
+}
+
+impl LogAudit {
+    pub(super) fn new(endpoint: Endpoint, log: TenantLog, first_pause: Duration, since: u64) -> Self {
+        Self {
+            endpoint,
+            log,
+            first_pause,
+            due: Instant::now() + first_pause,
+            place: 0,
+            since,
+            running: JoinSet::new(),
+        }
+    }
+
+    /// Ends a running audit, because the scopes are others from this SCN on.
+    pub(super) fn restart(&mut self, since: u64) {
+        self.running = JoinSet::new();
+        self.since = since;
+    }
+
+    /// Takes the result of a finished audit, and starts the next if it is due. The scopes are emitted up to `scn`. Never waits.
+    pub(super) fn advance(&mut self, scopes: &mut [PolledScope], scn: u64) {
+        if let Some(ended) = self.running.try_join_next() {
+            let (counted, took) = ended.unwrap_or_default();
+            if let Some(polled) = scopes.get_mut(self.place) {
+                let rows = counted.zip(polled.growth.take());
+                polled.rows = polled
+                    .rows
+                    .or(rows.and_then(|(rows, growth)| rows.checked_add_signed(growth)));
+            }
+
+            self.place += 1;
+            self.due = Instant::now() + took * PAUSE_FACTOR;
+        }
+        if self.place >= scopes.len() {
+            self.place = 0;
+            self.due = self.due.max(Instant::now() + self.first_pause * PAUSES_PER_PASS);
+        }
+
+        if self.running.is_empty()
+            && Instant::now() >= self.due
+            && self.log.is_trusted()
+            && let Some(polled) = scopes.get_mut(self.place)
+        {
+            polled.growth = Some(0);
+            let from = scn.saturating_sub(AUDITED_NS).max(self.since);
+            self.start(polled.clone(), ScnInterval { from, to: scn });
+        }
+    }
+
+    fn start(&mut self, polled: PolledScope, between: ScnInterval) {
+        let endpoint = self.endpoint.clone();
+        let log = self.log.clone();
+
+        self.running.spawn(UnknownErrors::inherit(async move {
+            let began = Instant::now();
+            let audited = Box::pin(audit(&endpoint, &log, polled, between)).await;
+            // The cycles report what is wrong with a table or the server.
+            if let Err(PollAbort::Failed(failure)) = &audited {
+                tracing::debug!(code = %failure.code(), "an audit of the redo log has failed");
+            }
+            (audited.ok().flatten(), began.elapsed())
+        }));
+    }
+}
+
+/// Scans a scope, and ends the trust in a log that has missed a change. Returns the number of rows at the end.
+async fn audit(
+    endpoint: &Endpoint,
+    log: &TenantLog,
+    mut polled: PolledScope,
+    between: ScnInterval,
+) -> Result<Option<u64>, PollAbort> {
+    polled.scope.leave_out(&"".into());
+    polled.scope.read_by(DiffMethod::Difference);
+    let mut connections = PollConnections::open(endpoint, false).await?;
+
+    // The keys come first, because they are forgotten while a large table is scanned.
+    let logged = match log
+        .changes(polled.storage.tablets.clone(), between.from, between.to)
+        .await
+    {
+        Ok(changes) => logged_images(&mut connections, &mut polled, &changes, between).await?,
+        Err(reason) => Err(reason),
+    };
+    let no_echoes = ReplicatedWrites::default();
+    let scanned = ScopeDiff::new(&polled.scope, between, &no_echoes)
+        .totals(&mut connections)
+        .await?;
+
+    let lacks_changes = logged.is_ok_and(|images| images < scanned.images);
+    let lacks_rows = polled.rows.is_some() && polled.rows != scanned.rows;
+    if lacks_changes || lacks_rows {
+        // A dropped partition takes its rows from the past, too.
+        if !polled
+            .storage
+            .is_current(&mut connections.other, &polled.scope)
+            .await?
+        {
+            return Ok(None);
+        }
+        log.distrust(&polled.scope.table.name);
+    }
+    Ok(scanned.rows)
+}

@@ -1,0 +1,291 @@
+//! Turns the keys that the redo log names into the parts of a scope that a cycle reads.
+//!
+//! A key that is decoded wrongly would find no row, and its change would be lost. So the rows that the log says exist are
+//! counted first, and the scope is scanned if one is missing.
+
+use std::collections::BTreeMap;
+
+use oms_core::{CapturedTables, CivilDate, CivilDateTime, Column, Duration, Failure, Row, RowBuilder, Value};
+use oms_mysql::{
+    connection::{Conn, Flavor, Side, failure, is_refusal},
+    snapshot::key_conditions,
+};
+use oms_redo::{KeyValue, RowOperation, TabletId};
+
+use super::{
+    own_writes::canonical,
+    round::count,
+    shape::{self, TableStorage},
+    statement::{DiffScope, ScnInterval},
+};
+use crate::{
+    capture::redo::{LoggedChanges, LoggedKey, ScanReason},
+    row_identity::hidden_key_column,
+};
+
+/// Where a scope's rows are stored.
+#[derive(Clone, Debug, Default)]
+pub(super) struct ScopeStorage {
+    table_id: u64,
+    /// None: the log cannot tell whether the scope has changed.
+    pub(super) tablets: Vec<TabletId>,
+    /// The columns by which the rows are stored, once they are needed. A heap table's are not those of its primary key.
+    row_key: Option<Vec<Column>>,
+}
+
+/// How a cycle finds the changes of a scope.
+#[derive(Debug)]
+pub(super) enum ScopePlan {
+    /// The log names no key.
+    Idle,
+    /// These parts have all changes.
+    Keys(Vec<DiffScope>),
+    Scan(ScanReason),
+}
+
+/// What the log's changes of one key say about its row.
+#[derive(Debug)]
+struct KeyHistory {
+    key: Row,
+    /// Inserts less deletes.
+    balance: i64,
+    is_only_updated: bool,
+}
+
+impl ScopeStorage {
+    pub(super) fn of(scope: &DiffScope, storage: Option<&TableStorage>) -> Self {
+        let Some((storage, table_id)) =
+            storage.and_then(|storage| Some((storage, shape::table_id(storage)?)))
+        else {
+            return Self::default();
+        };
+        Self {
+            table_id,
+            tablets: shape::tablets(storage, scope.partition_name.as_deref()),
+            row_key: None,
+        }
+    }
+
+    /// Whether the scope is still stored like this.
+    pub(super) async fn is_current(&self, conn: &mut Conn, scope: &DiffScope) -> Result<bool, Failure> {
+        let name = &scope.table.name;
+        let stored = shape::storage(conn, &CapturedTables::these(vec![name.clone()]), None).await?;
+        Ok(Self::of(scope, stored.get(name)).tablets == self.tablets)
+    }
+
+    /// Plans the scope's part of a cycle. Its storage must be the same at both SCNs.
+    ///
+    /// # Errors
+    /// Transient ones. If the server refuses a lookup, the plan is a scan, which names the cause if it is refused too.
+    pub(super) async fn plan(
+        &mut self,
+        conn: &mut Conn,
+        scope: &DiffScope,
+        changes: &LoggedChanges,
+        between: ScnInterval,
+    ) -> Result<ScopePlan, Failure> {
+        let not_found = || ScopePlan::Scan(ScanReason::KeysNotFound(scope.table.name.clone()));
+        if self.tablets.is_empty() {
+            return Ok(not_found());
+        }
+
+        let mut keys = Vec::new();
+        for tablet_changes in self.tablets.iter().filter_map(|tablet| changes.get(tablet)) {
+            match tablet_changes {
+                Ok(logged) => keys.extend(logged),
+                Err(reason) => return Ok(ScopePlan::Scan(reason.clone())),
+            }
+        }
+        if keys.is_empty() {
+            return Ok(ScopePlan::Idle);
+        }
+
+        if self.row_key.is_none() {
+            self.row_key = read_row_key(conn, scope, self.table_id).await?;
+        }
+        let Some(columns) = &self.row_key else {
+            return Ok(not_found());
+        };
+        let Some(histories) = histories(columns, &keys) else {
+            return Ok(not_found());
+        };
+
+        match find_rows(conn, scope, columns, &histories, between).await {
+            Ok(Some(parts)) => Ok(ScopePlan::Keys(parts)),
+            Ok(None) => Ok(not_found()),
+            Err(failure) if failure.is_transient() => Err(failure),
+            Err(failure) => {
+                // The server's text may quote a key.
+                tracing::debug!(table = %scope.table.name, code = %failure.code(), "a lookup by the log's keys is refused");
+                Ok(not_found())
+            }
+        }
+    }
+}
+
+/// `None`: the dictionary is refused, or names a column that the scope lacks.
+async fn read_row_key(
+    conn: &mut Conn,
+    scope: &DiffScope,
+    table_id: u64,
+) -> Result<Option<Vec<Column>>, Failure> {
+    let query = format!(
+        "SELECT column_name FROM oceanbase.__all_column WHERE table_id = {table_id} AND rowkey_position > 0 ORDER BY rowkey_position"
+    );
+    let names: Vec<String> = match conn.query(query).await {
+        Ok(names) => names,
+        Err(error) if is_refusal(&error) => return Ok(None),
+        Err(error) => return Err(failure(error, Side::Source).context(&scope.table.name)),
+    };
+
+    let hidden = hidden_key_column();
+    let columns = names.iter().map(|name| {
+        let mut known = scope.table.columns.iter().chain([&hidden]);
+        known.find(|column| column.name == *name).cloned()
+    });
+    Ok(columns.collect())
+}
+
+/// The history of each key. `None` if one does not fit the columns.
+fn histories(columns: &[Column], keys: &[&LoggedKey]) -> Option<Vec<KeyHistory>> {
+    let mut found: BTreeMap<Vec<u8>, KeyHistory> = BTreeMap::new();
+    for logged in keys {
+        if logged.key.len() != columns.len() {
+            return None;
+        }
+        let values = columns
+            .iter()
+            .zip(&*logged.key)
+            .map(|(column, value)| value_of(column, value));
+        let values: Vec<Value<'_>> = values.collect::<Option<_>>()?;
+
+        let history = found
+            .entry(canonical(values.iter().copied()))
+            .or_insert(KeyHistory {
+                key: RowBuilder::build(values.into_iter()).ok()?,
+                balance: 0,
+                is_only_updated: true,
+            });
+        match logged.operation {
+            RowOperation::Insert => history.balance += 1,
+            RowOperation::Delete => history.balance -= 1,
+            RowOperation::Update => continue,
+        }
+        history.is_only_updated = false;
+    }
+    Some(found.into_values().collect())
+}
+
+fn value_of<'v>(column: &Column, value: &'v KeyValue) -> Option<Value<'v>> {
+    Some(match *value {
+        KeyValue::Null => return None,
+        KeyValue::Signed(number) => Value::Int(number),
+        KeyValue::Unsigned(number) => Value::UInt(number),
+        KeyValue::Float(number) => Value::Float(number),
+        KeyValue::Double(number) => Value::Double(number),
+        KeyValue::Decimal(ref digits) => Value::Decimal(digits),
+        KeyValue::Date { year, month, day } => Value::Date(CivilDate { year, month, day }),
+        KeyValue::DateTime {
+            year,
+            month,
+            day,
+            hour,
+            minute,
+            second,
+            microsecond,
+        } => Value::DateTime(CivilDateTime {
+            date: CivilDate { year, month, day },
+            hour,
+            minute,
+            second,
+            micros: microsecond,
+        }),
+        KeyValue::Timestamp { micros } => Value::Timestamp(micros),
+        KeyValue::ZeroTimestamp => Value::Timestamp(0),
+        KeyValue::Time { micros } => Value::Time(Duration(micros)),
+        KeyValue::Year(year) => Value::Year(year),
+        KeyValue::Bytes(ref bytes) if column.ty.charset().is_some() => Value::Text(bytes),
+        KeyValue::Bytes(ref bytes) => Value::Bytes(bytes),
+        KeyValue::Bit(bits) => Value::Bit(bits),
+        KeyValue::Enum(number) => Value::Enum(number.try_into().ok()?),
+        KeyValue::Set(bits) => Value::Set(bits),
+    })
+}
+
+/// The parts that read these keys. `None` if a row is missing that must be there at one of the SCNs.
+async fn find_rows(
+    conn: &mut Conn,
+    scope: &DiffScope,
+    columns: &[Column],
+    histories: &[KeyHistory],
+    between: ScnInterval,
+) -> Result<Option<Vec<DiffScope>>, Failure> {
+    let columns: Vec<&Column> = columns.iter().collect();
+    let parts_for = |is_wanted: fn(&KeyHistory) -> bool| {
+        let wanted = histories.iter().filter(|history| is_wanted(history));
+        let keys: Vec<Row> = wanted.map(|history| history.key.clone()).collect();
+        let conditions = key_conditions(&columns, &keys, Flavor::OceanBase)?;
+
+        let parts: Vec<DiffScope> = conditions.iter().map(|keys| scope.restricted_to(keys)).collect();
+        Ok::<_, Failure>((parts, keys.len() as u64))
+    };
+
+    let at_end = parts_for(|history| history.balance > 0 || history.is_only_updated)?;
+    let at_start = parts_for(|history| history.balance < 0)?;
+    for ((parts, expected), scn) in [(at_end, between.to), (at_start, between.from)] {
+        let mut found = 0;
+        for part in &parts {
+            found += count(conn, part, part.count_after(scn), scn).await?;
+        }
+        // A hidden key may have a row in each partition.
+        if found < expected {
+            return Ok(None);
+        }
+    }
+
+    Ok(Some(parts_for(|_| true)?.0))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn logged(operation: RowOperation, key: KeyValue) -> LoggedKey {
+        LoggedKey {
+            scn: 1,
+            operation,
+            key: [key].into(),
+        }
+    }
+
+    #[test]
+    fn the_changes_of_a_key_say_where_its_row_must_be() {
+        use RowOperation::{Delete, Insert, Update};
+        let changes = [
+            (Insert, 1),
+            (Update, 1),
+            (Update, 2),
+            (Update, 3),
+            (Delete, 3),
+            (Delete, 4),
+            (Insert, 4),
+        ];
+        let keys = changes.map(|(operation, id)| logged(operation, KeyValue::Unsigned(id)));
+
+        let found = histories(&[hidden_key_column()], &keys.each_ref()).unwrap();
+        let found: Vec<_> = found
+            .iter()
+            .map(|key| (key.balance, key.is_only_updated))
+            .collect();
+        assert_eq!(found, [(1, false), (0, true), (-1, false), (0, false)]);
+    }
+
+    #[test]
+    fn a_key_that_does_not_fit_the_columns_is_refused() {
+        let null = logged(RowOperation::Insert, KeyValue::Null);
+        assert!(histories(&[hidden_key_column()], &[&null]).is_none());
+
+        let short = logged(RowOperation::Insert, KeyValue::Signed(1));
+        assert!(histories(&[hidden_key_column(), hidden_key_column()], &[&short]).is_none());
+    }
+}

@@ -9,6 +9,7 @@ mod definer;
 mod direct_load;
 #[path = "../../mysql/tests/sink_bed/joins.rs"]
 mod joins;
+mod logged_keys;
 mod memstore;
 mod moments;
 mod other_writers;

@@ -2,7 +2,10 @@
 
 use std::sync::Arc;
 
-use oms_core::{ChunkRange, Failure, KeyOrder, LogEvent, LoggedDdl, Position, Source as _, TableMap, codes};
+use oms_core::{
+    ChangeDetection, ChunkRange, Failure, KeyOrder, LogEvent, LoggedDdl, Position, ScanCause, Source as _,
+    TableMap, codes,
+};
 use oms_oceanbase::OceanBaseSource;
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 use tokio_util::sync::CancellationToken;
@@ -30,6 +33,8 @@ pub(crate) struct Follower {
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct FollowerCounts {
     pub(crate) rounds: u64,
+    /// The cycles that have read only the keys in the redo log.
+    pub(crate) logged_rounds: u64,
     pub(crate) changes: u64,
     pub(crate) imports: u64,
     pub(crate) restarts: u64,
@@ -209,6 +214,13 @@ impl Follower {
                         DdlHandling::Follow => self.must_equal(to, &replica).await,
                     }
                     self.report.rounds += 1;
+                    match capture.change_detection() {
+                        Some(ChangeDetection::RedoLog) => self.report.logged_rounds += 1,
+                        Some(ChangeDetection::Scan { cause, detail }) => {
+                            assert_ne!(cause, ScanCause::LogMissedRows, "{detail}");
+                        }
+                        None => {}
+                    }
                     retries = 0;
                     position = reached;
                     if self.report.changes > 0 {

@@ -18,7 +18,7 @@ use follower::Follower;
 use ledger::{Ledger, RowMultiset};
 use oms_core::{CapturedTables, Position, ScnPosition, Source, TableMap, TableName};
 use oms_mysql::connection::{Endpoint, Secret, TlsMode};
-use oms_oceanbase::OceanBaseSource;
+use oms_oceanbase::{OceanBaseSource, RedoLogAccess};
 use oms_testbed::{Server, ServerKind, ServerOptions};
 use tables::{DATABASE, Table};
 use tokio_util::sync::CancellationToken;
@@ -94,23 +94,39 @@ pub(crate) enum DdlHandling {
 /// Rows are compared.
 #[tokio::test(flavor = "multi_thread")]
 async fn rounds_give_what_was_written_long() {
-    soak(ServerKind::SeekDb, DdlHandling::Stop).await;
+    soak(ServerKind::SeekDb, DdlHandling::Stop, RedoLogAccess::Off).await;
 }
 
 /// The kernel gives the changes.
 #[tokio::test(flavor = "multi_thread")]
 async fn delta_scans_give_what_was_written_long() {
-    soak(ServerKind::SeekDb12, DdlHandling::Stop).await;
+    soak(ServerKind::SeekDb12, DdlHandling::Stop, RedoLogAccess::Off).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rounds_go_on_behind_statements_long() {
-    soak(ServerKind::SeekDb, DdlHandling::Follow).await;
+    soak(ServerKind::SeekDb, DdlHandling::Follow, RedoLogAccess::Off).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn delta_scans_go_on_behind_statements_long() {
-    soak(ServerKind::SeekDb12, DdlHandling::Follow).await;
+    soak(ServerKind::SeekDb12, DdlHandling::Follow, RedoLogAccess::Off).await;
+}
+
+/// The redo log names the keys, and is audited all the time.
+#[tokio::test(flavor = "multi_thread")]
+async fn logged_keys_give_what_was_written_long() {
+    soak(ServerKind::SeekDb, DdlHandling::Stop, RedoLogAccess::Auto).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn logged_keys_go_on_behind_statements_long() {
+    soak(ServerKind::SeekDb, DdlHandling::Follow, RedoLogAccess::Auto).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn logged_keys_of_seekdb_12_go_on_behind_statements_long() {
+    soak(ServerKind::SeekDb12, DdlHandling::Follow, RedoLogAccess::Auto).await;
 }
 
 /// A healthy server whose SCN is briefly below the position, as after a restart, passes both checks once it has reached it.
@@ -131,7 +147,7 @@ async fn an_earlier_scn_is_awaited(source: &dyn Source) {
     source.check_position(&ahead_of(now)).await.unwrap();
 }
 
-async fn soak(kind: ServerKind, definitions: DdlHandling) {
+async fn soak(kind: ServerKind, definitions: DdlHandling, redo_log: RedoLogAccess) {
     let seconds: u64 = asked("ROUNDS_SECONDS").unwrap_or(40);
     // This seed truncates `long_values`, which can fail a read with error 4725.
     let seed = oms_testbed::seed("ROUNDS_SEED", 13_958_267_847_266_338_270).unwrap();
@@ -157,7 +173,10 @@ async fn soak(kind: ServerKind, definitions: DdlHandling) {
         let writer = Writer::start(&server, number, seed, writers.clone(), ledger.clone()).await;
         writing.spawn(writer.run(quiet.clone()));
     }
-    let follower = Follower::new(source(&server, definitions), definitions, seed, ledger.clone());
+    let followed_source = source(&server, definitions)
+        .with_redo_log(redo_log.clone())
+        .with_audit_pause(Duration::ZERO);
+    let follower = Follower::new(followed_source, definitions, seed, ledger.clone());
     let has_begun = follower.has_begun();
     let mut following = tokio::spawn(follower.run(over.clone()));
     // A redefinition voids an import, and on a slow machine no import would fit between two of them.
@@ -189,6 +208,7 @@ async fn soak(kind: ServerKind, definitions: DdlHandling) {
         panic!("the writers' own account is wrong: {difference}");
     }
     assert!(committed > 0 && followed.changes > 0, "nothing was tried");
+    assert_eq!(followed.logged_rounds > 0, redo_log == RedoLogAccess::Auto);
     if definitions == DdlHandling::Follow {
         assert_eq!(followed.imports, 1, "it stopped at a statement");
         assert!(

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use oms_connector::DataSource;
-use oms_core::Failure;
+use oms_core::{Failure, approximate_duration};
 use oms_meta::has_step;
 use oms_plan::Findings;
 use oms_proto::v1::{Assessment, FindingSeverity, ServerFacts, StepKind, StepState};
@@ -53,14 +53,6 @@ pub(super) fn compare(source: &ServerFacts, destination: &ServerFacts, findings:
 fn copy_rate(given: u64, limit: u64) -> u64 {
     let rate = if given == 0 { COPY_RATE } else { given };
     if limit == 0 { rate } else { rate.min(limit) }
-}
-
-fn approximate_duration(time: Duration) -> String {
-    match time.as_secs() {
-        seconds @ 0..120 => format!("{seconds} s"),
-        seconds @ 120..7_200 => format!("{} min", seconds / 60),
-        seconds => format!("{} h", seconds / 3_600),
-    }
 }
 
 impl Assessor<'_> {

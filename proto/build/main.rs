@@ -30,6 +30,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .bytes(".oms.peer.v1")
         // Few components have these.
         .boxed(".oms.v1.StepProgress.anti_entropy")
+        .boxed(".oms.v1.StepProgress.change_detection")
+        .boxed(".oms.v1.Health.change_detection")
         .boxed(".oms.meta.v1.ComponentFacts.anti_entropy")
         // Errors are passed by value in results and enums.
         .boxed(".oms.v1.ErrorInfo.fields");

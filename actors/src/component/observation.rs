@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use oms_core::{ApplyCheckpoint, ErrorCode, ErrorFields, Failure, Position};
-use oms_proto::v1::{AntiEntropyProgress, TableCounts};
+use oms_proto::v1::{AntiEntropyProgress, ChangeDetection, TableCounts};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -39,6 +39,8 @@ pub struct Progress {
     pub retained_limit_bytes: Option<u64>,
     /// A Store: the size of its change log.
     pub change_log_bytes: Option<u64>,
+    /// A Store of a polled source: the method of its last cycle.
+    pub change_detection: Option<Box<ChangeDetection>>,
     /// For how long connections have waited for the source, summed over them. Sampled.
     pub reading_ms: u64,
     /// The time that connections have waited for the destination, summed likewise.

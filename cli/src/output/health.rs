@@ -1,6 +1,6 @@
 //! Formats a project's health as the server reports it.
 
-use oms_proto::v1::{Health, HealthState, LocalizedText, Verdict};
+use oms_proto::v1::{ChangeDetection, DetectionMethod, Health, HealthState, LocalizedText, Verdict};
 
 use super::{Table, TimeFormatter, actions, duration_ms};
 
@@ -29,6 +29,15 @@ pub(crate) fn verdict(health: &Health) -> &'static str {
     match health.verdict() {
         Verdict::Unspecified => "",
         known => known.name(),
+    }
+}
+
+/// The method of polling, with the reason for scanning. Empty for a method of a later release.
+fn detection_method(detection: &ChangeDetection) -> String {
+    match detection.method() {
+        DetectionMethod::RedoLog => "redo log".to_owned(),
+        DetectionMethod::Scanning => format!("scanning: {}", detection.reason),
+        DetectionMethod::Unspecified => String::new(),
     }
 }
 
@@ -75,6 +84,9 @@ pub(crate) fn describe(health: &Health, human: &TimeFormatter, table: &mut Table
         table.property("Since", human.timestamp_with_age(health.since_ms));
     }
     table.property("Lag", lag(health));
+    if let Some(detection) = &health.change_detection {
+        table.property("Changes found by", detection_method(detection));
+    }
     table.property("Progress", completion(health));
     table.property("Verdict", verdict(health));
 }
@@ -103,6 +115,27 @@ pub(crate) fn offered(health: &Health) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_method_of_polling_is_shown_with_its_reason() {
+        let shown = |change_detection| {
+            let health = Health {
+                change_detection,
+                ..Default::default()
+            };
+            let mut table = Table::properties();
+            describe(&health, &TimeFormatter::now(), &mut table);
+            table.render(false)
+        };
+        let scanning = ChangeDetection {
+            method: DetectionMethod::Scanning as i32,
+            reason: "it is off".into(),
+            ..Default::default()
+        };
+
+        assert!(shown(Some(Box::new(scanning))).contains("scanning: it is off"));
+        assert!(!shown(None).contains("Changes found by"));
+    }
 
     #[test]
     fn a_line_has_the_clock_of_stopped_writes() {

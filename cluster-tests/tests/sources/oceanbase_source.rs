@@ -1,4 +1,4 @@
-//! Tests whole projects from an OceanBase source that is polled because it has no readable log.
+//! Tests whole projects from an OceanBase source that is polled because it has no Binlog Service.
 #![allow(clippy::print_stdout)]
 
 use std::{
@@ -8,8 +8,8 @@ use std::{
 
 use oms_proto::v1::{
     Connection, CreateDataSourceRequest, CreateProjectRequest, DataSourceKind, DatabaseSelection,
-    DdlSynchronization, FullOptions, ListComponentsRequest, Project, ProjectSpec, ProjectState,
-    SetProjectRequest, Setting, StepKind, StepState, TableSelection,
+    DdlSynchronization, DetectionMethod, FullOptions, ListComponentsRequest, Project, ProjectSpec,
+    ProjectState, SetProjectRequest, Setting, StepKind, StepState, TableSelection,
 };
 use oms_testbed::{LOAD_TABLES, Load, LoadOptions, Scenario, ServerKind};
 use tokio::{
@@ -135,6 +135,12 @@ async fn moves_under_load(source: ServerKind, destination: ServerKind) {
     change(&scenario).await;
     project.wait_caught_up(&scenario.node).await.unwrap();
     assert!(kept(&scenario).await > Duration::from_secs(600));
+    let shows_log = async || {
+        let health = project.get(&scenario.node).await.unwrap().health.unwrap();
+        let method = health.change_detection.map(|detection| detection.method());
+        method == Some(DetectionMethod::RedoLog)
+    };
+    until("the redo log in the project's health", shows_log).await;
     // Rounds continue from the last durable position, and what was half captured is void.
     scenario.node.kill().unwrap();
     scenario.node.restart().await.unwrap();

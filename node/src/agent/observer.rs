@@ -181,6 +181,7 @@ pub(crate) fn step_progress(o: &ComponentObservation) -> StepProgress {
         retained_bytes: p.retained_bytes,
         position: p.position.clone(),
         detail: p.detail.clone(),
+        change_detection: p.change_detection.clone(),
         anti_entropy: p.anti_entropy.clone(),
         retrying: p
             .retrying

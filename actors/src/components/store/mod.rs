@@ -1,6 +1,7 @@
 //! The Store component: captures the source's log into the change log on local disk.
 
 pub(crate) mod captured_log;
+mod detection_report;
 mod idle_log;
 pub(crate) mod primary_watch;
 mod recorder;
@@ -49,6 +50,8 @@ const IN_FLIGHT: usize = 32 << 20;
 const MAX_COMMIT_RECORDS: usize = 4_096;
 /// The interval between checks of the log's readers and of free disk space.
 const RETENTION_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// How often a polled source's method is shown.
+const DETECTION_INTERVAL: Duration = Duration::from_secs(1);
 /// How often the applied position is confirmed to a source that waits for it.
 const CONFIRM_INTERVAL: Duration = Duration::from_millis(50);
 /// How long a record that is previewed waits for others to share its commit.
@@ -342,6 +345,7 @@ impl Store {
         } else {
             RETENTION_CHECK_INTERVAL
         });
+        let mut report_detection = interval(DETECTION_INTERVAL);
         let mut applied_check = AppliedCheck::new(from, self.settings.applied.as_ref());
         let reading = async move {
             loop {
@@ -364,6 +368,11 @@ impl Store {
                             applied_check.check(&applied, &*self.source, &**log).await?;
                             let limit = self.slot_limit.as_ref().and_then(LiveOption::now);
                             capture.confirm(limit.as_ref().filter(|limit| **limit < applied).unwrap_or(&applied));
+                        }
+                    }
+                    _ = report_detection.tick() => {
+                        if let Some(detection) = capture.change_detection() {
+                            detection_report::publish(context, detection);
                         }
                     }
                     Some(position) = acknowledged.recv() => capture.acknowledge(&position).await?,

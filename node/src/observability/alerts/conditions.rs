@@ -6,8 +6,8 @@ use oms_meta::{AlertThresholds, ClusterView, Liveness, MetaState, Parameter};
 use oms_proto::{
     meta::{ComponentRecord, Desired},
     v1::{
-        Alert, AlertLevel, ComponentState, NodeLoad, NodeState, Project, ProjectState, StepProgress,
-        TicketKind,
+        Alert, AlertLevel, ChangeDetection, ComponentState, NodeLoad, NodeState, Project, ProjectState,
+        ScanCause, StepProgress, TicketKind,
     },
 };
 
@@ -15,6 +15,8 @@ use crate::observability::health::{self, Finding, FindingCause, ProgressByCompon
 
 /// Log that a source may keep for a paused project without an alert.
 const PAUSED_LOG_BYTES: u64 = 1 << 30;
+/// How long polling may scan without an alert, after it has used the redo log.
+const FALLBACK_MS: u64 = 300_000;
 
 /// A problem that raises an alert if it persists.
 pub(super) struct AlertCondition {
@@ -118,6 +120,9 @@ impl AlertConditions {
                     Some(p) => {
                         all.of_component(&subject, thresholds, project, component);
                         all.of_retention(state, &subject, p, backlog_age_ms);
+                        if let Some(detection) = &p.change_detection {
+                            all.of_scanning(&subject, detection);
+                        }
                     }
                     None => drop(all.unseen.insert(subject.id)),
                 }
@@ -416,6 +421,20 @@ impl AlertConditions {
         }
     }
 
+    /// A log that was never used raises no alert, unless it has missed rows.
+    fn of_scanning(&mut self, subject: &AlertSubject<'_>, detection: &ChangeDetection) {
+        let (timing, message) = match detection.cause() {
+            // This reason names a table and the remedy. The others may hold an error's text.
+            ScanCause::LogMissedRows => ((0, None), format!("Polling scans: {}.", detection.reason)),
+            ScanCause::LogUnavailable | ScanCause::LogIncomplete if detection.fell_back_at_ms > 0 => (
+                (FALLBACK_MS, Some(detection.fell_back_at_ms)),
+                "Polling has returned from the redo log to scanning, which loads the source and adds lag. `omsnode project show` has the reason.".to_owned(),
+            ),
+            _ => return,
+        };
+        self.add("oms_polling_scans", subject, timing, message);
+    }
+
     /// Adds the failed and paused projects for which their source keeps log. `retained` has the bytes by project id, if known.
     pub(super) fn of_retained_logs(&mut self, state: &MetaState, retained: &BTreeMap<String, Option<u64>>) {
         const EVENT: &str = "oms_source_log_retained";
@@ -604,6 +623,41 @@ mod tests {
                 (Some(6), Some(10))),
             ["oms_source_log_expiring"]
         );
+    }
+
+    #[test]
+    fn only_a_return_to_scanning_and_missed_rows_raise_an_alert() {
+        let detection = |cause: ScanCause, fell_back_at_ms| ChangeDetection {
+            cause: cause as i32,
+            fell_back_at_ms,
+            ..Default::default()
+        };
+        let subject = AlertSubject {
+            id: "p_1.store".into(),
+            name: "shop.store".into(),
+            project: "p_1",
+            level: AlertLevel::Low,
+        };
+
+        for (cause, fell_back_at_ms, timing) in [
+            (ScanCause::LogMissedRows, 0, Some((0, None))),
+            (ScanCause::LogUnavailable, 7, Some((FALLBACK_MS, Some(7)))),
+            (ScanCause::LogIncomplete, 7, Some((FALLBACK_MS, Some(7)))),
+            (ScanCause::LogUnavailable, 0, None),
+            (ScanCause::LogUnproven, 7, None),
+            (ScanCause::TurnedOff, 7, None),
+            (ScanCause::Unspecified, 0, None),
+        ] {
+            let mut all = AlertConditions::default();
+            all.of_scanning(&subject, &detection(cause, fell_back_at_ms));
+            let found = all.found.first().map(|found| (found.after_ms, found.since_ms));
+            assert_eq!(found, timing, "{cause:?} since {fell_back_at_ms}");
+        }
+
+        let missed = events(AlertLevel::Low, false, |_, _, progress| {
+            progress.change_detection = Some(Box::new(detection(ScanCause::LogMissedRows, 0)));
+        });
+        assert_eq!(missed, ["oms_polling_scans"]);
     }
 
     #[test]

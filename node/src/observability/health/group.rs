@@ -51,6 +51,8 @@ pub(crate) fn group_health(state: &MetaState, group: &GroupRecord, links: &[Grou
         rank: rank(worst.state(), false),
         percent: all().filter_map(|health| health.percent).min(),
         eta_seconds: all().filter_map(|health| health.eta_seconds).max(),
+        // Each link has its own.
+        change_detection: None,
         ..worst
     }
 }

@@ -11,7 +11,10 @@ use oms_proto::{
 use super::{
     anti_entropy,
     finding::{Finding, FindingCause, findings, is_running, step_name, text},
-    progress::{ProgressByComponent, completion, is_incr_sync, is_live, lag_ms, progress_of, step_state},
+    progress::{
+        ProgressByComponent, change_detection, completion, is_incr_sync, is_live, lag_ms, progress_of,
+        step_state,
+    },
     switchover::{under_way, writes_stopped_at_ms},
 };
 use crate::{failure_report, observability::actions};
@@ -126,6 +129,7 @@ fn inherited(own: Health, dependent: &Project, mut health: Health) -> Health {
         caused_by: dependent.id.clone(),
         lag_ms: own.lag_ms.max(health.lag_ms),
         verdict: own.verdict,
+        change_detection: own.change_detection,
         ..health
     }
 }
@@ -165,6 +169,7 @@ fn own_health(
         rank: rank(health, stopped_at_ms.is_some()),
         percent: completion.map(|(percent, _)| percent),
         eta_seconds: completion.and_then(|(_, eta_seconds)| eta_seconds),
+        change_detection: change_detection(record, progress),
     })
 }
 

@@ -6,7 +6,7 @@ use futures::future::join_all;
 use oms_core::ComponentKind;
 use oms_proto::{
     meta::{ComponentRecord, ProjectRecord},
-    v1::{ComponentState, Project, ProjectState, StepKind, StepProgress, StepState},
+    v1::{ChangeDetection, ComponentState, Project, ProjectState, StepKind, StepProgress, StepState},
 };
 
 use crate::agent::observer::ComponentObserver;
@@ -53,6 +53,16 @@ pub(super) fn is_incr_sync(component: &ComponentRecord) -> bool {
 pub(super) fn step_state(project: &Project, kind: StepKind) -> StepState {
     let step = project.steps.iter().find(|step| step.kind() == kind);
     step.map_or(StepState::Unspecified, |step| step.state())
+}
+
+/// How the project's Store finds the changes of a polled source.
+pub(super) fn change_detection(
+    record: &ProjectRecord,
+    all: &ProgressByComponent,
+) -> Option<Box<ChangeDetection>> {
+    let project = record.public.as_ref()?;
+    let mut components = record.components.iter();
+    components.find_map(|component| progress_of(all, project, component)?.change_detection.clone())
 }
 
 /// Whether incremental synchronization has begun, and has not ended permanently.

@@ -4,10 +4,10 @@ use oms_meta::MetaState;
 use oms_proto::{
     meta::{ComponentRecord, Desired, ProjectRecord, State},
     v1::{
-        ComponentState, ErrorInfo, Health, HealthState, ObjectName, Project, ProjectSpec, ProjectState,
-        SourceWrites, Step, StepKind, StepProgress, StepState, SwitchStep, SwitchStepKind, SwitchStepState,
-        Switchover, SwitchoverState, TableState, TableStatus, TrafficState, Verdict, VerificationExpiry,
-        VerificationResult,
+        ChangeDetection, ComponentState, DetectionMethod, ErrorInfo, Health, HealthState, ObjectName,
+        Project, ProjectSpec, ProjectState, SourceWrites, Step, StepKind, StepProgress, StepState,
+        SwitchStep, SwitchStepKind, SwitchStepState, Switchover, SwitchoverState, TableState, TableStatus,
+        TrafficState, Verdict, VerificationExpiry, VerificationResult,
     },
 };
 use prost::Message as _;
@@ -316,4 +316,20 @@ fn a_running_step_is_never_complete() {
         });
         assert_eq!((found.percent, found.eta_seconds), (Some(percent), Some(11)));
     }
+}
+
+#[test]
+fn scanning_is_shown_and_is_healthy() {
+    let scanning = Box::new(ChangeDetection {
+        method: DetectionMethod::Scanning as i32,
+        fell_back_at_ms: 1,
+        ..Default::default()
+    });
+    let polled = Case::new("p_1", |case| {
+        case.progress().change_detection = Some(scanning.clone())
+    });
+
+    let health = judged(vec![polled]);
+    assert_eq!(health.state(), HealthState::Healthy);
+    assert_eq!(health.change_detection, Some(scanning));
 }

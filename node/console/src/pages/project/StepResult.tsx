@@ -1,4 +1,5 @@
 /** Says what a project's step has done, in a sentence built from the API's fields. */
+import { DetectionMethod } from "@api/health_pb";
 import {
   ObjectState,
   PrecheckStatus,
@@ -85,11 +86,23 @@ function Advance({ step, progress }: { step: Step; progress: StepProgress }): Re
   );
 }
 
+function Captured({ progress: { position, changeDetection } }: { progress: StepProgress }): ReactNode {
+  return (
+    <>
+      {position && t("Captured up to {0}.", position)}
+      {changeDetection?.method === DetectionMethod.REDO_LOG && <small>{t("Changes are found by the redo log.")}</small>}
+      {changeDetection?.method === DetectionMethod.SCANNING && (
+        <small>{t("Changes are found by scanning: {0}.", changeDetection.reason)}</small>
+      )}
+    </>
+  );
+}
+
 export function StepResult(props: Props): ReactNode {
   const { project, step, progress } = props;
   const position = progress?.position;
   if (step.error) return <code>{step.error.code}</code>;
-  if (step.kind === StepKind.TRANSFER_INCR_LOG_PULL) return position && t("Captured up to {0}.", position);
+  if (step.kind === StepKind.TRANSFER_INCR_LOG_PULL) return progress && <Captured progress={progress} />;
   if (step.kind === StepKind.INCR_TRANSFER) return position && t("Applied up to {0}.", position);
   if (step.state === StepState.RUNNING) return progress && <Advance step={step} progress={progress} />;
   if (step.state !== StepState.FINISHED) return null;

@@ -73,7 +73,8 @@ impl SwitchoverDatabases {
             .collect();
 
         let items = polling_cycle::items(&spec, &self.source, &self.destination, &tables, with_reverse).await;
-        items.iter().map(|item| api_item(item, &[])).collect()
+        let cycles = items.iter().filter(|item| item.key == polling_cycle::KEY);
+        cycles.map(|item| api_item(item, &[])).collect()
     }
 
     /// Access to the objects that the switchover moves besides rows.

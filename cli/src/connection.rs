@@ -53,6 +53,7 @@ impl ConnectionArgs {
                 password: None,
                 database: None,
                 tls: None,
+                redo_log: None,
             },
             _ => {
                 return Err(CliError::Usage(
@@ -74,6 +75,7 @@ impl ConnectionArgs {
             ("user", url.user),
             ("tls", url.tls.map(|mode| mode.name().to_owned())),
             ("database", url.database),
+            ("redo_log", url.redo_log),
         ] {
             if let Some(text) = text {
                 values.entry(name).or_insert(text);

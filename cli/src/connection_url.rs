@@ -1,9 +1,12 @@
 //! Parses data source URLs and `HOST:PORT` addresses.
 
-use oms_proto::v1::{DataSourceKind, TlsMode};
+use oms_proto::{
+    ConnectionSetting,
+    v1::{DataSourceKind, TlsMode},
+};
 use percent_encoding::percent_decode_str;
 
-/// `KIND://[USER[:PASSWORD]@]HOST[:PORT][/DATABASE][?tls=MODE]`. It has no `Debug`, because it holds a password.
+/// `KIND://[USER[:PASSWORD]@]HOST[:PORT][/DATABASE][?tls=MODE&redo_log=WHERE]`. It has no `Debug`, because it holds a password.
 pub(crate) struct ConnectionUrl {
     pub(crate) kind: DataSourceKind,
     pub(crate) user: Option<String>,
@@ -12,6 +15,7 @@ pub(crate) struct ConnectionUrl {
     pub(crate) host: String,
     pub(crate) database: Option<String>,
     pub(crate) tls: Option<TlsMode>,
+    pub(crate) redo_log: Option<String>,
 }
 
 impl ConnectionUrl {
@@ -42,16 +46,23 @@ impl ConnectionUrl {
         if host.is_empty() {
             return Err(form());
         }
-        let tls = match query {
-            "" => None,
-            query => {
-                let mode = query.strip_prefix("tls=").and_then(TlsMode::from_name);
-                let modes = TlsMode::NAMES.join(", ");
-                Some(
-                    mode.ok_or_else(|| format!("the only option of a URL is tls=MODE, with one of {modes}"))?,
-                )
+
+        let takes_redo_log =
+            ConnectionSetting::named("redo_log").is_some_and(|setting| setting.belongs_to(kind));
+        let mut tls = None;
+        let mut redo_log = None;
+        for option in query.split_terminator('&') {
+            match option.split_once('=') {
+                Some(("tls", mode)) if tls.is_none() => {
+                    tls = Some(TlsMode::from_name(mode).ok_or_else(known_options)?);
+                }
+                Some(("redo_log", text)) if redo_log.is_none() && takes_redo_log => {
+                    redo_log = Some(decoded(text)?);
+                }
+                _ => return Err(known_options()),
             }
-        };
+        }
+
         let named = |part: &str| (!part.is_empty()).then(|| decoded(part)).transpose();
         Ok(Self {
             kind,
@@ -60,8 +71,14 @@ impl ConnectionUrl {
             host: host.to_owned(),
             database: named(database)?,
             tls,
+            redo_log,
         })
     }
+}
+
+fn known_options() -> String {
+    let modes = TlsMode::NAMES.join(", ");
+    format!("the options of a URL are tls=MODE, with one of {modes}, and for oceanbase redo_log=WHERE")
 }
 
 fn decoded(part: &str) -> Result<String, String> {
@@ -117,6 +134,16 @@ mod tests {
 
         let bare = ConnectionUrl::parse("mysql://db/").unwrap();
         assert_eq!((bare.user, bare.password, bare.database), (None, None, None));
+    }
+
+    #[test]
+    fn only_oceanbase_takes_the_option_redo_log() {
+        let url = ConnectionUrl::parse("oceanbase://db?redo_log=a:1,b:2&tls=require").unwrap();
+        assert_eq!(url.redo_log.as_deref(), Some("a:1,b:2"));
+        assert_eq!(url.tls, Some(TlsMode::Require));
+
+        assert!(ConnectionUrl::parse("mysql://db?redo_log=off").is_err());
+        assert!(ConnectionUrl::parse("oceanbase://db?redo_log=off&redo_log=auto").is_err());
     }
 
     #[test]

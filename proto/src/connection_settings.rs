@@ -352,6 +352,19 @@ pub static CONNECTION_SETTINGS: &[ConnectionSetting] = &[
         ..bind!(changeable capture, CAPTURE)
     },
     ConnectionSetting {
+        kinds: &[Oceanbase],
+        label: ["Redo log", "Redo 日志"],
+        help: [
+            "Where polling reads the redo log: auto (the RPC ports that the server shows), off (every cycle scans), or RPC \
+             addresses as [HOST:]PORT, separated by commas",
+            "轮询从何处读取 Redo 日志：auto（服务器显示的 RPC 端口，默认）、off（每个周期都扫描），或用逗号分隔的 RPC 地址 [HOST:]PORT",
+        ],
+        flag: Some(("redo-log", "WHERE")),
+        heading: Some("OceanBase"),
+        default_note: Some("auto"),
+        ..bind!(changeable redo_log, TEXT)
+    },
+    ConnectionSetting {
         kinds: &[Tidb],
         refers_to: Some(Kafka),
         label: ["Changefeed's Kafka", "TiCDC 写入的 Kafka"],

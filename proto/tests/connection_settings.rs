@@ -126,6 +126,7 @@ fn levels_are_those_of_the_contract() {
         ("password", 1),
         ("sasl", 1),
         ("capture", 7),
+        ("redo_log", 11),
         ("tls_key_pem", 7),
     ] {
         assert_eq!(

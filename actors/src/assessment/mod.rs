@@ -23,7 +23,7 @@ use crate::{
     MetadataStore,
     prechecks::{
         items::{UNCHECKED_PREFIX, precheck_items},
-        polling_cycle,
+        polling_cycle, redo_log,
         value_scan::ValueScan,
     },
 };
@@ -245,8 +245,9 @@ impl Assessor<'_> {
             return;
         }
         let message = item.message.trim_start_matches(UNCHECKED_PREFIX);
+        let is_about_polling = polling_cycle::KEY.matches(&item.key) || redo_log::KEY.matches(&item.key);
         let severity = match item.status() {
-            PrecheckStatus::Passed if polling_cycle::KEY.matches(&item.key) => FindingSeverity::Note,
+            PrecheckStatus::Passed if is_about_polling => FindingSeverity::Note,
             PrecheckStatus::Passed => return,
             PrecheckStatus::Failed => FindingSeverity::Blocker,
             _ if item.unchecked => FindingSeverity::NotChecked,

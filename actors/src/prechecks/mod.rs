@@ -14,6 +14,7 @@ mod long_snapshots;
 mod merged_tables;
 pub(crate) mod polling_cycle;
 mod production;
+pub(crate) mod redo_log;
 pub(crate) mod retry;
 pub(crate) mod shared_topics;
 mod takeover;

@@ -1,10 +1,12 @@
-//! Estimates a polling cycle of OceanBase from the tables' sizes, and compares it with `undo_retention`.
+//! Estimates a scanning cycle of OceanBase from the tables' sizes, and compares it with `undo_retention`. Where the redo log is
+//! readable, only the first cycles and the fallback scan.
 //!
 //! `node/docs/reference/oceanbase.md` has the method.
 
 use std::time::Duration;
 
-use oms_connector::DataSource;
+use futures::future::join_all;
+use oms_connector::{DataSource, RedoLogProbe};
 use oms_core::{
     Failure, KeyAccess, PrecheckItem, PrecheckKey, PrecheckSide, PrecheckStatus, SnapshotReader, TableName,
     TableSchema, counted, listed,
@@ -12,6 +14,8 @@ use oms_core::{
 use oms_meta::has_step;
 use oms_plan::{Operation, route_obstacle};
 use oms_proto::v1::{ProjectSpec, StepKind};
+
+use super::redo_log;
 
 pub(crate) const KEY: PrecheckKey = PrecheckKey::DbPollingCycle;
 
@@ -32,7 +36,18 @@ const LONG_CYCLE_SECONDS: f64 = 60.0;
 const FEW_ROWS: u64 = 10_000;
 const MAX_PROBED_TABLES: usize = 100;
 
-const USE_SERVICE: &str = "Set up the Binlog Service, and run `omsnode datasource update NAME --capture binlog` while no project reads the data source.";
+const USE_SERVICE: &str = "set up the Binlog Service, and run `omsnode datasource update NAME --capture binlog` while no project reads the data source.";
+const OPEN_LOG: &str = "let polling read the redo log (`omsnode assess` says how)";
+const SHOW_RETENTION: &str = "Have an administrator run SHOW PARAMETERS LIKE 'undo_retention'.";
+const GATHER_STATISTICS: &str =
+    "Gather the statistics of these tables at the source (ANALYZE), and check again.";
+
+/// How the cycles will find the changed rows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum CycleMethod {
+    RedoLog,
+    Scanning,
+}
 
 /// The sizes of the selected tables, by the source's statistics.
 #[derive(Debug, Default)]
@@ -117,8 +132,8 @@ async fn count_if_small(reader: &mut dyn SnapshotReader, table: &TableSchema) ->
     }
 }
 
-/// An item for each end that is polled: the source, and the destination if a switchover `may_reverse` the replication. They
-/// never fail, since they rest on an estimate.
+/// The items of the cycle and of the redo log for each end that is polled: the source, and the destination if a switchover
+/// `may_reverse` the replication. They never fail, since they rest on an estimate.
 pub(crate) async fn items(
     spec: &ProjectSpec,
     source: &DataSource,
@@ -142,9 +157,20 @@ pub(crate) async fn items(
             unknown: vec![format!("the tables ({failure})")],
             ..TableSizes::default()
         });
+    // At once, because a closed port may cost each its timeout.
+    let logs = join_all(polled.iter().map(|(_, end)| redo_log::probe(end))).await;
+
     let mut items = Vec::new();
-    for (side, end) in polled {
-        items.push(item(side, &sizes, undo_retention(end).await));
+    for ((side, end), log) in polled.into_iter().zip(logs) {
+        let method = match log {
+            Some(RedoLogProbe::Readable { .. }) => CycleMethod::RedoLog,
+            Some(RedoLogProbe::Unreadable { .. }) | None => CycleMethod::Scanning,
+        };
+        let cycle = item(side, &sizes, undo_retention(end).await, method);
+        let scans_are_costly = cycle.status == PrecheckStatus::Warning;
+
+        items.push(cycle);
+        items.extend(log.map(|log| redo_log::item(side, &log, scans_are_costly)));
     }
     items
 }
@@ -166,17 +192,31 @@ fn row_limit(retention: f64) -> u64 {
     (cycle / SECONDS_PER_MILLION_ROWS * 1e6) as u64
 }
 
-fn item(side: PrecheckSide, sizes: &TableSizes, retention: Option<Duration>) -> PrecheckItem {
+fn item(
+    side: PrecheckSide,
+    sizes: &TableSizes,
+    retention: Option<Duration>,
+    method: CycleMethod,
+) -> PrecheckItem {
     let subject = match side {
         PrecheckSide::Destination => "a polling cycle of reverse replication",
         PrecheckSide::Source | PrecheckSide::Both => "a polling cycle",
     };
     let shown = retention.map_or("unknown".to_owned(), |time| format!("{} s", time.as_secs()));
-    let (status, verdict, action) = verdict(sizes, retention);
+    let (status, verdict, action) = match method {
+        CycleMethod::RedoLog => fallback_verdict(sizes, retention),
+        CycleMethod::Scanning => verdict(sizes, retention),
+    };
 
     let message = if status == PrecheckStatus::Passed && sizes.cycle_seconds() <= CHEAP_CYCLE_SECONDS {
         let rows = counted(sizes.rows, "row");
         format!("{subject} is cheap for {rows} (undo_retention is {shown})")
+    } else if method == CycleMethod::RedoLog {
+        format!(
+            "{subject} reads only the changed keys. It scans until a changed row has proven the redo log to the node, and whenever \
+             the log fails. A scan {}; undo_retention is {shown}: {verdict}",
+            sizes.describe_cycle()
+        )
     } else {
         format!(
             "{subject} {}; undo_retention is {shown}: {verdict}",
@@ -189,20 +229,39 @@ fn item(side: PrecheckSide, sizes: &TableSizes, retention: Option<Duration>) -> 
     }
 }
 
-/// The status, its reason and the remedy.
+/// As [`verdict`], where scans are rare: their lag does not count, but each must fit the retention.
+fn fallback_verdict(sizes: &TableSizes, retention: Option<Duration>) -> (PrecheckStatus, String, String) {
+    let safe = needed_retention(sizes.cycle_seconds() * BUSY_FACTOR);
+    let needs = format!("scans need up to {safe} s of it");
+
+    match retention {
+        None => (PrecheckStatus::NotChecked, needs, SHOW_RETENTION.to_owned()),
+        Some(retention) if safe > retention.as_secs_f64() => {
+            let remedy = format!("Set undo_retention to {safe} s plus the longest interruption.");
+            (PrecheckStatus::Warning, needs, remedy)
+        }
+        Some(_) if !sizes.unknown.is_empty() => {
+            let reason = "it must cover two scans".to_owned();
+            (PrecheckStatus::NotChecked, reason, GATHER_STATISTICS.to_owned())
+        }
+        Some(_) => (PrecheckStatus::Passed, "that is enough".to_owned(), String::new()),
+    }
+}
+
+/// The status, its reason and the remedy, where every cycle scans.
 fn verdict(sizes: &TableSizes, retention: Option<Duration>) -> (PrecheckStatus, String, String) {
     let cycle = sizes.cycle_seconds();
     let needed = needed_retention(cycle);
     let safe = needed_retention(cycle * BUSY_FACTOR);
     let remedy = format!(
-        "{USE_SERVICE} To poll all the same, set undo_retention to {safe} s plus the longest interruption."
+        "Set undo_retention to {safe} s plus the longest interruption, and {OPEN_LOG}. Or {USE_SERVICE}"
     );
 
     let Some(retention) = retention.map(|time| time.as_secs_f64()) else {
         return (
             PrecheckStatus::NotChecked,
             format!("polling needs at least {needed} s of it, or else the Binlog Service"),
-            "Have an administrator run SHOW PARAMETERS LIKE 'undo_retention'.".to_owned(),
+            SHOW_RETENTION.to_owned(),
         );
     };
     let limit = format!(
@@ -218,13 +277,16 @@ fn verdict(sizes: &TableSizes, retention: Option<Duration>) -> (PrecheckStatus, 
             format!("under many writes polling needs {safe} s of it, so the Binlog Service may be needed");
         (PrecheckStatus::Warning, reason, remedy)
     } else if !sizes.unknown.is_empty() {
-        let action = "Gather the statistics of these tables at the source (ANALYZE), and check again.";
-        (PrecheckStatus::NotChecked, limit, action.to_owned())
+        (PrecheckStatus::NotChecked, limit, GATHER_STATISTICS.to_owned())
     } else if cycle > LONG_CYCLE_SECONDS {
         let reason = format!(
-            "that is enough, but changes lag by up to {needed} s; a shorter lag needs the Binlog Service"
+            "that is enough, but changes lag by up to {needed} s; a shorter lag needs the redo log or the Binlog Service"
         );
-        (PrecheckStatus::Warning, reason, USE_SERVICE.to_owned())
+        (
+            PrecheckStatus::Warning,
+            reason,
+            format!("Either {OPEN_LOG}, or {USE_SERVICE}"),
+        )
     } else {
         (
             PrecheckStatus::Passed,
@@ -250,7 +312,12 @@ mod tests {
 
     #[track_caller]
     fn assert_item(sizes: &TableSizes, retention: Option<u64>, status: PrecheckStatus, text: &str) {
-        let item = item(PrecheckSide::Source, sizes, retention.map(Duration::from_secs));
+        let item = item(
+            PrecheckSide::Source,
+            sizes,
+            retention.map(Duration::from_secs),
+            CycleMethod::Scanning,
+        );
         assert!(item.status == status && item.message.contains(text), "{item:?}");
     }
 
@@ -274,9 +341,35 @@ mod tests {
     }
 
     #[test]
+    fn with_the_redo_log_only_the_retention_limits_the_size() {
+        for (rows, retention, status, text) in [
+            (50 * MILLION, Some(1_800), Passed, "reads only the changed keys"),
+            (1_000 * MILLION, Some(86_400), Passed, "A scan takes about 7400 s"),
+            (118 * MILLION, Some(1_800), Warning, "scans need up to 3553 s"),
+            (MILLION, None, NotChecked, "undo_retention is unknown"),
+        ] {
+            let retention = retention.map(Duration::from_secs);
+            let item = item(
+                PrecheckSide::Source,
+                &sizes(rows, 0),
+                retention,
+                CycleMethod::RedoLog,
+            );
+
+            assert!(item.status == status && item.message.contains(text), "{item:?}");
+            assert!(!format!("{item:?}").contains("Binlog Service"), "{item:?}");
+        }
+    }
+
+    #[test]
     fn a_small_database_gets_one_short_line_unless_its_retention_is_too_short() {
         let small = sizes(228, 0);
-        let item = item(PrecheckSide::Source, &small, Some(Duration::from_secs(1_800)));
+        let item = item(
+            PrecheckSide::Source,
+            &small,
+            Some(Duration::from_secs(1_800)),
+            CycleMethod::Scanning,
+        );
         assert_eq!(
             item.message,
             "a polling cycle is cheap for 228 rows (undo_retention is 1800 s)"

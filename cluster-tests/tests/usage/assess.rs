@@ -5,7 +5,7 @@ use std::process::Command;
 use oms_proto::v1::{
     AssessProjectRequest, Assessment, Finding,
     FindingSeverity::{self, Blocker, NotChecked, Note, Warning},
-    PrecheckStatus, Side, StartSwitchoverRequest, StepKind, StepState,
+    PrecheckStatus, Side, StartSwitchoverRequest, StepKind, StepState, UpdateDataSourceRequest,
 };
 use oms_testbed::{OmsNode, Scenario, Server, ServerKind, ServerOptions, data_source_kind};
 
@@ -332,9 +332,26 @@ async fn a_project_replays_only_reads_under_its_new_names() {
 }
 
 #[track_caller]
-fn polling_cycle(report: &Assessment) -> &Finding {
-    let found = report.findings.iter().find(|f| f.key == "DB_POLLING_CYCLE");
+fn finding_of<'r>(report: &'r Assessment, key: &str) -> &'r Finding {
+    let found = report.findings.iter().find(|f| f.key == key);
     found.unwrap_or_else(|| panic!("{report:#?}"))
+}
+
+#[track_caller]
+fn polling_cycle(report: &Assessment) -> &Finding {
+    finding_of(report, "DB_POLLING_CYCLE")
+}
+
+/// Sets `redo_log` of a data source, and returns the code of a refusal.
+async fn set_redo_log(node: &OmsNode, name: &str, redo_log: &str) -> Option<String> {
+    let request = UpdateDataSourceRequest {
+        name: name.to_owned(),
+        redo_log: Some(redo_log.to_owned()),
+        ..Default::default()
+    };
+    let mut client = node.data_sources().await.unwrap();
+    let refusal = client.update_data_source(request).await.err();
+    refusal.map(|status| oms_proto::error_of(&status).code)
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -363,6 +380,12 @@ async fn a_polling_cycle_is_compared_with_the_undo_retention() {
         "{finding:?}"
     );
     assert!(finding.title.contains("for 1 row "), "{finding:?}");
+    let finding = finding_of(&report, "DB_REDO_LOG");
+    assert!(
+        finding.severity() == Note && finding.title.contains("log_disk_utilization_threshold"),
+        "{finding:?}"
+    );
+
     let mut there = scenario.destination.client().await.unwrap();
     there
         .run_all(&["CREATE DATABASE fresh", "CREATE TABLE fresh.unseen (n INT)"])
@@ -415,4 +438,20 @@ async fn a_polling_cycle_is_compared_with_the_undo_retention() {
             .collect();
         assert_eq!(found, expected, "{plan:?}");
     }
+
+    // A port that does not serve the log is only a note, also for the fallback.
+    for (name, wrong) in [("dst", "on"), ("src", "off")] {
+        let refusal = set_redo_log(node, name, wrong).await;
+        assert_eq!(refusal.as_deref(), Some("OMS-API-0001"), "{name}");
+    }
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = silent.local_addr().unwrap().to_string();
+    assert_eq!(set_redo_log(node, "dst", &address).await, None);
+
+    let (_, report) = assess(node, &["src", "dst", "--database", "large"]);
+    let finding = finding_of(&report, "DB_REDO_LOG");
+    assert!(
+        finding.severity() == Note && finding.title.contains("`redo_log`"),
+        "{finding:?}"
+    );
 }

@@ -1,6 +1,6 @@
 //! The source role of a database, and its catalog.
 
-use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
+use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use oms_core::{
@@ -12,6 +12,27 @@ use oms_proto::{meta::ProjectRecord, v1::HbaseOptions};
 use oms_schema::ConvertOptions;
 
 use crate::{Address, ColumnChanges, DataSource, DdlPorts, SchemaReader};
+
+/// Whether the redo log of a polled source can name the changed keys.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum RedoLogProbe {
+    /// It was read up to the present.
+    Readable {
+        /// This process has compared it with a scan, so its polling cycles do not scan.
+        is_proven: bool,
+        /// How long the reading took.
+        took: Duration,
+        /// Completes "it reaches back".
+        reach: String,
+    },
+    /// Polling cycles scan.
+    Unreadable {
+        /// Why, without a final period.
+        reason: String,
+        /// How to open the log. May be empty.
+        remedy: &'static str,
+    },
+}
 
 /// Options for opening a source. The default is enough to read schemas, log positions and current rows.
 #[derive(Clone, Debug)]
@@ -129,6 +150,11 @@ pub trait SourceDatabase: Send + Sync {
 
     /// Runs the precheck `DB_MASTER_SLAVE`. `None` if there are neither failover hosts nor a standby. Read-only.
     async fn precheck_replicas(&self, _plan: &PrecheckPlan) -> Option<PrecheckItem> {
+        None
+    }
+
+    /// Tries to read the redo log, for a few seconds at most. `None` if the source is not polled. Read-only.
+    async fn probe_redo_log(&self) -> Option<RedoLogProbe> {
         None
     }
 

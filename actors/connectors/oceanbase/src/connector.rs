@@ -5,8 +5,8 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use oms_codec::DbType;
 use oms_connector::{
-    Connector, ConnectorDescriptor, Credentials, Database, ForeignWrites, GrantRequest, SinkSettings,
-    SourceOptions,
+    Connector, ConnectorDescriptor, Credentials, Database, ForeignWrites, GrantRequest, RedoLogProbe,
+    SinkSettings, SourceOptions,
 };
 use oms_core::{
     Capabilities, Failure, LoopPrevention, Position, PrecheckItem, PrecheckPlan, ProjectId, Sink, Source,
@@ -83,7 +83,7 @@ impl Connector for OceanBaseConnector {
     fn open(&self, connection: &Connection, credentials: &Credentials) -> Result<Arc<dyn Database>, Failure> {
         let member = TenantMember {
             has_service: connection.capture() == CaptureMethod::Binlog,
-            redo_log: RedoLogAccess::Auto,
+            redo_log: connection.redo_log.parse()?,
         };
         open(Arc::new(member), connection, credentials)
     }
@@ -131,6 +131,13 @@ impl MysqlFamilyMember for TenantMember {
             true => Box::pin(precheck::binlog::items(endpoint, plan)).await,
             false => Box::pin(precheck::polling::items(endpoint, plan)).await,
         })
+    }
+
+    async fn probe_redo_log(&self, endpoint: &Endpoint) -> Option<RedoLogProbe> {
+        match self.has_service {
+            true => None,
+            false => Some(precheck::redo_log::probe(endpoint, &self.redo_log).await),
+        }
     }
 
     fn source(
@@ -214,6 +221,25 @@ fn tenant_of(user: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_malformed_redo_log_setting_is_refused() {
+        let open = |redo_log: &str| {
+            let connection = Connection {
+                kind: DataSourceKind::Oceanbase as i32,
+                host: "db.example".into(),
+                port: 2881,
+                user: "oms".into(),
+                redo_log: redo_log.into(),
+                ..Default::default()
+            };
+            let opened = OceanBaseConnector.open(&connection, &Credentials::default());
+            opened.err().map(|failure| failure.code())
+        };
+
+        assert_eq!(open("ob2:2882"), None);
+        assert_eq!(open("on"), Some(oms_core::codes::api::INVALID_ARGUMENT));
+    }
 
     #[test]
     fn messages_name_the_tenant_that_they_come_from() {

@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
+use oms_connector::{DataSource, RedoLogProbe};
 use oms_core::{Failure, Source};
 use oms_plan::mappings;
 use tokio::time::{Instant, timeout};
 
-use crate::{pairs::load_pairs_each, switchover_ends::SwitchoverDatabases};
+use crate::{pairs::load_pairs_each, prechecks::redo_log, switchover_ends::SwitchoverDatabases};
 
 /// A polling cycle is not waited for any longer.
 const MAX_CYCLE_TIME: Duration = Duration::from_secs(15);
@@ -24,6 +25,10 @@ pub struct DatabaseTimings {
     pub destination_cycle_ms: u64,
     /// A cycle had not ended after the time given for it.
     pub has_longer_cycle: bool,
+    /// Where the source's cycle has scanned only because its redo log is not proven yet: the estimate of a cycle by that log.
+    pub source_log_cycle_ms: Option<u64>,
+    /// The same at the destination.
+    pub destination_log_cycle_ms: Option<u64>,
 }
 
 fn ms_since(began: Instant) -> u64 {
@@ -40,6 +45,18 @@ async fn cycle(source: &dyn Source) -> Result<(u64, bool), Failure> {
         }
     }
     Ok((ms_since(began), false))
+}
+
+/// The time to read a redo log that is readable, but does not replace scans yet.
+async fn unproven_log_ms(end: &DataSource) -> Option<u64> {
+    match redo_log::probe(end).await? {
+        RedoLogProbe::Readable {
+            is_proven: false,
+            took,
+            ..
+        } => u64::try_from(took.as_millis()).ok(),
+        _ => None,
+    }
 }
 
 impl SwitchoverDatabases {
@@ -60,6 +77,12 @@ impl SwitchoverDatabases {
         let (tables, began) = (mappings(&self.scope.record), Instant::now());
         Box::pin(load_pairs_each(&*source, &*sink, &tables)).await?;
         let definitions_ms = ms_since(began);
+
+        // Before the cycles, which may prove the logs. A cycle also reads the definitions.
+        let (source_log_ms, destination_log_ms) =
+            tokio::join!(unproven_log_ms(&self.source), unproven_log_ms(&self.destination));
+        let log_cycle_ms = |log_ms: Option<u64>| log_ms.map(|ms| ms.saturating_add(definitions_ms));
+
         let (mut at_source, mut at_destination) = ((0, true), (0, true));
         if self.source.capabilities().net_changes {
             at_source = cycle(&*source).await?;
@@ -74,6 +97,8 @@ impl SwitchoverDatabases {
             source_cycle_ms: at_source.0,
             destination_cycle_ms: at_destination.0,
             has_longer_cycle: !(at_source.1 && at_destination.1),
+            source_log_cycle_ms: log_cycle_ms(source_log_ms),
+            destination_log_cycle_ms: log_cycle_ms(destination_log_ms),
         })
     }
 }

@@ -240,8 +240,15 @@ export const PRECHECKS: Partial<Record<string, PrecheckText>> = {
   DB_POLLING_CYCLE: {
     title: { en: "Polling cycle", zh: "轮询周期" },
     advice: {
-      en: "Raise undo_retention well above the cycle. For less lag, select fewer tables or use the Binlog Service.",
-      zh: "请将 undo_retention 调至远大于轮询周期。如需降低延迟，请减少所选的表或使用 Binlog 服务。",
+      en: "Raise undo_retention well above the cycle. For less lag, let polling read the redo log, or use the Binlog Service.",
+      zh: "请将 undo_retention 调至远大于轮询周期。如需降低延迟，请让轮询读取 Redo 日志，或使用 Binlog 服务。",
+    },
+  },
+  DB_REDO_LOG: {
+    title: { en: "Redo log", zh: "Redo 日志" },
+    advice: {
+      en: "Let the nodes reach the servers' RPC ports; on seekdb, set enable_rpc_service. The ports take no password, and need a firewall.",
+      zh: "请让节点能够访问服务器的 RPC 端口；seekdb 需开启 enable_rpc_service。该端口不校验密码，须用防火墙保护。",
     },
   },
   DB_REHEARSAL: {

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use oms_connector::{
     Address, Catalog, Credentials, DataSource, Database, DdlPorts, DdlWait, DestinationDatabase,
-    ForeignWrites, LinkProbe, OpenTransactions, PreparedTransactions, Route, SchemaReader, SchemaSession,
-    SinkSettings, SourceDatabase, SourceOptions, TableRebuilder, WriteFreeze,
+    ForeignWrites, LinkProbe, OpenTransactions, PreparedTransactions, RedoLogProbe, Route, SchemaReader,
+    SchemaSession, SinkSettings, SourceDatabase, SourceOptions, TableRebuilder, WriteFreeze,
 };
 use oms_core::{
     Capabilities, ClaimToken, Failure, IdentityCheck, Position, PrecheckItem, PrecheckPlan, PrecheckSide,
@@ -211,6 +211,10 @@ impl SourceDatabase for MysqlFamilyDatabase {
             plan,
         ))
         .await
+    }
+
+    async fn probe_redo_log(&self) -> Option<RedoLogProbe> {
+        self.member.probe_redo_log(&self.endpoint).await
     }
 
     async fn new_primary(&self) -> Result<Option<Address>, Failure> {

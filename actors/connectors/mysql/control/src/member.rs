@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use oms_connector::{ConnectorDescriptor, ForeignWrites, SinkSettings, SourceOptions};
+use oms_connector::{ConnectorDescriptor, ForeignWrites, RedoLogProbe, SinkSettings, SourceOptions};
 use oms_core::{Failure, Position, PrecheckItem, PrecheckPlan, ProjectId, Sink, Source, TableName};
 use oms_mysql::{
     catalog::Database,
@@ -29,6 +29,11 @@ pub trait MysqlFamilyMember: Send + Sync {
     /// Runs the incremental synchronization prechecks for a source without a binary log of its own. Changes nothing.
     async fn precheck_capture(&self, _endpoint: &Endpoint, _plan: &PrecheckPlan) -> Vec<PrecheckItem> {
         Vec::new()
+    }
+
+    /// As [`oms_connector::SourceDatabase::probe_redo_log`].
+    async fn probe_redo_log(&self, _endpoint: &Endpoint) -> Option<RedoLogProbe> {
+        None
     }
 
     /// As [`oms_connector::SourceDatabase::source`]. `standby` is set only if this kind of data source may name one and

@@ -2,6 +2,7 @@
 
 pub(crate) mod binlog;
 pub(crate) mod polling;
+pub(crate) mod redo_log;
 
 use oms_core::{Failure, PrecheckItem, PrecheckKey, PrecheckPlan, PrecheckSide, TableName, TableSchema};
 use oms_mysql::{

@@ -41,6 +41,7 @@ pub enum PrecheckKey {
     DbMysqlShowViewPrivilege,
     DbNoForeignKey,
     DbPollingCycle,
+    DbRedoLog,
     DbRehearsal,
     DbReplicaIdentity,
     DbSchemaConversion,

@@ -4,7 +4,10 @@ use oms_actors::DatabaseTimings;
 use oms_plan::{can_be_prepared, deferred};
 use oms_proto::{
     meta::{ProjectRecord, StartSwitchover},
-    v1::{ChangeVerification, ObjectKind, SchemaObject, StepKind, SwitchStepKind, SwitchoverEstimate},
+    v1::{
+        ChangeVerification, ObjectKind, SchemaObject, StepKind, SwitchStepKind, SwitchoverEstimate,
+        SwitchoverState,
+    },
 };
 
 /// The time for a sub-step's metadata commands and the start of its components.
@@ -90,6 +93,17 @@ impl WriteStop<'_> {
         self.timings.map_or(DEFAULT_ROUND_TRIP_MS, |t| t.round_trip_ms)
     }
 
+    /// A preparation that is still to come polls both ends, and its first changed row proves their redo logs.
+    fn expected_cycle_ms(&self, measured_ms: u64, by_log_ms: Option<u64>) -> u64 {
+        let mut switchovers = self.record.public.iter().flat_map(|project| &project.switchovers);
+        let has_begun = switchovers.any(|switchover| switchover.state() == SwitchoverState::Running);
+
+        match by_log_ms {
+            Some(ms) if self.untracked.is_some() && !has_begun => ms.min(measured_ms),
+            _ => measured_ms,
+        }
+    }
+
     /// Adds the work to what is particular to the sub-step.
     fn estimate(
         &self,
@@ -104,19 +118,30 @@ impl WriteStop<'_> {
         } else {
             0
         };
-        let polling = work.source_cycles * (timings.source_cycle_ms + pause)
-            + work.destination_cycles * timings.destination_cycle_ms;
+        let cycles_ms = |source_ms: u64, destination_ms: u64| {
+            work.source_cycles * (source_ms + pause) + work.destination_cycles * destination_ms
+        };
+        let measured = cycles_ms(timings.source_cycle_ms, timings.destination_cycle_ms);
+        let polling = cycles_ms(
+            self.expected_cycle_ms(timings.source_cycle_ms, timings.source_log_cycle_ms),
+            self.expected_cycle_ms(timings.destination_cycle_ms, timings.destination_log_cycle_ms),
+        );
+
         basis.push_str(&match self.timings {
             Some(_) if requests == 0 => String::new(),
             Some(_) => format!("; {requests} ms of requests"),
             None => "; the databases could not be measured".to_owned(),
         });
-        if polling > 0 {
-            let more = if timings.has_longer_cycle {
-                "more than "
-            } else {
-                ""
-            };
+        let more = if timings.has_longer_cycle {
+            "more than "
+        } else {
+            ""
+        };
+        if polling < measured {
+            basis.push_str(&format!(
+                "; {polling} ms of polling cycles by the redo log, or {more}{measured} ms if no row changes before the stop"
+            ));
+        } else if polling > 0 {
             basis.push_str(&format!("; {more}{polling} ms of polling cycles"));
         }
         SwitchoverEstimate {
@@ -209,6 +234,31 @@ mod tests {
 
         assert_eq!(basis(0), "the present lag of 300 ms");
         assert_eq!(basis(1), "the present lag of 300 ms; 70 ms of requests");
+    }
+
+    #[test]
+    fn a_preparation_replaces_the_measured_scan_by_the_redo_log() {
+        let drained = |untracked| {
+            let write_stop = WriteStop {
+                record: &ProjectRecord::default(),
+                wanted: &StartSwitchover::default(),
+                lag_ms: Some(0),
+                untracked,
+                programs: 0,
+                timings: Some(DatabaseTimings {
+                    source_cycle_ms: 10_000,
+                    source_log_cycle_ms: Some(100),
+                    ..Default::default()
+                }),
+            };
+            write_stop.estimates().remove(0)
+        };
+        let tracked = (ChangeVerification::default(), 0);
+
+        let prepared = drained(Some(&tracked));
+        assert_eq!(prepared.ms, 1_250);
+        assert!(prepared.basis.contains("or 21000 ms if"), "{prepared:?}");
+        assert_eq!(drained(None).ms, 21_050);
     }
 
     #[test]

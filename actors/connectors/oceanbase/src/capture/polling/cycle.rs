@@ -125,7 +125,7 @@ impl PollingCycle<'_> {
             let totals = match (idle.get(&number), plan) {
                 (Some(rows), _) => unchanged(*rows),
                 (None, Some(ScopePlan::Idle)) => unchanged(polled.rows),
-                _ if self.added.contains(&polled.scope.table.name) => unchanged(polled.rows),
+                _ if self.added.contains(&polled.scope.table.name) => DiffTotals::default(),
                 (None, Some(ScopePlan::Keys(parts))) => {
                     self.emit_scope(polled, parts, record_encoder).await?
                 }
@@ -136,6 +136,7 @@ impl PollingCycle<'_> {
             };
 
             polled.rows = totals.rows;
+            polled.last_growth = totals.growth;
             polled.growth = polled.growth.zip(totals.growth).map(|(sum, more)| sum + more);
             polled.is_busy = record_encoder.changes > changes_before;
             images.push(totals.images);

@@ -52,7 +52,9 @@ pub(crate) use statement::{FULL_SCAN_WITH_HIDDEN_KEY, count_by_scn, quoted};
 pub(crate) use trial::{PollingTrial, RefusedTable};
 
 use crate::{
-    RedoLogAccess, connection, scn,
+    RedoLogAccess,
+    capture::redo::TenantLog,
+    connection, scn,
     snapshot::{OceanBaseReader, SnapshotProvider},
 };
 
@@ -253,7 +255,8 @@ impl Source for OceanBaseSource {
         if let Position::Scn(at) = position
             && at.server == info.server
         {
-            continuity::check(&mut conn, &self.tables, &self.history, at).await?;
+            let checked = continuity::check(&mut conn, &self.tables, &self.history, at).await;
+            checked.inspect_err(|_| TenantLog::of(&self.endpoint, &info, &self.redo_log).forget_keys())?;
         }
         Ok(())
     }

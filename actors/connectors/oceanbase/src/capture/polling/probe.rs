@@ -24,6 +24,8 @@ pub(super) struct PolledScope {
     pub(super) is_busy: bool,
     /// The rows that it has gained since an audit began to count them. `None` at other times.
     pub(super) growth: Option<i64>,
+    /// The rows that it has gained in the last cycle, where that is known.
+    pub(super) last_growth: Option<i64>,
     pub(super) storage: ScopeStorage,
 }
 
@@ -34,6 +36,7 @@ impl From<DiffScope> for PolledScope {
             rows: None,
             is_busy: false,
             growth: None,
+            last_growth: None,
             storage: ScopeStorage::default(),
         }
     }

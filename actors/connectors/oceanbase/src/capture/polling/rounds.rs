@@ -6,8 +6,8 @@ use std::{
 };
 
 use oms_core::{
-    CapturedRecord, CapturedTables, ChangeDetection, ContinuityProof, Failure, ProjectId, ScnPosition,
-    ScnProof, ScnStatement, TableName, TableSchema, UNSEEN_WRITES, codes,
+    CapturedRecord, CapturedTables, ChangeDetection, ContinuityProof, Failure, ProjectId, ScanCause,
+    ScnPosition, ScnProof, ScnStatement, TableName, TableSchema, UNSEEN_WRITES, codes,
 };
 use oms_mysql::{
     catalog::Catalog,
@@ -208,6 +208,16 @@ impl<'s> SnapshotPoller<'s> {
     /// # Errors
     /// `OMS-SRC-0019` where DDL is not replicated and there was one; those of [`PollingCycle::emit`].
     pub(super) async fn next(&mut self) -> Result<PollOutcome, PollAbort> {
+        let outcome = Box::pin(self.poll()).await;
+        if let Err(PollAbort::Failed(failure)) = &outcome
+            && failure.is_transient()
+        {
+            self.log.forget_keys();
+        }
+        outcome
+    }
+
+    async fn poll(&mut self) -> Result<PollOutcome, PollAbort> {
         let conn = &mut self.connections.other;
         let present = scn::current(conn).await?;
         let mut to = present;
@@ -331,7 +341,7 @@ impl<'s> SnapshotPoller<'s> {
             self.from.proof = ContinuityProof::default();
         }
         self.adopt(&known);
-        let rows = compared.iter().map(|polled| polled.rows).sum();
+        let rows = self.total_rows(&compared);
         let proof = self.next_proof(&record_encoder, &known, to).await?;
         self.from.proof = ContinuityProof(Some(ScnProof { rows, ..proof }));
         self.audit.advance(&mut compared, to);
@@ -339,6 +349,15 @@ impl<'s> SnapshotPoller<'s> {
         self.finish(record_encoder, to).await?;
         self.rounds += 1;
         Ok(PollOutcome::Round)
+    }
+
+    /// The rows of all scopes after a cycle. A poller that only reads by keys has counted none, and continues the number in its position.
+    fn total_rows(&self, scopes: &[PolledScope]) -> Option<u64> {
+        let counted: Option<u64> = scopes.iter().map(|polled| polled.rows).sum();
+        counted.or_else(|| {
+            let growth: Option<i64> = scopes.iter().map(|polled| polled.last_growth).sum();
+            self.from.proof.0?.rows?.checked_add_signed(growth?)
+        })
     }
 
     /// Makes the next position one of the present selection, which has this layout.
@@ -409,7 +428,16 @@ impl<'s> SnapshotPoller<'s> {
             counts,
         };
         let detection = Box::pin(cycle.emit(all, record_encoder)).await?;
-        self.detection.send_replace(Some(detection));
+        let last = self.detection.send_replace(Some(detection.clone()));
+        // Status shows only the last cycle, and the next one probably uses the log again.
+        if let ChangeDetection::Scan {
+            cause: ScanCause::LogIncomplete,
+            detail,
+        } = &detection
+            && last.as_ref() != Some(&detection)
+        {
+            tracing::info!("a polling cycle has scanned: {detail}");
+        }
         Ok(())
     }
 

@@ -123,6 +123,11 @@ impl TenantLog {
         state.outage.insert(outage).reason.clone()
     }
 
+    /// Forgets the keys that were read, because the tenant may have been restored. It would then give their SCNs to other changes.
+    pub(crate) fn forget_keys(&self) {
+        self.shared.state.lock().feeds.clear();
+    }
+
     /// The changes of these tablets after `from`, up to `to`, which the server must have reached. Cancel safe.
     pub(crate) async fn changes(
         &self,

@@ -428,6 +428,9 @@ phrases! {
         FORWARD_ENDED = "stopped for good",
         AT_STEP = "is at",
     }
+    "actors/connectors/oceanbase/src/capture/redo/scan_reason.rs" {
+        KEYS_NOT_FOUND = "do not find their rows",
+    }
     "raft/meta/src/project/tuning.rs" {
         IMPORT_ENDED = "full import has ended",
     }

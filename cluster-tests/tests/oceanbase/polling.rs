@@ -1,8 +1,9 @@
-//! Polling with every shape of key, through a killed node.
+//! Polling with every shape of key, by the redo log and by scans, through a killed node.
 
-use oms_proto::v1::DdlSynchronization;
+use oms_proto::v1::{DdlSynchronization, DetectionMethod, ScanCause};
 
 use super::bed::{MARIADB, OCEANBASE, SuiteBed};
+use crate::{ddl::table_states::until, wording::KEYS_NOT_FOUND};
 
 const BY_A: &str = "PRIMARY KEY (a, id))";
 /// The labels are not in the order of their numbers, and one looks like another number.
@@ -69,6 +70,23 @@ const CHANGES: [&[&str]; 3] = [
     ],
 ];
 
+/// Waits until cycles use the redo log. A user's tenant may keep its port closed.
+async fn await_redo_log(bed: &SuiteBed) {
+    let is_settled = async || {
+        let health = bed.project().get(&bed.node).await.unwrap().health.unwrap();
+        health.change_detection.is_some_and(|detection| {
+            assert_ne!(
+                detection.cause(),
+                ScanCause::LogMissedRows,
+                "{}",
+                detection.reason
+            );
+            detection.method() == DetectionMethod::RedoLog || detection.cause() == ScanCause::LogUnavailable
+        })
+    };
+    until("the redo log", is_settled).await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn rows_of_every_key_are_polled() {
     let mut bed = Box::pin(SuiteBed::start("source", &["shop"])).await;
@@ -92,8 +110,15 @@ async fn rows_of_every_key_are_polled() {
     source.run_all(&seats).await.unwrap();
     bed.migrate(OCEANBASE, MARIADB, DdlSynchronization::Stop).await;
 
+    // This change proves the redo log, so that the next ones are read by their keys.
+    source
+        .query_drop("INSERT INTO seats VALUES (9, 9)")
+        .await
+        .unwrap();
+    await_redo_log(&bed).await;
+
     for (round, statements) in CHANGES.into_iter().enumerate() {
-        // The last changes are found in one cycle after a restart.
+        // The last changes are found in one cycle after a restart, which scans.
         let is_last = round + 1 == CHANGES.len();
         if is_last {
             bed.node.kill().unwrap();
@@ -121,5 +146,9 @@ async fn rows_of_every_key_are_polled() {
     source.run_all(&equal_keys_and_swaps).await.unwrap();
     bed.assert_caught_up("keys that their collation takes for equal")
         .await;
+
+    await_redo_log(&bed).await;
+    let log = bed.node.log();
+    assert!(!log.contains(KEYS_NOT_FOUND), "{log}");
     bed.verify_and_finish().await;
 }

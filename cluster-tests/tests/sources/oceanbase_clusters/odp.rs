@@ -16,7 +16,7 @@ async fn behind_odp(rewrites: Rewrites) -> (Scenario, Proxy) {
         ServerKind::MariaDb,
         source,
         ServerKind::SeekDb,
-        ServerOptions::destination(),
+        ServerOptions::destination().rpc_service(false),
     );
     let scenario = Box::pin(scenario).await.unwrap();
     for server in [&scenario.source, &scenario.destination] {

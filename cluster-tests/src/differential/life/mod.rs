@@ -18,6 +18,7 @@ mod operation;
 mod postgres_ddl;
 mod production;
 mod project;
+mod redo_log;
 mod route;
 mod run;
 mod server_options;

@@ -14,6 +14,7 @@ use super::{
     addresses::End,
     backup::{DiskSnapshot, reset_log},
     project::LifeCycleRun,
+    redo_log,
     stops::StopCause,
     workload::DdlKind,
 };
@@ -70,6 +71,12 @@ pub enum Operation {
     RestoreSource,
     /// Delete the source's binary log and GTIDs
     ResetLog,
+    /// Restart a seekdb source without its redo log's port
+    CloseLogPort,
+    /// Restart it with that port
+    OpenLogPort,
+    /// Make a seekdb source give up its redo log so far
+    RecycleLog,
     /// Snapshot the destination's disk; dump OceanBase
     BackUpDestination,
     /// Dump the destination with the hidden database
@@ -109,6 +116,7 @@ impl Operation {
             | RestoreMetadata
             | MoveSourceAddress
             | MoveDestinationAddress => route.is_mysql_family() && !route.is_from_oceanbase() && !no_restores,
+            CloseLogPort | OpenLogPort | RecycleLog => route.is_from_oceanbase(),
             SwitchOverWithReverse | SwitchOverAndBack => route.is_mysql_family(),
             // MySQL 5.7 and OceanBase have no default of a TEXT column.
             LockDuringCopy | SwitchOverAndLeave => {
@@ -161,6 +169,8 @@ const EPISODES: &[(u32, &[Operation])] = {
             ],
         ),
         (1, &[Write, ResetLog, Write]),
+        (1, &[Write, CloseLogPort, Write, CatchUp, OpenLogPort, Write]),
+        (1, &[Pause, Write, RecycleLog, Resume, Write]),
         (1, &[MoveSourceAddress, Write]),
         (1, &[MoveDestinationAddress, Write]),
         (2, &[BackUpDestination, Write, CatchUp, RestoreDestination]),
@@ -347,6 +357,9 @@ impl LifeCycleRun<'_> {
                 self.causes.insert(StopCause::SourceWentBack);
                 reset_log(self.source.mysql()?).await?;
             }
+            CloseLogPort => redo_log::set_port(self.source.mysql()?, false).await?,
+            OpenLogPort => redo_log::set_port(self.source.mysql()?, true).await?,
+            RecycleLog => redo_log::recycle(self.source.mysql()?).await?,
             BackUpDestination => match self.destination.database()?.kind().is_oceanbase() {
                 true => self.dump_destination().await?,
                 false => self.snapshot_destination().await?,

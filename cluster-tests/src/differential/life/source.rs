@@ -87,7 +87,7 @@ impl Source {
 }
 
 /// After a restart, seekdb 1.2 answers queries before it can begin a transaction.
-async fn await_transactions(server: &Server) -> anyhow::Result<()> {
+pub(super) async fn await_transactions(server: &Server) -> anyhow::Result<()> {
     const ID_NOT_READY: u16 = 4383;
     let deadline = Deadline::new();
     loop {

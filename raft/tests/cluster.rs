@@ -131,10 +131,25 @@ async fn without_a_majority_nothing_is_promised() {
     .await;
     propose(&nodes[0], "before").await;
     let leader = nodes.remove(leader_position(&nodes));
+    let mut port = 0;
     for node in nodes {
-        node.stop().await;
+        port = node.stop().await;
     }
-    let error = leader.raft.read_barrier().await.unwrap_err();
+
+    // Each attempt to reach a follower is counted. There are 15 heartbeats until the deadline.
+    let follower = tokio::net::TcpListener::bind(("127.0.0.1", port)).await.unwrap();
+    let mut attempts = 0;
+    let counting = async {
+        loop {
+            follower.accept().await.unwrap();
+            attempts += 1;
+        }
+    };
+    let error = tokio::select! {
+        read = leader.raft.read_barrier() => read.unwrap_err(),
+        never = counting => never,
+    };
+    assert!(attempts < 100, "{attempts} attempts");
     assert!(
         matches!(error, RaftError::NoQuorum | RaftError::NoLeader { .. }),
         "{error}"

@@ -18,8 +18,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 /// A log that has failed before is tried in the background. A refusal that took so long may precede that attempt's success.
 const SLOW_REFUSAL: Duration = Duration::from_millis(400);
 
-const OPEN_SERVICE: &str =
-    "`ALTER SYSTEM SET enable_rpc_service = true` opens it; seekdb 1.4 needs that as a start parameter.";
+const OPEN_SERVICE: &str = "`ALTER SYSTEM SET enable_rpc_service = true` opens it.";
 const OPEN_PORTS: &str = "Let the nodes reach the servers' RPC ports directly, not through ODP, or name other addresses in `redo_log`.";
 const TURN_ON: &str = "Set `redo_log` to `auto`.";
 

@@ -84,7 +84,7 @@ async fn await_redo_log(bed: &SuiteBed) {
             detection.method() == DetectionMethod::RedoLog || detection.cause() == ScanCause::LogUnavailable
         })
     };
-    until("the redo log", is_settled).await;
+    until("a settled method", is_settled).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -10,6 +10,8 @@ mod earlier;
 mod error;
 mod group_index;
 mod merge;
+#[cfg(test)]
+mod model;
 mod reader;
 mod replicas;
 mod row_store;

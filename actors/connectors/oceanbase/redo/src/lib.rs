@@ -4,6 +4,7 @@
 //! hold them. `node/docs/design/redo-log.md` has the guarantees and their reasons.
 #![cfg_attr(not(test), warn(clippy::indexing_slicing))]
 
+mod any_bytes;
 mod assembler;
 mod decode;
 mod earlier;
@@ -22,6 +23,7 @@ mod topology;
 mod transaction;
 mod transport;
 
+pub use any_bytes::decode_any;
 pub use decode::key::KeyValue;
 pub use decode::row::{RowOperation, TabletId};
 pub use error::RedoError;

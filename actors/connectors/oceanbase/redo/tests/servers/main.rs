@@ -1,0 +1,8 @@
+//! The reader against real servers.
+#![allow(clippy::unwrap_used, reason = "tests")]
+
+mod ce;
+mod seekdb;
+mod tenant;
+#[path = "../it/workload.rs"]
+mod workload;

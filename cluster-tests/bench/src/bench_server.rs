@@ -48,6 +48,7 @@ impl BenchServer {
     pub fn options_of(kind: ServerKind, role: Role, rows: u64) -> ServerOptions {
         match kind {
             ServerKind::SeekDb if Self::is_small(rows) => ServerOptions::destination(),
+            ServerKind::ScratchTenant => ServerOptions::destination(),
             ServerKind::SeekDb12 => ServerOptions::source().set("memory_limit", "6G"),
             ServerKind::SeekDb => ServerOptions::destination()
                 .set("memory_budget", "4G")

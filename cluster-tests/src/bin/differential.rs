@@ -20,7 +20,7 @@ struct Arguments {
     /// The first seed
     #[arg(long, default_value_t = 0)]
     from: u64,
-    /// Sources; with --life also postgres, seekdb and seekdb12
+    /// Sources; with --life also postgres, seekdb, seekdb12 and tenant
     #[arg(long, value_delimiter = ',', default_value = "mariadb,mysql57,mysql97")]
     #[arg(default_value_if("life", "true", "mariadb"))]
     source: Vec<SourceKind>,

@@ -116,7 +116,10 @@ impl Operation {
             | RestoreMetadata
             | MoveSourceAddress
             | MoveDestinationAddress => route.is_mysql_family() && !route.is_from_oceanbase() && !no_restores,
-            CloseLogPort | OpenLogPort | RecycleLog => route.is_from_oceanbase(),
+            CloseLogPort | OpenLogPort | RecycleLog => {
+                route.is_from_oceanbase() && !route.is_from_scratch_tenant()
+            }
+            CrashSource => !route.is_from_scratch_tenant(),
             SwitchOverWithReverse | SwitchOverAndBack => route.is_mysql_family(),
             // MySQL 5.7 and OceanBase have no default of a TEXT column.
             LockDuringCopy | SwitchOverAndLeave => {
@@ -129,7 +132,7 @@ impl Operation {
             SwitchOver | CrashDestination => !route.is_to_kafka(),
             ChangeKeysAndDefaults | Repair | CorrectTopics => route.is_to_kafka(),
             Verify | Write | Alter | MoveColumn | ChangeTables | Pause | Resume | CatchUp | AwaitStop
-            | Recopy | KillNode | CrashSource => true,
+            | Recopy | KillNode => true,
         }
     }
 }

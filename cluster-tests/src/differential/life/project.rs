@@ -8,8 +8,8 @@ use std::{
 
 use anyhow::{Context, ensure};
 use oms_proto::v1::{
-    DdlSynchronization, IncrementalOptions, Project, ProjectSpec, ProjectState, StepKind, StepState, Steps,
-    VerifyOptions,
+    DdlSynchronization, DetectionMethod, IncrementalOptions, Project, ProjectSpec, ProjectState, StepKind,
+    StepState, Steps, VerifyOptions,
 };
 use oms_testbed::{MovableAddress, OmsNode, ProjectClient, Server};
 use rand::{Rng, SeedableRng, rngs::StdRng};
@@ -81,6 +81,7 @@ pub(super) struct LifeCycleRun<'s> {
     pub(super) is_reconciling: bool,
     /// The next stop may date from before a restore, so its DDL may not be due at the destination.
     pub(super) is_stop_stale: bool,
+    pub(super) used_redo_log: bool,
     /// Decides timing only, so that the statements of a seed are always the same.
     pub(super) timing: StdRng,
     pub(super) workload: Workload,
@@ -141,6 +142,7 @@ impl<'s> LifeCycleRun<'s> {
             is_switched_over: false,
             is_reconciling: false,
             is_stop_stale: false,
+            used_redo_log: false,
             timing: StdRng::seed_from_u64(plan.seed),
             workload: Workload::new(plan, route),
             directory,
@@ -319,7 +321,15 @@ impl<'s> LifeCycleRun<'s> {
 
     pub(super) async fn project(&mut self) -> anyhow::Result<Project> {
         self.start_node().await?;
-        Box::pin(client().get(&self.node)).await
+        let project = Box::pin(client().get(&self.node)).await?;
+
+        let detection = project
+            .health
+            .as_ref()
+            .and_then(|health| health.change_detection.as_ref());
+        self.used_redo_log |=
+            detection.is_some_and(|detection| detection.method() == DetectionMethod::RedoLog);
+        Ok(project)
     }
 
     /// Gets a paused or failed project, or a parked table, going. Returns whether it was running already.

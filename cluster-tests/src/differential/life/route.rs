@@ -47,6 +47,11 @@ impl Route {
         matches!(self.source, SourceKind::Mysql(kind) if kind.is_oceanbase())
     }
 
+    /// Whether the source is a tenant that the test has not started, and so cannot restart.
+    pub(super) fn is_from_scratch_tenant(self) -> bool {
+        self.source == SourceKind::Mysql(ServerKind::ScratchTenant)
+    }
+
     pub(super) fn is_to_kafka(self) -> bool {
         self.destination == DestinationKind::Kafka
     }

@@ -23,6 +23,8 @@ pub struct LifeCycleReport {
     pub stops: Vec<String>,
     /// Every operation, statement and command; after a failure or a counted stop also the messages and the end of the node's log.
     pub trace: String,
+    /// Whether the project was seen to poll by the redo log.
+    pub used_redo_log: bool,
     seconds: f64,
 }
 
@@ -47,6 +49,9 @@ impl fmt::Display for LifeCycleReport {
             "{result:7} seed {seed}, {operations} operations, {:.0} s",
             self.seconds
         )?;
+        if self.used_redo_log {
+            f.write_str(", by the redo log")?;
+        }
         match &self.failure {
             Some(failure) => write!(f, ": {}", failure.lines().next().unwrap_or_default()),
             None => write!(f, ", stops: [{}]", self.stops.join(" ")),
@@ -85,6 +90,8 @@ pub async fn run(
         }
         anyhow::Ok(())
     };
+    // Lives have the same databases, so one tenant holds one at a time.
+    let jobs = if route.is_from_scratch_tenant() { 1 } else { jobs };
     try_join_all((0..jobs.max(1)).map(|_| Box::pin(job()))).await?;
     Ok(())
 }
@@ -118,6 +125,7 @@ async fn one(
     Ok(LifeCycleReport {
         plan,
         failure,
+        used_redo_log: life.used_redo_log,
         seconds: life.trace.seconds(),
         stops: life.stops,
         trace: life.trace.text,

@@ -16,7 +16,7 @@ pub fn data_source_kind(kind: ServerKind) -> DataSourceKind {
         ServerKind::Mysql57 | ServerKind::Mysql80 | ServerKind::Mysql84 | ServerKind::Mysql97 => {
             DataSourceKind::Mysql
         }
-        ServerKind::SeekDb | ServerKind::SeekDb12 => DataSourceKind::Oceanbase,
+        ServerKind::SeekDb | ServerKind::SeekDb12 | ServerKind::ScratchTenant => DataSourceKind::Oceanbase,
     }
 }
 
@@ -41,7 +41,7 @@ impl OmsNode {
                 kind: data_source_kind(server.kind()) as i32,
                 host: server.host().to_owned(),
                 port: u32::from(port),
-                user: server.oms_user().to_owned(),
+                user: server.login(server.oms_user()),
                 ..Default::default()
             }),
             password: password.to_owned(),

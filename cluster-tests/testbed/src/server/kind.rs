@@ -25,6 +25,8 @@ pub enum ServerKind {
     SeekDb,
     /// An earlier release of it, which has more of OceanBase's kernel: other character sets, delta scans, direct load.
     SeekDb12,
+    /// The running OceanBase tenant that `TESTBED_SCRATCH_TENANT` names. It is not installed.
+    ScratchTenant,
 }
 
 impl ServerKind {
@@ -55,7 +57,7 @@ impl ServerKind {
 
     /// Whether OceanBase's kernel answers.
     pub fn is_oceanbase(self) -> bool {
-        matches!(self, Self::SeekDb | Self::SeekDb12)
+        matches!(self, Self::SeekDb | Self::SeekDb12 | Self::ScratchTenant)
     }
 
     /// The name on the command line of `omsnode-testbed` and `deploy/servers`.
@@ -70,12 +72,16 @@ impl ServerKind {
             Self::Mysql97 => "mysql97",
             Self::SeekDb => "seekdb",
             Self::SeekDb12 => "seekdb12",
+            Self::ScratchTenant => "tenant",
         }
     }
 
     /// The kind of a name.
     pub fn from_name(name: &str) -> Option<Self> {
-        let mut all = Self::ALL.into_iter().chain(Self::RELEASES);
+        let mut all = Self::ALL
+            .into_iter()
+            .chain(Self::RELEASES)
+            .chain([Self::ScratchTenant]);
         all.find(|kind| kind.name() == name)
     }
 
@@ -102,6 +108,7 @@ impl ServerKind {
             Self::Mysql97 => vec![folder.join("mysql-9.7/usr/sbin/mysqld")],
             Self::SeekDb => vec![folder.join("seekdb-1.4.0/seekdb")],
             Self::SeekDb12 => vec![folder.join("seekdb-1.2.0/pylibseekdb/__init__.py")],
+            Self::ScratchTenant => Vec::new(),
         };
         candidates
             .iter()

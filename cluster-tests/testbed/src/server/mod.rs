@@ -23,6 +23,7 @@ pub(crate) mod process;
 mod registry;
 mod rocketmq;
 pub(crate) mod scratch;
+mod scratch_tenant;
 mod seekdb;
 mod seekdb12;
 mod seekdb_template;
@@ -87,11 +88,17 @@ pub struct Server {
     server_id: u32,
     /// Set for a seekdb whose data directory began as a copy.
     template: Option<seekdb_template::TemplateLease>,
+    /// Set for [`ServerKind::ScratchTenant`].
+    tenant: Option<scratch_tenant::ScratchTenant>,
 }
 
 impl Server {
     /// Starts a server and returns when it has answered a query as `root`.
     pub async fn start(kind: ServerKind, options: ServerOptions) -> Result<Self> {
+        if kind == ServerKind::ScratchTenant {
+            return Box::pin(Self::attach(options)).await;
+        }
+
         let program = kind.program()?;
         let _timer = StartTimer::new(kind.name());
         let folder = match kind {
@@ -119,6 +126,7 @@ impl Server {
             password,
             server_id,
             template: None,
+            tenant: None,
         };
         server.make_data_folder().await?;
         server.first_start().await?;
@@ -155,6 +163,7 @@ impl Server {
             ServerKind::Mysql57 | ServerKind::Mysql80 | ServerKind::Mysql84 | ServerKind::Mysql97 => {
                 mysql::accounts(&accounts)
             }
+            ServerKind::ScratchTenant => return Err(TestbedError::NotRunning),
             kind @ (ServerKind::SeekDb | ServerKind::SeekDb12) => {
                 self.spawn(None, true)?;
                 let mut client = self.wait_ready("").await?;
@@ -212,6 +221,7 @@ impl Server {
             ServerKind::SeekDb if first => seekdb::command(&launch, seekdb::StartMode::Bootstrap),
             ServerKind::SeekDb => seekdb::command(&launch, seekdb::StartMode::Restart),
             ServerKind::SeekDb12 => seekdb12::command(&launch),
+            ServerKind::ScratchTenant => return Err(TestbedError::NotRunning),
         };
         let log = self.log_path();
         self.process = Some(ServerProcess::spawn(
@@ -276,7 +286,9 @@ impl Server {
 
     /// The port; the same for the whole life of this value.
     pub fn port(&self) -> u16 {
-        self.port.port()
+        self.tenant
+            .as_ref()
+            .map_or(self.port.port(), |tenant| tenant.port)
     }
 
     /// The port of seekdb's redo log; the same for the whole life of this value, also while [`ServerOptions::rpc_service`] is off.
@@ -296,6 +308,14 @@ impl Server {
     /// The account with just the privileges that the project asks for.
     pub fn oms_user(&self) -> &'static str {
         "oms"
+    }
+
+    /// The user name with which an account logs in.
+    pub fn login(&self, account: &str) -> String {
+        match &self.tenant {
+            Some(tenant) => format!("{account}@{}", tenant.name),
+            None => account.to_owned(),
+        }
     }
 
     /// The password of both accounts.
@@ -336,7 +356,7 @@ impl Server {
 
     /// A new connection as `root`, without a database.
     pub async fn client(&self) -> Result<Client> {
-        Client::connect_to(self.host(), self.port(), self.user(), &self.password).await
+        Client::connect_to(self.host(), self.port(), &self.login(self.user()), &self.password).await
     }
 
     /// Waits until the server can be killed safely. Call it before a server of OceanBase is killed.

@@ -19,7 +19,7 @@ fn folder(kind: ServerKind) -> &'static str {
         ServerKind::MariaDb => "mariadb-10.11",
         ServerKind::Mysql57 => "mysql-5.6",
         ServerKind::Mysql97 => "mysql-9.7",
-        ServerKind::SeekDb | ServerKind::SeekDb12 => "seekdb",
+        ServerKind::SeekDb | ServerKind::SeekDb12 | ServerKind::ScratchTenant => "seekdb",
         other => panic!("no corpus of {other}"),
     }
 }
@@ -27,7 +27,7 @@ fn folder(kind: ServerKind) -> &'static str {
 fn flavor(kind: ServerKind) -> Flavor {
     match kind.dialect() {
         ServerKind::MariaDb => Flavor::MariaDb,
-        ServerKind::SeekDb | ServerKind::SeekDb12 => Flavor::OceanBase,
+        ServerKind::SeekDb | ServerKind::SeekDb12 | ServerKind::ScratchTenant => Flavor::OceanBase,
         _ => Flavor::MySql,
     }
 }

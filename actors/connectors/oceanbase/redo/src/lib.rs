@@ -24,7 +24,7 @@ mod transaction;
 mod transport;
 
 pub use any_bytes::decode_any;
-pub use decode::key::KeyValue;
+pub use decode::key::ColumnValue;
 pub use decode::row::{RowOperation, TabletId};
 pub use error::RedoError;
 pub use group_index::ResumePoint;

@@ -1,7 +1,7 @@
 //! A committed transaction, as the reader emits it.
 
 use crate::row_store::RowStore;
-use crate::{KeyValue, RedoError, RowOperation, StreamId, TabletId};
+use crate::{ColumnValue, RedoError, RowOperation, StreamId, TabletId};
 
 /// A committed transaction, with its rows from all streams.
 #[derive(Debug)]
@@ -32,7 +32,7 @@ pub struct RowKey {
     /// What was done to the row.
     pub operation: RowOperation,
     /// The tablet's key, in the order of `rowkey_position`.
-    pub key: Vec<KeyValue>,
+    pub key: Vec<ColumnValue>,
 }
 
 /// Changes of a transaction that its rows do not name.

@@ -14,10 +14,10 @@ const ZERO_DATE_MICROS: i64 = -9_223_372_022_400_000_000;
 const MAX_DECIMAL_BYTES: u64 = 64;
 const MAX_DECIMAL_SCALE: i32 = 255;
 
-/// One column of a key. A zero date has 0 in all its fields.
+/// One column of a key or row. A zero date has 0 in all its fields.
 #[derive(Debug, Clone, PartialEq)]
 #[allow(missing_docs, reason = "the fields of dates and times")]
-pub enum KeyValue {
+pub enum ColumnValue {
     /// `NULL`, which only the keys of indexes and of partitioned tables without a primary key hold.
     Null,
     /// A signed integer.
@@ -72,11 +72,11 @@ impl From<Malformed> for KeyError {
     }
 }
 
-pub(crate) fn read_key(cursor: &mut Cursor<'_>, dialect: Dialect) -> Result<Vec<KeyValue>, KeyError> {
+pub(crate) fn read_key(cursor: &mut Cursor<'_>, dialect: Dialect) -> Result<Vec<ColumnValue>, KeyError> {
     (0..cursor.var()?).map(|_| read_value(cursor, dialect)).collect()
 }
 
-fn read_value(cursor: &mut Cursor<'_>, dialect: Dialect) -> Result<KeyValue, KeyError> {
+fn read_value(cursor: &mut Cursor<'_>, dialect: Dialect) -> Result<ColumnValue, KeyError> {
     let [stated_type, _collation_level, _collation, _scale] = cursor.fixed()?;
     // seekdb removed eleven types from 36 on. The numbers below are CE's.
     let is_shifted = dialect != Dialect::Ce && stated_type >= 36;
@@ -87,33 +87,33 @@ fn read_value(cursor: &mut Cursor<'_>, dialect: Dialect) -> Result<KeyValue, Key
     };
 
     Ok(match value_type {
-        0 => KeyValue::Null,
-        1 => KeyValue::Signed(cursor.byte()?.cast_signed().into()),
-        2..=4 => KeyValue::Signed(cursor.var_i32()?.into()),
-        5 => KeyValue::Signed(cursor.var()?.cast_signed()),
-        6 => KeyValue::Unsigned(cursor.byte()?.into()),
-        7..=9 => KeyValue::Unsigned(cursor.var_i32()?.cast_unsigned().into()),
-        10 => KeyValue::Unsigned(cursor.var()?),
-        11 | 13 => KeyValue::Float(f32::from_bits(cursor.var_i32()?.cast_unsigned())),
-        12 | 14 => KeyValue::Double(f64::from_bits(cursor.var()?)),
+        0 => ColumnValue::Null,
+        1 => ColumnValue::Signed(cursor.byte()?.cast_signed().into()),
+        2..=4 => ColumnValue::Signed(cursor.var_i32()?.into()),
+        5 => ColumnValue::Signed(cursor.var()?.cast_signed()),
+        6 => ColumnValue::Unsigned(cursor.byte()?.into()),
+        7..=9 => ColumnValue::Unsigned(cursor.var_i32()?.cast_unsigned().into()),
+        10 => ColumnValue::Unsigned(cursor.var()?),
+        11 | 13 => ColumnValue::Float(f32::from_bits(cursor.var_i32()?.cast_unsigned())),
+        12 | 14 => ColumnValue::Double(f64::from_bits(cursor.var()?)),
         15 | 16 => read_number(cursor)?,
         17 => datetime_from_micros(cursor.var()?.cast_signed())?,
         18 => match cursor.var()?.cast_signed() {
-            ZERO_DATE_MICROS => KeyValue::ZeroTimestamp,
-            micros => KeyValue::Timestamp { micros },
+            ZERO_DATE_MICROS => ColumnValue::ZeroTimestamp,
+            micros => ColumnValue::Timestamp { micros },
         },
         19 => date_from_days(cursor.var_i32()?)?,
-        20 => KeyValue::Time {
+        20 => ColumnValue::Time {
             micros: cursor.var()?.cast_signed(),
         },
         21 => match cursor.byte()? {
-            0 => KeyValue::Year(0),
-            offset => KeyValue::Year(1900 + u16::from(offset)),
+            0 => ColumnValue::Year(0),
+            offset => ColumnValue::Year(1900 + u16::from(offset)),
         },
-        22..=24 => KeyValue::Bytes(cursor.text()?.to_vec()),
-        31 => KeyValue::Bit(cursor.var()?),
-        32 => KeyValue::Enum(cursor.var()?),
-        33 => KeyValue::Set(cursor.var()?),
+        22..=24 => ColumnValue::Bytes(cursor.text()?.to_vec()),
+        31 => ColumnValue::Bit(cursor.var()?),
+        32 => ColumnValue::Enum(cursor.var()?),
+        33 => ColumnValue::Set(cursor.var()?),
         50 => read_scaled_integer(cursor)?,
         52 => unpack_date(cursor.var_i32()?.cast_unsigned()),
         53 => unpack_datetime(cursor.var()?),
@@ -122,7 +122,7 @@ fn read_value(cursor: &mut Cursor<'_>, dialect: Dialect) -> Result<KeyValue, Key
 }
 
 /// The older `DECIMAL`: a sign, an exponent, and digits to the base 10^9.
-fn read_number(cursor: &mut Cursor<'_>) -> Result<KeyValue, KeyError> {
+fn read_number(cursor: &mut Cursor<'_>) -> Result<ColumnValue, KeyError> {
     let [sign_and_exponent, _, _, count] = cursor.fixed()?;
     let mut magnitude = BigInt::ZERO;
     for _ in 0..count {
@@ -141,7 +141,7 @@ fn read_number(cursor: &mut Cursor<'_>) -> Result<KeyValue, KeyError> {
 }
 
 /// The newer `DECIMAL`: an integer and a scale.
-fn read_scaled_integer(cursor: &mut Cursor<'_>) -> Result<KeyValue, KeyError> {
+fn read_scaled_integer(cursor: &mut Cursor<'_>) -> Result<ColumnValue, KeyError> {
     let length = cursor.var()?;
     let scale = cursor.var_i32()?;
     if length > MAX_DECIMAL_BYTES || !(0..=MAX_DECIMAL_SCALE).contains(&scale) {
@@ -154,22 +154,22 @@ fn read_scaled_integer(cursor: &mut Cursor<'_>) -> Result<KeyValue, KeyError> {
 }
 
 /// `value` divided by 10 to the power of `scale`.
-fn decimal(value: &BigInt, scale: i32) -> KeyValue {
+fn decimal(value: &BigInt, scale: i32) -> ColumnValue {
     let sign = match value.sign() {
-        Sign::NoSign => return KeyValue::Decimal("0".to_owned()),
+        Sign::NoSign => return ColumnValue::Decimal("0".to_owned()),
         Sign::Minus => "-",
         Sign::Plus => "",
     };
     let digits = value.magnitude().to_string();
     let places = scale.unsigned_abs() as usize;
     if scale <= 0 {
-        return KeyValue::Decimal(format!("{sign}{digits}{}", "0".repeat(places)));
+        return ColumnValue::Decimal(format!("{sign}{digits}{}", "0".repeat(places)));
     }
 
     let padded = format!("{digits:0>width$}", width = places + 1);
     let (whole, fraction) = padded.split_at(padded.len() - places);
     let text = format!("{sign}{whole}.{fraction}");
-    KeyValue::Decimal(text.trim_end_matches('0').trim_end_matches('.').to_owned())
+    ColumnValue::Decimal(text.trim_end_matches('0').trim_end_matches('.').to_owned())
 }
 
 fn after_epoch(elapsed: SignedDuration) -> Result<civil::DateTime, KeyError> {
@@ -186,24 +186,24 @@ fn after_epoch(elapsed: SignedDuration) -> Result<civil::DateTime, KeyError> {
         .ok_or(KeyError::Malformed)
 }
 
-fn date_from_days(days: i32) -> Result<KeyValue, KeyError> {
+fn date_from_days(days: i32) -> Result<ColumnValue, KeyError> {
     if days == ZERO_DATE_DAYS {
         return Ok(unpack_date(0));
     }
     let date = after_epoch(SignedDuration::from_hours(24 * i64::from(days)))?;
-    Ok(KeyValue::Date {
+    Ok(ColumnValue::Date {
         year: date.year().cast_unsigned(),
         month: date.month().cast_unsigned(),
         day: date.day().cast_unsigned(),
     })
 }
 
-fn datetime_from_micros(micros: i64) -> Result<KeyValue, KeyError> {
+fn datetime_from_micros(micros: i64) -> Result<ColumnValue, KeyError> {
     if micros == ZERO_DATE_MICROS {
         return Ok(unpack_datetime(0));
     }
     let time = after_epoch(SignedDuration::from_micros(micros))?;
-    Ok(KeyValue::DateTime {
+    Ok(ColumnValue::DateTime {
         year: time.year().cast_unsigned(),
         month: time.month().cast_unsigned(),
         day: time.day().cast_unsigned(),
@@ -214,17 +214,17 @@ fn datetime_from_micros(micros: i64) -> Result<KeyValue, KeyError> {
     })
 }
 
-fn unpack_date(packed: u32) -> KeyValue {
-    KeyValue::Date {
+fn unpack_date(packed: u32) -> ColumnValue {
+    ColumnValue::Date {
         year: (packed >> 9) as u16,
         month: (packed >> 5 & 15) as u8,
         day: (packed & 31) as u8,
     }
 }
 
-fn unpack_datetime(packed: u64) -> KeyValue {
+fn unpack_datetime(packed: u64) -> ColumnValue {
     let year_and_month = packed >> 46;
-    KeyValue::DateTime {
+    ColumnValue::DateTime {
         year: (year_and_month / 13) as u16,
         month: (year_and_month % 13) as u8,
         day: (packed >> 41 & 31) as u8,
@@ -251,7 +251,7 @@ mod tests {
         ] {
             assert_eq!(
                 decimal(&BigInt::from(value), scale),
-                KeyValue::Decimal(text.to_owned())
+                ColumnValue::Decimal(text.to_owned())
             );
         }
     }
@@ -261,7 +261,7 @@ mod tests {
         let key = [1, 39, 0, 0, 1, 1, 1, 15];
         assert_eq!(
             read_key(&mut Cursor::new(&key), Dialect::SeekDb14),
-            Ok(vec![KeyValue::Decimal("1.5".to_owned())])
+            Ok(vec![ColumnValue::Decimal("1.5".to_owned())])
         );
         assert_eq!(
             read_key(&mut Cursor::new(&key), Dialect::Ce),

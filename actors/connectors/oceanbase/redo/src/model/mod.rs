@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use rand::{Rng, SeedableRng, rngs::StdRng};
 
-use crate::{KeyValue, ReaderConfig, RedoError, RedoReader, StreamId};
+use crate::{ColumnValue, ReaderConfig, RedoError, RedoReader, StreamId};
 use history::{Committed, History};
 use servers::Servers;
 
@@ -30,7 +30,7 @@ async fn read(reader: &mut RedoReader, until_scn: u64) -> Result<Vec<Committed>,
             rows: Vec::new(),
         };
         for row in transaction.rows() {
-            let [KeyValue::Bytes(key)] = &row?.key[..] else {
+            let [ColumnValue::Bytes(key)] = &row?.key[..] else {
                 panic!("a key is one string")
             };
             committed

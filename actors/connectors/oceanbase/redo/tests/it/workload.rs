@@ -1,6 +1,6 @@
 //! Two transactions with every type of key, and the keys that the log must name for them.
 
-use oms_redo::KeyValue::{
+use oms_redo::ColumnValue::{
     self, Bit, Bytes, Date, DateTime, Decimal, Double, Enum, Float, Set, Signed, Time, Timestamp, Unsigned,
     Year,
 };
@@ -8,7 +8,7 @@ use oms_redo::RowOperation::{self, Delete, Insert, Update};
 use oms_redo::{RedoReader, RowKey, TabletId};
 
 /// A column's type, and its literal and value in each of three rows.
-pub(crate) type Column = (&'static str, [(&'static str, KeyValue); 3]);
+pub(crate) type Column = (&'static str, [(&'static str, ColumnValue); 3]);
 
 #[rustfmt::skip]
 pub(crate) fn columns() -> Vec<Column> {
@@ -53,7 +53,7 @@ pub(crate) fn columns() -> Vec<Column> {
         ("TIMESTAMP(3) DEFAULT '2000-01-01'", [
             ("'1970-01-01 00:00:01'", Timestamp { micros: 1_000_000 }),
             ("'2038-01-19 03:14:07.125'", Timestamp { micros: 2_147_483_647_125_000 }),
-            ("'0000-00-00 00:00:00'", KeyValue::ZeroTimestamp),
+            ("'0000-00-00 00:00:00'", ColumnValue::ZeroTimestamp),
         ]),
         ("TIME(6)", [
             ("'-838:59:59'", Time { micros: -3_020_399_000_000 }),

@@ -10,7 +10,7 @@ use oms_mysql::{
     connection::{Conn, Flavor, Side, failure, is_refusal},
     snapshot::key_conditions,
 };
-use oms_redo::{KeyValue, RowOperation, TabletId};
+use oms_redo::{ColumnValue, RowOperation, TabletId};
 
 use super::{
     own_writes::canonical,
@@ -176,16 +176,16 @@ fn histories(columns: &[Column], keys: &[&LoggedKey]) -> Option<Vec<KeyHistory>>
     Some(found.into_values().collect())
 }
 
-fn value_of<'v>(column: &Column, value: &'v KeyValue) -> Option<Value<'v>> {
+fn value_of<'v>(column: &Column, value: &'v ColumnValue) -> Option<Value<'v>> {
     Some(match *value {
-        KeyValue::Null => return None,
-        KeyValue::Signed(number) => Value::Int(number),
-        KeyValue::Unsigned(number) => Value::UInt(number),
-        KeyValue::Float(number) => Value::Float(number),
-        KeyValue::Double(number) => Value::Double(number),
-        KeyValue::Decimal(ref digits) => Value::Decimal(digits),
-        KeyValue::Date { year, month, day } => Value::Date(CivilDate { year, month, day }),
-        KeyValue::DateTime {
+        ColumnValue::Null => return None,
+        ColumnValue::Signed(number) => Value::Int(number),
+        ColumnValue::Unsigned(number) => Value::UInt(number),
+        ColumnValue::Float(number) => Value::Float(number),
+        ColumnValue::Double(number) => Value::Double(number),
+        ColumnValue::Decimal(ref digits) => Value::Decimal(digits),
+        ColumnValue::Date { year, month, day } => Value::Date(CivilDate { year, month, day }),
+        ColumnValue::DateTime {
             year,
             month,
             day,
@@ -200,15 +200,15 @@ fn value_of<'v>(column: &Column, value: &'v KeyValue) -> Option<Value<'v>> {
             second,
             micros: microsecond,
         }),
-        KeyValue::Timestamp { micros } => Value::Timestamp(micros),
-        KeyValue::ZeroTimestamp => Value::Timestamp(0),
-        KeyValue::Time { micros } => Value::Time(Duration(micros)),
-        KeyValue::Year(year) => Value::Year(year),
-        KeyValue::Bytes(ref bytes) if column.ty.charset().is_some() => Value::Text(bytes),
-        KeyValue::Bytes(ref bytes) => Value::Bytes(bytes),
-        KeyValue::Bit(bits) => Value::Bit(bits),
-        KeyValue::Enum(number) => Value::Enum(number.try_into().ok()?),
-        KeyValue::Set(bits) => Value::Set(bits),
+        ColumnValue::Timestamp { micros } => Value::Timestamp(micros),
+        ColumnValue::ZeroTimestamp => Value::Timestamp(0),
+        ColumnValue::Time { micros } => Value::Time(Duration(micros)),
+        ColumnValue::Year(year) => Value::Year(year),
+        ColumnValue::Bytes(ref bytes) if column.ty.charset().is_some() => Value::Text(bytes),
+        ColumnValue::Bytes(ref bytes) => Value::Bytes(bytes),
+        ColumnValue::Bit(bits) => Value::Bit(bits),
+        ColumnValue::Enum(number) => Value::Enum(number.try_into().ok()?),
+        ColumnValue::Set(bits) => Value::Set(bits),
     })
 }
 
@@ -250,7 +250,7 @@ async fn find_rows(
 mod tests {
     use super::*;
 
-    fn logged(operation: RowOperation, key: KeyValue) -> LoggedKey {
+    fn logged(operation: RowOperation, key: ColumnValue) -> LoggedKey {
         LoggedKey {
             scn: 1,
             operation,
@@ -270,7 +270,7 @@ mod tests {
             (Delete, 4),
             (Insert, 4),
         ];
-        let keys = changes.map(|(operation, id)| logged(operation, KeyValue::Unsigned(id)));
+        let keys = changes.map(|(operation, id)| logged(operation, ColumnValue::Unsigned(id)));
 
         let found = histories(&[hidden_key_column()], &keys.each_ref()).unwrap();
         let found: Vec<_> = found
@@ -282,10 +282,10 @@ mod tests {
 
     #[test]
     fn a_key_that_does_not_fit_the_columns_is_refused() {
-        let null = logged(RowOperation::Insert, KeyValue::Null);
+        let null = logged(RowOperation::Insert, ColumnValue::Null);
         assert!(histories(&[hidden_key_column()], &[&null]).is_none());
 
-        let short = logged(RowOperation::Insert, KeyValue::Signed(1));
+        let short = logged(RowOperation::Insert, ColumnValue::Signed(1));
         assert!(histories(&[hidden_key_column(), hidden_key_column()], &[&short]).is_none());
     }
 }

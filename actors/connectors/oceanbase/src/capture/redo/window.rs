@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use oms_redo::{KeyValue, RowKey, RowOperation, TabletId};
+use oms_redo::{ColumnValue, RowKey, RowOperation, TabletId};
 
 use super::ScanReason;
 
@@ -19,15 +19,15 @@ pub(crate) struct LoggedKey {
     pub(crate) scn: u64,
     pub(crate) operation: RowOperation,
     /// The values of the row key, in the order of the storage.
-    pub(crate) key: Arc<[KeyValue]>,
+    pub(crate) key: Arc<[ColumnValue]>,
 }
 
 impl LoggedKey {
     /// The memory that it takes, roughly.
     fn size(&self) -> usize {
-        let heap = |value: &KeyValue| match value {
-            KeyValue::Bytes(bytes) => bytes.len(),
-            KeyValue::Decimal(digits) => digits.len(),
+        let heap = |value: &ColumnValue| match value {
+            ColumnValue::Bytes(bytes) => bytes.len(),
+            ColumnValue::Decimal(digits) => digits.len(),
             _ => 0,
         };
         2 * size_of::<Self>() + size_of_val(&*self.key) + self.key.iter().map(heap).sum::<usize>()
@@ -225,7 +225,7 @@ mod tests {
         let row = RowKey {
             tablet,
             operation: RowOperation::Update,
-            key: vec![KeyValue::Signed(id)],
+            key: vec![ColumnValue::Signed(id)],
         };
         window.add_row(scn, row);
         window.advance(scn);

@@ -109,7 +109,7 @@ fn source(server: &Server, names: &[TableName], access: RedoLogAccess) -> OceanB
 }
 
 /// Tables `(id, a, v)`: the name, the type of `a`, its value in row `n`, and the rest of the CREATE TABLE.
-const TABLES: [(&str, &str, &str, &str); 9] = [
+const TABLES: [(&str, &str, &str, &str); 10] = [
     ("plain", "INT", "0", "PRIMARY KEY (id))"),
     (
         "names",
@@ -129,6 +129,7 @@ const TABLES: [(&str, &str, &str, &str); 9] = [
         "IF(n % 2, '0000-00-00', '2020-02-29 01:02:03.004')",
         "PRIMARY KEY (a, id))",
     ),
+    ("bytes", "VARBINARY(9)", "IF(n = 0, '', n)", "PRIMARY KEY (a))"),
     ("amounts", "DECIMAL(30,4)", "(n - 20) / 8", "PRIMARY KEY (a))"),
     (
         "spread",

@@ -57,6 +57,8 @@ pub(super) fn push(sql: &mut String, column: &Column, value: Value<'_>) -> Resul
             let charset = ty.charset().ok_or_else(unusable)?;
             write!(sql, "_{charset} X'{}'", hex::encode(bytes))
         }
+        // OceanBase finds no row by `IN (X'')`.
+        (_, Value::Bytes([])) => write!(sql, "''"),
         (_, Value::Bytes(bytes)) => write!(sql, "X'{}'", hex::encode(bytes)),
         (_, Value::Float(_) | Value::Double(_) | Value::Json(_) | Value::Geometry(_)) => {
             return Err(unusable());

@@ -40,9 +40,29 @@ const CLAUSES: [&str; 12] = [
 
 const STANDARD_KEYS: &str = "SELECT k.table_name, c.constraint_type, k.column_name FROM information_schema.key_column_usage k \
     JOIN information_schema.table_constraints c USING (constraint_schema, constraint_name, table_name) WHERE";
-/// With prefixes, for which the standard view of OceanBase shows a hidden column.
-const MYSQL_KEYS: &str = "SELECT table_name, IF(index_name = 'PRIMARY', 'PRIMARY KEY', 'UNIQUE'), column_name, sub_part \
-    FROM information_schema.statistics k WHERE non_unique = 0 AND";
+
+/// One line for each column of a unique key, with its prefix. For a prefix, OceanBase's standard view shows a hidden column, and
+/// seekdb's `statistics` the wrong one after columns were moved.
+async fn mysql_keys(session: &mut Session) -> anyhow::Result<Vec<String>> {
+    let mut lines = Vec::new();
+    let tables = format!(
+        "SELECT table_name FROM information_schema.tables WHERE table_schema = '{NAME}' AND table_type = 'BASE TABLE'"
+    );
+    for table in session.rows(&tables).await?.concat() {
+        for row in session.rows(&format!("SHOW INDEX FROM {NAME}.{table}")).await? {
+            let [_, non_unique, index, _, column, _, _, prefix, ..] = row.as_slice() else {
+                anyhow::bail!("not the description of an index: {row:?}");
+            };
+            let kind = if index == "PRIMARY" {
+                "PRIMARY KEY"
+            } else {
+                "UNIQUE"
+            };
+            lines.extend((non_unique == "0").then(|| format!("{table} {kind} {column} {prefix}")));
+        }
+    }
+    Ok(lines)
+}
 
 /// One line for each column, each column of a key, and each foreign key.
 async fn catalog(session: &mut Session, is_mysql_family: bool) -> anyhow::Result<BTreeSet<String>> {
@@ -59,21 +79,21 @@ async fn catalog(session: &mut Session, is_mysql_family: bool) -> anyhow::Result
         .await?
         .concat();
     let collation = if is_mysql_family { "collation_name" } else { "''" };
-    let keys = if is_mysql_family {
-        MYSQL_KEYS
-    } else {
-        STANDARD_KEYS
-    };
     let references = "information_schema.key_column_usage k JOIN information_schema.referential_constraints r USING (constraint_schema, constraint_name)";
-    for query in [
+    let mut queries = vec![
         format!(
             "SELECT table_name, column_name, is_nullable, COALESCE(column_default, 'NULL'), {collation} FROM information_schema.columns WHERE table_schema = '{NAME}'"
         ),
-        format!("{keys} k.table_schema = '{NAME}'"),
         format!(
             "SELECT k.table_name, k.column_name, r.delete_rule, r.update_rule FROM {references} WHERE k.table_schema = '{NAME}'"
         ),
-    ] {
+    ];
+    match is_mysql_family {
+        true => lines.extend(mysql_keys(session).await?),
+        false => queries.push(format!("{STANDARD_KEYS} k.table_schema = '{NAME}'")),
+    }
+
+    for query in queries {
         for row in session.rows(&query).await? {
             // The conversion may replace the database's collation.
             let plain = |text: &String| {

@@ -6,6 +6,8 @@ use super::{project::Deadline, source::await_transactions};
 
 /// More than a block of the log, so that its checkpoint moves to a later one.
 const FILLER_MIB: usize = 70;
+/// One freeze does not move the checkpoint, and each takes seconds to be flushed.
+const POLLS_PER_FREEZE: usize = 7;
 
 /// Restarts the server with or without its RPC service.
 pub(super) async fn set_port(server: &mut Server, is_open: bool) -> anyhow::Result<()> {
@@ -28,12 +30,14 @@ pub(super) async fn recycle(server: &Server) -> anyhow::Result<()> {
             .to_owned();
         FILLER_MIB
     ]);
-    statements.push("ALTER SYSTEM MINOR FREEZE".to_owned());
     client.run_all(&statements).await?;
 
     let deadline = Deadline::new();
     while lsn(&mut client, "base_lsn").await? <= end {
-        deadline.retry("the redo log's checkpoint").await?;
+        client.query_drop("ALTER SYSTEM MINOR FREEZE").await?;
+        for _ in 0..POLLS_PER_FREEZE {
+            deadline.retry("the redo log's checkpoint").await?;
+        }
     }
     Ok(())
 }

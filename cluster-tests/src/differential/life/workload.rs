@@ -99,6 +99,8 @@ impl Workload {
         let random = &mut self.random;
         let key = match self.key_types.as_slice() {
             [] if random.random_bool(0.25) => format!("id INT NOT NULL{plain_key}"),
+            // CE 4.2.1 has no descending keys.
+            [] if self.route.is_from_scratch_tenant() => oceanbase_key(random).replace(" DESC", ""),
             [] => oceanbase_key(random),
             types => primary_key(types),
         };

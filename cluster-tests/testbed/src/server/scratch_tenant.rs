@@ -26,7 +26,7 @@ fn parse(setting: &str) -> Option<(ScratchTenant, String)> {
 }
 
 impl Server {
-    /// Takes the tenant that the environment names, and replaces its account `oms`. It can be neither stopped nor started.
+    /// Takes the tenant that the environment names, and takes over its account `oms`. It can be neither stopped nor started.
     pub(super) async fn attach(options: ServerOptions) -> Result<Self> {
         let setting = std::env::var(SETTING).unwrap_or_default();
         let (tenant, password) = parse(&setting)
@@ -46,8 +46,8 @@ impl Server {
         };
 
         let statements = [
-            "DROP USER IF EXISTS oms".to_owned(),
-            format!("CREATE USER oms IDENTIFIED BY '{}'", server.password),
+            "CREATE USER IF NOT EXISTS oms".to_owned(),
+            format!("ALTER USER oms IDENTIFIED BY '{}'", server.password),
             "GRANT SELECT ON *.* TO oms".to_owned(),
         ];
         server.client().await?.run_all(&statements).await?;

@@ -196,6 +196,11 @@ impl TablePlan {
         })
     }
 
+    /// Whether its messages have a key of their row. In the dialect `debezium_3` that need not be the table's row key.
+    pub fn has_message_key(&self) -> bool {
+        !self.sharding.is_empty()
+    }
+
     /// The numbers under which the registry knows them; that of keys is 0 where messages have none.
     pub fn set_registered(&mut self, key: u32, value: u32) {
         self.registered = (key, value);

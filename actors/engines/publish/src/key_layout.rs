@@ -5,27 +5,27 @@ use std::sync::Arc;
 use oms_codec::{Change, PartitionRule, Router, TablePlan};
 use oms_core::{Failure, TablePair, TableSchema};
 
-use crate::{TopicSink, example::example_row, lacks_message_key};
+use crate::{TopicSink, example::example_row};
 
 impl TopicSink {
     /// A checksum that changes when the table's rows get other message keys: that of an example row's key, with its schema.
     /// It is stored.
     ///
-    /// `None` if the table has no key, or the format cannot take it.
+    /// `None` if its messages have no key, or the format cannot take it.
     pub fn key_layout(&self, pair: &TablePair) -> Option<u32> {
         let publication = &self.publication;
         let settings = &publication.settings;
         let published = publication
             .table(&pair.source.name, &pair.destination.name)
             .ok()?;
-        if lacks_message_key(&pair.source, &published.key_columns) {
-            return None;
-        }
 
         let mut schema = TableSchema::clone(&pair.source);
         schema.name = pair.destination.name.clone();
         let row = example_row(&schema).ok()?;
         let plan = TablePlan::new(Arc::new(schema), settings, None, &published.key_columns).ok()?;
+        if !plan.has_message_key() {
+            return None;
+        }
 
         let avro_schema = plan.avro_schemas().and_then(|schemas| schemas.key);
         let mut key = Vec::from(avro_schema.unwrap_or_default());

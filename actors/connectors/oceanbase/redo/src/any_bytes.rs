@@ -3,7 +3,9 @@
 use bytes::Bytes;
 
 use crate::decode::Dialect;
+use crate::decode::cell::{StoredType, read_cell};
 use crate::decode::group::{Chain, Content};
+use crate::decode::image::{Cell, read_cells};
 use crate::decode::record::{Block, Record};
 use crate::decode::row::{read_redo, read_rows};
 use crate::decode::wire::Cursor;
@@ -12,6 +14,7 @@ use crate::transport::{cdc, obrpc};
 /// An entry's header and the start of its payload.
 const BEFORE_BLOCK_BYTES: usize = 48;
 const REDO_HEADER_BYTES: usize = 28;
+const LAST_TYPE: u8 = 53;
 
 /// Gives the bytes to each decoder, wherever its magic number stands. Returns how many rows were decoded.
 ///
@@ -62,10 +65,23 @@ fn decode_block(bytes: &[u8], dialect: Dialect) -> Option<usize> {
             let _ = read_redo(redo, dialect);
 
             let count = Cursor::new(redo.get(20..)?).u32_le().ok()?;
-            rows += read_rows(redo.get(REDO_HEADER_BYTES..)?, count, dialect)
-                .ok()?
-                .len();
+            for (_, change) in read_rows(redo.get(REDO_HEADER_BYTES..)?, count, dialect).ok()? {
+                change
+                    .iter()
+                    .for_each(|change| decode_image(change.new_image, dialect));
+                rows += 1;
+            }
         }
     }
     Some(rows)
+}
+
+fn decode_image(image: &[u8], dialect: Dialect) {
+    for cell in read_cells(image).unwrap_or_default() {
+        if let Cell::Bytes(bytes) = cell {
+            for number in 0..=LAST_TYPE {
+                read_cell(bytes, StoredType { number, scale: 2 }, dialect);
+            }
+        }
+    }
 }

@@ -133,6 +133,7 @@ pub(crate) struct Assembler {
     stream: StreamId,
     after_scn: u64,
     spill: Arc<SpillFile>,
+    keeps_images: bool,
     open: HashMap<u64, OpenPart>,
     /// The SCN and transaction of each prepare without an outcome.
     prepared: BTreeSet<(u64, u64)>,
@@ -141,11 +142,12 @@ pub(crate) struct Assembler {
 
 impl Assembler {
     /// Transactions that commit up to `after_scn` are dropped.
-    pub(crate) fn new(stream: StreamId, after_scn: u64, spill: Arc<SpillFile>) -> Self {
+    pub(crate) fn new(stream: StreamId, after_scn: u64, spill: Arc<SpillFile>, keeps_images: bool) -> Self {
         Self {
             stream,
             after_scn,
             spill,
+            keeps_images,
             open: HashMap::new(),
             prepared: BTreeSet::new(),
             next_sweep_scn: 0,
@@ -210,7 +212,7 @@ impl Assembler {
     fn take_part(&mut self, transaction: u64, lsn: u64, dialect: Dialect) -> OpenPart {
         let open = self.open.remove(&transaction).unwrap_or_else(|| OpenPart {
             part: Part {
-                rows: RowStore::new(self.spill.clone(), dialect),
+                rows: RowStore::new(self.spill.clone(), dialect, self.keeps_images),
                 gaps: Vec::new(),
                 changes_streams: false,
             },

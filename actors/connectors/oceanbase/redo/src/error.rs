@@ -45,6 +45,6 @@ pub enum RedoError {
     #[error("the log streams and their servers are unknown: {0}")]
     Topology(String),
     /// The spill file cannot be written or read.
-    #[error("the keys of open transactions cannot be kept in the spill directory: {0}")]
+    #[error("the rows of open transactions cannot be kept in the spill directory: {0}")]
     Spill(#[from] std::io::Error),
 }

@@ -1,4 +1,4 @@
-//! Reads OceanBase's redo log over the network, and gives the keys that each transaction changed, in commit order.
+//! Reads OceanBase's redo log over the network, and gives the rows that each transaction changed, in commit order.
 //!
 //! A [`RedoReader`] starts from an SCN alone. It runs no SQL: a [`Topology`] tells it which log streams exist and which servers
 //! hold them. `node/docs/design/redo-log.md` has the guarantees and their reasons.
@@ -15,6 +15,7 @@ mod merge;
 mod model;
 mod reader;
 mod replicas;
+mod row_change;
 mod row_store;
 mod spool;
 mod start;
@@ -24,10 +25,12 @@ mod transaction;
 mod transport;
 
 pub use any_bytes::decode_any;
+pub use decode::cell::StoredType;
 pub use decode::key::ColumnValue;
 pub use decode::row::{RowOperation, TabletId};
 pub use error::RedoError;
 pub use group_index::ResumePoint;
 pub use reader::{ReaderConfig, RedoReader};
+pub use row_change::{RowChange, RowValues};
 pub use topology::{Replica, StreamId, Topology};
-pub use transaction::{Gap, GapCause, RowKey, Transaction};
+pub use transaction::{Changes, Gap, GapCause, RowKey, Transaction};

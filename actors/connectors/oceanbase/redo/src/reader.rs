@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::assembler::Part;
+use crate::assembler::{Assembler, Part};
 use crate::group_index::GroupIndex;
 use crate::merge::{ENDED, Joined, Merge, Step};
 use crate::replicas::{ReplicaCircle, Servers};
@@ -41,6 +41,8 @@ pub struct ReaderConfig {
     pub tenant_id: u64,
     /// Holds one unnamed file with the keys of large transactions. It is created if need be.
     pub spill_dir: PathBuf,
+    /// Whether the images of users' rows are kept, beside their keys.
+    pub keeps_images: bool,
     /// The limit for one request, and for the time without progress.
     pub timeout: Duration,
     /// The longest pause between two requests at the log's end.
@@ -54,6 +56,7 @@ impl Default for ReaderConfig {
         Self {
             tenant_id: 1,
             spill_dir: std::env::temp_dir(),
+            keeps_images: false,
             timeout: Duration::from_secs(15),
             poll_interval: Duration::from_millis(20),
             resume_point: None,
@@ -70,6 +73,7 @@ pub struct RedoReader {
     streams: BTreeMap<StreamId, Stream>,
     merge: Merge<Part>,
     spill: Arc<SpillFile>,
+    keeps_images: bool,
     after_scn: u64,
     poll_interval: Duration,
 }
@@ -109,6 +113,7 @@ impl RedoReader {
             streams: BTreeMap::new(),
             merge: Merge::new(after_scn),
             spill: SpillFile::create(&config.spill_dir, KEY_BYTES)?,
+            keeps_images: config.keeps_images,
             after_scn,
             poll_interval: config.poll_interval,
         };
@@ -170,10 +175,9 @@ impl RedoReader {
         let id = replicas.stream();
         tracing::debug!(stream = id.0, lsn, "following a log stream");
         self.merge.set_progress(id, 0);
-        self.streams.insert(
-            id,
-            Stream::new(replicas, lsn, index, self.after_scn, self.spill.clone()),
-        );
+        let assembler = Assembler::new(id, self.after_scn, self.spill.clone(), self.keeps_images);
+        self.streams
+            .insert(id, Stream::new(replicas, lsn, index, assembler));
     }
 
     async fn emit(

@@ -1,9 +1,9 @@
-//! The keys and rollbacks of one transaction in one stream, kept in a spool.
+//! The rows and rollbacks of one transaction in one stream, kept in a spool.
 //!
 //! A rollback names a range of sequence numbers, and the server never uses a number again. So rows and rollbacks may be stored in any
 //! order, and the rollbacks are applied when the rows are read.
 
-use std::io::{self, BufRead, BufReader, Read};
+use std::io::{self, BufRead, BufReader, Read, Seek};
 use std::sync::Arc;
 
 use crate::decode::Dialect;
@@ -11,7 +11,7 @@ use crate::decode::key::read_key;
 use crate::decode::row::{Change, Sequence};
 use crate::decode::wire::Cursor;
 use crate::spool::{SpillFile, Spool, SpoolReader};
-use crate::{RedoError, RowKey, RowOperation, TabletId};
+use crate::{RedoError, RowChange, RowKey, RowOperation, TabletId};
 
 /// Reading a store holds its rollbacks in memory, 24 bytes each.
 const MAX_ROLLBACKS: u32 = 500_000;
@@ -21,32 +21,50 @@ const READ_BUFFER_BYTES: usize = 64 << 10;
 const OPERATIONS: [RowOperation; 3] = [RowOperation::Insert, RowOperation::Update, RowOperation::Delete];
 const ROLLBACK_TAG: u8 = 3;
 
-/// Items of a tag, two numbers, and bytes after their length.
+/// Items of a tag, two numbers, and three byte strings after their lengths: the key, the new image and the old one.
 #[derive(Debug)]
 pub(crate) struct RowStore {
     spool: Spool,
     dialect: Dialect,
+    keeps_images: bool,
     rollbacks: u32,
 }
 
-enum Item {
-    Row {
-        operation: RowOperation,
-        tablet: TabletId,
-        sequence: Sequence,
-        key: Vec<u8>,
-    },
-    Rollback {
-        from: Sequence,
-        to: Sequence,
-    },
+/// The start of an item.
+#[derive(Debug, Clone, Copy)]
+struct ItemHeader {
+    tag: u8,
+    numbers: [u64; 2],
+    lengths: [u32; 3],
+}
+
+impl ItemHeader {
+    fn read(input: &mut impl BufRead) -> io::Result<Option<Self>> {
+        if input.fill_buf()?.is_empty() {
+            return Ok(None);
+        }
+
+        let [tag] = read_array(input)?;
+        let numbers = [read_array(input)?, read_array(input)?].map(u64::from_be_bytes);
+        let lengths = [read_array(input)?, read_array(input)?, read_array(input)?].map(u32::from_be_bytes);
+        Ok(Some(Self {
+            tag,
+            numbers,
+            lengths,
+        }))
+    }
+
+    fn skip_bytes(self, input: &mut BufReader<SpoolReader>) -> io::Result<()> {
+        input.seek_relative(self.lengths.into_iter().map(i64::from).sum())
+    }
 }
 
 impl RowStore {
-    pub(crate) fn new(spill: Arc<SpillFile>, dialect: Dialect) -> Self {
+    pub(crate) fn new(spill: Arc<SpillFile>, dialect: Dialect, keeps_images: bool) -> Self {
         Self {
             spool: Spool::new(spill),
             dialect,
+            keeps_images,
             rollbacks: 0,
         }
     }
@@ -58,11 +76,15 @@ impl RowStore {
     pub(crate) fn add_rows(&mut self, rows: &[(TabletId, Change<'_>)]) -> io::Result<()> {
         let mut items = Vec::new();
         for (tablet, change) in rows {
+            let strings = match self.keeps_images && tablet.is_users() {
+                true => [change.key, change.new_image, change.old_image],
+                false => [change.key, &[], &[]],
+            };
             write_item(
                 &mut items,
                 change.operation as u8,
                 [tablet.0, change.sequence.0],
-                change.key,
+                strings,
             );
         }
         self.spool.append(&items)
@@ -76,65 +98,45 @@ impl RowStore {
         self.rollbacks += 1;
 
         let mut item = Vec::new();
-        write_item(&mut item, ROLLBACK_TAG, [from.0, to.0], &[]);
+        write_item(&mut item, ROLLBACK_TAG, [from.0, to.0], [&[]; 3]);
         self.spool.append(&item)?;
         Ok(true)
     }
 
-    /// The rows that were not rolled back. It ends after an error.
-    pub(crate) fn into_rows(self) -> impl Iterator<Item = Result<RowKey, RedoError>> + Send {
+    pub(crate) fn into_reader(self) -> RowReader {
         let capacity = self.spool.len().min(READ_BUFFER_BYTES);
-        let mut rows = Some(Rows {
+        RowReader {
             input: BufReader::with_capacity(capacity, SpoolReader::new(self.spool)),
             dialect: self.dialect,
             undone: (self.rollbacks == 0).then(Undone::default),
-        });
+        }
+    }
+
+    /// The rows that were not rolled back. It ends after an error.
+    pub(crate) fn into_rows(self) -> impl Iterator<Item = Result<RowKey, RedoError>> + Send {
+        let mut reader = Some(self.into_reader());
 
         std::iter::from_fn(move || {
-            let row = rows.as_mut()?.read().transpose()?;
+            let row = reader.as_mut()?.next_row().transpose()?;
             if row.is_err() {
-                rows = None;
+                reader = None;
             }
             Some(row.map_err(RedoError::Spill))
         })
     }
 }
 
-fn write_item(output: &mut Vec<u8>, tag: u8, numbers: [u64; 2], bytes: &[u8]) {
+fn write_item(output: &mut Vec<u8>, tag: u8, numbers: [u64; 2], strings: [&[u8]; 3]) {
     output.push(tag);
     for number in numbers {
         output.extend_from_slice(&number.to_be_bytes());
     }
-    output.extend_from_slice(&(bytes.len() as u32).to_be_bytes());
-    output.extend_from_slice(bytes);
-}
-
-fn read_item(input: &mut impl BufRead) -> io::Result<Option<Item>> {
-    if input.fill_buf()?.is_empty() {
-        return Ok(None);
+    for string in strings {
+        output.extend_from_slice(&(string.len() as u32).to_be_bytes());
     }
-
-    let [tag] = read_array(input)?;
-    let first = u64::from_be_bytes(read_array(input)?);
-    let second = u64::from_be_bytes(read_array(input)?);
-    let mut key = vec![0; u32::from_be_bytes(read_array(input)?) as usize];
-    input.read_exact(&mut key)?;
-
-    if tag == ROLLBACK_TAG {
-        return Ok(Some(Item::Rollback {
-            from: Sequence(first),
-            to: Sequence(second),
-        }));
+    for string in strings {
+        output.extend_from_slice(string);
     }
-    let operation = *OPERATIONS
-        .get(usize::from(tag))
-        .ok_or(io::ErrorKind::InvalidData)?;
-    Ok(Some(Item::Row {
-        operation,
-        tablet: TabletId(first),
-        sequence: Sequence(second),
-        key,
-    }))
 }
 
 fn read_array<const N: usize>(input: &mut impl Read) -> io::Result<[u8; N]> {
@@ -143,43 +145,87 @@ fn read_array<const N: usize>(input: &mut impl Read) -> io::Result<[u8; N]> {
     Ok(bytes)
 }
 
-struct Rows {
+/// A row of a store, before it is read.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct RowPlace {
+    pub(crate) tablet: TabletId,
+    pub(crate) sequence: Sequence,
+    pub(crate) is_delete: bool,
+    pub(crate) offset: u64,
+}
+
+/// Reads the rows of a store, in turn or by their offsets.
+#[derive(Debug)]
+pub(crate) struct RowReader {
     input: BufReader<SpoolReader>,
     dialect: Dialect,
     /// `None` until a first pass has collected the rollbacks.
     undone: Option<Undone>,
 }
 
-impl Rows {
-    fn read(&mut self) -> io::Result<Option<RowKey>> {
+impl RowReader {
+    /// Passes over the next row that was not rolled back.
+    pub(crate) fn next_place(&mut self) -> io::Result<Option<RowPlace>> {
         let undone = match &mut self.undone {
             Some(undone) => undone,
             unknown => {
                 let undone = Undone::collect(&mut self.input)?;
-                self.input.get_mut().rewind();
+                self.input.rewind()?;
                 unknown.insert(undone)
             }
         };
 
-        while let Some(item) = read_item(&mut self.input)? {
-            if let Item::Row {
-                operation,
-                tablet,
-                sequence,
-                key,
-            } = item
-                && !undone.contains(sequence)
-            {
-                let key =
-                    read_key(&mut Cursor::new(&key), self.dialect).map_err(|_| io::ErrorKind::InvalidData)?;
-                return Ok(Some(RowKey {
-                    tablet,
-                    operation,
-                    key,
+        loop {
+            let offset = self.input.stream_position()?;
+            let Some(header) = ItemHeader::read(&mut self.input)? else {
+                return Ok(None);
+            };
+            header.skip_bytes(&mut self.input)?;
+
+            let [tablet, sequence] = header.numbers;
+            if header.tag != ROLLBACK_TAG && !undone.contains(Sequence(sequence)) {
+                return Ok(Some(RowPlace {
+                    tablet: TabletId(tablet),
+                    sequence: Sequence(sequence),
+                    is_delete: header.tag == RowOperation::Delete as u8,
+                    offset,
                 }));
             }
         }
-        Ok(None)
+    }
+
+    fn next_row(&mut self) -> io::Result<Option<RowKey>> {
+        let place = self.next_place()?;
+        place.map(|place| Ok(self.read_at(place.offset)?.row)).transpose()
+    }
+
+    /// Reads the row at an offset, and ends after it.
+    pub(crate) fn read_at(&mut self, offset: u64) -> io::Result<RowChange> {
+        // A relative seek keeps the buffer.
+        let distance = offset.cast_signed() - self.input.stream_position()?.cast_signed();
+        self.input.seek_relative(distance)?;
+        let header = ItemHeader::read(&mut self.input)?.ok_or(io::ErrorKind::UnexpectedEof)?;
+
+        let mut strings = header.lengths.map(|length| vec![0; length as usize]);
+        for string in &mut strings {
+            self.input.read_exact(string)?;
+        }
+        let [key, new_image, old_image] = strings;
+        let [tablet, _sequence] = header.numbers;
+
+        let row = RowKey {
+            tablet: TabletId(tablet),
+            operation: *OPERATIONS
+                .get(usize::from(header.tag))
+                .ok_or(io::ErrorKind::InvalidData)?,
+            key: read_key(&mut Cursor::new(&key), self.dialect).map_err(|_| io::ErrorKind::InvalidData)?,
+        };
+        Ok(RowChange {
+            row,
+            old_image,
+            new_image,
+            dialect: self.dialect,
+        })
     }
 }
 
@@ -196,10 +242,12 @@ struct UndoneRange {
 struct Undone(Vec<UndoneRange>);
 
 impl Undone {
-    fn collect(input: &mut impl BufRead) -> io::Result<Self> {
+    fn collect(input: &mut BufReader<SpoolReader>) -> io::Result<Self> {
         let mut ranges = Vec::new();
-        while let Some(item) = read_item(input)? {
-            if let Item::Rollback { from, to } = item {
+        while let Some(header) = ItemHeader::read(input)? {
+            header.skip_bytes(input)?;
+            if header.tag == ROLLBACK_TAG {
+                let [from, to] = header.numbers.map(Sequence);
                 ranges.push(UndoneRange {
                     branch: to.branch(),
                     after: to.number(),
@@ -242,7 +290,7 @@ mod tests {
     #[test]
     fn a_rollback_undoes_its_range_in_its_branch_or_in_all() {
         let spill = SpillFile::create(&std::env::temp_dir(), 0).unwrap();
-        let mut store = RowStore::new(spill, Dialect::SeekDb14);
+        let mut store = RowStore::new(spill, Dialect::SeekDb14, false);
 
         for (from, to, branch) in [(4, 3, 0), (5, 2, 0), (8, 6, 1)] {
             assert!(
@@ -257,6 +305,8 @@ mod tests {
                     operation: RowOperation::Delete,
                     sequence: sequence(number, branch),
                     key: &[0],
+                    new_image: &[],
+                    old_image: &[],
                 };
                 store
                     .add_rows(&[(TabletId(number * 10 + branch), change)])

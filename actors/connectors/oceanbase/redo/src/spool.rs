@@ -4,7 +4,7 @@
 //! bytes in pages and the rest in memory. Dropping it frees both.
 
 use std::fs::File;
-use std::io::{self, Read};
+use std::io::{self, Read, Seek, SeekFrom};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::Arc;
@@ -153,9 +153,18 @@ impl SpoolReader {
     pub(crate) fn new(spool: Spool) -> Self {
         Self { spool, position: 0 }
     }
+}
 
-    pub(crate) fn rewind(&mut self) {
-        self.position = 0;
+impl Seek for SpoolReader {
+    fn seek(&mut self, target: SeekFrom) -> io::Result<u64> {
+        let position = match target {
+            SeekFrom::Start(position) => Some(position),
+            SeekFrom::Current(distance) => (self.position as u64).checked_add_signed(distance),
+            SeekFrom::End(distance) => (self.spool.len() as u64).checked_add_signed(distance),
+        };
+        let position = position.ok_or(io::ErrorKind::InvalidInput)?;
+        self.position = position as usize;
+        Ok(position)
     }
 }
 

@@ -3,8 +3,6 @@
 //! A transaction without a prepare commits at the SCN of its entry, and one with a prepare not before the SCN of that prepare.
 //! So the stream's progress is the SCN that it has read, but below its oldest prepare without an outcome.
 
-use std::sync::Arc;
-
 use bytes::{Buf, Bytes};
 
 use crate::RedoError;
@@ -16,7 +14,6 @@ use crate::earlier::EarlierEntries;
 use crate::group_index::GroupIndex;
 use crate::merge::{ENDED, Merge};
 use crate::replicas::{ReplicaCircle, Servers};
-use crate::spool::SpillFile;
 use crate::transport::Request;
 
 /// A stream's share of the reader's memory.
@@ -48,15 +45,9 @@ struct Unread {
 }
 
 impl Stream {
-    pub(crate) fn new(
-        replicas: ReplicaCircle,
-        lsn: u64,
-        index: GroupIndex,
-        after_scn: u64,
-        spill: Arc<SpillFile>,
-    ) -> Self {
+    pub(crate) fn new(replicas: ReplicaCircle, lsn: u64, index: GroupIndex, assembler: Assembler) -> Self {
         Self {
-            assembler: Assembler::new(replicas.stream(), after_scn, spill),
+            assembler,
             replicas,
             chain: Chain::starting_at(lsn),
             index,

@@ -1,7 +1,10 @@
 //! A committed transaction, as the reader emits it.
 
-use crate::row_store::RowStore;
-use crate::{ColumnValue, RedoError, RowOperation, StreamId, TabletId};
+use crate::row_store::{RowReader, RowStore};
+use crate::{ColumnValue, RedoError, RowChange, RowOperation, StreamId, TabletId};
+
+/// Sorting a transaction takes 24 bytes of memory for each row.
+const MAX_SORTED_ROWS: usize = 2 << 20;
 
 /// A committed transaction, with its rows from all streams.
 #[derive(Debug)]
@@ -22,7 +25,72 @@ impl Transaction {
     pub fn rows(self) -> impl Iterator<Item = Result<RowKey, RedoError>> + Send {
         self.stores.into_iter().flat_map(RowStore::into_rows)
     }
+
+    /// The changes of some tablets, in the order in which they were made. `None` if they are too many to be sorted.
+    ///
+    /// They have images if the reader [keeps them](crate::ReaderConfig::keeps_images). The spill file is read as by [`Self::rows`].
+    ///
+    /// # Errors
+    /// [`RedoError::Spill`].
+    pub fn changes(self, is_wanted: impl Fn(TabletId) -> bool) -> Result<Option<Changes>, RedoError> {
+        let mut readers: Vec<RowReader> = self.stores.into_iter().map(RowStore::into_reader).collect();
+        let mut places = Vec::new();
+        for (part, reader) in (0..).zip(&mut readers) {
+            while let Some(place) = reader.next_place()? {
+                if !is_wanted(place.tablet) {
+                    continue;
+                }
+                if places.len() == MAX_SORTED_ROWS {
+                    return Ok(None);
+                }
+                places.push(SortedPlace {
+                    number: place.sequence.number(),
+                    writes: !place.is_delete,
+                    part,
+                    offset: place.offset,
+                });
+            }
+        }
+
+        places.sort_unstable();
+        Ok(Some(Changes {
+            readers,
+            places: places.into_iter(),
+        }))
+    }
 }
+
+/// On CE, the delete and the insert of a changed key share a sequence number.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct SortedPlace {
+    number: u64,
+    writes: bool,
+    part: u32,
+    offset: u64,
+}
+
+/// The iterator of [`Transaction::changes`].
+#[derive(Debug)]
+pub struct Changes {
+    readers: Vec<RowReader>,
+    places: std::vec::IntoIter<SortedPlace>,
+}
+
+impl Iterator for Changes {
+    type Item = Result<RowChange, RedoError>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        let place = self.places.next()?;
+        let reader = self.readers.get_mut(place.part as usize)?;
+        Some(reader.read_at(place.offset).map_err(RedoError::Spill))
+    }
+
+    fn size_hint(&self) -> (usize, Option<usize>) {
+        self.places.size_hint()
+    }
+}
+
+impl ExactSizeIterator for Changes {}
 
 /// One change of a row.
 #[derive(Debug, Clone, PartialEq)]

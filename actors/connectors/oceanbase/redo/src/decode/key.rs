@@ -18,7 +18,7 @@ const MAX_DECIMAL_SCALE: i32 = 255;
 #[derive(Debug, Clone, PartialEq)]
 #[allow(missing_docs, reason = "the fields of dates and times")]
 pub enum ColumnValue {
-    /// `NULL`, which only the keys of indexes and of partitioned tables without a primary key hold.
+    /// `NULL`.
     Null,
     /// A signed integer.
     Signed(i64),
@@ -50,7 +50,7 @@ pub enum ColumnValue {
     Time { micros: i64 },
     /// `YEAR`: 0, or from 1901.
     Year(u16),
-    /// A string in the column's character set. `CHAR` has no trailing blanks, and `BINARY` is padded.
+    /// A string in the column's character set. `CHAR` has no trailing blanks, and `BINARY` is padded. A geometry is its SRID and WKB.
     Bytes(Vec<u8>),
     /// `BIT`.
     Bit(u64),
@@ -58,6 +58,8 @@ pub enum ColumnValue {
     Enum(u64),
     /// `SET`: a bit for each label.
     Set(u64),
+    /// `JSON`, as the server prints it.
+    Json(String),
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -78,15 +80,8 @@ pub(crate) fn read_key(cursor: &mut Cursor<'_>, dialect: Dialect) -> Result<Vec<
 
 fn read_value(cursor: &mut Cursor<'_>, dialect: Dialect) -> Result<ColumnValue, KeyError> {
     let [stated_type, _collation_level, _collation, _scale] = cursor.fixed()?;
-    // seekdb removed eleven types from 36 on. The numbers below are CE's.
-    let is_shifted = dialect != Dialect::Ce && stated_type >= 36;
-    let value_type = if is_shifted {
-        stated_type.saturating_add(11)
-    } else {
-        stated_type
-    };
 
-    Ok(match value_type {
+    Ok(match dialect.type_at_ce(stated_type) {
         0 => ColumnValue::Null,
         1 => ColumnValue::Signed(cursor.byte()?.cast_signed().into()),
         2..=4 => ColumnValue::Signed(cursor.var_i32()?.into()),
@@ -96,20 +91,14 @@ fn read_value(cursor: &mut Cursor<'_>, dialect: Dialect) -> Result<ColumnValue, 
         10 => ColumnValue::Unsigned(cursor.var()?),
         11 | 13 => ColumnValue::Float(f32::from_bits(cursor.var_i32()?.cast_unsigned())),
         12 | 14 => ColumnValue::Double(f64::from_bits(cursor.var()?)),
-        15 | 16 => read_number(cursor)?,
+        15 | 16 => read_number(cursor.u32()?, cursor)?,
         17 => datetime_from_micros(cursor.var()?.cast_signed())?,
-        18 => match cursor.var()?.cast_signed() {
-            ZERO_DATE_MICROS => ColumnValue::ZeroTimestamp,
-            micros => ColumnValue::Timestamp { micros },
-        },
+        18 => timestamp(cursor.var()?.cast_signed()),
         19 => date_from_days(cursor.var_i32()?)?,
         20 => ColumnValue::Time {
             micros: cursor.var()?.cast_signed(),
         },
-        21 => match cursor.byte()? {
-            0 => ColumnValue::Year(0),
-            offset => ColumnValue::Year(1900 + u16::from(offset)),
-        },
+        21 => year(cursor.byte()?),
         22..=24 => ColumnValue::Bytes(cursor.text()?.to_vec()),
         31 => ColumnValue::Bit(cursor.var()?),
         32 => ColumnValue::Enum(cursor.var()?),
@@ -122,8 +111,8 @@ fn read_value(cursor: &mut Cursor<'_>, dialect: Dialect) -> Result<ColumnValue, 
 }
 
 /// The older `DECIMAL`: a sign, an exponent, and digits to the base 10^9.
-fn read_number(cursor: &mut Cursor<'_>) -> Result<ColumnValue, KeyError> {
-    let [sign_and_exponent, _, _, count] = cursor.fixed()?;
+pub(super) fn read_number(descriptor: u32, cursor: &mut Cursor<'_>) -> Result<ColumnValue, KeyError> {
+    let [sign_and_exponent, _, _, count] = descriptor.to_be_bytes();
     let mut magnitude = BigInt::ZERO;
     for _ in 0..count {
         magnitude = magnitude * 1_000_000_000_u32 + cursor.u32_le()?;
@@ -144,7 +133,7 @@ fn read_number(cursor: &mut Cursor<'_>) -> Result<ColumnValue, KeyError> {
 fn read_scaled_integer(cursor: &mut Cursor<'_>) -> Result<ColumnValue, KeyError> {
     let length = cursor.var()?;
     let scale = cursor.var_i32()?;
-    if length > MAX_DECIMAL_BYTES || !(0..=MAX_DECIMAL_SCALE).contains(&scale) {
+    if !is_decimal_size(length, scale) {
         return Err(KeyError::Malformed);
     }
     Ok(decimal(
@@ -153,8 +142,12 @@ fn read_scaled_integer(cursor: &mut Cursor<'_>) -> Result<ColumnValue, KeyError>
     ))
 }
 
+pub(super) fn is_decimal_size(bytes: u64, scale: i32) -> bool {
+    bytes <= MAX_DECIMAL_BYTES && (0..=MAX_DECIMAL_SCALE).contains(&scale)
+}
+
 /// `value` divided by 10 to the power of `scale`.
-fn decimal(value: &BigInt, scale: i32) -> ColumnValue {
+pub(super) fn decimal(value: &BigInt, scale: i32) -> ColumnValue {
     let sign = match value.sign() {
         Sign::NoSign => return ColumnValue::Decimal("0".to_owned()),
         Sign::Minus => "-",
@@ -172,6 +165,17 @@ fn decimal(value: &BigInt, scale: i32) -> ColumnValue {
     ColumnValue::Decimal(text.trim_end_matches('0').trim_end_matches('.').to_owned())
 }
 
+pub(super) fn timestamp(micros: i64) -> ColumnValue {
+    match micros {
+        ZERO_DATE_MICROS => ColumnValue::ZeroTimestamp,
+        _ => ColumnValue::Timestamp { micros },
+    }
+}
+
+pub(super) fn year(offset: u8) -> ColumnValue {
+    ColumnValue::Year(if offset == 0 { 0 } else { 1900 + u16::from(offset) })
+}
+
 fn after_epoch(elapsed: SignedDuration) -> Result<civil::DateTime, KeyError> {
     let mut time = datetime(1970, 1, 1, 0, 0, 0, 0).checked_add(elapsed);
 
@@ -186,7 +190,7 @@ fn after_epoch(elapsed: SignedDuration) -> Result<civil::DateTime, KeyError> {
         .ok_or(KeyError::Malformed)
 }
 
-fn date_from_days(days: i32) -> Result<ColumnValue, KeyError> {
+pub(super) fn date_from_days(days: i32) -> Result<ColumnValue, KeyError> {
     if days == ZERO_DATE_DAYS {
         return Ok(unpack_date(0));
     }
@@ -198,7 +202,7 @@ fn date_from_days(days: i32) -> Result<ColumnValue, KeyError> {
     })
 }
 
-fn datetime_from_micros(micros: i64) -> Result<ColumnValue, KeyError> {
+pub(super) fn datetime_from_micros(micros: i64) -> Result<ColumnValue, KeyError> {
     if micros == ZERO_DATE_MICROS {
         return Ok(unpack_datetime(0));
     }
@@ -214,7 +218,7 @@ fn datetime_from_micros(micros: i64) -> Result<ColumnValue, KeyError> {
     })
 }
 
-fn unpack_date(packed: u32) -> ColumnValue {
+pub(super) fn unpack_date(packed: u32) -> ColumnValue {
     ColumnValue::Date {
         year: (packed >> 9) as u16,
         month: (packed >> 5 & 15) as u8,
@@ -222,7 +226,7 @@ fn unpack_date(packed: u32) -> ColumnValue {
     }
 }
 
-fn unpack_datetime(packed: u64) -> ColumnValue {
+pub(super) fn unpack_datetime(packed: u64) -> ColumnValue {
     let year_and_month = packed >> 46;
     ColumnValue::DateTime {
         year: (year_and_month / 13) as u16,

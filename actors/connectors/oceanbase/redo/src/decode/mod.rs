@@ -3,7 +3,10 @@
 //! The formats are private to OceanBase, so nothing is guessed: every checksum and length is checked, and what is unknown is refused.
 //! All reading goes through [`wire::Cursor`], which fails at the end of its bytes.
 
+pub(crate) mod cell;
 pub(crate) mod group;
+pub(crate) mod image;
+mod json;
 pub(crate) mod key;
 pub(crate) mod record;
 pub(crate) mod row;
@@ -15,6 +18,16 @@ pub(crate) enum Dialect {
     Ce,
     SeekDb12,
     SeekDb14,
+}
+
+impl Dialect {
+    /// CE's number of a column type. seekdb removed eleven types from 36 on.
+    fn type_at_ce(self, number: u8) -> u8 {
+        match self {
+            Self::SeekDb12 | Self::SeekDb14 if number >= 36 => number.saturating_add(11),
+            _ => number,
+        }
+    }
 }
 
 /// Bytes that cannot be decoded. The text never holds a row's values.

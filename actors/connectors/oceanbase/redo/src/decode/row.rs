@@ -18,6 +18,13 @@ const LARGE_VALUE_NOTE: u8 = 2;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TabletId(pub u64);
 
+impl TabletId {
+    /// Whether it belongs to a user's table, index or large values, and not to one of the server's own tables.
+    pub(crate) fn is_users(self) -> bool {
+        self.0 > 200_000
+    }
+}
+
 /// What was done to a row. A changed key is a delete and an insert.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum RowOperation {
@@ -63,6 +70,8 @@ pub(crate) struct Change<'a> {
     pub(crate) sequence: Sequence,
     /// Bytes that [`read_key`] accepts.
     pub(crate) key: &'a [u8],
+    pub(crate) new_image: &'a [u8],
+    pub(crate) old_image: &'a [u8],
 }
 
 /// A change in a tablet, or the reason why it is unknown.
@@ -135,7 +144,8 @@ fn read_change(mut body: Cursor<'_>, dialect: Dialect) -> Result<Option<Change<'
     let key_length = start.rest().len() - body.rest().len();
     let key = start.take(key_length as u64).map_err(|_| GapCause::UnknownRow)?;
 
-    let (operation, sequence) = read_after_key(body).map_err(|_| GapCause::UnknownRow)?;
+    let (operation, [new_image, old_image], sequence) =
+        read_after_key(body).map_err(|_| GapCause::UnknownRow)?;
     let operation = match operation {
         1 => return Ok(None),
         2 => RowOperation::Update,
@@ -147,17 +157,18 @@ fn read_change(mut body: Cursor<'_>, dialect: Dialect) -> Result<Option<Change<'
         operation,
         sequence,
         key,
+        new_image,
+        old_image,
     }))
 }
 
-fn read_after_key(mut body: Cursor<'_>) -> Result<(u8, Sequence), Malformed> {
+fn read_after_key(mut body: Cursor<'_>) -> Result<(u8, [&[u8]; 2], Sequence), Malformed> {
     let _schema_version = body.var()?;
     let operation = body.byte()?;
     let _update_count = body.var()?;
-    let _new_image = body.counted()?;
-    let _old_image = body.counted()?;
+    let images = [body.counted()?, body.counted()?];
     for _ in 0..3 {
         body.var()?;
     }
-    Ok((operation, Sequence(body.var()?)))
+    Ok((operation, images, Sequence(body.var()?)))
 }

@@ -29,15 +29,14 @@ async fn read(reader: &mut RedoReader, until_scn: u64) -> Result<Vec<Committed>,
             id: transaction.id,
             rows: Vec::new(),
         };
-        for row in transaction.rows() {
-            let [ColumnValue::Bytes(key)] = &row?.key[..] else {
+        for change in transaction.changes(|_| true)?.unwrap() {
+            let [ColumnValue::Bytes(key)] = &change?.row.key[..] else {
                 panic!("a key is one string")
             };
             committed
                 .rows
                 .push(u64::from_be_bytes(*key.first_chunk().unwrap()));
         }
-        committed.rows.sort_unstable();
         found.push(committed);
     }
 

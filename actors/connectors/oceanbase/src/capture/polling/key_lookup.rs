@@ -206,6 +206,7 @@ fn value_of<'v>(column: &Column, value: &'v ColumnValue) -> Option<Value<'v>> {
         ColumnValue::Year(year) => Value::Year(year),
         ColumnValue::Bytes(ref bytes) if column.ty.charset().is_some() => Value::Text(bytes),
         ColumnValue::Bytes(ref bytes) => Value::Bytes(bytes),
+        ColumnValue::Json(ref text) => Value::Json(text),
         ColumnValue::Bit(bits) => Value::Bit(bits),
         ColumnValue::Enum(number) => Value::Enum(number.try_into().ok()?),
         ColumnValue::Set(bits) => Value::Set(bits),

@@ -343,9 +343,9 @@ pub static CONNECTION_SETTINGS: &[ConnectionSetting] = &[
         kinds: &[Oceanbase],
         label: ["Capture", "捕获方式"],
         help: [
-            "How changes are captured. A new data source takes binlog where a Binlog Service answers and the account may \
+            "How changes are captured: polling gives net changes, redo and binlog every transaction. A new data source takes binlog where a Binlog Service answers and the account may \
              write to omsnode_meta, else polling",
-            "捕获变更的方式。若 Binlog Service 可用且账号可写入 omsnode_meta，新数据源默认使用它，否则使用轮询",
+            "捕获变更的方式：polling 给出净变更，redo 和 binlog 给出每个事务。若 Binlog Service 可用且账号可写入 omsnode_meta，新数据源默认使用它，否则使用轮询",
         ],
         flag: Some(("capture", "CAPTURE")),
         heading: Some("OceanBase"),

@@ -48,6 +48,7 @@ impl AssignedComponent<'_> {
         let source = self.source.as_source()?.source(SourceOptions {
             alters_tables_for: alters_tables.then(|| old_row_needs(spec, &project.selection, destination)),
             tables: captured_tables(project),
+            fills_change_log: true,
             loop_filter: reads_journal.then(|| LoopFilter::of(id)),
             ..self.source_options(id.as_str())
         })?;

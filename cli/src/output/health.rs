@@ -36,6 +36,7 @@ pub(crate) fn verdict(health: &Health) -> &'static str {
 fn detection_method(detection: &ChangeDetection) -> String {
     match detection.method() {
         DetectionMethod::RedoLog => "redo log".to_owned(),
+        DetectionMethod::Transactions => "redo log: transactions".to_owned(),
         DetectionMethod::Scanning => format!("scanning: {}", detection.reason),
         DetectionMethod::Unspecified => String::new(),
     }
@@ -86,6 +87,14 @@ pub(crate) fn describe(health: &Health, human: &TimeFormatter, table: &mut Table
     table.property("Lag", lag(health));
     if let Some(detection) = &health.change_detection {
         table.property("Changes found by", detection_method(detection));
+        if let Some(interval) = &detection.net_changes {
+            let from = human.timestamp_with_age(interval.from_ms);
+            let length = duration_ms(interval.to_ms.abs_diff(interval.from_ms));
+            table.property(
+                "Only net changes",
+                format!("from {from} for {length}: {}", interval.reason),
+            );
+        }
     }
     table.property("Progress", completion(health));
     table.property("Verdict", verdict(health));

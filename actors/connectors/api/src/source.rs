@@ -47,6 +47,8 @@ pub struct SourceOptions {
     pub tables: CapturedTables,
     /// How [`Self::tables`] has changed since the project was created, oldest first.
     pub selection_changes: Vec<SelectionChange>,
+    /// The capture is the project's Store. Other readers need only net changes.
+    pub fills_change_log: bool,
     /// Rows become messages, so no table at a destination limits their values.
     pub for_messages: bool,
     /// Decoders give [`oms_core::EventCoordinates`] where the log has them, and captures store what that takes. Feature level 8.
@@ -94,6 +96,7 @@ impl Default for SourceOptions {
             takes_slot: false,
             tables: CapturedTables::these([]),
             selection_changes: Vec::new(),
+            fills_change_log: false,
             for_messages: false,
             coordinates: false,
             alters_tables_for: None,

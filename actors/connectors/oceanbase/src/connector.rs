@@ -10,7 +10,7 @@ use oms_connector::{
 };
 use oms_core::{
     Capabilities, Failure, LoopPrevention, Position, PrecheckItem, PrecheckPlan, ProjectId, Sink, Source,
-    TableName,
+    TableName, codes,
 };
 use oms_mysql::connection::{Endpoint, Flavor};
 use oms_mysql_control::{MysqlFamilyMember, grants, is_system_database, open};
@@ -71,7 +71,7 @@ impl Connector for OceanBaseConnector {
 
     fn descriptor_with(&self, capture: CaptureMethod) -> Option<&ConnectorDescriptor> {
         Some(match capture {
-            CaptureMethod::Unspecified | CaptureMethod::Polling => &POLLING_DESCRIPTOR,
+            CaptureMethod::Unspecified | CaptureMethod::Polling | CaptureMethod::Redo => &POLLING_DESCRIPTOR,
             CaptureMethod::Binlog => &BINLOG_DESCRIPTOR,
         })
     }
@@ -83,8 +83,14 @@ impl Connector for OceanBaseConnector {
     fn open(&self, connection: &Connection, credentials: &Credentials) -> Result<Arc<dyn Database>, Failure> {
         let member = TenantMember {
             has_service: connection.capture() == CaptureMethod::Binlog,
+            has_transactions: connection.capture() == CaptureMethod::Redo,
             redo_log: connection.redo_log.parse()?,
         };
+        if member.has_transactions && member.redo_log == RedoLogAccess::Off {
+            let message =
+                "`capture: redo` reads the redo log; set `redo_log` to `auto`, or `capture` to `polling`";
+            return Err(Failure::new(codes::api::INVALID_ARGUMENT, message));
+        }
         open(Arc::new(member), connection, credentials)
     }
 
@@ -96,6 +102,7 @@ impl Connector for OceanBaseConnector {
 /// A tenant, with the way in which its data source captures.
 struct TenantMember {
     has_service: bool,
+    has_transactions: bool,
     redo_log: RedoLogAccess,
 }
 
@@ -158,6 +165,9 @@ impl MysqlFamilyMember for TenantMember {
             .with_selection_changes(options.selection_changes)
             .with_redo_log(self.redo_log.clone())
             .for_messages(options.for_messages);
+        if self.has_transactions && options.fills_change_log {
+            source = source.with_transactions(options.spill_dir.unwrap_or_else(std::env::temp_dir));
+        }
         if let Some(position) = &options.as_of {
             source = source.reading_as_of(position)?;
         }
@@ -238,7 +248,7 @@ mod tests {
         };
 
         assert_eq!(open("ob2:2882"), None);
-        assert_eq!(open("on"), Some(oms_core::codes::api::INVALID_ARGUMENT));
+        assert_eq!(open("on"), Some(codes::api::INVALID_ARGUMENT));
     }
 
     #[test]

@@ -61,7 +61,7 @@ impl Reader {
     /// `None`: the last cycle has used the log.
     fn scan_cause(&self) -> Option<ScanCause> {
         match self.capture.change_detection() {
-            Some(ChangeDetection::RedoLog) => None,
+            Some(ChangeDetection::RedoLog | ChangeDetection::Transactions) => None,
             Some(ChangeDetection::Scan { cause, .. }) => Some(cause),
             None => Some(ScanCause::LogUnproven),
         }

@@ -92,7 +92,7 @@ pub use sink::{
     DdlStatementKind, ExistingRows, FenceEpochs, LaneId, META_DATABASE, RowOp, Sink, SinkOptions,
     TransactionOrigin, WriteOutcome,
 };
-pub use source::change_detection::{ChangeDetection, ScanCause};
+pub use source::change_detection::{ChangeDetection, NetChangeInterval, ScanCause};
 pub use source::extensions::{
     DecoderStates, LayoutHistory, LogRetention, LogSlot, NamedPositions, RetentionReport, SourceExtensions,
     TimeSearch,

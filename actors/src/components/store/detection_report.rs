@@ -1,17 +1,55 @@
 //! Reports how a polled source's changes are found, as the Store's progress.
 
-use oms_core::{ChangeDetection, ScanCause};
+use oms_core::{Capture, ChangeDetection, CivilDateTime, NetChangeInterval, ScanCause};
 use oms_proto::v1::{self, DetectionMethod};
 
 use crate::Context;
 
-/// Shows the method of the last polling cycle.
-pub(super) fn publish(context: &Context, detection: ChangeDetection) {
-    let now_ms = context.clock.now_ms();
-    context.progress.update(|progress| {
-        let report = next_report(progress.change_detection.as_deref(), detection, now_ms);
-        progress.change_detection = Some(Box::new(report));
-    });
+/// Shows the method of the last polling cycle, and logs the intervals that have only net changes.
+#[derive(Debug, Default)]
+pub(super) struct DetectionReporter {
+    logged: Option<NetChangeInterval>,
+}
+
+impl DetectionReporter {
+    pub(super) fn publish(&mut self, context: &Context, capture: &dyn Capture) {
+        let Some(detection) = capture.change_detection() else {
+            return;
+        };
+
+        let interval = capture.net_change_interval();
+        if let Some(interval) = &interval
+            && self.is_due(interval, &detection)
+        {
+            let time = |us: i64| CivilDateTime::from_epoch_micros(us).unwrap_or_default();
+            context.log.warn(format!(
+                "from {} to {} UTC, rows were captured without their intermediate versions: {}",
+                time(interval.from_us),
+                time(interval.to_us),
+                interval.reason
+            ));
+            self.logged = Some(interval.clone());
+        }
+
+        let now_ms = context.clock.now_ms();
+        context.progress.update(|progress| {
+            let mut report = next_report(progress.change_detection.as_deref(), detection, now_ms);
+            report.net_changes = interval.map(|interval| v1::NetChangeInterval {
+                from_ms: interval.from_us / 1_000,
+                to_ms: interval.to_us / 1_000,
+                reason: interval.reason,
+            });
+            progress.change_detection = Some(Box::new(report));
+        });
+    }
+
+    /// An interval is logged when it begins, and again if it has grown when transactions are captured again.
+    fn is_due(&self, interval: &NetChangeInterval, detection: &ChangeDetection) -> bool {
+        self.logged.as_ref().is_none_or(|logged| {
+            logged.from_us != interval.from_us
+                || logged != interval && *detection == ChangeDetection::Transactions
+        })
+    }
 }
 
 fn next_report(
@@ -19,11 +57,14 @@ fn next_report(
     detection: ChangeDetection,
     now_ms: i64,
 ) -> v1::ChangeDetection {
-    let ChangeDetection::Scan { cause, detail } = detection else {
-        return v1::ChangeDetection {
-            method: DetectionMethod::RedoLog as i32,
-            ..Default::default()
-        };
+    let by_log = |method: DetectionMethod| v1::ChangeDetection {
+        method: method as i32,
+        ..Default::default()
+    };
+    let (cause, detail) = match detection {
+        ChangeDetection::RedoLog => return by_log(DetectionMethod::RedoLog),
+        ChangeDetection::Transactions => return by_log(DetectionMethod::Transactions),
+        ChangeDetection::Scan { cause, detail } => (cause, detail),
     };
 
     let cause = match cause {
@@ -34,7 +75,7 @@ fn next_report(
         ScanCause::LogIncomplete => v1::ScanCause::LogIncomplete,
     };
     let fell_back_at_ms = match last {
-        Some(last) if last.method() == DetectionMethod::RedoLog => now_ms,
+        Some(last) if last.method() != DetectionMethod::Scanning => now_ms,
         Some(last) => last.fell_back_at_ms,
         None => 0,
     };
@@ -43,6 +84,7 @@ fn next_report(
         cause: cause as i32,
         reason: detail,
         fell_back_at_ms,
+        net_changes: None,
     }
 }
 

@@ -346,6 +346,7 @@ impl Store {
             RETENTION_CHECK_INTERVAL
         });
         let mut report_detection = interval(DETECTION_INTERVAL);
+        let mut detection_reporter = detection_report::DetectionReporter::default();
         let mut applied_check = AppliedCheck::new(from, self.settings.applied.as_ref());
         let reading = async move {
             loop {
@@ -370,11 +371,7 @@ impl Store {
                             capture.confirm(limit.as_ref().filter(|limit| **limit < applied).unwrap_or(&applied));
                         }
                     }
-                    _ = report_detection.tick() => {
-                        if let Some(detection) = capture.change_detection() {
-                            detection_report::publish(context, detection);
-                        }
-                    }
+                    _ = report_detection.tick() => detection_reporter.publish(context, &*capture),
                     Some(position) = acknowledged.recv() => capture.acknowledge(&position).await?,
                 }
             }

@@ -745,6 +745,8 @@ export const zh = {
   "{0} table|{0} tables": "{0} 张表",
   "{0} view|{0} views": "{0} 个视图",
   "Changes are found by the redo log.": "通过 Redo 日志发现变更。",
+  "Transactions are read from the redo log.": "从 Redo 日志读取事务。",
+  "From {0} to {1} only net changes were captured: {2}.": "从 {0} 到 {1} 仅捕获了净变更：{2}。",
   "Changes are found by scanning: {0}.": "通过扫描发现变更：{0}。",
   "Throttled: the destination is overloaded.": "目标端负载过高，已限流。",
   "Captured up to {0}.": "已拉取至 {0}。",

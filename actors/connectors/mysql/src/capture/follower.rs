@@ -440,7 +440,7 @@ impl LogFollower {
                 }
             }
             // A set that misses transactions must not be used to ask for the rest.
-            None => self.place.gtid = GtidState::None,
+            None | Some(Gtid::OceanBase { .. }) => self.place.gtid = GtidState::None,
             Some(Gtid::MariaDb {
                 domain,
                 server,

@@ -215,7 +215,9 @@ impl Follower {
                     }
                     self.report.rounds += 1;
                     match capture.change_detection() {
-                        Some(ChangeDetection::RedoLog) => self.report.logged_rounds += 1,
+                        Some(ChangeDetection::RedoLog | ChangeDetection::Transactions) => {
+                            self.report.logged_rounds += 1
+                        }
                         Some(ChangeDetection::Scan { cause, detail }) => {
                             assert_ne!(cause, ScanCause::LogMissedRows, "{detail}");
                         }

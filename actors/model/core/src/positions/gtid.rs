@@ -29,6 +29,13 @@ pub enum Gtid {
         /// The transaction's number in the domain.
         sequence: u64,
     },
+    /// That of OceanBase's redo log. It is no part of a position.
+    OceanBase {
+        /// The tenant's id.
+        tenant: u64,
+        /// The transaction's id in the tenant.
+        number: u64,
+    },
 }
 
 impl fmt::Display for Gtid {
@@ -41,6 +48,7 @@ impl fmt::Display for Gtid {
                 server,
                 sequence,
             } => write!(f, "{domain}-{server}-{sequence}"),
+            Self::OceanBase { tenant, number } => write!(f, "{tenant}_{number}"),
         }
     }
 }

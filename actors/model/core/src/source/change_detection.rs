@@ -5,6 +5,8 @@
 pub enum ChangeDetection {
     /// It read only the keys that the source's redo log names.
     RedoLog,
+    /// It gave the transactions of the redo log instead of net changes.
+    Transactions,
     /// It scanned some or all tables.
     Scan {
         /// Why.
@@ -12,6 +14,17 @@ pub enum ChangeDetection {
         /// The reason for the user, without a final period.
         detail: String,
     },
+}
+
+/// A time for which a capture of transactions has given only net changes, without the intermediate versions of rows.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NetChangeInterval {
+    /// Its start by the source's clock, in microseconds since the epoch.
+    pub from_us: i64,
+    /// Its end so far.
+    pub to_us: i64,
+    /// The last reason, for the user, without a final period.
+    pub reason: String,
 }
 
 /// Why a polling cycle scans.

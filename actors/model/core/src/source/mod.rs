@@ -12,8 +12,8 @@ use async_trait::async_trait;
 use bytes::Bytes;
 
 use crate::{
-    ChangeDetection, Failure, LogEvent, Position, RecordFlags, Row, SnapshotReader, SourceExtensions,
-    TableMap, TableName, TableSchema,
+    ChangeDetection, Failure, LogEvent, NetChangeInterval, Position, RecordFlags, Row, SnapshotReader,
+    SourceExtensions, TableMap, TableName, TableSchema,
 };
 
 /// By table and column: the value that the table's rows got when the column was added, as a row of its own.
@@ -166,6 +166,11 @@ pub trait Capture: Send {
 
     /// How the last polling cycle found its rows. `None` before the first one, and for a source that is not polled.
     fn change_detection(&self) -> Option<ChangeDetection> {
+        None
+    }
+
+    /// The last interval in which net changes have taken the place of transactions. Intervals within seconds of each other are one.
+    fn net_change_interval(&self) -> Option<NetChangeInterval> {
         None
     }
 }

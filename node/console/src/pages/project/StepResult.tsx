@@ -13,7 +13,7 @@ import type { ReactNode } from "react";
 import { projects } from "../../api/clients";
 import { useOnce } from "../../api/queries";
 import { plural, sentence } from "../../text/counts";
-import { count, duration } from "../../text/format";
+import { count, duration, time } from "../../text/format";
 import { label } from "../../text/labels";
 import { t } from "../../text/translate";
 import { Progress } from "../../ui/Status";
@@ -91,6 +91,19 @@ function Captured({ progress: { position, changeDetection } }: { progress: StepP
     <>
       {position && t("Captured up to {0}.", position)}
       {changeDetection?.method === DetectionMethod.REDO_LOG && <small>{t("Changes are found by the redo log.")}</small>}
+      {changeDetection?.method === DetectionMethod.TRANSACTIONS && (
+        <small>{t("Transactions are read from the redo log.")}</small>
+      )}
+      {changeDetection?.netChanges && (
+        <small>
+          {t(
+            "From {0} to {1} only net changes were captured: {2}.",
+            time(changeDetection.netChanges.fromMs),
+            time(changeDetection.netChanges.toMs),
+            changeDetection.netChanges.reason,
+          )}
+        </small>
+      )}
       {changeDetection?.method === DetectionMethod.SCANNING && (
         <small>{t("Changes are found by scanning: {0}.", changeDetection.reason)}</small>
       )}

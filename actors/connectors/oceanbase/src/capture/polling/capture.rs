@@ -4,7 +4,8 @@ use std::{convert::Infallible, time::Duration};
 
 use async_trait::async_trait;
 use oms_core::{
-    Capture, CapturedRecord, ChangeDetection, Failure, Position, ScnPosition, UnknownErrors, codes,
+    Capture, CapturedRecord, ChangeDetection, Failure, NetChangeInterval, Position, ScnPosition,
+    UnknownErrors, codes,
 };
 use tokio::{
     sync::{mpsc, watch},
@@ -32,11 +33,20 @@ const MAX_POSTPONEMENT: Duration = Duration::from_secs(600);
 /// A pause takes so many times as long as the cycle before it: polling takes at most a third of one connection's time.
 const PAUSE_FACTOR: u32 = 2;
 
+/// What a poller tells users.
+#[derive(Debug, Default)]
+pub(super) struct CaptureReport {
+    /// As [`Capture::change_detection`].
+    pub(super) detection: Option<ChangeDetection>,
+    /// As [`Capture::net_change_interval`].
+    pub(super) net_changes: Option<NetChangeInterval>,
+}
+
 /// Runs polling cycles in a task of its own, so that cancelling a read interrupts none.
 #[derive(Debug)]
 pub(super) struct PollingCapture {
     records: mpsc::Receiver<Result<CapturedRecord, Failure>>,
-    detection: watch::Receiver<Option<ChangeDetection>>,
+    report: watch::Receiver<CaptureReport>,
     running: JoinHandle<()>,
 }
 
@@ -44,7 +54,7 @@ impl PollingCapture {
     /// Begins after a position that was checked.
     pub(super) fn start(source: OceanBaseSource, from: ScnPosition) -> Self {
         let (sender, records) = mpsc::channel(CHANNEL_CAPACITY);
-        let (reporter, detection) = watch::channel(None);
+        let (reporter, report) = watch::channel(CaptureReport::default());
         let running = tokio::spawn(UnknownErrors::inherit(async move {
             let Err(end) = poll_forever(&source, from, &sender, &reporter).await;
             if let PollAbort::Failed(failure) = end {
@@ -54,7 +64,7 @@ impl PollingCapture {
         }));
         Self {
             records,
-            detection,
+            report,
             running,
         }
     }
@@ -81,7 +91,11 @@ impl Capture for PollingCapture {
     }
 
     fn change_detection(&self) -> Option<ChangeDetection> {
-        self.detection.borrow().clone()
+        self.report.borrow().detection.clone()
+    }
+
+    fn net_change_interval(&self) -> Option<NetChangeInterval> {
+        self.report.borrow().net_changes.clone()
     }
 }
 
@@ -89,9 +103,9 @@ async fn poll_forever(
     source: &OceanBaseSource,
     from: ScnPosition,
     records: &mpsc::Sender<Result<CapturedRecord, Failure>>,
-    detection: &watch::Sender<Option<ChangeDetection>>,
+    report: &watch::Sender<CaptureReport>,
 ) -> Result<Infallible, PollAbort> {
-    let mut rounds = SnapshotPoller::open(source, from.clone(), records, detection).await?;
+    let mut rounds = SnapshotPoller::open(source, from.clone(), records, report).await?;
     // A new reverse project then knows its lag, and writes need not stay stopped for its first cycle.
     if from.proof.is_none() && from.defined.is_none() {
         RecordEncoder::new(records, from.scn).finish(from).await?;

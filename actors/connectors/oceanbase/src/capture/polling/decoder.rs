@@ -2,14 +2,15 @@
 
 use std::sync::Arc;
 
+use bytes::Buf as _;
 use oms_core::{
-    CapturedRecord, Failure, LogDecoder, LogEvent, LoggedDdl, RecordFlags, RowChange, TableMap, codes,
+    CapturedRecord, Failure, Gtid, LogDecoder, LogEvent, LoggedDdl, RecordFlags, RowChange, TableMap, codes,
 };
 
 use super::{
     batch::{BatchDecodeError, BatchReader, DiffChange, columns_digest},
     definition::DdlPayload,
-    record_encoder::NOTE,
+    record_encoder::{NOTE, TRANSACTION_ID},
 };
 
 /// Decodes the records of polling cycles; each cycle is one transaction.
@@ -63,6 +64,12 @@ impl LogDecoder for PollingDecoder {
             })));
             return Ok(());
         }
+        if let Some((&TRANSACTION_ID, id)) = record.payload.split_first() {
+            let id = transaction_id(id)
+                .ok_or_else(|| Failure::new(codes::src::CORRUPT_EVENT, "a transaction's id"))?;
+            out.push(LogEvent::Begin { id: Some(id) });
+            return Ok(());
+        }
         if flags.has(RecordFlags::TXN_FIRST) {
             out.push(LogEvent::Begin { id: None });
         }
@@ -109,6 +116,13 @@ impl PollingDecoder {
         }
         Ok(())
     }
+}
+
+fn transaction_id(mut bytes: &[u8]) -> Option<Gtid> {
+    Some(Gtid::OceanBase {
+        tenant: bytes.try_get_u64_le().ok()?,
+        number: bytes.try_get_u64_le().ok()?,
+    })
 }
 
 fn unreadable(why: BatchDecodeError) -> Failure {
@@ -226,7 +240,7 @@ mod tests {
         };
         assert_eq!(refused(bytes), codes::schema::DEFINITION_DIFFERS);
         assert_eq!(
-            refused(bytes::Bytes::from_static(&[NOTE + 1])),
+            refused(bytes::Bytes::from_static(&[TRANSACTION_ID + 1])),
             codes::src::UNKNOWN_EVENT
         );
         assert_eq!(

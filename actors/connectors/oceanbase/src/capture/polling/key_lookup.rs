@@ -5,7 +5,9 @@
 
 use std::collections::BTreeMap;
 
-use oms_core::{CapturedTables, CivilDate, CivilDateTime, Column, Duration, Failure, Row, RowBuilder, Value};
+use oms_core::{
+    CapturedTables, CivilDate, CivilDateTime, Column, ColumnType, Duration, Failure, Row, RowBuilder, Value,
+};
 use oms_mysql::{
     connection::{Conn, Flavor, Side, failure, is_refusal},
     snapshot::key_conditions,
@@ -64,6 +66,10 @@ impl ScopeStorage {
             tablets: shape::tablets(storage, scope.partition_name.as_deref()),
             row_key: None,
         }
+    }
+
+    pub(super) fn table_id(&self) -> u64 {
+        self.table_id
     }
 
     /// Whether the scope is still stored like this.
@@ -176,7 +182,7 @@ fn histories(columns: &[Column], keys: &[&LoggedKey]) -> Option<Vec<KeyHistory>>
     Some(found.into_values().collect())
 }
 
-fn value_of<'v>(column: &Column, value: &'v ColumnValue) -> Option<Value<'v>> {
+pub(super) fn value_of<'v>(column: &Column, value: &'v ColumnValue) -> Option<Value<'v>> {
     Some(match *value {
         ColumnValue::Null => return None,
         ColumnValue::Signed(number) => Value::Int(number),
@@ -205,6 +211,9 @@ fn value_of<'v>(column: &Column, value: &'v ColumnValue) -> Option<Value<'v>> {
         ColumnValue::Time { micros } => Value::Time(Duration(micros)),
         ColumnValue::Year(year) => Value::Year(year),
         ColumnValue::Bytes(ref bytes) if column.ty.charset().is_some() => Value::Text(bytes),
+        ColumnValue::Bytes(ref bytes) if matches!(column.ty, ColumnType::Geometry { .. }) => {
+            Value::Geometry(bytes)
+        }
         ColumnValue::Bytes(ref bytes) => Value::Bytes(bytes),
         ColumnValue::Json(ref text) => Value::Json(text),
         ColumnValue::Bit(bits) => Value::Bit(bits),

@@ -25,9 +25,10 @@ mod selection;
 mod shape;
 mod shared_cycles;
 mod statement;
+mod transactions;
 mod trial;
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, path::PathBuf, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use capture::PollingCapture;
@@ -75,6 +76,8 @@ pub struct OceanBaseSource {
     for_messages: bool,
     redo_log: RedoLogAccess,
     audit_pause: Duration,
+    /// Set if captures emit the source's transactions.
+    transaction_spill_dir: Option<PathBuf>,
 }
 
 impl OceanBaseSource {
@@ -89,6 +92,7 @@ impl OceanBaseSource {
             for_messages: false,
             redo_log: RedoLogAccess::Off,
             audit_pause: audit::FIRST_PAUSE,
+            transaction_spill_dir: None,
         }
     }
 
@@ -129,6 +133,16 @@ impl OceanBaseSource {
     #[must_use]
     pub fn with_redo_log(self, redo_log: RedoLogAccess) -> Self {
         Self { redo_log, ..self }
+    }
+
+    /// Makes captures emit the transactions of the redo log, and net changes only where it lacks them. Large open transactions are
+    /// kept in this directory. It has no effect together with [`Self::leaving_out`].
+    #[must_use]
+    pub fn with_transactions(self, spill_dir: PathBuf) -> Self {
+        Self {
+            transaction_spill_dir: Some(spill_dir),
+            ..self
+        }
     }
 
     /// Sets the time before a capture's first audit of the redo log. Ten times as much lies between two passes over all tables.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use oms_core::{CapturedRecord, Failure, Position, RecordFlags, ScnPosition, TableSchema};
+use oms_core::{CapturedRecord, Failure, Gtid, Position, RecordFlags, ScnPosition, TableSchema};
 use tokio::sync::mpsc;
 
 use super::{
@@ -16,6 +16,8 @@ const BATCH_BYTES: usize = 256 << 10;
 
 /// The first byte of a record with a link's note, where batches of changes have their version.
 pub(super) const NOTE: u8 = 3;
+/// The first byte of a record with the id of a source transaction: the tenant and its number, little endian.
+pub(super) const TRANSACTION_ID: u8 = 4;
 
 /// The receiver of the records was dropped, so the polling cycle is no longer needed.
 #[derive(Clone, Copy, Debug)]
@@ -28,6 +30,8 @@ pub(super) struct RecordEncoder<'s> {
     records: Option<&'s mpsc::Sender<Result<CapturedRecord, Failure>>>,
     time_us: i64,
     begun: bool,
+    /// Precedes the first change.
+    id: Option<Gtid>,
     /// Rows that were inserted or updated.
     pub(super) written: u64,
     /// All changes, including deletes.
@@ -51,6 +55,7 @@ impl<'s> RecordEncoder<'s> {
             records: None,
             time_us: 0,
             begun: false,
+            id: None,
             written: 0,
             changes: 0,
             batch: None,
@@ -62,7 +67,14 @@ impl<'s> RecordEncoder<'s> {
         !self.begun && self.batch.is_none()
     }
 
-    /// Adds a change. Those of a table come one after the other.
+    /// Gives the changes the id of a source transaction, unless there are some already.
+    pub(super) fn identify(&mut self, id: Gtid) {
+        if self.is_empty() {
+            self.id = Some(id);
+        }
+    }
+
+    /// Adds a change.
     pub(super) async fn push(
         &mut self,
         table: &Arc<TableSchema>,
@@ -97,6 +109,17 @@ impl<'s> RecordEncoder<'s> {
     }
 
     async fn send_part(&mut self, payload: Bytes) -> Result<(), ReceiverGone> {
+        if let Some(Gtid::OceanBase { tenant, number }) = self.id.take() {
+            let id = [
+                &[TRANSACTION_ID][..],
+                &tenant.to_le_bytes(),
+                &number.to_le_bytes(),
+            ]
+            .concat();
+            self.begun = true;
+            self.send(RecordFlags::TXN_FIRST, None, id.into()).await?;
+        }
+
         let flags = if self.begun {
             RecordFlags::default()
         } else {

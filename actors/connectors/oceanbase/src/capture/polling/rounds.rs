@@ -1,12 +1,14 @@
 //! Runs successive polling cycles: chooses the SCNs to compare and handles the DDL between them.
 
+mod transaction_mode;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
 };
 
 use oms_core::{
-    CapturedRecord, CapturedTables, ChangeDetection, ContinuityProof, Failure, ProjectId, ScanCause,
+    CapturedRecord, CapturedTables, ChangeDetection, ContinuityProof, Failure, Gtid, ProjectId, ScanCause,
     ScnPosition, ScnProof, ScnStatement, TableName, TableSchema, UNSEEN_WRITES, codes,
 };
 use oms_mysql::{
@@ -18,6 +20,7 @@ use tokio::sync::{mpsc, watch};
 use super::{
     OceanBaseSource,
     audit::LogAudit,
+    capture::CaptureReport,
     continuity,
     crossing::DdlCrossing,
     cycle::PollingCycle,
@@ -35,6 +38,7 @@ use super::{
     shape::{self, CapturedLayout, DictionaryColumns},
     shared_cycles::SharedCycles,
     statement::{DiffMethod, DiffScope, ScnInterval, delta_probe, scopes, scopes_after_ddl},
+    transactions::TransactionStream,
 };
 use crate::capture::redo::TenantLog;
 
@@ -74,8 +78,11 @@ pub(super) struct SnapshotPoller<'s> {
     looked: Option<(DdlWatermark, CapturedLayout)>,
     log: TenantLog,
     audit: LogAudit,
-    /// How the last cycle found its rows.
-    detection: &'s watch::Sender<Option<ChangeDetection>>,
+    report: &'s watch::Sender<CaptureReport>,
+    /// Set if the source's transactions are wanted instead of net changes.
+    transactions: Option<TransactionStream>,
+    /// The last transactions have ended at a DDL statement, and not at the present.
+    is_before_ddl: bool,
 }
 
 /// Whether a polling cycle was completed.
@@ -92,7 +99,7 @@ impl<'s> SnapshotPoller<'s> {
         source: &'s OceanBaseSource,
         from: ScnPosition,
         records: &'s RecordSender,
-        detection: &'s watch::Sender<Option<ChangeDetection>>,
+        report: &'s watch::Sender<CaptureReport>,
     ) -> Result<Self, Failure> {
         let OceanBaseSource {
             endpoint,
@@ -110,10 +117,15 @@ impl<'s> SnapshotPoller<'s> {
             .await?;
         let reading = detect_diff_method(&mut connections.other, shape.names().next()).await?;
         let log = TenantLog::of(endpoint, &info, &source.redo_log);
+        // The writes of another direction are left out by cycles only.
+        let spill_dir = source.transaction_spill_dir.clone().filter(|_| own.is_none());
+        let transactions = spill_dir.map(|dir| TransactionStream::new(log.clone(), dir, source.for_messages));
         let mut rounds = Self {
             audit: LogAudit::new(endpoint.clone(), log.clone(), source.audit_pause, from.scn),
             log,
-            detection,
+            report,
+            transactions,
+            is_before_ddl: false,
             tables,
             history,
             added,
@@ -180,6 +192,9 @@ impl<'s> SnapshotPoller<'s> {
         }
         self.known = Some((shape, all));
         self.rounds = 0;
+        if let Some(transactions) = &mut self.transactions {
+            transactions.forget_tables();
+        }
         Ok(())
     }
 
@@ -200,7 +215,11 @@ impl<'s> SnapshotPoller<'s> {
     /// Whether the last cycle had changes, and read only their keys. The next one is then cheap, and probably needed.
     pub(super) fn is_following_log(&self) -> bool {
         let mut scopes = self.known.iter().flat_map(|(_, scopes)| scopes);
-        *self.detection.borrow() == Some(ChangeDetection::RedoLog) && scopes.any(|polled| polled.is_busy)
+        let uses_log = matches!(
+            self.report.borrow().detection,
+            Some(ChangeDetection::RedoLog | ChangeDetection::Transactions)
+        );
+        uses_log && scopes.any(|polled| polled.is_busy)
     }
 
     /// Gives what lies between the last position and now.
@@ -208,6 +227,7 @@ impl<'s> SnapshotPoller<'s> {
     /// # Errors
     /// `OMS-SRC-0019` where DDL is not replicated and there was one; those of [`PollingCycle::emit`].
     pub(super) async fn next(&mut self) -> Result<PollOutcome, PollAbort> {
+        self.is_before_ddl = false;
         let outcome = Box::pin(self.poll()).await;
         if let Err(PollAbort::Failed(failure)) = &outcome
             && failure.is_transient()
@@ -239,31 +259,42 @@ impl<'s> SnapshotPoller<'s> {
         // done to them before either shows.
         let now = self.current_layout().await?;
         if !self.tables.has_ddl() {
-            return self.run_cycle(to, &now).await;
+            return self.advance(to, &now).await;
         }
         let all = operations::read(&mut self.connections.other, self.from.scn, self.lower_case).await?;
+        if let Some(outcome) = Box::pin(self.advance_to_ddl(to, &now, &all)).await? {
+            return Ok(outcome);
+        }
         if all.last().is_some_and(|last| last.at.scn > to) {
             // The layout may be newer than the cycle's end.
             return Ok(PollOutcome::Nothing);
         }
         self.seen = to;
         // A shared end does not move, so a statement would never grow old by it.
-        let Some(statements) = operations::lasting_statements(&all, self.from.defined, present) else {
+        let Some(mut statements) = operations::lasting_statements(&all, self.from.defined, present) else {
             return Ok(PollOutcome::Nothing);
         };
         let same = self.known.as_ref().is_some_and(|(known, _)| *known == now);
         if same && statements.is_empty() && self.from.defined.is_none() {
-            self.run_cycle(to, &now).await
-        } else {
-            self.cross_ddl(to, now, &all, &statements).await
+            return self.advance(to, &now).await;
         }
+
+        let from = self.from.scn;
+        let end = self.end_of_ddl(to, &now, &all, &statements).await?;
+        statements.retain(|statement| statement.at.scn <= end);
+        let outcome = self.cross_ddl(end, now, &all, &statements).await?;
+
+        self.is_before_ddl = end < to;
+        if self.transactions.is_some() && self.from.scn > from + 1 {
+            self.report_net_changes(from, self.from.scn, "DDL has changed the tables".to_owned());
+        }
+        Ok(outcome)
     }
 
     /// Whether the next cycle's end has passed already.
     pub(super) fn is_behind(&self) -> bool {
-        self.shared
-            .as_ref()
-            .is_some_and(|shared| shared.is_behind(self.from.scn))
+        let shared = self.shared.as_ref();
+        self.is_before_ddl || shared.is_some_and(|shared| shared.is_behind(self.from.scn))
     }
 
     /// Whether the tables were redefined while a polling cycle read them. One that was renamed and has its old name again looks
@@ -287,13 +318,21 @@ impl<'s> SnapshotPoller<'s> {
         Ok(!since.is_empty())
     }
 
-    /// Runs a polling cycle between two SCNs with the same table layout.
-    async fn run_cycle(&mut self, to: u64, now: &CapturedLayout) -> Result<PollOutcome, PollAbort> {
+    /// Runs a polling cycle between two SCNs with the same table layout. `id` is that of the only transaction between them.
+    async fn run_cycle(
+        &mut self,
+        to: u64,
+        now: &CapturedLayout,
+        id: Option<Gtid>,
+    ) -> Result<PollOutcome, PollAbort> {
         let Some((known, mut compared)) = self.known.take() else {
             return Err(Failure::new(codes::src::REDEFINED, "the tables are not known").into());
         };
         now.must_equal(&known)?;
         let mut record_encoder = RecordEncoder::new(self.records, to);
+        if let Some(id) = id {
+            record_encoder.identify(id);
+        }
         let between = ScnInterval {
             from: self.from.scn,
             to,
@@ -428,7 +467,9 @@ impl<'s> SnapshotPoller<'s> {
             counts,
         };
         let detection = Box::pin(cycle.emit(all, record_encoder)).await?;
-        let last = self.detection.send_replace(Some(detection.clone()));
+        let mut last = Some(detection.clone());
+        self.report
+            .send_modify(|report| std::mem::swap(&mut report.detection, &mut last));
         // Status shows only the last cycle, and the next one probably uses the log again.
         if let ChangeDetection::Scan {
             cause: ScanCause::LogIncomplete,
@@ -527,7 +568,7 @@ impl<'s> SnapshotPoller<'s> {
         }
         let same = self.known.as_ref().is_some_and(|(known, _)| *known == now);
         if same && crossing.is_plain() && pasts.values().all(|past| *past == RetainedRows::Whole) {
-            return self.run_cycle(to, &now).await;
+            return self.run_cycle(to, &now, None).await;
         }
         self.rows_after_ddl(to, now, &schemas, &tables, &pasts, &crossing, record_encoder)
             .await

@@ -149,6 +149,24 @@ pub(super) async fn columns(
     Ok(found)
 }
 
+/// Whether the tables of a layout have the same columns at two SCNs.
+pub(super) async fn has_same_columns(
+    conn: &mut Conn,
+    tables: &CapturedTables,
+    layout: &CapturedLayout,
+    scns: [u64; 2],
+) -> Result<bool, Failure> {
+    let mut found = Vec::new();
+    for scn in scns {
+        let mut all = columns(conn, tables, scn).await?;
+        all.retain(|name, _| layout.storage(name).is_some());
+        all.values_mut()
+            .for_each(|list| list.sort_by(|a, b| a.name.cmp(&b.name)));
+        found.push(all);
+    }
+    Ok(found.first() == found.last())
+}
+
 fn at_source(e: mysql_async::Error) -> Failure {
     catalog_failure(e, Side::Source).context("what the tables are like")
 }
@@ -222,6 +240,14 @@ impl CapturedLayout {
     /// The smallest partitions of a table, by name; none: it is not partitioned.
     pub(super) fn partitions(&self, table: &TableName) -> Vec<String> {
         self.storage(table).map_or_else(Vec::new, partitions)
+    }
+
+    /// Whether a table has the storage that it had in an earlier layout, and all of those columns.
+    pub(super) fn keeps_columns_of(&self, then: &Self, table: &TableName) -> bool {
+        let both = self.tables.get(table).zip(then.tables.get(table));
+        both.is_some_and(|(now, then)| {
+            now.storage == then.storage && then.columns.iter().all(|column| now.columns.contains(column))
+        })
     }
 
     /// Whether a position was taken with exactly these tables and definitions.

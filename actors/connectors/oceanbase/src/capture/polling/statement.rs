@@ -546,6 +546,12 @@ impl DiffScope {
         })
     }
 
+    /// The images of all rows at an SCN.
+    pub(super) fn rows_at(&self, scn: u64) -> String {
+        let images = image_list(&self.table.columns, "n");
+        format!("SELECT {}{images} FROM {}", self.table_hint(), self.at(scn, "n"))
+    }
+
     fn count(&self, rows: &str) -> String {
         format!("SELECT {}COUNT(*) FROM {rows}", self.table_hint())
     }

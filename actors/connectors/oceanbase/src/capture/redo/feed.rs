@@ -97,7 +97,11 @@ impl KeyFeed {
 
         let mut reader = match std::mem::replace(state, ReaderState::Unopened) {
             ReaderState::Open(reader) => reader,
-            ReaderState::Unopened => Box::new(open_reader(endpoint, access, end).await?),
+            ReaderState::Unopened => Box::new(
+                open_reader(endpoint, access, ReaderConfig::default(), end)
+                    .await?
+                    .0,
+            ),
             ReaderState::Failed(reason) => return Err(reason),
         };
         while let Some(transaction) = reader.next(to).await? {
@@ -125,19 +129,22 @@ impl KeyFeed {
     }
 }
 
-async fn open_reader(
+/// Opens a reader of the changes after an SCN, and returns it with the tenant's id.
+pub(super) async fn open_reader(
     endpoint: &Endpoint,
     access: &RedoLogAccess,
+    config: ReaderConfig,
     after: u64,
-) -> Result<RedoReader, ScanReason> {
+) -> Result<(RedoReader, u64), ScanReason> {
     let topology = TenantTopology::discover(endpoint, access).await?;
+    let tenant_id = topology.tenant_id();
     let config = ReaderConfig {
-        tenant_id: topology.tenant_id(),
-        spill_dir: std::env::temp_dir(),
+        tenant_id,
         timeout: READ_TIMEOUT,
-        ..ReaderConfig::default()
+        ..config
     };
-    Ok(Box::pin(RedoReader::open(config, Arc::new(topology), after)).await?)
+    let reader = Box::pin(RedoReader::open(config, Arc::new(topology), after)).await?;
+    Ok((reader, tenant_id))
 }
 
 impl From<RedoError> for ScanReason {

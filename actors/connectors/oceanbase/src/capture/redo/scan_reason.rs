@@ -23,6 +23,8 @@ pub(crate) enum ScanReason {
         "an audit found changed rows of {0} that the redo log did not name; verify the project with repair"
     )]
     AuditFailed(TableName),
+    #[error("a row of {0} in the redo log differs from its snapshot; verify the project with repair")]
+    ImagesDiffer(TableName),
     #[error("a part of the redo log is gone: {0}")]
     LogGone(String),
     #[error("the redo log does not name every changed row: {0}")]
@@ -39,7 +41,9 @@ impl From<ScanReason> for ChangeDetection {
             ScanReason::TurnedOff => ScanCause::TurnedOff,
             ScanReason::ServiceOff | ScanReason::Unreadable(_) => ScanCause::LogUnavailable,
             ScanReason::Unproven => ScanCause::LogUnproven,
-            ScanReason::Disproven(_) | ScanReason::AuditFailed(_) => ScanCause::LogMissedRows,
+            ScanReason::Disproven(_) | ScanReason::AuditFailed(_) | ScanReason::ImagesDiffer(_) => {
+                ScanCause::LogMissedRows
+            }
             ScanReason::LogGone(_)
             | ScanReason::Gap(_)
             | ScanReason::TooManyKeys

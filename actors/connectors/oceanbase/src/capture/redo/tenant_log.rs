@@ -2,17 +2,21 @@
 
 use std::{
     collections::HashMap,
+    path::PathBuf,
     sync::{Arc, LazyLock},
     time::Duration,
 };
 
 use oms_core::TableName;
 use oms_mysql::connection::{Endpoint, ServerInfo};
-use oms_redo::TabletId;
+use oms_redo::{ReaderConfig, RedoReader, TabletId};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::{LoggedChanges, RedoLogAccess, ScanReason, feed::KeyFeed};
+use super::{
+    LoggedChanges, RedoLogAccess, ScanReason,
+    feed::{KeyFeed, open_reader},
+};
 
 /// One feed serves the readers that are current, and another one that catches up.
 const MAX_FEEDS: usize = 2;
@@ -86,6 +90,16 @@ impl TenantLog {
         self.shared.state.lock().is_trusted
     }
 
+    /// Why the log is not read, unless it is time to try again.
+    pub(crate) fn outage(&self) -> Option<ScanReason> {
+        let state = self.shared.state.lock();
+        let outage = state.outage.as_ref()?;
+        outage
+            .retry_at
+            .is_none_or(|at| Instant::now() < at)
+            .then(|| outage.reason.clone())
+    }
+
     /// Trusts the log, unless it has failed meanwhile.
     pub(crate) fn trust(&self) {
         let mut state = self.shared.state.lock();
@@ -121,6 +135,32 @@ impl TenantLog {
             return outage.reason;
         }
         state.outage.insert(outage).reason.clone()
+    }
+
+    /// Stops reading the log for good in this process.
+    pub(crate) fn abandon(&self, reason: ScanReason) {
+        tracing::error!("polling scans: {reason}");
+        *self.shared.state.lock() = LogState {
+            outage: Some(Outage {
+                reason,
+                retry_at: None,
+            }),
+            ..LogState::default()
+        };
+    }
+
+    /// Opens a reader of its own that keeps row images, and returns it with the tenant's id.
+    pub(crate) async fn open_with_images(
+        &self,
+        spill_dir: PathBuf,
+        after: u64,
+    ) -> Result<(RedoReader, u64), ScanReason> {
+        let config = ReaderConfig {
+            spill_dir,
+            keeps_images: true,
+            ..ReaderConfig::default()
+        };
+        open_reader(&self.endpoint, &self.access, config, after).await
     }
 
     /// Forgets the keys that were read, because the tenant may have been restored. It would then give their SCNs to other changes.

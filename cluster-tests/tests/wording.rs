@@ -428,6 +428,9 @@ phrases! {
         FORWARD_ENDED = "stopped for good",
         AT_STEP = "is at",
     }
+    "actors/connectors/oceanbase/src/capture/polling/transactions/images.rs" {
+        IMAGE_DIFFERS = "in the redo log differs from its",
+    }
     "actors/connectors/oceanbase/src/capture/redo/scan_reason.rs" {
         KEYS_NOT_FOUND = "do not find their rows",
     }

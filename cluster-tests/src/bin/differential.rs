@@ -49,6 +49,9 @@ struct Arguments {
     /// From OceanBase, a column of this type in every primary key, instead of the seed's keys; may be repeated
     #[arg(long, requires = "life")]
     key_type: Vec<String>,
+    /// From OceanBase, `capture: redo` instead of polling
+    #[arg(long, requires = "life")]
+    transactions: bool,
 }
 
 async fn run_lives(
@@ -62,6 +65,7 @@ async fn run_lives(
         plan.ddl = a.ddl.unwrap_or(plan.ddl);
         plan.operations = a.operations.clone().unwrap_or(plan.operations);
         plan.key_types = a.key_type.clone();
+        plan.has_transactions = a.transactions;
         plan
     });
     let print = |report: life::LifeCycleReport| {

@@ -84,6 +84,7 @@ async fn a_reset_during_the_import_and_a_restore_before_manual_ddl_are_named() {
         no_restores: false,
         operations: operations.to_vec(),
         key_types: Vec::new(),
+        has_transactions: false,
     };
     let plans = vec![
         plan(&[Write, ResetLog, Write]),
@@ -130,6 +131,7 @@ async fn a_migration_to_oceanbase_survives_a_backlog_and_every_restore_long() {
         no_restores: false,
         operations: events.concat(),
         key_types: Vec::new(),
+        has_transactions: false,
     };
     let route = Route {
         destination: DestinationKind::Database(ServerKind::SeekDb),
@@ -232,7 +234,10 @@ async fn seeded_lives_from_oceanbase(source: ServerKind, destination: Destinatio
     let route = from_oceanbase(source, destination);
     let first = oms_testbed::seed("LIFE_SEED", 0).unwrap();
     let seeds = (0..count).map(|number| first.wrapping_add(number));
-    let plans = seeds.map(|seed| LifeCyclePlan::for_route(seed, route, false));
+    let plans = seeds.map(|seed| LifeCyclePlan {
+        has_transactions: seed % 4 > 1,
+        ..LifeCyclePlan::for_route(seed, route, false)
+    });
     end_equal(route, plans.collect()).await;
 }
 
@@ -273,6 +278,18 @@ async fn a_repair_truncates_the_avro_topic_of_a_table_without_a_row_key_long() {
     let plan = LifeCyclePlan {
         operations: vec![Repair, Repair],
         ..LifeCyclePlan::for_route(281, route, false)
+    };
+    assert_eq!(end_equal(route, vec![plan]).await, [""; 0]);
+}
+
+/// The seed gives Debezium's JSON, and widens `id` of a table whose messages are keyed by a unique key on a prefix.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_changed_message_key_that_is_no_row_key_makes_the_topic_stale_long() {
+    use Operation::*;
+    let route = from_oceanbase(ServerKind::SeekDb, DestinationKind::Kafka);
+    let plan = LifeCyclePlan {
+        operations: vec![Write, CatchUp, ChangeKeysAndDefaults, Write, Write, CatchUp],
+        ..LifeCyclePlan::for_route(1219, route, false)
     };
     assert_eq!(end_equal(route, vec![plan]).await, [""; 0]);
 }

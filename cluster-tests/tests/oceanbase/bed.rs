@@ -62,6 +62,12 @@ impl SuiteBed {
         }
     }
 
+    /// Sets `capture: redo`.
+    pub(super) fn capture_transactions(&self) {
+        self.shell
+            .ok(&format!("datasource update {OCEANBASE} --capture redo"));
+    }
+
     /// A session at the data source of this name.
     pub(super) async fn client(&self, end: &str) -> Client {
         match end {

@@ -3,6 +3,7 @@
 use oms_testbed::{CorpusRun, ServerKind};
 
 use super::bed::{MARIADB, OCEANBASE, SuiteBed};
+use crate::wording::IMAGE_DIFFERS;
 
 const DATABASES: [&str; 2] = ["copied", "logged"];
 
@@ -24,12 +25,11 @@ async fn holds_partial_dates(bed: &SuiteBed) -> bool {
         == Some("2020-00-15")
 }
 
-async fn arrives(run: CorpusRun, role: &str, source: &str, destination: &str) {
-    let bed = Box::pin(SuiteBed::start(role, &DATABASES)).await;
+async fn arrives(run: CorpusRun, bed: &SuiteBed, source: &str, destination: &str) {
     let databases = DATABASES.map(|name| bed.tenant.name(name));
     let spec = bed.spec(source, destination, &[&databases[0], &databases[1]]);
 
-    let run = run.partial_dates(holds_partial_dates(&bed).await);
+    let run = run.partial_dates(holds_partial_dates(bed).await);
     let (mut source, mut destination) = (bed.client(source).await, bed.client(destination).await);
     if let Err(error) = run
         .run_between(&bed.node, spec, &mut source, &mut destination)
@@ -37,17 +37,34 @@ async fn arrives(run: CorpusRun, role: &str, source: &str, destination: &str) {
     {
         panic!("{error:#}");
     }
-    bed.finish();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_value_arrives_from_mariadb() {
     let run = CorpusRun::new(ServerKind::MariaDb, ServerKind::SeekDb);
-    Box::pin(arrives(run, "destination", MARIADB, OCEANBASE)).await;
+    let bed = Box::pin(SuiteBed::start("destination", &DATABASES)).await;
+    Box::pin(arrives(run, &bed, MARIADB, OCEANBASE)).await;
+    bed.finish();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_value_is_imported_and_polled_from_oceanbase() {
     let run = CorpusRun::new(ServerKind::SeekDb, ServerKind::MariaDb);
-    Box::pin(arrives(run, "source", OCEANBASE, MARIADB)).await;
+    let bed = Box::pin(SuiteBed::start("source", &DATABASES)).await;
+    Box::pin(arrives(run, &bed, OCEANBASE, MARIADB)).await;
+    bed.finish();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_value_is_decoded_from_the_redo_log() {
+    let run = CorpusRun::new(ServerKind::SeekDb, ServerKind::MariaDb);
+    let bed = Box::pin(SuiteBed::start("source", &DATABASES)).await;
+    bed.capture_transactions();
+    Box::pin(arrives(run, &bed, OCEANBASE, MARIADB)).await;
+
+    // Reading by key would hide a value that is decoded wrongly.
+    let log = bed.node.log();
+    let differing: Vec<_> = log.lines().filter(|line| line.contains(IMAGE_DIFFERS)).collect();
+    assert_eq!(differing, [""; 0]);
+    bed.finish();
 }

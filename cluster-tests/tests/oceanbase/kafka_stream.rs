@@ -2,11 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use oms_proto::v1::{DdlSynchronization, KafkaOptions, StepKind, StepState, Steps};
-use oms_testbed::{KafkaCluster, Listener};
+use oms_proto::v1::{
+    DdlSynchronization, DetectionMethod, KafkaOptions, ScanCause, StepKind, StepState, Steps,
+};
+use oms_testbed::{Client, KafkaCluster, Listener};
 
 use super::bed::{OCEANBASE, SuiteBed};
-use crate::kafka::bed::committed;
+use crate::{ddl::table_states::until, kafka::bed::committed};
 
 /// The price of each item, as a consumer of the topic has it.
 fn consume(bootstrap: &str, topic: &str) -> BTreeMap<String, String> {
@@ -28,8 +30,16 @@ fn consume(bootstrap: &str, topic: &str) -> BTreeMap<String, String> {
     prices
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_consumer_gets_the_rows_and_their_changes() {
+/// A stream of the table `items`, whose 200 rows have been sent.
+struct Stream {
+    bed: SuiteBed,
+    source: Client,
+    bootstrap: String,
+    topic: String,
+    _kafka: KafkaCluster,
+}
+
+async fn start() -> Stream {
     let bed = Box::pin(SuiteBed::start(
         "source --steps schema,full,incremental,verification,ddl",
         &["shop"],
@@ -65,11 +75,29 @@ async fn a_consumer_gets_the_rows_and_their_changes() {
         .get_or_insert_default()
         .set_ddl(DdlSynchronization::Follow);
     bed.node.launch(spec).await.unwrap();
-    let project = bed.project();
-    project
+    bed.project()
         .wait_step(&bed.node, StepKind::IncrTransfer, &[StepState::Monitoring])
         .await
         .unwrap();
+
+    Stream {
+        bed,
+        source,
+        bootstrap,
+        topic,
+        _kafka: kafka,
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_consumer_gets_the_rows_and_their_changes() {
+    let Stream {
+        bed,
+        mut source,
+        bootstrap,
+        topic,
+        _kafka,
+    } = Box::pin(start()).await;
 
     let changes = [
         "UPDATE items SET price = price + 1000 WHERE id % 3 = 0",
@@ -78,7 +106,7 @@ async fn a_consumer_gets_the_rows_and_their_changes() {
         "INSERT INTO items VALUES (1001, 1, 7)",
     ];
     source.run_all(&changes).await.unwrap();
-    project.wait_caught_up(&bed.node).await.unwrap();
+    bed.project().wait_caught_up(&bed.node).await.unwrap();
 
     let expected = source.query_strings("SELECT id, price FROM items").await.unwrap();
     let expected: BTreeMap<_, _> = expected
@@ -89,5 +117,78 @@ async fn a_consumer_gets_the_rows_and_their_changes() {
     assert_eq!(consume(&bootstrap, &topic), expected);
 
     bed.shell.ok("project verify test --wait");
+    bed.finish();
+}
+
+/// Commits three versions of item 1, and a row that lives only within the transaction.
+async fn write_versions(source: &mut Client, count: usize) {
+    let raise = "UPDATE items SET price = price + 1 WHERE id = 1";
+    for _ in 0..count {
+        let statements = [
+            "BEGIN",
+            raise,
+            "INSERT INTO items VALUES (0, 0)",
+            raise,
+            raise,
+            "DELETE FROM items WHERE id = 0",
+            "COMMIT",
+        ];
+        source.run_all(&statements).await.unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_consumer_gets_every_version_in_its_transaction_through_a_kill() {
+    let Stream {
+        mut bed,
+        mut source,
+        bootstrap,
+        topic,
+        _kafka,
+    } = Box::pin(start()).await;
+    let project = bed.project();
+    bed.capture_transactions();
+
+    // A user's tenant may keep its port closed.
+    let mut method = DetectionMethod::Scanning;
+    let is_settled = async || {
+        source
+            .query_drop("UPDATE items SET price = price + 1 WHERE id = 2")
+            .await
+            .unwrap();
+        let health = project.get(&bed.node).await.unwrap().health.unwrap();
+        let detection = health.change_detection.unwrap_or_default();
+        method = detection.method();
+        method == DetectionMethod::Transactions || detection.cause() == ScanCause::LogUnavailable
+    };
+    until("a settled method", is_settled).await;
+
+    write_versions(&mut source, 20).await;
+    bed.node.kill().unwrap();
+    write_versions(&mut source, 20).await;
+    bed.node.restart().await.unwrap();
+    write_versions(&mut source, 20).await;
+    project.wait_caught_up(&bed.node).await.unwrap();
+
+    assert_eq!(consume(&bootstrap, &topic)["1"], "181");
+    if method == DetectionMethod::Transactions {
+        let mut messages: Vec<_> = committed(&bootstrap, &topic).into_values().flatten().collect();
+        let short_lived = messages.iter().filter(|message| message["prevStruct"]["id"] == 0);
+        assert_eq!(short_lived.count(), 60);
+
+        messages.retain(|message| message["prevStruct"]["id"] == 1);
+        let prices: Vec<_> = messages
+            .iter()
+            .map(|message| message["postStruct"]["price"].as_i64().unwrap())
+            .collect();
+        assert_eq!(prices, Vec::from_iter(2..=181));
+
+        let ids: Vec<_> = messages
+            .iter()
+            .map(|message| message["allMetaData"]["transId"].as_str().unwrap())
+            .collect();
+        let lengths: Vec<_> = ids.chunk_by(|a, b| a == b).map(<[_]>::len).collect();
+        assert_eq!(lengths, [3; 60]);
+    }
     bed.finish();
 }

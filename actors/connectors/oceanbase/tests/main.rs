@@ -20,6 +20,7 @@ mod sink_bed;
 mod sink_contract;
 mod sink_values;
 mod transaction_bound;
+mod transactions;
 #[path = "../../mysql/tests/sink_bed/values.rs"]
 mod values;
 

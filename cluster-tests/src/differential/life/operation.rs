@@ -198,6 +198,8 @@ pub struct LifeCyclePlan {
     pub operations: Vec<Operation>,
     /// The types before `id` in the primary key of every table. Empty: the seed decides the keys.
     pub key_types: Vec<String>,
+    /// An OceanBase source has `capture: redo`.
+    pub has_transactions: bool,
 }
 
 impl LifeCyclePlan {
@@ -266,6 +268,7 @@ impl LifeCyclePlan {
             no_restores,
             operations,
             key_types: Vec::new(),
+            has_transactions: false,
         }
     }
 
@@ -284,6 +287,10 @@ impl LifeCyclePlan {
         ensure!(
             self.key_types.is_empty() || route.is_from_oceanbase(),
             "--key-type needs OceanBase as the source: {route} {self}"
+        );
+        ensure!(
+            !self.has_transactions || route.is_from_oceanbase(),
+            "--transactions needs OceanBase as the source: {route} {self}"
         );
         for operation in &self.operations {
             ensure!(
@@ -312,6 +319,9 @@ impl fmt::Display for LifeCyclePlan {
             ddl.get_name(),
             operations.join(",")
         )?;
+        if self.has_transactions {
+            f.write_str(" --transactions")?;
+        }
         self.key_types
             .iter()
             .try_for_each(|ty| write!(f, " --key-type \"{ty}\""))

@@ -202,6 +202,9 @@ impl<'s> LifeCycleRun<'s> {
             self.source.register(&self.node).await?;
             self.destination.register(&self.node).await?;
         }
+        if plan.has_transactions {
+            self.command("datasource update src --capture redo").await?;
+        }
         let mut databases = vec![NAME];
         if plan.has_any(&[Operation::LockDuringCopy, Operation::SwitchOverAndLeave]) {
             self.create_application().await?;
@@ -328,7 +331,7 @@ impl<'s> LifeCycleRun<'s> {
             .as_ref()
             .and_then(|health| health.change_detection.as_ref());
         self.used_redo_log |=
-            detection.is_some_and(|detection| detection.method() == DetectionMethod::RedoLog);
+            detection.is_some_and(|detection| detection.method() != DetectionMethod::Scanning);
         Ok(project)
     }
 

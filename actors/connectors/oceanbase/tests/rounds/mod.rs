@@ -91,42 +91,60 @@ pub(crate) enum DdlHandling {
     Follow,
 }
 
+/// What is taken from the redo log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum LogUse {
+    None,
+    Keys,
+    Transactions,
+}
+
 /// Rows are compared.
 #[tokio::test(flavor = "multi_thread")]
 async fn rounds_give_what_was_written_long() {
-    soak(ServerKind::SeekDb, DdlHandling::Stop, RedoLogAccess::Off).await;
+    soak(ServerKind::SeekDb, DdlHandling::Stop, LogUse::None).await;
 }
 
 /// The kernel gives the changes.
 #[tokio::test(flavor = "multi_thread")]
 async fn delta_scans_give_what_was_written_long() {
-    soak(ServerKind::SeekDb12, DdlHandling::Stop, RedoLogAccess::Off).await;
+    soak(ServerKind::SeekDb12, DdlHandling::Stop, LogUse::None).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rounds_go_on_behind_statements_long() {
-    soak(ServerKind::SeekDb, DdlHandling::Follow, RedoLogAccess::Off).await;
+    soak(ServerKind::SeekDb, DdlHandling::Follow, LogUse::None).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn delta_scans_go_on_behind_statements_long() {
-    soak(ServerKind::SeekDb12, DdlHandling::Follow, RedoLogAccess::Off).await;
+    soak(ServerKind::SeekDb12, DdlHandling::Follow, LogUse::None).await;
 }
 
 /// The redo log names the keys, and is audited all the time.
 #[tokio::test(flavor = "multi_thread")]
 async fn logged_keys_give_what_was_written_long() {
-    soak(ServerKind::SeekDb, DdlHandling::Stop, RedoLogAccess::Auto).await;
+    soak(ServerKind::SeekDb, DdlHandling::Stop, LogUse::Keys).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn logged_keys_go_on_behind_statements_long() {
-    soak(ServerKind::SeekDb, DdlHandling::Follow, RedoLogAccess::Auto).await;
+    soak(ServerKind::SeekDb, DdlHandling::Follow, LogUse::Keys).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn logged_keys_of_seekdb_12_go_on_behind_statements_long() {
-    soak(ServerKind::SeekDb12, DdlHandling::Follow, RedoLogAccess::Auto).await;
+    soak(ServerKind::SeekDb12, DdlHandling::Follow, LogUse::Keys).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn transactions_give_what_was_written_long() {
+    soak(ServerKind::SeekDb12, DdlHandling::Stop, LogUse::Transactions).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn transactions_go_on_behind_statements_long() {
+    soak(ServerKind::SeekDb, DdlHandling::Follow, LogUse::Transactions).await;
 }
 
 /// A healthy server whose SCN is briefly below the position, as after a restart, passes both checks once it has reached it.
@@ -147,7 +165,7 @@ async fn an_earlier_scn_is_awaited(source: &dyn Source) {
     source.check_position(&ahead_of(now)).await.unwrap();
 }
 
-async fn soak(kind: ServerKind, definitions: DdlHandling, redo_log: RedoLogAccess) {
+async fn soak(kind: ServerKind, definitions: DdlHandling, log_use: LogUse) {
     let seconds: u64 = asked("ROUNDS_SECONDS").unwrap_or(40);
     // This seed truncates `long_values`, which can fail a read with error 4725.
     let seed = oms_testbed::seed("ROUNDS_SEED", 13_958_267_847_266_338_270).unwrap();
@@ -173,9 +191,14 @@ async fn soak(kind: ServerKind, definitions: DdlHandling, redo_log: RedoLogAcces
         let writer = Writer::start(&server, number, seed, writers.clone(), ledger.clone()).await;
         writing.spawn(writer.run(quiet.clone()));
     }
-    let followed_source = source(&server, definitions)
-        .with_redo_log(redo_log.clone())
-        .with_audit_pause(Duration::ZERO);
+    let scanning = source(&server, definitions).with_audit_pause(Duration::ZERO);
+    let followed_source = match log_use {
+        LogUse::None => scanning,
+        LogUse::Keys => scanning.with_redo_log(RedoLogAccess::Auto),
+        LogUse::Transactions => scanning
+            .with_redo_log(RedoLogAccess::Auto)
+            .with_transactions(std::env::temp_dir()),
+    };
     let follower = Follower::new(followed_source, definitions, seed, ledger.clone());
     let has_begun = follower.has_begun();
     let mut following = tokio::spawn(follower.run(over.clone()));
@@ -208,7 +231,7 @@ async fn soak(kind: ServerKind, definitions: DdlHandling, redo_log: RedoLogAcces
         panic!("the writers' own account is wrong: {difference}");
     }
     assert!(committed > 0 && followed.changes > 0, "nothing was tried");
-    assert_eq!(followed.logged_rounds > 0, redo_log == RedoLogAccess::Auto);
+    assert_eq!(followed.logged_rounds > 0, log_use != LogUse::None);
     if definitions == DdlHandling::Follow {
         assert_eq!(followed.imports, 1, "it stopped at a statement");
         assert!(

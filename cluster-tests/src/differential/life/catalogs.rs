@@ -104,6 +104,8 @@ async fn catalog(session: &mut Session, is_mysql_family: bool) -> anyhow::Result
                         .next()
                         .unwrap_or_default()
                         .trim_matches('\'')
+                        .replace("SET_NULL", "SET NULL")
+                        .replace("NO_ACTION", "RESTRICT")
                         .replace("NO ACTION", "RESTRICT")
                 }
             };

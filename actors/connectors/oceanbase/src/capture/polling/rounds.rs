@@ -503,6 +503,10 @@ impl<'s> SnapshotPoller<'s> {
         let Some(schemas) = self.schemas(&now).await? else {
             return Ok(PollOutcome::Nothing);
         };
+        // Rows of later definitions would stop a decoder before it sees that their cycle is aborted.
+        if self.current_layout().await? != now {
+            return Ok(PollOutcome::Nothing);
+        }
         // A server applies a statement shortly after it took effect.
         let mut there = shape::columns(&mut self.connections.other, self.tables, to).await?;
         there.retain(|name, _| now.storage(name).is_some());

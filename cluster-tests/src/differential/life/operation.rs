@@ -116,9 +116,10 @@ impl Operation {
             | RestoreMetadata
             | MoveSourceAddress
             | MoveDestinationAddress => route.is_mysql_family() && !route.is_from_oceanbase() && !no_restores,
-            CloseLogPort | OpenLogPort | RecycleLog => {
-                route.is_from_oceanbase() && !route.is_from_scratch_tenant()
-            }
+            // seekdb 1.2 crashes at a start after its RPC service was turned off.
+            CloseLogPort | OpenLogPort => route.source == SourceKind::Mysql(ServerKind::SeekDb),
+            RecycleLog => route.is_from_oceanbase() && !route.is_from_scratch_tenant(),
+
             CrashSource => !route.is_from_scratch_tenant(),
             SwitchOverWithReverse | SwitchOverAndBack => route.is_mysql_family(),
             // MySQL 5.7 and OceanBase have no default of a TEXT column.

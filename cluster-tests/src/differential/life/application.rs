@@ -62,7 +62,7 @@ impl LifeCycleRun<'_> {
             session.execute(NOT_STRICT).await?;
         }
         // Polling never sees the rows inside a transaction.
-        let is_polled = self.route.is_from_oceanbase() && !self.is_switched_over;
+        let is_polled = self.route.is_from_oceanbase() && !self.is_switched_over && !self.has_transactions;
 
         let tables = session.tables().await?;
         for (statements, commits) in self.workload.transactions(&tables, session.dialect()) {

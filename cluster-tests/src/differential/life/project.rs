@@ -60,6 +60,8 @@ pub(super) struct LifeCycleRun<'s> {
     pub(super) ddl: DdlMode,
     /// [`LifeCyclePlan::no_restores`].
     pub(super) no_restores: bool,
+    /// [`LifeCyclePlan::has_transactions`].
+    pub(super) has_transactions: bool,
     pub(super) judge: ContentOracle,
     pub(super) trace: OperationLog,
     /// Events so far that justify a stop.
@@ -130,6 +132,7 @@ impl<'s> LifeCycleRun<'s> {
             addresses: Vec::new(),
             ddl: plan.ddl,
             no_restores: plan.no_restores,
+            has_transactions: plan.has_transactions,
             judge,
             causes: BTreeSet::new(),
             stops: Vec::new(),

@@ -183,6 +183,9 @@ impl Server {
                 {
                     client.query_drop(&statement).await?;
                 }
+                if self.template.is_some() {
+                    seekdb_template::wait_for_clock(&mut client).await?;
+                }
                 client.close().await?;
                 return self.wait_ready(&password).await?.close().await;
             }

@@ -4,7 +4,7 @@
 use std::fs::{File, OpenOptions};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use super::launch::LaunchSettings;
 use super::process::{ServerProcess, log_end};
@@ -83,6 +83,15 @@ pub(super) async fn copy(launch: &LaunchSettings<'_>) -> Result<TemplateLease> {
         .await
         .map_err(|e| TestbedError::program("copying a data directory", e))??;
     Ok(TemplateLease { _lock: lock })
+}
+
+/// Waits until SCNs are the time of day. A server starts with the SCN that it had reserved, up to 20 s after it was stopped.
+pub(super) async fn wait_for_clock(client: &mut Client) -> Result<()> {
+    let scn = client.query_count("SELECT CURRENT_SCN()").await?;
+    let reserved = UNIX_EPOCH + Duration::from_nanos(scn);
+
+    tokio::time::sleep(reserved.duration_since(SystemTime::now()).unwrap_or_default()).await;
+    Ok(())
 }
 
 fn is_fresh(template: &Path) -> bool {

@@ -9,7 +9,7 @@ use std::{
 };
 
 use oms_codec::{Change, ChangeMetadata, Sequence, SnapshotMarker};
-use oms_core::{Failure, LaneState, Message, Position, Row, RowOp, TransactionOrigin, codes};
+use oms_core::{Failure, Gtid, LaneState, Message, Position, Row, RowOp, TransactionOrigin, codes};
 
 use self::{
     buffer::{BATCH_BYTES, MessageBuffer, append},
@@ -27,6 +27,14 @@ pub(crate) fn offset(position: &Position) -> u64 {
         Position::Lsn(at) => at.lsn,
         Position::Tso(at) => at.tso,
         _ => 0,
+    }
+}
+
+/// OceanBase's log has no offsets, so the microsecond of the commit orders the transactions of one second.
+fn transaction_offset(origin: &TransactionOrigin) -> u64 {
+    match (&origin.id, origin.source_time_us) {
+        (Some(Gtid::OceanBase { .. }), Some(time_us)) => time_us.rem_euclid(1_000_000).unsigned_abs(),
+        _ => offset(&origin.behind),
     }
 }
 
@@ -254,7 +262,7 @@ impl MessageComposer {
             cluster: None,
             stream: Some(&context.stream),
             ordinal,
-            offset: offset(&origin.behind),
+            offset: transaction_offset(origin),
             file: file(&origin.behind),
             last,
             message_id: (u128::from(origin.number) << 32) | u128::from(ordinal),

@@ -3,7 +3,7 @@
 use std::{fmt::Write as _, sync::Arc};
 
 use oms_codec::{MetadataMessage, SourceMetadata, TransactionOrder};
-use oms_core::{LaneState, Message, Position, TransactionOrigin};
+use oms_core::{Gtid, LaneState, Message, Position, TransactionOrigin};
 
 use crate::{
     composer::{file, offset},
@@ -107,6 +107,7 @@ impl TransactionTracker {
                     &mut self.id,
                 );
             }
+            None if matches!(origin.id, Some(Gtid::OceanBase { .. })) => self.id.extend(self.gtid.as_deref()),
             // Without a log's name for it, the position may be that of several transactions.
             None => {
                 let _ = write!(self.id, "{}:{}", origin.number, coordinate(&origin.behind));

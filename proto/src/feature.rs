@@ -162,6 +162,8 @@ pub enum Feature {
     ConflictAlerts,
     /// A stale topic can need a new one, which a rebuild creates.
     NewTopics,
+    /// OceanBase's transactions are read from its redo log.
+    RedoCapture,
 }
 
 impl Feature {
@@ -240,6 +242,7 @@ impl Feature {
             | Self::SiteEpochs
             | Self::ConflictAlerts
             | Self::NewTopics => 10,
+            Self::RedoCapture => 11,
         }
     }
 }

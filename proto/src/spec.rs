@@ -3,7 +3,8 @@
 use prost_types::Timestamp;
 
 use crate::v1::{
-    BadValuePolicy, DatabaseSelection, DdlSynchronization, KafkaOptions, ProjectSpec, TableErrorPolicy,
+    BadValuePolicy, ConflictOptions, ConflictWinner, DatabaseSelection, DdlSynchronization, KafkaOptions,
+    ProjectSpec, TableErrorPolicy,
 };
 
 /// The zone of `shareplex`'s times unless another is chosen.
@@ -13,6 +14,23 @@ impl DatabaseSelection {
     /// Whether the selection selects every table that is not excluded, including tables that are created later.
     pub fn is_whole(&self) -> bool {
         self.all_tables || self.tables.is_empty()
+    }
+}
+
+impl ConflictOptions {
+    /// Whether any table has counters.
+    pub fn has_counters(&self) -> bool {
+        self.tables.iter().any(|table| !table.counters.is_empty())
+    }
+
+    /// Whether a rule needs commit times or single increments, which net changes lack.
+    pub fn needs_transactions(&self) -> bool {
+        let mut winners = self
+            .tables
+            .iter()
+            .map(|table| table.winner())
+            .chain([self.winner()]);
+        self.has_counters() || winners.any(|winner| winner == ConflictWinner::LastWriter)
     }
 }
 

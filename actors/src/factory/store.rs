@@ -6,7 +6,7 @@ use oms_connector::SourceOptions;
 use oms_core::{ComponentKind, Failure, LoopFilter, LoopPrevention, Position, ProjectId};
 use oms_meta::{direction_ended, emergency_switchover, keeps_slot, verification_order};
 use oms_plan::{captured_tables, facts, log_family, old_row_needs, options::incremental, position};
-use oms_proto::v1::ComponentState;
+use oms_proto::v1::{ComponentState, ConflictOptions};
 
 use super::{AssignedComponent, full_import::sync_epoch, shared_log};
 use crate::{
@@ -48,7 +48,8 @@ impl AssignedComponent<'_> {
         let source = self.source.as_source()?.source(SourceOptions {
             alters_tables_for: alters_tables.then(|| old_row_needs(spec, &project.selection, destination)),
             tables: captured_tables(project),
-            fills_change_log: true,
+            wants_transactions: true,
+            needs_transactions: spec.conflicts.as_ref().is_some_and(ConflictOptions::has_counters),
             loop_filter: reads_journal.then(|| LoopFilter::of(id)),
             ..self.source_options(id.as_str())
         })?;

@@ -81,13 +81,13 @@ fn obstacles(
         if rule.winner() == ConflictWinner::LastWriter {
             found.push((
                 format!("`last_writer` for {name}: site {site} is polled, which does not show commit times"),
-                "Choose `priority` or `newest`, or read that site with `capture: binlog`.",
+                "Choose `priority` or `newest`, or read that site with `capture: redo`.",
             ));
         }
         if !rule.counters.is_empty() {
             found.push((
                 format!("`counters` of {name}: site {site} is polled, which does not show single increments"),
-                "Remove `counters`, or read that site with `capture: binlog`.",
+                "Remove `counters`, or read that site with `capture: redo`.",
             ));
         }
     }
@@ -101,7 +101,9 @@ pub(crate) fn item(
     tables: &[TableSchema],
     sites: &[&DataSource],
 ) -> PrecheckItem {
-    let polled = sites.iter().find(|site| site.capabilities().net_changes);
+    let polled = sites
+        .iter()
+        .find(|site| site.capabilities().has_only_net_changes());
     let (mut problems, mut fixes) = (Vec::new(), Vec::new());
     for table in tables {
         let rule = table_conflict_rule(options, &table.name.database, &table.name.table);

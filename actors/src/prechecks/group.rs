@@ -72,8 +72,8 @@ pub async fn group_prechecks(
         let now_us = now_us.saturating_add(i64::try_from(began.elapsed().as_micros()).unwrap_or_default());
         let present = if site.has_tables { &selection[..] } else { &[][..] };
         let mut site_plan = plan(&spec, present, end, now_us);
-        if end.capabilities().net_changes {
-            site_plan.steps.follows_ddl = true;
+        site_plan.steps.follows_ddl |= end.capabilities().net_changes;
+        if end.capabilities().has_only_net_changes() {
             changes.push(format!(
                 "site {name} is polled: its last updates and deletes before a table is renamed or rebuilt by ALTER can be undone, \
                  and are then listed as conflicts; a statement that leaves a table without a usable key stops with {}",

@@ -250,6 +250,7 @@ async fn start(spec: &ProjectSpec, source: &dyn SourceDatabase, plan: &PrecheckP
         let source = source.source(SourceOptions {
             reader_id: server_id(&format!("{}/precheck", spec.name)),
             tables: CapturedTables::these(plan.tables.iter().map(|(table, _)| table.clone())),
+            wants_transactions: true,
             ..SourceOptions::default()
         })?;
         match start_at_us(spec) {

@@ -119,3 +119,49 @@ async fn ddl_is_polled_from_oceanbase_unless_it_has_failed() {
     bed.assert_caught_up("refused DDL").await;
     bed.verify_and_finish().await;
 }
+
+/// A table with every type, whose columns a late capture can find only in the dictionary.
+const KINDS: [&str; 2] = [
+    "CREATE TABLE kinds (a TINYINT, b SMALLINT UNSIGNED NOT NULL, c MEDIUMINT, d INT UNSIGNED, id BIGINT, e DECIMAL(20,4), \
+     f DECIMAL(5,0) UNSIGNED, g FLOAT, h DOUBLE, i BIT(9), j YEAR, k DATE, l TIME(3), m DATETIME, n TIMESTAMP(6) NULL, o CHAR(3), \
+     p VARCHAR(9) COLLATE utf8mb4_bin, q BINARY(2), r VARBINARY(4), s TINYTEXT, t TEXT COLLATE utf8mb4_bin, u MEDIUMBLOB, v LONGTEXT, \
+     w ENUM('é', 'b'), x SET('x', 'y'), y JSON, z POINT, twice INT AS (2 * a) STORED, spare INT, PRIMARY KEY (id, b))",
+    "ALTER TABLE kinds ADD earlier INT AFTER a",
+];
+
+const KINDS_CHANGES: [&str; 7] = [
+    "INSERT INTO kinds VALUES (-1, 5, 2, -3, 4, 1, 1.5, 6, 0.5, 0.25, 257, 2020, '2020-01-02', '-01:02:03.5', '2020-01-02 03:04:05', \
+     '2020-01-02 03:04:05.678', 'o', 'é', 'q', 'r', 's', 't', 'u', 'v', 'é', 'x,y', '{\"a\": 1}', POINT(1, 2), DEFAULT, 7)",
+    "ALTER TABLE kinds DROP COLUMN spare",
+    "UPDATE kinds SET c = 8",
+    "ALTER TABLE kinds MODIFY p TEXT",
+    "UPDATE kinds SET p = 'text'",
+    "RENAME TABLE kinds TO types",
+    "UPDATE types SET d = 9",
+];
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ddl_of_a_backlog_comes_between_the_transactions_of_the_redo_log() {
+    let mut bed = Box::pin(SuiteBed::start(
+        "source --steps schema,full,incremental,verification,ddl",
+        &["shop"],
+    ))
+    .await;
+    if !bed.capture_transactions().await {
+        return bed.finish();
+    }
+    let mut source = bed.create_shop(OCEANBASE).await;
+    source.run_all(&SHOP).await.unwrap();
+    source.run_all(&KINDS).await.unwrap();
+    bed.migrate(OCEANBASE, MARIADB, DdlSynchronization::Follow).await;
+
+    bed.node.kill().unwrap();
+    source.run_all(&CHANGES.concat()).await.unwrap();
+    source.run_all(&KINDS_CHANGES).await.unwrap();
+    bed.node.restart().await.unwrap();
+    bed.assert_caught_up("a backlog with DDL").await;
+
+    let health = bed.project().get(&bed.node).await.unwrap().health.unwrap();
+    assert_eq!(health.change_detection.unwrap_or_default().net_changes, None);
+    bed.verify_and_finish().await;
+}

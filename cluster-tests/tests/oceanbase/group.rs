@@ -64,3 +64,79 @@ async fn both_sites_write_and_end_equal() {
     bed.shell.ok("group delete shop");
     bed.tenant.finish();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn with_the_redo_log_counters_add_up_the_last_writer_wins_and_a_rebuild_loses_nothing() {
+    let mut bed = Box::pin(SuiteBed::start("site", &["shop"])).await;
+    if !bed.capture_transactions().await {
+        return bed.finish();
+    }
+    let mut west = bed.create_shop(OCEANBASE).await;
+    let fill = [
+        "CREATE TABLE stock (id INT PRIMARY KEY, price INT NOT NULL, note VARCHAR(20), sold INT NOT NULL)",
+        "INSERT INTO stock VALUES (1, 1, 'a', 0), (2, 2, 'b', 0), (3, 3, 'c', 0), (4, 4, 'd', 0)",
+        "CREATE TABLE pages (id INT PRIMARY KEY, body TEXT)",
+    ];
+    west.run_all(&fill).await.unwrap();
+    let shop = bed.shop();
+    let spec = format!(
+        "name: shop\nsites: [{OCEANBASE}, {MARIADB}]\ndatabases: [{shop}]\n\
+         conflicts: {{winner: last_writer, granularity: column, tables: [{{table: {shop}.stock, counters: [sold]}}]}}\n"
+    );
+    bed.shell.write("shop.yaml", &spec);
+    bed.shell.ok("group apply -f shop.yaml --timeout 5m");
+    let mut east = bed.in_shop(MARIADB).await;
+
+    // Links write these rows between the applications' increments. OceanBase logs this statement as a delete and an insert.
+    let sell = "INSERT INTO stock VALUES (4, 4, 'd', 1) ON DUPLICATE KEY UPDATE sold = sold + 1";
+    for _ in 0..20 {
+        west.run_all(&[sell, "DO SLEEP(0.05)"]).await.unwrap();
+        east.query_drop(sell).await.unwrap();
+    }
+    // The link's note of this row is too large for the journal's row.
+    let digests: Vec<String> = (0..200).map(|number| format!("SHA2('{number}', 256)")).collect();
+    let page = format!("INSERT INTO pages VALUES (1, CONCAT({}))", digests.join(", "));
+    east.query_drop(&page).await.unwrap();
+    bed.shell.ok(WAIT);
+
+    // MariaDB logs whole seconds. The note of row 3 is written, although it ends as it was.
+    bed.node.kill().unwrap();
+    let pause = "DO SLEEP(1.1)";
+    west.query_drop("UPDATE stock SET price = 10 WHERE id = 1")
+        .await
+        .unwrap();
+    let at_east = [
+        pause,
+        "UPDATE stock SET price = 20 WHERE id IN (1, 2)",
+        "UPDATE stock SET note = 'east' WHERE id IN (2, 3)",
+        sell,
+    ];
+    east.run_all(&at_east).await.unwrap();
+    let at_west = [
+        "UPDATE stock SET price = 30 WHERE id = 2",
+        "UPDATE stock SET note = 'west' WHERE id = 3",
+        "UPDATE stock SET note = 'c' WHERE id = 3",
+        sell,
+        "ALTER TABLE stock MODIFY note TEXT",
+        sell,
+    ];
+    west.run_all(&at_west).await.unwrap();
+    bed.node.restart().await.unwrap();
+    bed.shell.ok(WAIT);
+
+    let rows = east
+        .query_strings("SELECT CONCAT_WS(' ', id, price, note, sold) FROM stock ORDER BY id")
+        .await;
+    assert_eq!(
+        rows.unwrap().concat(),
+        ["1 20 a 0", "2 30 east 0", "3 3 c 0", "4 4 d 43"]
+    );
+    assert_equal(&mut east, &mut west, &shop, "the writes").await;
+    bed.shell.refused(
+        &format!("datasource update {OCEANBASE} --capture polling"),
+        "OMS-API-0007",
+    );
+
+    bed.shell.ok("group delete shop");
+    bed.tenant.finish();
+}

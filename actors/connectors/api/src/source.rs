@@ -47,8 +47,10 @@ pub struct SourceOptions {
     pub tables: CapturedTables,
     /// How [`Self::tables`] has changed since the project was created, oldest first.
     pub selection_changes: Vec<SelectionChange>,
-    /// The capture is the project's Store. Other readers need only net changes.
-    pub fills_change_log: bool,
+    /// Captures give single transactions where the data source has them. Otherwise net changes will do.
+    pub wants_transactions: bool,
+    /// No net changes take the place of those transactions while the log cannot be reached.
+    pub needs_transactions: bool,
     /// Rows become messages, so no table at a destination limits their values.
     pub for_messages: bool,
     /// Decoders give [`oms_core::EventCoordinates`] where the log has them, and captures store what that takes. Feature level 8.
@@ -96,7 +98,8 @@ impl Default for SourceOptions {
             takes_slot: false,
             tables: CapturedTables::these([]),
             selection_changes: Vec::new(),
-            fills_change_log: false,
+            wants_transactions: false,
+            needs_transactions: false,
             for_messages: false,
             coordinates: false,
             alters_tables_for: None,

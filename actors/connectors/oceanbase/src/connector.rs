@@ -44,6 +44,15 @@ const POLLING_DESCRIPTOR: ConnectorDescriptor = ConnectorDescriptor {
     },
 };
 
+const REDO_DESCRIPTOR: ConnectorDescriptor = ConnectorDescriptor {
+    kind: DataSourceKind::Oceanbase,
+    feature_level: Feature::RedoCapture.level(),
+    capabilities: Capabilities {
+        prefers_transactions: true,
+        ..POLLING_DESCRIPTOR.capabilities
+    },
+};
+
 const BINLOG_DESCRIPTOR: ConnectorDescriptor = ConnectorDescriptor {
     kind: DataSourceKind::Oceanbase,
     feature_level: Feature::CaptureMethod.level(),
@@ -71,7 +80,8 @@ impl Connector for OceanBaseConnector {
 
     fn descriptor_with(&self, capture: CaptureMethod) -> Option<&ConnectorDescriptor> {
         Some(match capture {
-            CaptureMethod::Unspecified | CaptureMethod::Polling | CaptureMethod::Redo => &POLLING_DESCRIPTOR,
+            CaptureMethod::Unspecified | CaptureMethod::Polling => &POLLING_DESCRIPTOR,
+            CaptureMethod::Redo => &REDO_DESCRIPTOR,
             CaptureMethod::Binlog => &BINLOG_DESCRIPTOR,
         })
     }
@@ -111,6 +121,8 @@ impl MysqlFamilyMember for TenantMember {
     fn descriptor(&self) -> &ConnectorDescriptor {
         if self.has_service {
             &BINLOG_DESCRIPTOR
+        } else if self.has_transactions {
+            &REDO_DESCRIPTOR
         } else {
             &POLLING_DESCRIPTOR
         }
@@ -127,9 +139,13 @@ impl MysqlFamilyMember for TenantMember {
         }
         let is_usable =
             service::has_tenant_log(&mut conn).await? && missing_privileges(&mut conn).await?.is_empty();
-        Ok(match is_usable {
-            true => CaptureMethod::Binlog,
-            false => CaptureMethod::Polling,
+        if is_usable {
+            return Ok(CaptureMethod::Binlog);
+        }
+
+        Ok(match precheck::redo_log::probe(endpoint, &self.redo_log).await {
+            RedoLogProbe::Readable { .. } => CaptureMethod::Redo,
+            RedoLogProbe::Unreadable { .. } => CaptureMethod::Polling,
         })
     }
 
@@ -165,8 +181,10 @@ impl MysqlFamilyMember for TenantMember {
             .with_selection_changes(options.selection_changes)
             .with_redo_log(self.redo_log.clone())
             .for_messages(options.for_messages);
-        if self.has_transactions && options.fills_change_log {
-            source = source.with_transactions(options.spill_dir.unwrap_or_else(std::env::temp_dir));
+        if self.has_transactions && options.wants_transactions {
+            source = source
+                .with_transactions(options.spill_dir.unwrap_or_else(std::env::temp_dir))
+                .needing_transactions(options.needs_transactions);
         }
         if let Some(position) = &options.as_of {
             source = source.reading_as_of(position)?;

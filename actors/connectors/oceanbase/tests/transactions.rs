@@ -3,8 +3,8 @@
 use std::{sync::Arc, time::Duration};
 
 use oms_core::{
-    Capture, CapturedTables, ChangeDetection, Gtid, LogEvent, Position, Row, Source as _, TableMap,
-    TableName, Value,
+    Capture, CapturedTables, ChangeDetection, Gtid, LogEvent, NamedPositions as _, Position, Row,
+    Source as _, TableMap, TableName, Value, codes,
 };
 use oms_oceanbase::{OceanBaseSource, RedoLogAccess};
 use oms_testbed::{Client, MovableAddress, PortLease, Server, ServerKind, ServerOptions};
@@ -213,7 +213,7 @@ async fn every_version_comes_in_its_transaction_and_order() {
         "t 1,4>1,5",
         "child >5,1",
         "child 5,1>; child >6,1",
-        "child 6,1>; t 1,5>",
+        "t 1,5>; child 6,1>",
     ];
     assert_eq!(changes, expected);
     assert!(commits.iter().all(|commit| commit.id.is_some()));
@@ -418,5 +418,76 @@ async fn a_database_gets_rows_in_an_order_that_its_unique_keys_accept() {
     assert_eq!(
         (large.len(), large[15_625].as_str()),
         (15_626, "t 15625,0>15625,1")
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_capture_starts_before_the_oldest_snapshot_long() {
+    let tables = [("large", "(id INT PRIMARY KEY, body LONGTEXT)")];
+    let mut stream = Stream::start(ServerKind::SeekDb12, true, &tables).await;
+    let client = &mut stream.client;
+    let start = client.query_count("SELECT current_scn()").await.unwrap();
+    let changes = [
+        "INSERT INTO t VALUES (1, 1)",
+        "CREATE DATABASE other",
+        "UPDATE t SET v = 2 WHERE id = 1",
+    ];
+    client.run_all(&changes).await.unwrap();
+    let before_large = client.query_count("SELECT current_scn()").await.unwrap();
+    client
+        .query_drop("INSERT INTO large VALUES (1, REPEAT('x', 50000))")
+        .await
+        .unwrap();
+    let after_large = client.query_count("SELECT current_scn()").await.unwrap();
+    client.query_drop("DELETE FROM t WHERE id = 1").await.unwrap();
+
+    client
+        .query_drop("ALTER SYSTEM SET undo_retention = 1")
+        .await
+        .unwrap();
+    let expiry = async {
+        let past = format!("SELECT COUNT(*) FROM large AS OF SNAPSHOT {after_large} n");
+        while client.query_count(&past).await.is_ok() {
+            client
+                .run_all(&["ALTER SYSTEM MAJOR FREEZE", "DO SLEEP(5)"])
+                .await
+                .unwrap();
+        }
+    };
+    tokio::time::timeout(4 * DEADLINE, expiry).await.unwrap();
+    client
+        .query_drop("ALTER SYSTEM SET undo_retention = 1800")
+        .await
+        .unwrap();
+
+    // The large value is in no snapshot any more, and that is not hidden.
+    let source = stream.source.clone();
+    let named = async |scn: u64| source.position_named(&scn.to_string()).await;
+    let mut capture = source.open_capture(&named(start).await.unwrap()).await.unwrap();
+    let mut positions = Vec::new();
+    let failure = loop {
+        match capture.next().await {
+            Ok(record) => positions.extend(record.position),
+            Err(failure) => break failure,
+        }
+    };
+    assert_eq!(failure.code(), codes::src::LOG_PURGED, "{failure}");
+    assert_eq!(positions.len(), 3);
+    assert!(positions[2] <= named(before_large).await.unwrap());
+    assert_eq!(
+        source.check_position(&positions[2]).await.unwrap_err().code(),
+        codes::src::LOG_PURGED
+    );
+
+    stream.capture = source
+        .open_capture(&named(after_large).await.unwrap())
+        .await
+        .unwrap();
+    assert_eq!(stream.run(&[]).await, [["t 1,2>"]]);
+
+    stream.client.query_drop("ALTER TABLE t ADD w INT").await.unwrap();
+    assert_eq!(
+        named(after_large).await.unwrap_err().code(),
+        codes::src::LOG_PURGED
     );
 }

@@ -188,7 +188,8 @@ impl VersionedApplier {
             kind: WriteKind::Application,
             seen: self.own.is_versioned.then(|| self.seen.clone()),
             previous,
-            since: Dot::after_cycle(site, &origin.behind),
+            since: Dot::after_cycle(site, &origin.behind)
+                .map(|start| if origin.id.is_some() { dot } else { start }),
             is_reused: route == Route::OutOfOrder,
         });
         self.stamped = Some((origin.number, stamp.clone(), route));

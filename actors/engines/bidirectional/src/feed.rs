@@ -108,6 +108,12 @@ impl NoteFilter {
                         ..RowChange::EMPTY
                     });
                 }
+                // A cycle lacks the increments of rows that a link wrote later in it.
+                Some(Note::MergedCycles) => {
+                    for table in self.link.tables.with_counters() {
+                        versioning.history.suspect(table.clone());
+                    }
+                }
                 _ => {}
             },
             LogEvent::Commit { position, .. } => {

@@ -203,6 +203,11 @@ impl SiteTables {
         Ok(Arc::new(all))
     }
 
+    pub(crate) fn with_counters(&self) -> impl Iterator<Item = &TableName> {
+        let counting = self.tables.iter().filter(|table| !table.counters.is_empty());
+        counting.map(|table| &table.schema.name)
+    }
+
     pub(crate) fn children(&self, parent: u32) -> &[ForeignKey] {
         &self.foreign_keys[parent as usize]
     }

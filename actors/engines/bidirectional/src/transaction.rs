@@ -32,7 +32,7 @@ pub(crate) struct Stamp {
     pub(crate) seen: Option<Arc<VersionVector>>,
     /// The site's transaction before it.
     pub(crate) previous: Option<Dot>,
-    /// For a polling cycle: its start.
+    /// At a site that may be polled: the first dot that it stands for. That is its own, unless it is a polling cycle.
     pub(crate) since: Option<Dot>,
     /// An earlier transaction had its dot, so its own site takes it for seen by all.
     pub(crate) is_reused: bool,

@@ -13,6 +13,8 @@ pub struct Capabilities {
     /// The database has no log: its changes are the net differences between snapshots, table by table. They are applied
     /// in strict order.
     pub net_changes: bool,
+    /// With `net_changes`: these only fill the gaps of a log that has each transaction, with its commit time.
+    pub prefers_transactions: bool,
     /// The tables have no DDL and hold cells, which the section `hbase` of a spec describes.
     pub cells: bool,
     /// The database has values that other products lack, which the section `values` of a spec converts.
@@ -57,11 +59,17 @@ pub struct Capabilities {
 }
 
 impl Capabilities {
+    /// Whether commit times and the single changes of a row are never known.
+    pub fn has_only_net_changes(&self) -> bool {
+        self.net_changes && !self.prefers_transactions
+    }
+
     /// Nothing.
     pub const NONE: Self = Self {
         product: "the data source",
         messages: None,
         net_changes: false,
+        prefers_transactions: false,
         cells: false,
         converts_values: false,
         range_changes: false,

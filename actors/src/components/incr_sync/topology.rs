@@ -121,6 +121,7 @@ impl ProjectTopology {
             tables: captured_tables(peer),
             selection_changes: selection_changes(peer),
             replicates_ddl: spec_of(peer).replicates_ddl(),
+            wants_transactions: true,
             loop_filter: Some(LoopFilter::of(&self.project).with_notes()),
             spill_dir: Some(self.logs_dir.clone()),
             ..SourceOptions::default()

@@ -2,7 +2,7 @@
 
 use oms_proto::{
     meta::ProjectRecord,
-    v1::{CaptureMethod, DataSource, ProjectState},
+    v1::{CaptureMethod, ConflictOptions, DataSource, ProjectState},
 };
 use oms_types::codes;
 
@@ -23,21 +23,26 @@ fn depends_on_capture(record: &ProjectRecord, id: &str) -> bool {
         && (record.source_id == id || (record.destination_id == id && is_read_back))
 }
 
+fn needs_transactions(record: &ProjectRecord) -> bool {
+    let rules = record
+        .public
+        .as_ref()
+        .and_then(|project| project.spec.as_ref()?.conflicts.as_ref());
+    rules.is_some_and(ConflictOptions::needs_transactions)
+}
+
 impl MetaState {
     /// Refuses an update that would change how a project captures.
     pub(crate) fn check_capture(&self, old: &DataSource, new: &DataSource) -> CommandResult {
-        // Without a method it polls.
-        let reads_log = |d: &DataSource| {
-            d.connection
-                .as_ref()
-                .is_some_and(|c| c.capture() == CaptureMethod::Binlog)
-        };
-        if reads_log(old) == reads_log(new) {
-            return Ok(0);
-        }
-        let readers = self
-            .projects()
-            .filter(|record| depends_on_capture(record, &old.id));
+        let has =
+            |source: &DataSource, method| source.connection.as_ref().is_some_and(|c| c.capture() == method);
+        let has_other_positions = has(old, CaptureMethod::Binlog) != has(new, CaptureMethod::Binlog);
+        let loses_transactions = has(old, CaptureMethod::Redo) && !has(new, CaptureMethod::Redo);
+
+        let readers = self.projects().filter(|record| {
+            (has_other_positions || loses_transactions && needs_transactions(record))
+                && depends_on_capture(record, &old.id)
+        });
         let readers: Vec<String> = readers
             .map(|record| format!("{:?}", project_name(record)))
             .collect();

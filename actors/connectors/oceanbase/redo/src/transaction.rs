@@ -26,24 +26,26 @@ impl Transaction {
         self.stores.into_iter().flat_map(RowStore::into_rows)
     }
 
-    /// The changes of some tablets, in the order in which they were made. `None` if they are too many to be sorted.
+    /// The changes of the tablets that have a rank: by rank, and then in the order in which they were made. `None` if they are too many
+    /// to be sorted.
     ///
     /// They have images if the reader [keeps them](crate::ReaderConfig::keeps_images). The spill file is read as by [`Self::rows`].
     ///
     /// # Errors
     /// [`RedoError::Spill`].
-    pub fn changes(self, is_wanted: impl Fn(TabletId) -> bool) -> Result<Option<Changes>, RedoError> {
+    pub fn changes(self, rank_of: impl Fn(TabletId) -> Option<u8>) -> Result<Option<Changes>, RedoError> {
         let mut readers: Vec<RowReader> = self.stores.into_iter().map(RowStore::into_reader).collect();
         let mut places = Vec::new();
         for (part, reader) in (0..).zip(&mut readers) {
             while let Some(place) = reader.next_place()? {
-                if !is_wanted(place.tablet) {
+                let Some(rank) = rank_of(place.tablet) else {
                     continue;
-                }
+                };
                 if places.len() == MAX_SORTED_ROWS {
                     return Ok(None);
                 }
                 places.push(SortedPlace {
+                    rank,
                     number: place.sequence.number(),
                     writes: !place.is_delete,
                     part,
@@ -63,6 +65,7 @@ impl Transaction {
 /// On CE, the delete and the insert of a changed key share a sequence number.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct SortedPlace {
+    rank: u8,
     number: u64,
     writes: bool,
     part: u32,
@@ -74,6 +77,13 @@ struct SortedPlace {
 pub struct Changes {
     readers: Vec<RowReader>,
     places: std::vec::IntoIter<SortedPlace>,
+}
+
+impl Changes {
+    /// The rank of the next change.
+    pub fn next_rank(&self) -> Option<u8> {
+        self.places.as_slice().first().map(|place| place.rank)
+    }
 }
 
 impl Iterator for Changes {

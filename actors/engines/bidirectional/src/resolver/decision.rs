@@ -136,7 +136,10 @@ impl Resolver {
             merged: None,
         };
         let is_outdated = stamp.kind == WriteKind::Correction && self.precedes_stable(stamp);
-        if is_outdated || overlaps && !met.is_expected() {
+        // The site may have some of an overlapping cycle's increments.
+        let may_repeat =
+            || !met.is_expected() || Counts::of(table, met.row) != Counts::of(table, write.before);
+        if is_outdated || overlaps && may_repeat() {
             if !met.has_result() {
                 self.suspect(change.table);
             }

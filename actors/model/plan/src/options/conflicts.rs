@@ -92,7 +92,7 @@ fn destination_of(rule: &TableConflictRule, selection: &[SelectedObject]) -> Opt
 }
 
 /// Whether the rule of any table has this winner.
-pub fn has_winner(options: &ConflictOptions, winner: ConflictWinner) -> bool {
+fn has_winner(options: &ConflictOptions, winner: ConflictWinner) -> bool {
     options.winner() == winner || options.tables.iter().any(|t| t.winner() == winner)
 }
 

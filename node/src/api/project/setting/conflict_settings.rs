@@ -3,12 +3,12 @@
 use oms_core::{Capabilities, Failure, codes};
 use oms_meta::{MetaCommand, MetaState, SettingEffect};
 use oms_plan::{
-    options::conflicts::{check_rule_tables, has_winner, reversed_conflicts},
+    options::conflicts::{check_rule_tables, reversed_conflicts},
     spec_of,
 };
 use oms_proto::{
     meta::{ProjectRecord, SetProject},
-    v1::{ConflictWinner, ProjectSpec},
+    v1::{ConflictOptions, ProjectSpec},
 };
 use oms_types::ComponentKind;
 
@@ -26,15 +26,16 @@ pub(crate) fn check(
     (source, destination): (&Capabilities, &Capabilities),
 ) -> Result<(), Failure> {
     let project = public(record)?;
-    let needs_logs = new.conflicts.as_ref().is_some_and(|rules| {
-        has_winner(rules, ConflictWinner::LastWriter) || rules.tables.iter().any(|t| !t.counters.is_empty())
-    });
+    let needs_logs = new
+        .conflicts
+        .as_ref()
+        .is_some_and(ConflictOptions::needs_transactions);
     let obstacle = if !project.group.is_empty() {
         "the project is a link of a group; change the rules in the group's spec"
     } else if !project.reverse_of.is_empty() && state.opposite_project(&project).is_some() {
         "set them in the forward project, which passes them on"
-    } else if needs_logs && (source.net_changes || destination.net_changes) {
-        "`last_writer` and `counters` need the log of every site, and one is polled"
+    } else if needs_logs && (source.has_only_net_changes() || destination.has_only_net_changes()) {
+        "`last_writer` and `counters` need the log of every site, and one is polled; set `capture: redo` there"
     } else if !SettingEffect::AtOnce.allows(project.state()) {
         "options do not change in the project's present state"
     } else {

@@ -29,7 +29,7 @@ async fn read(reader: &mut RedoReader, until_scn: u64) -> Result<Vec<Committed>,
             id: transaction.id,
             rows: Vec::new(),
         };
-        for change in transaction.changes(|_| true)?.unwrap() {
+        for change in transaction.changes(|_| Some(0))?.unwrap() {
             let [ColumnValue::Bytes(key)] = &change?.row.key[..] else {
                 panic!("a key is one string")
             };

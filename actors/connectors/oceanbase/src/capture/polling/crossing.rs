@@ -116,12 +116,7 @@ impl DdlCrossing {
 
     /// The server refuses to read a table as of an SCN before it got its name.
     fn last_rename(&self, table: &TableName) -> Option<u64> {
-        let is_rename = |clause: &AlterClause| matches!(clause, AlterClause::Rename { .. });
-        let renames = |o: &&DdlOperation| match o.statement() {
-            Some(DdlStatement::RenameTable { .. }) => o.names(table),
-            Some(DdlStatement::AlterTable(alter)) => o.names(table) && alter.clauses.iter().any(is_rename),
-            _ => false,
-        };
+        let renames = |o: &&DdlOperation| o.renames() && o.names(table);
         self.statements.iter().rfind(renames).map(|o| o.at.scn)
     }
 

@@ -15,6 +15,13 @@ pub(super) struct DdlPayload {
 }
 
 impl DdlPayload {
+    pub(super) fn of(operation: &super::operations::DdlOperation) -> Self {
+        Self {
+            database: operation.database.clone(),
+            statement: operation.text.clone(),
+        }
+    }
+
     pub(super) fn encode(&self) -> Bytes {
         let mut bytes = vec![STATEMENT];
         // Plain texts cannot fail.

@@ -10,8 +10,10 @@ mod crossing;
 mod cycle;
 mod decoder;
 mod definition;
+mod dictionary;
 mod emitter;
 mod key_lookup;
+mod log_start;
 mod operations;
 mod own_writes;
 mod past;
@@ -78,6 +80,7 @@ pub struct OceanBaseSource {
     audit_pause: Duration,
     /// Set if captures emit the source's transactions.
     transaction_spill_dir: Option<PathBuf>,
+    needs_transactions: bool,
 }
 
 impl OceanBaseSource {
@@ -93,6 +96,7 @@ impl OceanBaseSource {
             redo_log: RedoLogAccess::Off,
             audit_pause: audit::FIRST_PAUSE,
             transaction_spill_dir: None,
+            needs_transactions: false,
         }
     }
 
@@ -136,11 +140,20 @@ impl OceanBaseSource {
     }
 
     /// Makes captures emit the transactions of the redo log, and net changes only where it lacks them. Large open transactions are
-    /// kept in this directory. It has no effect together with [`Self::leaving_out`].
+    /// kept in this directory.
     #[must_use]
     pub fn with_transactions(self, spill_dir: PathBuf) -> Self {
         Self {
             transaction_spill_dir: Some(spill_dir),
+            ..self
+        }
+    }
+
+    /// Sets whether a capture of transactions fails while the log cannot be reached, instead of giving net changes.
+    #[must_use]
+    pub fn needing_transactions(self, needs_transactions: bool) -> Self {
+        Self {
+            needs_transactions,
             ..self
         }
     }
@@ -155,8 +168,16 @@ impl OceanBaseSource {
         connection::open(&self.endpoint).await
     }
 
-    /// Refuses a position that polling cannot resume from; gives the connection back.
+    /// Refuses a position that no capture can resume from.
     async fn check_resumable(&self, from: &ScnPosition) -> Result<(), Failure> {
+        match self.check_comparable(from).await {
+            Err(refusal) => Box::pin(self.accept_from_log(from, refusal)).await,
+            Ok(()) => Ok(()),
+        }
+    }
+
+    /// Refuses a position that no polling cycle can start at.
+    async fn check_comparable(&self, from: &ScnPosition) -> Result<(), Failure> {
         let (mut conn, info) = self.open().await?;
         scn::check_same_server(from, &info)?;
         continuity::await_scn(&mut conn, from.scn).await?;
@@ -339,7 +360,9 @@ impl TimeSearch for OceanBaseSource {
                 let earliest_us = (now.scn / 1_000).saturating_sub(retention.as_secs() * 1_000_000);
                 let earliest_us = i64::try_from(earliest_us).unwrap_or(i64::MAX);
                 // A table that was renamed since is refused within `undo_retention` too.
-                if time_us >= earliest_us {
+                if time_us >= earliest_us
+                    || self.transaction_spill_dir.is_some() && failure.code() == codes::src::LOG_PURGED
+                {
                     return Err(failure);
                 }
                 Err(time_not_logged(time_us, earliest_us).context("`undo_retention`"))
@@ -350,12 +373,21 @@ impl TimeSearch for OceanBaseSource {
 }
 
 impl OceanBaseSource {
-    /// The position of an SCN of the past, if polling can begin there.
+    /// The position of an SCN of the past, if a capture can begin there.
     async fn position_of(&self, scn: u64, now: ScnPosition) -> Result<Position, Failure> {
         // The position gets the present checksum of the tables, so that must be the one of then.
+        let position = ScnPosition { scn, ..now };
+        match self.check_same_layout(scn, now.scn).await {
+            Ok(()) => self.check_resumable(&position).await?,
+            Err(refusal) => Box::pin(self.accept_from_log(&position, refusal)).await?,
+        }
+        Ok(position.into())
+    }
+
+    async fn check_same_layout(&self, scn: u64, now: u64) -> Result<(), Failure> {
         let (mut conn, _) = self.open().await?;
         let mut layouts = Vec::new();
-        for at in [scn, now.scn] {
+        for at in [scn, now] {
             let storage = shape::storage(&mut conn, &self.tables, Some(at)).await?;
             let mut columns = shape::DictionaryColumns::new();
             if self.tables.has_ddl() {
@@ -370,10 +402,7 @@ impl OceanBaseSource {
             let message = format!("a table was created, truncated or redefined after SCN {scn}");
             return Err(Failure::new(codes::src::REDEFINED, message));
         }
-
-        let position = ScnPosition { scn, ..now };
-        self.check_resumable(&position).await?;
-        Ok(position.into())
+        Ok(())
     }
 }
 

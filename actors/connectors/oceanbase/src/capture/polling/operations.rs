@@ -290,6 +290,23 @@ impl DdlOperation {
         statement.is_some_and(|statement| statement.objects().contains(&table))
     }
 
+    /// Whether the statement gives a table another name.
+    pub(super) fn renames(&self) -> bool {
+        match &self.statement {
+            Some(DdlStatement::AlterTable(alter)) => alter
+                .clauses
+                .iter()
+                .any(|clause| matches!(clause, AlterClause::Rename { .. })),
+            statement => matches!(statement, Some(DdlStatement::RenameTable { .. })),
+        }
+    }
+
+    /// Whether renaming tables is all that the statement does.
+    pub(super) fn only_renames(&self) -> bool {
+        self.renames()
+            && !matches!(&self.statement, Some(DdlStatement::AlterTable(alter)) if alter.clauses.len() > 1)
+    }
+
     /// Whether the statement empties the table as a whole.
     pub(super) fn truncates(&self) -> bool {
         matches!(self.statement, Some(DdlStatement::TruncateTable { .. }))

@@ -1,6 +1,6 @@
 //! Determines which of a table's earlier rows the destination retains after the DDL executed since. No I/O.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use oms_core::TableName;
 
@@ -80,7 +80,20 @@ pub(super) fn retained_rows(
     }
 }
 
-/// The number of the table itself.
+/// Whether the operations of one commit have rebuilt or renamed a table, so that another server that executes them gets the same rows.
+/// No snapshot shows the earlier ones, so a cycle cannot rely on that.
+pub(super) fn is_rebuilt_or_renamed(
+    table: &TableName,
+    before: &BTreeMap<TableName, TableStorage>,
+    now: &TableStorage,
+    operations: &[DdlOperation],
+) -> bool {
+    let statements: Vec<&DdlOperation> = operations.iter().filter(|o| o.names(table)).collect();
+    let is_rebuilt = before.contains_key(table) && statements.iter().all(|o| o.keeps_rows_alike());
+    let is_renamed = before.values().any(|then| then == now) && statements.iter().all(|o| o.only_renames());
+    !statements.is_empty() && (is_rebuilt || is_renamed)
+}
+
 #[cfg(test)]
 mod tests {
     use oms_core::ScnStatement;

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use oms_core::{CapturedRecord, Failure, Gtid, Position, RecordFlags, ScnPosition, TableSchema};
+use oms_core::{
+    CapturedRecord, Failure, Gtid, MERGED_CYCLES, Position, RecordFlags, ScnPosition, TableSchema,
+};
 use tokio::sync::mpsc;
 
 use super::{
@@ -32,6 +34,8 @@ pub(super) struct RecordEncoder<'s> {
     begun: bool,
     /// Precedes the first change.
     id: Option<Gtid>,
+    /// [`MERGED_CYCLES`] precedes the first note or change.
+    is_merged: bool,
     /// Rows that were inserted or updated.
     pub(super) written: u64,
     /// All changes, including deletes.
@@ -56,6 +60,7 @@ impl<'s> RecordEncoder<'s> {
             time_us: 0,
             begun: false,
             id: None,
+            is_merged: false,
             written: 0,
             changes: 0,
             batch: None,
@@ -72,6 +77,16 @@ impl<'s> RecordEncoder<'s> {
         if self.is_empty() {
             self.id = Some(id);
         }
+    }
+
+    /// Whether the changes to come are those of one source transaction.
+    pub(super) fn is_identified(&self) -> bool {
+        self.id.is_some()
+    }
+
+    /// Tells links that other readers may get the cycle in parts, unless it stays empty.
+    pub(super) fn mark_as_merged(&mut self) {
+        self.is_merged = true;
     }
 
     /// Adds a change.
@@ -120,6 +135,13 @@ impl<'s> RecordEncoder<'s> {
             self.send(RecordFlags::TXN_FIRST, None, id.into()).await?;
         }
 
+        if std::mem::take(&mut self.is_merged) {
+            self.send_next([&[NOTE], MERGED_CYCLES].concat().into()).await?;
+        }
+        self.send_next(payload).await
+    }
+
+    async fn send_next(&mut self, payload: Bytes) -> Result<(), ReceiverGone> {
         let flags = if self.begun {
             RecordFlags::default()
         } else {

@@ -1,5 +1,6 @@
 //! Runs successive polling cycles: chooses the SCNs to compare and handles the DDL between them.
 
+mod ddl_steps;
 mod transaction_mode;
 
 use std::{
@@ -15,7 +16,10 @@ use oms_mysql::{
     catalog::Catalog,
     connection::{Conn, Flavor, ServerInfo, Side, failure, is_refusal},
 };
-use tokio::sync::{mpsc, watch};
+use tokio::{
+    sync::{mpsc, watch},
+    time::Instant,
+};
 
 use super::{
     OceanBaseSource,
@@ -83,6 +87,10 @@ pub(super) struct SnapshotPoller<'s> {
     transactions: Option<TransactionStream>,
     /// The last transactions have ended at a DDL statement, and not at the present.
     is_before_ddl: bool,
+    /// While the log cannot be reached, no cycle takes the place of transactions.
+    needs_transactions: bool,
+    /// Since when the log cannot be reached for transactions.
+    outage_since: Option<Instant>,
 }
 
 /// Whether a polling cycle was completed.
@@ -117,21 +125,24 @@ impl<'s> SnapshotPoller<'s> {
             .await?;
         let reading = detect_diff_method(&mut connections.other, shape.names().next()).await?;
         let log = TenantLog::of(endpoint, &info, &source.redo_log);
-        // The writes of another direction are left out by cycles only.
-        let spill_dir = source.transaction_spill_dir.clone().filter(|_| own.is_none());
-        let transactions = spill_dir.map(|dir| TransactionStream::new(log.clone(), dir, source.for_messages));
+        let spill_dir = source.transaction_spill_dir.clone();
+        let transactions =
+            spill_dir.map(|dir| TransactionStream::new(log.clone(), dir, source.for_messages, own));
+        let shared = own.map(|project| SharedCycles::new(project, transactions.is_some()));
         let mut rounds = Self {
             audit: LogAudit::new(endpoint.clone(), log.clone(), source.audit_pause, from.scn),
             log,
             report,
             transactions,
             is_before_ddl: false,
+            needs_transactions: source.needs_transactions,
+            outage_since: None,
             tables,
             history,
             added,
             own,
             for_messages: source.for_messages,
-            shared: own.map(SharedCycles::new),
+            shared,
             records,
             connections,
             lower_case: info.lower_case_table_names == 1,
@@ -229,66 +240,71 @@ impl<'s> SnapshotPoller<'s> {
     pub(super) async fn next(&mut self) -> Result<PollOutcome, PollAbort> {
         self.is_before_ddl = false;
         let outcome = Box::pin(self.poll()).await;
-        if let Err(PollAbort::Failed(failure)) = &outcome
-            && failure.is_transient()
-        {
-            self.log.forget_keys();
+        match &outcome {
+            Err(PollAbort::Failed(failure)) if failure.is_transient() => self.log.forget_keys(),
+            Err(PollAbort::Failed(failure))
+                if failure.code() == codes::src::LOG_PURGED && self.transactions.is_some() =>
+            {
+                self.log.note_dead_end(self.from.scn);
+            }
+            _ => {}
         }
         outcome
     }
 
     async fn poll(&mut self) -> Result<PollOutcome, PollAbort> {
+        let present = scn::current(&mut self.connections.other).await?;
+        match &self.transactions {
+            _ if present <= self.from.scn => Ok(PollOutcome::Nothing),
+            Some(_) => Box::pin(self.poll_transactions(present)).await,
+            None => Box::pin(self.poll_cycle(present, None)).await,
+        }
+    }
+
+    /// Runs one cycle, up to `end` or else towards the present SCN.
+    async fn poll_cycle(&mut self, present: u64, end: Option<u64>) -> Result<PollOutcome, PollAbort> {
         let conn = &mut self.connections.other;
-        let present = scn::current(conn).await?;
-        let mut to = present;
+        let mut to = end.unwrap_or(present).min(present);
+        match (&mut self.shared, end) {
+            (Some(shared), Some(_)) => shared.fix_end(conn, to).await?,
+            (Some(shared), None) => {
+                let mut least = self.from.scn;
+                // Rows are read with the present layout, so a cycle cannot end before a statement.
+                if self.tables.has_ddl()
+                    && let Some(last) = operations::read(conn, least, self.lower_case).await?.last()
+                {
+                    least = last.at.scn;
+                    shared.expect_changes();
+                }
+                to = shared.next_end(conn, self.from.scn, least, to).await?;
+            }
+            (None, _) => {}
+        }
         if to <= self.from.scn {
             return Ok(PollOutcome::Nothing);
         }
-        if let Some(shared) = &mut self.shared {
-            let mut least = self.from.scn;
-            // Rows are read with the present layout, so a cycle cannot end before a statement.
-            if self.tables.has_ddl()
-                && let Some(last) = operations::read(conn, least, self.lower_case).await?.last()
-            {
-                least = last.at.scn;
-                shared.expect_changes();
-            }
-            to = shared.next_end(conn, self.from.scn, least, to).await?;
-        }
+
         // The table layout is read after the cycle's end and after its last read: whatever was
         // done to them before either shows.
         let now = self.current_layout().await?;
         if !self.tables.has_ddl() {
-            return self.advance(to, &now).await;
+            return self.run_cycle(to, &now, None).await;
         }
         let all = operations::read(&mut self.connections.other, self.from.scn, self.lower_case).await?;
-        if let Some(outcome) = Box::pin(self.advance_to_ddl(to, &now, &all)).await? {
-            return Ok(outcome);
-        }
         if all.last().is_some_and(|last| last.at.scn > to) {
             // The layout may be newer than the cycle's end.
             return Ok(PollOutcome::Nothing);
         }
         self.seen = to;
         // A shared end does not move, so a statement would never grow old by it.
-        let Some(mut statements) = operations::lasting_statements(&all, self.from.defined, present) else {
+        let Some(statements) = operations::lasting_statements(&all, self.from.defined, present) else {
             return Ok(PollOutcome::Nothing);
         };
         let same = self.known.as_ref().is_some_and(|(known, _)| *known == now);
         if same && statements.is_empty() && self.from.defined.is_none() {
-            return self.advance(to, &now).await;
+            return self.run_cycle(to, &now, None).await;
         }
-
-        let from = self.from.scn;
-        let end = self.end_of_ddl(to, &now, &all, &statements).await?;
-        statements.retain(|statement| statement.at.scn <= end);
-        let outcome = self.cross_ddl(end, now, &all, &statements).await?;
-
-        self.is_before_ddl = end < to;
-        if self.transactions.is_some() && self.from.scn > from + 1 {
-            self.report_net_changes(from, self.from.scn, "DDL has changed the tables".to_owned());
-        }
-        Ok(outcome)
+        self.cross_ddl(to, now, &all, &statements).await
     }
 
     /// Whether the next cycle's end has passed already.
@@ -540,11 +556,8 @@ impl<'s> SnapshotPoller<'s> {
         }
         let record_encoder = RecordEncoder::new(self.records, to);
         for statement in statements.iter().filter(|statement| statement.at.scn <= to) {
-            let definition = DdlPayload {
-                database: statement.database.clone(),
-                statement: statement.text.clone(),
-            };
-            self.define(&record_encoder, &definition, statement.at).await?;
+            self.define(&record_encoder, &DdlPayload::of(statement), statement.at)
+                .await?;
         }
         // After all others, and known by the last of them.
         let first = ScnStatement {

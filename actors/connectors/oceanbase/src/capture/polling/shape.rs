@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use oms_core::{CapturedTables, Failure, ScnPosition, TableName, codes};
+use oms_core::{CapturedTables, Failure, ScnPosition, TableName, TableSchema, codes};
 use oms_mysql::{
     catalog::SYSTEM_DATABASES,
     connection::{Conn, Side, catalog_failure},
@@ -149,24 +149,6 @@ pub(super) async fn columns(
     Ok(found)
 }
 
-/// Whether the tables of a layout have the same columns at two SCNs.
-pub(super) async fn has_same_columns(
-    conn: &mut Conn,
-    tables: &CapturedTables,
-    layout: &CapturedLayout,
-    scns: [u64; 2],
-) -> Result<bool, Failure> {
-    let mut found = Vec::new();
-    for scn in scns {
-        let mut all = columns(conn, tables, scn).await?;
-        all.retain(|name, _| layout.storage(name).is_some());
-        all.values_mut()
-            .for_each(|list| list.sort_by(|a, b| a.name.cmp(&b.name)));
-        found.push(all);
-    }
-    Ok(found.first() == found.last())
-}
-
 fn at_source(e: mysql_async::Error) -> Failure {
     catalog_failure(e, Side::Source).context("what the tables are like")
 }
@@ -235,6 +217,49 @@ impl CapturedLayout {
     /// A table's storage; `None`: it is not captured.
     pub(super) fn storage(&self, table: &TableName) -> Option<&TableStorage> {
         self.tables.get(table).map(|shape| &shape.storage)
+    }
+
+    /// Whether these are exactly its tables, with their storage.
+    pub(super) fn has_storage(&self, storage: &BTreeMap<TableName, TableStorage>) -> bool {
+        storage
+            .iter()
+            .eq(self.tables.iter().map(|(name, shape)| (name, &shape.storage)))
+    }
+
+    pub(super) fn has_table_id(&self, id: u64) -> bool {
+        self.tables
+            .values()
+            .any(|shape| table_id(&shape.storage) == Some(id))
+    }
+
+    /// Replaces a table by an earlier version. A column that the present schema lacks is described by its name alone, so the digest may
+    /// differ from that of the time. [`Self::with_digest`] must follow.
+    pub(super) fn set_earlier_table(
+        &mut self,
+        earlier: &TableSchema,
+        storage: TableStorage,
+        present: Option<&TableSchema>,
+    ) {
+        let described = self.tables.remove(&earlier.name).unwrap_or_default().columns;
+        let columns = earlier.columns.iter().map(|column| {
+            let now = present.and_then(|schema| schema.columns.get(schema.column_index(&column.name)?));
+            let is_kept = now.is_some_and(|now| {
+                (&now.ty, now.nullable, now.generated) == (&column.ty, column.nullable, column.generated)
+            });
+
+            let kept = described
+                .iter()
+                .find(|[name, ..]| is_kept && *name == column.name);
+            kept.cloned()
+                .unwrap_or_else(|| [column.name.as_str(), "", "", "", ""].map(str::to_owned))
+        });
+        let columns = columns.collect();
+        self.tables
+            .insert(earlier.name.clone(), TableShape { storage, columns });
+    }
+
+    pub(super) fn with_digest(self) -> Self {
+        Self::from_tables(self.tables)
     }
 
     /// The smallest partitions of a table, by name; none: it is not partitioned.

@@ -2,7 +2,7 @@
 //!
 //! A cycle with changes ends at the commit of an empty journal entry. That is later than any cycle in which a reader found none.
 
-use oms_core::{ComponentId, Failure, MERGED_CYCLES, ProjectId, site_component};
+use oms_core::{ComponentId, Failure, ProjectId, site_component};
 use oms_mysql::{
     connection::{Conn, Side, failure},
     sink::{
@@ -23,6 +23,10 @@ pub(super) struct SharedCycles {
     ends: Vec<u64>,
     /// The last cycle had changes, so the next is expected to.
     is_busy: bool,
+    /// Other readers may get the single transactions of a cycle.
+    replaces_transactions: bool,
+    /// An end that needs no journal entry, because it is a commit that all readers see.
+    fixed_end: Option<u64>,
 }
 
 fn at_source(error: mysql_async::Error) -> Failure {
@@ -30,7 +34,7 @@ fn at_source(error: mysql_async::Error) -> Failure {
 }
 
 impl SharedCycles {
-    pub(super) fn new(project: &ProjectId) -> Self {
+    pub(super) fn new(project: &ProjectId, replaces_transactions: bool) -> Self {
         let component = site_component(project);
         Self {
             journal: Journal::new(&MetaTables::default(), &component),
@@ -38,6 +42,8 @@ impl SharedCycles {
             is_active: false,
             ends: Vec::new(),
             is_busy: false,
+            replaces_transactions,
+            fixed_end: None,
         }
     }
 
@@ -49,6 +55,26 @@ impl SharedCycles {
         )
     }
 
+    async fn check_active(&mut self, conn: &mut Conn) -> Result<bool, Failure> {
+        if !self.is_active {
+            let query = format!(
+                "SELECT 1 FROM {META_DATABASE}.{RECORD_TABLE} WHERE component = '{}' LIMIT 1",
+                self.component
+            );
+            self.is_active = match conn.query_first::<u8, _>(query).await {
+                Err(mysql_async::Error::Server(e)) if [1146, 1049].contains(&e.code) => false,
+                found => found.map_err(at_source)?.is_some(),
+            };
+        }
+        Ok(self.is_active)
+    }
+
+    /// Lets the next cycle end at the SCN of a commit or of DDL.
+    pub(super) async fn fix_end(&mut self, conn: &mut Conn, scn: u64) -> Result<(), Failure> {
+        self.fixed_end = Some(scn);
+        self.check_active(conn).await.map(drop)
+    }
+
     /// The end of the cycle after `from`, at `least` or later. `now` was read before the call.
     pub(super) async fn next_end(
         &mut self,
@@ -57,16 +83,8 @@ impl SharedCycles {
         least: u64,
         now: u64,
     ) -> Result<u64, Failure> {
-        if !self.is_active {
-            let query = format!(
-                "SELECT 1 FROM {META_DATABASE}.{RECORD_TABLE} WHERE component = '{}' LIMIT 1",
-                self.component
-            );
-            match conn.query_first::<u8, _>(query).await {
-                Ok(Some(_)) => self.is_active = true,
-                Err(mysql_async::Error::Server(e)) if [1146, 1049].contains(&e.code) => return Ok(now),
-                other => return other.map(|_| now).map_err(at_source),
-            }
+        if !self.check_active(conn).await? {
+            return Ok(now);
         }
         self.ends.retain(|end| *end > from);
         let query = format!(
@@ -93,7 +111,7 @@ impl SharedCycles {
     /// Whether a cycle may end as it is. Otherwise it must be repeated with a shared end.
     pub(super) fn accepts(&mut self, to: u64, has_changes: bool) -> bool {
         self.is_busy = has_changes;
-        !self.is_active || !has_changes || self.ends.last() >= Some(&to)
+        !self.is_active || !has_changes || self.ends.last() >= Some(&to) || self.fixed_end == Some(to)
     }
 
     /// Makes the next end a shared one.
@@ -111,8 +129,12 @@ impl SharedCycles {
         if !self.is_active {
             return Ok(());
         }
-        if self.ends.first().is_some_and(|end| *end < cycle.to) {
-            records.note(MERGED_CYCLES).await?;
+        let is_merged = match self.replaces_transactions {
+            true => !records.is_identified() && cycle.to > cycle.from + 1,
+            false => self.ends.first().is_some_and(|end| *end < cycle.to),
+        };
+        if is_merged {
+            records.mark_as_merged();
         }
         let query = format!(
             "SELECT j.written FROM {} AND j.ora_rowscn <= {} AND LENGTH(j.written) > 0 ORDER BY j.ora_rowscn, j.session, j.item",

@@ -35,9 +35,9 @@ pub(crate) enum ScanReason {
     KeysNotFound(TableName),
 }
 
-impl From<ScanReason> for ChangeDetection {
-    fn from(reason: ScanReason) -> Self {
-        let cause = match reason {
+impl ScanReason {
+    pub(crate) fn cause(&self) -> ScanCause {
+        match self {
             ScanReason::TurnedOff => ScanCause::TurnedOff,
             ScanReason::ServiceOff | ScanReason::Unreadable(_) => ScanCause::LogUnavailable,
             ScanReason::Unproven => ScanCause::LogUnproven,
@@ -48,9 +48,14 @@ impl From<ScanReason> for ChangeDetection {
             | ScanReason::Gap(_)
             | ScanReason::TooManyKeys
             | ScanReason::KeysNotFound(_) => ScanCause::LogIncomplete,
-        };
+        }
+    }
+}
+
+impl From<ScanReason> for ChangeDetection {
+    fn from(reason: ScanReason) -> Self {
         Self::Scan {
-            cause,
+            cause: reason.cause(),
             detail: reason.to_string(),
         }
     }

@@ -51,6 +51,8 @@ struct LogState {
     feeds: Vec<Arc<KeyFeed>>,
     is_trusted: bool,
     outage: Option<Outage>,
+    /// The last SCN after which a capture of transactions has needed an expired snapshot.
+    dead_end: Option<u64>,
 }
 
 /// The time in which the log is not read.
@@ -147,6 +149,16 @@ impl TenantLog {
             }),
             ..LogState::default()
         };
+    }
+
+    /// Records that the transactions after this SCN need a snapshot which has expired.
+    pub(crate) fn note_dead_end(&self, scn: u64) {
+        self.shared.state.lock().dead_end = Some(scn);
+    }
+
+    /// Whether a capture has failed after this SCN, although the log reaches back to it.
+    pub(crate) fn is_dead_end(&self, scn: u64) -> bool {
+        self.shared.state.lock().dead_end == Some(scn)
     }
 
     /// Opens a reader of its own that keeps row images, and returns it with the tenant's id.

@@ -3,12 +3,12 @@
 use std::net::IpAddr;
 
 use async_trait::async_trait;
-use oms_core::Failure;
+use oms_core::{Failure, codes};
 use oms_mysql::connection::{Conn, Endpoint, Side, connect, failure};
 use oms_redo::{RedoError, Replica, StreamId, Topology};
 
 use super::{RedoLogAccess, ScanReason};
-use crate::parameter;
+use crate::{parameter, scn};
 
 /// The only tenant of seekdb, and its only stream.
 const SEEKDB_ID: u64 = 1;
@@ -60,6 +60,21 @@ impl TenantTopology {
         let query =
             format!("SELECT ls_id FROM oceanbase.__all_ls AS OF SNAPSHOT {scn} WHERE status = 'NORMAL'");
         let mut conn = connect(&self.endpoint, Side::Source).await?;
+        match conn
+            .query(query)
+            .await
+            .map_err(|error| scn::explain_refusal(at_source(error), scn))
+        {
+            Err(refusal) if refusal.code() == codes::src::LOG_PURGED => {}
+            streams => return streams,
+        }
+
+        // A dropped stream keeps its row, whose last change is the drop.
+        let query = format!(
+            "SELECT ls_id FROM oceanbase.__all_ls WHERE create_scn <= {scn} AND status <> 'CREATE_ABORT' \
+             AND (status <> 'DROPPED' OR UNIX_TIMESTAMP(gmt_modified) >= {})",
+            scn / 1_000_000_000
+        );
         conn.query(query).await.map_err(at_source)
     }
 

@@ -1,23 +1,25 @@
 //! Lets a poller emit the source's transactions wherever the redo log has them, and polling cycles only in between.
 //!
-//! Both end at SCNs, so a change of method needs no other step. Transactions are decoded with the layout of the poller's position,
-//! and so they end before each DDL statement. A cycle then crosses the statement, over as few SCNs as possible.
+//! Both end at SCNs, so a change of method needs no other step.
 
-use std::collections::HashMap;
+use std::{collections::HashMap, time::Duration};
 
-use oms_core::{ChangeDetection, ContinuityProof, Failure, Gtid, NetChangeInterval, ScnProof};
+use oms_core::{
+    ChangeDetection, ContinuityProof, Failure, Gtid, NetChangeInterval, ScanCause, ScnProof, codes,
+};
 use oms_redo::{TabletId, Transaction};
+use tokio::time::Instant;
 
-use super::{PollOutcome, SnapshotPoller};
+use super::{PollOutcome, SnapshotPoller, ddl_steps::Present};
 use crate::capture::{
     polling::{
         continuity::PROOF_RENEWAL_NS,
         crossing::DdlCrossing,
-        operations::DdlOperation,
+        log_start, operations,
         probe::PolledScope,
         record_encoder::RecordEncoder,
         round::PollAbort,
-        shape::{self, CapturedLayout},
+        shape::CapturedLayout,
         statement::ScnInterval,
         transactions::{CommitContext, CommitTotals, TabletScope, TransactionError},
     },
@@ -26,134 +28,183 @@ use crate::capture::{
 
 /// Intervals of net changes that are closer than this are reported as one, in microseconds. The Store looks at them every second.
 const JOINED_INTERVALS_US: i64 = 3_000_000;
+/// How long an unreadable log is waited for. A restart or a change of leader then costs no version.
+const OUTAGE_WAIT: Duration = Duration::from_secs(20);
+/// The interval in which a scan tests the log if the position's snapshot has expired, in nanoseconds.
+const RECENT_NS: u64 = 1_000_000_000;
+
+/// Why only a polling cycle can continue from the position.
+pub(super) struct CycleNeed {
+    /// For users.
+    pub(super) reason: String,
+    /// Where transactions can continue, if that is known.
+    pub(super) end: Option<u64>,
+    /// The log cannot be reached, and may have the transactions.
+    pub(super) is_outage: bool,
+}
+
+pub(super) type StepResult = Result<PollOutcome, CycleNeed>;
 
 /// Where the emitting of transactions has ended.
 enum TransactionsEnd {
     /// At the SCN that was asked for.
     Reached,
     /// Before the commit at this SCN.
-    Undecodable {
-        scn: u64,
-        id: Option<Gtid>,
-        reason: String,
-    },
+    Undecodable { scn: u64, id: Gtid, reason: String },
     /// At the poller's position.
-    Unavailable(String),
+    Unavailable(CycleNeed),
+}
+
+impl CycleNeed {
+    fn until_present(reason: String, is_outage: bool) -> Self {
+        Self {
+            reason,
+            end: None,
+            is_outage,
+        }
+    }
+}
+
+impl From<ScanReason> for CycleNeed {
+    fn from(reason: ScanReason) -> Self {
+        Self::until_present(reason.to_string(), reason.cause() == ScanCause::LogUnavailable)
+    }
 }
 
 impl From<ScanReason> for TransactionsEnd {
     fn from(reason: ScanReason) -> Self {
-        Self::Unavailable(reason.to_string())
+        Self::Unavailable(reason.into())
     }
 }
 
 impl SnapshotPoller<'_> {
-    /// Gives what lies before `to`, with no DDL in between: as transactions where they are wanted and can be read, else as a cycle.
-    pub(super) async fn advance(&mut self, to: u64, now: &CapturedLayout) -> Result<PollOutcome, PollAbort> {
-        if self.transactions.is_none() || self.known.as_ref().is_none_or(|(known, _)| known != now) {
-            return self.run_cycle(to, now, None).await;
-        }
-
-        let mut counted = None;
-        while self.from.scn < to {
-            let (end, id, reason) = match Box::pin(self.emit_transactions(to, now, &mut counted)).await? {
-                TransactionsEnd::Reached => break,
-                TransactionsEnd::Undecodable { scn, id, reason } => {
-                    (scn, id, format!("in a transaction, {reason}"))
-                }
-                TransactionsEnd::Unavailable(reason) => (to, None, reason),
-            };
-
-            tracing::debug!(end, "a polling cycle takes the place of transactions: {reason}");
-
-            // A database loses nothing by the net changes of one transaction.
-            let is_reported = self.for_messages || id.is_none();
-            let start = if id.is_some() { end } else { self.from.scn };
-            if self.run_cycle(end, now, id).await? == PollOutcome::Nothing {
-                return Ok(PollOutcome::Nothing);
+    /// Gives what lies before the present SCN, or the next part of that: as transactions where they can be read, else as a cycle.
+    pub(super) async fn poll_transactions(&mut self, present: u64) -> Result<PollOutcome, PollAbort> {
+        let need = match Box::pin(self.step(present)).await? {
+            Ok(outcome) => {
+                self.outage_since = None;
+                return Ok(outcome);
             }
-            if is_reported {
-                self.report_net_changes(start, end, reason);
-            }
-        }
-        Ok(PollOutcome::Round)
-    }
-
-    /// Gives the transactions before the first of these DDL operations that has an effect. `None` if a cycle must give them, or if
-    /// the position is there already.
-    pub(super) async fn advance_to_ddl(
-        &mut self,
-        to: u64,
-        now: &CapturedLayout,
-        operations: &[DdlOperation],
-    ) -> Result<Option<PollOutcome>, PollAbort> {
-        let (Some(first), Some((known, _))) = (operations.first(), &self.known) else {
-            return Ok(None);
+            Err(need) => need,
         };
-        if self.transactions.is_none() || self.from.defined.is_some() {
-            return Ok(None);
+
+        if need.is_outage && self.outage_since.get_or_insert_with(Instant::now).elapsed() < OUTAGE_WAIT {
+            return Ok(PollOutcome::Nothing);
+        }
+        if need.is_outage && self.needs_transactions {
+            let message = format!(
+                "{}; `counters` need every transaction, so no polling cycle takes its place",
+                need.reason
+            );
+            return Err(Failure::new(codes::src::UNREACHABLE, message).into());
         }
 
-        // Steps without a text prepare or finish a statement, but a direct load replaces a table's storage by them alone.
-        let statement = operations.iter().find(|operation| !operation.text.is_empty());
-        let mut end = statement.map_or(to, |statement| to.min(statement.at.scn - 1));
-        if first.at.scn <= end {
-            let storage = shape::storage(&mut self.connections.other, self.tables, Some(end)).await?;
-            if !known.names().all(|name| known.storage(name) == storage.get(name)) {
-                end = first.at.scn - 1;
-            }
-        }
-        if end <= self.from.scn {
-            return Ok(None);
-        }
+        tracing::debug!("a polling cycle takes the place of transactions: {}", need.reason);
+        let from = self.from.scn;
+        let outcome = Box::pin(self.poll_cycle(present, need.end)).await?;
 
-        self.seen = to;
-        let outcome = match known == now {
-            true => Some(self.advance(end, now).await?),
-            false => match Box::pin(self.emit_transactions(end, now, &mut None)).await? {
-                TransactionsEnd::Reached => Some(PollOutcome::Round),
-                TransactionsEnd::Undecodable { .. } | TransactionsEnd::Unavailable(_) => None,
-            },
-        };
-        self.is_before_ddl = end < to;
+        self.is_before_ddl = need.end.is_some();
+        if self.from.scn > from + 1 {
+            self.report_net_changes(from, self.from.scn, need.reason);
+        }
         Ok(outcome)
     }
 
-    /// The end of the cycle that crosses DDL: the first statement, if the tables are after it as they are at `to`. Else the last
-    /// operation.
-    pub(super) async fn end_of_ddl(
+    async fn step(&mut self, scn: u64) -> Result<StepResult, PollAbort> {
+        let layout = self.current_layout().await?;
+        let mut since = Vec::new();
+        if self.tables.has_ddl() {
+            since = operations::read(&mut self.connections.other, self.from.scn, self.lower_case).await?;
+        } else if let Some((known, _)) = &self.known {
+            layout.must_equal(known)?;
+        }
+        if let Some(transactions) = &mut self.transactions {
+            transactions.locate_journal(&mut self.connections.other).await?;
+        }
+
+        self.seen = scn;
+        let present = Present {
+            scn,
+            layout: &layout,
+            operations: &since,
+        };
+        let is_known = self.known.as_ref().is_some_and(|(known, _)| *known == layout);
+        if !self.tables.has_ddl() || is_known && since.is_empty() {
+            return self.advance(scn, present, None).await;
+        }
+
+        match Box::pin(self.step_through_ddl(present)).await {
+            // The dictionary of the position has expired, but no statement since needs it.
+            Err(PollAbort::Failed(failure))
+                if failure.code() == codes::src::LOG_PURGED
+                    && is_known
+                    && log_start::leaves_tables_alone(&since, self.tables, &layout) =>
+            {
+                self.advance(
+                    scn,
+                    Present {
+                        operations: &[],
+                        ..present
+                    },
+                    None,
+                )
+                .await
+            }
+            stepped => stepped,
+        }
+    }
+
+    /// Gives the transactions up to `to`, with no statement in between. `counted` has the scopes' rows there, if the log needs no
+    /// test before it.
+    pub(super) async fn advance(
         &mut self,
         to: u64,
-        now: &CapturedLayout,
-        operations: &[DdlOperation],
-        statements: &[&DdlOperation],
-    ) -> Result<u64, Failure> {
-        let Some(last) = operations.last().filter(|_| self.transactions.is_some()) else {
-            return Ok(to);
-        };
+        present: Present<'_>,
+        mut counted: Option<Vec<Option<u64>>>,
+    ) -> Result<StepResult, PollAbort> {
+        while self.from.scn < to {
+            let (scn, id, reason) =
+                match Box::pin(self.emit_transactions(to, present.layout, &mut counted)).await? {
+                    TransactionsEnd::Reached => break,
+                    TransactionsEnd::Undecodable { scn, id, reason } => {
+                        (scn, id, format!("in a transaction, {reason}"))
+                    }
+                    TransactionsEnd::Unavailable(need) => return Ok(Err(need)),
+                };
+            if !self.can_compare(present) {
+                return Ok(Err(present.cycle(reason)));
+            }
 
-        // A statement that the server has taken back must be crossed together with its reversal.
-        let are_all_lasting = operations
-            .iter()
-            .filter(|operation| !operation.text.is_empty())
-            .count()
-            == statements.len();
-        let first = statements.first().map(|first| first.at.scn);
-        let Some(first) = first.filter(|first| are_all_lasting && *first < last.at.scn) else {
-            return Ok(last.at.scn);
-        };
+            tracing::debug!(scn, "a polling cycle takes the place of a transaction: {reason}");
+            if let Some(shared) = &mut self.shared {
+                shared.fix_end(&mut self.connections.other, scn).await?;
+            }
+            if self.run_cycle(scn, present.layout, Some(id)).await? == PollOutcome::Nothing {
+                return Ok(Ok(PollOutcome::Nothing));
+            }
 
-        let conn = &mut self.connections.other;
-        let storage = shape::storage(conn, self.tables, Some(first)).await?;
-        let has_same_storage = storage.len() == now.names().count()
-            && storage.iter().all(|(name, then)| now.storage(name) == Some(then));
-        let is_same =
-            has_same_storage && shape::has_same_columns(conn, self.tables, now, [first, to]).await?;
-        Ok(if is_same { first } else { last.at.scn })
+            // A database loses nothing by the net changes of one transaction.
+            if self.for_messages {
+                self.report_net_changes(scn, scn, reason);
+            }
+        }
+        Ok(Ok(PollOutcome::Round))
+    }
+
+    /// Whether snapshot queries show the tables as they were at the position. A table that was renamed twice looks as before, and is
+    /// refused.
+    fn can_compare(&self, present: Present<'_>) -> bool {
+        let mut renames = present.operations.iter().filter(|operation| operation.renames());
+        self.from.defined.is_none()
+            && self
+                .known
+                .as_ref()
+                .is_some_and(|(known, _)| known == present.layout)
+            && !renames.any(|rename| present.layout.names().any(|name| rename.names(name)))
     }
 
     /// Reports that a cycle has taken the place of the transactions between two SCNs.
-    pub(super) fn report_net_changes(&self, from: u64, to: u64, reason: String) {
+    fn report_net_changes(&self, from: u64, to: u64, reason: String) {
         let micros = |scn: u64| i64::try_from(scn / 1_000).unwrap_or(i64::MAX);
         self.report.send_modify(|report| {
             let last = report.net_changes.as_ref();
@@ -176,14 +227,13 @@ impl SnapshotPoller<'_> {
         if !self.log.is_trusted() && counted.is_none() {
             match self.test_log(to, now).await? {
                 Ok(rows) => *counted = Some(rows),
-                Err(reason) => return Ok(TransactionsEnd::Unavailable(reason)),
+                Err(need) => return Ok(TransactionsEnd::Unavailable(need)),
             }
         }
 
         let Some((known, mut scopes)) = self.known.take() else {
-            return Ok(TransactionsEnd::Unavailable(
-                "the tables are not known".to_owned(),
-            ));
+            let need = CycleNeed::until_present("the tables are not known".to_owned(), false);
+            return Ok(TransactionsEnd::Unavailable(need));
         };
         if !known.matches_position(&self.from) {
             // The proof may count rows of removed tables.
@@ -212,16 +262,12 @@ impl SnapshotPoller<'_> {
         &mut self,
         to: u64,
         now: &CapturedLayout,
-    ) -> Result<Result<Vec<Option<u64>>, String>, PollAbort> {
-        let between = ScnInterval {
-            from: self.from.scn,
-            to,
-        };
+    ) -> Result<Result<Vec<Option<u64>>, CycleNeed>, PollAbort> {
         if let Some(reason) = self.log.outage() {
-            return Ok(Err(reason.to_string()));
+            return Ok(Err(reason.into()));
         }
 
-        // A table that DDL has changed since cannot be compared. The cycle that crosses that DDL follows at once.
+        // A table that DDL has changed since cannot be compared.
         let Some((known, all)) = &self.known else {
             return Ok(Ok(Vec::new()));
         };
@@ -231,27 +277,48 @@ impl SnapshotPoller<'_> {
             .filter(|polled| now.keeps_columns_of(known, &polled.scope.table.name));
         let mut scopes: Vec<PolledScope> = readable.cloned().collect();
 
-        let crossing = DdlCrossing::default();
-        let mut discarding = RecordEncoder::discarding();
-        let compared = self
-            .compare_all(&mut scopes, between, &crossing, true, &mut discarding)
-            .await;
-        if let Some(failure) = super::explicable_failure(compared)? {
-            return Ok(Err(format!("a scan was refused with {}", failure.code())));
+        let mut refusal = self.scan(&mut scopes, self.from.scn, to).await?;
+        if refusal
+            .as_ref()
+            .is_some_and(|failure| failure.code() == codes::src::LOG_PURGED)
+        {
+            scopes.iter_mut().for_each(PolledScope::reset);
+            refusal = self
+                .scan(&mut scopes, self.from.scn.max(to.saturating_sub(RECENT_NS)), to)
+                .await?;
+        }
+        if let Some(failure) = refusal {
+            let reason = format!("a scan was refused with {}", failure.code());
+            return Ok(Err(CycleNeed::until_present(reason, false)));
         }
 
         // Unproven, the log may still be read if the scan has found no change in any table, or more than can be compared.
         let inconclusive = [ScanReason::Unproven, ScanReason::TooManyKeys].map(ChangeDetection::from);
-        let is_complete = scopes.len() == count;
-        let rows = scopes.iter().filter(|_| is_complete).map(|polled| polled.rows);
+        let rows = scopes
+            .iter()
+            .filter(|_| scopes.len() == count)
+            .map(|polled| polled.rows);
         Ok(match &self.report.borrow().detection {
-            Some(found @ ChangeDetection::Scan { detail, .. })
-                if !(is_complete && inconclusive.contains(found)) =>
-            {
-                Err(detail.clone())
-            }
+            Some(found @ ChangeDetection::Scan { cause, detail }) if !inconclusive.contains(found) => Err(
+                CycleNeed::until_present(detail.clone(), *cause == ScanCause::LogUnavailable),
+            ),
             _ => Ok(rows.collect()),
         })
+    }
+
+    /// Compares two SCNs, and discards the rows. Returns the server's refusal, if any.
+    async fn scan(
+        &mut self,
+        scopes: &mut [PolledScope],
+        from: u64,
+        to: u64,
+    ) -> Result<Option<Failure>, PollAbort> {
+        let crossing = DdlCrossing::default();
+        let mut discarding = RecordEncoder::discarding();
+        let compared = self
+            .compare_all(scopes, ScnInterval { from, to }, &crossing, true, &mut discarding)
+            .await;
+        super::explicable_failure(compared)
     }
 
     fn tablet_scopes(
@@ -314,39 +381,33 @@ impl SnapshotPoller<'_> {
         scopes: &mut [PolledScope],
         tablets: &HashMap<TabletId, TabletScope>,
     ) -> Result<Option<TransactionsEnd>, PollAbort> {
-        let (Some(stream), Some(scn)) = (
-            &mut self.transactions,
-            commits.first().map(|first| first.commit_scn),
-        ) else {
+        let (Some(stream), Some(first)) = (&mut self.transactions, commits.first()) else {
             return Ok(None);
         };
+        let scn = first.commit_scn;
+        let id = stream.id_of(first);
+
         let mut record_encoder = RecordEncoder::new(self.records, scn);
-        let mut totals = CommitTotals::default();
-
-        for transaction in commits {
-            let id = stream.id_of(&transaction);
-            record_encoder.identify(id.clone());
-            let mut context = CommitContext {
-                conn: &mut self.connections.other,
-                scopes,
-                tablets,
-                record_encoder: &mut record_encoder,
-            };
-
-            let end = match stream.emit(transaction, &mut context, &mut totals).await {
-                Ok(()) => continue,
-                Err(TransactionError::Aborted(abort)) => return Err(abort),
-                Err(TransactionError::Unavailable(reason)) => reason.into(),
-                Err(TransactionError::Undecodable(reason)) => TransactionsEnd::Undecodable {
-                    scn,
-                    id: Some(id),
-                    reason,
-                },
-            };
-            record_encoder.abort_cycle().await?;
-            return Ok(Some(end));
-        }
-        if record_encoder.is_empty() {
+        let context = CommitContext {
+            conn: &mut self.connections.other,
+            scopes,
+            tablets,
+            record_encoder: &mut record_encoder,
+        };
+        let totals = match stream.emit(commits, context).await {
+            Ok(totals) => totals,
+            Err(error) => {
+                record_encoder.abort_cycle().await?;
+                return match error {
+                    TransactionError::Aborted(abort) => Err(abort),
+                    TransactionError::Unavailable(reason) => Ok(Some(reason.into())),
+                    TransactionError::Undecodable(reason) => {
+                        Ok(Some(TransactionsEnd::Undecodable { scn, id, reason }))
+                    }
+                };
+            }
+        };
+        if record_encoder.is_empty() && totals.growth.is_empty() {
             return Ok(None);
         }
 

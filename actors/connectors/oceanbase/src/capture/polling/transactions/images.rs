@@ -3,14 +3,18 @@
 //! The snapshot before a commit shows a row as it was before the transaction's first change of it, and the snapshot at the commit
 //! as it is after the last. No snapshot shows the versions between them.
 
-use std::collections::{HashMap, HashSet};
+use std::{
+    collections::{HashMap, HashSet},
+    time::Duration,
+};
 
-use oms_core::{Column, ColumnType, Failure, Row, RowBuilder, Value, decimal_text};
+use oms_core::{Column, ColumnType, Failure, Row, RowBuilder, Value, codes, decimal_text};
 use oms_mysql::{
     connection::{Conn, Flavor, Side, failure},
     snapshot::{image, key_conditions},
 };
 use oms_redo::{ColumnValue, RowChange, RowOperation, StoredType};
+use tokio::time::Instant;
 
 use super::{TabletScope, TransactionError};
 use crate::{
@@ -19,7 +23,11 @@ use crate::{
         redo::ScanReason,
     },
     row_identity::hidden_key_column,
+    scn,
 };
+
+/// The pause between attempts to read a table's expired snapshots.
+const EXPIRED_PAUSE: Duration = Duration::from_secs(1);
 
 /// A change whose images have [`Value::Absent`] for what the log lacks.
 #[derive(Debug)]
@@ -49,8 +57,8 @@ impl DecodedChange {
     }
 
     /// `None` for an update that changes no value.
-    pub(super) fn to_diff(&self) -> Option<DiffChange> {
-        match (self.before.clone(), self.after.clone()) {
+    pub(super) fn into_diff(self) -> Option<DiffChange> {
+        match (self.before, self.after) {
             (Some(before), Some(after)) => (before != after).then_some(DiffChange::Update { before, after }),
             (before, after) => before.map(DiffChange::Delete).or(after.map(DiffChange::Insert)),
         }
@@ -90,6 +98,8 @@ pub(super) struct ImageDecoder {
     unverified: Vec<usize>,
     /// An image has differed from its snapshot, so all are read by key.
     is_distrusted: bool,
+    /// When a snapshot was last refused, because it has expired.
+    expired_at: Option<Instant>,
     builder: RowBuilder,
 }
 
@@ -99,17 +109,30 @@ fn undecodable(reason: &str) -> TransactionError {
 
 impl ImageDecoder {
     /// Reads how the scope's rows were stored at an SCN.
-    pub(super) async fn read(conn: &mut Conn, polled: &PolledScope, scn: u64) -> Result<Self, Failure> {
+    pub(super) async fn read(
+        conn: &mut Conn,
+        polled: &PolledScope,
+        scope: TabletScope,
+        scn: u64,
+    ) -> Result<Self, Failure> {
         let table = &polled.scope.table;
-        let query = format!(
-            "SELECT column_name, data_type, IFNULL(data_scale, 0), rowkey_position FROM oceanbase.__all_column AS OF SNAPSHOT {scn} \
-             WHERE table_id = {} AND column_flags & 1 = 0 ORDER BY rowkey_position = 0, rowkey_position, column_id",
-            polled.storage.table_id()
-        );
-        let stored: Vec<(String, u8, i32, u64)> = conn
-            .query(query)
-            .await
-            .map_err(|error| failure(error, Side::Source).context(&table.name))?;
+        let query = |snapshot: &str| {
+            format!(
+                "SELECT column_name, data_type, IFNULL(data_scale, 0), rowkey_position FROM oceanbase.__all_column{snapshot} \
+                 WHERE table_id = {} AND column_flags & 1 = 0 ORDER BY rowkey_position = 0, rowkey_position, column_id",
+                polled.storage.table_id()
+            )
+        };
+        let at_source = |error| scn::explain_refusal(failure(error, Side::Source).context(&table.name), scn);
+
+        let as_of_commit = conn.query(query(&format!(" AS OF SNAPSHOT {scn}"))).await;
+        let stored: Vec<(String, u8, i32, u64)> = match as_of_commit.map_err(at_source) {
+            // Columns that were added since are stored after the others.
+            Err(refusal) if refusal.code() == codes::src::LOG_PURGED && scope.is_readable => {
+                conn.query(query("")).await.map_err(at_source)?
+            }
+            stored => stored?,
+        };
 
         let hidden = hidden_key_column();
         let key_names = stored.iter().filter(|(.., position)| *position > 0);
@@ -132,6 +155,7 @@ impl ImageDecoder {
             key_columns: key_columns.collect(),
             unverified: (0..table.columns.len()).collect(),
             is_distrusted: false,
+            expired_at: None,
             builder: RowBuilder::new(),
         })
     }
@@ -199,6 +223,12 @@ impl ImageDecoder {
                 .all(|column| image.get(*column) == Value::Null)
     }
 
+    /// Whether an image is emitted as it is, because no snapshot can show its row any more.
+    pub(super) fn lacks_snapshot(&self, change: &DecodedChange, image: &Row) -> bool {
+        let is_expired = self.expired_at.is_some_and(|at| at.elapsed() < EXPIRED_PAUSE);
+        (is_expired || !change.scope.is_readable) && self.is_usable(image)
+    }
+
     fn is_usable(&self, image: &Row) -> bool {
         !self.is_distrusted && !image.is_partial()
     }
@@ -226,7 +256,6 @@ impl ImageDecoder {
             SnapshotView::Possible if !self.is_usable(image) => {
                 return Err(undecodable("it is large, and the log lacks some of its values"));
             }
-            _ if !change.scope.is_readable && was_trusted => return Ok(None),
             _ if !change.scope.is_readable => {
                 return Err(undecodable("one of its tables has been redefined since"));
             }
@@ -234,7 +263,14 @@ impl ImageDecoder {
         }
 
         let rows = match self.look_up(conn, scope, &change.key, scn).await {
-            // A sample is optional, and its snapshot may have expired.
+            Err(failure)
+                if [codes::src::LOG_PURGED, codes::src::REDEFINED].contains(&failure.code())
+                    && self.is_usable(image) =>
+            {
+                self.expired_at = Some(Instant::now());
+                return Ok(None);
+            }
+            // A sample is optional.
             Err(failure) if was_trusted && !failure.is_transient() => return Ok(None),
             rows => rows?,
         };
@@ -268,7 +304,8 @@ impl ImageDecoder {
         key: &Row,
         scn: u64,
     ) -> Result<Vec<Row>, Failure> {
-        let at_source = |error| failure(error, Side::Source).context(&scope.table.name);
+        let at_source =
+            |error| scn::explain_refusal(failure(error, Side::Source).context(&scope.table.name), scn);
         let key_columns: Vec<&Column> = self.key_columns.iter().collect();
         let conditions = key_conditions(&key_columns, std::slice::from_ref(key), Flavor::OceanBase)?;
 

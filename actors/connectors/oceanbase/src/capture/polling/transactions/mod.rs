@@ -4,6 +4,7 @@
 //! the destination reaches the same state at the same SCN either way.
 
 mod images;
+mod link_journal;
 mod replaced_rows;
 mod unique_order;
 
@@ -13,14 +14,20 @@ use std::{
     time::Duration,
 };
 
-use oms_core::{Failure, Gtid};
+use oms_core::{Failure, Gtid, ProjectId};
 use oms_mysql::connection::Conn;
-use oms_redo::{Changes, RedoError, RedoReader, RowChange, TabletId, Transaction};
+use oms_redo::{Changes, RedoError, RedoReader, RowChange, RowOperation, TabletId, Transaction};
 use tokio::time::Instant;
 
-use super::{batch::DiffChange, probe::PolledScope, record_encoder::RecordEncoder, round::PollAbort};
+use super::{
+    batch::DiffChange,
+    probe::PolledScope,
+    record_encoder::{ReceiverGone, RecordEncoder},
+    round::PollAbort,
+};
 use crate::capture::redo::{ScanReason, TenantLog};
 use images::{DecodedChange, ImageDecoder, SnapshotView};
+use link_journal::LinkJournal;
 use unique_order::UniqueOrder;
 
 /// The rows of a transaction that are decoded together. Only a transaction within both limits has values read by key.
@@ -32,6 +39,9 @@ const MAX_LOOKUPS: usize = 2_000;
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 /// How far a reader may be behind the position, in nanoseconds. Beyond that a new one is cheaper.
 const MAX_CATCH_UP_NS: u64 = 120_000_000_000;
+/// The journal's rows are read first, because they tell whose transaction it is.
+const JOURNAL_RANK: u8 = 0;
+const TABLE_RANK: u8 = 1;
 
 /// Why a transaction is not emitted from its images.
 #[derive(Debug)]
@@ -46,6 +56,12 @@ pub(super) enum TransactionError {
 impl From<RedoError> for TransactionError {
     fn from(error: RedoError) -> Self {
         Self::Unavailable(error.into())
+    }
+}
+
+impl From<ReceiverGone> for TransactionError {
+    fn from(gone: ReceiverGone) -> Self {
+        Self::Aborted(gone.into())
     }
 }
 
@@ -93,6 +109,8 @@ pub(super) struct TransactionStream {
     log: TenantLog,
     spill_dir: PathBuf,
     for_messages: bool,
+    /// Set if the writes of a replication topology are left out.
+    journal: Option<LinkJournal>,
     reader: Option<RedoReader>,
     tenant_id: u64,
     /// By the place of the scope, once it has changed.
@@ -101,11 +119,17 @@ pub(super) struct TransactionStream {
 }
 
 impl TransactionStream {
-    pub(super) fn new(log: TenantLog, spill_dir: PathBuf, for_messages: bool) -> Self {
+    pub(super) fn new(
+        log: TenantLog,
+        spill_dir: PathBuf,
+        for_messages: bool,
+        own: Option<&ProjectId>,
+    ) -> Self {
         Self {
             log,
             spill_dir,
             for_messages,
+            journal: own.map(LinkJournal::new),
             reader: None,
             tenant_id: 0,
             decoders: HashMap::new(),
@@ -116,6 +140,14 @@ impl TransactionStream {
     /// Forgets what it knows of the scopes, because they are others now.
     pub(super) fn forget_tables(&mut self) {
         self.decoders.clear();
+    }
+
+    /// As [`LinkJournal::locate`].
+    pub(super) async fn locate_journal(&mut self, conn: &mut Conn) -> Result<(), Failure> {
+        match &mut self.journal {
+            Some(journal) => journal.locate(conn).await,
+            None => Ok(()),
+        }
     }
 
     /// Prepares for the transactions after an SCN.
@@ -162,25 +194,87 @@ impl TransactionStream {
         }
     }
 
-    /// Emits the changes of a transaction, and adds them to the totals.
+    /// Emits the transactions of one SCN, with the id of the first that has changes. Of those that a link wrote, only the notes are
+    /// emitted, before all rows.
     pub(super) async fn emit(
         &mut self,
+        commits: Vec<Transaction>,
+        mut context: CommitContext<'_, '_>,
+    ) -> Result<CommitTotals, TransactionError> {
+        let mut totals = CommitTotals::default();
+        let mut of_applications = Vec::new();
+
+        for transaction in commits {
+            let id = self.id_of(&transaction);
+            let scn = transaction.commit_scn;
+            let mut changes = self.sorted_changes(transaction, &context)?;
+
+            context.record_encoder.identify(id.clone());
+            match self.emit_notes(&mut changes, &mut context).await? {
+                true => totals.count(changes, context.tablets)?,
+                false => of_applications.push((id, scn, changes)),
+            }
+        }
+
+        for (id, scn, changes) in of_applications {
+            context.record_encoder.identify(id);
+            self.emit_rows(changes, scn, &mut context, &mut totals).await?;
+        }
+        Ok(totals)
+    }
+
+    fn sorted_changes(
+        &self,
         transaction: Transaction,
-        context: &mut CommitContext<'_, '_>,
-        totals: &mut CommitTotals,
-    ) -> Result<(), TransactionError> {
-        let is_wanted = |tablet: TabletId| context.tablets.contains_key(&tablet);
-        if let Some(gap) = transaction
-            .gaps
-            .iter()
-            .find(|gap| gap.tablet.is_none_or(is_wanted))
-        {
+        context: &CommitContext<'_, '_>,
+    ) -> Result<Changes, TransactionError> {
+        let rank = |tablet: TabletId| match &self.journal {
+            Some(journal) if journal.has(tablet) => Some(JOURNAL_RANK),
+            _ => context.tablets.contains_key(&tablet).then_some(TABLE_RANK),
+        };
+
+        let mut gaps = transaction.gaps.iter();
+        if let Some(gap) = gaps.find(|gap| gap.tablet.is_none_or(|tablet| rank(tablet).is_some())) {
             return Err(TransactionError::Undecodable(gap.cause.to_string()));
         }
 
-        let scn = transaction.commit_scn;
         let too_large = || TransactionError::Undecodable("it has too many rows to sort them".to_owned());
-        let mut changes = transaction.changes(is_wanted)?.ok_or_else(too_large)?;
+        transaction.changes(rank)?.ok_or_else(too_large)
+    }
+
+    /// Takes the journal's rows from the changes. Returns whether a link of the topology wrote the transaction.
+    async fn emit_notes(
+        &self,
+        changes: &mut Changes,
+        context: &mut CommitContext<'_, '_>,
+    ) -> Result<bool, TransactionError> {
+        let mut is_replicated = false;
+        while let Some(journal) = &self.journal
+            && changes.next_rank() == Some(JOURNAL_RANK)
+            && let Some(change) = changes.next().transpose()?
+        {
+            if !journal.is_entry(&change) {
+                continue;
+            }
+            is_replicated = true;
+
+            // A cycle would not notice that a note is missing.
+            let note = journal.note(context.conn, &change).await;
+            let note = note.map_err(|failure| TransactionError::Aborted(failure.into()))?;
+            if !note.is_empty() {
+                context.record_encoder.note(&note).await?;
+            }
+        }
+        Ok(is_replicated)
+    }
+
+    async fn emit_rows(
+        &mut self,
+        mut changes: Changes,
+        scn: u64,
+        context: &mut CommitContext<'_, '_>,
+        totals: &mut CommitTotals,
+    ) -> Result<(), TransactionError> {
         let count = changes.len();
         let mut unique_order = UniqueOrder::default();
 
@@ -191,28 +285,18 @@ impl TransactionStream {
             self.compare_with_snapshots(&mut decoded, is_whole, scn, context)
                 .await?;
 
-            let mut rows = Vec::with_capacity(decoded.len());
-            for change in decoded {
-                let Some((polled, row_change)) = context.scopes.get(change.scope.place).zip(change.to_diff())
-                else {
-                    continue;
-                };
-                if !self.for_messages && !unique_order.accepts(change.scope.place, &polled.scope, &row_change)
-                {
+            let rows = decoded.into_iter().filter_map(|change| {
+                let place = change.scope.place;
+                Some((place, &context.scopes.get(place)?.scope, change.into_diff()?))
+            });
+            for (place, scope, change) in replaced_rows::join(rows) {
+                if !self.for_messages && !unique_order.accepts(place, scope, &change) {
                     return Err(TransactionError::Undecodable(
                         "its rows exchange unique values".to_owned(),
                     ));
                 }
-                totals.add(change.scope.place, &row_change);
-                rows.push((&polled.scope, row_change));
-            }
-
-            if self.for_messages {
-                rows = replaced_rows::join(rows);
-            }
-            for (scope, change) in &rows {
-                let pushed = context.record_encoder.push(&scope.table, change).await;
-                pushed.map_err(|gone| TransactionError::Aborted(gone.into()))?;
+                totals.add(place, &change);
+                context.record_encoder.push(&scope.table, &change).await?;
             }
         }
         Ok(())
@@ -236,7 +320,7 @@ impl TransactionStream {
             let decoder = match self.decoders.entry(scope.place) {
                 Entry::Occupied(known) => known.into_mut(),
                 Entry::Vacant(unknown) => {
-                    unknown.insert(ImageDecoder::read(context.conn, polled, scn).await?)
+                    unknown.insert(ImageDecoder::read(context.conn, polled, scope, scn).await?)
                 }
             };
             decoded.push(decoder.decode(scope, change)?);
@@ -270,7 +354,7 @@ impl TransactionStream {
                     continue;
                 };
                 let is_sample = Instant::now() >= self.next_sample;
-                if !is_sample && decoder.trusts(image) {
+                if !is_sample && decoder.trusts(image) || decoder.lacks_snapshot(change, image) {
                     continue;
                 }
 
@@ -308,6 +392,20 @@ impl TransactionStream {
 }
 
 impl CommitTotals {
+    /// Counts rows that are not emitted.
+    fn count(&mut self, changes: Changes, tablets: &HashMap<TabletId, TabletScope>) -> Result<(), RedoError> {
+        for change in changes {
+            let row = change?.row;
+            if let Some(scope) = tablets.get(&row.tablet) {
+                let growth = i64::from(row.operation == RowOperation::Insert)
+                    - i64::from(row.operation == RowOperation::Delete);
+                *self.growth.entry(scope.place).or_default() += growth;
+                self.ends_with_write = false;
+            }
+        }
+        Ok(())
+    }
+
     fn add(&mut self, place: usize, change: &DiffChange) {
         *self.growth.entry(place).or_default() += match change {
             DiffChange::Insert(_) => 1,

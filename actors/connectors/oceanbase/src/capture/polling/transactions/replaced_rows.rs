@@ -1,18 +1,21 @@
 //! Joins the delete and the insert that the log has for a REPLACE or ON DUPLICATE KEY UPDATE. No I/O.
 //!
-//! Consumers act on deletes, and that row was never gone. The log does not tell these from two statements, which are joined too.
+//! Consumers act on deletes, and a group restarts its counters, but that row was never gone. The log does not tell these from two statements, which are joined too.
 
 use std::collections::HashMap;
 
 use crate::capture::polling::{batch::DiffChange, own_writes::canonical, statement::DiffScope};
 
+/// A change, with the place of its scope and that scope.
+type ScopeChange<'s> = (usize, &'s DiffScope, DiffChange);
+
 /// Gives a row that is deleted and inserted again as one update, in the place of the insert, unless another table changes between them.
-pub(super) fn join(changes: Vec<(&DiffScope, DiffChange)>) -> Vec<(&DiffScope, DiffChange)> {
-    let mut joined: Vec<Option<(&DiffScope, DiffChange)>> = Vec::with_capacity(changes.len());
+pub(super) fn join<'s>(changes: impl Iterator<Item = ScopeChange<'s>>) -> Vec<ScopeChange<'s>> {
+    let mut joined: Vec<Option<ScopeChange<'s>>> = Vec::new();
     let mut deleted: HashMap<Vec<u8>, usize> = HashMap::new();
     let mut table = None;
 
-    for (scope, mut change) in changes {
+    for (place, scope, mut change) in changes {
         if table.replace(&scope.table.name) != Some(&scope.table.name) {
             deleted.clear();
         }
@@ -25,15 +28,15 @@ pub(super) fn join(changes: Vec<(&DiffScope, DiffChange)>) -> Vec<(&DiffScope, D
             DiffChange::Insert(after) if !deleted.is_empty() => {
                 let delete = deleted
                     .remove(&key(after))
-                    .and_then(|place| joined.get_mut(place)?.take());
-                if let Some((_, DiffChange::Delete(before))) = delete {
+                    .and_then(|number| joined.get_mut(number)?.take());
+                if let Some((.., DiffChange::Delete(before))) = delete {
                     let after = after.clone();
                     change = DiffChange::Update { before, after };
                 }
             }
             _ => {}
         }
-        joined.push(Some((scope, change)));
+        joined.push(Some((place, scope, change)));
     }
     joined.into_iter().flatten().collect()
 }

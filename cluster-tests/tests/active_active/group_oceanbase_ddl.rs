@@ -1,4 +1,4 @@
-//! DDL in replication groups with polled OceanBase sites.
+//! DDL in replication groups with OceanBase sites.
 
 use oms_testbed::{Server, ServerKind};
 
@@ -70,6 +70,7 @@ async fn follow_a_table(bed: &GroupBed) {
 #[tokio::test(flavor = "multi_thread")]
 async fn ddl_from_mariadb_reaches_a_polled_site_long() {
     let bed = Box::pin(GroupBed::of_kinds(&[ServerKind::MariaDb, ServerKind::SeekDb])).await;
+    bed.node.use_polling("west").await.unwrap();
     let shop = [
         "CREATE DATABASE shop CHARACTER SET utf8mb4 COLLATE utf8mb4_general_ci",
         "CREATE TABLE shop.probes (id BIGINT PRIMARY KEY)",
@@ -82,6 +83,19 @@ async fn ddl_from_mariadb_reaches_a_polled_site_long() {
 #[tokio::test(flavor = "multi_thread")]
 async fn two_oceanbase_sites_follow_ddl_under_writes_long() {
     let bed = Box::pin(GroupBed::start(ServerKind::SeekDb, 2)).await;
+    Box::pin(follow_ddl_under_writes(&bed)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn two_polled_sites_follow_ddl_under_writes_long() {
+    let bed = Box::pin(GroupBed::start(ServerKind::SeekDb, 2)).await;
+    for site in ["east", "west"] {
+        bed.node.use_polling(site).await.unwrap();
+    }
+    Box::pin(follow_ddl_under_writes(&bed)).await;
+}
+
+async fn follow_ddl_under_writes(bed: &GroupBed) {
     let (east, west) = (&bed.servers[0], &bed.servers[1]);
     create_shop(east).await;
     bed.shop.apply("east, west", "");
@@ -101,8 +115,8 @@ async fn two_oceanbase_sites_follow_ddl_under_writes_long() {
     let mut history = CommittedWrites::default();
     history.stop(a).await;
     history.stop(b).await;
-    assert_rows(&bed, "SELECT shade FROM shop.stock WHERE id = 0", &["blue"]).await;
+    assert_rows(bed, "SELECT shade FROM shop.stock WHERE id = 0", &["blue"]).await;
     assert_equal(&[east, west]).await;
     history.assert_losses_listed(east, &bed.shop.conflicts()).await;
-    Box::pin(follow_a_table(&bed)).await;
+    Box::pin(follow_a_table(bed)).await;
 }

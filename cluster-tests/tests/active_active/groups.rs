@@ -358,6 +358,9 @@ async fn a_mysql_site_fails_over_long() {
 #[tokio::test(flavor = "multi_thread")]
 async fn two_oceanbase_sites_converge_long() {
     let mut bed = Box::pin(GroupBed::start(ServerKind::SeekDb, 2)).await;
+    for site in ["east", "west"] {
+        bed.node.use_polling(site).await.unwrap();
+    }
     create_shop(&bed.servers[0]).await;
     for (options, rule) in [
         (COUNTERS, "`counters`"),

@@ -182,6 +182,7 @@ async fn a_polled_oceanbase_sends_updates_as_updates_from_a_time_on() {
         .await
         .unwrap();
     bed.register_server("ob", &source).await;
+    bed.node.use_polling("ob").await.unwrap();
     let before = [
         "CREATE DATABASE shop",
         "CREATE TABLE shop.person (id INT PRIMARY KEY, mail VARCHAR(50) UNIQUE)",

@@ -301,6 +301,7 @@ async fn lost_changes_and_ddl_of_a_polled_oceanbase_are_sent_long() {
     ];
     sql(&source, &tables).await;
     bed.register_server("polled", &source).await;
+    bed.node.use_polling("polled").await.unwrap();
     let more = "source: polled, databases: [{name: shop}], incremental: {lost_changes: reconcile}";
     let project = launch(&bed, "reconciled", more, "format: default").await;
     bed.following(&project).await;

@@ -1,6 +1,8 @@
 //! The fixture of the suite's tests: a tenant, a MariaDB and a node.
 
-use oms_proto::v1::{DdlSynchronization, ProjectSpec, StepKind, StepState};
+use oms_proto::v1::{
+    CaptureMethod, DdlSynchronization, ProjectSpec, StepKind, StepState, UpdateDataSourceRequest,
+};
 use oms_testbed::{Client, OmsNode, ProjectClient, Server, ServerKind, ServerOptions, compare_tables};
 use tempfile::TempDir;
 
@@ -62,10 +64,19 @@ impl SuiteBed {
         }
     }
 
-    /// Sets `capture: redo`.
-    pub(super) fn capture_transactions(&self) {
-        self.shell
-            .ok(&format!("datasource update {OCEANBASE} --capture redo"));
+    /// Gives the tenant the capture method of a new data source. Returns whether that is `redo`: a user's tenant may keep its port closed.
+    pub(super) async fn capture_transactions(&self) -> bool {
+        let mut sources = self.node.data_sources().await.unwrap();
+        let request = UpdateDataSourceRequest {
+            name: OCEANBASE.to_owned(),
+            capture: Some(CaptureMethod::Unspecified as i32),
+            ..Default::default()
+        };
+        let updated = sources.update_data_source(request).await.unwrap().into_inner();
+
+        let has_log = updated.connection.unwrap().capture() == CaptureMethod::Redo;
+        assert!(has_log || self.tenant.is_users());
+        has_log
     }
 
     /// A session at the data source of this name.

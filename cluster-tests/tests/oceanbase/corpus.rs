@@ -59,7 +59,7 @@ async fn every_value_is_imported_and_polled_from_oceanbase() {
 async fn every_value_is_decoded_from_the_redo_log() {
     let run = CorpusRun::new(ServerKind::SeekDb, ServerKind::MariaDb);
     let bed = Box::pin(SuiteBed::start("source", &DATABASES)).await;
-    bed.capture_transactions();
+    bed.capture_transactions().await;
     Box::pin(arrives(run, &bed, OCEANBASE, MARIADB)).await;
 
     // Reading by key would hide a value that is decoded wrongly.

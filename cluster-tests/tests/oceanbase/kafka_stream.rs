@@ -2,9 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use oms_proto::v1::{
-    DdlSynchronization, DetectionMethod, KafkaOptions, ScanCause, StepKind, StepState, Steps,
-};
+use oms_proto::v1::{DdlSynchronization, DetectionMethod, KafkaOptions, StepKind, StepState, Steps};
 use oms_testbed::{Client, KafkaCluster, Listener};
 
 use super::bed::{OCEANBASE, SuiteBed};
@@ -147,21 +145,17 @@ async fn a_consumer_gets_every_version_in_its_transaction_through_a_kill() {
         _kafka,
     } = Box::pin(start()).await;
     let project = bed.project();
-    bed.capture_transactions();
+    let has_log = bed.capture_transactions().await;
 
-    // A user's tenant may keep its port closed.
-    let mut method = DetectionMethod::Scanning;
-    let is_settled = async || {
+    let has_transactions = async || {
         source
             .query_drop("UPDATE items SET price = price + 1 WHERE id = 2")
             .await
             .unwrap();
         let health = project.get(&bed.node).await.unwrap().health.unwrap();
-        let detection = health.change_detection.unwrap_or_default();
-        method = detection.method();
-        method == DetectionMethod::Transactions || detection.cause() == ScanCause::LogUnavailable
+        !has_log || health.change_detection.unwrap_or_default().method() == DetectionMethod::Transactions
     };
-    until("a settled method", is_settled).await;
+    until("the new method", has_transactions).await;
 
     write_versions(&mut source, 20).await;
     bed.node.kill().unwrap();
@@ -171,7 +165,7 @@ async fn a_consumer_gets_every_version_in_its_transaction_through_a_kill() {
     project.wait_caught_up(&bed.node).await.unwrap();
 
     assert_eq!(consume(&bootstrap, &topic)["1"], "181");
-    if method == DetectionMethod::Transactions {
+    if has_log {
         let mut messages: Vec<_> = committed(&bootstrap, &topic).into_values().flatten().collect();
         let short_lived = messages.iter().filter(|message| message["prevStruct"]["id"] == 0);
         assert_eq!(short_lived.count(), 60);

@@ -103,6 +103,11 @@ impl Tenant {
         }
     }
 
+    /// Whether the environment has named it.
+    pub(super) fn is_users(&self) -> bool {
+        self.seekdb.is_none()
+    }
+
     /// The name of one of the test's databases or accounts.
     pub(super) fn name(&self, name: &str) -> String {
         format!("{}_{name}", self.prefix)

@@ -658,6 +658,7 @@ async fn oceanbase_streams_its_rows_and_changes_long() {
         .await
         .unwrap();
     bed.node.register("polled", &source).await.unwrap();
+    bed.node.use_polling("polled").await.unwrap();
     bed.register("dst", connection(&cluster, ""), "").await.unwrap();
     let mut client = source.client().await.unwrap();
     client

@@ -30,6 +30,12 @@ const OTHERS: [&str; 8] = [
 /// How long a server may take to forget rows that it need not keep.
 const FORGOTTEN_WITHIN: Duration = Duration::from_secs(300);
 
+async fn polled(source: ServerKind, destination: ServerKind) -> Scenario {
+    let scenario = Scenario::start(source, destination).await.unwrap();
+    scenario.node.use_polling("src").await.unwrap();
+    scenario
+}
+
 /// Tables beside those of the load.
 async fn prepare(scenario: &Scenario) {
     let mut client = scenario.source.client().await.unwrap();
@@ -117,7 +123,7 @@ async fn kept(scenario: &Scenario) -> Duration {
 }
 
 async fn moves_under_load(source: ServerKind, destination: ServerKind) {
-    let mut scenario = Scenario::start(source, destination).await.unwrap();
+    let mut scenario = polled(source, destination).await;
     let options = LoadOptions {
         rate: 30,
         connections: 2,
@@ -217,7 +223,7 @@ const FOLLOWED: &[&[&str]] = &[
 
 /// The project continues after DDL statements, also after those that ran while it was not polling.
 async fn follows_definitions(source: ServerKind, destination: ServerKind) {
-    let mut scenario = Scenario::start(source, destination).await.unwrap();
+    let mut scenario = polled(source, destination).await;
     let options = LoadOptions {
         rate: 20,
         connections: 2,
@@ -298,7 +304,7 @@ async fn make_up_for_it(scenario: &Scenario) {
 
 /// Changes that cannot be told any more are made up for by comparing all rows, once that is asked for.
 async fn goes_on_where_changes_are_lost(destination: ServerKind) {
-    let mut scenario = Scenario::start(ServerKind::SeekDb, destination).await.unwrap();
+    let mut scenario = polled(ServerKind::SeekDb, destination).await;
     let mut client = scenario.source.client().await.unwrap();
     client.query_drop("CREATE DATABASE `load`").await.unwrap();
     prepare(&scenario).await;
@@ -354,9 +360,7 @@ async fn goes_on_where_changes_are_lost_to_oceanbase_long() {
 /// forgets them within a minute when it merges what it has stored.
 #[tokio::test(flavor = "multi_thread")]
 async fn nothing_is_skipped_that_the_source_has_forgotten_long() {
-    let mut scenario = Scenario::start(ServerKind::SeekDb, ServerKind::MariaDb)
-        .await
-        .unwrap();
+    let mut scenario = polled(ServerKind::SeekDb, ServerKind::MariaDb).await;
     let mut client = scenario.source.client().await.unwrap();
     client.query_drop("CREATE DATABASE `load`").await.unwrap();
     prepare(&scenario).await;
@@ -536,9 +540,7 @@ async fn idle_tables_cost_no_statements_of_their_own(scenario: &Scenario) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn tables_are_added_and_removed_but_not_merged_long() {
-    let scenario = Scenario::start(ServerKind::SeekDb, ServerKind::MariaDb)
-        .await
-        .unwrap();
+    let scenario = polled(ServerKind::SeekDb, ServerKind::MariaDb).await;
     let mut root = scenario.source.client().await.unwrap();
     let statements = [
         "CREATE DATABASE shop",

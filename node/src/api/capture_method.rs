@@ -2,12 +2,20 @@
 
 use oms_connector::Credentials;
 use oms_core::Failure;
-use oms_proto::v1::{CaptureMethod, Connection, DataSource};
+use oms_meta::MetaState;
+use oms_proto::{
+    Feature,
+    v1::{CaptureMethod, Connection, DataSource},
+};
 
 use crate::CONNECTORS;
 
 /// Gives a connection that names no way to capture the best one, and refuses one that the server lacks.
-pub(super) async fn choose(connection: &mut Connection, credentials: &Credentials) -> Result<(), Failure> {
+pub(super) async fn choose(
+    connection: &mut Connection,
+    credentials: &Credentials,
+    state: &MetaState,
+) -> Result<(), Failure> {
     let is_named = connection.capture() != CaptureMethod::Unspecified;
     let record = DataSource {
         connection: Some(connection.clone()),
@@ -17,8 +25,12 @@ pub(super) async fn choose(connection: &mut Connection, credentials: &Credential
         .open(record, credentials.clone())?
         .best_capture()
         .await?;
-    if !is_named {
-        connection.set_capture(best);
+    match best {
+        _ if is_named => {}
+        CaptureMethod::Redo if !state.supports(Feature::RedoCapture) => {
+            connection.set_capture(CaptureMethod::Polling)
+        }
+        best => connection.set_capture(best),
     }
     Ok(())
 }

@@ -207,6 +207,8 @@ impl<'s> LifeCycleRun<'s> {
         }
         if plan.has_transactions {
             self.command("datasource update src --capture redo").await?;
+        } else if self.route.is_from_oceanbase() {
+            self.node.use_polling("src").await?;
         }
         let mut databases = vec![NAME];
         if plan.has_any(&[Operation::LockDuringCopy, Operation::SwitchOverAndLeave]) {

@@ -2,7 +2,8 @@
 
 use anyhow::ensure;
 use oms_proto::v1::{
-    Connection, CreateDataSourceRequest, CreateProjectRequest, DataSourceKind, ProjectRequest, ProjectSpec,
+    CaptureMethod, Connection, CreateDataSourceRequest, CreateProjectRequest, DataSourceKind, ProjectRequest,
+    ProjectSpec, UpdateDataSourceRequest,
 };
 use tempfile::TempDir;
 
@@ -25,6 +26,17 @@ impl OmsNode {
     pub async fn register(&self, name: &str, server: &Server) -> anyhow::Result<()> {
         self.register_at(name, server, server.port(), server.password())
             .await
+    }
+
+    /// Makes a data source of OceanBase give net changes, where it would take the redo log's transactions.
+    pub async fn use_polling(&self, name: &str) -> anyhow::Result<()> {
+        let request = UpdateDataSourceRequest {
+            name: name.to_owned(),
+            capture: Some(CaptureMethod::Polling as i32),
+            ..Default::default()
+        };
+        self.data_sources().await?.update_data_source(request).await?;
+        Ok(())
     }
 
     /// As [`Self::register`], with another port and password.

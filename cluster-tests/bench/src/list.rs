@@ -51,7 +51,7 @@ const BENCHES: &[Bench] = list! {
     bench incr_sync "incr-sync", "mariadb seekdb sysbench", 2000000, 5, "Drain a backlog of row changes, beside MariaDB's own replication and beside ready statements";
     bench workloads "workloads", "mariadb mysql84 seekdb", 10, 1, "Drain the backlogs of nine ordinary workloads, beside MariaDB's and MySQL's replication; --rows: seconds of a turn";
     bench group "group", "mariadb", 400000, 5, "Drain a backlog of disjoint writes in a group of two sites, beside a one-way project";
-    bench kafka "kafka", "mariadb kafka debezium sysbench", 400000, 5, "Drain a backlog of row changes into Kafka, beside Debezium and beside librdkafka's performance tool";
+    bench kafka "kafka", "mariadb seekdb kafka debezium sysbench", 400000, 5, "Drain a backlog of row changes into Kafka, beside Debezium and beside librdkafka's performance tool";
     bench latency "latency", "mariadb", 10000, 5, "Time from commit at the source to visible at the destination, at 1,000 transactions a second";
     bench full_import "full-import", "mariadb seekdb seekdb12 mydumper", 5000000, 5, "Move eight tables into an empty server, beside mydumper and dump, and beside ready texts";
     bench verify "verify", "mariadb seekdb percona", 5000000, 5, "Compare all rows of two databases, beside pt-table-checksum and a plain scan of both";

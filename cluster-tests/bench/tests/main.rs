@@ -73,7 +73,7 @@ async fn incr_sync_long() {
 // Without Debezium, which the tests do not install.
 #[tokio::test(flavor = "multi_thread")]
 async fn kafka_long() {
-    runs_cases("kafka", 4_000, &["rdkafka"]).await;
+    runs_cases("kafka", 4_000, &["rdkafka", "from OceanBase"]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -26,12 +26,12 @@ use oms_testbed::{OmsNode, ProjectClient};
 use oms_testbed::{Sysbench, SysbenchLoad};
 
 pub(super) const DATABASE: &str = "drained";
-const TABLES: u32 = 4;
+pub(super) const TABLES: u32 = 4;
 /// Rows in a table; fewer where the backlog is small.
 const TABLE_ROWS: u32 = 50_000;
 /// Row changes in one transaction of `oltp_write_only`.
-const CHANGES: u64 = 4;
-const PARTITIONS: u32 = 3;
+pub(super) const CHANGES: u64 = 4;
+pub(super) const PARTITIONS: u32 = 3;
 const TIMEOUT: Duration = Duration::from_secs(120);
 
 pub(super) struct KafkaFixture {
@@ -59,11 +59,11 @@ pub(super) struct KafkaFixture {
     _folder: TempDir,
 }
 
-fn tables(prefix: &str) -> Vec<String> {
+pub(super) fn tables(prefix: &str) -> Vec<String> {
     (1..=TABLES).map(|n| format!("{prefix}sbtest{n}")).collect()
 }
 
-fn table_rows(rows: u64) -> u32 {
+pub(super) fn table_rows(rows: u64) -> u32 {
     u32::try_from(rows).unwrap_or(TABLE_ROWS).clamp(1_000, TABLE_ROWS)
 }
 

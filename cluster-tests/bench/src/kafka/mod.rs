@@ -1,6 +1,7 @@
 //! Benchmarks publishing a backlog to Kafka topics.
 
 mod bed;
+mod from_oceanbase;
 mod performance_tool;
 mod straight;
 
@@ -59,9 +60,13 @@ pub async fn kafka(
     if options.wants(DEBEZIUM_3) {
         results.extend(Box::pin(contest(options, true, MessageDialect::Debezium3, progress)).await?);
     }
+    if options.wants(from_oceanbase::CASE) {
+        results.extend(Box::pin(from_oceanbase::contest(options, progress)).await?);
+    }
     ensure!(
         !results.is_empty(),
-        "cases are {RATE:?}, {MEMORY:?}, {DEBEZIUM_3:?} and {LIMIT:?}"
+        "cases are {RATE:?}, {MEMORY:?}, {DEBEZIUM_3:?}, {LIMIT:?} and {:?}",
+        from_oceanbase::CASE
     );
     Ok(results)
 }

@@ -217,7 +217,8 @@ async fn every_version_comes_in_its_transaction_and_order() {
     ];
     assert_eq!(changes, expected);
     assert!(commits.iter().all(|commit| commit.id.is_some()));
-    assert!(commits.is_sorted_by(|a, b| a.id != b.id && a.time_us < b.time_us));
+    // SCNs are nanoseconds, so two commits may share a microsecond.
+    assert!(commits.is_sorted_by(|a, b| a.id != b.id && a.position < b.position && a.time_us <= b.time_us));
     assert_eq!(stream.capture.net_change_interval(), None);
 
     // Each commit is a position, with a proof that holds.

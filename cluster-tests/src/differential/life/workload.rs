@@ -45,6 +45,9 @@ pub(super) fn free_columns(table: &Table) -> Vec<&Column> {
     table.columns.iter().filter(is_free).collect()
 }
 
+/// Begins the names of columns that no DDL changes. seekdb refuses to move one whose default is an expression.
+const UNALTERED: &str = "unaltered";
+
 /// Generates statements that the source accepts. Each table keeps the columns `id`, `price` and `cost`.
 pub(super) struct Workload {
     pub(super) route: Route,
@@ -230,6 +233,9 @@ impl Workload {
             (4, true) => format!("{add}; ALTER TABLE {table} ALTER c{number} SET DEFAULT {number}"),
             (4, false) => format!("ALTER COLUMN price SET DEFAULT {number}"),
             (_, true) => format!("{add} NOT NULL DEFAULT (random() * 0)::int"),
+            (_, false) if self.route.is_from_oceanbase() => {
+                format!("ADD COLUMN {UNALTERED}{number} INT NOT NULL DEFAULT (1 - 1)")
+            }
             (_, false) => format!("{add} NOT NULL DEFAULT (1 - 1)"),
         };
         format!("ALTER TABLE /* {number} */ {table} {clause}")
@@ -262,7 +268,8 @@ impl Workload {
             "ENUM('new','paid')",
         ];
         let add = format!("ADD COLUMN c{number} {}{place}", pick(&mut self.random, &types));
-        let free = free_columns(table);
+        let mut free = free_columns(table);
+        free.retain(|column| !column.name.starts_with(UNALTERED));
         let Some(Column { name, ty, .. }) = free.choose(&mut self.random).copied() else {
             return add;
         };

@@ -233,6 +233,10 @@ impl Workload {
             (4, true) => format!("{add}; ALTER TABLE {table} ALTER c{number} SET DEFAULT {number}"),
             (4, false) => format!("ALTER COLUMN price SET DEFAULT {number}"),
             (_, true) => format!("{add} NOT NULL DEFAULT (random() * 0)::int"),
+            // CE 4.2.1 has no expressions as defaults.
+            (_, false) if self.route.is_from_scratch_tenant() => {
+                format!("{add} NOT NULL DEFAULT 1")
+            }
             (_, false) if self.route.is_from_oceanbase() => {
                 format!("ADD COLUMN {UNALTERED}{number} INT NOT NULL DEFAULT (1 - 1)")
             }

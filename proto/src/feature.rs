@@ -164,6 +164,8 @@ pub enum Feature {
     NewTopics,
     /// OceanBase's transactions are read from its redo log.
     RedoCapture,
+    /// Polling names a table that it cannot compare after DDL, and a project to a queue rebuilds it.
+    LostRows,
 }
 
 impl Feature {
@@ -242,7 +244,7 @@ impl Feature {
             | Self::SiteEpochs
             | Self::ConflictAlerts
             | Self::NewTopics => 10,
-            Self::RedoCapture => 11,
+            Self::RedoCapture | Self::LostRows => 11,
         }
     }
 }

@@ -176,6 +176,48 @@ async fn added_columns_stop_no_stream_and_their_values_are_sent_by_a_repair() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_table_that_polling_cannot_compare_is_rebuilt_with_deletes_and_without_a_truncate() {
+    let mut bed = KafkaFixture::shared(&[]).await;
+    let source = Server::start(ServerKind::SeekDb, ServerOptions::source())
+        .await
+        .unwrap();
+    bed.register_server("ob", &source).await;
+    bed.node.use_polling("ob").await.unwrap();
+    let shop = [
+        "CREATE DATABASE shop",
+        "CREATE TABLE shop.note (id INT PRIMARY KEY, body VARCHAR(50))",
+        "INSERT INTO shop.note VALUES (1, 'a'), (2, 'b'), (3, 'c')",
+    ];
+    sql(&source, &shop).await;
+    let following =
+        |more| format!("source: ob, databases: [{{name: shop}}], incremental: {{ddl: follow, {more}}}");
+    let unasked = launch(&bed, "sc-lost", &following("")).await;
+    let asking = launch(&bed, "sc-asks", &following("rebuild: ask")).await;
+
+    // No cycle sees the delete before the table is rewritten.
+    bed.node.kill().unwrap();
+    let changes = [
+        "DELETE FROM shop.note WHERE id = 1",
+        "ALTER TABLE shop.note MODIFY body TEXT",
+    ];
+    sql(&source, &changes).await;
+    bed.node.restart().await.unwrap();
+
+    asking.wait_failed(&bed.node).await.unwrap();
+    assert_eq!(operations(&bed, "sc-asks.note"), "rrr");
+    take_first_action(&bed, &asking, "rebuild").await;
+
+    for project in [unasked, asking] {
+        assert_eq!(stale(&bed, &project).await, []);
+        let topic = format!("{}.note", project.name);
+        crate::ddl::table_states::until("the delete and the rows", async || {
+            operations(&bed, &topic) == "drrrrr"
+        })
+        .await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_polled_oceanbase_sends_updates_as_updates_from_a_time_on() {
     let bed = KafkaFixture::shared(&[]).await;
     let source = Server::start(ServerKind::SeekDb, ServerOptions::source())

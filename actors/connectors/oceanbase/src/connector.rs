@@ -180,7 +180,8 @@ impl MysqlFamilyMember for TenantMember {
         let mut source = OceanBaseSource::new(endpoint, options.tables)
             .with_selection_changes(options.selection_changes)
             .with_redo_log(self.redo_log.clone())
-            .for_messages(options.for_messages);
+            .for_messages(options.for_messages)
+            .naming_lost_rows(options.names_lost_rows);
         if self.has_transactions && options.wants_transactions {
             source = source
                 .with_transactions(options.spill_dir.unwrap_or_else(std::env::temp_dir))

@@ -97,7 +97,7 @@ pub use source::extensions::{
     DecoderStates, LayoutHistory, LogRetention, LogSlot, NamedPositions, RetentionReport, SourceExtensions,
     TimeSearch,
 };
-pub use source::loop_filter::{DDL_MARKER, LoopFilter, UNSEEN_WRITES};
+pub use source::loop_filter::{DDL_MARKER, LOST_ROWS, LoopFilter, UNSEEN_WRITES};
 pub use source::reader_extensions::{ChunkDigester, KeyEstimator, RangeReader};
 pub use source::snapshot_reader::{ChunkRange, KeyAccess, KeyOrder, RowBatch, SnapshotReader, TableRead};
 pub use source::{BackfillValues, Capture, CapturedRecord, DecodeProgress, LogDecoder, Source};

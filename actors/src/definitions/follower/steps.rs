@@ -2,7 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use oms_core::{DdlAnnouncement, DdlExecutor, DdlStatementKind, ErrorCode, Failure, TableName, codes};
+use oms_core::{
+    DdlAnnouncement, DdlExecutor, DdlStatementKind, ErrorCode, Failure, LOST_ROWS, TableName, codes,
+};
 use oms_schema::{DdlSelection as _, DdlSession, DdlStatement, DdlStep};
 
 use super::DdlReplicator;
@@ -54,6 +56,10 @@ impl DdlReplicator {
 
     /// Announces the remaining steps and closes the entry.
     pub(super) async fn announce(&self, mut entry: DdlEntry) -> Result<(), Failure> {
+        if entry.statement.starts_with(LOST_ROWS) {
+            return self.close(entry, EntryState::Done).await;
+        }
+
         let claim = self.history.claim.lock().clone();
         let mut announcement = self.announcement_of(&entry);
 
@@ -81,7 +87,7 @@ impl DdlReplicator {
             number: (entry.number, 0),
             kind: statement.as_ref().map_or(DdlStatementKind::Other, kind),
             statement: String::new(),
-            // Polling empties a table that it cannot compare any more, and logs all its rows again.
+            // Below feature level 11, polling empties a table that it cannot compare any more, and logs all its rows again.
             is_rebuild: entry.position.ends_polling_cycle() && truncates,
             tables,
             position: entry.position.clone(),

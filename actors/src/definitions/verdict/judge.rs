@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use oms_core::{LoggedDdl, TableName, codes};
+use oms_core::{LOST_ROWS, LoggedDdl, TableName, codes};
 use oms_schema::{
     ConversionNote, ConvertedDdl, DdlOutcome, DdlRequest, DdlSelection, DdlStatement, DdlStep, Loss,
     SchemaError, SchemaTracker, StatementContext, convert_ddl,
@@ -59,6 +59,10 @@ impl DdlPlanner {
             && !before.detached.iter().any(|table| table.database == *name)
         {
             return DdlVerdict::new(pass("a database without replicated tables"), concerned);
+        }
+        if ddl.statement.starts_with(LOST_ROWS) && !concerned.is_empty() {
+            let reason = "after DDL, polling cannot tell which rows were deleted".to_owned();
+            return DdlVerdict::new(refuse(codes::src::REDEFINED.as_str(), reason), concerned);
         }
         if !ddl.context.exact && !concerned.is_empty() {
             return DdlVerdict::new(refuse_inexact_text(), concerned);

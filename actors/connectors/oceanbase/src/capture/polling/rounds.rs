@@ -9,8 +9,8 @@ use std::{
 };
 
 use oms_core::{
-    CapturedRecord, CapturedTables, ChangeDetection, ContinuityProof, Failure, Gtid, ProjectId, ScanCause,
-    ScnPosition, ScnProof, ScnStatement, TableName, TableSchema, UNSEEN_WRITES, codes,
+    CapturedRecord, CapturedTables, ChangeDetection, ContinuityProof, Failure, Gtid, LOST_ROWS, ProjectId,
+    ScanCause, ScnPosition, ScnProof, ScnStatement, TableName, TableSchema, UNSEEN_WRITES, codes,
 };
 use oms_mysql::{
     catalog::Catalog,
@@ -66,6 +66,7 @@ pub(super) struct SnapshotPoller<'s> {
     own: Option<&'s ProjectId>,
     /// Changes become messages. No unique key refuses those, and consumers act on deletes.
     for_messages: bool,
+    names_lost_rows: bool,
     shared: Option<SharedCycles>,
     records: &'s RecordSender,
     connections: PollConnections,
@@ -142,6 +143,7 @@ impl<'s> SnapshotPoller<'s> {
             added,
             own,
             for_messages: source.for_messages,
+            names_lost_rows: source.names_lost_rows,
             shared,
             records,
             connections,
@@ -575,7 +577,10 @@ impl<'s> SnapshotPoller<'s> {
             .collect();
         for (name, _) in pasts.iter().filter(|(_, past)| **past == RetainedRows::Lost) {
             tracing::warn!(table = %name, "its earlier rows cannot be compared any more: all of its rows are copied again");
-            added.push(format!("TRUNCATE TABLE {name}"));
+            added.push(match self.names_lost_rows {
+                true => format!("{LOST_ROWS} ALTER TABLE {name} FORCE"),
+                false => format!("TRUNCATE TABLE {name}"),
+            });
         }
         for statement in added {
             at.place += 1;

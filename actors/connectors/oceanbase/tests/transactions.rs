@@ -151,7 +151,10 @@ impl Stream {
                         open.position = Some(position);
                         commits.push(std::mem::take(&mut open));
                     }
+                    // seekdb 1.2 creates this database some seconds after its start.
+                    LogEvent::Ddl(ddl) if ddl.statement.contains("sys_external_tbs") => {}
                     LogEvent::Ddl(ddl) => {
+                        assert!(self.definitions.len() > 1, "unexpected DDL: {}", ddl.statement);
                         self.definitions.remove(0);
                         commits.push(Commit {
                             changes: vec![ddl.statement],
@@ -428,13 +431,13 @@ async fn a_capture_starts_before_the_oldest_snapshot_long() {
     let mut stream = Stream::start(ServerKind::SeekDb12, true, &tables).await;
     let client = &mut stream.client;
     let start = client.query_count("SELECT current_scn()").await.unwrap();
-    let changes = [
-        "INSERT INTO t VALUES (1, 1)",
-        "CREATE DATABASE other",
-        "UPDATE t SET v = 2 WHERE id = 1",
-    ];
+    let changes = ["INSERT INTO t VALUES (1, 1)", "CREATE DATABASE other"];
     client.run_all(&changes).await.unwrap();
-    let before_large = client.query_count("SELECT current_scn()").await.unwrap();
+    let before_update = client.query_count("SELECT current_scn()").await.unwrap();
+    client
+        .query_drop("UPDATE t SET v = 2 WHERE id = 1")
+        .await
+        .unwrap();
     client
         .query_drop("INSERT INTO large VALUES (1, REPEAT('x', 50000))")
         .await
@@ -473,10 +476,10 @@ async fn a_capture_starts_before_the_oldest_snapshot_long() {
         }
     };
     assert_eq!(failure.code(), codes::src::LOG_PURGED, "{failure}");
-    assert_eq!(positions.len(), 3);
-    assert!(positions[2] <= named(before_large).await.unwrap());
+    let last = positions.last().unwrap();
+    assert!(named(before_update).await.unwrap() < *last && *last < named(after_large).await.unwrap());
     assert_eq!(
-        source.check_position(&positions[2]).await.unwrap_err().code(),
+        source.check_position(last).await.unwrap_err().code(),
         codes::src::LOG_PURGED
     );
 

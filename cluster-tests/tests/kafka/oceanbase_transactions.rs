@@ -147,6 +147,11 @@ async fn every_format_has_the_order_ids_and_commit_times() {
     // A spec has the time in whole seconds.
     tokio::time::sleep(Duration::from_millis(1_100)).await;
     let start = now().as_secs();
+    // The server's SCN lags behind the clock, so a commit could still precede that second.
+    let mut client = source.client().await.unwrap();
+    while client.query_count("SELECT CURRENT_SCN()").await.unwrap() <= start * 1_000_000_000 {
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
 
     let raise = "UPDATE shop.item SET version = version + 1 WHERE id = 1";
     sql(&source, &["BEGIN", raise, raise, "COMMIT", raise]).await;
@@ -188,7 +193,13 @@ async fn every_format_has_the_order_ids_and_commit_times() {
             .iter()
             .map(|value| value.to_string().replace('"', ""))
             .collect();
-        assert_eq!(versions, ["1", "2", "3"], "{format}");
+        let health = project.get(&bed.node).await.unwrap().health.unwrap();
+        assert_eq!(
+            versions,
+            ["1", "2", "3"],
+            "{format}: {:?}",
+            health.change_detection
+        );
         assert!(
             at(time)
                 .iter()

@@ -166,6 +166,8 @@ pub enum Feature {
     RedoCapture,
     /// Polling names a table that it cannot compare after DDL, and a project to a queue rebuilds it.
     LostRows,
+    /// A link reports kept orphans for as long as they remain.
+    LastingOrphans,
 }
 
 impl Feature {
@@ -244,7 +246,7 @@ impl Feature {
             | Self::SiteEpochs
             | Self::ConflictAlerts
             | Self::NewTopics => 10,
-            Self::RedoCapture | Self::LostRows => 11,
+            Self::RedoCapture | Self::LostRows | Self::LastingOrphans => 11,
         }
     }
 }

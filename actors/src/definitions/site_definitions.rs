@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use super::{
     ParsedDdl,
     baseline::databases_of,
-    site_details::{AddedColumns, ties},
+    site_details::{AddedColumns, on_update_columns, ties},
 };
 
 /// A site's replicated tables at a position of its log.
@@ -40,6 +40,7 @@ impl SiteDefinitions {
         TableDetails {
             ties: definition.map(ties),
             added: self.added.of(name),
+            on_update: definition.map(on_update_columns).unwrap_or_default(),
         }
     }
 

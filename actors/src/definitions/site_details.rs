@@ -47,6 +47,14 @@ pub(super) fn ties(table: &TableDefinition) -> Vec<Vec<String>> {
     ties
 }
 
+pub(super) fn on_update_columns(table: &TableDefinition) -> Vec<String> {
+    let columns = table
+        .columns
+        .iter()
+        .filter(|column| column.on_update_now.is_some());
+    columns.map(|column| column.name.clone()).collect()
+}
+
 /// The columns of a table that an expression may use.
 fn columns_in(table: &TableDefinition, expression: &str) -> Vec<String> {
     let names = table.columns.iter().map(|column| &column.name);

@@ -423,6 +423,12 @@ impl project_service_server::ProjectService for FakeDaemon {
             next: if r.from < 2 { 2 } else { 0 },
         }))
     }
+    async fn reassign_orphans(
+        &self,
+        _: Request<oms_proto::v1::ReassignOrphansRequest>,
+    ) -> Result<Response<oms_proto::v1::ReassignOrphansResponse>, Status> {
+        Err(Status::unimplemented("not scripted"))
+    }
     async fn restore_conflict(
         &self,
         r: Request<oms_proto::v1::RestoreConflictRequest>,

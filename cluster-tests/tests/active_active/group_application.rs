@@ -11,7 +11,7 @@ use super::{
 };
 use crate::ddl::table_states::until;
 
-const SCHEMA: [&str; 12] = [
+const SCHEMA: [&str; 25] = [
     "CREATE DATABASE shop",
     "USE shop",
     "CREATE TABLE picture (id INT PRIMARY KEY, name INT UNIQUE)",
@@ -25,10 +25,24 @@ const SCHEMA: [&str; 12] = [
     "INSERT INTO customer VALUES (1, 1, 'old', 0, 0, 9), (2, NULL, 'old', 0, 0, 9)",
     "INSERT INTO invoice VALUES (1, 1), (2, 1)",
     "INSERT INTO address (id, main) VALUES (1, 0), (2, 0)",
+    "CREATE TABLE category (id INT PRIMARY KEY, name VARCHAR(9) UNIQUE)",
+    "CREATE TABLE product (id INT PRIMARY KEY, category INT, FOREIGN KEY (category) REFERENCES category (id) ON DELETE CASCADE)",
+    "CREATE TABLE sale (id INT PRIMARY KEY, product INT, FOREIGN KEY (product) REFERENCES product (id) ON DELETE CASCADE)",
+    "CREATE TABLE banner (id INT PRIMARY KEY, product INT, FOREIGN KEY (product) REFERENCES product (id) ON DELETE SET NULL)",
+    "CREATE TABLE label (product INT, name VARCHAR(9), FOREIGN KEY (product) REFERENCES product (id) ON DELETE CASCADE)",
+    "CREATE TABLE refund (id INT PRIMARY KEY, sale INT, FOREIGN KEY (sale) REFERENCES sale (id))",
+    "CREATE TABLE article (id INT PRIMARY KEY, name VARCHAR(9), stock INT, price INT NOT NULL DEFAULT 1, version INT, \
+     changed_at TIMESTAMP(6) NULL ON UPDATE CURRENT_TIMESTAMP(6))",
+    "INSERT INTO category VALUES (1, 'all')",
+    "INSERT INTO product VALUES (1, 1), (2, 1)",
+    "INSERT INTO sale VALUES (1, 1), (2, 2), (3, 2)",
+    "INSERT INTO banner VALUES (1, 2)",
+    "INSERT INTO label VALUES (2, 'red')",
+    "INSERT INTO article (id) VALUES (1)",
 ];
 
 /// East has priority.
-const BY_COLUMN: &str = "conflicts: {winner: priority, granularity: column}";
+const BY_COLUMN: &str = "conflicts: {winner: priority, granularity: column, unreported_columns: [version]}";
 
 async fn write(server: &Server, statements: &[&str]) {
     execute(server, &[&["USE shop"], statements].concat()).await;
@@ -128,6 +142,98 @@ async fn constraints_cost_no_older_row(bed: &GroupBed) {
             Some((table, "1"))
         );
     }
+
+    let unknown = printed(&bed.shop.attempt("group conflicts shop --reassign shop.invoice"));
+    assert!(unknown.contains("no orphans"), "{unknown}");
+    bed.shop.run("group conflicts shop --reassign shop.customer");
+    bed.shop.wait();
+    assert_rows(bed, "SELECT picture FROM shop.customer WHERE id = 1", &["2"]).await;
+}
+
+/// Both sites create a category, and move an old product into it.
+async fn the_losers_children_stay_until_they_are_reassigned(bed: &GroupBed) {
+    let at_east = [
+        "INSERT INTO category VALUES (3, 'summer')",
+        "UPDATE product SET category = 3 WHERE id = 1",
+    ];
+    let at_west = [
+        "INSERT INTO category VALUES (4, 'Summer')",
+        "UPDATE product SET category = 4 WHERE id = 2",
+    ];
+    cross(bed, &at_east, &at_west).await;
+
+    let products = "SELECT category FROM shop.product ORDER BY id";
+    assert_rows(bed, products, &["3", "4"]).await;
+    assert_rows(bed, "SELECT COUNT(*) FROM shop.sale", &["3"]).await;
+    await_alert(bed, "rows of shop.product refer").await;
+
+    bed.shop.run("group conflicts shop --reassign shop.product");
+    bed.shop.wait();
+    assert_rows(bed, products, &["3", "3"]).await;
+    until("the alert has ended", async || {
+        !bed.shop.run("alert list").contains("oms_orphans_kept")
+    })
+    .await;
+}
+
+/// A refund refuses the delete of a cascade's root, and an update beats an ORM's delete.
+async fn deletes_that_lose_are_undone_whole(bed: &GroupBed) {
+    let at_east = [
+        "INSERT INTO refund VALUES (1, 1)",
+        "UPDATE customer SET login = 5 WHERE id = 1",
+    ];
+    let at_west = [
+        "DELETE FROM category WHERE id = 3",
+        "UPDATE customer SET password = 'locked' WHERE id = 1",
+        "BEGIN",
+        "DELETE FROM invoice",
+        "DELETE FROM customer WHERE id = 1",
+        "COMMIT",
+    ];
+    cross(bed, &at_east, &at_west).await;
+
+    assert_rows(bed, "SELECT * FROM shop.sale ORDER BY 1", &["1,1", "2,2", "3,2"]).await;
+    assert_rows(bed, "SELECT product FROM shop.banner", &["2"]).await;
+    assert_rows(
+        bed,
+        "SELECT password, login FROM shop.customer WHERE id = 1",
+        &["locked,5"],
+    )
+    .await;
+    assert_rows(bed, "SELECT COUNT(*) FROM shop.invoice", &["2"]).await;
+
+    // A row without a key cannot return by itself.
+    let mut conflicts = bed.shop.conflicts();
+    conflicts.retain(|conflict| conflict.table == "label");
+    assert_eq!(conflicts.len(), 1, "{conflicts:?}");
+    bed.shop
+        .run(&format!("group conflicts shop --restore {}", conflicts[0].id));
+    bed.shop.wait();
+    assert_rows(bed, "SELECT * FROM shop.label", &["2,red"]).await;
+}
+
+/// Both sites touch `changed_at`, and east drops a column that west still writes.
+async fn only_lost_values_are_recorded(bed: &GroupBed) {
+    let at_east = [
+        "UPDATE article SET name = 'new', version = 1",
+        "ALTER TABLE article DROP price",
+    ];
+    let at_west = [
+        "UPDATE article SET stock = 9, version = 2",
+        "UPDATE article SET price = 57",
+        "INSERT INTO article (id) VALUES (2)",
+    ];
+    cross(bed, &at_east, &at_west).await;
+
+    let mut conflicts = bed.shop.conflicts();
+    conflicts.retain(|conflict| conflict.table == "article");
+    let recorded = conflicts
+        .iter()
+        .map(|conflict| (conflict.cause(), &*conflict.lost[0].value));
+    assert!(
+        recorded.eq([(ConflictCause::DroppedColumn, "57")]),
+        "{conflicts:?}"
+    );
 }
 
 async fn rows_in_transit_get_the_first_defaults(bed: &GroupBed) {
@@ -171,6 +277,9 @@ async fn crossings_are_settled(kind: ServerKind) {
 
     Box::pin(columns_merge_unless_they_are_tied(&bed)).await;
     Box::pin(constraints_cost_no_older_row(&bed)).await;
+    Box::pin(the_losers_children_stay_until_they_are_reassigned(&bed)).await;
+    Box::pin(deletes_that_lose_are_undone_whole(&bed)).await;
+    Box::pin(only_lost_values_are_recorded(&bed)).await;
     Box::pin(rows_in_transit_get_the_first_defaults(&bed)).await;
 }
 

@@ -335,6 +335,14 @@ impl ProjectService for ProjectApi {
         restored.map(Response::new).map_err(status)
     }
 
+    async fn reassign_orphans(
+        &self,
+        request: Request<oms_proto::v1::ReassignOrphansRequest>,
+    ) -> Result<Response<oms_proto::v1::ReassignOrphansResponse>, Status> {
+        let reassigned = self.reassign_to_winners(request.into_inner()).await;
+        reassigned.map(Response::new).map_err(status)
+    }
+
     async fn list_ddl(&self, request: Request<ListDdlRequest>) -> Result<Response<ListDdlResponse>, Status> {
         let listed = self.ddl_statements(request.into_inner()).await;
         listed.map(Response::new).map_err(status)

@@ -205,6 +205,14 @@ pub fn level_of(body: &MetaCommand) -> u32 {
         }
         Body::ReportComponent(r)
             if r.facts
+                .iter()
+                .flat_map(|f| &f.orphans)
+                .any(|orphans| orphans.first_conflict != 0) =>
+        {
+            Feature::LastingOrphans.level()
+        }
+        Body::ReportComponent(r)
+            if r.facts
                 .as_ref()
                 .is_some_and(|f| f.discarded_writes.is_some() || f.orphans.is_some()) =>
         {

@@ -14,7 +14,7 @@ use crate::{
     history::{Arrival, Durability},
     link::{CaptureStart, Link, LinkRole, Membership, Versioning},
     note::RelayBatch,
-    resolver::Resolver,
+    resolver::{BATCH_ROWS, Resolver},
     state::{LinkState, SiteState},
     transaction::{Change, Stamp, Transaction, WriteKind},
     vector::{Dot, VersionVector, checksum},
@@ -373,6 +373,21 @@ impl VersionedApplier {
         }
         self.publish(&[Transaction::new(stamp, changes)]).await
     }
+
+    /// Asks the other sites for the children of the rows that have come back without them.
+    async fn publish_revivals(&mut self) -> Result<(), Failure> {
+        for revived in std::mem::take(&mut self.resolver.revived).chunks(BATCH_ROWS) {
+            let stamp = self
+                .site
+                .stamp(self.versioning.history.site, WriteKind::Correction);
+            let request = Transaction {
+                revived: revived.to_vec(),
+                ..Transaction::new(stamp, Vec::new())
+            };
+            self.publish(&[request]).await?;
+        }
+        Ok(())
+    }
 }
 
 #[async_trait]
@@ -419,6 +434,8 @@ impl Applier for VersionedApplier {
         while let Some(corrections) = self.resolver.next_corrections().await? {
             self.publish_own(WriteKind::Correction, corrections).await?;
         }
+        self.publish_revivals().await?;
+
         if self.membership.role == LinkRole::Donor {
             self.site.vector.add_all(&self.own.seen);
         }

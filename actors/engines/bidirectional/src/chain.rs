@@ -2,12 +2,14 @@
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
-use oms_core::{ConflictRule, Row};
+use bytes::Bytes;
+use oms_core::{ChangeKind, ConflictRule, Failure, Row, Value};
 use prost::Message;
 
 use crate::{
     column_sets::ColumnSet,
-    table::SiteTable,
+    note::{decode_row, encode_row},
+    table::{SiteTable, build_row},
     transaction::{RowWrite, Stamp, WriteKind},
     vector::{Dot, SiteId, VersionVector},
 };
@@ -144,6 +146,14 @@ pub(crate) struct RowVersions {
     pub(crate) has_reset: bool,
     #[prost(bool, tag = 5)]
     pub(crate) is_inserted_here: bool,
+    /// An application has deleted the row, even if that has lost, and none has inserted it since.
+    #[prost(bool, tag = 6)]
+    pub(crate) is_deleted: bool,
+    /// The values of the sets whose last writes are updates, with which a deleted row returns; and their [`SiteTable::layout_id`].
+    #[prost(bytes = "bytes", optional, tag = 7)]
+    values: Option<Bytes>,
+    #[prost(fixed64, tag = 8)]
+    layout: u64,
 }
 
 /// The chains in which a write loses.
@@ -223,19 +233,24 @@ impl RowVersions {
         version: &Version,
         write: &RowWrite<'_>,
         known: &Defeat,
-    ) -> Defeat {
+    ) -> Result<Defeat, Failure> {
         self.has_reset |= !version.has_row || !version.is_application();
+        if version.is_application() && write.kind() != ChangeKind::Update {
+            self.is_deleted = write.kind() == ChangeKind::Delete;
+        }
+
         let mut defeat = Defeat {
             is_in_row: known.is_in_row || !self.row.add(ranking, stamp, version),
             columns: None,
         };
         if !ranking.table.is_by_column || write.after.is_none() {
-            return defeat;
+            return Ok(defeat);
         }
 
         let is_update = write.before.is_some() && version.is_application();
         let mut others = self.other_sets.clone();
         let wins_others = !is_update && others.add(ranking, stamp, version);
+        let mut won = Vec::new();
         let mut lost = Vec::new();
         for set in ranking.table.sets_written_by(stamp, write) {
             let has_own_chain = is_update || known.is_in(set) || self.sets.contains_key(&set.id);
@@ -246,13 +261,42 @@ impl RowVersions {
                 }
                 false => wins_others,
             };
-            if !wins {
-                lost.extend(&set.columns);
-            }
+            if wins { &mut won } else { &mut lost }.extend(&set.columns);
         }
 
         self.other_sets = others;
+        self.set_values(ranking.table, &won, write.after.filter(|_| is_update))?;
         defeat.columns = Some(lost);
-        defeat
+        Ok(defeat)
+    }
+
+    /// The values of the sets whose last writes are updates. Others are absent, and after DDL all are.
+    pub(crate) fn updated_values(&self, table: &SiteTable) -> Result<Option<Row>, Failure> {
+        decode_row(self.values.clone().filter(|_| self.layout == table.layout_id))
+    }
+
+    /// Takes these columns from an update, or forgets them. Keeping inserts would copy every new row.
+    fn set_values(
+        &mut self,
+        table: &SiteTable,
+        columns: &[usize],
+        update: Option<&Row>,
+    ) -> Result<(), Failure> {
+        let earlier = self.updated_values(table)?;
+        if earlier.is_none() && update.is_none() {
+            return Ok(());
+        }
+
+        let values = build_row(table.schema.columns.len(), |at| {
+            let row = if columns.contains(&at) {
+                update
+            } else {
+                earlier.as_ref()
+            };
+            row.map_or(Value::Absent, |row| row.get(at))
+        })?;
+        self.values = encode_row(Some(&values));
+        self.layout = table.layout_id;
+        Ok(())
     }
 }

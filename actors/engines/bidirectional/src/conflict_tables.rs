@@ -10,5 +10,5 @@ pub struct ConflictTables {
     /// A write was discarded.
     pub discarded: BTreeSet<TableName>,
     /// A row was kept without its parent.
-    pub orphaned: BTreeSet<TableName>,
+    pub has_orphans: bool,
 }

@@ -37,6 +37,8 @@ pub struct TableDetails {
     pub ties: Option<Vec<Vec<String>>>,
     /// In the order of their statements.
     pub added: Vec<AddedColumn>,
+    /// The columns with ON UPDATE CURRENT_TIMESTAMP.
+    pub on_update: Vec<String>,
 }
 
 /// The details of a site's tables at a position of its log.

@@ -13,7 +13,7 @@ use crate::{
     spill::{SpillDirectory, SpillMap},
     table::{RowId, SiteTable, is_equal_at, project},
     transaction::{Change, RowWrite, Stamp},
-    vector::{Dot, SiteId, VersionVector, checksum},
+    vector::{Dot, SiteId, VersionVector},
 };
 
 /// A write's effect on counters, unique values, or a row without a key. It counts even if the write has lost.
@@ -39,7 +39,7 @@ impl WriteEffect {
         increments: &Counts,
         images: Option<[Option<Row>; 2]>,
     ) -> Self {
-        let layout = images.as_ref().map_or(0, |_| layout_of(table));
+        let layout = images.as_ref().map_or(0, |_| table.layout_id);
         let [before, after] = images.unwrap_or_default().map(|row| encode_row(row.as_ref()));
         Self {
             version,
@@ -134,10 +134,6 @@ pub(crate) struct History {
     pub(crate) races: Races,
 }
 
-fn layout_of(table: &SiteTable) -> u64 {
-    checksum([&table.layout[..]]) as u64
-}
-
 impl History {
     pub(crate) fn new(site: SiteId, priority: Vec<SiteId>, dir: SpillDirectory) -> Self {
         Self {
@@ -216,15 +212,15 @@ impl History {
         let is_inserted_here = write.before.is_none() && stamp.site == self.site;
         let with_write = |mut versions: RowVersions| {
             versions.is_inserted_here |= is_inserted_here;
-            let defeat = versions.add(ranking, stamp, &version, write, write.defeat);
-            (versions, defeat)
+            let defeat = versions.add(ranking, stamp, &version, write, write.defeat)?;
+            Ok::<_, Failure>((versions, defeat))
         };
-        let (versions, defeat) = with_write(earlier.clone());
+        let (versions, defeat) = with_write(earlier.clone())?;
 
         // The server frees a deadlock victim's locks at once, so others may write its rows before the link has rolled back.
         let committed = match (durability, self.undo.records.first(write.id)?) {
             (Durability::Open, None) => Some(earlier.clone()),
-            (Durability::Committed, Some(committed)) => Some(with_write(committed).0),
+            (Durability::Committed, Some(committed)) => Some(with_write(committed)?.0),
             _ => None,
         };
         if let Some(committed) = committed {
@@ -353,7 +349,7 @@ impl History {
         row: RowId,
         is_wanted: impl Fn(&PastChange) -> bool,
     ) -> Result<Option<PastChange>, Failure> {
-        let (layout, mut found) = (layout_of(table), None::<PastChange>);
+        let (layout, mut found) = (table.layout_id, None::<PastChange>);
         for effect in self.records.others::<WriteEffect>(row) {
             let effect = effect?;
             if effect.layout != layout || self.stable.contains(effect.version.dot) {

@@ -12,6 +12,7 @@ mod conflict_tables;
 mod convert;
 mod counters;
 mod details;
+mod dropped_columns;
 mod feed;
 mod history;
 mod history_reader;

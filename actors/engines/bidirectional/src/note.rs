@@ -10,7 +10,7 @@ use crate::{
     chain::Defeat,
     damaged,
     state::SiteState,
-    tables::SiteTables,
+    tables::{ChangeConverter, SiteTables},
     transaction::{Change, KeyChecks, Stamp, Transaction, WriteKind},
     vector::{Dot, VersionVector},
 };
@@ -110,6 +110,9 @@ struct LoggedTransaction {
     since: Option<Dot>,
     #[prost(message, repeated, tag = 8)]
     changes: Vec<LoggedChange>,
+    /// [`Transaction::revived`]; ignored up to feature level 10.
+    #[prost(message, repeated, tag = 9)]
+    revived: Vec<LoggedChange>,
 }
 
 #[derive(Message)]
@@ -149,7 +152,8 @@ pub(crate) fn decode_row(bytes: Option<Bytes>) -> Result<Option<Row>, Failure> {
 }
 
 impl BatchBody {
-    fn push(&mut self, tables: &SiteTables, Transaction { stamp, changes, .. }: &Transaction) {
+    fn push(&mut self, tables: &SiteTables, transaction: &Transaction) {
+        let stamp = &transaction.stamp;
         if let Some(seen) = stamp
             .seen
             .as_deref()
@@ -157,7 +161,7 @@ impl BatchBody {
         {
             self.vectors.push(seen.clone());
         }
-        let logged = |change: &Change| {
+        let mut logged = |change: &Change| {
             let table = &tables[change.table];
             self.tables.entry(change.table).or_insert_with(|| LoggedTable {
                 database: table.schema.name.database.clone(),
@@ -190,7 +194,8 @@ impl BatchBody {
             seen: stamp.seen.as_ref().map(|_| self.vectors.len() as u32 - 1),
             previous: stamp.previous,
             since: stamp.since,
-            changes: changes.iter().map(logged).collect(),
+            changes: transaction.changes.iter().map(&mut logged).collect(),
+            revived: transaction.revived.iter().map(logged).collect(),
         });
     }
 }
@@ -256,30 +261,39 @@ impl RelayBatch {
                 since: logged.since,
                 is_reused: false,
             };
-            let mut changes = Vec::new();
-            for change in logged.changes {
-                if let Some(Some((table, converter))) = converters.get(&change.table) {
-                    let columns = change
-                        .lost_columns
-                        .as_ref()
-                        .map(|lost| converter.convert_columns(&lost.indexes));
-                    let defeat = |is_in_row: bool| Defeat {
-                        is_in_row,
-                        columns: columns.clone(),
-                    };
-                    changes.push(Change {
-                        table: *table,
-                        checks: change.checks(),
-                        before: converter.convert(decode_row(change.before)?.as_ref())?,
-                        after: converter.convert(decode_row(change.after)?.as_ref())?,
-                        cause: change.cause.and_then(|at| CAUSES.get(at as usize).copied()),
-                        defeats: [change.has_first_lost, change.has_second_lost].map(defeat),
-                        is_replayed: false,
-                    });
-                }
-            }
-            transactions.push(Transaction::new(stamp, changes));
+            let convert = |changes: Vec<LoggedChange>| -> Result<Vec<Change>, Failure> {
+                let known = changes.into_iter().filter_map(|change| {
+                    let converter = converters.get(&change.table)?.as_ref()?;
+                    Some(change.convert(converter))
+                });
+                known.collect()
+            };
+            transactions.push(Transaction {
+                revived: convert(logged.revived)?,
+                ..Transaction::new(stamp, convert(logged.changes)?)
+            });
         }
         Ok(transactions)
+    }
+}
+
+impl LoggedChange {
+    fn convert(self, converter: &ChangeConverter) -> Result<Change, Failure> {
+        let lost = self.lost_columns.as_ref();
+        let columns = lost.map(|lost| converter.rows.convert_columns(&lost.indexes));
+        let defeat = |is_in_row: bool| Defeat {
+            is_in_row,
+            columns: columns.clone(),
+        };
+
+        Ok(Change {
+            checks: self.checks(),
+            cause: self.cause.and_then(|at| CAUSES.get(at as usize).copied()),
+            defeats: [self.has_first_lost, self.has_second_lost].map(defeat),
+            ..converter.convert(
+                decode_row(self.before)?.as_ref(),
+                decode_row(self.after)?.as_ref(),
+            )?
+        })
     }
 }

@@ -127,6 +127,7 @@ impl SiteSession {
                     kept: None,
                     cause,
                     losing_site: None,
+                    detail: None,
                 }])
                 .await?;
         }

@@ -111,14 +111,23 @@ impl SpillMap {
         &self,
         row: RowId,
     ) -> impl Iterator<Item = Result<T, Failure>> {
-        let (first, last) = ((row, 1), (row, u64::MAX));
+        self.others_below(row, u64::MAX)
+    }
+
+    /// As [`SpillMap::others`], with the numbers below `end`, which is at least 1.
+    pub(crate) fn others_below<T: Message + Default>(
+        &self,
+        row: RowId,
+        end: u64,
+    ) -> impl Iterator<Item = Result<T, Failure>> {
+        let (first, end) = ((row, 1), (row, end));
         let on_disk = self
             .disk
             .iter()
-            .flat_map(move |(disk, _)| disk.range(disk_key(first)..=disk_key(last)).rev());
+            .flat_map(move |(disk, _)| disk.range(disk_key(first)..disk_key(end)).rev());
         let in_memory = self
             .memory
-            .range(first..=last)
+            .range(first..end)
             .rev()
             .map(|(_, value)| content(value));
         in_memory.chain(on_disk.map(|entry| content(&entry.map_err(disk_failure)?.1)))

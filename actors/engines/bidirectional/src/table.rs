@@ -9,7 +9,7 @@ use oms_core::{
 };
 
 use crate::{
-    column_sets::{ColumnSet, column_sets, ties},
+    column_sets::{ColumnSet, column_sets, indexes, ties},
     damaged,
     details::{InitialValue, TableDetails},
     precedence,
@@ -25,6 +25,8 @@ pub struct SiteTable {
     pub(crate) schema: Arc<TableSchema>,
     /// The names and types of its columns, as JSON.
     pub(crate) layout: Bytes,
+    /// The checksum of `layout`.
+    pub(crate) layout_id: u64,
     identity: String,
     pub(crate) key: Option<Vec<usize>>,
     /// The columns that links write.
@@ -36,6 +38,8 @@ pub struct SiteTable {
     pub(crate) rule: Option<ConflictRule>,
     /// The column that `newest` compares.
     pub(crate) deciding: Option<usize>,
+    /// The columns whose discarded values are no loss: those with ON UPDATE, and those that the rule names.
+    pub(crate) unreported: Vec<usize>,
     /// Whether each of its `sets` is decided by itself.
     pub(crate) is_by_column: bool,
     /// The columns that the rule ties together.
@@ -120,8 +124,15 @@ impl SiteTable {
             .iter()
             .map(|column| (&column.name, &column.ty))
             .collect();
+        let layout = serde_json::to_vec(&layout).unwrap_or_default();
         let mut table = Self {
-            layout: serde_json::to_vec(&layout).unwrap_or_default().into(),
+            layout_id: checksum([&layout[..]]) as u64,
+            layout: layout.into(),
+            unreported: resolution
+                .iter()
+                .flat_map(|r| &r.unreported_columns)
+                .filter_map(column)
+                .collect(),
             counters: resolution
                 .iter()
                 .flat_map(|r| &r.counters)
@@ -158,6 +169,7 @@ impl SiteTable {
         let mut ties = ties(&self.schema, details.ties.as_deref());
         ties.extend_from_slice(&self.named_ties);
         self.sets = column_sets(&self.schema, &ties, &excluded);
+        self.unreported.extend(indexes(&self.schema, &details.on_update));
 
         for added in details.added.iter().filter(|_| self.is_redefinable) {
             let Some(column) = self.schema.column_index(&added.name) else {

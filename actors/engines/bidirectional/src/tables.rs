@@ -3,16 +3,18 @@
 use std::{collections::HashMap, ops::Index, sync::Arc};
 
 use oms_core::{
-    ApplyMode, CascadeAction, ColumnType, ConflictRules, Failure, RowOp, TableName, TablePair, TableSchema,
-    codes,
+    ApplyMode, CascadeAction, ColumnType, ConflictRules, Failure, Row, RowOp, TableName, TablePair,
+    TableSchema, Value, codes,
 };
 
 use crate::{
     convert::RowConverter,
     damaged,
     details::SiteDetails,
+    dropped_columns::DroppedColumns,
     table::SiteTable,
     transaction::{Change, KeyChecks},
+    vector::checksum,
 };
 
 /// A foreign key between two replicated tables.
@@ -25,15 +27,86 @@ pub(crate) struct ForeignKey {
     pub(crate) on_update: Option<CascadeAction>,
 }
 
+impl ForeignKey {
+    /// Whether a child refers to a parent.
+    pub(crate) fn is_set(&self, child: &Row) -> bool {
+        let mut values = self.columns.iter().map(|at| child.get(*at));
+        values.all(|value| !value.is_null() && !value.is_absent())
+    }
+
+    /// The checksum of this key and of the values by which a child refers to its parent.
+    pub(crate) fn reference_of(&self, child: &Row) -> u128 {
+        self.reference(child, &self.columns)
+    }
+
+    /// The [`ForeignKey::reference_of`] a parent's children.
+    pub(crate) fn reference_to(&self, parent: &Row) -> u128 {
+        self.reference(parent, &self.referenced)
+    }
+
+    /// Most collations ignore case and trailing spaces.
+    fn reference(&self, row: &Row, columns: &[usize]) -> u128 {
+        let key = [self.parent as usize, self.child as usize]
+            .into_iter()
+            .chain(self.columns.iter().copied());
+        let key: Vec<u8> = key.flat_map(usize::to_le_bytes).collect();
+
+        let folded = |at: &usize| match row.get(*at) {
+            Value::Text(text) => text.trim_ascii_end().to_ascii_lowercase(),
+            _ => row.cell(*at).to_vec(),
+        };
+        let values: Vec<Vec<u8>> = columns.iter().map(folded).collect();
+        checksum([&key].into_iter().chain(&values).map(Vec::as_slice))
+    }
+}
+
+/// Converts the changes of one layout of a table to the site's columns.
+pub(crate) struct ChangeConverter {
+    table: u32,
+    pub(crate) rows: RowConverter,
+    dropped: Option<DroppedColumns>,
+}
+
+impl ChangeConverter {
+    fn new<'t>(
+        table: u32,
+        pair: &TablePair,
+        layout: impl ExactSizeIterator<Item = (&'t str, &'t ColumnType)> + Clone,
+    ) -> Self {
+        let columns = layout.clone().map(|(name, ty)| (ty, destination_of(pair, name)));
+        Self {
+            table,
+            rows: RowConverter::new(columns, &pair.destination),
+            dropped: DroppedColumns::of(pair, layout),
+        }
+    }
+
+    pub(crate) fn convert(&self, before: Option<&Row>, after: Option<&Row>) -> Result<Change, Failure> {
+        let dropped = self
+            .dropped
+            .as_ref()
+            .map(|columns| columns.written(before, after));
+        Ok(Change {
+            table: self.table,
+            before: self.rows.convert(before)?,
+            after: self.rows.convert(after)?,
+            dropped: dropped.transpose()?.flatten().map(Box::new),
+            ..Change::default()
+        })
+    }
+}
+
 /// The destination's side of a link's table pairs, under the same numbers.
 pub struct SiteTables {
     pairs: Vec<TablePair>,
     tables: Vec<SiteTable>,
-    converters: Vec<RowConverter>,
+    converters: Vec<ChangeConverter>,
     /// By the source's name in lower case.
     numbers: HashMap<String, Vec<u32>>,
     /// By parent.
     foreign_keys: Vec<Vec<ForeignKey>>,
+    /// By child: the parent, and the index among its `foreign_keys`.
+    parent_keys: Vec<Vec<(usize, usize)>>,
 }
 
 impl Index<u32> for SiteTables {
@@ -111,19 +184,19 @@ impl SiteTables {
             };
             SiteTable::new(pair, identity, rules.map(|rules| rules.of(&pair.source.name)))
         };
-        let converter = |pair: &TablePair| {
-            RowConverter::new(
-                pair.source
-                    .columns
-                    .iter()
-                    .map(|c| (&c.ty, destination_of(pair, &c.name))),
-                &pair.destination,
-            )
+        let converter = |(number, pair): (u32, &TablePair)| {
+            let layout = pair
+                .source
+                .columns
+                .iter()
+                .map(|column| (column.name.as_str(), &column.ty));
+            ChangeConverter::new(number, pair, layout)
         };
         Self {
             tables: pairs.iter().map(table).collect(),
-            converters: pairs.iter().map(converter).collect(),
+            converters: (0..).zip(&pairs).map(converter).collect(),
             foreign_keys: pairs.iter().map(|_| Vec::new()).collect(),
+            parent_keys: vec![Vec::new(); pairs.len()],
             numbers,
             pairs,
         }
@@ -162,6 +235,7 @@ impl SiteTables {
                         .iter()
                         .any(|other| other.child == child && other.columns == columns)
                 {
+                    self.parent_keys[child as usize].push((parent, known.len()));
                     known.push(ForeignKey {
                         parent: parent as u32,
                         child,
@@ -213,10 +287,8 @@ impl SiteTables {
     }
 
     pub(crate) fn parents(&self, child: u32) -> impl Iterator<Item = &ForeignKey> {
-        self.foreign_keys
-            .iter()
-            .flatten()
-            .filter(move |key| key.child == child)
+        let places = self.parent_keys[child as usize].iter();
+        places.map(|(parent, at)| &self.foreign_keys[*parent][*at])
     }
 
     /// The columns of a table's foreign keys that have actions.
@@ -225,6 +297,17 @@ impl SiteTables {
             .parents(child)
             .filter(|key| key.on_delete.or(key.on_update).is_some());
         keys.flat_map(|key| key.columns.clone()).collect()
+    }
+
+    /// Whether an update takes its row away from a parent whose delete cascades.
+    pub(crate) fn changes_parent(&self, change: &Change) -> bool {
+        let (Some(before), Some(after)) = (&change.before, &change.after) else {
+            return false;
+        };
+        let mut keys = self
+            .parents(change.table)
+            .filter(|key| key.on_delete == Some(CascadeAction::Cascade));
+        keys.any(|key| key.reference_of(before) != key.reference_of(after))
     }
 
     /// Converts a change that has the source's columns.
@@ -249,21 +332,18 @@ impl SiteTables {
             ));
         }
         Ok(Change {
-            table: op.table,
-            before: converter.convert(op.before.as_ref())?,
-            after: converter.convert(op.after.as_ref())?,
             checks,
             is_replayed: op.mode != ApplyMode::Strict,
-            ..Change::default()
+            ..converter.convert(op.before.as_ref(), op.after.as_ref())?
         })
     }
 
-    /// The table and the converter for rows that a link has delivered at the source.
+    /// The converter for rows that a link has delivered at the source.
     pub(crate) fn relay_converter(
         &self,
         name: &TableName,
         layout: &[u8],
-    ) -> Result<Option<(u32, RowConverter)>, Failure> {
+    ) -> Result<Option<ChangeConverter>, Failure> {
         let alike = self.numbers.get(&folded(name)).into_iter().flatten();
         let Some(&number) = alike.max_by_key(|number| self.pairs[**number as usize].source.name == *name)
         else {
@@ -271,8 +351,8 @@ impl SiteTables {
         };
         let pair = &self.pairs[number as usize];
         let columns: Vec<(String, ColumnType)> = serde_json::from_slice(layout).map_err(damaged)?;
-        let from = columns.iter().map(|(name, ty)| (ty, destination_of(pair, name)));
-        Ok(Some((number, RowConverter::new(from, &pair.destination))))
+        let layout = columns.iter().map(|(name, ty)| (name.as_str(), ty));
+        Ok(Some(ChangeConverter::new(number, pair, layout)))
     }
 
     /// The number of the table that has this name at the site.

@@ -6,6 +6,7 @@ use oms_core::{ChangeKind, ConflictCause, Row};
 
 use crate::{
     chain::Defeat,
+    dropped_columns::DroppedValues,
     table::{RowId, SiteTable},
     tables::SiteTables,
     vector::{Dot, SiteId, VersionVector},
@@ -44,6 +45,17 @@ impl Stamp {
         dot.origin == self.dot.origin || self.seen.as_ref().is_none_or(|seen| seen.contains(dot))
     }
 
+    /// Names the transaction among those that remove rows. A link splits the corrections of one cascade into several.
+    pub(crate) fn removal(&self) -> Dot {
+        match self.kind {
+            WriteKind::Application => self.dot,
+            _ => Dot {
+                origin: self.dot.origin,
+                ..Dot::default()
+            },
+        }
+    }
+
     pub(crate) fn has_seen_all(&self, vector: &VersionVector) -> bool {
         vector.dots.iter().all(|dot| self.has_seen(*dot))
     }
@@ -54,6 +66,8 @@ impl Stamp {
 pub(crate) struct Transaction {
     pub(crate) stamp: Arc<Stamp>,
     pub(crate) changes: Vec<Change>,
+    /// Rows that have come back at its site without the children that a cascade took. The before images have the referenced values.
+    pub(crate) revived: Vec<Change>,
     /// The transaction is a polling cycle of which the site has a part already.
     pub(crate) overlaps: bool,
 }
@@ -63,6 +77,7 @@ impl Transaction {
         Self {
             stamp: stamp.into(),
             changes,
+            revived: Vec::new(),
             overlaps: false,
         }
     }
@@ -113,6 +128,8 @@ pub(crate) struct Change {
     pub(crate) defeats: [Defeat; 2],
     /// The change is applied in safe mode.
     pub(crate) is_replayed: bool,
+    /// The values that the images lack, because the site has dropped their columns.
+    pub(crate) dropped: Option<Box<DroppedValues>>,
 }
 
 /// The part of a change that concerns one key.

@@ -2,13 +2,18 @@
 
 use std::collections::BTreeSet;
 
-use oms_core::{ConflictRule, TableResolution};
+use oms_bidirectional::SiteState;
+use oms_core::{ConflictCause, ConflictRule, LostRow, TableResolution};
+use prost::Message as _;
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 
 use crate::model::{
     Algorithm, BatchEnd, Group,
-    database::{COUNTS, FIRST_DEFAULT, INVOICES, ITEMS, NOTES, POSTS, REPLIES, Site, USERS, values},
+    database::{
+        COUNTS, FIRST_DEFAULT, INVOICES, ITEMS, LIKES, NOTES, POSTS, REPLIES, Site, USERS, schemas, values,
+    },
     oracle::{KEYS, Oracle, Violation},
+    warrants::Warrants,
 };
 
 const STEPS: i64 = 120;
@@ -179,8 +184,8 @@ async fn constrained_tables_converge(algorithm: Algorithm) {
         history.group.settle().await;
         let rows = history.group.sites[0].lock().rows.clone();
         let is_equal = history.group.sites.iter().all(|site| site.lock().rows == rows);
-        let has_parents = rows.of(POSTS).all(|post| rows.0.contains_key(&(USERS, post[1])));
-        if !is_equal || !has_parents || rows.0.get(&(COUNTS, 0)).map_or(0, |row| row[1]) != sum {
+        let orphans = check_orphans(&history.group);
+        if !is_equal || orphans.is_err() || rows.0.get(&(COUNTS, 0)).map_or(0, |row| row[1]) != sum {
             let all: Vec<_> = history
                 .group
                 .sites
@@ -188,7 +193,7 @@ async fn constrained_tables_converge(algorithm: Algorithm) {
                 .map(|site| site.lock().rows.clone())
                 .collect();
             failed.push(format!(
-                "seed {seed}, {is_by_column}: equal {is_equal}, parents {has_parents}, sum {sum}: {all:?}"
+                "seed {seed}, {is_by_column}: equal {is_equal}, {orphans:?}, sum {sum}: {all:?}"
             ));
         }
     }
@@ -205,73 +210,144 @@ async fn they_converge_with_delayed_logs() {
     constrained_tables_converge(Algorithm::DelayedVersions).await;
 }
 
-/// Describes what breaks the fifth guarantee in a history of deletes, references and unique values.
-async fn lost_older_rows(seed: u64, is_by_column: bool, algorithm: Algorithm) -> Option<String> {
+/// Describes an orphan that is not recorded, or that neither a unique value nor a foreign key without an action explains.
+fn check_orphans(group: &Group) -> Result<(), String> {
+    let sites = group.sites.iter().chain(&group.removed);
+    let conflicts: Vec<_> = sites.flat_map(|site| site.lock().conflicts.clone()).collect();
+    let key_of = |conflict: &LostRow| (conflict.table, values(&conflict.key)[0]);
+    let kept: BTreeSet<(u32, i64)> = conflicts
+        .iter()
+        .filter(|lost| lost.is_kept_orphan())
+        .map(key_of)
+        .collect();
+    let has_evicted = |user| {
+        conflicts
+            .iter()
+            .any(|lost| lost.cause == ConflictCause::UniqueKey && key_of(lost) == (USERS, user))
+    };
+
+    let rows = group.sites[0].lock().rows.clone();
+    for orphan in rows.orphans() {
+        if !kept.contains(&orphan) {
+            return Err(format!("the orphan {orphan:?} is not recorded"));
+        }
+        let is_refused_delete = |lost: &LostRow| {
+            lost.lost.is_none() && lost.cause == ConflictCause::Orphan && key_of(lost) == orphan
+        };
+        if orphan.0 == POSTS && !has_evicted(rows.0[&orphan][1]) && !conflicts.iter().any(is_refused_delete) {
+            return Err(format!("the cascade has missed {orphan:?}"));
+        }
+    }
+    Ok(())
+}
+
+/// A write of a table with a unique or foreign key. Some deletes take the rows below theirs first, as an ORM does.
+fn constrained_writes(random: &mut StdRng, site: &Site, now: i64) -> Vec<(u32, i64, Option<[i64; 2]>)> {
+    let [table, id, n, v] = [6, 4, 4, 4].map(|end| random.random_range(0..end));
+    let table = [USERS, USERS, POSTS, INVOICES, REPLIES, LIKES][table as usize];
+
+    let mut writes = Vec::new();
+    if v == 0 && n == 0 {
+        let below = site.lock().rows.below((table, id), |_| true);
+        writes.extend(below.into_iter().map(|(table, id)| (table, id, None)));
+    }
+
+    let n = site.get(table, id).filter(|_| v == 1).map_or(n, |row| row[1]);
+    writes.push((table, id, (v > 0).then_some([n, now])));
+    writes
+}
+
+/// Describes what breaks the fifth or sixth guarantee in a history of deletes, references and unique values.
+async fn check_constrained_history(
+    seed: u64,
+    is_by_column: bool,
+    algorithm: Algorithm,
+) -> Result<(), String> {
     let mut history = History::new(seed, is_by_column, algorithm).await;
     for id in 0..3 {
-        let rows = [USERS, POSTS, INVOICES].map(|table| (table, id, Some([id, 0])));
-        history.group.sites[0].write(0, &rows[..3 - id as usize]);
+        let rows = [USERS, POSTS, LIKES, INVOICES].map(|table| (table, id, Some([id, 0])));
+        history.group.sites[0].write(0, &rows[..4 - id as usize]);
     }
     history.group.settle().await;
 
-    // The rows that all sites have had, and that no application has deleted since. The schema cascades to posts.
-    let present = |site: &Site| -> BTreeSet<(u32, i64)> {
-        let rows = site.lock().rows.0.clone();
-        rows.into_keys().filter(|(table, _)| *table != POSTS).collect()
-    };
-    let mut older = present(&history.group.sites[0]);
+    let rows_at = |site: &Site| site.lock().rows.clone();
+    let mut warrants = Warrants::new(rows_at(&history.group.sites[0]));
     for now in 0..=STEPS {
         if now == STEPS {
             history.group.settle().await;
+            history.is_settled = true;
         } else if let Some((site, time)) = history.step(now).await {
-            let [table, id, n, v] = [5, 4, 4, 4].map(|end| history.random.random_range(0..end));
-            let table = [USERS, USERS, POSTS, INVOICES, REPLIES][table as usize];
-            let n = site.get(table, id).filter(|_| v == 1).map_or(n, |row| row[1]);
-            if site.write(time, &[(table, id, (v > 0).then_some([n, now]))]) && v == 0 {
-                older.remove(&(table, id));
-            }
-        } else if history.is_settled {
-            older.append(&mut present(&history.group.sites[0]));
+            warrants.write(&site, time, &constrained_writes(&mut history.random, &site, now));
         }
 
-        for site in &history.group.sites {
-            if let Some(lost) = older.difference(&present(site)).next() {
-                return Some(format!("site {} lacks {lost:?} at step {now}", site.id));
-            }
+        let group = &history.group;
+        warrants
+            .check_deletes(group)
+            .map_err(|fault| format!("{fault} in step {now}"))?;
+        if !history.is_settled {
+            continue;
         }
+
+        let all: Vec<_> = group.sites.iter().map(rows_at).collect();
+        if all.iter().any(|rows| *rows != all[0]) {
+            if warrants.has_second_delete() && differences_are_suspected(group) {
+                return Ok(());
+            }
+            return Err(format!("the sites differ in step {now}: {all:?}"));
+        }
+        // A removed site may have been the only one with the rows.
+        if group.removed.is_empty() {
+            warrants
+                .check_undone(group)
+                .map_err(|fault| format!("{fault} in step {now}"))?;
+        }
+        warrants = Warrants::new(all[0].clone());
     }
 
-    let all: Vec<_> = history
-        .group
-        .sites
-        .iter()
-        .map(|site| site.lock().rows.clone())
-        .collect();
-    if all.iter().any(|rows| *rows != all[0]) {
-        return Some(format!("the sites differ: {all:?}"));
-    }
+    // With a delayed log, a site makes some corrections later than it passes the write on.
+    let may_lack_corrections = algorithm == Algorithm::DelayedVersions && !history.group.removed.is_empty();
+    check_orphans(&history.group).or_else(|fault| if may_lack_corrections { Ok(()) } else { Err(fault) })
+}
 
-    let sites = history.group.sites.iter().chain(&history.group.removed);
-    let conflicts: Vec<_> = sites.flat_map(|site| site.lock().conflicts.clone()).collect();
-    let kept = conflicts.iter().filter(|conflict| conflict.is_kept_orphan());
-    let recorded: BTreeSet<(u32, i64)> = kept
-        .map(|conflict| (conflict.table, values(&conflict.key)[0]))
-        .collect();
-    let orphans = all[0].orphans();
-    let unrecorded = orphans.difference(&recorded).next();
-    unrecorded.map(|orphan| format!("the orphan {orphan:?} is not recorded"))
+/// Whether the sites differ only in tables that one of them wants verified.
+fn differences_are_suspected(group: &Group) -> bool {
+    let suspects_of = |site: &Site| SiteState::decode(&site.lock().state[1..]).unwrap().suspects;
+    let suspects: Vec<_> = group.sites.iter().flat_map(suspects_of).collect();
+
+    let first = group.sites[0].lock().rows.clone();
+    (0..).zip(schemas(true)).all(|(table, schema)| {
+        let is_equal = group
+            .sites
+            .iter()
+            .all(|site| site.lock().rows.of(table).eq(first.of(table)));
+        is_equal || suspects.iter().any(|suspect| suspect.covers(&schema.name))
+    })
+}
+
+async fn deletes_have_warrants(algorithm: Algorithm) {
+    let mut failed = Vec::new();
+    for (seed, is_by_column) in cases() {
+        let fault = check_constrained_history(seed, is_by_column, algorithm)
+            .await
+            .err();
+        failed.extend(fault.map(|fault| format!("seed {seed}, {is_by_column}: {fault}")));
+    }
+    assert!(failed.is_empty(), "{}", failed.join("\n"));
 }
 
 #[tokio::test]
-async fn no_older_row_is_the_price_of_a_constraint() {
-    let mut failed = Vec::new();
-    for (seed, is_by_column) in cases() {
-        for algorithm in [Algorithm::Versions, Algorithm::DelayedVersions] {
-            let fault = lost_older_rows(seed, is_by_column, algorithm).await;
-            failed.extend(fault.map(|fault| format!("seed {seed}, {is_by_column}, {algorithm:?}: {fault}")));
-        }
-    }
-    assert!(failed.is_empty(), "{}", failed.join("\n"));
+async fn every_delete_has_a_warrant_or_is_undone_whole() {
+    deletes_have_warrants(Algorithm::Versions).await;
+}
+
+#[tokio::test]
+async fn deletes_have_warrants_with_delayed_logs() {
+    deletes_have_warrants(Algorithm::DelayedVersions).await;
+}
+
+#[tokio::test]
+async fn deletes_have_warrants_with_logged_cascades() {
+    deletes_have_warrants(Algorithm::LoggedCascades).await;
 }
 
 /// Rows 0 to 2 are written at all sites, and the others are inserted once.

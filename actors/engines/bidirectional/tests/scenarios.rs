@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 
 use oms_bidirectional::SiteState;
-use oms_core::{ConflictCause, ConflictRule, TableName, TableResolution};
+use oms_core::{ConflictCause, ConflictRule, LossDetail, TableName, TableResolution};
 use prost::Message as _;
 
 use crate::model::{
     Algorithm, Group, by_column,
-    database::{INVOICES, ITEMS, POSTS, REPLIES, USERS},
+    database::{INVOICES, ITEMS, LIKES, POSTS, REPLIES, USERS, values},
 };
 
 async fn group(rule: impl Into<TableResolution>) -> Group {
@@ -171,6 +171,95 @@ async fn rows_stay_below_a_new_row_that_loses_its_unique_value() {
     }
     let is_kept = |conflict: &oms_core::LostRow| conflict.table == INVOICES && conflict.is_kept_orphan();
     assert!(group.conflicts().iter().any(is_kept));
+}
+
+#[tokio::test]
+async fn a_cascade_takes_nothing_from_the_loser_of_a_unique_value() {
+    let mut group = group(ConflictRule::LastWriter).await;
+    group.sites[1].write(2, &[(USERS, 2, Some([5, 0])), (POSTS, 1, Some([2, 0]))]);
+    group.sites[2].write(3, &[(USERS, 3, Some([5, 0]))]);
+    group.settle().await;
+
+    for site in &group.sites {
+        assert_eq!(site.get(USERS, 2), None);
+        assert_eq!(site.get(POSTS, 1), Some([1, 2, 0]));
+    }
+    for conflict in group
+        .conflicts()
+        .iter()
+        .filter(|conflict| conflict.table == POSTS)
+    {
+        let Some(LossDetail::MissingParent { winner, .. }) = &conflict.detail else {
+            panic!("{conflict:?}");
+        };
+        assert_eq!(winner.as_ref().map(values), Some([3, 5, 0]));
+    }
+}
+
+#[tokio::test]
+async fn a_row_that_returns_has_the_updates_before_its_delete() {
+    let mut group = group(by_column(ConflictRule::LastWriter)).await;
+    group.sites[1].write(1, &[(USERS, 1, Some([9, 0]))]);
+    group.sites[1].write(2, &[(POSTS, 1, None), (USERS, 1, None)]);
+    group.sites[2].write(3, &[(USERS, 1, Some([1, 7]))]);
+    group.deliver(2, 1).await;
+    group.settle().await;
+
+    for site in &group.sites {
+        assert_eq!(site.get(USERS, 1), Some([1, 9, 7]));
+        assert_eq!(site.get(POSTS, 1), Some([1, 1, 0]));
+    }
+}
+
+#[tokio::test]
+async fn a_row_that_an_earlier_transaction_deleted_stays_deleted() {
+    let mut group = group(ConflictRule::LastWriter).await;
+    group.sites[0].write(1, &[(POSTS, 2, Some([1, 0]))]);
+    group.settle().await;
+    group.sites[1].write(2, &[(POSTS, 1, None)]);
+    group.sites[1].write(2, &[(POSTS, 2, None), (USERS, 1, None)]);
+    group.sites[2].write(3, &[(INVOICES, 1, Some([1, 0]))]);
+    group.settle().await;
+
+    for site in &group.sites {
+        assert_eq!(Vec::from_iter(site.lock().rows.of(POSTS)), [&[2, 1, 0]]);
+    }
+}
+
+#[tokio::test]
+async fn a_row_that_moves_out_of_a_cascade_keeps_its_children() {
+    let mut group = group(ConflictRule::LastWriter).await;
+    group.sites[0].write(1, &[(USERS, 2, Some([2, 0])), (LIKES, 1, Some([1, 0]))]);
+    group.settle().await;
+    group.sites[1].write(2, &[(USERS, 1, None)]);
+    group.sites[2].write(3, &[(POSTS, 1, Some([1, 7]))]);
+    group.sites[2].write(3, &[(POSTS, 1, Some([2, 7]))]);
+    group.settle().await;
+
+    assert!(group.sites.iter().all(|site| site.get(LIKES, 1).is_some()));
+}
+
+#[tokio::test]
+async fn a_discarded_value_of_an_unreported_column_is_no_conflict() {
+    for resolution in [
+        by_column(ConflictRule::LastWriter),
+        ConflictRule::LastWriter.into(),
+    ] {
+        let mut group = group(TableResolution {
+            unreported_columns: vec!["V".into()],
+            ..resolution
+        })
+        .await;
+        group.sites[1].write(1, &[(ITEMS, 1, Some([0, 1]))]);
+        group.sites[2].write(2, &[(ITEMS, 1, Some([5, 2]))]);
+        group.settle().await;
+        assert_eq!(group.conflicts(), []);
+
+        group.sites[1].write(3, &[(ITEMS, 1, Some([6, 3]))]);
+        group.sites[2].write(4, &[(ITEMS, 1, Some([7, 4]))]);
+        group.settle().await;
+        assert_eq!(group.conflicts().len(), 1);
+    }
 }
 
 #[tokio::test]

@@ -77,7 +77,8 @@ pub use secret::Secret;
 pub use shard::{ShardSession, Shards};
 pub use shard_pool::{PoolWorker, ShardAccess, ShardEvent, ShardPool};
 pub use sink::conflict_rule::{
-    CONFLICTS, ChangeKind, ConflictCause, ConflictRule, ConflictRules, RowConflict, TableResolution,
+    CONFLICTS, ChangeKind, ConflictCause, ConflictRule, ConflictRules, MissingParent, RowConflict,
+    TableResolution,
 };
 pub use sink::copied_rows::{CopiedRow, CopiedRows, CopyReader};
 pub use sink::delegation::{WriterDelegation, WriterSlot};
@@ -85,7 +86,9 @@ pub use sink::direct_load::{DirectLoader, StagingTable, direct_load_obstacle};
 pub use sink::layered_claim::{ApplierLayer, LayeredClaim};
 pub use sink::pressure::{Memstore, PressureGauge, ReplicaLag};
 pub use sink::records::{Record, RecordReader, RecordWriter};
-pub use sink::site_writer::{KeyedRows, LostRow, MERGED_CYCLES, SITE_STATE, SiteWriter, site_component};
+pub use sink::site_writer::{
+    KeyedRows, LossDetail, LostRow, MERGED_CYCLES, SITE_STATE, SiteWriter, site_component,
+};
 pub use sink::value_rules::{ColumnRule, ValueRules};
 pub use sink::{
     Applier, ApplyMode, ChunkReceipt, ChunkWriter, Claim, ClaimToken, DdlAnnouncement, DdlExecutor,

@@ -3,17 +3,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use oms_bidirectional::ConflictTables;
-use oms_core::{Failure, TableName};
-use oms_proto::meta::RecentTables;
+use oms_core::{Failure, Sink, TableName};
+use oms_proto::meta::{ProjectRecord, RecentTables};
 
+use super::kept_orphans::KeptOrphans;
 use crate::{Context, ReportedFact};
 
-/// For how long after a conflict its alert fires.
+/// For how long after a discarded write its alert fires.
 pub const CONFLICT_ALERT_MS: i64 = 3_600_000;
 /// The interval between reports that name no further table.
 const REPORT_INTERVAL_MS: i64 = 60_000;
 /// The most tables that one report names.
-const LISTED_TABLES: usize = 20;
+pub(super) const LISTED_TABLES: usize = 20;
 
 /// The tables of one alert.
 #[derive(Default)]
@@ -36,6 +37,7 @@ impl AlertTables {
         let report = RecentTables {
             at_ms: *self.times.values().max()?,
             tables: self.times.keys().take(LISTED_TABLES).cloned().collect(),
+            first_conflict: 0,
         };
         let is_due =
             report.tables != self.reported.tables || report.at_ms - self.reported.at_ms >= REPORT_INTERVAL_MS;
@@ -47,16 +49,20 @@ impl AlertTables {
 #[derive(Default)]
 pub(super) struct ConflictAlerts {
     discarded: AlertTables,
-    orphaned: AlertTables,
+    /// `None` until the last report was read.
+    orphans: Option<KeptOrphans>,
+    orphaned_at_ms: Option<i64>,
 }
 
 impl ConflictAlerts {
     pub(super) fn note(&mut self, tables: ConflictTables, now_ms: i64) {
         self.discarded.note(tables.discarded, now_ms);
-        self.orphaned.note(tables.orphaned, now_ms);
+        if tables.has_orphans {
+            self.orphaned_at_ms = Some(now_ms);
+        }
     }
 
-    pub(super) async fn report(&mut self, context: &Context) -> Result<(), Failure> {
+    pub(super) async fn report_discarded(&mut self, context: &Context) -> Result<(), Failure> {
         if let Some(report) = self.discarded.due_report() {
             context
                 .reporter
@@ -64,14 +70,50 @@ impl ConflictAlerts {
                 .await?;
             self.discarded.reported = report;
         }
+        Ok(())
+    }
 
-        if let Some(report) = self.orphaned.due_report() {
-            context
-                .reporter
-                .facts(ReportedFact::OrphansKept(report.clone()))
-                .await?;
-            self.orphaned.reported = report;
+    /// `record` is the link's project.
+    pub(super) async fn report_orphans(
+        &mut self,
+        context: &Context,
+        sink: &dyn Sink,
+        record: &ProjectRecord,
+        can_last: bool,
+    ) -> Result<(), Failure> {
+        let Some(records) = sink.records(&context.id) else {
+            return Ok(());
+        };
+        let now_ms = context.clock.now_ms();
+        let orphans = self.orphans.get_or_insert_with(|| {
+            let mut facts = record
+                .components
+                .iter()
+                .filter_map(|component| component.facts.as_ref());
+            KeptOrphans::new(facts.find_map(|facts| facts.orphans.clone()).unwrap_or_default())
+        });
+
+        if let Some(at_ms) = self.orphaned_at_ms {
+            orphans.expect_records(at_ms);
         }
+
+        // A failed check leaves the alert as it is, and does not hold up replication.
+        let checked = orphans.check(sink, &*records, now_ms).await;
+        let checked =
+            checked.inspect_err(|failure| tracing::warn!(%failure, "kept orphans were not checked"));
+        let Ok(Some(report)) = checked else {
+            return Ok(());
+        };
+
+        if can_last || !report.tables.is_empty() {
+            let first_conflict = if can_last { report.first_conflict } else { 0 };
+            let fact = ReportedFact::OrphansKept(RecentTables {
+                first_conflict,
+                ..report.clone()
+            });
+            context.reporter.facts(fact).await?;
+        }
+        orphans.note_reported(report);
         Ok(())
     }
 }

@@ -117,12 +117,21 @@ impl IncrSync {
         resolution: &mut ConflictResolution,
     ) -> Result<(), Failure> {
         resolution.note_conflicts(context);
-        match &self.topology {
-            Some(topology) if topology.metadata.state()?.supports(Feature::ConflictAlerts) => {
-                resolution.alerts.report(context).await
-            }
-            _ => Ok(()),
+        let Some(topology) = &self.topology else {
+            return Ok(());
+        };
+        let state = topology.metadata.state()?;
+        if !state.supports(Feature::ConflictAlerts) {
+            return Ok(());
         }
+
+        let alerts = &mut resolution.alerts;
+        alerts.report_discarded(context).await?;
+
+        let can_last = state.supports(Feature::LastingOrphans);
+        alerts
+            .report_orphans(context, &*self.sink, topology.record(&state)?, can_last)
+            .await
     }
 
     /// The pairs with all foreign keys of the destination. Orphans are resolved also under keys without referential actions,

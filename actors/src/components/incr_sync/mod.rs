@@ -11,6 +11,7 @@ mod copies;
 mod ddl;
 mod destination_log;
 pub(crate) mod kept_objects;
+mod kept_orphans;
 mod lost_changes;
 mod numbering;
 pub(super) mod progress;

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use clap::Args;
 use oms_proto::v1::{
-    ColumnValue, ConflictCause, ListConflictsRequest, ListConflictsResponse, RestoreConflictRequest,
-    RowConflict,
+    ColumnValue, ConflictCause, ListConflictsRequest, ListConflictsResponse, ReassignOrphansRequest,
+    RestoreConflictRequest, RowConflict,
 };
 
 use crate::{
@@ -29,6 +29,41 @@ pub(crate) struct ConflictArgs {
     /// Write the losing row of this conflict again, as an application would
     #[arg(long, value_name = "ID", conflicts_with_all = ["within", "from"])]
     restore: Option<String>,
+    /// Make this table's rows whose parents have lost a unique value refer to the winners
+    #[arg(long, value_name = "DATABASE.TABLE", conflicts_with_all = ["within", "from", "restore"])]
+    reassign: Option<String>,
+}
+
+async fn reassign(context: &Context, project: String, table: String) -> Result<Exit, CliError> {
+    let mut client = context.projects().await?;
+    let request = ReassignOrphansRequest {
+        project,
+        table: table.clone(),
+    };
+    let answer = client
+        .reassign_orphans(request)
+        .await
+        .map_err(context.failed())?
+        .into_inner();
+
+    if context.out.is_json() {
+        context.out.json(&answer)?;
+    } else {
+        context.out.line(&format!(
+            "rows of {table} that now refer to the winners: {}",
+            answer.reassigned
+        ))?;
+        for refusal in &answer.refusals {
+            context
+                .out
+                .line(&format!("left: {refusal}; update or delete these rows yourself"))?;
+        }
+    }
+    Ok(if answer.refusals.is_empty() {
+        Exit::Ok
+    } else {
+        Exit::Failure
+    })
 }
 
 async fn restore(context: &Context, project: String, conflict: String) -> Result<Exit, CliError> {
@@ -52,11 +87,15 @@ async fn restore(context: &Context, project: String, conflict: String) -> Result
     Ok(Exit::Ok)
 }
 
-/// Prints page by page: there may be many. With `--restore` it restores a row instead.
+/// Prints page by page: there may be many. With `--restore` or `--reassign` it writes instead.
 pub(crate) async fn list(context: &Context, arguments: ConflictArgs) -> Result<Exit, CliError> {
     if let Some(conflict) = arguments.restore {
         return restore(context, arguments.name, conflict).await;
     }
+    if let Some(table) = arguments.reassign {
+        return reassign(context, arguments.name, table).await;
+    }
+
     let mut client = context.projects().await?;
     let mut request = ListConflictsRequest {
         project: arguments.name,
@@ -119,6 +158,7 @@ fn describe(c: &RowConflict) -> String {
         ConflictCause::Divergence => "the sites differed".to_owned(),
         ConflictCause::Referenced => "other rows refer to it".to_owned(),
         ConflictCause::KeptOrphan => "it refers to a row that is gone".to_owned(),
+        ConflictCause::DroppedColumn => "its column was dropped meanwhile".to_owned(),
     };
     let mut parts = vec![decision];
     if c.cause() != ConflictCause::KeptOrphan {

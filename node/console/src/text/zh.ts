@@ -660,6 +660,10 @@ export const zh = {
   "Kept, but its parent row is gone": "已保留，但父行已不存在",
   "The sites differed": "站点间数据不一致",
   "Too long to be restored": "过长，无法还原",
+  "Its column was dropped meanwhile": "其所在的列已被删除",
+  Reassign: "重新关联",
+  "All rows of {0} whose parents have lost a unique value are given to the winners.":
+    "{0} 中父行在唯一值冲突中落败的所有行，都将关联到胜出的行。",
   Restore: "还原",
   "This row overwrites the present one at all sites, apart from its counters.":
     "此行将覆盖所有站点的当前行（计数器列除外）。",

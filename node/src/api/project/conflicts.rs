@@ -1,13 +1,13 @@
-//! Lists the write conflicts of bidirectional replication, and restores losing rows.
+//! Lists the write conflicts of bidirectional replication, restores losing rows, and reassigns orphans.
 
 use std::{
-    collections::{BTreeSet, VecDeque},
+    collections::{BTreeSet, HashSet, VecDeque},
     sync::Arc,
 };
 
 use oms_core::{
-    CONFLICTS, ChangeKind as Change, ComponentId, ComponentKind, ConflictCause as Cause, Failure, Record,
-    RecordReader, RowConflict as Decided, Sink, TableName, codes,
+    CONFLICTS, ChangeKind as Change, ComponentId, ComponentKind, ConflictCause as Cause, Failure,
+    MissingParent, Record, RecordReader, RowConflict as Decided, Sink, TableName, codes,
 };
 use oms_meta::MetaState;
 use oms_plan::{spec_of, table_conflict_rule, table_name};
@@ -15,7 +15,8 @@ use oms_proto::{
     meta::ProjectRecord,
     v1::{
         ColumnValue, ConflictCause, ConflictWinner, ListConflictsRequest, ListConflictsResponse,
-        RestoreConflictRequest, RowChange, RowConflict, SiteState,
+        ReassignOrphansRequest, ReassignOrphansResponse, RestoreConflictRequest, RowChange, RowConflict,
+        SiteState,
     },
 };
 use oms_types::ProjectId;
@@ -28,6 +29,7 @@ const MAX_LIMIT: u32 = 1_000;
 /// Conflicts that are read together, and the bytes after which an answer ends: a row may be long.
 const READ_BATCH_SIZE: u32 = 16;
 const ANSWER_BYTES: usize = 2 << 20;
+const LISTED_REFUSALS: usize = 20;
 
 /// The conflict records of one component at one site. The site keeps them, so it does not matter which node is asked.
 struct ConflictList<'s> {
@@ -62,6 +64,11 @@ impl ConflictList<'_> {
             self.next = last.and_then(|record| record.number.checked_add(1));
         }
         Ok(())
+    }
+
+    async fn pop(&mut self) -> Result<Option<Record>, Failure> {
+        self.fill().await?;
+        Ok(self.unlisted.pop_front())
     }
 }
 
@@ -124,6 +131,52 @@ impl ProjectApi {
         list.sink.restore(&decided, &counters).await?;
         tracing::info!(conflict = r.conflict, table = %decided.table, "a losing row was restored");
         Ok(to_row_conflict(list, number, decided))
+    }
+
+    pub(super) async fn reassign_to_winners(
+        &self,
+        r: ReassignOrphansRequest,
+    ) -> Result<ReassignOrphansResponse, Failure> {
+        let state = self.0.visible().await?;
+        let is_named = |parent: &MissingParent| {
+            format!("{}.{}", parent.child.database, parent.child.table).to_lowercase()
+                == r.table.to_lowercase()
+        };
+
+        let mut answer = ReassignOrphansResponse::default();
+        // A second site would repeat a change that is still on its way to it.
+        let mut known = HashSet::new();
+        for mut list in self.conflict_lists(&state, &r.project, 0)? {
+            while let Some(record) = list.pop().await? {
+                let parent = decoded(&record)?.missing_parent.filter(is_named);
+                let Some(parent) = parent.filter(|parent| known.insert(parent.clone())) else {
+                    continue;
+                };
+
+                match list.sink.reassign_orphans(&parent).await {
+                    Ok(rows) => answer.reassigned += rows,
+                    Err(failure) if failure.code() == codes::apply::NOT_RESTORABLE => {
+                        answer.refusals.push(describe_refusal(&parent, &failure));
+                        answer.refusals.truncate(LISTED_REFUSALS);
+                    }
+                    Err(failure) => return Err(failure),
+                }
+            }
+        }
+
+        if known.is_empty() {
+            let message = format!(
+                "{:?} has recorded no orphans in {:?}; name a table of `omsnode project conflicts` as DATABASE.TABLE",
+                r.project, r.table
+            );
+            return Err(Failure::new(codes::api::NOT_FOUND, message));
+        }
+        tracing::info!(
+            table = r.table,
+            rows = answer.reassigned,
+            "orphans were reassigned"
+        );
+        Ok(answer)
     }
 
     /// The lists of a project's or group's links, and of anti-entropy at their destinations.
@@ -229,6 +282,14 @@ fn counters(link: &ProjectRecord, table: &TableName) -> Vec<String> {
     table_conflict_rule(&options, &source.database, &source.table).counters
 }
 
+fn describe_refusal(parent: &MissingParent, failure: &Failure) -> String {
+    let cells = parent
+        .reference
+        .iter()
+        .map(|(column, value)| format!("{column} = {value}"));
+    format!("{}: {}", cells.collect::<Vec<_>>().join(", "), failure.detail())
+}
+
 fn decoded(record: &Record) -> Result<Decided, Failure> {
     serde_json::from_slice(&record.content).map_err(|e| {
         let message = format!("decision {} about a conflict cannot be read", record.number);
@@ -243,6 +304,7 @@ fn to_row_conflict(list: &ConflictList<'_>, number: u64, decided: Decided) -> Ro
     };
     let incomplete = !decided.is_complete();
     let cause = match decided.cause {
+        Cause::Row if decided.has_dropped_columns => ConflictCause::DroppedColumn,
         Cause::Row => ConflictCause::Unspecified,
         Cause::UniqueKey => ConflictCause::UniqueKey,
         Cause::Orphan if decided.is_refused_delete() => ConflictCause::Referenced,

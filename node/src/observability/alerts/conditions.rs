@@ -335,8 +335,10 @@ impl AlertConditions {
                 self.add("oms_writes_discarded", subject, AT_ONCE, message);
             }
             FindingCause::OrphansKept => {
-                let message =
-                    format!("{summary} `omsnode group conflicts` or `project conflicts` lists them.");
+                let message = format!(
+                    "{summary} `omsnode group conflicts` or `project conflicts` lists them. \
+                     Where a parent has lost a unique value, `--reassign DATABASE.TABLE` gives its children to the winner."
+                );
                 self.add("oms_orphans_kept", subject, AT_ONCE, message);
             }
             // Data lost in a restart raises an alert once it is found.

@@ -8,6 +8,9 @@ use super::finding::{Finding, FindingCause, listed_zh};
 
 pub(super) fn findings(record: &ProjectRecord, now_ms: i64) -> Vec<Finding> {
     let is_recent = |recent: &&RecentTables| now_ms.saturating_sub(recent.at_ms) <= CONFLICT_ALERT_MS;
+    let remain = |orphans: &&RecentTables| {
+        orphans.first_conflict != 0 || is_recent(orphans) && !orphans.tables.is_empty()
+    };
     let mut found = Vec::new();
 
     for facts in record
@@ -15,7 +18,7 @@ pub(super) fn findings(record: &ProjectRecord, now_ms: i64) -> Vec<Finding> {
         .iter()
         .filter_map(|component| component.facts.as_ref())
     {
-        if let Some(RecentTables { tables, at_ms }) = facts.orphans.as_ref().filter(is_recent) {
+        if let Some(RecentTables { tables, at_ms, .. }) = facts.orphans.as_ref().filter(remain) {
             found.push(Finding::new(
                 FindingCause::OrphansKept,
                 *at_ms,
@@ -29,7 +32,7 @@ pub(super) fn findings(record: &ProjectRecord, now_ms: i64) -> Vec<Finding> {
                 ),
             ));
         }
-        if let Some(RecentTables { tables, at_ms }) = facts.discarded_writes.as_ref().filter(is_recent) {
+        if let Some(RecentTables { tables, at_ms, .. }) = facts.discarded_writes.as_ref().filter(is_recent) {
             found.push(Finding::new(
                 FindingCause::WritesDiscarded,
                 *at_ms,

@@ -150,6 +150,7 @@ const TABLE: &[(AllowedRoles, CallEffect, &[&str])] = &[
             "DecideObject",
             "DecideDdl",
             "RestoreConflict",
+            "ReassignOrphans",
             "VerifyProject",
             "VerifyTables",
             "SkipVerification",

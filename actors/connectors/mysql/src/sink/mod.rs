@@ -23,6 +23,7 @@ mod gauge;
 pub mod journal;
 mod meta;
 mod mysql_sink;
+mod orphans;
 mod refusals;
 mod restore;
 mod session;

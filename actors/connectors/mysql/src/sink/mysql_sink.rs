@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use oms_core::{
-    ApplyCheckpoint, CONFLICTS, Claim, ClaimToken, ComponentId, Epoch, Failure, FenceEpochs, PressureGauge,
-    ProjectId, RecordReader, RowConflict, Sink, SinkOptions, SnapshotReader, TableName, TableSchema,
-    site_component,
+    ApplyCheckpoint, CONFLICTS, Claim, ClaimToken, ComponentId, Epoch, Failure, FenceEpochs, MissingParent,
+    PressureGauge, ProjectId, RecordReader, RowConflict, Sink, SinkOptions, SnapshotReader, TableName,
+    TableSchema, site_component,
 };
 
 use super::{
@@ -20,7 +20,7 @@ use super::{
         MetaTables, fence,
         record::{self, MysqlRecordReader},
     },
-    restore,
+    orphans, restore,
     session::{Session, SinkContext},
 };
 use crate::{
@@ -307,6 +307,14 @@ impl Sink for MysqlSink {
 
     async fn restore(&self, conflict: &RowConflict, counters: &[String]) -> Result<(), Failure> {
         restore::write(&mut Session::open(&self.shared).await?, conflict, counters).await
+    }
+
+    async fn has_orphans(&self, parent: &MissingParent) -> Result<bool, Failure> {
+        orphans::remain(&mut Session::open(&self.shared).await?, parent).await
+    }
+
+    async fn reassign_orphans(&self, parent: &MissingParent) -> Result<u64, Failure> {
+        orphans::reassign(&mut Session::open(&self.shared).await?, parent).await
     }
 
     fn pressure_gauge(&self) -> Option<Box<dyn PressureGauge>> {

@@ -9,7 +9,7 @@ use super::{
 };
 
 /// Undoes what sets a sink's session apart. Links replicate the transaction, because it changes no fence row.
-const AS_APPLICATION: &[u8] = b"SET foreign_key_checks = 1, @omsnode_writes = NULL";
+pub(super) const AS_APPLICATION: &[u8] = b"SET foreign_key_checks = 1, @omsnode_writes = NULL";
 
 /// The start of a binary value in the records of feature levels 6 and 7, which hold the digits of its literal instead of its own.
 const ENCODED_TWICE: &str = "X'5F62696E61727927";
@@ -117,7 +117,7 @@ fn restoration(conflict: &RowConflict, counters: &[String]) -> Result<Restoratio
 }
 
 /// Whether a text is exactly one literal: NULL, a number, or a string with an optional introducer.
-fn is_literal(text: &str) -> bool {
+pub(super) fn is_literal(text: &str) -> bool {
     let Some((prefix, rest)) = text.split_once('\'') else {
         let is_plain = text.bytes().all(|b| b.is_ascii_digit() || b"+-.eE".contains(&b));
         return text == "NULL" || is_plain && text.parse::<f64>().is_ok();

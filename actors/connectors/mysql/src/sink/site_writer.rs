@@ -5,8 +5,8 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 use oms_core::{
-    Applier, ErrorCode, Failure, KeyedRows, LaneState, LostRow, Row, RowOp, SITE_STATE, SiteWriter,
-    TablePair, codes,
+    Applier, ErrorCode, Failure, KeyedRows, LaneState, LossDetail, LostRow, MissingParent, Row, RowConflict,
+    RowOp, SITE_STATE, SiteWriter, TablePair, codes,
 };
 
 use super::{
@@ -116,6 +116,58 @@ impl MysqlSiteWriter {
             dialect.indexes_row_constructors(),
         )?;
         Ok(condition)
+    }
+
+    /// The record of a lost row, with its detail.
+    fn describe(&self, row: &LostRow) -> Result<RowConflict, Failure> {
+        let plan = self.applier.plans.get(row.table)?;
+        let mut conflict = conflict_log::describe(plan, row);
+
+        match &row.detail {
+            Some(LossDetail::MissingParent {
+                table,
+                columns,
+                referenced,
+                winner,
+            }) => {
+                let parent = self.applier.plans.get(*table)?;
+                let schema = self.pair(*table)?.destination;
+                let unique = schema.keys.iter().filter(|key| !key.primary);
+                let unique = unique.filter_map(|key| key.parts.iter().map(|part| part.column).collect());
+                let keys: Vec<Vec<usize>> = std::iter::once(referenced.clone()).chain(unique).collect();
+                let keys_of = |winner| {
+                    keys.iter()
+                        .filter_map(move |key| conflict_log::cells_at(parent, key, winner))
+                };
+
+                conflict.missing_parent =
+                    conflict_log::cells_at(plan, columns, &row.key).map(|reference| MissingParent {
+                        child: plan.name.clone(),
+                        table: parent.name.clone(),
+                        reference,
+                        referenced: referenced
+                            .iter()
+                            .map(|at| schema.columns[*at].name.clone())
+                            .collect(),
+                        winner: winner.iter().flat_map(keys_of).collect(),
+                    });
+            }
+            Some(LossDetail::DroppedColumns { columns, values }) => {
+                let server = &self.applier.session.server;
+                let written = columns
+                    .iter()
+                    .enumerate()
+                    .filter(|(at, _)| !values.get(*at).is_absent());
+                let plans =
+                    written.map(|(at, column)| ColumnPlan::new(&plan.name, at, column, column, server, true));
+                let plans: Vec<ColumnPlan> = plans.collect::<Result<_, _>>()?;
+
+                conflict.lost = Some(conflict_log::cells(plans.iter(), values));
+                conflict.has_dropped_columns = true;
+            }
+            None => {}
+        }
+        Ok(conflict)
     }
 
     async fn lock_where(
@@ -242,7 +294,7 @@ impl SiteWriter for MysqlSiteWriter {
     async fn record(&mut self, rows: &[LostRow]) -> Result<(), Failure> {
         let mut conflicts = Vec::new();
         for row in rows {
-            conflicts.push(conflict_log::describe(self.applier.plans.get(row.table)?, row));
+            conflicts.push(self.describe(row)?);
         }
         self.is_at_savepoint = false;
         self.conflicts

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use oms_core::{ChangeKind, ConflictCause, Failure, Row};
+use oms_core::{ChangeKind, ConflictCause, Failure, LossDetail, LostRow, Row};
 
 use super::{Resolver, decision::Encounter};
 use crate::{
     column_sets::ColumnSet,
-    table::{is_equal_at, project},
+    table::{is_equal_at, overlay, project},
+    transaction::Change,
     vector::SiteId,
 };
 
@@ -27,6 +28,29 @@ impl Encounter<'_> {
             .sets_written_by(self.stamp, self.write)
             .filter(|set| !self.defeat.is_in(set));
         Some(won.flat_map(|set| set.columns.clone()).collect())
+    }
+
+    /// The row that the write brings back: its image, with the unseen updates that stay in the other sets.
+    pub(super) fn revived(&self, image: &Row) -> Result<Row, Failure> {
+        let Some(values) = self.versions.updated_values(self.table)? else {
+            return Ok(image.clone());
+        };
+
+        let written = self.table.sets_written_by(self.stamp, self.write);
+        let won: Vec<u64> = written
+            .filter(|set| !self.defeat.is_in(set))
+            .map(|set| set.id)
+            .collect();
+        let stays =
+            |set: &&ColumnSet| !won.contains(&set.id) && self.versions.of_set(set).crosses(self.stamp);
+        let staying: Vec<usize> = self
+            .table
+            .sets
+            .iter()
+            .filter(stays)
+            .flat_map(|set| set.columns.clone())
+            .collect();
+        overlay(image, &values, |at| staying.contains(&at))
     }
 }
 
@@ -84,7 +108,8 @@ impl Resolver {
         loser: Option<SiteId>,
     ) -> Result<(), Failure> {
         // Under `newest` every write changes the deciding column, and its greater value is no loss.
-        let is_loss = columns.iter().any(|at| Some(*at) != met.table.deciding);
+        let is_reported = |at: &usize| Some(*at) != met.table.deciding && !met.table.unreported.contains(at);
+        let is_loss = columns.iter().any(is_reported);
         let Some(row) = met.row.filter(|_| is_loss) else {
             return Ok(());
         };
@@ -106,6 +131,33 @@ impl Resolver {
             loser,
         )
         .change = met.write.kind();
+        Ok(())
+    }
+
+    /// Records the values that a change gives to columns which the site has dropped.
+    pub(super) fn record_dropped_values(&mut self, change: &Change) -> Result<(), Failure> {
+        let (Some(dropped), Some(after)) = (&change.dropped, &change.after) else {
+            return Ok(());
+        };
+
+        self.losses.push(LostRow {
+            table: change.table,
+            key: after.clone(),
+            change: if change.before.is_some() {
+                ChangeKind::Update
+            } else {
+                ChangeKind::Insert
+            },
+            source_won: false,
+            lost: Some(project(after, &[])?),
+            kept: None,
+            cause: ConflictCause::Row,
+            losing_site: None,
+            detail: Some(LossDetail::DroppedColumns {
+                columns: dropped.columns.columns.clone(),
+                values: dropped.values.clone(),
+            }),
+        });
         Ok(())
     }
 

@@ -18,7 +18,7 @@ use crate::{
 };
 
 /// Rows of one published batch.
-const BATCH_ROWS: usize = 500;
+pub(crate) const BATCH_ROWS: usize = 500;
 
 /// The table and key of each row, and [`Change::cause`].
 pub(super) type DueCorrections = BTreeMap<RowId, (u32, Row, Option<ConflictCause>)>;

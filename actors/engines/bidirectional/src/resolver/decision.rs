@@ -29,7 +29,7 @@ enum Outcome {
 /// A write, and the row that it meets.
 pub(super) struct Encounter<'e> {
     pub(super) table: &'e SiteTable,
-    pub(super) stamp: &'e Stamp,
+    pub(super) stamp: &'e Arc<Stamp>,
     pub(super) change: &'e Change,
     pub(super) write: &'e RowWrite<'e>,
     pub(super) row: Option<&'e Row>,
@@ -170,7 +170,7 @@ impl Resolver {
             .merged
             .as_ref()
             .map_or(outcome != Outcome::Keep, |columns| !columns.is_empty());
-        // The values of an absent row's columns are not kept, so its sites may revive it differently.
+        // The history does not have the values of all writes, so sites may revive a row differently.
         if row.is_none() && decided.is_some() && met.versions.has_crossed_set(stamp) {
             self.correct(write.id, None)?;
         }
@@ -188,7 +188,8 @@ impl Resolver {
                 None => Counts::of(table, decided.as_ref()),
             };
         }
-        self.note_removal(stamp, change, met.row, decided.as_ref());
+        self.note_removal(&met, decided.as_ref());
+        self.note_for_undo(&met, decided.as_ref())?;
         let is_applied = match (&met.merged, &decided) {
             (Some(_), Some(decided)) => self.has_referenced_values(change.table, decided, write.image),
             _ => is_written || met.has_result(),
@@ -272,8 +273,10 @@ impl Resolver {
         if row.is_none() && outcome == Outcome::Replace && table.is_filled_uncertainly(write.image) {
             self.correct(write.id, None)?;
         }
-        if row.is_none() && write.before.is_some() && outcome == Outcome::Replace {
-            self.note_revival(met.change);
+        // A row that the write moves to another parent may also have been inserted again after a cascade.
+        let is_moved = is_crossed && self.tables.changes_parent(met.change);
+        if row.is_none() && write.kind() == ChangeKind::Update && outcome == Outcome::Replace || is_moved {
+            self.note_revival(met)?;
         }
         Ok(outcome)
     }
@@ -299,7 +302,9 @@ impl Resolver {
             && !cascaded.is_empty()
             && (row.is_none() || table.is_alike(row, write.before, &cascaded))
         {
-            self.note_revival(change);
+            if row.is_none() && write.after.is_some() {
+                self.note_revival(met)?;
+            }
             return Ok(if table.is_increment(write) {
                 Outcome::Keep
             } else {
@@ -395,8 +400,8 @@ impl Resolver {
         if lacks_columns && table.is_redefinable && met.versions.crosses(met.stamp) {
             self.correct(write.id, None)?;
         }
-        if met.change.cause == Some(ConflictCause::Row) && write.after.is_some() {
-            self.note_restated_child(met.change.table, write.image);
+        if met.stamp.kind == WriteKind::Correction && write.after.is_some() {
+            self.note_restated_child(met.change.table, row, write.image)?;
         }
 
         let is_repair = met.stamp.kind == WriteKind::Repair;
@@ -447,6 +452,12 @@ impl Resolver {
         } else {
             (write.after, *row)
         };
+        let is_only_unreported =
+            table.is_alike(lost, write.before, &table.unreported) && !table.is_alike(lost, write.before, &[]);
+        if is_only_unreported && kept.is_some() && cause == ConflictCause::Row {
+            return Ok(());
+        }
+
         self.record(write.id, lost, kept, wins, cause, losing_site).change = write.kind();
         Ok(())
     }
@@ -468,6 +479,7 @@ impl Resolver {
                 Some(overlay(row, after, |at| !is_equal_at(before, after, at))?)
             }
             (_, Some(row), _, Some(after)) if after.is_partial() => Some(overlay(row, after, |_| true)?),
+            (_, None, _, Some(after)) => Some(met.revived(after)?),
             (.., after) => after.cloned(),
         };
         let counts =

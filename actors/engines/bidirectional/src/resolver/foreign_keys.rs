@@ -1,19 +1,30 @@
 //! Runs the actions of foreign keys that the source did not log.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::{BTreeMap, HashMap, HashSet},
+    sync::Arc,
+};
 
 use oms_core::{CascadeAction, ChangeKind, ConflictCause, Failure, LostRow, Row, Value};
 
-use super::{Resolver, strict_op};
+use super::{
+    Resolver,
+    decision::Encounter,
+    strict_op,
+    undo::{Children, UndoneChange},
+};
 use crate::{
     counters::Counts,
-    table::{RowId, build_row, is_equal_at, overlay},
+    table::{build_row, is_equal_at, overlay},
     tables::ForeignKey,
     transaction::{Change, KeyChecks, Stamp, WriteKind},
+    vector::Dot,
 };
 
 /// The most children that one query reads.
 pub(super) const PAGE_ROWS: usize = 10_000;
+/// The parents that the rows of a page may have. A foreign key need not refer to a unique one.
+const MAX_PARENTS: usize = 10 * PAGE_ROWS;
 
 /// A change of a row that others may refer to.
 #[derive(Clone)]
@@ -23,9 +34,9 @@ pub(super) struct ParentChange {
     pub(super) after: Option<Row>,
     /// The stamp of an application's write, or else of a correction.
     pub(super) stamp: Arc<Stamp>,
-    /// The change has lost here, but its actions have run at its site.
-    is_undone: bool,
-    /// A unique key demands the change, so no foreign key can refuse it.
+    /// The [`Stamp::removal`] of the change at the top of its cascade.
+    pub(super) transaction: Dot,
+    /// A link has made the change, for a unique key. No foreign key can refuse it, and it takes nothing from the children.
     pub(super) is_eviction: bool,
 }
 
@@ -44,10 +55,11 @@ impl ParentChange {
     }
 
     pub(super) fn action(&self, key: &ForeignKey) -> Option<CascadeAction> {
-        if self.after.is_some() {
-            key.on_update
-        } else {
-            key.on_delete
+        match (&self.after, self.is_eviction) {
+            (None, false) => key.on_delete,
+            (None, true) => None,
+            (Some(_), false) => key.on_update,
+            (Some(_), true) => key.on_update.filter(|action| *action == CascadeAction::Cascade),
         }
     }
 
@@ -78,9 +90,25 @@ impl ParentChange {
     }
 
     pub(super) fn is_like(&self, other: &Self) -> bool {
-        self.is_undone == other.is_undone
-            && self.is_eviction == other.is_eviction
+        self.is_eviction == other.is_eviction
             && self.goes_with(other.table, other.after.is_none(), &other.stamp)
+    }
+}
+
+/// Finds a child's own among the parents of one query, which must not be empty.
+pub(super) fn parent_finder<'p>(
+    key: &'p ForeignKey,
+    parents: &'p [ParentChange],
+) -> impl Fn(&Row) -> &'p ParentChange {
+    let by_reference: HashMap<u128, &ParentChange> = parents
+        .iter()
+        .map(|parent| (key.reference_to(&parent.before), parent))
+        .collect();
+    move |child| {
+        by_reference
+            .get(&key.reference_of(child))
+            .copied()
+            .unwrap_or(&parents[0])
     }
 }
 
@@ -108,7 +136,7 @@ impl Resolver {
             before: before.filter(|_| !keys.is_empty())?.clone(),
             after: after.cloned(),
             stamp: stamp.clone(),
-            is_undone: false,
+            transaction: stamp.removal(),
             is_eviction: false,
         };
         keys.iter().any(|key| change.concerns(key)).then_some(change)
@@ -125,29 +153,32 @@ impl Resolver {
                 .iter()
                 .any(|key| parent.action(key).is_some())
         {
-            self.cascading.push(ParentChange {
-                is_undone: !is_applied,
-                ..parent
-            });
+            match is_applied {
+                true => self.cascading.push(parent),
+                false => self.note_undone(Some(parent), Children::Untouched),
+            }
         }
     }
 
     /// Notes what an arriving change has done to the site's row.
-    pub(super) fn note_removal(
-        &mut self,
-        stamp: &Arc<Stamp>,
-        change: &Change,
-        before: Option<&Row>,
-        after: Option<&Row>,
-    ) {
+    pub(super) fn note_removal(&mut self, met: &Encounter<'_>, decided: Option<&Row>) {
+        let Encounter { stamp, change, .. } = *met;
         if change.checks == KeyChecks::Off || stamp.kind == WriteKind::Repair {
             return;
         }
 
+        // A correction that names no cause may state that an evicted row is gone.
+        let is_eviction = match change.cause {
+            _ if stamp.kind == WriteKind::Application => false,
+            Some(ConflictCause::UniqueKey) => true,
+            Some(ConflictCause::Orphan) => false,
+            _ => change.after.is_none() && !met.versions.is_deleted,
+        };
+
         // A row whose key changes is removed, but its foreign keys see an update.
-        let after = after.or(change.after.as_ref());
-        let parent = self.parent_change(change.table, before, after, stamp);
-        self.note_removed_parent(parent, change.cause == Some(ConflictCause::UniqueKey));
+        let after = decided.or(change.after.as_ref());
+        let parent = self.parent_change(change.table, met.row, after, stamp);
+        self.note_removed_parent(parent, is_eviction);
     }
 
     /// Notes that the link has taken a row or its unique values by itself.
@@ -167,41 +198,19 @@ impl Resolver {
         }));
     }
 
-    /// A row that moves away from a deleted parent comes back, but without the children that the cascade took from it.
-    pub(super) fn note_revival(&self, change: &Change) {
-        let images = change.before.as_ref().zip(change.after.as_ref());
-        if images.is_some_and(|(old, new)| {
-            self.tables
-                .cascaded_columns(change.table)
-                .iter()
-                .any(|at| !is_equal_at(old, new, *at))
-        }) {
-            self.suspect_descendants(change.table);
-        }
-    }
-
-    fn suspect_descendants(&self, table: u32) {
-        let (mut waiting, mut found) = (vec![table], BTreeSet::new());
-        while let Some(parent) = waiting.pop() {
-            waiting.extend(
-                self.tables
-                    .children(parent)
-                    .iter()
-                    .map(|key| key.child)
-                    .filter(|child| found.insert(*child)),
-            );
-        }
-        found.into_iter().for_each(|table| self.suspect(table));
-    }
-
+    /// Whether the actions of earlier changes, or the undo of their deletes, must precede this change.
     pub(super) fn must_cascade_before(&self, stamp: &Stamp, change: &Change) -> bool {
-        self.cascading
-            .last()
-            .is_some_and(|last| !last.goes_with(change.table, change.after.is_none(), stamp))
+        let is_joined = |last: &ParentChange| last.goes_with(change.table, change.after.is_none(), stamp);
+        // A logged cascade may follow its parent's delete, so it is undone when their transaction ends.
+        let is_due = |last: &UndoneChange| match last.children {
+            Children::Untouched => !is_joined(&last.parent),
+            Children::Taken => last.parent.transaction != stamp.removal(),
+        };
+        self.cascading.last().is_some_and(|last| !is_joined(last)) || self.undone.last().is_some_and(is_due)
     }
 
     pub(super) fn has_many_removed_parents(&self) -> bool {
-        self.removed_parents.len() + self.restated_children.len() > PAGE_ROWS
+        self.removed_parents.len() > PAGE_ROWS
     }
 
     pub(super) async fn lock_children(
@@ -224,19 +233,38 @@ impl Resolver {
         Ok(children)
     }
 
+    /// The [`ForeignKey::reference_to`] those parents of up to a page of children that exist.
+    pub(super) async fn lock_parents(
+        &mut self,
+        key: &ForeignKey,
+        children: impl Iterator<Item = &Row>,
+    ) -> Result<HashSet<u128>, Failure> {
+        let width = self.tables[key.parent].schema.columns.len();
+        let mut wanted = BTreeMap::new();
+        for child in children {
+            wanted.insert(
+                key.reference_of(child),
+                transpose(child, &key.columns, &key.referenced, width)?,
+            );
+        }
+
+        let wanted: Vec<Row> = wanted.into_values().collect();
+        let parents = self
+            .writer
+            .lock_rows(key.parent, &key.referenced, &wanted, MAX_PARENTS)
+            .await?;
+        Ok(parents.iter().map(|parent| key.reference_to(parent)).collect())
+    }
+
     /// Runs the actions that the source did not log, level by level.
     pub(super) async fn run_cascades(&mut self) -> Result<(), Failure> {
-        let (tables, mut restated) = (self.tables.clone(), BTreeSet::new());
+        let tables = self.tables.clone();
         while !self.cascading.is_empty() {
             let level = std::mem::take(&mut self.cascading);
             for parents in level.chunk_by(ParentChange::is_like) {
                 for key in tables.children(parents[0].table) {
-                    match parents[0].action(key) {
-                        Some(_) if parents[0].is_undone => {
-                            Box::pin(self.restate_children(key, parents, &mut restated)).await?
-                        }
-                        Some(action) => while Box::pin(self.cascade_page(key, parents, action)).await? {},
-                        None => {}
+                    if let Some(action) = parents[0].action(key) {
+                        while Box::pin(self.cascade_page(key, parents, action)).await? {}
                     }
                 }
             }
@@ -251,19 +279,21 @@ impl Resolver {
         parents: &[ParentChange],
         action: CascadeAction,
     ) -> Result<bool, Failure> {
-        let (children, parent) = (self.lock_children(key, parents).await?, &parents[0]);
+        let children = self.lock_children(key, parents).await?;
         if !self.is_delayed() {
             self.catch_up().await?;
         }
         let (is_full, mut has_changed) = (children.len() == PAGE_ROWS, false);
+        let parent_of = parent_finder(key, parents);
         for child in children {
+            let parent = parent_of(&child);
             let after = parent.acted_on(&child, key, action)?;
             has_changed |= after.as_ref() != Some(&child);
-            let next = self.parent_change(key.child, Some(&child), after.as_ref(), &parent.stamp);
+
+            let next = self.next_level(key.child, &child, after.as_ref(), parent, &parent.stamp);
             self.cascading.extend(next.clone());
-            self.note_removed_parent(next, parent.is_eviction);
-            let is_lost = action == CascadeAction::SetNull || after.is_none();
-            self.change_child(key.child, child, after, &parent.stamp, is_lost)?;
+            self.note_removed_parent(next, false);
+            self.change_child(key.child, child, after, parent, action)?;
         }
         if is_full {
             self.flush().await?;
@@ -276,31 +306,20 @@ impl Resolver {
         Ok(is_full && has_changed)
     }
 
-    /// Publishes the children that a losing change has removed at its site.
-    async fn restate_children(
-        &mut self,
-        key: &ForeignKey,
-        parents: &[ParentChange],
-        restated: &mut BTreeSet<RowId>,
-    ) -> Result<(), Failure> {
-        let (children, parent) = (self.lock_children(key, parents).await?, &parents[0]);
-        let has_key = self.tables[key.child].key.is_some();
-        if children.len() == PAGE_ROWS || !children.is_empty() && (!has_key || parent.after.is_some()) {
-            self.suspect_descendants(parent.table);
-        }
-        for child in children.into_iter().filter(|_| has_key) {
-            let next = self.parent_change(key.child, Some(&child), None, &parent.stamp);
-            let id = self.adopt(key.child, child);
-            self.correct(id, None)?;
-            if parent.after.is_none() && key.on_delete == Some(CascadeAction::Cascade) && restated.insert(id)
-            {
-                self.cascading.extend(next.map(|next| ParentChange {
-                    is_undone: true,
-                    ..next
-                }));
-            }
-        }
-        Ok(())
+    /// A child's change, as a part of its parent's cascade.
+    pub(super) fn next_level(
+        &self,
+        table: u32,
+        child: &Row,
+        after: Option<&Row>,
+        parent: &ParentChange,
+        stamp: &Arc<Stamp>,
+    ) -> Option<ParentChange> {
+        let change = self.parent_change(table, Some(child), after, stamp)?;
+        Some(ParentChange {
+            transaction: parent.transaction,
+            ..change
+        })
     }
 
     /// Whether the site of the parent's change may have had another version of the child.
@@ -319,26 +338,32 @@ impl Resolver {
                     .is_some())
     }
 
-    /// `is_lost`: the child loses its row or its reference.
+    /// Applies the action of a foreign key to one child.
     pub(super) fn change_child(
         &mut self,
         number: u32,
         child: Row,
         after: Option<Row>,
-        stamp: &Arc<Stamp>,
-        is_lost: bool,
+        parent: &ParentChange,
+        action: CascadeAction,
     ) -> Result<(), Failure> {
+        let stamp = &parent.stamp;
+        let is_lost = action == CascadeAction::SetNull || after.is_none();
         let (tables, is_crossed) = (self.tables.clone(), self.is_crossed(number, &child, stamp)?);
         let (table, id) = (&tables[number], tables[number].id(&child));
         let versions = self.versions(id)?;
-        if is_crossed
+        let is_recorded = is_crossed
             && is_lost
             && (versions.rival(stamp, None).is_some()
                 || stamp.kind != WriteKind::Application
-                || table.key.is_none())
-        {
+                || table.key.is_none());
+        if table.key.is_some() || !is_recorded {
+            self.note_taken(parent.transaction, number, &child, after.as_ref())?;
+        }
+
+        if is_recorded {
             self.check_orphan_rule(number, &child)?;
-            self.losses.push(LostRow {
+            let loss = LostRow {
                 table: number,
                 key: child.clone(),
                 change: if after.is_some() {
@@ -351,8 +376,14 @@ impl Resolver {
                 kept: after.clone(),
                 cause: ConflictCause::Orphan,
                 losing_site: versions.row.author().map(|version| version.site),
-            });
+                detail: None,
+            };
+            match table.key {
+                Some(_) => self.pending_losses.replace(id, loss),
+                None => self.losses.push(loss),
+            }
         }
+
         if table.key.is_none() {
             if is_crossed && !self.is_joining {
                 self.suspect(number);

@@ -22,6 +22,10 @@ impl Resolver {
             stamp.clone(),
         ));
         self.note_cascade(stamp, change, true);
+        if let Some(before) = &change.before {
+            self.note_taken(stamp.removal(), change.table, before, change.after.as_ref())?;
+        }
+
         let table = &self.tables[change.table];
         self.history.as_ref().map_or(Ok(()), |history| {
             history
@@ -79,6 +83,7 @@ impl Resolver {
             kept: None,
             cause,
             losing_site: None,
+            detail: None,
         };
         if let Some((site, result, wins)) = self.rival_result(op, key, stamp)?.filter(|_| is_missing) {
             if result.is_none() && op.after.is_none() {

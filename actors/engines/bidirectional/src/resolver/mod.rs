@@ -8,6 +8,9 @@ mod keyless;
 mod locking;
 mod orphans;
 mod refusals;
+mod restated;
+mod taken_rows;
+mod undo;
 mod unique_values;
 
 use std::{
@@ -21,8 +24,14 @@ use oms_core::{
 
 use parking_lot::Mutex;
 
-pub(crate) use self::corrections::read_corrections;
-use self::{corrections::DueCorrections, foreign_keys::ParentChange};
+pub(crate) use self::corrections::{BATCH_ROWS, read_corrections};
+use self::{
+    corrections::DueCorrections,
+    foreign_keys::{PAGE_ROWS, ParentChange},
+    restated::RestatedChildren,
+    taken_rows::TakenRows,
+    undo::{Children, PendingLosses, UndoneChange},
+};
 use crate::{
     chain::RowVersions,
     conflict_tables::ConflictTables,
@@ -31,7 +40,7 @@ use crate::{
     state::LinkState,
     table::{RowId, SiteTable},
     tables::SiteTables,
-    transaction::{Change, Stamp, Transaction},
+    transaction::{Change, Stamp, Transaction, WriteKind},
     vector::{SiteId, VersionVector},
 };
 
@@ -97,9 +106,15 @@ pub(crate) struct Resolver {
     /// Changes whose actions are to be reproduced, and those that may have left orphans.
     cascading: Vec<ParentChange>,
     removed_parents: Vec<ParentChange>,
-    /// The tables and images of corrections whose own site may have had an orphan.
-    restated_children: Vec<(u32, Row)>,
+    /// The rows of corrections whose own site may have had an orphan.
+    restated_children: RestatedChildren,
+    /// `None` without a history, which undoes nothing.
+    taken: Option<TakenRows>,
+    undone: Vec<UndoneChange>,
+    /// As [`Transaction::revived`], until they are published.
+    pub(crate) revived: Vec<Change>,
     losses: Vec<LostRow>,
+    pending_losses: PendingLosses,
     conflict_tables: Arc<Mutex<ConflictTables>>,
     corrections: DueCorrections,
     /// Changes that other sites must apply like an application's.
@@ -138,6 +153,9 @@ impl Resolver {
         Self {
             writer,
             tables,
+            taken: history
+                .as_ref()
+                .map(|history| TakenRows::new(history.dir.clone())),
             history,
             is_joining: false,
             foreign_serial: 0,
@@ -150,8 +168,11 @@ impl Resolver {
             keyless: Vec::new(),
             cascading: Vec::new(),
             removed_parents: Vec::new(),
-            restated_children: Vec::new(),
+            restated_children: BTreeMap::new(),
+            undone: Vec::new(),
+            revived: Vec::new(),
             losses: Vec::new(),
+            pending_losses: PendingLosses::default(),
             conflict_tables,
             corrections: BTreeMap::new(),
             own_changes: Vec::new(),
@@ -165,13 +186,19 @@ impl Resolver {
         for Transaction {
             stamp,
             changes,
+            revived,
             overlaps,
         } in transactions
         {
             for change in changes {
                 if self.must_cascade_before(stamp, change) {
                     self.run_cascades().await?;
+                    self.undo_changes_except(Some(stamp.removal())).await?;
                 }
+                if stamp.kind == WriteKind::Application {
+                    self.record_dropped_values(change)?;
+                }
+
                 let table = &tables[change.table];
                 if table.key.is_none() {
                     self.add_keyless(stamp, change)?;
@@ -189,6 +216,11 @@ impl Resolver {
                 }
                 change.defeats = defeats;
                 self.note_cascade(stamp, change, is_applied == Some(true));
+            }
+
+            for row in revived {
+                let parent = self.parent_change(row.table, row.before.as_ref(), None, stamp);
+                self.note_undone(parent, Children::Untouched);
             }
         }
         self.run_cascades().await?;
@@ -268,6 +300,7 @@ impl Resolver {
             kept: kept.cloned(),
             cause,
             losing_site,
+            detail: None,
         });
         &mut self.losses[at]
     }
@@ -339,6 +372,10 @@ impl Resolver {
         self.flush().await?;
         self.pass_counts_on().await?;
         self.rows.clear();
+
+        if self.pending_losses.len() > PAGE_ROWS {
+            self.losses.extend(self.pending_losses.take());
+        }
         let losses = std::mem::take(&mut self.losses);
         if losses.is_empty() || self.is_joining {
             return Ok(());
@@ -348,18 +385,31 @@ impl Resolver {
         // Before the commit, after which a crash would lose the alert. A retry meets the same conflicts.
         let mut noted = self.conflict_tables.lock();
         for loss in &losses {
-            let tables = match loss.is_kept_orphan() {
-                true => &mut noted.orphaned,
-                false => &mut noted.discarded,
-            };
-            tables.insert(self.tables[loss.table].schema.name.clone());
+            if loss.is_kept_orphan() {
+                noted.has_orphans = true;
+            } else {
+                noted
+                    .discarded
+                    .insert(self.tables[loss.table].schema.name.clone());
+            }
         }
         Ok(())
     }
 
     /// Follows the last part of a transaction. Returns the changes that other sites must apply like an application's.
     pub(crate) async fn finish(&mut self) -> Result<Vec<Change>, Failure> {
-        self.settle_orphans().await?;
+        // A row that returns may lack a parent, and one that is refused may have taken rows.
+        loop {
+            self.undo_changes_except(None).await?;
+            self.settle_restated_children().await?;
+            self.settle_orphans().await?;
+            if self.undone.is_empty() {
+                break;
+            }
+        }
+        self.taken.iter_mut().for_each(TakenRows::clear);
+        self.losses.extend(self.pending_losses.take());
+
         self.end_part().await?;
         self.correct_races()?;
         Ok(std::mem::take(&mut self.own_changes))

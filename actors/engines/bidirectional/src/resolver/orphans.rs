@@ -1,16 +1,21 @@
 //! Settles the rows that refer to a parent which a concurrent write has removed.
 //!
 //! Their foreign keys act as if the removal had come last: CASCADE and SET NULL change them, and RESTRICT refuses the removal. Where
-//! the parent cannot return, they stay and are recorded.
+//! the parent cannot return, or a link has removed it, they stay and are recorded.
 
-use std::sync::Arc;
+use std::{
+    collections::{HashMap, hash_map::Entry},
+    sync::Arc,
+};
 
-use oms_core::{CascadeAction, ChangeKind, ConflictCause, ConflictRule, Failure, LostRow, Row, Value};
+use oms_core::{
+    CascadeAction, ChangeKind, ConflictCause, ConflictRule, Failure, LossDetail, LostRow, Row, codes,
+};
 
 use super::{
-    LockedRow, Resolver,
+    Resolver,
     decision::stopped,
-    foreign_keys::{PAGE_ROWS, ParentChange, transpose},
+    foreign_keys::{PAGE_ROWS, ParentChange, parent_finder, transpose},
     is_refusal, strict_op,
 };
 use crate::{table::is_equal_at, tables::ForeignKey};
@@ -26,7 +31,6 @@ impl Resolver {
     pub(super) async fn settle_orphans(&mut self) -> Result<(), Failure> {
         let tables = self.tables.clone();
         let mut removed: Vec<ParentChange> = Vec::new();
-        self.note_missing_parents().await?;
 
         while !self.removed_parents.is_empty() {
             let start = removed.len();
@@ -53,33 +57,6 @@ impl Resolver {
         Ok(())
     }
 
-    /// A correction after a race states a row as its site had it, which may be before a parent's removal had acted on it.
-    pub(super) fn note_restated_child(&mut self, table: u32, row: &Row) {
-        self.restated_children.push((table, row.clone()));
-    }
-
-    /// Treats the missing parents of those rows as removed, where their keys have actions.
-    async fn note_missing_parents(&mut self) -> Result<(), Failure> {
-        let tables = self.tables.clone();
-        for (table, child) in std::mem::take(&mut self.restated_children) {
-            self.flush().await?;
-            for key in tables
-                .parents(table)
-                .filter(|key| key.on_delete.is_some() && refers(key, &child))
-            {
-                if !self.has_parent(key, &child, &mut None).await? {
-                    let width = tables[key.parent].schema.columns.len();
-                    self.note_eviction(
-                        key.parent,
-                        &transpose(&child, &key.columns, &key.referenced, width)?,
-                        None,
-                    );
-                }
-            }
-        }
-        Ok(())
-    }
-
     /// Returns whether more orphans may be left.
     async fn act_on_page(
         &mut self,
@@ -89,17 +66,26 @@ impl Resolver {
     ) -> Result<bool, Failure> {
         let (orphans, is_full) = self.lock_orphans(key, parents).await?;
         let may_have_more = is_full && !orphans.is_empty();
-        let parent = &parents[0];
 
+        let parent_of = parent_finder(key, parents);
         for orphan in orphans {
-            let after = parent.acted_on(&orphan, key, action)?;
-            let next = self.parent_change(key.child, Some(&orphan), after.as_ref(), &Arc::default());
-            self.note_removed_parent(next, parent.is_eviction);
-
-            let is_lost = action == CascadeAction::SetNull || after.is_none();
-            self.change_child(key.child, orphan, after, &parent.stamp, is_lost)?;
+            let parent = parent_of(&orphan);
+            self.act_on_orphan(key, orphan, parent, action)?;
         }
         Ok(may_have_more)
+    }
+
+    pub(super) fn act_on_orphan(
+        &mut self,
+        key: &ForeignKey,
+        orphan: Row,
+        parent: &ParentChange,
+        action: CascadeAction,
+    ) -> Result<(), Failure> {
+        let after = parent.acted_on(&orphan, key, action)?;
+        let next = self.next_level(key.child, &orphan, after.as_ref(), parent, &Arc::default());
+        self.note_removed_parent(next, parent.is_eviction);
+        self.change_child(key.child, orphan, after, parent, action)
     }
 
     /// Brings back the parents that still have children, and the `removed` rows that those refer to.
@@ -120,6 +106,7 @@ impl Resolver {
 
         let mut waiting: Vec<Orphan<'_>> = orphans.into_iter().map(|row| Orphan { key, row }).collect();
         let mut last_lookup = None;
+        let mut winners = HashMap::new();
         while let Some(orphan) = waiting.pop() {
             self.check_orphan_rule(orphan.key.child, &orphan.row)?;
             if self.has_parent(orphan.key, &orphan.row, &mut last_lookup).await? {
@@ -127,13 +114,17 @@ impl Resolver {
             }
 
             let Some(parent) = self.restore_parent(&orphan, removed).await? else {
-                self.keep_orphan(orphan);
+                let winner = match winners.entry(orphan.key.reference_of(&orphan.row)) {
+                    Entry::Occupied(known) => known.into_mut(),
+                    Entry::Vacant(unknown) => unknown.insert(self.find_winner(&orphan, removed).await?),
+                };
+                self.keep_orphan(orphan.key, orphan.row, winner.clone());
                 continue;
             };
             last_lookup = None;
             let keys = tables
                 .parents(orphan.key.parent)
-                .filter(|key| refers(key, &parent));
+                .filter(|key| key.is_set(&parent));
             waiting.extend(keys.map(|key| Orphan {
                 key,
                 row: parent.clone(),
@@ -167,7 +158,7 @@ impl Resolver {
     }
 
     /// `last_lookup` saves the query for a child's siblings.
-    async fn has_parent(
+    pub(super) async fn has_parent(
         &mut self,
         key: &ForeignKey,
         child: &Row,
@@ -224,18 +215,36 @@ impl Resolver {
             return Ok(None);
         }
 
-        let id = table.id(row);
-        let locked = self
-            .rows
-            .entry(id)
-            .or_insert_with(|| LockedRow::absent(*number, table, row));
-        locked.set_stored(table, row.clone());
+        let id = self.note_returned(*number, row.clone(), Some(delete.transaction))?;
         self.record(id, None, Some(row), false, ConflictCause::Orphan, None);
-        self.correct(id, None)?;
+        self.note_undone_correction(delete);
         Ok(Some(row.clone()))
     }
 
-    fn keep_orphan(&mut self, Orphan { key, row }: Orphan<'_>) {
+    /// The row that has the unique value for which the orphan's parent was evicted, if it was.
+    async fn find_winner(
+        &mut self,
+        orphan: &Orphan<'_>,
+        removed: &[ParentChange],
+    ) -> Result<Option<Row>, Failure> {
+        let key = orphan.key;
+        let reference = key.reference_of(&orphan.row);
+        let mut evictions = removed
+            .iter()
+            .filter(|change| change.is_eviction && change.table == key.parent);
+        let Some(eviction) = evictions.rfind(|change| key.reference_to(&change.before) == reference) else {
+            return Ok(None);
+        };
+
+        let table = &self.tables[key.parent];
+        match self.writer.lock_duplicate(key.parent, &eviction.before).await {
+            Ok(found) => Ok(found.filter(|row| table.id(row) != table.id(&eviction.before))),
+            Err(failure) if failure.code() == codes::verify::CORRECTION_BLOCKED => Ok(None),
+            Err(failure) => Err(failure),
+        }
+    }
+
+    pub(super) fn keep_orphan(&mut self, key: &ForeignKey, row: Row, winner: Option<Row>) {
         self.losses.push(LostRow {
             table: key.child,
             key: row.clone(),
@@ -245,6 +254,12 @@ impl Resolver {
             kept: Some(row),
             cause: ConflictCause::Orphan,
             losing_site: None,
+            detail: Some(LossDetail::MissingParent {
+                table: key.parent,
+                columns: key.columns.clone(),
+                referenced: key.referenced.clone(),
+                winner,
+            }),
         });
     }
 
@@ -260,10 +275,4 @@ impl Resolver {
             false => Ok(()),
         }
     }
-}
-
-fn refers(key: &ForeignKey, child: &Row) -> bool {
-    key.columns
-        .iter()
-        .all(|at| !matches!(child.get(*at), Value::Null | Value::Absent))
 }

@@ -23,9 +23,29 @@ pub(crate) const POSTS: u32 = 4;
 pub(crate) const NOTES: u32 = 5;
 pub(crate) const INVOICES: u32 = 6;
 pub(crate) const REPLIES: u32 = 7;
+pub(crate) const LIKES: u32 = 8;
 
-/// The tables whose `n` refers to a parent, with that parent's table. Only `posts` cascades.
-pub(crate) const REFERENCES: [(u32, u32); 3] = [(POSTS, USERS), (INVOICES, USERS), (REPLIES, POSTS)];
+/// A foreign key from a table's `n` to the id of another.
+pub(crate) struct Reference {
+    pub(crate) child: u32,
+    pub(crate) parent: u32,
+    pub(crate) cascades: bool,
+}
+
+const fn reference(child: u32, parent: u32, cascades: bool) -> Reference {
+    Reference {
+        child,
+        parent,
+        cascades,
+    }
+}
+
+pub(crate) const REFERENCES: [Reference; 4] = [
+    reference(POSTS, USERS, true),
+    reference(INVOICES, USERS, false),
+    reference(REPLIES, POSTS, false),
+    reference(LIKES, POSTS, true),
+];
 
 /// The default with which `notes.v` is added, and the one that it gets right afterwards.
 pub(crate) const FIRST_DEFAULT: i64 = 7;
@@ -43,16 +63,18 @@ fn schema(name: &str, columns: &str, constraints: &str) -> Arc<TableSchema> {
 }
 
 static SCHEMAS: LazyLock<Vec<Arc<TableSchema>>> = LazyLock::new(|| {
-    let cascade = ", CONSTRAINT `f` FOREIGN KEY (`n`) REFERENCES users (`id`) ON DELETE CASCADE";
+    let cascade =
+        |parent| format!(", CONSTRAINT `f` FOREIGN KEY (`n`) REFERENCES {parent} (`id`) ON DELETE CASCADE");
     let tables = [
         ("items", ""),
         ("marks", ""),
         ("counts", ""),
         ("users", ", UNIQUE KEY `u` (`n`)"),
-        ("posts", cascade),
+        ("posts", &cascade("users")),
         ("notes", ""),
         ("invoices", ""),
         ("replies", ""),
+        ("likes", &cascade("posts")),
     ];
     let mut schemas = tables.map(|(name, constraints)| schema(name, "`n` bigint, `v` bigint", constraints));
 
@@ -72,7 +94,7 @@ static SCHEMAS: LazyLock<Vec<Arc<TableSchema>>> = LazyLock::new(|| {
 });
 
 /// A site's tables before or after it has added `notes.v`.
-pub(super) fn schemas(is_altered: bool) -> Vec<Arc<TableSchema>> {
+pub(crate) fn schemas(is_altered: bool) -> Vec<Arc<TableSchema>> {
     static FIRST_NOTES: LazyLock<Arc<TableSchema>> = LazyLock::new(|| schema("notes", "`n` bigint", ""));
 
     let mut schemas = SCHEMAS.clone();
@@ -90,6 +112,7 @@ pub(super) fn details(is_altered: bool) -> SiteDetails {
     let details = TableDetails {
         ties: None,
         added: added.into_iter().collect(),
+        on_update: Vec::new(),
     };
     SiteDetails::from_iter([(TableName::new("d", "notes"), details)])
 }
@@ -125,13 +148,32 @@ impl Rows {
 
     /// The tables and ids of the rows whose parents are missing.
     pub(crate) fn orphans(&self) -> BTreeSet<(u32, i64)> {
-        let orphans_of = |(child, parent): (u32, u32)| {
+        let orphans_of = |Reference { child, parent, .. }| {
             let orphans = self
                 .of(child)
                 .filter(move |row| !self.0.contains_key(&(parent, row[1])));
             orphans.map(move |row| (child, row[0]))
         };
         REFERENCES.into_iter().flat_map(orphans_of).collect()
+    }
+
+    /// The rows below one, the lowest first. `is_followed` chooses the foreign keys.
+    pub(crate) fn below(
+        &self,
+        (table, id): (u32, i64),
+        is_followed: fn(&Reference) -> bool,
+    ) -> Vec<(u32, i64)> {
+        let mut found = Vec::new();
+        for key in REFERENCES
+            .iter()
+            .filter(|key| key.parent == table && is_followed(key))
+        {
+            for child in self.of(key.child).filter(|row| row[1] == id) {
+                found.extend(self.below((key.child, child[0]), is_followed));
+                found.push((key.child, child[0]));
+            }
+        }
+        found
     }
 
     fn duplicate(&self, table: u32, new: &Values) -> Option<&Values> {
@@ -156,6 +198,8 @@ impl Rows {
 pub(crate) struct Database {
     pub(crate) rows: Rows,
     pub(crate) conflicts: Vec<LostRow>,
+    /// The tables and ids of the rows that links' transactions have deleted.
+    pub(crate) deleted_by_links: Vec<(u32, i64)>,
     pub(crate) state: Bytes,
     /// Each transaction's time and events.
     pub(crate) log: Vec<(i64, Vec<LogEvent>)>,
@@ -206,13 +250,15 @@ impl Database {
 #[derive(Clone)]
 pub(crate) struct Site {
     pub(crate) id: usize,
+    pub(super) logs_cascades: bool,
     database: Arc<Mutex<Database>>,
 }
 
 impl Site {
-    pub(crate) fn new(id: usize) -> Self {
+    pub(crate) fn new(id: usize, logs_cascades: bool) -> Self {
         Self {
             id,
+            logs_cascades,
             database: Arc::default(),
         }
     }
@@ -234,19 +280,26 @@ impl Site {
             if before == after || rows.change(table, before, after).is_err() {
                 return false;
             }
-            if table == USERS && after.is_none() {
-                rows.0.retain(|(table, _), row| *table != POSTS || row[1] != id);
+            let change = |table, before: Option<Values>, after: Option<Values>| {
+                LogEvent::Row(RowChange {
+                    table,
+                    before: before.map(|old| row(&old, database.width(table))),
+                    after: after.map(|new| row(&new, database.width(table))),
+                    cascades: true,
+                })
+            };
+            events.push(change(table, before, after));
+
+            let cascaded = rows.below((table, id), |key| key.cascades);
+            for child in cascaded.into_iter().filter(|_| after.is_none()) {
+                let old = rows.0.remove(&child);
+                events.extend(self.logs_cascades.then(|| change(child.0, old, None)));
             }
+
             let orphans = rows.orphans();
             if orphans.contains(&(table, id)) || !orphans.is_subset(&database.rows.orphans()) {
                 return false;
             }
-            events.push(LogEvent::Row(RowChange {
-                table,
-                before: before.map(|old| row(&old, database.width(table))),
-                after: after.map(|new| row(&new, database.width(table))),
-                cascades: true,
-            }));
         }
         database.rows = rows;
         database.log.push((time, events));
@@ -324,6 +377,14 @@ impl Applier for Writer {
 
     async fn commit(&mut self, _: &LaneState) -> Result<(), Failure> {
         let (mut database, open) = (self.site.lock(), std::mem::take(&mut self.open));
+        let deleted = database
+            .rows
+            .0
+            .keys()
+            .filter(|key| !open.rows.0.contains_key(key));
+        let deleted: Vec<_> = deleted.copied().collect();
+        database.deleted_by_links.extend(deleted);
+
         (database.rows, database.state) = (open.rows, open.state);
         database.conflicts.extend(open.conflicts);
         if !self.notes.is_empty() {

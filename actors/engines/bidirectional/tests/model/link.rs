@@ -175,7 +175,10 @@ impl ModelLink {
         let log = Arc::new(DestinationLog {
             reader: Mutex::default(),
             rules: topology.rules.clone(),
-            is_delayed: topology.algorithm == Algorithm::DelayedVersions,
+            is_delayed: matches!(
+                topology.algorithm,
+                Algorithm::DelayedVersions | Algorithm::LoggedCascades
+            ),
         });
         let history = Arc::new(SiteHistory::new(
             start.site.id as u64,
@@ -222,7 +225,7 @@ impl ModelLink {
         let pairs = sources.into_iter().zip(destinations).map(pair).collect();
         let link = Link::new(
             SiteTables::of_link(pairs, rules).unwrap(),
-            false,
+            self.checkpoint.site.logs_cascades,
             (topology.algorithm != Algorithm::Values).then_some(versioning),
         );
         let applier = link

@@ -3,6 +3,7 @@
 pub(crate) mod database;
 mod link;
 pub(crate) mod oracle;
+pub(crate) mod warrants;
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -22,6 +23,8 @@ pub(crate) enum Algorithm {
     Versions,
     /// The links seldom wait for their destinations' logs.
     DelayedVersions,
+    /// The same, and the sites log their cascades, as OceanBase does.
+    LoggedCascades,
     /// As up to feature level 8: before images show conflicts, and nothing is relayed.
     Values,
 }
@@ -91,7 +94,9 @@ impl Group {
             rules,
             algorithm,
         });
-        let (sites, mut links): (Vec<Site>, _) = ((0..count).map(Site::new).collect(), BTreeMap::new());
+        let site = |id| Site::new(id, algorithm == Algorithm::LoggedCascades);
+        let sites: Vec<Site> = (0..count).map(site).collect();
+        let mut links = BTreeMap::new();
         for from in &sites {
             for to in sites.iter().filter(|to| to.id != from.id) {
                 links.insert(

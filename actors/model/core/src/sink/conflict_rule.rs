@@ -37,6 +37,8 @@ pub struct TableResolution {
     pub is_by_column: bool,
     /// Columns, by their names at the source, that are one set although no constraint ties them.
     pub column_sets: Vec<Vec<String>>,
+    /// Columns, by their names at the source, whose discarded values are not recorded.
+    pub unreported_columns: Vec<String>,
 }
 
 impl From<ConflictRule> for TableResolution {
@@ -47,6 +49,7 @@ impl From<ConflictRule> for TableResolution {
             counters: Vec::new(),
             is_by_column: false,
             column_sets: Vec::new(),
+            unreported_columns: Vec::new(),
         }
     }
 }
@@ -110,6 +113,28 @@ pub struct RowConflict {
     /// The site that wrote the losing row, if other sites record the same conflict.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub losing_site: Option<u64>,
+    /// For a kept orphan, from feature level 11 on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub missing_parent: Option<MissingParent>,
+    /// The table no longer has the columns of `lost`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_dropped_columns: bool,
+}
+
+/// The row that a kept orphan refers to. Its siblings have an equal one.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct MissingParent {
+    /// The orphan's table.
+    pub child: TableName,
+    /// The parent's table.
+    pub table: TableName,
+    /// The columns of the foreign key, with the orphan's values as literals.
+    pub reference: Vec<(String, String)>,
+    /// The parent's columns, in the same order.
+    pub referenced: Vec<String>,
+    /// The keys of the row to which the parent has lost a unique value, if it has: first `referenced`, then the unique keys, which
+    /// find its successor if it loses in turn.
+    pub winner: Vec<Vec<(String, String)>>,
 }
 
 /// The cause of a conflict.

@@ -17,8 +17,8 @@ use oms_types::{ClaimNumber, ComponentId, ComponentKind, Epoch, ProjectId, codes
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    ApplyCheckpoint, ChunkRange, ErrorCode, Failure, LaneState, Position, PressureGauge, RecordReader,
-    RecordWriter, Row, RowConflict, TableName, TablePair, TableSchema,
+    ApplyCheckpoint, ChunkRange, ErrorCode, Failure, LaneState, MissingParent, Position, PressureGauge,
+    RecordReader, RecordWriter, Row, RowConflict, TableName, TablePair, TableSchema,
 };
 
 /// A database that rows are written to. Cheap to share.
@@ -109,6 +109,23 @@ pub trait Sink: Send + Sync + std::fmt::Debug {
     /// # Errors
     /// `OMS-APPLY-0020` if the record lacks a value or the database refuses the row; nothing is written then.
     async fn restore(&self, _conflict: &RowConflict, _counters: &[String]) -> Result<(), Failure> {
+        Err(Failure::new(
+            codes::apply::NOT_RESTORABLE,
+            "this destination has no conflict rules",
+        ))
+    }
+
+    /// Whether the parent is still missing, and rows still refer to it. False if a table or column is gone. Read-only.
+    async fn has_orphans(&self, _parent: &MissingParent) -> Result<bool, Failure> {
+        Ok(false)
+    }
+
+    /// Makes the rows that refer to a missing parent refer to its [`MissingParent::winner`], as [`Sink::restore`] writes. Returns
+    /// their number. Commits in parts, and is idempotent.
+    ///
+    /// # Errors
+    /// `OMS-APPLY-0020` if there is no winner, or the database refuses a row.
+    async fn reassign_orphans(&self, _parent: &MissingParent) -> Result<u64, Failure> {
         Err(Failure::new(
             codes::apply::NOT_RESTORABLE,
             "this destination has no conflict rules",

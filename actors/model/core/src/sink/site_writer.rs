@@ -3,7 +3,9 @@
 use async_trait::async_trait;
 use bytes::Bytes;
 
-use crate::{Applier, ChangeKind, ComponentId, ComponentKind, ConflictCause, Failure, ProjectId, Row};
+use crate::{
+    Applier, ChangeKind, Column, ComponentId, ComponentKind, ConflictCause, Failure, ProjectId, Row,
+};
 
 /// The list whose record 0 is a site's state.
 pub const SITE_STATE: &str = "site";
@@ -36,6 +38,31 @@ pub struct LostRow {
     pub cause: ConflictCause,
     /// As [`RowConflict::losing_site`](crate::RowConflict::losing_site).
     pub losing_site: Option<u64>,
+    /// What the row's own columns do not show.
+    pub detail: Option<LossDetail>,
+}
+
+/// The part of a [`LostRow`] that is outside its table.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum LossDetail {
+    /// The row is kept without its parent; becomes a [`MissingParent`](crate::MissingParent).
+    MissingParent {
+        /// The parent's index in the writer's tables.
+        table: u32,
+        /// The foreign key's columns in the row.
+        columns: Vec<usize>,
+        /// The columns of the parent that they refer to.
+        referenced: Vec<usize>,
+        /// The row to which the parent has lost its unique value.
+        winner: Option<Row>,
+    },
+    /// The lost values are of columns that the site has dropped.
+    DroppedColumns {
+        /// The columns, as the write's site had them.
+        columns: Vec<Column>,
+        /// Absent where the write has given no value.
+        values: Row,
+    },
 }
 
 impl LostRow {

@@ -17,6 +17,7 @@ pub fn conflict_rules(options: &ConflictOptions) -> ConflictRules {
     let named = options.tables.iter().map(|table| with_inherited(options, table));
     let default = TableResolution {
         is_by_column: options.granularity() == ConflictGranularity::Column,
+        unreported_columns: options.unreported_columns.clone(),
         ..link_rule(options, options.winner(), &options.column).into()
     };
     named.fold(ConflictRules::new(default), |rules, table| {
@@ -25,6 +26,7 @@ pub fn conflict_rules(options: &ConflictOptions) -> ConflictRules {
             is_by_column: table.granularity() == ConflictGranularity::Column,
             counters: table.counters,
             column_sets: table.column_sets.into_iter().map(|set| set.columns).collect(),
+            unreported_columns: table.unreported_columns,
         };
         rules.with_table(&table.table, resolution)
     })
@@ -65,6 +67,8 @@ fn with_inherited(options: &ConflictOptions, table: &TableConflictRule) -> Table
     if rule.winner() == ConflictWinner::Newest && rule.column.is_empty() {
         rule.column.clone_from(&options.column);
     }
+    rule.unreported_columns
+        .extend_from_slice(&options.unreported_columns);
     rule
 }
 
@@ -119,6 +123,7 @@ pub fn reversed_conflicts(options: &ConflictOptions, selection: &[SelectedObject
         column: options.column.clone(),
         ties: ties as i32,
         granularity: options.granularity,
+        unreported_columns: options.unreported_columns.clone(),
         tables: options.tables.iter().map(reversed).collect(),
     }
 }

@@ -30,13 +30,28 @@ const CAUSES: Partial<Record<ConflictCause, Text>> = {
   [ConflictCause.DIVERGENCE]: "The sites differed",
   [ConflictCause.REFERENCED]: "Other rows refer to it",
   [ConflictCause.KEPT_ORPHAN]: "Kept, but its parent row is gone",
+  [ConflictCause.DROPPED_COLUMN]: "Its column was dropped meanwhile",
 };
 
 function Row({ values, none }: { values: ColumnValue[]; none: string }): ReactNode {
   return <small>{values.length ? <code className="lines">{assignments(values)}</code> : none}</small>;
 }
 
+function Reassign({ id, conflict }: { id: string; conflict: RowConflict }): ReactNode {
+  const table = `${conflict.database}.${conflict.table}`;
+  const reassign = async (): Promise<void> => {
+    const { refusals } = await projects.reassignOrphans({ project: id, table });
+    if (refusals.length) throw new Error(refusals.join("\n"));
+  };
+  return (
+    <Action label={t("Reassign")} run={reassign}>
+      <p>{t("All rows of {0} whose parents have lost a unique value are given to the winners.", table)}</p>
+    </Action>
+  );
+}
+
 function Restore({ id, conflict }: { id: string; conflict: RowConflict }): ReactNode {
+  if (conflict.cause === ConflictCause.KEPT_ORPHAN) return <Reassign id={id} conflict={conflict} />;
   if (conflict.incomplete) return <small>{t("Too long to be restored")}</small>;
   return (
     <Action label={t("Restore")} run={() => projects.restoreConflict({ project: id, conflict: conflict.id })}>

@@ -66,6 +66,8 @@ pub(crate) fn describe(plan: &TablePlan, row: &LostRow) -> RowConflict {
         kept: row.kept.as_ref().map(image),
         cause: row.cause,
         losing_site: row.losing_site,
+        missing_parent: None,
+        has_dropped_columns: false,
     }
 }
 
@@ -183,6 +185,17 @@ pub(crate) fn cells<'p>(columns: impl Iterator<Item = &'p ColumnPlan>, row: &Row
             )
         })
         .collect()
+}
+
+/// The cells at these indexes of a row, in their order; `None` if one of the columns is not written, or its value is omitted.
+pub(crate) fn cells_at(plan: &TablePlan, columns: &[usize], row: &Row) -> Option<Vec<(String, String)>> {
+    let cell = |at: &usize| {
+        let column = plan.columns.iter().filter(|column| column.source == *at);
+        cells(column, row)
+            .pop()
+            .filter(|(_, value)| !RowConflict::is_omitted(value))
+    };
+    columns.iter().map(cell).collect()
 }
 
 /// A value as one literal in UTF-8; `None` if its column cannot hold it.

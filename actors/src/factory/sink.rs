@@ -23,6 +23,7 @@ impl AssignedComponent<'_> {
             let settings = SinkSettings {
                 bidirectional: spec.is_bidirectional(),
                 protects_other_rows: spec.is_bidirectional() && self.source.capabilities().net_changes,
+                with_kept_rows: oms_plan::tables_with_kept_rows(spec, &self.project.selection).at_destination,
                 net_changes: self.source.capabilities().net_changes,
                 lookup_indexes: !spec.incremental.is_some_and(|i| i.scan_keyless_tables),
                 collator: self.source.as_source()?.collator(),

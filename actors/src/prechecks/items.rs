@@ -24,7 +24,7 @@ use oms_proto::{
 use oms_transform::CompiledTransform;
 
 use super::{
-    cascades, conflict_rules, direct_load, existing_rows, formats, long_snapshots, merged_tables,
+    cascades, conflict_rules, direct_load, existing_rows, formats, kept_rows, long_snapshots, merged_tables,
     polling_cycle, production, retry::PrecheckRetries, takeover::TakeoverCheck, topic_rows,
 };
 
@@ -153,6 +153,7 @@ async fn check_once(
             );
         }
         items.extend(Box::pin(production::item(spec, source, destination, &plan)).await);
+        items.extend(Box::pin(kept_rows::item(spec, selection, destination, &plan.tables)).await);
         if route.is_some() && plan.steps.full {
             items.push(existing_rows::item(spec, destination, &plan.tables).await);
             items.extend(Box::pin(direct_load::item(spec, source, destination, &plan)).await);

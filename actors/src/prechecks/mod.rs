@@ -10,6 +10,7 @@ mod existing_rows;
 mod formats;
 pub(crate) mod group;
 pub(crate) mod items;
+mod kept_rows;
 mod long_snapshots;
 mod merged_tables;
 pub(crate) mod polling_cycle;

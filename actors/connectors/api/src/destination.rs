@@ -16,6 +16,8 @@ pub struct SinkSettings {
     /// Safe mode overwrites only the row with the same key; another row with one of its unique values is `OMS-APPLY-0002`.
     /// For bidirectional replication of net changes, where that row was written at the destination and nothing brings it back.
     pub protects_other_rows: bool,
+    /// The same for these tables alone, whose DML filter keeps rows that the source has changed or deleted.
+    pub with_kept_rows: oms_core::TableSet,
     /// A transaction holds net changes, whose order is valid only for the source's own unique keys.
     pub net_changes: bool,
     /// Tables without a key may get an index by which changed rows are found ([`Sink::drop_lookup_indexes`]).

@@ -217,7 +217,7 @@ impl MysqlFamilyMember for TenantMember {
     fn sink(&self, endpoint: Endpoint, settings: SinkSettings) -> Arc<dyn Sink> {
         let sink = oceanbase_sink(endpoint)
             .with_lookup_indexes(settings.lookup_indexes)
-            .protecting_other_rows(settings.protects_other_rows)
+            .protecting_other_rows(settings.protects_other_rows, settings.with_kept_rows)
             .with_collator(settings.collator);
         Arc::new(if settings.bidirectional && !self.has_service {
             sink.journaling()

@@ -29,6 +29,7 @@ impl DestinationDatabase for PostgresDatabase {
         Arc::new(PostgresSink {
             endpoint: self.endpoint.clone(),
             net_changes: settings.net_changes,
+            with_kept_rows: settings.with_kept_rows,
         })
     }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use oms_connector::{Connector as _, SinkSettings};
 use oms_core::{
     AppliedSet, ApplyMode, Claim, ClaimToken, ContinuityProof, Epoch, Failure, LaneId, LaneState, Row, RowOp,
-    Secret, SinkOptions, TableName, TablePair, Watermark, codes,
+    Secret, SinkOptions, TableName, TablePair, TableSet, Watermark, codes,
     testing::{TableShape, numbered_position},
 };
 use oms_postgres::PostgresConnector;
@@ -17,6 +17,7 @@ async fn claim(server: &Postgres, table: &str, shape: TableShape) -> Arc<dyn Cla
         .unwrap();
     let sink = database.as_destination().unwrap().sink(SinkSettings {
         net_changes: true,
+        with_kept_rows: TableSet::new([(TableName::new("public", "archive"), true)], false),
         ..SinkSettings::default()
     });
     let name = TableName::new("public", table);
@@ -177,4 +178,25 @@ async fn no_order_is_needed_and_no_scan_for_each_change() {
     assert!(scans.parse::<u32>().unwrap() < 10, "{scans} scans");
     let left = "SELECT count(*) || ' ' || count(u) FROM keyless";
     assert_eq!(sql.query_one(left).await.unwrap(), "9899 99");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn safe_mode_replaces_no_kept_row_by_a_unique_value() {
+    let server = Postgres::start(Postgres::USUAL, &[]).await.unwrap();
+    let superuser = server.superuser().await.unwrap();
+    let setup = "ALTER ROLE oms SET session_replication_role = replica; \
+                 CREATE TABLE archive (id int8 PRIMARY KEY, u int4 UNIQUE, t varchar(40)); GRANT ALL ON archive TO oms; \
+                 INSERT INTO archive VALUES (1, 7, 'kept')";
+    superuser.execute(setup).await.unwrap();
+    let claim = claim(&server, "archive", TableShape::KeyedAndUnique).await;
+    let replace = |id| {
+        vec![vec![RowOp {
+            mode: ApplyMode::Safe,
+            ..change(None, row(id, Some(7), "new"))
+        }]]
+    };
+
+    apply(&*claim, replace(1)).await.unwrap();
+    let refusal = apply(&*claim, replace(2)).await.unwrap_err();
+    assert_eq!(refusal.code(), codes::apply::ROW_EXISTS);
 }

@@ -113,6 +113,7 @@ pub use tables::name::{ObjectKind, ObjectName, TableName};
 pub use tables::postgres_column::{PostgresColumn, PostgresType, PostgresTypeClass};
 pub use tables::table::{Column, ColumnType, GeneratedKind, Key, KeyPart, TableSchema};
 pub use tables::table_pair::{ColumnPair, FilledColumn, TablePair};
+pub use tables::table_set::TableSet;
 pub use unknown_errors::UnknownErrors;
 
 pub use oms_types::{

@@ -6,6 +6,7 @@ use oms_proto::v1::{LostChanges, ProjectSpec};
 use crate::{
     messages::with_topic_prefix,
     options::{hbase, incremental::replays_onto_backup},
+    selection::transforms::kinds,
     support::copy_obstacle,
 };
 
@@ -72,6 +73,18 @@ fn messages(spec: &ProjectSpec, destination: &Capabilities) -> Option<String> {
     Some(format!("{name}: {:?} is not {name}", spec.destination))
 }
 
+fn deletes_without_inserts(spec: &ProjectSpec) -> bool {
+    let of_tables = spec
+        .databases
+        .iter()
+        .flat_map(|database| &database.tables)
+        .filter_map(|table| table.dml);
+    let mut all = of_tables
+        .chain(spec.incremental.and_then(|options| options.dml))
+        .map(|dml| kinds(&dml));
+    all.any(|changes| changes.delete && !changes.insert)
+}
+
 /// Rejects the options that the source's capture method does not support.
 fn capture(spec: &ProjectSpec, source: &Capabilities) -> Option<String> {
     let product = source.product;
@@ -86,6 +99,10 @@ fn capture(spec: &ProjectSpec, source: &Capabilities) -> Option<String> {
     } else if !spec.start_position.is_empty() && !source.seek_by_position {
         Some(format!(
             "start_position: capture from {product} cannot begin at an earlier position; use the step `full`"
+        ))
+    } else if source.net_changes && !spec.publishes() && deletes_without_inserts(spec) {
+        Some(format!(
+            "dml: some updates of {product} arrive as a delete and an insert, so their rows would be lost; add `insert: true`, or leave deletes out"
         ))
     } else if spec.merge_tables && source.net_changes {
         // Changes come table by table: a row that moves to an earlier table would be deleted where it has just been written.

@@ -52,7 +52,7 @@ pub use messages::{envelope_options, metadata_topics, names_log_events};
 pub use objects::{can_be_prepared, deferred, label, losses, summary};
 pub use old_rows::old_row_needs;
 pub use options::conflicts::table_conflict_rule;
-pub use own_rows::{requested_tables, tables_with_own_rows};
+pub use own_rows::{KeptRowTables, requested_tables, tables_with_kept_rows, tables_with_own_rows};
 pub use project::{DdlPolicy, DestinationKind, ProjectPlan, ProjectPositions, ProjectRole};
 pub use record::{facts, position, skips_precheck, spec_of, steps_include};
 pub use reverse::{ReverseProjectRequest, ReverseStart, disallowed_reverse_keys, reverse_record};

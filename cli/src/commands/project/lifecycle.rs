@@ -27,7 +27,7 @@ use crate::{
 #[derive(Args, Clone, Copy, Debug, Default)]
 #[group(multiple = false)]
 pub(crate) struct ResumeDecisionArgs {
-    /// After a missing or duplicate row: let the changes that are in the source's log now overwrite the destination's rows
+    /// After a missing or duplicate row: let the changes that are in the source's log now overwrite the destination's rows. That deletes every row which has a unique value of an arriving one
     #[arg(long)]
     safe_mode: bool,
     /// Leave out the transaction that the error names; `project show` lists it from then on

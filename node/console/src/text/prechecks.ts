@@ -307,6 +307,13 @@ export const PRECHECKS: Partial<Record<string, PrecheckText>> = {
       zh: "请更换目标端或目标名称，避免同一张表既是源表又是目标表。",
     },
   },
+  DB_KEPT_ROWS: {
+    title: { en: "Unique keys and kept rows", zh: "唯一键与保留的行" },
+    advice: {
+      en: "Make these unique keys plain indexes, or make sure that the source never uses a value of a row that only the destination has.",
+      zh: "请将这些唯一键改为普通索引，或确保源端不会使用仅存在于目标端的行的值。",
+    },
+  },
   DB_TABLE_EMPTY: {
     title: { en: "Empty destination tables", zh: "目标表是否为空" },
     advice: {

@@ -103,8 +103,8 @@ fn templates(action: &Action, to_queue: bool) -> (Template, Template) {
         A::SafeMode => (
             ("Resume in safe mode", "以安全模式恢复"),
             (
-                "Up to the present end of the source's log, inserts and updates overwrite the destination's rows, and deletes of absent rows do nothing.",
-                "在源端日志的当前末尾之前，插入和更新会覆盖目标端的行，删除不存在的行将被忽略。",
+                "Up to the present end of the source's log, inserts and updates overwrite the destination's rows, and delete any other row that has one of their unique values. Deletes of absent rows do nothing.",
+                "在源端日志的当前末尾之前，插入和更新会覆盖目标端的行，并删除唯一值与之相同的其他行；删除不存在的行将被忽略。",
             ),
         ),
         A::SkipTransaction(_) => (

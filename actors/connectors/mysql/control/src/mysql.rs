@@ -115,7 +115,7 @@ impl MysqlFamilyMember for MysqlConnector {
         Arc::new(
             MysqlSink::new(endpoint)
                 .with_lookup_indexes(settings.lookup_indexes)
-                .protecting_other_rows(settings.protects_other_rows)
+                .protecting_other_rows(settings.protects_other_rows, settings.with_kept_rows)
                 .with_collator(settings.collator),
         )
     }

@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use oms_core::{
     ApplyCheckpoint, CONFLICTS, Claim, ClaimToken, ComponentId, Epoch, Failure, FenceEpochs, MissingParent,
     PressureGauge, ProjectId, RecordReader, RowConflict, Sink, SinkOptions, SnapshotReader, TableName,
-    TableSchema, site_component,
+    TableSchema, TableSet, site_component,
 };
 
 use super::{
@@ -58,6 +58,7 @@ impl MysqlSink {
             meta,
             journals: false,
             protects_other_rows: false,
+            with_kept_rows: Arc::default(),
             lookup_indexes: None,
             collator: None,
             refusals: Arc::default(),
@@ -84,11 +85,13 @@ impl MysqlSink {
         })
     }
 
-    /// Sets whether safe mode stops at another row with the same unique value instead of deleting it.
+    /// Sets whether safe mode stops at another row with the same unique value instead of deleting it: in all tables, or
+    /// in those with kept rows.
     #[must_use]
-    pub fn protecting_other_rows(self, wanted: bool) -> Self {
+    pub fn protecting_other_rows(self, in_all: bool, with_kept_rows: TableSet) -> Self {
         Self::from_context(SinkContext {
-            protects_other_rows: wanted,
+            protects_other_rows: in_all,
+            with_kept_rows: Arc::new(with_kept_rows),
             ..(*self.shared).clone()
         })
     }

@@ -7,7 +7,7 @@ use std::{
 
 use bytes::Bytes;
 use mysql_async::{Error, FromRowError, prelude::FromRow};
-use oms_core::{Collator, ErrorCode, Failure, codes};
+use oms_core::{Collator, ErrorCode, Failure, TableName, TableSet, codes};
 
 use super::{
     applier::{fallback::Fallback, lookup_index::IndexRetryTimes},
@@ -36,6 +36,8 @@ pub(crate) struct SinkContext {
     pub(crate) journals: bool,
     /// Whether safe mode must not delete a row with another key, as REPLACE does.
     pub(crate) protects_other_rows: bool,
+    /// The tables for which that holds anyway.
+    pub(crate) with_kept_rows: Arc<TableSet>,
     /// `Some`: lanes add indexes to tables without a key.
     pub(crate) lookup_indexes: Option<IndexRetryTimes>,
     /// The source's collations.
@@ -244,6 +246,10 @@ impl Session {
             }
         };
         Ok(*self.row_list_syntax.insert(syntax))
+    }
+
+    pub(crate) fn has_kept_rows(&self, table: &TableName) -> bool {
+        self.shared.with_kept_rows.contains(table)
     }
 
     pub(crate) fn protects_other_rows(&self) -> bool {

@@ -205,6 +205,7 @@ pub(crate) async fn loop_test(endpoint: &Endpoint, writer: ClaimToken, side: Pre
     let sink = PostgresSink {
         endpoint: endpoint.clone(),
         net_changes: false,
+        with_kept_rows: Default::default(),
     };
     let component = writer.component.clone();
     let tested = async {

@@ -70,6 +70,10 @@ pub(super) async fn take(
             .get(name)
             .ok_or_else(|| Failure::new(codes::dst::TABLE_MISSING, name.to_string()))?;
         let mut plan = TablePlan::new(number, pair, table)?;
+        if sink.with_kept_rows.contains(name) {
+            plan.replace_by_key_only();
+        }
+
         let mut relations = table.leaves.iter().chain([&table.relation]);
         let has_exclusions = excluding.contains(&table.relation.oid);
         plan.rules.has_opaque_constraint |= has_exclusions;

@@ -40,6 +40,8 @@ pub(crate) struct PostgresSink {
     pub(crate) endpoint: Endpoint,
     /// As [`oms_connector::SinkSettings::net_changes`].
     pub(crate) net_changes: bool,
+    /// As [`oms_connector::SinkSettings::with_kept_rows`].
+    pub(crate) with_kept_rows: oms_core::TableSet,
 }
 
 /// A connection that may write, also where a switchover has made the database read-only for applications.

@@ -265,6 +265,13 @@ impl TablePlan {
         })
     }
 
+    /// Makes safe mode fail at another row with one of a row's unique values, instead of deleting it.
+    pub(super) fn replace_by_key_only(&mut self) {
+        if let Some(key) = &self.key {
+            self.unique = vec![key.clone()];
+        }
+    }
+
     /// The plan that writes a plain table with the same columns instead.
     pub(super) fn redirected(&self, table: &str) -> Self {
         Self {

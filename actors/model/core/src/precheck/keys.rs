@@ -37,6 +37,7 @@ pub enum PrecheckKey {
     DbMasterSlave,
     DbMaxAllowedPacket,
     DbMergedKeys,
+    DbKeptRows,
     DbMergedTables,
     DbMysqlShowViewPrivilege,
     DbNoForeignKey,

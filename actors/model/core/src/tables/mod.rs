@@ -9,3 +9,4 @@ pub(crate) mod name;
 pub(crate) mod postgres_column;
 pub(crate) mod table;
 pub(crate) mod table_pair;
+pub(crate) mod table_set;

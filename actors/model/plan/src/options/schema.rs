@@ -100,6 +100,7 @@ pub fn convert_options(spec: &ProjectSpec, selection: &[SelectedObject]) -> Conv
                 .steps
                 .is_none_or(|steps| (steps.schema && steps.incremental) || steps == v1::Steps::default()),
         has_own_case_rules: false,
+        with_kept_rows: crate::tables_with_kept_rows(spec, selection).at_source,
         columns: transforms(spec, selection)
             .into_iter()
             .map(|(name, shape)| (name, column_choice(shape)))

@@ -4,7 +4,7 @@ mod new_tables;
 mod pattern;
 mod resolve;
 mod rule;
-mod transforms;
+pub(crate) mod transforms;
 
 pub use new_tables::NewTables;
 pub use resolve::{ResolvedObjects, databases, resolve};

@@ -16,7 +16,7 @@ use oms_transform::{
 use crate::server_charsets;
 
 /// The kinds of changes that a selection names; none means all.
-fn kinds(dml: &DmlSelection) -> ChangeKinds {
+pub(crate) fn kinds(dml: &DmlSelection) -> ChangeKinds {
     let DmlSelection {
         insert,
         update,
@@ -58,7 +58,7 @@ fn listed_transform(table: &TableSelection, changes: ChangeKinds, follows: bool)
 }
 
 /// Which changes the project applies of tables that do not say otherwise.
-fn project_kinds(spec: &ProjectSpec) -> ChangeKinds {
+pub(crate) fn project_kinds(spec: &ProjectSpec) -> ChangeKinds {
     let dml = spec.incremental.as_ref().and_then(|i| i.dml);
     dml.as_ref().map(kinds).unwrap_or_default()
 }

@@ -2,7 +2,8 @@
 
 use super::{expression, key_length, loss::Loss, report::ConversionReport, table::ConversionContext};
 use crate::{
-    DataType, IndexAlgorithm, IndexDefinition, IndexKind, IndexPart, IndexPartKey, TableDefinition, syntax,
+    DataType, IndexAlgorithm, IndexDefinition, IndexKind, IndexPart, IndexPartKey, TableDefinition,
+    TableName, syntax,
 };
 
 /// `None` if it is left out.
@@ -30,6 +31,32 @@ pub(super) fn convert(
         );
         return None;
     }
+
+    let plain;
+    let index = if may_repeat_values(work, index) {
+        if has_unprefixed_lob(work, index) {
+            report.dropped(
+                &label,
+                "unique key, whose values kept rows may repeat",
+                clause(work, index),
+            );
+            return None;
+        }
+        report.changed(
+            &label,
+            "unique key, whose values kept rows may repeat",
+            "UNIQUE",
+            "a plain index",
+        );
+        plain = IndexDefinition {
+            kind: IndexKind::Plain,
+            ..index.clone()
+        };
+        &plain
+    } else {
+        index
+    };
+
     let mut new = index.clone();
     if new.invisible && !supports.invisible_indexes {
         new.invisible = false;
@@ -75,6 +102,21 @@ pub(super) fn convert(
     }
     key_length::fit(work, &mut new, converted, &label, report);
     Some(new)
+}
+
+/// Whether the key is unique at the source, but not among the rows that a DML filter keeps. The row key stays unique.
+fn may_repeat_values(work: &ConversionContext<'_>, index: &IndexDefinition) -> bool {
+    let name = TableName::new(work.database, &work.table.name);
+    if index.kind != IndexKind::Unique || !work.options.with_kept_rows.contains(&name) {
+        return false;
+    }
+
+    let schema = work.table.to_schema(name, &work.source_default());
+    schema.is_ok_and(|schema| {
+        schema
+            .row_key()
+            .is_some_and(|key| key.primary || key.name != index.name)
+    })
 }
 
 fn clause(work: &ConversionContext<'_>, index: &IndexDefinition) -> String {

@@ -220,6 +220,8 @@ pub struct ConvertOptions {
     pub switches_over: bool,
     /// Whether the source changes the case of letters by other rules than its collations suggest.
     pub has_own_case_rules: bool,
+    /// The tables that keep rows which the source has changed or deleted, by their names there. Only their row key stays unique.
+    pub with_kept_rows: oms_core::TableSet,
 }
 
 impl ConvertOptions {
@@ -245,6 +247,7 @@ impl ConvertOptions {
                 .cloned()
                 .collect(),
             longest_values: measured.map(|(name, bytes)| (name.clone(), *bytes)).collect(),
+            with_kept_rows: self.with_kept_rows.among(names),
             ..*self
         }
     }

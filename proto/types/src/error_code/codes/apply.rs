@@ -3,10 +3,10 @@
 area! {
     ROW_MISSING = "OMS-APPLY-0001", StopAndAsk, "the row to change is not at the destination",
         "An update or delete of the source found no row, or another number of rows, at the destination.",
-        "Stop whatever else writes to the destination. `omsnode project repair PROJECT --until verified` then makes the table equal and goes on. `omsnode project failed-change PROJECT` shows the key; `project resume` also takes `--safe-mode`, or `--skip-transaction NUMBER`.";
+        "Stop whatever else writes to the destination. `omsnode project repair PROJECT --until verified` then makes the table equal and goes on. `omsnode project failed-change PROJECT` shows the key; `project resume` also takes `--skip-transaction NUMBER`, or `--safe-mode`, which deletes every destination row that has a key or unique value of an arriving one.";
     ROW_EXISTS = "OMS-APPLY-0002", StopAndAsk, "the row to insert exists already",
-        "An insert of the source met a row with the same key at the destination.",
-        "Stop whatever else writes to the destination. `omsnode project repair PROJECT --until verified` then makes the table equal and goes on. `omsnode project failed-change PROJECT` shows the key; `project resume` also takes `--safe-mode`, or `--skip-transaction NUMBER`.";
+        "An insert of the source met a row with the same key at the destination. If `dml` has kept that row, make its unique key a plain index there, and resume.",
+        "Stop whatever else writes to the destination. `omsnode project repair PROJECT --until verified` then makes the table equal and goes on. `omsnode project failed-change PROJECT` shows the key; `project resume` also takes `--skip-transaction NUMBER`, or `--safe-mode`, which deletes every destination row that has a key or unique value of an arriving one.";
     DDL_NOT_FOLLOWED = "OMS-APPLY-0003", StopAndAsk, "a table of the project was changed by DDL",
         "The source executed a statement that changes the definition of a migrated table; this project does not replicate DDL.",
         "Apply the statement at the destination, then `omsnode project resume PROJECT --ddl-applied`. To have later ones replicated, first run `omsnode project set PROJECT incremental.ddl=follow`. If the table was dropped or renamed, take it out with `omsnode project objects remove PROJECT --table DB.TABLE` and resume. From every source, PostgreSQL too, `omsnode project rebuild PROJECT --table DB.TABLE` creates and copies the table again instead. From PostgreSQL, setting `incremental.ddl=follow` and resuming does the same.";

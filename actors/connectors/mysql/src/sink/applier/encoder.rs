@@ -54,7 +54,7 @@ pub(super) struct StepEncoder<'p> {
     /// 1 where joins are not used.
     max_joined_rows: usize,
     max_packet: usize,
-    /// REPLACE could remove a row of another writer.
+    /// REPLACE could remove a row of another writer, or one that a DML filter keeps.
     avoids_replace: bool,
 }
 
@@ -72,7 +72,8 @@ impl<'p> StepEncoder<'p> {
             join: TableJoin::new(plan, syntax, session.server.flavor),
             max_joined_rows: if may_join { syntax.max_rows() } else { 1 },
             max_packet: session.max_packet(),
-            avoids_replace: plan.rules.has_other_unique_keys && session.protects_other_rows(),
+            avoids_replace: plan.rules.has_other_unique_keys
+                && (session.protects_other_rows() || session.has_kept_rows(&plan.name)),
         }
     }
 

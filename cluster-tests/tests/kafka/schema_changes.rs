@@ -107,6 +107,25 @@ async fn a_wider_key_sends_no_delete_and_the_offered_action_gives_a_right_topic(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn rows_that_exchange_a_deferrable_key_differ_until_they_are_repaired() {
+    let bed = KafkaFixture::shared(&[]).await;
+    let source = Postgres::start(Postgres::USUAL, &[]).await.unwrap();
+    source.register(&bed.node, "pg").await.unwrap();
+    let client = source.client().await.unwrap();
+    let table = "CREATE TABLE t (place int PRIMARY KEY DEFERRABLE, v int); ALTER TABLE t REPLICA IDENTITY FULL; \
+                 INSERT INTO t SELECT n, n FROM generate_series(1, 5) n";
+    client.execute(table).await.unwrap();
+    let project = launch(&bed, "sc-deferred", "source: pg, databases: [{name: public}]").await;
+    assert_verified(&bed, &project, &[]).await;
+
+    client.execute("UPDATE t SET place = place + 1").await.unwrap();
+    assert_verified(&bed, &project, &[("t", [4, 0, 0], "")]).await;
+
+    take_first_action(&bed, &project, "re").await;
+    assert_verified(&bed, &project, &[]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_key_that_grows_during_the_import_needs_a_new_topic_long() {
     let bed = KafkaFixture::shared(&[]).await;
     let source = Postgres::start(Postgres::USUAL, &[]).await.unwrap();

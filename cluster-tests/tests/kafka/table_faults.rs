@@ -128,3 +128,36 @@ async fn a_tables_fault_stops_the_project_or_that_table_with_its_cause_long() {
     .await;
     assert!(!bed.node.log().contains("OMS-APPLY-0004"));
 }
+
+/// Kafka takes `.` and `_` in a topic's name for the same.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_refused_topic_name_parks_only_its_table() {
+    let schema = [
+        "CREATE DATABASE shop",
+        "CREATE DATABASE shop_order",
+        "CREATE TABLE shop.order_item (id INT PRIMARY KEY)",
+    ];
+    let bed = KafkaFixture::shared(&schema).await;
+    let text = "{name: tf-name, source: src, destination: dst, databases: [{name: shop}, {name: shop_order}], \
+                incremental: {ddl: follow, on_table_error: park}, kafka: {topic: 'tf-name.${database}.${table}', partitions: 1}}";
+    let project = bed.launch(yaml_serde::from_str(text).unwrap()).await;
+    bed.following(&project).await;
+
+    let before = bed.written("tf-name.shop.order_item");
+    let changes = [
+        "CREATE TABLE shop_order.item (id INT PRIMARY KEY)",
+        "INSERT INTO shop.order_item VALUES (1)",
+    ];
+    sql(&bed.source, &changes).await;
+
+    let shown = project
+        .wait(&bed.node, "the parked table", |project| {
+            !parked(project).is_empty()
+        })
+        .await;
+    assert_eq!(parked(&shown.unwrap())["item"], "OMS-MESSAGE-0016");
+    until("the other table's change", async || {
+        bed.written("tf-name.shop.order_item") > before
+    })
+    .await;
+}

@@ -365,7 +365,11 @@ impl Claim for TopicClaim {
             }
             let note = known.get(&note_of(&topic)).cloned();
             let found = used(&*self.queue, &self.publication, &topic, published, note).await;
-            let (used, is_new) = found.map_err(|failure| failure.about_table(source))?;
+            let (used, is_new) = match found {
+                // No consumer can miss the statement. The claim for the table's rows fails next, which can park it.
+                Err(failure) if failure.code() == codes::message::TOPIC_NAME => continue,
+                found => found.map_err(|failure| failure.about_table(source))?,
+            };
             if is_new {
                 notes.push((note_of(&topic), Some(Bytes::from(used.to_string()))));
             }

@@ -1,6 +1,9 @@
 //! Repairs and rebuilds the topics of a batch's tables.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use oms_connector::RebuiltTable;
 use oms_core::{Claim, DdlAnnouncement, DdlStatementKind, Failure, TableName, TablePair, codes, counted};
@@ -41,9 +44,11 @@ impl BatchFill {
         Ok(outcome)
     }
 
-    /// At Kafka: deletes the stale rows of the rebuilt tables that have a key. Returns the tables of which none is left.
-    async fn delete_stale_rows(&self, pairs: &[TablePair]) -> Result<BTreeSet<TableName>, Failure> {
-        let (settings, mut cleared) = (&self.settings, BTreeSet::new());
+    /// At Kafka: deletes the stale rows of the rebuilt tables that have a key. Returns the tables of which none is left,
+    /// each with whether it gets a TRUNCATE message all the same.
+    async fn delete_stale_rows(&self, pairs: &[TablePair]) -> Result<BTreeMap<TableName, bool>, Failure> {
+        let settings = &self.settings;
+        let mut cleared = BTreeMap::new();
         for (pair, (name, table)) in pairs.iter().zip(&self.batch.tables) {
             let has_all_changes = settings
                 .cascades
@@ -59,7 +64,13 @@ impl BatchFill {
                 continue;
             }
             match self.repair_topic(pair, true).await {
-                Ok(outcome) => cleared.extend(outcome.is_complete.then(|| name.clone())),
+                Ok(outcome) if outcome.is_complete => {
+                    let is_needed = outcome.has_moved_rows || outcome.has_former_keys;
+                    let is_truncated =
+                        settings.removals.statements && (is_needed || table.requested_at.is_some());
+                    cleared.insert(name.clone(), is_truncated);
+                }
+                Ok(_) => {}
                 Err(failure) if failure.is_transient() || failure.is_fenced() => return Err(failure),
                 Err(failure) => self
                     .context
@@ -99,9 +110,12 @@ impl TableWorker {
         self.await_main_stream(&*fill.batch.source).await?;
         // A claim creates the topics of new tables.
         drop(fill.claim(pairs.clone()).await?);
-        let (cleared, mut truncated) = (fill.delete_stale_rows(&pairs).await?, self.record.rebuilt());
-        // A consumer that applies RENAME has rows whose messages name another table, and those get no deletes.
-        truncated.retain(|table| fill.settings.removals.statements || !cleared.contains(&table.names.source));
+
+        let cleared = fill.delete_stale_rows(&pairs).await?;
+        let mut truncated = self.record.rebuilt();
+        truncated.retain(|table| cleared.get(&table.names.source) != Some(&false));
+        let cleared: BTreeSet<TableName> = cleared.into_keys().collect();
+
         let topics = fill.settings.topics.as_ref();
         let needs_schemas = topics.is_some_and(|topics| topics.truncates_need_schema());
         let known = if needs_schemas { pairs } else { Arc::default() };

@@ -30,18 +30,39 @@ struct ColumnChanges {
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct ColumnHistory(BTreeMap<(u32, u64), ColumnChanges>);
 
-/// `None` unless the statement is an ALTER TABLE of this table.
-fn column_changes(table: &str, statement: &str) -> Option<ColumnChanges> {
+fn parse(statement: &str) -> Option<DdlStatement> {
     let parse = |(flavor, version): (Flavor, u32), ansi_quotes: bool| {
         let mut context = StatementContext::new(flavor, version);
         context.database = Some("default".to_owned());
         context.ansi_quotes = ansi_quotes;
         DdlStatement::parse(statement, &context).ok()
     };
-    let parsed = GRAMMARS
+    GRAMMARS
         .into_iter()
-        .find_map(|grammar| parse(grammar, false).or_else(|| parse(grammar, true)))?;
-    let DdlStatement::AlterTable(alter) = parsed else {
+        .find_map(|grammar| parse(grammar, false).or_else(|| parse(grammar, true)))
+}
+
+/// Whether a statement may move rows between this table and another, as a rename or an exchange of a partition does.
+pub(super) fn may_move_rows(table: &str, statement: &str) -> bool {
+    if !statement.to_lowercase().contains(&table.to_lowercase()) {
+        return false;
+    }
+
+    match parse(statement) {
+        Some(parsed @ (DdlStatement::RenameTable { .. } | DdlStatement::AlterTable(_))) => {
+            let objects = parsed.objects();
+            objects.len() > 1
+                && objects
+                    .iter()
+                    .any(|name| name.table.to_lowercase() == table.to_lowercase())
+        }
+        parsed => parsed.is_none(),
+    }
+}
+
+/// `None` unless the statement is an ALTER TABLE of this table.
+fn column_changes(table: &str, statement: &str) -> Option<ColumnChanges> {
+    let DdlStatement::AlterTable(alter) = parse(statement)? else {
         return None;
     };
     let change = |clause: &AlterClause| {
@@ -160,6 +181,19 @@ impl ColumnHistory {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_renames_and_exchanges_of_a_table_move_its_rows() {
+        for (statement, expected) in [
+            ("RENAME TABLE old TO t", true),
+            ("ALTER TABLE old RENAME TO T", true),
+            ("ALTER TABLE p EXCHANGE PARTITION p0 WITH TABLE t", true),
+            ("RENAME TABLE t1 TO t2", false),
+            ("ALTER TABLE t RENAME COLUMN a TO b", false),
+        ] {
+            assert_eq!(may_move_rows("t", statement), expected, "{statement}");
+        }
+    }
 
     fn place(partition: u32, offset: u64) -> MessagePlace {
         MessagePlace {

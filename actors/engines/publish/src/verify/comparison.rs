@@ -17,7 +17,7 @@ use oms_verify::{ReadThrottle, ReplicationBarrier};
 
 use super::{
     avro::AvroSchema,
-    column_history::ColumnHistory,
+    column_history::{ColumnHistory, may_move_rows},
     decoder::{SchemaCache, json_text},
     envelope::{MessageEffect, MessageEnvelope},
     fingerprint::{RowFingerprint, TableFingerprints},
@@ -95,6 +95,8 @@ pub(super) struct ComparedTable {
     pub(super) failure: Option<Failure>,
     /// By partition: the first message since the last truncation that may be about a row of it, but cannot be folded.
     pub(super) unreadable: BTreeMap<u32, u64>,
+    /// A DDL message may have given consumers rows of it whose messages name another table.
+    pub(super) has_moved_rows: bool,
     pub(super) former_columns: FormerColumns,
     /// Each message has the key of its row, so that consumers and compaction tell rows apart by that.
     is_keyed_by_row: bool,
@@ -181,6 +183,7 @@ impl TopicComparison {
                             && publication.rule != oms_codec::PartitionRule::Table),
                 fingerprints,
                 rows: 0,
+                has_moved_rows: false,
                 hidden_nulls: None,
                 failure: None,
                 unreadable: BTreeMap::new(),
@@ -372,6 +375,12 @@ impl TopicComparison {
             self.note_unreadable(partition, message.offset);
             return Vec::new();
         };
+        if let MessageEffect::Statement(statement) = &envelope.effect {
+            for table in &mut self.tables {
+                table.has_moved_rows |= may_move_rows(&table.fingerprints.source.name.table, statement);
+            }
+        }
+
         let number = match &envelope.table {
             Some(name) => self.names.get(name).copied(),
             None => names_no_table(&self.settings).then_some(0),

@@ -204,7 +204,12 @@ impl TableFingerprints {
                 .iter()
                 .map(|c| NormalForm::for_type(&c.ty, settings))
                 .collect(),
-            key: pair.source.row_key_columns(),
+            // Debezium's key of a message can be one by which replication finds no rows, and consumers go by it.
+            key: pair
+                .source
+                .declared_key()
+                .filter(|_| key_columns.is_empty())
+                .or_else(|| pair.source.row_key_columns()),
             defaults: HashMap::new(),
             replaces_invalid_values: false,
         })

@@ -48,6 +48,8 @@ pub struct RepairOutcome {
     pub is_complete: bool,
     /// Rows that exist have messages under former keys, which only a new topic corrects.
     pub has_former_keys: bool,
+    /// A consumer that applies DDL messages may have rows that came from another table, and those get no deletes.
+    pub has_moved_rows: bool,
 }
 
 impl TopicSink {
@@ -141,6 +143,7 @@ impl TopicSink {
             sent,
             is_complete,
             has_former_keys,
+            has_moved_rows: comparison.tables.iter().any(|table| table.has_moved_rows),
         })
     }
 

@@ -144,7 +144,10 @@ async fn constraints_cost_no_older_row(bed: &GroupBed) {
     }
 
     let unknown = printed(&bed.shop.attempt("group conflicts shop --reassign shop.invoice"));
-    assert!(unknown.contains("no orphans"), "{unknown}");
+    assert!(
+        unknown.contains(oms_types::codes::api::NOT_FOUND.as_str()),
+        "{unknown}"
+    );
     bed.shop.run("group conflicts shop --reassign shop.customer");
     bed.shop.wait();
     assert_rows(bed, "SELECT picture FROM shop.customer WHERE id = 1", &["2"]).await;

@@ -110,7 +110,10 @@ impl SiteTable {
             }
         }
         let column = |name: &String| {
-            let source = pair.source.column_index(name)?;
+            // In a group, a rule may have the new name of a column before this link's source has.
+            let Some(source) = pair.source.column_index(name) else {
+                return schema.column_index(name).filter(|_| pair.is_redefinable);
+            };
             Some(
                 pair.columns
                     .iter()
@@ -258,7 +261,8 @@ impl SiteTable {
                 && !self.unique.contains(at)
         };
         (self.counters.iter().filter(can_count).count() < wanted.counters.len())
-            .then(|| format!("the counters of {name} must be integer or DECIMAL columns outside unique keys"))
+            .then(|| format!("the counters of {name} must be integer or DECIMAL columns outside unique keys; if one was renamed, \
+                     give the rule its new name, and resume"))
     }
 
     /// The columns that identify a row.

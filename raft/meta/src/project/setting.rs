@@ -109,6 +109,10 @@ pub const SETTINGS: &[(&str, SettingEffect)] = &[
         "conflicts.tables",
         SettingEffect::Restarts(ComponentKind::IncrSync),
     ),
+    (
+        "conflicts.unreported_columns",
+        SettingEffect::Restarts(ComponentKind::IncrSync),
+    ),
     ("precheck.skip", SettingEffect::AtRest),
     ("overwrite_production", SettingEffect::AtRest),
     ("schema.omit_foreign_keys", SettingEffect::BeforeStart),

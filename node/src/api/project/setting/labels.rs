@@ -71,6 +71,7 @@ pub(super) const LABELS: &[(&str, &str, &str)] = &[
     ("conflicts.ties", "Winner of a tie", "值相同时保留哪一方"),
     ("conflicts.tables", "Rules of single tables", "单表的冲突规则"),
     ("conflicts.granularity", "What the winner replaces", "冲突处理的粒度"),
+    ("conflicts.unreported_columns", "Columns that raise no alert", "不触发告警的列"),
     ("values.rules", "Value rules", "值转换规则"),
     ("values.large_objects", "Large object columns", "大对象列"),
     ("hbase.max_versions", "Versions of a column", "列的版本数"),

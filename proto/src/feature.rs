@@ -164,10 +164,12 @@ pub enum Feature {
     NewTopics,
     /// OceanBase's transactions are read from its redo log.
     RedoCapture,
-    /// Polling names a table that it cannot compare after DDL, and a project to a queue rebuilds it.
+    /// Polling names a table that it cannot compare after DDL, which is then rebuilt.
     LostRows,
     /// A link reports kept orphans for as long as they remain.
     LastingOrphans,
+    /// Rows that the user has accepted at the destination stay its own when capture restarts.
+    KeptAcceptedRows,
 }
 
 impl Feature {
@@ -246,7 +248,7 @@ impl Feature {
             | Self::SiteEpochs
             | Self::ConflictAlerts
             | Self::NewTopics => 10,
-            Self::RedoCapture | Self::LostRows | Self::LastingOrphans => 11,
+            Self::RedoCapture | Self::LostRows | Self::LastingOrphans | Self::KeptAcceptedRows => 11,
         }
     }
 }

@@ -164,6 +164,34 @@ impl ParsedDdl {
         matches!(self.statement, Some(DdlStatement::DropDatabase { .. }))
     }
 
+    /// Whether a selected table ends with a name that is not selected, and no other takes its place.
+    pub(crate) fn renames_out_of(&self, is_selected: impl Fn(&TableName) -> bool) -> bool {
+        let mut renames: Vec<(&TableName, &TableName)> = Vec::new();
+        match &self.statement {
+            Some(DdlStatement::RenameTable { pairs, .. }) => {
+                for (from, to) in pairs {
+                    match renames.iter_mut().find(|(_, last)| *last == from) {
+                        Some((_, last)) => *last = to,
+                        None => renames.push((from, to)),
+                    }
+                }
+            }
+            Some(DdlStatement::AlterTable(alter)) => {
+                for clause in &alter.clauses {
+                    if let AlterClause::Rename { to } = clause {
+                        renames.push((&alter.table, to));
+                    }
+                }
+            }
+            _ => {}
+        }
+
+        let is_replaced = |name: &TableName| renames.iter().any(|(_, to)| *to == name);
+        renames
+            .iter()
+            .any(|(from, to)| is_selected(from) && !is_selected(to) && !is_replaced(from))
+    }
+
     /// The tables and views that it changes, or `None` if that is unknown. Those that it does not name exactly are sought among
     /// the `known` tables.
     pub(super) fn changed_objects<'k>(
@@ -443,6 +471,22 @@ mod tests {
             logged,
             StatementContext::new(Flavor::MariaDb, 101_106).in_database("d"),
         )
+    }
+
+    #[test]
+    fn only_a_table_that_ends_outside_and_is_not_replaced_leaves_the_selection() {
+        for (statement, expected) in [
+            ("RENAME TABLE t TO old.t", true),
+            ("ALTER TABLE t ADD n INT, RENAME TO old.t", true),
+            ("RENAME TABLE t TO u, u TO old.u", true),
+            ("RENAME TABLE t TO u", false),
+            ("RENAME TABLE old.t TO t", false),
+            ("RENAME TABLE t TO old.t, old.t TO u", false),
+            ("RENAME TABLE t TO old.t, new.t TO t", false),
+        ] {
+            let leaves = parsed(statement).renames_out_of(|name| name.database == "d");
+            assert_eq!(leaves, expected, "{statement}");
+        }
     }
 
     #[test]

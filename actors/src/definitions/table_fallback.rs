@@ -67,10 +67,18 @@ impl SchemaChangeRefusal {
     pub(crate) const DROPPED_DATABASE: &'static str =
         "the tables of a dropped database are only dropped on request";
 
+    /// The obstacle of a rename after which the source still has the rows, and the project would not.
+    pub(crate) const LEFT_SELECTION: &'static str =
+        "a table that leaves the selection is only dropped on request";
+
     /// The refusal of a logged statement that has no error of its own.
-    pub(crate) fn from_ddl(ddl: &ParsedDdl) -> Self {
+    pub(crate) fn from_ddl(ddl: &ParsedDdl, is_selected: impl Fn(&TableName) -> bool) -> Self {
+        let obstacle = match ddl.drops_database() {
+            true => Some(Self::DROPPED_DATABASE),
+            false => ddl.renames_out_of(is_selected).then_some(Self::LEFT_SELECTION),
+        };
         Self {
-            obstacle: ddl.drops_database().then_some(Self::DROPPED_DATABASE),
+            obstacle,
             ..Self::default()
         }
     }

@@ -59,6 +59,7 @@ impl AssignedComponent<'_> {
                 .filter(|_| self.plan.synchronizes && self.plan.destination == DestinationKind::Kafka),
             sync: self.plan.synchronizes.then(|| StoppedSync {
                 epoch: sync_epoch(project),
+                recopies_all: true,
                 restart: start
                     .clone()
                     .filter(|_| project.recopy.as_ref().is_some_and(|recopy| recopy.all)),

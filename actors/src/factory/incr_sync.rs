@@ -216,12 +216,16 @@ pub(super) fn shared_tables(project: &ProjectRecord, spec: &ProjectSpec) -> Vec<
         true => MergedTables::default(),
         false => merged(project),
     };
+    // `follow` is the user's word that TRUNCATE is replicated.
+    let mut with_own_rows = oms_plan::tables_with_own_rows(project);
+    with_own_rows.retain(|_| !spec.replicates_ddl());
+
     let shared = all.iter().filter(|table| {
         let has_all_changes = shapes
             .get(&table.source)
             .is_none_or(|shape| shape.changes.is_all());
         let is_merged = merged.is_hidden(&table.source) || merged.members(&table.source).is_some();
-        !has_all_changes || is_merged || spec.conflicts.is_some()
+        !has_all_changes || is_merged || spec.conflicts.is_some() || with_own_rows.contains(&table.source)
     });
     shared.map(|table| table.source.clone()).collect()
 }

@@ -52,7 +52,7 @@ impl AssignedComponent<'_> {
             alters_tables_for: alters_tables.then(|| old_row_needs(spec, &project.selection, destination)),
             tables: captured_tables(project),
             wants_transactions: true,
-            names_lost_rows: spec.publishes() && self.factory.metadata.state()?.supports(Feature::LostRows),
+            names_lost_rows: self.factory.metadata.state()?.supports(Feature::LostRows),
             needs_transactions: spec.conflicts.as_ref().is_some_and(ConflictOptions::has_counters),
             loop_filter: reads_journal.then(|| LoopFilter::of(id)),
             ..self.source_options(id.as_str())
@@ -97,6 +97,7 @@ impl AssignedComponent<'_> {
                 StoppedSync {
                     epoch: sync_epoch(project),
                     restart: None,
+                    recopies_all: false,
                 },
             )),
             false => None,

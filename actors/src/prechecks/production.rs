@@ -47,7 +47,7 @@ pub(super) async fn item(
     let (status, message, action) = if !harmed.is_empty() {
         (PrecheckStatus::Failed, describe(&harmed), code.action())
     } else if !merged.is_empty() {
-        let action = "This project adds the rows of another source to them. It will not empty them.";
+        let action = "This project adds the rows of another source to them. Only a TRUNCATE or DROP under `incremental.ddl: follow` empties them.";
         (PrecheckStatus::Warning, describe(&merged), action)
     } else {
         let message = "no other project has switched over to these tables";

@@ -47,7 +47,7 @@ pub(super) fn hide_previous_differences(project: &mut Project) {
         return;
     };
     // The API names a health's cause only in its summary.
-    let finding = format!("Verification {} found differences", previous.run);
+    let finding = format!("Verification {} found ", previous.run);
     project.health.take_if(|health| {
         health.writes_stopped_at_ms == 0
             && health

@@ -64,4 +64,13 @@ async fn dropped_tables_are_forgotten_and_may_return() {
     assert_eq!(destination.query_count(BASELINES).await.unwrap(), 1);
     assert_eq!(scenario.assert_equal("d", &["initial"]).await.unwrap(), 1);
     verified(&scenario).await;
+
+    run(&mut destination, &["CREATE TABLE d.report (id INT)"]).await;
+    run(&mut source, &["DROP TABLE IF EXISTS report, initial, stays"]).await;
+    caught_up(&scenario).await;
+
+    let left = destination.query_strings("SHOW TABLES FROM d").await.unwrap();
+    assert_eq!(left, [["report"]]);
+    let result = scenario.project.verify(&scenario.node).await.unwrap();
+    assert_eq!((result.tables, result.consistent), (0, false));
 }

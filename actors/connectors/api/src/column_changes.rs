@@ -48,6 +48,8 @@ pub struct CapturedTable {
     pub is_view: bool,
     /// The table was dropped or renamed.
     pub is_gone: bool,
+    /// The name that the table got, if it is gone by a rename.
+    pub renamed_to: Option<TableName>,
     /// Why the table's changes are not captured, with the remedy.
     pub obstacle: Option<String>,
 }

@@ -368,7 +368,10 @@ impl FullVerification {
         publish(context, &verifier.progress());
         match ended {
             VerifyOutcome::Cancelled => Ok(None),
-            VerifyOutcome::Completed(summary) => {
+            VerifyOutcome::Completed(mut summary) => {
+                // Zero tables prove nothing: they may all have left the project.
+                summary.consistent &= summary.tables > 0 || summary.scope != RunScope::All;
+
                 if let Some(shards) = &self.shards
                     && let Some(table) = shards.changed().await?
                 {
@@ -477,6 +480,10 @@ fn publish(context: &Context, progress: &VerifyProgress) {
 
 fn result_summary(summary: &RunSummary, tables: &[TableResult]) -> String {
     let differences = summary.source_only + summary.destination_only + summary.mismatched;
+    if summary.tables == 0 && !summary.consistent {
+        return "there is no table to compare".to_owned();
+    }
+
     let mut message = format!(
         "{} in {}: ",
         counted(summary.rows, "row"),

@@ -67,7 +67,7 @@ impl RunDdl {
             && let Some(table) = shared.first()
         {
             let why = format!(
-                "the destination of {table} may hold other rows, as it is merged or has a `dml` filter or a conflict rule"
+                "the destination of {table} may hold other rows, as it had rows before, is merged, or has a `dml` filter or a conflict rule"
             );
             return Err(self.manual.stop(ddl).await.context(why));
         }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use oms_apply::EventSource;
 use oms_connector::SchemaChange;
 use oms_core::{ErrorCode, Failure, Position, TableName, codes};
-use oms_schema::{DdlStatement, SchemaTracker};
+use oms_schema::{DdlSelection as _, DdlStatement, SchemaTracker};
 
 use super::DdlReplicator;
 use crate::definitions::{
@@ -15,9 +15,20 @@ use crate::definitions::{
     entry::{DdlEntry, EntryState},
     followed::HistoryState,
     parsed_ddl::ParsedDdl,
+    selection::TakenNames,
     table_fallback::SchemaChangeRefusal,
     verdict::shortened,
 };
+
+const FUTILE: &str = "that would not help";
+/// The errors with which existing rows refuse a new constraint.
+const CONSTRAINT_ERRORS: [ErrorCode; 3] = [
+    codes::dst::STATEMENT_FAILED,
+    codes::dst::VALUE_NOT_REPRESENTABLE,
+    codes::apply::ROW_EXISTS,
+];
+const ROWS_IN_TRANSIT_HINT: &str = "if this site has rows that break a new constraint, the DDL site lacked them then; \
+                                    correct them here, and run `omsnode group resume`";
 
 impl DdlReplicator {
     /// Leaves out the tables that are not streaming now.
@@ -96,9 +107,13 @@ impl DdlReplicator {
         }
 
         let obstacle = if self.is_rebuild_futile(&parsed, &state, code) {
-            Some("that would not help")
+            Some(FUTILE)
+        } else if are_views {
+            None
         } else {
-            SchemaChangeRefusal::from_ddl(&parsed).obstacle
+            let none_taken = TakenNames::default();
+            let selection = state.selection(&self.parts.selection, &none_taken);
+            SchemaChangeRefusal::from_ddl(&parsed, |name| selection.destination(name).is_some()).obstacle
         };
         let description = format!("{}: {reason}", shortened(&entry.statement));
         let change = parsed.schema_change(objects, are_views, description);
@@ -152,9 +167,13 @@ impl DdlReplicator {
                 };
                 return self.close_handed_over(entry, code, &reason).await;
             };
-            if refusal.obstacle.is_none() {
+            if refusal.obstacle != Some(FUTILE) {
                 reason = format!("{reason}; it is not rebuilt: {obstacle}");
             }
+        }
+
+        if self.parts.group.is_some() && CONSTRAINT_ERRORS.contains(&known_code) {
+            reason = format!("{reason}; {ROWS_IN_TRANSIT_HINT}");
         }
 
         let change = self.schema_change(&entry, known_code, &reason);

@@ -81,9 +81,19 @@ impl Candidates<'_> {
     pub(super) fn check_own_rows(&self, with_own_rows: &BTreeSet<TableName>) -> Result<(), Failure> {
         for (name, table) in self.present() {
             let keeps_rows = with_own_rows.contains(name) || self.record.kept.contains(name);
-            if keeps_rows && self.record.needs_unrequested_repair(table) && !self.has_key(name) {
+            let is_emptied_unasked =
+                table.mode == CopyMode::Recopy && table.requested_at.is_none() && !table.is_added();
+            let why = if self.record.needs_unrequested_repair(table) && !self.has_key(name) {
+                "has missed changes and has no key"
+            } else if is_emptied_unasked && !(self.has_key(name) && self.record.kept.contains(name)) {
+                "must be copied again"
+            } else {
+                continue;
+            };
+
+            if keeps_rows {
                 let message = format!(
-                    "{name} has missed changes and has no key; only `project recopy` copies it, because that deletes the destination's own rows"
+                    "{name} {why}; only `project recopy` copies it, because that deletes the destination's own rows"
                 );
                 return Err(Failure::new(codes::apply::TABLE_NOT_STREAMING, message).of_table(name));
             }
@@ -327,6 +337,21 @@ mod tests {
 
         assert!(keyed.is_ok());
         assert_eq!(keyless.unwrap_err().table(), Some(&name("a")));
+    }
+
+    #[test]
+    fn a_table_with_own_rows_is_emptied_only_on_request() {
+        let with_own_rows = BTreeSet::from([name("a")]);
+        let check = |table: DetachedTable| {
+            candidates(&record([("a", table)]), &[("a", true)]).check_own_rows(&with_own_rows)
+        };
+        let requested = DetachedTable {
+            requested_at: Some(oms_core::testing::numbered_position(1)),
+            ..waiting(CopyMode::Recopy)
+        };
+
+        assert!(check(waiting(CopyMode::Recopy)).is_err());
+        assert!(check(requested).is_ok());
     }
 
     #[test]

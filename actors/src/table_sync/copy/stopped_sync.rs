@@ -19,6 +19,8 @@ pub(crate) struct StoppedSync {
     pub(crate) epoch: Option<Epoch>,
     /// The position at which capture restarted, if it did.
     pub(crate) restart: Option<Position>,
+    /// Otherwise only capture restarts.
+    pub(crate) recopies_all: bool,
 }
 
 impl StoppedSync {
@@ -60,7 +62,7 @@ impl StoppedSync {
         if let Some(records) = records {
             let writer = claim.record_writer()?;
             forget_definitions(&*writer).await?;
-            restart_table_copies(&*records, &*writer).await?;
+            restart_table_copies(&*records, &*writer, self.recopies_all).await?;
         }
         claim.forget_announcements().await?;
         if claim.checkpoint().await?.is_some() {

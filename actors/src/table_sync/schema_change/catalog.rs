@@ -30,6 +30,16 @@ struct CatalogEntry<'a> {
     is_listed: bool,
 }
 
+/// What the tables that were dropped or renamed mean for the project.
+struct GoneTables<'a> {
+    /// One of them has a filter.
+    has_filtered: bool,
+    /// Those whose new names are not selected.
+    unselected: BTreeSet<&'a TableName>,
+    /// The databases that have lost all their tables, other than by a rename within the selection. The catalog shows no DROP SCHEMA.
+    emptied_databases: BTreeSet<&'a str>,
+}
+
 /// The facts about the project that decide what a change of one table leads to.
 #[derive(Clone, Copy, Debug, Default)]
 struct ChangeRules<'a> {
@@ -107,11 +117,22 @@ impl<'a> CatalogEntry<'a> {
         SchemaChange::of_table(name, effect, format!("{name} is new"))
     }
 
-    /// The refusal of the table's redefinition. `is_filtered_table_gone`: some table with a filter was dropped or renamed.
-    fn refusal(&self, is_filtered_table_gone: bool) -> SchemaChangeRefusal {
-        let may_be_renamed = self.is_new() && is_filtered_table_gone && !self.captured.is_gone;
+    /// The refusal of the table's redefinition.
+    fn refusal(&self, gone: &GoneTables<'_>) -> SchemaChangeRefusal {
+        let name = &self.captured.name;
+        let obstacle = if !self.captured.is_gone {
+            (self.is_new() && gone.has_filtered).then_some("it may be a renamed table that had a filter")
+        } else if self.is_new() {
+            None
+        } else if gone.unselected.contains(name) {
+            Some(SchemaChangeRefusal::LEFT_SELECTION)
+        } else {
+            let is_emptied = gone.emptied_databases.contains(name.database.as_str());
+            is_emptied.then_some(SchemaChangeRefusal::DROPPED_DATABASE)
+        };
+
         SchemaChangeRefusal {
-            obstacle: may_be_renamed.then_some("it may be a renamed table that had a filter"),
+            obstacle,
             ..SchemaChangeRefusal::default()
         }
     }
@@ -255,9 +276,7 @@ impl TableStates {
         selection: &TableSelection<'_>,
     ) -> Result<BTreeMap<TableName, Position>, Failure> {
         let follows = self.settings.plan.follows_ddl();
-        let is_filtered_table_gone = tables
-            .values()
-            .any(|table| table.is_gone && self.is_filtered(&table.name));
+        let gone = self.gone_tables(tables, selection);
 
         let mut seen_changes = BTreeMap::new();
         for (name, table) in tables {
@@ -269,13 +288,33 @@ impl TableStates {
                 continue;
             }
 
-            self.follow_table(catalog, &entry, record, is_filtered_table_gone)
-                .await?;
+            self.follow_table(catalog, &entry, record, &gone).await?;
             if let Some(at) = last_change_position(table) {
                 seen_changes.insert(name.clone(), at.clone());
             }
         }
         Ok(seen_changes)
+    }
+
+    fn gone_tables<'t>(&self, tables: &'t CapturedByName, selection: &TableSelection<'_>) -> GoneTables<'t> {
+        let gone = || tables.values().filter(|table| table.is_gone);
+        let is_selected = |name: &TableName| selection.destination(name).is_some();
+
+        let mut emptied_databases: BTreeSet<&str> =
+            gone().map(|table| table.name.database.as_str()).collect();
+        for table in tables.values() {
+            let remains = !table.is_gone || table.renamed_to.is_some();
+            if remains && selection.listed.contains_key(&table.name) {
+                emptied_databases.remove(table.name.database.as_str());
+            }
+        }
+
+        let unselected = gone().filter(|table| table.renamed_to.as_ref().is_some_and(|to| !is_selected(to)));
+        GoneTables {
+            has_filtered: gone().any(|table| self.is_filtered(&table.name)),
+            unselected: unselected.map(|table| &table.name).collect(),
+            emptied_databases,
+        }
     }
 
     /// Schedules the replacement of a changed view. Returns the position of its last change that was acted on.
@@ -320,11 +359,11 @@ impl TableStates {
         catalog: &dyn ColumnChanges,
         entry: &CatalogEntry<'_>,
         record: &TableStateRecord,
-        is_filtered_table_gone: bool,
+        gone: &GoneTables<'_>,
     ) -> Result<(), Failure> {
         let table = entry.captured;
         let redefinition = entry.redefinition();
-        let refusal = entry.refusal(is_filtered_table_gone);
+        let refusal = entry.refusal(gone);
 
         if !table.is_gone
             && let Some(obstacle) = &table.obstacle
@@ -497,6 +536,7 @@ mod tests {
             changes: vec![change.clone()],
             is_view: false,
             is_gone: false,
+            renamed_to: None,
             obstacle: None,
         };
         let entry = CatalogEntry {

@@ -73,7 +73,8 @@ impl TableStates {
             return Ok(());
         }
 
-        let refusal = SchemaChangeRefusal::from_ddl(parsed);
+        let selection = self.settings.selection()?;
+        let refusal = SchemaChangeRefusal::from_ddl(parsed, |name| selection.destination(name).is_some());
         let Some(obstacle) = self.take_over(&change, refusal).await? else {
             return Ok(());
         };

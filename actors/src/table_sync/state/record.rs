@@ -236,10 +236,11 @@ pub(crate) fn rebuilt_table(name: &TableName, table: &DetachedTable, is_dropped:
 pub(crate) async fn restart_table_copies(
     reader: &dyn RecordReader,
     writer: &dyn RecordWriter,
+    recopies_all: bool,
 ) -> Result<(), Failure> {
     let Some(mut record) = TableStateRecord::load(reader).await? else {
         return Ok(());
     };
-    record.restart_capture();
+    record.restart_capture(recopies_all);
     record.save(writer).await
 }

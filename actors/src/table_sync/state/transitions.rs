@@ -327,22 +327,30 @@ impl TableStateRecord {
     }
 
     /// Forgets all positions, for a capture that begins again. The tables are copied from the start.
-    pub(crate) fn restart_capture(&mut self) {
+    ///
+    /// Unless the user `recopies_all`, nothing may be deleted that could not be before: a table that is parked before its rebuild
+    /// stays so, and rows that the destination had stay its own.
+    pub(crate) fn restart_capture(&mut self, recopies_all: bool) {
         self.batch = None;
         self.is_aligned = false;
         self.altering.clear();
         self.seen_changes.clear();
         self.seen_views.clear();
-        self.kept.clear();
+        if recopies_all {
+            self.kept.clear();
+        }
 
         for table in self.tables.values_mut() {
-            if !table.may_expose && !table.is_streamed() {
+            let awaits_consent = !recopies_all && table.is_parked() && table.mode == CopyMode::Rebuild;
+            if !table.may_expose && !table.is_streamed() && !awaits_consent {
                 table.phase = TablePhase::Waiting;
             }
             table.is_prefilled = false;
             table.requested_at = None;
             table.next_copy = None;
-            table.origin = TableOrigin::Replicated;
+            if recopies_all {
+                table.origin = TableOrigin::Replicated;
+            }
         }
     }
 
@@ -459,6 +467,25 @@ mod tests {
 
     fn waiting(record: &TableStateRecord) -> Vec<&str> {
         record.waiting().map(|(name, _)| name.table.as_str()).collect()
+    }
+
+    #[test]
+    fn only_a_recopy_of_all_releases_a_parked_rebuild_and_forgets_kept_rows() {
+        let cause = ParkCause::from(&Failure::new(
+            oms_core::codes::apply::TABLE_NOT_STREAMING,
+            "dropped",
+        ));
+        let mut record = TableStateRecord {
+            tables: [in_phase("parked", TablePhase::Parked(cause))].into(),
+            kept: [name("kept")].into(),
+            ..Default::default()
+        };
+
+        record.restart_capture(false);
+        assert!(waiting(&record).is_empty() && !record.kept.is_empty());
+
+        record.restart_capture(true);
+        assert!(waiting(&record) == ["parked"] && record.kept.is_empty());
     }
 
     #[test]

@@ -302,10 +302,19 @@ fn differences(state: &MetaState, project: &Project) -> Option<Finding> {
         0 => fired_at_ms(state, "oms_verification_differences", project),
         at_ms => at_ms,
     };
+    if found.tables == 0 {
+        return Some(Finding::new(
+            FindingCause::Differences,
+            since_ms,
+            format!("Verification {} found no table to compare.", found.run),
+            format!("第 {} 次校验没有找到可比较的表。", found.run),
+        ));
+    }
+
     Some(Finding::new(
         FindingCause::Differences,
         since_ms,
-        // The command line recognizes this finding by the words before the colon.
+        // The command line recognizes this finding by its first three words.
         format!(
             "Verification {} found differences: rows only at the source {}, only at the destination {}, different {}; tables that failed {}.",
             found.run, found.source_only, found.destination_only, found.mismatched, found.failed_tables

@@ -254,6 +254,7 @@ impl MetaState {
             return refuse(codes::api::INVALID_ARGUMENT, "name the tables");
         };
         let is_queue = self.is_to_queue(record);
+        let keeps_accepted_rows = self.supports(Feature::KeptAcceptedRows);
         let recopy = combined_recopy(record, wanted);
         let Some(record) = self.project_mut(&c.project) else {
             return refuse(codes::api::INTERNAL, "the project is gone");
@@ -261,6 +262,8 @@ impl MetaState {
         rewind(record, &recopy);
         if recopy.all {
             forget_log(record);
+            // A restart of capture empties no table.
+            record.existing_rows_accepted &= recopy.capture_only && keeps_accepted_rows;
         }
         if let Some(project) = record.public.as_mut() {
             if !recopy.capture_only {
@@ -404,7 +407,6 @@ fn forget_log(record: &mut ProjectRecord) {
     super::destination::reset(record);
     record.ddl_decisions.clear();
     record.stops = None;
-    record.existing_rows_accepted = false;
     // The import copies them now.
     record
         .table_requests

@@ -15,8 +15,8 @@ pub const DDL_MARKER: &str = "omsnode_ddl_";
 /// polling cycle: links pass it, and the table is verified.
 pub const UNSEEN_WRITES: &str = "/* omsnode_unseen_writes */";
 
-/// Begins a statement that a polled source never ran. It names a table whose rows before DDL cannot be compared any more: a queue gets
-/// no message of it, and the table is rebuilt. Feature level 11.
+/// Begins a statement that a polled source never ran. It names a table whose rows before DDL cannot be compared any more: it is neither
+/// executed nor sent, and the table is rebuilt. Feature level 11.
 pub const LOST_ROWS: &str = "/* omsnode_lost_rows */";
 
 /// Makes a source skip the transactions that a project or its reverse projects wrote, and counts them. Clones share

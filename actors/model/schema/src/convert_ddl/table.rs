@@ -313,8 +313,7 @@ pub(super) fn drop(r: &DdlRequest<'_>, tables: &[TableName]) -> PartialConversio
     let mut all = ConvertedDdl::nothing("tables that are not selected");
     for name in tables {
         // IF EXISTS of a table that the source did not have must not drop another one under the same name.
-        let is_other = r.before.table(name).is_none() && r.selection.obstacle(name).is_some();
-        if unselected(r, name).is_some() || is_other {
+        if unselected(r, name).is_some() || r.before.table(name).is_none() {
             continue;
         }
         no_obstacle(r, name)?;

@@ -153,6 +153,7 @@ impl Slot {
                         name: table.name,
                         is_view: false,
                         is_gone: table.is_gone,
+                        renamed_to: table.renamed_to,
                         obstacle: table.obstacle,
                     }
                 });
@@ -173,6 +174,7 @@ impl Slot {
                         name: view.name,
                         is_view: true,
                         is_gone,
+                        renamed_to: None,
                         obstacle: None,
                     }
                 });

@@ -234,6 +234,7 @@ pub(super) async fn update(
         let Some(table) = table.filter(|table| *table.name() == known.name) else {
             // The table's leaves stay, for the changes that the server has yet to send.
             (known.is_gone, known.redefined_at, known.redefined) = (true, Some(at), None);
+            known.renamed_to = table.map(|table| table.name().clone());
             known.how = table.map_or("was dropped".to_owned(), |t| {
                 format!("was renamed to {}", t.name())
             });

@@ -75,6 +75,9 @@ pub(super) struct PublishedTable {
     /// How the table was changed beyond what can be followed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) redefined: Option<String>,
+    /// The name that a table which is gone has got.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) renamed_to: Option<TableName>,
     /// The table was selected by name although it is a partition.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) is_partition: bool,
@@ -158,6 +161,7 @@ impl PublishedTable {
             columns_changed_at: None,
             key: key(table),
             redefined: None,
+            renamed_to: None,
             is_partition: table.relation.is_partition,
             redefined_at: None,
             replaced_at: None,

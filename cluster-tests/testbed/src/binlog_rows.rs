@@ -24,10 +24,7 @@ pub type NamedRow = BTreeMap<String, String>;
 ///
 /// Needs `binlog_row_metadata=FULL`. A TIMESTAMP is given as seconds since 1970. Fails on JSON.
 pub async fn binlog_rows(server: &Server, database: &str) -> anyhow::Result<Vec<(String, NamedRow)>> {
-    let mut connection = Conn::from_url(format!("{}?prefer_socket=false", server.url())).await?;
-    connection.query_drop("SET @mariadb_slave_capability = 4").await?;
-    let request = BinlogStreamRequest::new(7).with_pos(4).with_non_blocking();
-    let mut stream = connection.get_binlog_stream(request).await?;
+    let mut stream = whole_log(server).await?;
     let mut written = Vec::new();
     while let Some(event) = stream.try_next().await? {
         // Only rows events: the driver cannot parse all others of MariaDB.
@@ -50,6 +47,76 @@ pub async fn binlog_rows(server: &Server, database: &str) -> anyhow::Result<Vec<
         }
     }
     Ok(written)
+}
+
+async fn whole_log(server: &Server) -> anyhow::Result<mysql_async::BinlogStream> {
+    let mut connection = Conn::from_url(format!("{}?prefer_socket=false", server.url())).await?;
+    connection.query_drop("SET @mariadb_slave_capability = 4").await?;
+    let request = BinlogStreamRequest::new(7).with_pos(4).with_non_blocking();
+    Ok(connection.get_binlog_stream(request).await?)
+}
+
+/// An event of the binary log that removes rows.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum LoggedRemoval {
+    /// A row of this table that its transaction has deleted, and not written again.
+    Row(String, NamedRow),
+    /// A TRUNCATE, DROP TABLE or RENAME TABLE.
+    Statement(String),
+}
+
+/// The removals in a database, from the start of the binary log. `key` identifies a row. Otherwise as [`binlog_rows`].
+pub async fn binlog_removals(
+    server: &Server,
+    database: &str,
+    key: fn(&NamedRow) -> Vec<String>,
+) -> anyhow::Result<Vec<LoggedRemoval>> {
+    const QUERY: u8 = 2;
+    const COMMIT: u8 = 16;
+
+    let mut stream = whole_log(server).await?;
+    let mut removals = Vec::new();
+    let mut deleted = BTreeMap::new();
+    while let Some(event) = stream.try_next().await? {
+        match event.header().event_type_raw() {
+            COMMIT => {
+                let rows = std::mem::take(&mut deleted).into_iter();
+                removals.extend(rows.map(|((table, _), row)| LoggedRemoval::Row(table, row)));
+            }
+            // The driver cannot parse MariaDB's event, whose end is the statement.
+            QUERY => {
+                let text = String::from_utf8_lossy(event.data());
+                let text = text.rsplit('\0').next().unwrap_or_default();
+                let removes = ["TRUNCATE TABLE", "DROP TABLE", "RENAME TABLE"]
+                    .iter()
+                    .any(|words| text.contains(words));
+                if removes && text.contains(&format!("`{database}`")) {
+                    removals.push(LoggedRemoval::Statement(text.to_owned()));
+                }
+            }
+            23..=25 | 30..=32 => {
+                let Some(EventData::RowsEvent(rows)) = event.read_data()? else {
+                    continue;
+                };
+                let table = stream
+                    .get_tme(rows.table_id())
+                    .context("rows without a table map")?;
+                for images in rows.rows(table).filter(|_| table.database_name() == database) {
+                    let name = table.table_name().into_owned();
+                    match images? {
+                        (_, Some(after)) => drop(deleted.remove(&(name, key(&named(table, &after)?)))),
+                        (Some(before), None) => {
+                            let row = named(table, &before)?;
+                            deleted.insert((name, key(&row)), row);
+                        }
+                        (None, None) => {}
+                    }
+                }
+            }
+            _ => {}
+        }
+    }
+    Ok(removals)
 }
 
 fn named(table: &TableMapEvent<'_>, row: &BinlogRow) -> anyhow::Result<NamedRow> {

@@ -26,7 +26,7 @@ mod workloads;
 
 pub use auditor::{AuditReport, Auditor};
 pub use bank::{Bank, BankOptions};
-pub use binlog_rows::{NamedRow, binlog_rows};
+pub use binlog_rows::{LoggedRemoval, NamedRow, binlog_removals, binlog_rows};
 pub use checksum::{
     ColumnClass, ColumnShape, Comparison, TableChecksum, columns, compare_tables, identifier, table_checksum,
 };

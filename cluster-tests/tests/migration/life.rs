@@ -54,6 +54,19 @@ async fn no_offered_action_changes_a_database_that_is_at_both_ends() {
     assert_eq!(end_equal(Route::MARIADB, vec![plan]).await, ["OMS-SRC-0042"; 2]);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn renamed_and_archived_rows_stay() {
+    let plan = plan_of(&[Operation::RenameAway, Operation::Archive]);
+    let from_postgres = Route {
+        source: SourceKind::Postgres,
+        ..Route::MARIADB
+    };
+    tokio::join!(
+        Box::pin(end_equal(Route::MARIADB, vec![plan.clone()])),
+        Box::pin(end_equal(from_postgres, vec![plan])),
+    );
+}
+
 async fn application_is_unharmed(source: SourceKind, destination: ServerKind) {
     let route = Route {
         source,

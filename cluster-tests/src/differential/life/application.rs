@@ -105,6 +105,7 @@ impl LifeCycleRun<'_> {
         if self.route.is_from_oceanbase() {
             self.judge.apply_to_earlier_rows(&statement);
         }
+        self.judge.warrants.note_ddl(&statement);
         self.source_ddl.push(statement);
         self.fill_empty_tables().await
     }

@@ -50,7 +50,8 @@ pub(super) async fn reset_log(server: &Server) -> anyhow::Result<()> {
 
 /// Removes the databases and the binary log of the last life.
 pub(super) async fn clear(server: &Server) -> anyhow::Result<()> {
-    let drops = [NAME, APPLICATION, HIDDEN].map(|database| format!("DROP DATABASE IF EXISTS {database}"));
+    let drops = [NAME, APPLICATION, HIDDEN, super::RETIRED, super::ARCHIVE]
+        .map(|database| format!("DROP DATABASE IF EXISTS {database}"));
     server.client().await?.run_all(&drops).await?;
     if !server.kind().is_oceanbase() {
         reset_log(server).await?;

@@ -15,6 +15,7 @@ use super::{
     message::{Effect, Message},
     session::Session,
     topic::{TopicFormat, Topics},
+    warrants::Warrants,
     workload::is_initial_value,
 };
 
@@ -31,7 +32,7 @@ const READ_ORDERS: u64 = 12;
 const UNAVAILABLE_VALUE: &str = "__debezium_unavailable_value";
 
 /// Whether a rebuild uses the table. Applications do not read it, and its rows count once it is swapped in.
-fn is_shadow(table: &str) -> bool {
+pub(super) fn is_shadow(table: &str) -> bool {
     table.starts_with("_omsnode_new_") || table.starts_with("_omsnode_old_")
 }
 
@@ -70,6 +71,7 @@ pub(super) fn logs_column_names(kind: ServerKind) -> bool {
 pub(super) struct ContentOracle {
     committed: BTreeSet<(String, NamedRow)>,
     allows_other_columns: bool,
+    pub(super) warrants: Warrants,
 }
 
 fn rows(content: RowsByTable) -> impl Iterator<Item = (String, NamedRow)> {
@@ -125,7 +127,9 @@ impl ContentOracle {
 
     /// Must be called after each statement of the application that is not rolled back.
     pub(super) async fn record(&mut self, session: &mut Session) -> anyhow::Result<()> {
-        self.committed.extend(rows(session.content().await?));
+        let content = session.content().await?;
+        self.warrants.note_content(&content);
+        self.committed.extend(rows(content));
         Ok(())
     }
 

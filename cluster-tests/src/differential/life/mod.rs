@@ -2,7 +2,7 @@
 //! (`node/docs/design/testing.md`). One such run is a "life".
 //!
 //! A [`LifeCyclePlan`] lists operations on the databases, the node and the project. The judge checks two rules throughout: the destination
-//! never gets a row that the source never had, and whenever omsnode says caught up, equal or done, it is so. [`production`] adds two rules, and [`catalogs`] one.
+//! never gets a row that the source never had, and whenever omsnode says caught up, equal or done, it is so. [`production`] adds two rules, and [`catalogs`] and [`warrants`] one each.
 
 mod addresses;
 mod application;
@@ -12,6 +12,7 @@ mod consumer;
 mod ddl_effect;
 mod destination;
 mod judge;
+mod kept_rows;
 mod key_values;
 mod message;
 mod operation;
@@ -29,6 +30,7 @@ mod stream;
 mod switchover;
 mod topic;
 mod trace;
+mod warrants;
 mod workload;
 
 pub use operation::{DdlMode, LifeCyclePlan, Operation};
@@ -41,3 +43,6 @@ const NAME: &str = "life";
 const HIDDEN: &str = "omsnode_meta";
 /// The database of [`production`].
 const APPLICATION: &str = "club";
+/// The databases of [`kept_rows`]: one that is not selected, and that of the second project.
+const RETIRED: &str = "retired";
+const ARCHIVE: &str = "archived";

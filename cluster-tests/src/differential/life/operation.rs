@@ -13,6 +13,7 @@ use super::{
     DestinationKind, Route, SourceKind,
     addresses::End,
     backup::{DiskSnapshot, reset_log},
+    judge::logs_column_names,
     project::LifeCycleRun,
     redo_log,
     stops::StopCause,
@@ -59,6 +60,10 @@ pub enum Operation {
     Recopy,
     /// Lock a table as DDL does, during its throttled copy
     LockDuringCopy,
+    /// Rename the schema, or a table, out of the selection and back; under `stop`, write
+    RenameAway,
+    /// Run a second project that leaves deletes out, while unique values are used again
+    Archive,
     /// Kill the node, which stays down until an operation needs it
     KillNode,
     /// Kill and restart the source
@@ -128,6 +133,11 @@ impl Operation {
                     && !route.is_from_oceanbase()
                     && route.source != SourceKind::Mysql(ServerKind::Mysql57)
                     && route.destination != DestinationKind::Database(ServerKind::Mysql57)
+            }
+            RenameAway => !route.is_from_oceanbase() && !no_restores,
+            Archive => {
+                !route.is_from_scratch_tenant()
+                    && matches!(route.destination, DestinationKind::Database(kind) if logs_column_names(kind))
             }
             // The broker is shared, so it is never killed.
             SwitchOver | CrashDestination => !route.is_to_kafka(),
@@ -238,6 +248,17 @@ impl LifeCyclePlan {
             episodes[at] = later;
             episodes.retain(|episode| !episode.is_empty());
         }
+
+        // These come first, because a restore would have to know of them.
+        let of_kept_rows = match seed % 10 {
+            1 => Some(Operation::RenameAway),
+            2 => Some(Operation::Archive),
+            _ => None,
+        };
+        if let Some(operation) = of_kept_rows.filter(|operation| is_possible(*operation)) {
+            operations.insert(1, operation);
+        }
+
         if switches_over {
             operations.push(
                 match random.random_bool(0.5) || !is_possible(Operation::SwitchOverWithReverse) {
@@ -332,12 +353,20 @@ impl fmt::Display for LifeCyclePlan {
 impl LifeCycleRun<'_> {
     pub(super) async fn perform(&mut self, operation: Operation) -> anyhow::Result<()> {
         use Operation::*;
+        let interrupts_copy =
+            self.is_copying && matches!(operation, Pause | KillNode | CrashSource | CrashDestination);
+        if interrupts_copy || matches!(operation, RestoreSource | RestoreDestination | RestoreMetadata) {
+            self.judge.warrants.allow_all();
+        }
+
         match operation {
             RestoreMetadata if self.is_switched_over => self.restore_after_switchover().await?,
             MoveSourceAddress => Box::pin(self.move_address(End::Source)).await?,
             _ if self.is_switched_over => anyhow::bail!("{operation} cannot follow a switchover"),
             MoveDestinationAddress => Box::pin(self.move_address(End::Destination)).await?,
-            Write => self.write().await?,
+            RenameAway if self.ddl == DdlMode::Follow => Box::pin(self.rename_away()).await?,
+            Write | RenameAway => self.write().await?,
+            Archive => Box::pin(self.archive_members()).await?,
             ChangeTables if self.ddl == DdlMode::Follow => self.change_schema(DdlKind::Tables).await?,
             Alter | ChangeTables => self.change_schema(DdlKind::Alter).await?,
             MoveColumn => self.change_schema(DdlKind::MoveColumn).await?,

@@ -33,6 +33,9 @@ use crate::differential::catalog::{self, Table};
 const TIMEOUT: Duration = Duration::from_secs(180);
 const POLL: Duration = Duration::from_millis(400);
 
+/// The commands by which the user allows rows to be deleted.
+const DELETING_COMMANDS: [&str; 2] = ["project recopy", "project rebuild"];
+
 /// The end of a wait.
 pub(super) struct Deadline(Instant);
 
@@ -292,6 +295,13 @@ impl<'s> LifeCycleRun<'s> {
 
     /// Runs `omsnode` in the life's directory, and returns its exit code and output.
     pub(super) async fn execute(&mut self, arguments: &str) -> anyhow::Result<(i32, String)> {
+        if DELETING_COMMANDS
+            .iter()
+            .any(|command| arguments.contains(command))
+        {
+            self.judge.warrants.allow_all();
+        }
+
         let running = Command::new(OmsNode::binary()?)
             .current_dir(self.directory.path())
             .args(["--server", self.node.advertised(), "--yes"])
@@ -385,6 +395,7 @@ impl<'s> LifeCycleRun<'s> {
                 deadline.retry("the project to catch up").await?;
             } else {
                 self.is_copying = false;
+                self.judge.warrants.check(self.destination, true).await?;
                 return Box::pin(self.check_caught_up()).await;
             }
         }

@@ -4,8 +4,8 @@ use anyhow::bail;
 use oms_testbed::{OmsNode, Postgres, Server, ServerOptions};
 
 use super::{
-    APPLICATION, HIDDEN, NAME, SourceKind, backup::clear, postgres_ddl::CREATE_ENUM, project::Deadline,
-    server_options::small, session::Session,
+    APPLICATION, ARCHIVE, HIDDEN, NAME, RETIRED, SourceKind, backup::clear, postgres_ddl::CREATE_ENUM,
+    project::Deadline, server_options::small, session::Session,
 };
 
 /// A server that one life after another reads.
@@ -121,6 +121,7 @@ async fn clear_postgres(server: &Postgres) -> anyhow::Result<()> {
     for publication in client.query_strings(publications).await?.concat() {
         client.execute(&format!("DROP PUBLICATION {publication}")).await?;
     }
-    let drop_schemas = format!("DROP SCHEMA IF EXISTS {NAME}, {APPLICATION}, {HIDDEN} CASCADE");
+    let drop_schemas =
+        format!("DROP SCHEMA IF EXISTS {NAME}, {APPLICATION}, {HIDDEN}, {RETIRED}, {ARCHIVE} CASCADE");
     Ok(client.execute(&drop_schemas).await?)
 }

@@ -174,9 +174,9 @@ async fn a_parked_table_is_never_equal_and_comes_back_by_a_copy_smoke() {
         "project rebuild p --table d.orders --yes --until verified --timeout 2m",
     );
 
-    // A table is renamed into the selection, one out of it, and a view reads the new one.
+    // A table is renamed into the selection, and a view reads the new one.
     let deployment = [
-        "RENAME TABLE d.staging TO d.fresh, d.other TO d.staging",
+        "RENAME TABLE d.staging TO d.fresh",
         "CREATE VIEW d.v AS SELECT id FROM d.fresh",
         "INSERT INTO d.fresh VALUES (8)",
         // Only the catalog's form of this definition can be parsed.
@@ -188,6 +188,16 @@ async fn a_parked_table_is_never_equal_and_comes_back_by_a_copy_smoke() {
     ends(0, &s, "project wait p --timeout 2m");
     assert_eq!(value(&s.destination, "SELECT SUM(id) FROM d.v").await, "15");
     let names = "SELECT GROUP_CONCAT(table_name ORDER BY table_name) FROM information_schema.tables WHERE table_schema = 'd'";
+
+    // One that leaves the selection is dropped only on request.
+    sql(&s.source, &["RENAME TABLE d.other TO d.staging"]).await;
+    shown(&s, "Parked", "d.other").await;
+    assert_eq!(
+        value(&s.destination, names).await,
+        "fresh,items,odd,orders,other,v"
+    );
+    ends(0, &s, "project rebuild p --table d.other --yes");
+    ends(0, &s, "project wait p --timeout 2m");
     assert_eq!(value(&s.destination, names).await, "fresh,items,odd,orders,v");
     ends(0, &s, "project watch p --until verified --timeout 2m");
     assert_eq!(

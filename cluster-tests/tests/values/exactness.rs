@@ -153,6 +153,12 @@ async fn colliding_keys_stop_and_replace_nothing(bed: &mut ExactnessFixture) {
         let project = bed.launch(name, &setup, choose).await;
         let copied = project.wait_step(&bed.scenario.node, StepKind::FullTransfer, &[StepState::Finished]);
         copied.await.unwrap();
+        // An archive's key is created as a plain index.
+        if !delete {
+            let unique = ["DROP KEY by_name", "ADD UNIQUE KEY by_name (name)"];
+            let unique = unique.map(|clause| format!("ALTER TABLE {name}.t {clause}"));
+            bed.destination.run_all(&unique).await.unwrap();
+        }
         bed.source
             .query_drop("UPDATE t SET name = 'be' WHERE id = 2")
             .await

@@ -201,7 +201,7 @@ async fn rows_read_follow_the_changes(kind: ServerKind) {
         let changed = TABLES.map(|(name, ..)| (name.to_owned(), [1, 3, 2]));
         assert_eq!(reader.catch_up().await, changed.into());
         let (rows, scans) = rows_read(&mut admin).await;
-        assert_eq!(scans, [""; 0]);
+        assert_eq!(scans, [""; 0], "{:?}", reader.capture.change_detection());
         read.push(rows);
     }
     assert!(read[0] > 0 && read[1] <= 2 * read[0], "{read:?}");

@@ -41,8 +41,7 @@ fn removed_by(statement: &str) -> Vec<&str> {
     let mut tables: Vec<&str> = named_tables(statement).collect();
     let has = |words: &str| statement.contains(words);
     if has("RENAME TABLE") && has("_omsnode_old_") {
-        let all = tables.clone();
-        tables.retain(|table| all.iter().filter(|other| *other == table).count() == 1);
+        tables.retain(|table| !has(&format!("TO `{NAME}`.`{table}`")));
     } else if !has("TRUNCATE TABLE") && !has("DROP TABLE") {
         tables.clear();
     }
@@ -141,7 +140,7 @@ mod tests {
     #[test]
     fn a_rebuild_removes_only_a_table_that_it_does_not_replace() {
         let swap = "RENAME TABLE `life`.`t1` TO `life`.`_omsnode_old_t1`, `life`.`_omsnode_new_t1` TO `life`.`t1`, \
-                    `life`.`t2` TO `life`.`_omsnode_old_t2`";
+                    `life`.`t2` TO `life`.`_omsnode_old_t2`, `life`.`_omsnode_new_t4` TO `life`.`t4`";
 
         assert_eq!(removed_by(swap), ["t2"]);
         assert_eq!(

@@ -7,12 +7,7 @@ use std::{
 
 use oms_core::{CascadeAction, ChangeKind, ConflictCause, Failure, LostRow, Row, Value};
 
-use super::{
-    Resolver,
-    decision::Encounter,
-    strict_op,
-    undo::{Children, UndoneChange},
-};
+use super::{Resolver, decision::Encounter, strict_op, undo::Children};
 use crate::{
     counters::Counts,
     table::{build_row, is_equal_at, overlay},
@@ -201,12 +196,11 @@ impl Resolver {
     /// Whether the actions of earlier changes, or the undo of their deletes, must precede this change.
     pub(super) fn must_cascade_before(&self, stamp: &Stamp, change: &Change) -> bool {
         let is_joined = |last: &ParentChange| last.goes_with(change.table, change.after.is_none(), stamp);
-        // A logged cascade may follow its parent's delete, so it is undone when their transaction ends.
-        let is_due = |last: &UndoneChange| match last.children {
-            Children::Untouched => !is_joined(&last.parent),
-            Children::Taken => last.parent.transaction != stamp.removal(),
-        };
-        self.cascading.last().is_some_and(|last| !is_joined(last)) || self.undone.last().is_some_and(is_due)
+        let last = [
+            self.cascading.last(),
+            self.undone.last().map(|change| &change.parent),
+        ];
+        !last.into_iter().flatten().all(is_joined) || self.has_ended_deletes(Some(stamp.removal()))
     }
 
     pub(super) fn has_many_removed_parents(&self) -> bool {

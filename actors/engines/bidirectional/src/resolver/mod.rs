@@ -110,6 +110,8 @@ pub(crate) struct Resolver {
     restated_children: RestatedChildren,
     /// `None` without a history, which undoes nothing.
     taken: Option<TakenRows>,
+    /// The deletes that have lost in the last source transaction, and the changes whose children are due.
+    lost_deletes: Vec<ParentChange>,
     undone: Vec<UndoneChange>,
     /// As [`Transaction::revived`], until they are published.
     pub(crate) revived: Vec<Change>,
@@ -169,6 +171,7 @@ impl Resolver {
             cascading: Vec::new(),
             removed_parents: Vec::new(),
             restated_children: BTreeMap::new(),
+            lost_deletes: Vec::new(),
             undone: Vec::new(),
             revived: Vec::new(),
             losses: Vec::new(),
@@ -193,7 +196,7 @@ impl Resolver {
             for change in changes {
                 if self.must_cascade_before(stamp, change) {
                     self.run_cascades().await?;
-                    self.undo_changes_except(Some(stamp.removal())).await?;
+                    self.undo_changes(Some(stamp.removal())).await?;
                 }
                 if stamp.kind == WriteKind::Application {
                     self.record_dropped_values(change)?;
@@ -400,7 +403,7 @@ impl Resolver {
     pub(crate) async fn finish(&mut self) -> Result<Vec<Change>, Failure> {
         // A row that returns may lack a parent, and one that is refused may have taken rows.
         loop {
-            self.undo_changes_except(None).await?;
+            self.undo_changes(None).await?;
             self.settle_restated_children().await?;
             self.settle_orphans().await?;
             if self.undone.is_empty() {

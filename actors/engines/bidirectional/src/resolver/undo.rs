@@ -102,7 +102,7 @@ impl Resolver {
                 parent
                     .iter()
                     .for_each(|parent| self.note_undone_correction(parent));
-                self.note_undone(parent, Children::Taken);
+                self.lost_deletes.extend(parent);
                 Ok(())
             }
             (Some(row), _) => self.note_taken(stamp.removal(), change.table, row, decided),
@@ -185,20 +185,21 @@ impl Resolver {
         Ok(())
     }
 
-    /// Brings back the children of the undone changes, except those that an `open` source transaction may still take.
-    pub(super) async fn undo_changes_except(&mut self, open: Option<Dot>) -> Result<(), Failure> {
-        let is_open = |change: &mut UndoneChange| {
-            change.children == Children::Taken && Some(change.parent.transaction) == open
-        };
-        let later: Vec<UndoneChange> = self.undone.extract_if(.., is_open).collect();
-
-        self.undo_changes().await?;
-        self.undone = later;
-        Ok(())
+    /// Whether deletes have lost in a source transaction that has ended. A logged cascade may follow its parent's delete.
+    pub(super) fn has_ended_deletes(&self, open: Option<Dot>) -> bool {
+        self.lost_deletes
+            .last()
+            .is_some_and(|delete| Some(delete.transaction) != open)
     }
 
-    /// Works level by level.
-    async fn undo_changes(&mut self) -> Result<(), Failure> {
+    /// Brings back the children of the undone changes level by level, except those that the `open` source transaction may still take.
+    pub(super) async fn undo_changes(&mut self, open: Option<Dot>) -> Result<(), Failure> {
+        if self.has_ended_deletes(open) {
+            for delete in std::mem::take(&mut self.lost_deletes) {
+                self.note_undone(Some(delete), Children::Taken);
+            }
+        }
+
         let tables = self.tables.clone();
         let mut restated = BTreeSet::new();
         let is_like = |a: &UndoneChange, b: &UndoneChange| {

@@ -140,7 +140,7 @@ async fn colliding_keys_stop_and_replace_nothing(bed: &mut ExactnessFixture) {
             };
             spec.verify = None;
             spec.steps = Some(Steps {
-                schema: true,
+                schema: delete,
                 full: true,
                 incremental: true,
                 verification: false,
@@ -150,15 +150,17 @@ async fn colliding_keys_stop_and_replace_nothing(bed: &mut ExactnessFixture) {
                 ..Default::default()
             });
         };
+        // omsnode would create an archive's key as a plain index.
+        if !delete {
+            let existing = [
+                format!("CREATE DATABASE {name} COLLATE utf8mb4_general_ci"),
+                TABLE.replace("TABLE t", &format!("TABLE {name}.t")),
+            ];
+            bed.destination.run_all(&existing).await.unwrap();
+        }
         let project = bed.launch(name, &setup, choose).await;
         let copied = project.wait_step(&bed.scenario.node, StepKind::FullTransfer, &[StepState::Finished]);
         copied.await.unwrap();
-        // An archive's key is created as a plain index.
-        if !delete {
-            let unique = ["DROP KEY by_name", "ADD UNIQUE KEY by_name (name)"];
-            let unique = unique.map(|clause| format!("ALTER TABLE {name}.t {clause}"));
-            bed.destination.run_all(&unique).await.unwrap();
-        }
         bed.source
             .query_drop("UPDATE t SET name = 'be' WHERE id = 2")
             .await

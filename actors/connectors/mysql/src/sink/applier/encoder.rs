@@ -72,8 +72,9 @@ impl<'p> StepEncoder<'p> {
             join: TableJoin::new(plan, syntax, session.server.flavor),
             max_joined_rows: if may_join { syntax.max_rows() } else { 1 },
             max_packet: session.max_packet(),
-            avoids_replace: plan.rules.has_other_unique_keys
-                && (session.protects_other_rows() || session.has_kept_rows(&plan.name)),
+            // A table with kept rows may get a unique key while the project runs.
+            avoids_replace: session.has_kept_rows(&plan.name)
+                || plan.rules.has_other_unique_keys && session.protects_other_rows(),
         }
     }
 

@@ -251,7 +251,7 @@ async fn filtered_tables_are_rebuilt_unless_renamed_and_parked_ones_come_back_lo
         "SELECT id, n, name AS title, w FROM shop.people WHERE n > 0",
     );
     let sent = assert_folded(&bed, "filtered", &bed.source, &[chosen]).await;
-    assert_eq!(statements(&sent), [ADD, NARROW, "TRUNCATE TABLE `shop`.`people`"]);
+    assert_eq!(statements(&sent), [ADD, NARROW]);
     until("all events", async || messages(&bed, "events").len() >= 4).await;
     let sent = messages(&bed, "events");
     let operations: Vec<&str> = sent.iter().filter_map(|message| message["op"].as_str()).collect();

@@ -151,8 +151,9 @@ async fn send(queue: Connection, formats: &[&str]) {
     }
 }
 
-/// No change is skipped, and all rows follow a change of their shape.
-fn judge_deployment(messages: &[Value]) {
+/// No change is skipped, and all rows follow a change of their shape. Only where a topic cannot be compared does a rebuild need
+/// TRUNCATE.
+fn judge_deployment(messages: &[Value], is_comparable: bool) {
     let summary = |message: &Value| {
         let (table, row) = (
             message["allMetaData"]["table_name"].as_str().unwrap(),
@@ -165,7 +166,7 @@ fn judge_deployment(messages: &[Value]) {
             what.unwrap_or("-")
         )
     };
-    let expected = [
+    let mut expected = vec![
         "ROW t a",
         "INSERT t longer",
         "DELETE t -",
@@ -178,6 +179,7 @@ fn judge_deployment(messages: &[Value]) {
         "ROW u longer",
         "ROW u old",
     ];
+    expected.retain(|message| !(is_comparable && message.contains("TRUNCATE")));
     assert_eq!(messages.iter().map(summary).collect::<Vec<_>>(), expected);
     assert_eq!(messages[6]["postStruct"]["w"], "old");
 }
@@ -241,7 +243,7 @@ async fn every_format_reaches_kafka_long() {
     for format in FORMATS {
         judge(format, &committed(&bootstrap, format)[&0]);
     }
-    judge_deployment(&committed(&bootstrap, "deployed")[&0]);
+    judge_deployment(&committed(&bootstrap, "deployed")[&0], true);
     judge_default_identity(&committed(&bootstrap, "keyed")[&0]);
 }
 
@@ -268,6 +270,6 @@ async fn every_format_reaches_rocketmq_long() {
     for format in formats {
         judge(format, &read(format).await);
     }
-    judge_deployment(&read("deployed").await);
+    judge_deployment(&read("deployed").await, false);
     judge_default_identity(&read("keyed").await);
 }

@@ -113,6 +113,14 @@ async fn tenants_are_altered_one_after_another_and_come_and_go_long() {
 
     bed.run("DROP SCHEMA t1 CASCADE; INSERT INTO t0.orders (id) VALUES (20)")
         .await;
+
+    // The rows of a dropped schema go only on request.
+    bed.project.wait_failed(&bed.node).await.unwrap();
+    let of_tenant = bed
+        .at_destination("SELECT id FROM shop.orders WHERE id = 1")
+        .await;
+    assert_eq!(of_tenant, [["1"]]);
+    omsnode(&bed.node, 0, "project rebuild test --table t1.orders");
     assert_merged(&bed, "id, v, m", &[0, 2]).await;
     omsnode(&bed.node, 0, "project watch test --until verified --timeout 2m");
 }

@@ -170,6 +170,8 @@ pub enum Feature {
     LastingOrphans,
     /// Rows that the user has accepted at the destination stay its own when capture restarts.
     KeptAcceptedRows,
+    /// Held traffic moves only if logins and sessions allow it, and a cancelled switchover keeps its verification.
+    GuardedCutover,
 }
 
 impl Feature {
@@ -248,7 +250,11 @@ impl Feature {
             | Self::SiteEpochs
             | Self::ConflictAlerts
             | Self::NewTopics => 10,
-            Self::RedoCapture | Self::LostRows | Self::LastingOrphans | Self::KeptAcceptedRows => 11,
+            Self::RedoCapture
+            | Self::LostRows
+            | Self::LastingOrphans
+            | Self::KeptAcceptedRows
+            | Self::GuardedCutover => 11,
         }
     }
 }

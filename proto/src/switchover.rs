@@ -10,6 +10,11 @@ impl SwitchoverItem {
     pub fn needs_user(&self) -> bool {
         self.completed_at_ms == 0 && !self.automatic && !(self.error.is_empty() && self.statement.is_empty())
     }
+
+    /// Whether traffic must not be held until the user has completed the item.
+    pub fn holds_up_traffic(&self) -> bool {
+        self.blocks_traffic && self.automatic
+    }
 }
 
 impl Switchover {
@@ -86,7 +91,7 @@ impl Switchover {
 
         (can_cancel && is_timed).then(|| {
             self.write_stop_began_at_ms
-                .saturating_add_unsigned(self.max_write_stop_ms)
+                .saturating_add_unsigned(self.max_write_stop_ms.saturating_sub(self.reserved_ms))
         })
     }
 }

@@ -733,8 +733,9 @@ fn commands() -> Vec<(&'static str, command::Body)> {
                     step: v1::SwitchStepKind::Verified as i32,
                     reason: "known".into(),
                     item: "trigger/a.b".into(),
-                    max_write_stop_ms: 0,
+                    ..Default::default()
                 }),
+                ..Default::default()
             }),
         ),
         (

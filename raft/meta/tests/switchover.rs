@@ -98,6 +98,7 @@ fn decide(c: &mut Cluster, decision: D, step: K, text: &str) -> Result<u64, Stri
             item: text.into(),
             ..Default::default()
         }),
+        ..Default::default()
     }))
 }
 

@@ -126,6 +126,7 @@ fn command(state: &MetaState, record: &ProjectRecord, project: &Project, call: &
                 project: id,
                 ..request.clone()
             }),
+            ..Default::default()
         }),
     })
 }

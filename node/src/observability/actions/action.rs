@@ -189,12 +189,11 @@ impl Action {
         let and_resume = |call: Call| vec![call, Call::Resume(ResumeChoice::Plain)];
         let decide = |decision: D, step: SwitchStepKind, item: &str, reason: String| {
             vec![Call::DecideSwitchover(DecideSwitchoverRequest {
-                project: String::new(),
                 decision: decision as i32,
                 step: step as i32,
                 reason,
                 item: item.to_owned(),
-                max_write_stop_ms: 0,
+                ..DecideSwitchoverRequest::default()
             })]
         };
         let of_item =

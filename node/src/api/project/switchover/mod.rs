@@ -58,6 +58,7 @@ impl ProjectApi {
             watches_source: true,
             emergency: false,
             max_write_stop_ms: request.max_write_stop_ms,
+            continues_verification: false,
         };
         if request.dry_run {
             let mut missing = switchover_missing(&state, record, &wanted);
@@ -257,6 +258,7 @@ impl ProjectApi {
 
         let body = MetaCommand::DecideSwitchover(DecideSwitchover {
             request: Some(request),
+            ..Default::default()
         });
         self.0.metadata.propose(body).await?;
         // Decisions such as a skip are logged as well as recorded.

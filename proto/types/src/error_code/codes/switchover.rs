@@ -77,6 +77,14 @@ area! {
         "Its estimate is longer than `--max-write-stop`. Writes have not been stopped.",
         "Wait until the lag has fallen, or allow more time. The dry run shows the parts of the estimate.";
     TRAFFIC_COMMAND_FAILED = "OMS-SWITCH-0018", StopAndAsk, "the traffic command has failed",
-        "It could not be started, exited with an error, or was killed at its time limit. After a failed `hold` the switchover is cancelled. After `source` or `destination`, traffic may still be held.",
+        "It could not be started, exited with an error, or was killed at its time limit. After a failed `check` nothing has changed. After a failed `hold` the switchover is cancelled. After `source` or `destination`, traffic may still be held.",
         "Fix the cause and repeat the omsnode command, which first releases the traffic. If that cannot wait, send the traffic by hand to the database that the output names.";
+    WRITER_SESSIONS = "OMS-SWITCH-0019", StopAndAsk, "accounts that can write have sessions at the source",
+        "Traffic is held, but these sessions are still there: they bypass the proxy, or belong to its process from before a reload. What \
+         they write after the switchover would never reach the destination. Traffic has not moved.",
+        "Close them, or switch over with `--set-read-only`. If a user writes nothing, name it with `--accept-session USER`.";
+    TABLES_LOCKED = "OMS-SWITCH-0020", StopAndAsk, "a session locks a table that the switchover must alter",
+        "Triggers and constraints are created after the point of no return, and would wait for this lock while writes are stopped. A \
+         transaction that has only read the table holds it too, such as that of a backup or a report.",
+        "Let that transaction end, or end its session, and switch over again. No table is verified again.";
 }

@@ -1,4 +1,4 @@
-//! The rules by which levels 6 and 7 applied commands differently.
+//! The rules by which earlier feature levels applied commands differently.
 
 use oms_proto::Feature;
 
@@ -39,6 +39,8 @@ pub(crate) enum OldRule {
     NoEarlyConfirmation,
     /// A switchover does not wait for open transactions.
     NoWaitForTransactions,
+    /// A cancellation's reason is not logged.
+    NoCancelReason,
 }
 
 impl OldRule {
@@ -61,6 +63,7 @@ impl OldRule {
             Self::NoLateImport => Feature::LateFullImport,
             Self::NoEarlyConfirmation => Feature::EarlyConfirmation,
             Self::NoWaitForTransactions => Feature::LateWrites,
+            Self::NoCancelReason => Feature::GuardedCutover,
         };
         level < ended_by.level()
     }

@@ -22,7 +22,15 @@ use crate::{
     state::{CommandResult, MetaState, refuse},
 };
 
-const BY_USER: &str = "cancelled by the user";
+/// The line of the switchover's log about a requested cancellation.
+fn cancellation_line(request: &DecideSwitchoverRequest, level: u32) -> String {
+    let reason: String = request.reason.trim().chars().take(MAX_TEXT).collect();
+
+    match reason.is_empty() || OldRule::NoCancelReason.holds_at(level) {
+        true => "cancelled by the user".to_owned(),
+        false => format!("cancelled: {reason}"),
+    }
+}
 
 fn refuse_wrong_state(message: impl Into<String>) -> CommandResult {
     refuse(codes::api::WRONG_STATE, message)
@@ -75,7 +83,7 @@ impl MetaState {
             SwitchoverDecision::Defer => open_items::defer(switchover, now, &request.item)?,
             SwitchoverDecision::Skip => skip(record, now, request, level)?,
             SwitchoverDecision::Cancel if restarts => {
-                cancel(record, now, BY_USER)?;
+                cancel(record, now, &cancellation_line(request, level))?;
                 restart_failed(record, now);
                 0
             }
@@ -109,7 +117,7 @@ impl MetaState {
             SwitchoverDecision::Confirm => confirm(switchover, now, request.step())?,
             SwitchoverDecision::Prepare => prepared::repeat(record, now)?,
             SwitchoverDecision::Retry => retry(record, now)?,
-            SwitchoverDecision::Cancel => cancel(record, now, BY_USER)?,
+            SwitchoverDecision::Cancel => cancel(record, now, &cancellation_line(request, level))?,
         };
         open_items::release(record, now);
         deadline::replace(record, request);

@@ -149,6 +149,7 @@ pub fn level_of(body: &MetaCommand) -> u32 {
             .as_ref()
             .map_or(BASE, of_spec)
             .max(Feature::ProjectSettings.level()),
+        Body::StartSwitchover(c) if c.continues_verification => Feature::GuardedCutover.level(),
         Body::StartSwitchover(c) if c.max_write_stop_ms != 0 => Feature::WriteStopDeadline.level(),
         Body::DecideSwitchover(c) if c.request.as_ref().is_some_and(times_write_stop) => {
             Feature::WriteStopDeadline.level()

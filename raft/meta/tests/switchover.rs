@@ -1,6 +1,7 @@
 //! Tests switchovers: preconditions, and that no change is lost despite crashes and cancellations.
 #![allow(clippy::indexing_slicing)]
 
+mod continued_verification;
 mod deadline;
 mod emergency;
 mod interruptions;

@@ -9,7 +9,10 @@ use oms_proto::{
 };
 use oms_types::codes;
 
-use super::{MAX_KEPT_SWITCHOVERS, MAX_TEXT, ORDER, emergency, forward_stopped, note, step_label, under_way};
+use super::{
+    MAX_KEPT_SWITCHOVERS, MAX_TEXT, ORDER, emergency, forward_stopped, note, prepared::tracking_to_continue,
+    step_label, under_way,
+};
 use crate::{
     capabilities_of, not_streaming,
     project::{
@@ -182,6 +185,7 @@ impl MetaState {
         let Some(record) = self.project_mut(&c.project) else {
             return refuse(codes::api::INTERNAL, "the project is gone");
         };
+        let continued_tracking = tracking_to_continue(record, now).filter(|_| c.continues_verification);
         let Some(project) = record.public.as_mut() else {
             return refuse(codes::api::INTERNAL, "the project's record is empty");
         };
@@ -192,6 +196,7 @@ impl MetaState {
                 .map_or(0, |s| s.number)
                 .saturating_add(1),
             started_at_ms: now,
+            continued_tracking: continued_tracking.unwrap_or_default(),
             ..planned_switchover(c)
         };
         note(&mut switchover, now, "begun");

@@ -2,7 +2,7 @@
 
 use oms_proto::{
     meta::{Desired, ProjectRecord},
-    v1::{ComponentState, SwitchStepKind, SwitchStepState, Switchover},
+    v1::{ComponentState, SwitchStepKind, SwitchStepState, Switchover, SwitchoverState},
 };
 use oms_types::{ComponentKind, codes};
 
@@ -17,6 +17,8 @@ use crate::{
 
 /// Attempts of the sub-step that are made without the user when a log cannot be read on.
 const MAX_AUTOMATIC_ATTEMPTS: u32 = 3;
+/// How long a cancelled switchover's verification can be continued. Older logs may take longer to read than the tables.
+const MAX_UNTRACKED_MS: i64 = 24 * 3_600_000;
 
 /// The task of a prepared switchover's verification.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,14 +65,47 @@ pub fn verification_order(record: &ProjectRecord) -> Option<VerificationOrder> {
     };
     Some(VerificationOrder {
         number: switchover.number,
-        tracking: switchover.number
-            ^ switchover
-                .expirations
-                .saturating_sub(switchover.table_expirations)
-                .rotate_left(16),
+        tracking: tracking(switchover),
         attempt: step.attempt,
         work,
     })
+}
+
+/// As [`VerificationOrder::tracking`].
+fn tracking(switchover: &Switchover) -> u32 {
+    let expirations = switchover
+        .expirations
+        .saturating_sub(switchover.table_expirations);
+
+    match (switchover.continued_tracking, expirations) {
+        (continued @ 1.., 0) => continued,
+        _ => switchover.number ^ expirations.rotate_left(16),
+    }
+}
+
+/// The tracking of the last switchover, if that was cancelled after its preparation and nothing has put the result in doubt.
+/// The logs of both ends show what has changed since, as they do after a crash.
+pub(super) fn tracking_to_continue(record: &ProjectRecord, now: i64) -> Option<u32> {
+    let project = record.public.as_ref()?;
+    let cancelled = project
+        .switchovers
+        .last()
+        .filter(|last| last.state() == SwitchoverState::Canceled)?;
+    let prepared = cancelled
+        .steps
+        .iter()
+        .find(|step| step.kind() == SwitchStepKind::Prepared && step.state() == SwitchStepState::Done)?;
+
+    let is_recent = now.saturating_sub(cancelled.finished_at_ms) < MAX_UNTRACKED_MS;
+    let has_expired = project
+        .verification_expiry
+        .as_ref()
+        .is_some_and(|expiry| expiry.at_ms >= prepared.finished_at_ms);
+    // A later verification may have found differences that no log shows.
+    let was_last_to_verify =
+        worker(record, ComponentKind::FullVerification).is_some() && project.partial_verification.is_none();
+
+    (is_recent && !has_expired && was_last_to_verify).then(|| tracking(cancelled))
 }
 
 /// Repeats the sub-step of a switchover that waits. A running verification is not restarted, so it keeps reading the logs,

@@ -9,12 +9,22 @@ use oms_core::{Failure, codes};
 use oms_meta::{MetaCommand, MetaState, planned_switchover, switchover_missing};
 use oms_plan::{Operation, can_be_prepared, deferred, spec_of};
 use oms_proto::{
+    Feature,
     meta::{DecideSwitchover, ProjectRecord, StartSwitchover, WantedWayBack},
     v1::{DecideSwitchoverRequest, Project, StartSwitchoverRequest, SwitchoverDecision, SwitchoverPlan},
 };
 
 use self::write_stop::WriteStop;
 use super::{ProjectApi, find, public, refuse_unsupported};
+
+/// A replication slot advances after a cancellation, and so loses the changes that the verification would have to read.
+fn can_continue_verification(state: &MetaState, record: &ProjectRecord) -> bool {
+    let has_slot = [&record.source_id, &record.destination_id]
+        .into_iter()
+        .any(|id| super::create::capabilities(state, id).needs_slot);
+
+    state.supports(Feature::GuardedCutover) && !has_slot
+}
 
 impl ProjectApi {
     pub(super) async fn begin_switchover(
@@ -58,7 +68,7 @@ impl ProjectApi {
             watches_source: true,
             emergency: false,
             max_write_stop_ms: request.max_write_stop_ms,
-            continues_verification: false,
+            continues_verification: !request.verify_at_rest && can_continue_verification(&state, record),
         };
         if request.dry_run {
             let mut missing = switchover_missing(&state, record, &wanted);

@@ -3,7 +3,7 @@
 use oms_proto::{
     Feature,
     meta::{
-        DataSourceRecord, ProjectRecord, ReportSwitchover, StartSwitchover, UpsertObjects,
+        DataSourceRecord, DecideSwitchover, ProjectRecord, ReportSwitchover, StartSwitchover, UpsertObjects,
         change_operations::Change, command::Body, report_switchover::Outcome as ReportOutcome,
     },
     v1::{Connection, ObjectKind, ProjectSpec, StepKind, SwitchoverDecision, SwitchoverItem, TableSelection},
@@ -123,6 +123,14 @@ fn reports_programs(c: &ReportSwitchover) -> bool {
         || c.items.iter().any(detailed)
 }
 
+/// Whether a decision brings settings for the checks before the point of no return.
+fn guards_cutover(c: &DecideSwitchover) -> bool {
+    c.reserved_ms != 0
+        || c.request
+            .as_ref()
+            .is_some_and(|r| !r.accepted_sessions.is_empty())
+}
+
 /// Whether a switchover reports on its comparison of the schemas.
 fn reports_schemas(c: &ReportSwitchover) -> bool {
     matches!(c.outcome, Some(ReportOutcome::SchemaApplied(_)))
@@ -150,6 +158,10 @@ pub fn level_of(body: &MetaCommand) -> u32 {
             .map_or(BASE, of_spec)
             .max(Feature::ProjectSettings.level()),
         Body::StartSwitchover(c) if c.continues_verification => Feature::GuardedCutover.level(),
+        Body::DecideSwitchover(c) if guards_cutover(c) => Feature::GuardedCutover.level(),
+        Body::ReportSwitchover(c) if c.items.iter().any(|i| i.blocks_traffic) => {
+            Feature::GuardedCutover.level()
+        }
         Body::StartSwitchover(c) if c.max_write_stop_ms != 0 => Feature::WriteStopDeadline.level(),
         Body::DecideSwitchover(c) if c.request.as_ref().is_some_and(times_write_stop) => {
             Feature::WriteStopDeadline.level()

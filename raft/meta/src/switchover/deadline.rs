@@ -9,11 +9,13 @@ use oms_proto::{
 };
 use oms_types::{ComponentKind, codes};
 
-use super::{decide, open_items, step_label, under_way, under_way_mut, worker};
+use super::{MAX_TEXT, decide, open_items, step_label, under_way, under_way_mut, worker};
 use crate::{
     MetaCommand,
     state::{CommandResult, MetaState, refuse},
 };
+
+const MAX_ACCEPTED_USERS: usize = 100;
 
 /// Whether a decision sets a deadline or records traffic, which a node below feature level 10 would not do.
 pub(crate) fn times_write_stop(request: &DecideSwitchoverRequest) -> bool {
@@ -29,7 +31,7 @@ pub(super) fn admit(switchover: &Switchover, request: &DecideSwitchoverRequest) 
     let has_deadline = switchover.max_write_stop_ms != 0 || request.max_write_stop_ms != 0;
 
     match request.decision() {
-        SwitchoverDecision::HoldTraffic => require_ready(switchover),
+        SwitchoverDecision::HoldTraffic => require_ready(switchover).and_then(|_| require_logins(switchover)),
         SwitchoverDecision::Confirm if has_deadline || switchover.traffic() == TrafficState::Held => {
             require_ready(switchover)
         }
@@ -38,6 +40,18 @@ pub(super) fn admit(switchover: &Switchover, request: &DecideSwitchoverRequest) 
             "a write stop with a deadline cannot wait for an item; do or accept it before",
         ),
         _ => Ok(0),
+    }
+}
+
+fn require_logins(switchover: &Switchover) -> CommandResult {
+    let open = open_items::name_list(switchover.items.iter().filter(|item| item.holds_up_traffic()));
+
+    match open.is_empty() {
+        true => Ok(0),
+        false => refuse(
+            codes::switchover::ITEMS_OPEN,
+            format!("traffic is not held while applications would fail at the destination: {open}"),
+        ),
     }
 }
 
@@ -61,15 +75,25 @@ fn require_ready(switchover: &Switchover) -> CommandResult {
     }
 }
 
-/// Takes the deadline that the decision to stop writes brings.
-pub(super) fn replace(record: &mut ProjectRecord, request: &DecideSwitchoverRequest) {
+/// Takes the settings of the write stop that a decision brings.
+pub(super) fn replace(record: &mut ProjectRecord, request: &DecideSwitchoverRequest, reserved_ms: u64) {
+    let Some(switchover) = under_way_mut(record) else {
+        return;
+    };
+
     let stops_writes = matches!(
         request.decision(),
         SwitchoverDecision::Confirm | SwitchoverDecision::HoldTraffic
     );
-    if let Some(switchover) = under_way_mut(record).filter(|_| stops_writes && request.max_write_stop_ms != 0)
-    {
+    if stops_writes && request.max_write_stop_ms != 0 {
         switchover.max_write_stop_ms = request.max_write_stop_ms;
+    }
+    if reserved_ms != 0 {
+        switchover.reserved_ms = reserved_ms;
+    }
+    if !request.accepted_sessions.is_empty() {
+        let users = request.accepted_sessions.iter().take(MAX_ACCEPTED_USERS);
+        switchover.accepted_sessions = users.map(|user| user.chars().take(MAX_TEXT).collect()).collect();
     }
 }
 
@@ -114,11 +138,17 @@ pub(super) fn cancel(record: &mut ProjectRecord, now: i64) -> CommandResult {
 
     let code = codes::switchover::DEADLINE_PASSED.as_str();
     let step = switchover.current_step().map(|step| step_label(step.kind()));
-    let message = format!(
+    let mut message = format!(
         "the write stop was still at {} after {} ms",
         step.unwrap_or_default(),
-        switchover.max_write_stop_ms
+        switchover
+            .max_write_stop_ms
+            .saturating_sub(switchover.reserved_ms)
     );
+    if switchover.reserved_ms != 0 {
+        let reserved_ms = switchover.reserved_ms;
+        message.push_str(&format!(", and objects needs about {reserved_ms} ms"));
+    }
     let reason = format!("cancelled at the deadline ({code})");
     switchover.cancel_cause = Some(ErrorInfo {
         code: code.to_owned(),

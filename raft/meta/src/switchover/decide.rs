@@ -120,7 +120,7 @@ impl MetaState {
             SwitchoverDecision::Cancel => cancel(record, now, &cancellation_line(request, level))?,
         };
         open_items::release(record, now);
-        deadline::replace(record, request);
+        deadline::replace(record, request, c.reserved_ms);
         deadline::start(record, now);
         bump(record, now)
     }
@@ -134,7 +134,8 @@ fn complete(switchover: &mut Switchover, now: i64, name: &str) -> CommandResult 
             format!("{name:?} is not an item of this switchover"),
         );
     };
-    if item.completed_at_ms == 0 {
+    if item.completed_at_ms == 0 || item.holds_up_traffic() {
+        item.automatic &= !item.blocks_traffic;
         item.completed_at_ms = now;
         note(switchover, now, format!("{name} was completed by the user"));
     }

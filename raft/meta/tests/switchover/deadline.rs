@@ -168,3 +168,23 @@ fn a_cluster_of_level_9_refuses_a_deadline() {
         assert!(refusal.unwrap_err().starts_with("OMS-CLUSTER-0020"));
     }
 }
+
+#[test]
+fn the_time_that_objects_needs_is_kept_back() {
+    let mut c = asking(false, &[]);
+    let hold = DecideSwitchover {
+        request: Some(DecideSwitchoverRequest {
+            project: "p".into(),
+            decision: D::HoldTraffic as i32,
+            ..Default::default()
+        }),
+        reserved_ms: 2_000,
+    };
+    c.propose(Body::DecideSwitchover(hold)).unwrap();
+
+    pass(&mut c, LIMIT_MS - 2_100);
+    assert_eq!(last(&c).state(), SwitchoverState::Running);
+
+    pass(&mut c, 100);
+    assert_eq!(last(&c).cancel_cause.unwrap().code, "OMS-SWITCH-0016");
+}

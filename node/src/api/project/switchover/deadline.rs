@@ -4,6 +4,7 @@ use oms_actors::{SwitchoverDatabases, untracked_plan};
 use oms_core::{Failure, codes};
 use oms_meta::MetaState;
 use oms_proto::{
+    Feature,
     meta::{ProjectRecord, StartSwitchover, WantedWayBack},
     v1::{
         DecideSwitchoverRequest, SwitchStepKind, SwitchStepState, Switchover, SwitchoverDecision,
@@ -40,11 +41,11 @@ fn options_of(switchover: &Switchover, max_write_stop_ms: u64) -> StartSwitchove
 
 impl ProjectApi {
     /// Estimates again when omsnode or its client is about to stop writes: the switchover may have waited for days. A user who
-    /// confirms has stopped them already.
+    /// confirms has stopped them already. Returns the part of the deadline to keep for `objects`, or 0.
     pub(super) async fn check_estimate_before_stop(
         &self,
         request: &DecideSwitchoverRequest,
-    ) -> Result<(), Failure> {
+    ) -> Result<u64, Failure> {
         let state = self.0.visible().await?;
         let record = find(&state, &request.project)?;
         let last = record.public.as_ref().and_then(|p| p.switchovers.last());
@@ -55,7 +56,7 @@ impl ProjectApi {
                 && !s.awaits_items
         };
         let Some(switchover) = last.filter(is_waiting) else {
-            return Ok(());
+            return Ok(0);
         };
 
         let stops_writes = match request.decision() {
@@ -64,7 +65,7 @@ impl ProjectApi {
             _ => false,
         };
         if !stops_writes {
-            return Ok(());
+            return Ok(0);
         }
 
         let max_write_stop_ms = match request.max_write_stop_ms {
@@ -72,10 +73,15 @@ impl ProjectApi {
             given => given,
         };
         let wanted = options_of(switchover, max_write_stop_ms);
-        Box::pin(self.refuse_long_write_stop(&state, record, &wanted)).await
+        let objects_ms = Box::pin(self.refuse_long_write_stop(&state, record, &wanted)).await?;
+
+        Ok(match state.supports(Feature::GuardedCutover) {
+            true => objects_ms,
+            false => 0,
+        })
     }
 
-    /// Only reads the databases.
+    /// Only reads the databases. Returns the estimate of `objects`, or 0 without a deadline.
     ///
     /// # Errors
     /// `OMS-SWITCH-0017`, and those of reading them.
@@ -84,9 +90,9 @@ impl ProjectApi {
         state: &MetaState,
         record: &ProjectRecord,
         wanted: &StartSwitchover,
-    ) -> Result<(), Failure> {
+    ) -> Result<u64, Failure> {
         if wanted.max_write_stop_ms == 0 {
-            return Ok(());
+            return Ok(0);
         }
         let project = public(record)?;
         let under_way = project
@@ -114,9 +120,12 @@ impl ProjectApi {
             lag_ms: self.0.observer.applied(&project).await.map(|(_, lag)| lag),
         };
 
-        match excess(&write_stop.estimates(), wanted.max_write_stop_ms) {
-            Some(message) => Err(Failure::new(codes::switchover::ESTIMATE_TOO_LONG, message)),
-            None => Ok(()),
+        let estimates = write_stop.estimates();
+        if let Some(message) = excess(&estimates, wanted.max_write_stop_ms) {
+            return Err(Failure::new(codes::switchover::ESTIMATE_TOO_LONG, message));
         }
+
+        let objects = estimates.iter().find(|e| e.step() == SwitchStepKind::Objects);
+        Ok(objects.map_or(0, |estimate| estimate.ms))
     }
 }

@@ -264,11 +264,11 @@ impl ProjectApi {
             false => named.id,
         };
         request.project.clone_from(&id);
-        Box::pin(self.check_estimate_before_stop(&request)).await?;
+        let reserved_ms = Box::pin(self.check_estimate_before_stop(&request)).await?;
 
         let body = MetaCommand::DecideSwitchover(DecideSwitchover {
             request: Some(request),
-            ..Default::default()
+            reserved_ms,
         });
         self.0.metadata.propose(body).await?;
         // Decisions such as a skip are logged as well as recorded.

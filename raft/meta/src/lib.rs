@@ -47,9 +47,10 @@ pub use project::verification::verifies_failed;
 pub use schedule::{SchedulePolicy, schedule};
 pub use state::{MetaState, StateError};
 pub use switchover::{
-    DEFAULT_MAX_LAG_SECONDS, MAX_PROGRAM_ITEMS, SwitchoverOrder, SwitchoverWork, VerificationOrder,
-    VerificationWork, emergency_switchover, keeps_slot, opens_logs, planned_switchover, prepares_constraints,
-    reads_from_stop, running_watch, switched_over, switchover_missing, switchover_order, verification_order,
+    DEFAULT_MAX_LAG_SECONDS, MAX_PROGRAM_ITEMS, MigrationProjects, SwitchoverOrder, SwitchoverWork,
+    VerificationOrder, VerificationWork, emergency_switchover, keeps_slot, opens_logs, planned_switchover,
+    prepares_constraints, reads_from_stop, running_watch, switched_over, switchover_missing,
+    switchover_order, verification_order,
 };
 
 /// Version of commands, replies and snapshots that this binary writes.

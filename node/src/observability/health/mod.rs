@@ -24,7 +24,7 @@ pub(crate) use self::{
 };
 use crate::api::Backend;
 
-/// Sets `health` in copies of projects of `state`. Asks each other node at most once.
+/// Sets `health`, and the `next_step` of the last switchover, in copies of projects of `state`. Asks each other node at most once.
 pub(crate) async fn attach(backend: &Backend, state: &MetaState, projects: &mut [Project]) {
     let dependents = judge::DependentProjects::from_state(state);
     let mut records: Vec<&ProjectRecord> = Vec::new();
@@ -38,5 +38,10 @@ pub(crate) async fn attach(backend: &Backend, state: &MetaState, projects: &mut 
         let record = state.project(&project.id);
         project.health =
             record.and_then(|record| judge::judge(state, &dependents, record, &progress, now_ms));
+
+        let next_step = state.next_step(project);
+        if let Some(switchover) = project.switchovers.last_mut() {
+            switchover.set_next_step(next_step);
+        }
     }
 }

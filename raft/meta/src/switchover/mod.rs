@@ -17,6 +17,7 @@ mod deadline;
 mod decide;
 mod emergency;
 mod expiry;
+mod migration;
 mod open_items;
 mod order;
 mod prepared;
@@ -35,6 +36,7 @@ use oms_types::ComponentKind;
 
 pub use begin::{DEFAULT_MAX_LAG_SECONDS, planned_switchover, switchover_missing};
 pub use emergency::emergency_switchover;
+pub use migration::MigrationProjects;
 pub use order::{SwitchoverOrder, SwitchoverWork, switchover_order};
 pub use prepared::{
     VerificationOrder, VerificationWork, opens_logs, prepares_constraints, verification_order,

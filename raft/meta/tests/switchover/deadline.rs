@@ -1,6 +1,6 @@
 //! Tests the deadline of a write stop, and the record of held traffic.
 
-use oms_proto::v1::TrafficState;
+use oms_proto::v1::{NextStep, TrafficState};
 
 use super::*;
 
@@ -187,4 +187,27 @@ fn the_time_that_objects_needs_is_kept_back() {
 
     pass(&mut c, 100);
     assert_eq!(last(&c).cancel_cause.unwrap().code, "OMS-SWITCH-0016");
+}
+
+#[test]
+fn the_next_step_follows_the_switchover_and_its_traffic() {
+    let next_step = |c: &Cluster| c.state.next_step(&public(c));
+    let mut c = asking(false, &["view/shop.v"]);
+    assert_eq!(next_step(&c), NextStep::DecideItems);
+
+    decide(&mut c, D::Complete, K::Unspecified, "view/shop.v").unwrap();
+    assert_eq!(next_step(&c), NextStep::StopWrites);
+
+    decide(&mut c, D::HoldTraffic, K::WritesStopped, "").unwrap();
+    verified(&mut c);
+    assert_eq!(next_step(&c), NextStep::Wait);
+
+    report_outcome(&mut c, ReportOutcome::Failed(error("OMS-SWITCH-0019"))).unwrap();
+    assert_eq!(next_step(&c), NextStep::Retry);
+
+    decide(&mut c, D::Cancel, K::Unspecified, "").unwrap();
+    assert_eq!(next_step(&c), NextStep::RestoreTraffic);
+
+    decide(&mut c, D::ReleaseTraffic, K::Unspecified, "").unwrap();
+    assert_eq!(next_step(&c), NextStep::None);
 }

@@ -54,7 +54,10 @@ pub use definitions::{
     DdlDecision, DdlEntry, EntryState, FollowedSelection, NewDatabases, NewTables, SchemaHistoryReader,
     manual_ddl::DdlPosition,
 };
-pub use destination::{PendingEnds, ProjectDestination, refuse_copy_over_production};
+pub use destination::{
+    MarkedSwitchover, PendingEnds, ProjectDestination, ProjectEnd, marked_switchovers,
+    refuse_copy_over_production,
+};
 pub use factory::ComponentFactory;
 pub use pairs::load_pairs_each;
 pub use prechecks::{

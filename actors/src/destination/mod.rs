@@ -5,6 +5,7 @@ pub(crate) mod continuity;
 mod end;
 mod guard;
 mod hidden_tables;
+mod marked_switchovers;
 mod marker;
 mod pending_ends;
 pub(crate) mod production;
@@ -18,6 +19,7 @@ use oms_plan::spec_of;
 use oms_proto::meta::ProjectRecord;
 
 pub(crate) use guard::{DestinationGuard, GuardedBehavior};
+pub use marked_switchovers::{MarkedSwitchover, ProjectEnd, marked_switchovers};
 pub use pending_ends::PendingEnds;
 pub use production::refuse_copy_over_production;
 

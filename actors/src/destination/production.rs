@@ -26,13 +26,16 @@ const TABLES_PER_RECORD: usize = 50;
 
 /// The project that has switched over.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-struct Owner {
-    id: String,
-    name: String,
+pub(super) struct Owner {
+    pub(super) id: String,
+    pub(super) name: String,
     /// As [`MetadataStore::location`].
-    location: String,
+    pub(super) location: String,
     /// The address of its source.
     source: String,
+    /// When it switched over. 0 in the marks of release 0.5.0.
+    #[serde(default)]
+    pub(super) marked_at_ms: i64,
 }
 
 /// The content of a record, as JSON. Later releases read it, so fields are only added.
@@ -49,7 +52,7 @@ pub(crate) struct ProductionTable {
     pub(crate) mapping: TableNameMapping,
     /// The project reads the very table that this one has replaced, and so would bring outdated rows back.
     pub(crate) has_same_origin: bool,
-    owner: Arc<Owner>,
+    pub(super) owner: Arc<Owner>,
 }
 
 fn address_of(data_source: &DataSource) -> String {
@@ -65,7 +68,7 @@ fn address_of(data_source: &DataSource) -> String {
 }
 
 /// Many servers ignore letter case in names.
-fn folded(database: &str, table: &str) -> TableName {
+pub(super) fn folded(database: &str, table: &str) -> TableName {
     TableName::new(database.to_lowercase(), table.to_lowercase())
 }
 
@@ -85,6 +88,7 @@ impl ProjectDestination {
             name: spec_of(record).name,
             location: metadata.location(),
             source: address_of(&metadata.data_source(state, &record.source_id)?),
+            marked_at_ms: metadata.now_ms(),
         };
         let records = encode(&owner, &all_mappings(record))?;
 
@@ -182,6 +186,16 @@ pub(crate) fn describe(tables: &[ProductionTable]) -> String {
     sentences.collect::<Vec<_>>().join(". ")
 }
 
+/// The destination's tables that the project's schema migration has created.
+pub(super) fn created_tables(record: &ProjectRecord) -> BTreeSet<TableName> {
+    record
+        .objects
+        .iter()
+        .filter(|object| object.kind() == ObjectKind::Table && object.started_at_ms != 0)
+        .map(|object| TableName::new(&object.destination_database, &object.destination_table))
+        .collect()
+}
+
 /// Fails with `OMS-APPLY-0021` if the project `harms` a table that is another project's production.
 async fn refuse(
     metadata: &dyn MetadataStore,
@@ -197,12 +211,7 @@ async fn refuse(
     let mut tables = marked_tables(&*sink, &source, &all_mappings(record)).await?;
 
     // A table that this project has created is not the one that was marked: that was dropped, as after a rehearsal.
-    let created: BTreeSet<TableName> = record
-        .objects
-        .iter()
-        .filter(|object| object.kind() == ObjectKind::Table && object.started_at_ms != 0)
-        .map(|object| TableName::new(&object.destination_database, &object.destination_table))
-        .collect();
+    let created = created_tables(record);
     let own_id = record.public.as_ref().map_or("", |project| project.id.as_str());
     tables.retain(|table| {
         table.owner.id != own_id && !created.contains(&table.mapping.destination) && harms(table)

@@ -141,6 +141,19 @@ pub(super) async fn epochs(session: &Session, project: &ProjectId) -> Result<Fen
     Ok(epochs)
 }
 
+/// As [`oms_core::Sink::records_of_ended`].
+pub(super) async fn records_of_ended(session: &Session, list: &str) -> Result<Vec<bytes::Bytes>, Failure> {
+    let query = format!(
+        "SELECT r.content FROM {FENCE} f JOIN {RECORD} r USING (component) WHERE r.list = $1 AND f.lane = {OWN_ROW} AND f.epoch = {}",
+        Epoch::ENDED
+    );
+    let rows = session.rows(&query, &[&list]).await?;
+
+    rows.iter()
+        .map(|row| Ok(session.get::<Vec<u8>>(row, 0)?.into()))
+        .collect()
+}
+
 /// Reads the checkpoint that a component's apply workers have committed.
 pub(super) async fn checkpoint(
     session: &Session,

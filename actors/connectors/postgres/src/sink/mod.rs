@@ -158,6 +158,14 @@ impl Sink for PostgresSink {
         }
     }
 
+    async fn records_of_ended(&self, list: &str) -> Result<Vec<bytes::Bytes>, Failure> {
+        let session = writing_session(&self.endpoint).await?;
+        match meta::exists(&session).await? {
+            true => fence::records_of_ended(&session, list).await,
+            false => Ok(Vec::new()),
+        }
+    }
+
     fn records(&self, component: &ComponentId) -> Option<Arc<dyn RecordReader>> {
         Some(Arc::new(record::PostgresRecordReader::new(
             self.endpoint.clone(),

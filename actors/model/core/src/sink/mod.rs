@@ -98,7 +98,7 @@ pub trait Sink: Send + Sync + std::fmt::Debug {
     }
 
     /// Returns the contents of a list's records, of all components that [`Epoch::ENDED`] has claimed, in any order. They may be
-    /// those of any cluster. The default is for destinations that only reverse projects write to, or that store no records.
+    /// those of any cluster. The default is for destinations that store no records.
     async fn records_of_ended(&self, _list: &str) -> Result<Vec<bytes::Bytes>, Failure> {
         Ok(Vec::new())
     }

@@ -1,7 +1,8 @@
 //! Methods on switchover messages that several crates use.
 
 use crate::v1::{
-    SwitchStep, SwitchStepKind, SwitchStepState, Switchover, SwitchoverItem, SwitchoverState, TrafficState,
+    ClientSessions, SwitchStep, SwitchStepKind, SwitchStepState, Switchover, SwitchoverItem, SwitchoverState,
+    TrafficState, WriterSessions,
 };
 
 impl SwitchoverItem {
@@ -14,6 +15,29 @@ impl SwitchoverItem {
     /// Whether traffic must not be held until the user has completed the item.
     pub fn holds_up_traffic(&self) -> bool {
         self.blocks_traffic && self.automatic
+    }
+}
+
+impl std::fmt::Display for ClientSessions {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let plural = if self.count == 1 { "" } else { "s" };
+        write!(f, "{} session{plural} of {}", self.count, self.user)?;
+
+        if !self.host.is_empty() {
+            write!(f, " from {}", self.host)?;
+        }
+        match self.oldest_seconds {
+            0 => Ok(()),
+            seconds => write!(f, ", open for {seconds} s or more"),
+        }
+    }
+}
+
+impl WriterSessions {
+    /// The clients that could write after a switchover, unless their users are accepted.
+    pub fn unaccepted<'s>(&'s self, accepted: &'s [String]) -> impl Iterator<Item = &'s ClientSessions> {
+        let clients = self.clients.iter();
+        clients.filter(move |client| !self.is_read_only && !accepted.contains(&client.user))
     }
 }
 

@@ -43,7 +43,7 @@ pub use schema_check::{AlteredTables, SchemaCheck, SchemaFindings, TableAlterati
 pub use schema_drift::{DriftAction, DriftReport};
 pub use site::{AutoIncrement, ProgramCopies, ProgramProblem, ProgramReport, Site};
 pub use source::{
-    Catalog, ForeignWrites, OpenTransaction, OpenTransactions, PreparedTransactions, RedoLogProbe, Routine,
-    SelectionChange, SourceDatabase, SourceOptions,
+    Catalog, ClientSession, ForeignWrites, OpenTransaction, OpenTransactions, PreparedTransactions,
+    RedoLogProbe, Routine, SelectionChange, SessionListing, SourceDatabase, SourceOptions,
 };
 pub use table_rebuild::{KeptForeignKey, RebuiltTable, TableRebuilder};

@@ -187,6 +187,14 @@ pub trait SourceDatabase: Send + Sync {
     /// may leave out [prepared ones](SourceDatabase::prepared_transactions).
     async fn open_transactions(&self, tables: &[TableName]) -> Result<OpenTransactions, Failure>;
 
+    /// Lists the sessions, other than omsnode's, whose accounts can write one of these tables or views. An account whose
+    /// privileges cannot be read counts as such.
+    async fn writer_sessions(&self, _tables: &[TableName]) -> Result<SessionListing, Failure> {
+        Ok(SessionListing::Hidden(
+            "the sessions of this source cannot be listed".to_owned(),
+        ))
+    }
+
     /// Lists the open transactions that [`Source::start_position`] would wait for.
     async fn awaited_transactions(&self) -> Result<Vec<OpenTransaction>, Failure> {
         Ok(Vec::new())
@@ -258,6 +266,26 @@ pub struct ForeignWrites {
     pub redefined: Result<Vec<TableName>, Failure>,
     /// The position up to which it has looked.
     pub until: Position,
+}
+
+/// Sessions of a database.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum SessionListing {
+    /// All that were asked for.
+    Listed(Vec<ClientSession>),
+    /// The account cannot see them; why, and what to grant.
+    Hidden(String),
+}
+
+/// A client's session.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ClientSession {
+    /// The user's name, without a host.
+    pub user: String,
+    /// The client's address, without a port. Empty if the server does not show it.
+    pub host: String,
+    /// It has been open for at least this long.
+    pub age_seconds: u64,
 }
 
 /// The open writing transactions of a source.

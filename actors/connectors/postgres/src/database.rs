@@ -6,7 +6,8 @@ use async_trait::async_trait;
 use oms_codec::DbType;
 use oms_connector::{
     Catalog, ColumnChanges, DataSource, Database, DestinationDatabase, LinkProbe, OpenTransaction,
-    OpenTransactions, PreparedTransactions, Route, Routine, SourceDatabase, SourceOptions, WriteFreeze,
+    OpenTransactions, PreparedTransactions, Route, Routine, SessionListing, SourceDatabase, SourceOptions,
+    WriteFreeze,
 };
 use oms_core::{
     CatalogObject, ClaimToken, Failure, PrecheckItem, PrecheckPlan, PrecheckSide, Source, SqlDialect,
@@ -29,7 +30,7 @@ use crate::{
     schema::{column_changes::ProjectColumns, value_policy::ValuePolicy},
     source::PostgresSource,
     sql,
-    switchover::open_transactions,
+    switchover::{open_transactions, writer_sessions},
 };
 
 /// A database of PostgreSQL or Greenplum.
@@ -178,6 +179,11 @@ impl SourceDatabase for PostgresDatabase {
     async fn open_transactions(&self, tables: &[TableName]) -> Result<OpenTransactions, Failure> {
         let listed = open_transactions::list(&self.session().await?, tables).await?;
         Ok(OpenTransactions::Listed(listed))
+    }
+
+    async fn writer_sessions(&self, tables: &[TableName]) -> Result<SessionListing, Failure> {
+        let listed = writer_sessions::list(&self.session().await?, tables).await?;
+        Ok(SessionListing::Listed(listed))
     }
 
     async fn awaited_transactions(&self) -> Result<Vec<OpenTransaction>, Failure> {

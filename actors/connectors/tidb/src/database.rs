@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use async_trait::async_trait;
 use oms_connector::{
     Catalog, DataSource, Database, DdlPorts, DestinationDatabase, ForeignWrites, LinkProbe, OpenTransactions,
-    PreparedTransactions, Route, Routine, SchemaReader, SourceDatabase, SourceOptions,
+    PreparedTransactions, Route, Routine, SchemaReader, SessionListing, SourceDatabase, SourceOptions,
 };
 use oms_core::{
     CatalogObject, ClaimToken, Failure, IdentityCheck, Position, PrecheckItem, PrecheckKey, PrecheckPlan,
@@ -160,6 +160,15 @@ impl SourceDatabase for TidbDatabase {
         let changefeed = self.changefeed.as_ref().ok_or_else(changefeed::not_configured)?;
         let found = other_writers::find_foreign_writes(&self.endpoint, changefeed, project, tables, since);
         Box::pin(found).await.map(Some)
+    }
+
+    async fn writer_sessions(&self, tables: &[TableName]) -> Result<SessionListing, Failure> {
+        match self.sql.as_source() {
+            Some(sql) => sql.writer_sessions(tables).await,
+            None => Ok(SessionListing::Hidden(
+                "the sessions of this source cannot be listed".to_owned(),
+            )),
+        }
     }
 
     async fn open_transactions(&self, tables: &[TableName]) -> Result<OpenTransactions, Failure> {

@@ -14,6 +14,7 @@ pub(crate) mod schema;
 mod source_ddl;
 mod source_watch;
 mod timings;
+mod writer_sessions;
 
 use std::{sync::atomic::AtomicU32, time::Duration};
 

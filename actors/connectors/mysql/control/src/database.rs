@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use oms_connector::{
     Address, Catalog, Credentials, DataSource, Database, DdlPorts, DdlWait, DestinationDatabase,
     ForeignWrites, LinkProbe, OpenTransactions, PreparedTransactions, RedoLogProbe, Route, SchemaReader,
-    SchemaSession, SinkSettings, SourceDatabase, SourceOptions, TableRebuilder, WriteFreeze,
+    SchemaSession, SessionListing, SinkSettings, SourceDatabase, SourceOptions, TableRebuilder, WriteFreeze,
 };
 use oms_core::{
     Capabilities, ClaimToken, Failure, IdentityCheck, Position, PrecheckItem, PrecheckPlan, PrecheckSide,
@@ -24,8 +24,14 @@ use oms_proto::v1::{self, CaptureMethod, Connection, ServerFacts};
 use oms_schema::ConvertOptions;
 
 use crate::{
-    MysqlFamilyMember, ddl::DdlSchemaReader, hidden_tables, precheck::loop_test, route::MysqlFamilyRoute,
-    schema, server::ServerSession, switchover::open_transactions,
+    MysqlFamilyMember,
+    ddl::DdlSchemaReader,
+    hidden_tables,
+    precheck::loop_test,
+    route::MysqlFamilyRoute,
+    schema,
+    server::ServerSession,
+    switchover::{open_transactions, writer_sessions},
 };
 
 /// A server of the MySQL family, as a source or a destination.
@@ -246,6 +252,11 @@ impl SourceDatabase for MysqlFamilyDatabase {
     async fn open_transactions(&self, tables: &[TableName]) -> Result<OpenTransactions, Failure> {
         let mut server = ServerSession::open(&self.endpoint, Side::Source).await?;
         open_transactions::list(&mut server, tables).await
+    }
+
+    async fn writer_sessions(&self, tables: &[TableName]) -> Result<SessionListing, Failure> {
+        let mut server = ServerSession::open(&self.endpoint, Side::Source).await?;
+        writer_sessions::list(&mut server, tables).await
     }
 
     async fn written_by_others(

@@ -6,6 +6,7 @@ pub(crate) mod open_transactions;
 mod sequences;
 mod to_postgres;
 mod write_freeze;
+pub(crate) mod writer_sessions;
 
 use oms_connector::{ObjectsReport, Routine};
 use oms_core::{Failure, counted};

@@ -204,7 +204,7 @@ fn lines_of<'a>(all: &'a GrantsByAccount, plain: &str) -> &'a [String] {
     all.get(plain).map(Vec::as_slice).unwrap_or_default()
 }
 
-fn sql_name(plain: &str) -> String {
+pub(super) fn sql_name(plain: &str) -> String {
     plain
         .strip_suffix('@')
         .map_or_else(|| account_name(plain), quote_identifier)

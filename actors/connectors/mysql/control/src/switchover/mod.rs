@@ -19,6 +19,7 @@ mod saved;
 pub(crate) mod scratch;
 pub(crate) mod triggers;
 mod write_freeze;
+pub(crate) mod writer_sessions;
 
 use std::ops::Deref;
 

@@ -479,6 +479,17 @@ impl project_service_server::ProjectService for FakeDaemon {
         Ok(Response::new(found.clone()))
     }
 
+    async fn get_migration(&self, _: Request<ProjectRequest>) -> Result<Response<Migration>, Status> {
+        Err(Status::unimplemented("GetMigration"))
+    }
+
+    async fn list_writer_sessions(
+        &self,
+        _: Request<ProjectRequest>,
+    ) -> Result<Response<WriterSessions>, Status> {
+        Err(Status::unimplemented("ListWriterSessions"))
+    }
+
     async fn decide_ddl(&self, r: Request<DecideDdlRequest>) -> Result<Response<DdlStatement>, Status> {
         let r = r.into_inner();
         let mut script = self.called(format!("decide ddl {} {:?}", r.number, r.statements));

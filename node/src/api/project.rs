@@ -10,6 +10,7 @@ mod create;
 mod ddl;
 mod failed_change;
 mod group;
+mod migration;
 mod partial_verification;
 mod preview;
 mod recopy;
@@ -27,6 +28,7 @@ mod watch;
 use std::pin::Pin;
 
 use futures::Stream;
+use oms_actors::SwitchoverDatabases;
 use oms_core::{Failure, codes};
 use oms_meta::{MetaCommand, MetaState};
 use oms_plan::{Operation, RouteRefusal, effective_spec, route_obstacle, spec_of, summary};
@@ -41,12 +43,13 @@ use oms_proto::{
         ListConflictsResponse, ListDdlRequest, ListDdlResponse, ListDifferencesRequest, ListLabelsRequest,
         ListLabelsResponse, ListObjectsRequest, ListObjectsResponse, ListPrecheckItemsResponse,
         ListProjectsRequest, ListProjectsResponse, ListTemplatesRequest, ListTemplatesResponse,
-        ListVerifiedTablesResponse, ObjectState, PreviewItem, PreviewProjectRequest, Project, ProjectRequest,
-        ProjectSnapshot, ProjectSnapshots, ProjectSpec, PutTemplateRequest, RecopyTablesRequest,
-        RecopyTablesResponse, ReleaseProjectRequest, RemoveObjectsRequest, ResumeProjectRequest,
-        SchemaObject, SetProjectRequest, SetProjectResponse, StartSwitchoverRequest, SwitchoverPlan,
-        Template, TuneProjectRequest, ValidateProjectRequest, ValidateProjectResponse, VerifyProjectRequest,
-        VerifyScope, VerifyTablesRequest, project_service_server::ProjectService,
+        ListVerifiedTablesResponse, Migration, ObjectState, PreviewItem, PreviewProjectRequest, Project,
+        ProjectRequest, ProjectSnapshot, ProjectSnapshots, ProjectSpec, PutTemplateRequest,
+        RecopyTablesRequest, RecopyTablesResponse, ReleaseProjectRequest, RemoveObjectsRequest,
+        ResumeProjectRequest, SchemaObject, SetProjectRequest, SetProjectResponse, StartSwitchoverRequest,
+        SwitchoverPlan, Template, TuneProjectRequest, ValidateProjectRequest, ValidateProjectResponse,
+        VerifyProjectRequest, VerifyScope, VerifyTablesRequest, WriterSessions,
+        project_service_server::ProjectService,
     },
 };
 use tonic::{Request, Response, Status};
@@ -507,6 +510,24 @@ impl ProjectService for ProjectApi {
     ) -> Result<Response<Project>, Status> {
         let decided = self.decided_switchover(request.into_inner()).await;
         decided.map(Response::new).map_err(status)
+    }
+
+    async fn get_migration(&self, request: Request<ProjectRequest>) -> Result<Response<Migration>, Status> {
+        let found = Box::pin(self.migration(&request.into_inner().project)).await;
+        found.map(Response::new).map_err(status)
+    }
+
+    async fn list_writer_sessions(
+        &self,
+        request: Request<ProjectRequest>,
+    ) -> Result<Response<WriterSessions>, Status> {
+        let listing = async {
+            let state = self.0.visible().await?;
+            let record = find(&state, &request.into_inner().project)?;
+            let ends = SwitchoverDatabases::of(&*self.0.wiring, &state, record)?;
+            Box::pin(ends.writer_sessions()).await
+        };
+        listing.await.map(Response::new).map_err(status)
     }
 
     type WaitCaughtUpStream = Streaming<CaughtUpProgress>;

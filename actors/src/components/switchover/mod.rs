@@ -4,6 +4,7 @@
 //! the next owner resumes where this one ended.
 
 mod end_names;
+mod final_checks;
 mod open_transactions;
 mod precheck;
 mod quiet;
@@ -19,7 +20,7 @@ mod writer_sessions;
 use std::{sync::atomic::AtomicU32, time::Duration};
 
 use async_trait::async_trait;
-use oms_connector::{DataSource, DriftAction, ObjectsReport, PreparedTransactions};
+use oms_connector::{DataSource, DriftAction, ObjectsReport};
 use oms_core::{ComponentId, Failure, Position, codes, counted};
 use oms_meta::{MetaCommand, SwitchoverOrder, SwitchoverWork, switchover_order};
 use oms_plan::position;
@@ -250,7 +251,7 @@ impl Switchover {
                     .ok_or_else(|| Failure::new(codes::api::INTERNAL, "the stop position is empty"))?;
                 // Before the look, which finds those that have committed since.
                 if order.step == SwitchStepKind::ForwardStopped {
-                    Box::pin(refuse_prepared(context, &ends.source)).await?;
+                    Box::pin(self.final_checks(context, ends)).await?;
                 }
                 let look = Box::pin(self.look(context, ends, &stop));
                 if order.step != SwitchStepKind::Objects {
@@ -506,16 +507,4 @@ async fn undo(
 /// A sub-step's name as the command line has it.
 pub fn sub_step(kind: SwitchStepKind) -> String {
     kind.name().replace('_', "-")
-}
-
-/// Refuses to end synchronization while prepared transactions of the source may still commit.
-async fn refuse_prepared(context: &Context, source: &DataSource) -> Result<(), Failure> {
-    match source.as_source()?.prepared_transactions().await? {
-        PreparedTransactions::None => {}
-        PreparedTransactions::Some(listed) => {
-            return Err(Failure::new(codes::switchover::XA_PREPARED, listed));
-        }
-        PreparedTransactions::Hidden(why) => context.log.warn(why),
-    }
-    Ok(())
 }

@@ -37,7 +37,7 @@ pub use grants::{AccountRole, GrantRequest};
 pub use link::{LinkProbe, LinkSpeed};
 pub use queue::{Queue, server_list};
 pub use registry::ConnectorRegistry;
-pub use route::{ObjectsPreview, ObjectsReport, Route, SchemaPlan, ServerObjects};
+pub use route::{LockWait, ObjectsPreview, ObjectsReport, Route, SchemaPlan, ServerObjects};
 pub use schema_change::{SchemaChange, SchemaEffect};
 pub use schema_check::{AlteredTables, SchemaCheck, SchemaFindings, TableAlteration};
 pub use schema_drift::{DriftAction, DriftReport};

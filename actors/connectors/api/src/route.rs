@@ -10,7 +10,7 @@ use oms_proto::{
     v1::{ProjectSpec, SchemaObject, SwitchoverAccount, SwitchoverItem},
 };
 
-use crate::{ApplicationCheck, DriftAction, DriftReport, SchemaCheck};
+use crate::{ApplicationCheck, DriftAction, DriftReport, OpenTransaction, SchemaCheck};
 
 /// The operations that need both the source and the destination of a migration. Of its own methods, only
 /// [`Route::schema_drift`] modifies an object of the user.
@@ -117,6 +117,17 @@ pub trait ServerObjects: Send + Sync {
     /// Undoes [`ServerObjects::pause_events`]. Returns what was done, as a phrase that continues a sentence.
     async fn resume_events(&self) -> Result<String, Failure>;
 
+    /// Tries, for about a second, to lock the tables that the rest of the switchover alters at either end, and keeps no lock.
+    /// `None`: nobody is in the way, or the databases' DDL waits for no reader. Other users of these tables wait meanwhile.
+    async fn try_locks(&self) -> Result<Option<LockWait>, Failure> {
+        Ok(None)
+    }
+
+    /// Returns the lock that a statement of omsnode is waiting for now, if any. Read-only.
+    async fn lock_wait(&self) -> Result<Option<LockWait>, Failure> {
+        Ok(None)
+    }
+
     /// Creates the objects at the destination. Called once no more changes are applied there. Events stay disabled.
     async fn create(&self) -> Result<ObjectsReport, Failure>;
 
@@ -132,6 +143,17 @@ pub trait ServerObjects: Send + Sync {
 
     /// Runs the destination's part of [`ServerObjects::activate`]. Does not use the source.
     async fn activate_kept(&self) -> Result<ObjectsReport, Failure>;
+}
+
+/// A wait for the locks of tables.
+#[derive(Clone, Debug)]
+pub struct LockWait {
+    /// `source` or `destination`.
+    pub end: &'static str,
+    /// The tables, of which at least one is locked. Empty if they are not known.
+    pub tables: Vec<TableName>,
+    /// The sessions that hold the locks or, where the server does not show that, that may hold them.
+    pub holders: Vec<OpenTransaction>,
 }
 
 /// The predicted effect of a switchover on triggers and events.

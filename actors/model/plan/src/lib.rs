@@ -49,7 +49,7 @@ pub use messages::{
 pub use messages::{RemovalMessages, follows_debezium};
 pub use messages::{check_topic_collisions, project_topics, rules_with_own_topic};
 pub use messages::{envelope_options, metadata_topics, names_log_events};
-pub use objects::{can_be_prepared, deferred, label, losses, summary};
+pub use objects::{can_be_prepared, deferred, is_deferred, label, losses, summary};
 pub use old_rows::old_row_needs;
 pub use options::conflicts::table_conflict_rule;
 pub use own_rows::{KeptRowTables, requested_tables, tables_with_kept_rows, tables_with_own_rows};

@@ -49,17 +49,20 @@ pub fn label(o: &SchemaObject) -> String {
     format!("{} `{}`{table}{part}", o.kind().name(), o.database)
 }
 
-/// Foreign keys and checks that are still to be created.
+/// Whether a foreign key, a check or one of omsnode's triggers is still to be created by the switchover.
+pub fn is_deferred(object: &SchemaObject) -> bool {
+    object.at_switchover
+        && (matches!(object.kind(), ObjectKind::ForeignKey | ObjectKind::Check)
+            || !object.statements.is_empty())
+        && !matches!(
+            object.state(),
+            ObjectState::Completed | ObjectState::Converted | ObjectState::Skipped | ObjectState::Removed
+        )
+}
+
+/// The number of objects that are [deferred](is_deferred).
 pub fn deferred(objects: &[SchemaObject]) -> usize {
-    let waits = |o: &&SchemaObject| {
-        o.at_switchover
-            && (matches!(o.kind(), ObjectKind::ForeignKey | ObjectKind::Check) || !o.statements.is_empty())
-            && !matches!(
-                o.state(),
-                ObjectState::Completed | ObjectState::Converted | ObjectState::Skipped | ObjectState::Removed
-            )
-    };
-    objects.iter().filter(waits).count()
+    objects.iter().filter(|object| is_deferred(object)).count()
 }
 
 /// Whether a constraint that waits for the switchover may be created while changes are still applied: appliers do not check

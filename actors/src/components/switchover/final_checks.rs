@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use oms_connector::PreparedTransactions;
 use oms_core::{Failure, codes, listed};
+use oms_meta::SwitchoverOrder;
 use oms_proto::{Feature, v1::TrafficState};
 use tokio::time::Instant;
 
@@ -20,7 +21,10 @@ impl Switchover {
         &self,
         context: &Context,
         ends: &SwitchoverDatabases,
+        order: &SwitchoverOrder,
     ) -> Result<(), Failure> {
+        Box::pin(self.await_locks(context, ends, order)).await?;
+
         tokio::try_join!(
             Box::pin(refuse_prepared(context, ends)),
             Box::pin(self.refuse_writer_sessions(ends))

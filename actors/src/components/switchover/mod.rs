@@ -14,6 +14,7 @@ mod reverse_check;
 pub(crate) mod schema;
 mod source_ddl;
 mod source_watch;
+mod table_locks;
 mod timings;
 mod writer_sessions;
 
@@ -251,7 +252,7 @@ impl Switchover {
                     .ok_or_else(|| Failure::new(codes::api::INTERNAL, "the stop position is empty"))?;
                 // Before the look, which finds those that have committed since.
                 if order.step == SwitchStepKind::ForwardStopped {
-                    Box::pin(self.final_checks(context, ends)).await?;
+                    Box::pin(self.final_checks(context, ends, order)).await?;
                 }
                 let look = Box::pin(self.look(context, ends, &stop));
                 if order.step != SwitchStepKind::Objects {
@@ -408,6 +409,21 @@ impl Switchover {
         }
     }
 
+    /// Returns when the metadata has shut down.
+    async fn follow_orders(&self, context: &Context) -> Result<(), Failure> {
+        loop {
+            let changed = self.metadata.next_change();
+            let Some(pause) = self.run_once(context).await? else {
+                continue;
+            };
+
+            tokio::select! {
+                goes_on = changed => if !goes_on { return Ok(()) },
+                () = tokio::time::sleep(pause) => {}
+            }
+        }
+    }
+
     /// Does what is to be done now, if anything; how long to wait for the next change at most.
     async fn run_once(&self, context: &Context) -> Result<Option<Duration>, Failure> {
         let watcher = SourceWatcher {
@@ -455,19 +471,12 @@ impl Switchover {
 #[async_trait]
 impl Behavior for Switchover {
     async fn run(&self, context: &Context) -> Result<RunCompletion, Failure> {
-        loop {
-            let changed = self.metadata.next_change();
-            let done = tokio::select! {
-                done = self.run_once(context) => done?,
-                () = context.cancel.cancelled() => return Ok(RunCompletion::Stopped),
-            };
-            let Some(pause) = done else { continue };
-            tokio::select! {
-                () = context.cancel.cancelled() => return Ok(RunCompletion::Stopped),
-                goes_on = changed => if !goes_on { return Ok(RunCompletion::Stopped) },
-                () = tokio::time::sleep(pause) => {}
-            }
+        tokio::select! {
+            ended = Box::pin(self.follow_orders(context)) => ended?,
+            never = Box::pin(self.watch_lock_waits(context)) => match never {},
+            () = context.cancel.cancelled() => {}
         }
+        Ok(RunCompletion::Stopped)
     }
 
     async fn remove(&self, context: &Context) -> Result<(), Failure> {

@@ -177,7 +177,7 @@ fn is_among(one: &OpenTransaction, all: &[OpenTransaction]) -> bool {
     all.iter().any(|t| t.id == one.id && t.session == one.session)
 }
 
-fn named(open: &[OpenTransaction]) -> String {
+pub(super) fn named(open: &[OpenTransaction]) -> String {
     let describe = |t: &OpenTransaction| {
         let mut message = format!("session {}", t.session);
         for (label, text) in [("of", &t.user), ("from", &t.host)] {

@@ -16,6 +16,8 @@ use crate::routines::RenderedRoutine;
 
 /// `ER_OPTION_PREVENTS_STATEMENT`: it passes where a primary changes, and does not where a switchover has set `read_only`.
 const READ_ONLY: u16 = 1290;
+/// `ER_LOCK_WAIT_TIMEOUT` and `ER_LOCK_DEADLOCK`.
+const LOCK_CONFLICTS: [u16; 2] = [1205, 1213];
 
 /// A server error that a retry does not change.
 #[derive(Clone, Debug)]
@@ -89,6 +91,12 @@ impl ServerSession {
         self.conn.current_user().await.map_err(|e| failure(e, self.side))
     }
 
+    /// The account's name without its host, as process lists show it.
+    pub(crate) async fn current_user_name(&mut self) -> Result<String, Failure> {
+        let account = self.current_user().await?;
+        Ok(account.rsplit_once('@').map_or("", |(user, _)| user).to_owned())
+    }
+
     pub(crate) fn is_mariadb(&self) -> bool {
         self.info.flavor == Flavor::MariaDb
     }
@@ -152,6 +160,26 @@ impl ServerSession {
 
     pub(crate) async fn execute(&mut self, statement: &str) -> StatementResult<()> {
         Ok(self.rows(statement).await?.map(drop))
+    }
+
+    /// Executes DDL at MySQL or MariaDB, but waits only a second for its metadata locks. `None`: another session has kept them.
+    pub(crate) async fn execute_unless_locked(
+        &mut self,
+        statement: &str,
+    ) -> Result<Option<Result<(), StatementRefusal>>, Failure> {
+        self.execute("SET SESSION lock_wait_timeout = 1").await?.ok();
+        let result = self.conn.query(statement).await;
+        self.execute("SET SESSION lock_wait_timeout = 60").await?.ok();
+
+        match result {
+            Err(Error::Server(e)) if LOCK_CONFLICTS.contains(&e.code) => Ok(None),
+            result => Ok(Some(self.texts(result)?.map(drop))),
+        }
+    }
+
+    /// Whether DDL waits for the transactions that have read its table.
+    pub(crate) fn has_metadata_locks(&self) -> bool {
+        matches!(self.info.flavor, Flavor::Mysql | Flavor::MariaDb)
     }
 
     /// The number of the error with which the server refuses to prepare a statement, which has no quotes and is not executed.

@@ -13,6 +13,7 @@ pub(crate) mod definers;
 pub(crate) mod inventory;
 mod kept;
 mod listing;
+mod metadata_locks;
 pub(crate) mod open_transactions;
 mod routine_security;
 mod saved;
@@ -24,7 +25,7 @@ pub(crate) mod writer_sessions;
 use std::ops::Deref;
 
 use async_trait::async_trait;
-use oms_connector::{ObjectsPreview, ObjectsReport, ServerObjects};
+use oms_connector::{LockWait, ObjectsPreview, ObjectsReport, ServerObjects};
 use oms_core::Failure;
 use oms_mysql::connection::{Endpoint, Side};
 use oms_plan::SwitchoverScope;
@@ -86,6 +87,14 @@ impl ServerObjects for SwitchoverServers {
 
     async fn resume_events(&self) -> Result<String, Failure> {
         activation::resume_events(self).await
+    }
+
+    async fn try_locks(&self) -> Result<Option<LockWait>, Failure> {
+        metadata_locks::try_locks(self).await
+    }
+
+    async fn lock_wait(&self) -> Result<Option<LockWait>, Failure> {
+        metadata_locks::lock_wait(self).await
     }
 
     async fn create(&self) -> Result<ObjectsReport, Failure> {

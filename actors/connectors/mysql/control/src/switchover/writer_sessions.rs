@@ -26,11 +26,12 @@ pub(super) struct Process {
     pub(super) command: String,
     /// The time in its present state.
     pub(super) seconds: u64,
+    state: String,
 }
 
 impl Process {
     fn parse(row: &[String]) -> Option<Self> {
-        let [id, user, host, _database, command, seconds, ..] = row else {
+        let [id, user, host, _database, command, seconds, rest @ ..] = row else {
             return None;
         };
 
@@ -42,6 +43,7 @@ impl Process {
                 .map_or(host.as_str(), |(host, _port)| host)
                 .to_owned(),
             command: command.clone(),
+            state: rest.first().cloned().unwrap_or_default(),
             // OceanBase has fractions.
             seconds: seconds
                 .split('.')
@@ -49,6 +51,10 @@ impl Process {
                 .and_then(|whole| whole.parse().ok())
                 .unwrap_or_default(),
         })
+    }
+
+    pub(super) fn awaits_metadata_lock(&self) -> bool {
+        self.state.ends_with("metadata lock")
     }
 
     pub(super) fn is_client(&self) -> bool {
@@ -104,8 +110,7 @@ pub(crate) async fn list(
         bound_ages(&mut processes);
     }
 
-    let own_account = server.current_user().await?;
-    let own_user = own_account.rsplit_once('@').map_or("", |(user, _)| user);
+    let own_user = server.current_user_name().await?;
     processes.retain(|process| process.is_client() && process.user != own_user);
 
     let users: BTreeSet<&str> = processes.iter().map(|process| process.user.as_str()).collect();

@@ -147,9 +147,10 @@ pub(crate) async fn raise_to(
     let mut raised = 0;
     let counters =
         AutoIncrementCounter::read(&mut destination, &Vec::from_iter(wanted.keys().cloned())).await?;
+    let mut obstacle = is_read_back.then_some(AlterObstacle::ReadBack);
     for ((table, next), now) in wanted.into_iter().zip(counters) {
         let outcome = match now {
-            Ok(now) => raise_one(is_read_back, &mut destination, &table, now, next).await?,
+            Ok(now) => raise_one(&mut obstacle, &mut destination, &table, now, next).await?,
             Err(refusal) => Err(refusal.to_string()),
         };
         match outcome {
@@ -169,9 +170,17 @@ fn alter(table: &TableName, next: u128) -> String {
     format!("ALTER TABLE {table} AUTO_INCREMENT = {next}")
 }
 
+/// Why counters are raised without ALTER TABLE.
+#[derive(Clone, Copy)]
+enum AlterObstacle {
+    ReadBack,
+    /// A reader locks a table. A backup locks all, and waiting for each would prolong the write stop.
+    Locked,
+}
+
 /// Whether the counter had to be raised, or why it could not be.
 async fn raise_one(
-    is_read_back: bool,
+    obstacle: &mut Option<AlterObstacle>,
     server: &mut ServerSession,
     table: &TableName,
     now: AutoIncrementCounter,
@@ -180,16 +189,28 @@ async fn raise_one(
     let Some(column) = now.column.filter(|_| now.next < next || now.cached) else {
         return Ok(Ok(false));
     };
-    let error = match is_read_back {
-        true => "ALTER TABLE would stop the project that reads the destination".to_owned(),
-        false => match server.execute(&alter(table, next.max(now.next))).await? {
-            Ok(()) => return Ok(Ok(true)),
-            Err(refusal) => refusal.to_string(),
+
+    let statement = alter(table, next.max(now.next));
+    let altered = match *obstacle {
+        Some(AlterObstacle::ReadBack) => None,
+        _ if !now.transactional || !server.has_metadata_locks() => Some(server.execute(&statement).await?),
+        Some(AlterObstacle::Locked) => None,
+        None => server.execute_unless_locked(&statement).await?,
+    };
+    let error = match altered {
+        Some(Ok(())) => return Ok(Ok(true)),
+        Some(Err(refusal)) => refusal.to_string(),
+        None => match obstacle.get_or_insert(AlterObstacle::Locked) {
+            AlterObstacle::ReadBack => {
+                "ALTER TABLE would stop the project that reads the destination".to_owned()
+            }
+            AlterObstacle::Locked => "ALTER TABLE would wait for another session's lock".to_owned(),
         },
     };
     if !now.transactional {
         return Ok(Err(error));
     }
+
     // A row that is rolled back leaves the counter raised. That needs no privilege but INSERT, and is not logged.
     let statements = [
         "SET SESSION sql_mode = ''".to_owned(),

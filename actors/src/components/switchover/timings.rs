@@ -1,10 +1,11 @@
 //! Measures the operations of which a write stop consists, for a dry run.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use oms_connector::{DataSource, RedoLogProbe};
-use oms_core::{Failure, Source};
-use oms_plan::mappings;
+use oms_core::{Failure, Source, TableName};
+use oms_plan::{can_be_prepared, is_deferred, mappings};
+use oms_proto::v1::{ObjectKind, SchemaObject};
 use tokio::time::{Instant, timeout};
 
 use crate::{pairs::load_pairs_each, prechecks::redo_log, switchover_ends::SwitchoverDatabases};
@@ -29,6 +30,10 @@ pub struct DatabaseTimings {
     pub source_log_cycle_ms: Option<u64>,
     /// The same at the destination.
     pub destination_log_cycle_ms: Option<u64>,
+    /// The estimated rows that the deferred constraints check, with each table counted once for each of its constraints.
+    pub deferred_rows: u64,
+    /// Those of the constraints that can be created before writes stop.
+    pub preparable_rows: u64,
 }
 
 fn ms_since(began: Instant) -> u64 {
@@ -75,8 +80,26 @@ impl SwitchoverDatabases {
         }
         round_trips.sort_unstable();
         let (tables, began) = (mappings(&self.scope.record), Instant::now());
-        Box::pin(load_pairs_each(&*source, &*sink, &tables)).await?;
+        let pairs = Box::pin(load_pairs_each(&*source, &*sink, &tables)).await?;
         let definitions_ms = ms_since(began);
+
+        let rows: BTreeMap<&TableName, u64> = pairs
+            .iter()
+            .filter_map(|(mapping, pair)| Some((&mapping.source, pair.as_ref().ok()?.source.estimated_rows)))
+            .collect();
+        let rows_of = |object: &SchemaObject| {
+            rows.get(&TableName::new(&object.database, &object.table))
+                .copied()
+        };
+        let constraints = || {
+            let deferred = self
+                .scope
+                .record
+                .objects
+                .iter()
+                .filter(|object| is_deferred(object));
+            deferred.filter(|object| matches!(object.kind(), ObjectKind::ForeignKey | ObjectKind::Check))
+        };
 
         // Before the cycles, which may prove the logs. A cycle also reads the definitions.
         let (source_log_ms, destination_log_ms) =
@@ -99,6 +122,11 @@ impl SwitchoverDatabases {
             has_longer_cycle: !(at_source.1 && at_destination.1),
             source_log_cycle_ms: log_cycle_ms(source_log_ms),
             destination_log_cycle_ms: log_cycle_ms(destination_log_ms),
+            deferred_rows: constraints().filter_map(rows_of).sum(),
+            preparable_rows: constraints()
+                .filter(|object| can_be_prepared(object))
+                .filter_map(rows_of)
+                .sum(),
         })
     }
 }

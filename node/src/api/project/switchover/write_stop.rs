@@ -24,6 +24,8 @@ const DEFAULT_ROUND_TRIP_MS: u64 = 5;
 const ROUND_TRIPS_PER_DDL: u64 = 5;
 /// A trigger or event is created at the destination, and for reverse replication tried and replaced at the source.
 const STATEMENTS_PER_REPLACED_PROGRAM: u64 = 5;
+/// The assumed speed of a statement that checks or rebuilds a table for a new constraint.
+const CHECKED_ROWS_PER_MS: u64 = 100;
 
 /// The sequential database work of one sub-step.
 struct SubStepWork {
@@ -196,11 +198,21 @@ impl WriteStop<'_> {
             Some(ms) => (*ms, "as in schema migration"),
             None => (ROUND_TRIPS_PER_DDL * self.round_trip_ms(), "assumed"),
         };
-        let basis = format!(
+        let mut basis = format!(
             "constraints ({constraints}), counters ({counters}), triggers and events ({}) at {each} ms a statement, {origin}",
             self.programs
         );
-        (statements.saturating_mul(each), basis)
+
+        let timings = self.timings.unwrap_or_default();
+        let prepared_rows = if prepares { timings.preparable_rows } else { 0 };
+        let checked_rows = timings.deferred_rows.saturating_sub(prepared_rows);
+        let checking_ms = checked_rows / CHECKED_ROWS_PER_MS;
+        if checking_ms > 0 {
+            basis.push_str(&format!(
+                "; {checking_ms} ms, assumed, for the {checked_rows} rows that these constraints check"
+            ));
+        }
+        (statements.saturating_mul(each).saturating_add(checking_ms), basis)
     }
 }
 
@@ -234,6 +246,32 @@ mod tests {
 
         assert_eq!(basis(0), "the present lag of 300 ms");
         assert_eq!(basis(1), "the present lag of 300 ms; 70 ms of requests");
+    }
+
+    #[test]
+    fn constraints_that_check_many_rows_in_the_write_stop_count_by_their_rows() {
+        let objects_ms = |prepares_constraints| {
+            let write_stop = WriteStop {
+                record: &ProjectRecord::default(),
+                wanted: &StartSwitchover {
+                    prepares: true,
+                    prepares_constraints,
+                    ..Default::default()
+                },
+                lag_ms: None,
+                untracked: None,
+                programs: 0,
+                timings: Some(DatabaseTimings {
+                    deferred_rows: 1_000_000_000,
+                    preparable_rows: 1_000_000_000,
+                    ..Default::default()
+                }),
+            };
+            write_stop.estimates()[3].ms
+        };
+
+        assert_eq!(objects_ms(true), SUB_STEP_MS);
+        assert!(objects_ms(false) > 3_600_000);
     }
 
     #[test]

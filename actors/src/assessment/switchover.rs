@@ -71,6 +71,13 @@ impl Assessor<'_> {
         match objects.list().await {
             Ok(listed) => {
                 for item in listed.items {
+                    if item.blocks_traffic {
+                        findings
+                            .entry(Warning, KEY, "accounts that could not log in at the destination")
+                            .action("Switch over with --move-accounts, or create them yourself. Until then, traffic is not moved.")
+                            .subject(&item.name, &item.error);
+                        continue;
+                    }
                     if item.needs_user() {
                         let detail = if item.error.is_empty() {
                             &item.what

@@ -29,7 +29,7 @@ impl SwitchoverDatabases {
         let drift = self.schema_drift(DriftAction::List).await?;
         let mut all = self.server_objects()?.list().await?.items;
         let programs = all.iter().filter(|item| item.program.is_some()).count() as u64;
-        all.retain(SwitchoverItem::needs_user);
+        all.retain(|item| item.needs_user() || item.blocks_traffic);
         all.extend(drift.items);
         if let Some(message) = self.unwatched_writes() {
             all.push(items::done("old-database".to_owned(), message));

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use oms_plan::ItemName;
+use oms_plan::{ItemKind, ItemName};
 use oms_proto::v1::{
     ConversionSeverity, ListObjectsRequest, ObjectKind, ObjectState, PrecheckStatus, Project, ProjectRequest,
-    SchemaObject, Switchover, SwitchoverState,
+    SchemaObject, Switchover, SwitchoverItem, SwitchoverState,
 };
 use serde::Serialize;
 
@@ -70,11 +70,14 @@ fn objects_by_kind<'a>(objects: impl Iterator<Item = &'a SchemaObject>, suffix: 
 
 /// The items that omsnode has done, or those that the user has done or accepted.
 fn items_by_kind(switchover: &Switchover, automatic: bool, suffix: &str) -> Vec<String> {
-    // The comparison of the schemas also closes what it has left as it is.
+    // The comparison of the schemas also closes what it has left as it is, and logins are only checked.
+    let is_note = |item: &SwitchoverItem| {
+        item.schema_difference || ItemName::parse(&item.name).kind == ItemKind::Login || item.blocks_traffic
+    };
     let items = switchover
         .items
         .iter()
-        .filter(|item| item.automatic == automatic && !(automatic && item.schema_difference));
+        .filter(|item| item.automatic == automatic && !(automatic && is_note(item)));
     let names = items.map(|item| ItemName::parse(&item.name));
 
     by_kind(names.map(kind_and_object), suffix)
@@ -230,7 +233,7 @@ pub(super) async fn print_report(context: &Context, id: &str) -> Result<(), CliE
 
 #[cfg(test)]
 mod tests {
-    use oms_proto::v1::{Conversion, SwitchoverItem};
+    use oms_proto::v1::Conversion;
 
     use super::*;
 

@@ -27,6 +27,8 @@ pub enum ItemKind {
     Function,
     /// A column that refers to large objects.
     LargeObjects,
+    /// An account that could not work at the destination.
+    Login,
     /// A stored procedure.
     Procedure,
     /// A sequence.

@@ -40,6 +40,26 @@ pub fn left(name: String, what: String, statements: &[String], error: String) ->
     }
 }
 
+/// The item of an account whose application would fail at the destination. It holds up traffic, and nothing else.
+pub fn failing_login(name: String, statements: &[String], error: String) -> SwitchoverItem {
+    let what = "let it log in at the destination, or accept that no application needs it there";
+
+    SwitchoverItem {
+        automatic: true,
+        blocks_traffic: true,
+        ..left(name, what.to_owned(), statements, error)
+    }
+}
+
+/// The item for all accounts, where their logins cannot be checked.
+pub fn unknown_logins(why: String) -> SwitchoverItem {
+    SwitchoverItem {
+        what: "grant what is missing, or see to it yourself that applications can log in at the destination"
+            .to_owned(),
+        ..failing_login("logins".to_owned(), &[], why)
+    }
+}
+
 /// Whether the user has completed the item of this name.
 pub fn is_done_by_user(items: &[SwitchoverItem], name: &str) -> bool {
     items
@@ -50,7 +70,10 @@ pub fn is_done_by_user(items: &[SwitchoverItem], name: &str) -> bool {
 /// Completes a new listing of the objects before the write stop: closes the `known` items that need the user and are not in it.
 pub fn close_unlisted(known: &[SwitchoverItem], listed: &mut Vec<SwitchoverItem>) {
     let names: BTreeSet<String> = listed.iter().map(|i| i.name.clone()).collect();
-    for item in known.iter().filter(|i| i.needs_user() && !i.schema_difference) {
+    for item in known
+        .iter()
+        .filter(|i| (i.needs_user() || i.holds_up_traffic()) && !i.schema_difference)
+    {
         let is_account = ItemName::parse(&item.name).kind.is_account();
         if names.contains(&item.name) || (is_account && names.contains(ACCOUNTS)) {
             continue;

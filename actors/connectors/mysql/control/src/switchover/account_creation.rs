@@ -25,7 +25,7 @@ use super::{
 use crate::server::ServerSession;
 
 /// Creation marks: omsnode has created the account and set the source's password, has only created it, or has found it there.
-const WITH_PASSWORD: &str = "password";
+pub(super) const WITH_PASSWORD: &str = "password";
 const CREATED_MARK: &str = "account";
 const FOUND_MARK: &str = "privileges";
 

@@ -13,7 +13,7 @@ use oms_proto::v1::SwitchoverItem;
 use super::{
     SwitchoverServers, activation, conversion_triggers,
     creation::{CreationStage, move_objects},
-    inventory, triggers,
+    inventory, logins, triggers,
 };
 use crate::server::ServerSession;
 
@@ -30,6 +30,7 @@ pub(super) async fn list(ends: &SwitchoverServers, stage: CreationStage) -> Resu
         all.extend(activation::scheduler_item(&mut source, &mut destination).await?);
     }
     all.extend(Box::pin(fallback_items(ends, &mut source)).await?);
+    all.extend(Box::pin(logins::items(ends, &accounts, &mut source, &mut destination)).await?);
     let left: Vec<String> = all
         .iter()
         .filter(|i| !i.error.is_empty())

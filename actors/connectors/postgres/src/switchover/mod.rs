@@ -29,13 +29,13 @@ fn source_databases(scope: &SwitchoverScope) -> Vec<String> {
 
 /// Items for what is written in the source's procedural language, and for accounts if they were asked for.
 fn untranslated(scope: &SwitchoverScope, routines: Vec<Routine>) -> Vec<SwitchoverItem> {
-    let why = || "omsnode does not translate it".to_owned();
+    let why = "omsnode does not translate it";
     let mut all: Vec<SwitchoverItem> = routines
         .into_iter()
         .map(|Routine { kind, database, name }| {
             let what = format!("write the {kind} for the destination, if applications need it there");
             let item = ItemKind::named(&kind).item_in(&database, &name);
-            items::left(item.to_string(), what, &[], why())
+            items::left(item.to_string(), what, &[], why.to_owned())
         })
         .collect();
     if scope
@@ -46,7 +46,9 @@ fn untranslated(scope: &SwitchoverScope, routines: Vec<Routine>) -> Vec<Switchov
             items::ACCOUNTS.to_owned(),
             "create the applications' accounts at the destination".to_owned(),
             &[],
-            why(),
+            "passwords and privileges cannot move between PostgreSQL and the MySQL family. Create a user for each application \
+             with CREATE USER and GRANT, and then accept this item"
+                .to_owned(),
         ));
     }
     all

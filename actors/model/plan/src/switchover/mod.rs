@@ -56,6 +56,14 @@ impl SwitchoverScope {
         self.switchover().is_some_and(Switchover::has_reverse)
     }
 
+    /// Whether the project is the reverse of another, so that its switchover goes back.
+    pub fn is_reverse(&self) -> bool {
+        self.record
+            .public
+            .as_ref()
+            .is_some_and(|p| !p.reverse_of.is_empty())
+    }
+
     /// The tables at the source; of those that are merged, the first.
     pub fn tables(&self) -> Vec<TableName> {
         mappings(&self.record).into_iter().map(|m| m.source).collect()

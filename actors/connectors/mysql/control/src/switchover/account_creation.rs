@@ -17,10 +17,11 @@ use oms_sql::quote_identifier;
 use super::{
     SwitchoverServers,
     account_login::{AccountLogin, Password},
-    account_privileges::{NOTHING_TO_REVOKE, is_wider, refused_revocations, stale_grants},
+    account_privileges::{NOTHING_TO_REVOKE, is_wider, refused_revocations, remove_held, stale_grants},
     accounts::{Account, AccountList, SYNTAX_ERRORS},
     creation::CreationStage,
     scratch::ScratchSession,
+    writer_sessions::grants_with_roles,
 };
 use crate::server::ServerSession;
 
@@ -212,11 +213,7 @@ impl<'a> AccountMover<'a> {
             scratch.clear(&removal).await?.ok();
         }
         // After a switchover, the roles of both ends are the same ones.
-        let is_reverse = ends
-            .record
-            .public
-            .as_ref()
-            .is_some_and(|p| !p.reverse_of.is_empty());
+        let is_reverse = ends.is_reverse();
         for account in self.accounts() {
             let known = ends.creation_mark(&account.item());
             if known.is_empty() && items::is_done_by_user(ends.items(), &account.item()) {
@@ -583,6 +580,12 @@ impl<'a> AccountMover<'a> {
         if is_granted && !progress.is_new && !revokes && earlier == account.grants.as_slice() {
             // A routine that was replaced has lost its grants.
             statements.retain(|statement| is_on_routine(statement));
+        }
+        if progress.mark == FOUND_MARK && self.ends.is_reverse() {
+            // omsnode need not be allowed to grant what the old database's account has. Global privileges belong to one server.
+            let held = grants_with_roles(destination, vec![account.plain_there.clone()]).await?;
+            let held = [held.unwrap_or_default(), account.global_grants.clone()].concat();
+            remove_held(&mut statements, &held);
         }
         grant_all(destination, &statements, progress).await
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use oms_core::Failure;
-use oms_mysql::precheck::{GrantLine, GrantScope};
+use oms_mysql::precheck::{GrantLine, GrantScope, Grants};
 use oms_plan::ItemName;
 use oms_proto::v1::SwitchoverItem;
 use oms_schema::NameMapping;
@@ -130,6 +130,44 @@ pub(super) fn unify_patterns(statements: &mut [String], renames: &NameMapping) {
     }
 }
 
+/// Removes the statements that would add nothing to an account whose SHOW GRANTS has these lines.
+pub(super) fn remove_held(statements: &mut Vec<String>, lines: &[String]) {
+    let held_roles = accounts::roles(lines);
+    let has_roles = accounts::roles(statements)
+        .iter()
+        .all(|role| held_roles.contains(role));
+
+    statements.retain(|statement| match GrantLine::parse(statement) {
+        Some(wanted) => !is_held(&wanted, lines),
+        None => !has_roles,
+    });
+}
+
+fn is_held(wanted: &GrantLine, lines: &[String]) -> bool {
+    let may_count = |text: &&String| {
+        GrantLine::parse(text).is_some_and(|line| line.grantable || line.revoked || !wanted.grantable)
+    };
+    let lines: Vec<String> = lines.iter().filter(may_count).cloned().collect();
+    let mut parsed = lines.iter().filter_map(|line| GrantLine::parse(line));
+    if parsed.any(|line| !line.revoked && line.scope == wanted.scope && line.privileges == wanted.privileges)
+    {
+        return true;
+    }
+
+    let held = Grants::parse(&lines);
+    wanted
+        .privileges
+        .split(", ")
+        .all(|privilege| match &wanted.scope {
+            GrantScope::Global => held.has_global(privilege),
+            GrantScope::Database(pattern) => {
+                held.has_on_database(privilege, &pattern.replace("\\_", "_").replace("\\%", "%"))
+            }
+            GrantScope::Table(table) => held.has_on_table(privilege, table),
+            GrantScope::Routine(_, routine) => held.has_on_database(privilege, &routine.database),
+        })
+}
+
 /// Whether these lines grant a privilege that the wanted ones, which are about the same object, do not.
 fn exceeds(lines: &[String], wanted: &[String]) -> bool {
     let wanted: Vec<GrantLine> = wanted.iter().filter_map(|line| GrantLine::parse(line)).collect();
@@ -168,6 +206,31 @@ mod tests {
     use oms_plan::items;
 
     use super::*;
+
+    #[test]
+    fn only_what_the_account_lacks_is_granted() {
+        let held = [
+            "GRANT SELECT ON *.* TO `a`@`%`",
+            "GRANT INSERT, UPDATE ON `my_shop`.* TO `a`@`%`",
+            "GRANT DELETE ON `my_shop`.`t` TO `a`@`%`",
+            "GRANT `r`@`%` TO `a`@`%`",
+        ];
+        let lacking = [
+            "GRANT INSERT, DELETE ON `my_shop`.* TO 'a'@'%'",
+            "GRANT INSERT ON `my_shop`.* TO 'a'@'%' WITH GRANT OPTION",
+        ];
+        let covered = [
+            r"GRANT SELECT, UPDATE ON `my\_shop`.* TO 'a'@'%'",
+            "GRANT INSERT, DELETE ON `my_shop`.`t` TO 'a'@'%'",
+            "GRANT 'r'@'%' TO 'a'@'%'",
+            "SET DEFAULT ROLE 'r'@'%' TO 'a'@'%'",
+        ];
+        let mut statements: Vec<String> = covered.iter().chain(&lacking).map(|s| (*s).to_owned()).collect();
+
+        remove_held(&mut statements, &held.map(str::to_owned));
+
+        assert_eq!(statements, lacking);
+    }
 
     #[test]
     fn every_grant_can_be_undone() {

@@ -71,6 +71,8 @@ pub(super) struct Account {
     pub(super) login: Result<AccountLogin, String>,
     /// The statements that give it its privileges, roles and default roles.
     pub(super) grants: Vec<String>,
+    /// Those of them that stand for its global privileges.
+    pub(super) global_grants: Vec<String>,
     /// The account's privileges that the destination does not know.
     pub(super) lacking: BTreeSet<String>,
     /// The scopes that it has privileges on at the source.
@@ -186,6 +188,7 @@ pub(super) async fn list(
                 is_role,
                 login,
                 grants: Vec::new(),
+                global_grants: Vec::new(),
                 lacking: BTreeSet::new(),
             });
         }
@@ -334,6 +337,11 @@ fn add_grants(
         }
         unify_patterns(&mut statements, renames);
         account.grants = statements;
+
+        let is_global =
+            |line: &&String| GrantLine::parse(line).is_some_and(|line| line.scope == GrantScope::Global);
+        let global: Vec<String> = own.iter().filter(is_global).cloned().collect();
+        account.global_grants = grants(&global, renames, name, flavor);
     }
 }
 
@@ -498,6 +506,7 @@ mod tests {
                 is_role: plain != "app@%",
                 login: Ok(AccountLogin::default()),
                 grants: Vec::new(),
+                global_grants: Vec::new(),
                 lacking: BTreeSet::new(),
                 scopes: Vec::new(),
             };

@@ -140,11 +140,11 @@ impl DataSourceApi {
             new.map_or(if is_used { old } else { Secret::default() }, Secret::new)
         };
         let credentials = Credentials {
-            password: secret(request.password, old.credentials.password, true),
-            tls_key: secret(request.tls_key_pem, old.credentials.tls_key, has_key),
+            password: secret(request.password, old.credentials.password.clone(), true),
+            tls_key: secret(request.tls_key_pem, old.credentials.tls_key.clone(), has_key),
             registry_password: secret(
                 request.registry_password,
-                old.credentials.registry_password,
+                old.credentials.registry_password.clone(),
                 has_login,
             ),
             changefeed: None,
@@ -167,7 +167,18 @@ impl DataSourceApi {
         let reconnects = data_source.connection.as_ref() != Some(&connection);
         data_source.connection = Some(connection);
         let id = data_source.id.clone();
-        let record = self.record(data_source, &credentials)?;
+        let mut record = self.record(data_source, &credentials)?;
+        // Sealing gives other bytes each time, and those would restart the data source's components.
+        if let Some(stored) = state
+            .data_source(&id)
+            .filter(|_| secrets(&credentials) == secrets(&old.credentials))
+        {
+            record.sealed_password.clone_from(&stored.sealed_password);
+            record.sealed_tls_key.clone_from(&stored.sealed_tls_key);
+            record
+                .sealed_registry_password
+                .clone_from(&stored.sealed_registry_password);
+        }
         let body = MetaCommand::UpdateDataSource(UpdateDataSource {
             record: Some(record),
             expected_version: request.version,
@@ -225,6 +236,14 @@ fn credentials(password: String, tls_key: String, registry_password: String) -> 
         registry_password: Secret::new(registry_password),
         changefeed: None,
     }
+}
+
+fn secrets(credentials: &Credentials) -> [&Secret; 3] {
+    [
+        &credentials.password,
+        &credentials.tls_key,
+        &credentials.registry_password,
+    ]
 }
 
 fn new_id() -> Result<DataSourceId, Failure> {

@@ -15,7 +15,7 @@ use super::{
         ProgressByComponent, change_detection, completion, is_incr_sync, is_live, lag_ms, progress_of,
         step_state,
     },
-    switchover::{under_way, writes_stopped_at_ms},
+    switchover::{old_database, under_way, writes_stopped_at_ms},
 };
 use crate::{failure_report, observability::actions};
 
@@ -57,7 +57,7 @@ fn id_of(record: &ProjectRecord) -> &str {
     record.public.as_ref().map_or("", |project| project.id.as_str())
 }
 
-/// The health of a project: its own, or that of a reverse project or sub-project in worse trouble. `None` for an empty record.
+/// The health of a project: its own, or that of a related project in worse trouble. `None` for an empty record.
 pub(super) fn judge<'s>(
     state: &MetaState,
     dependents: &DependentProjects<'s>,
@@ -81,6 +81,8 @@ pub(super) fn judge<'s>(
         }
         others.push((dependent, health));
     }
+    others.extend(old_database_health(state, project, progress, now_ms));
+
     let clocks = others.iter().map(|(_, health)| health.writes_stopped_at_ms);
     let stopped_at_ms = clocks
         .chain([own.writes_stopped_at_ms])
@@ -92,12 +94,29 @@ pub(super) fn judge<'s>(
         .filter(|(_, health)| rank(health.state(), false) < bound)
         .min_by_key(|(_, health)| rank(health.state(), false));
     let mut health = match worst {
-        Some((dependent, health)) => inherited(own, dependent, health),
+        Some((dependent, health)) => inherited(project, own, dependent, health),
         None => own,
     };
     health.writes_stopped_at_ms = stopped_at_ms.unwrap_or_default();
     health.rank = rank(health.state(), stopped_at_ms.is_some());
     Some(health)
+}
+
+/// The health of the project that has switched over to this one, if its watch of the old database has found something. The user
+/// looks at the project that replicates.
+fn old_database_health<'s>(
+    state: &'s MetaState,
+    project: &Project,
+    progress: &ProgressByComponent,
+    now_ms: i64,
+) -> Option<(&'s Project, Health)> {
+    let record = state.project(&project.reverse_of)?;
+    let forward = record
+        .public
+        .as_ref()
+        .filter(|forward| !old_database(forward).is_empty())?;
+
+    Some((forward, own_health(state, record, progress, now_ms)?))
 }
 
 /// Whether `dependent` is a paused reverse project on which `project` relies. A switchover pauses it on purpose.
@@ -108,8 +127,10 @@ fn is_paused_reverse(dependent: &Project, project: &Project) -> bool {
         && under_way(project).is_none()
 }
 
-fn inherited(own: Health, dependent: &Project, mut health: Health) -> Health {
-    let (en, zh) = if dependent.reverse_of.is_empty() {
+fn inherited(project: &Project, own: Health, dependent: &Project, mut health: Health) -> Health {
+    let (en, zh) = if dependent.id == project.reverse_of {
+        ("Forward project", "正向项目")
+    } else if dependent.reverse_of.is_empty() {
         ("Sub-project", "子项目")
     } else {
         ("Reverse project", "反向项目")

@@ -175,7 +175,7 @@ pub(crate) fn findings(
         }
     } else {
         found.extend(failure(project));
-        found.extend(switchover::waiting(project));
+        found.extend(switchover::waiting(project, now_ms));
         found.extend(switchover::old_database(project));
         found.extend(stopped_tables(project, TableState::Parked));
         found.extend(stopped_tables(project, TableState::Incomplete));

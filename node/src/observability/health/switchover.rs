@@ -56,7 +56,7 @@ pub(crate) fn writes_stopped_at_ms(project: &Project) -> Option<i64> {
 }
 
 /// The wait of a switchover for a person.
-pub(super) fn waiting(project: &Project) -> Option<Finding> {
+pub(super) fn waiting(project: &Project, now_ms: i64) -> Option<Finding> {
     let switchover = under_way(project)?;
     let finding =
         |since_ms: i64, en: String, zh: String| Finding::new(FindingCause::SwitchoverWaits, since_ms, en, zh);
@@ -111,8 +111,23 @@ pub(super) fn waiting(project: &Project) -> Option<Finding> {
                 "项目在切换过程中被暂停。".to_owned(),
             ))
         }
+        _ if is_overdue(switchover, now_ms) => Some(finding(
+            since_ms,
+            format!("The write stop has outlasted its deadline at {name}, and cannot be cancelled any more."),
+            format!("停写已在 {name} 步骤超过时限，且无法再取消。"),
+        )),
         _ => None,
     }
+}
+
+/// Whether writes are still stopped after the deadline, past the point of no return.
+fn is_overdue(switchover: &Switchover, now_ms: i64) -> bool {
+    let is_timed = switchover.max_write_stop_ms != 0 && switchover.write_stop_began_at_ms != 0;
+    let end_ms = switchover
+        .write_stop_began_at_ms
+        .saturating_add_unsigned(switchover.max_write_stop_ms);
+
+    is_timed && switchover.forward_stopped && switchover.is_in_write_stop() && now_ms > end_ms
 }
 
 /// The findings of the watch for writes at the old database.

@@ -4,12 +4,14 @@
 //! other (a component's name, an epoch, an error code) is defined here once.
 
 mod component;
+mod end_names;
 mod epoch;
 mod error_code;
 mod error_fields;
 mod id;
 
 pub use component::{ComponentKind, StepKind};
+pub use end_names::swap_end_names;
 pub use epoch::{ClaimNumber, Epoch};
 pub use error_code::{Disposition, ErrorCode, catalogue, codes};
 pub use error_fields::ErrorFields;

@@ -3,7 +3,6 @@
 //! The metadata records determine the next action ([`switchover_order`]). The component keeps no state of its own, so
 //! the next owner resumes where this one ended.
 
-mod end_names;
 mod final_checks;
 mod open_transactions;
 mod precheck;

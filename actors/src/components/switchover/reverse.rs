@@ -19,8 +19,9 @@ use oms_proto::{
         StepKind, StepState,
     },
 };
+use oms_types::swap_end_names;
 
-use super::{SubStepReport, end_names::swapped, reverse_check::ReverseCheck};
+use super::{SubStepReport, reverse_check::ReverseCheck};
 use crate::prechecks::retry::repeat_item;
 use crate::{
     Context, Metadata,
@@ -116,8 +117,8 @@ pub(super) fn describe_failure(item: &PrecheckItem) -> String {
     format!(
         "{} at {place}: {}. {}",
         item.key,
-        swapped(&item.message),
-        swapped(&item.action)
+        swap_end_names(&item.message),
+        swap_end_names(&item.action)
     )
 }
 

@@ -8,7 +8,7 @@ const SWAPS: [(&str, &str); 4] = [
 ];
 
 /// Exchanges "the source" and "the destination". Names in backticks or double quotes stay as they are.
-pub(super) fn swapped(text: &str) -> String {
+pub fn swap_end_names(text: &str) -> String {
     let mut result = String::with_capacity(text.len());
     let mut quote = None;
     let mut rest = text.chars();
@@ -35,16 +35,16 @@ pub(super) fn swapped(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::swapped;
+    use super::swap_end_names;
 
     #[test]
     fn ends_are_exchanged_outside_of_names() {
         assert_eq!(
-            swapped("Run at the source: GRANT SELECT ON `the source`.`表` TO oms;"),
+            swap_end_names("Run at the source: GRANT SELECT ON `the source`.`表` TO oms;"),
             "Run at the destination: GRANT SELECT ON `the source`.`表` TO oms;"
         );
         assert_eq!(
-            swapped("The destination lacks \"the source\" of the source's tables"),
+            swap_end_names("The destination lacks \"the source\" of the source's tables"),
             "The source lacks \"the source\" of the destination's tables"
         );
     }

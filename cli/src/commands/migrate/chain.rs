@@ -1,9 +1,13 @@
 //! The projects of a migration: the first, and the reverse project of each switchover.
 
-use oms_proto::v1::{ListProjectsRequest, Project, SwitchoverState};
+use oms_proto::v1::{ListProjectsRequest, NextStep, Project, Switchover, SwitchoverState};
 
 use super::plan::PROJECT;
-use crate::{client::Context, commands::project::switchover_of, error::CliError};
+use crate::{
+    client::Context,
+    commands::project::{Writable, migration_of, switchover_of},
+    error::CliError,
+};
 
 /// The projects in the order of their switchovers. Each replicates in the direction opposite to the one before.
 pub(super) struct ProjectChain {
@@ -50,13 +54,25 @@ impl ProjectChain {
         Some((project, place % 2 == 1))
     }
 
-    /// The project whose last switchover says where applications write: the last that has one, or else the first.
-    pub(super) fn deciding(&self) -> Option<&Project> {
-        let last = self
-            .projects
-            .iter()
-            .rfind(|project| !project.switchovers.is_empty());
+    /// The project whose switchover needs one of these steps.
+    pub(super) fn needing(&self, steps: &[NextStep]) -> Option<&Project> {
+        let needs = |switchover: &Switchover| steps.contains(&switchover.next_step());
 
-        last.or(self.projects.first())
+        self.projects
+            .iter()
+            .rfind(|project| project.switchovers.last().is_some_and(needs))
+    }
+
+    /// The node's answer about the writable database. A node of an earlier release has none.
+    pub(super) async fn writable(&self, context: &Context) -> Result<Option<Writable>, CliError> {
+        let Some(first) = self.projects.first() else {
+            return Ok(None);
+        };
+
+        match migration_of(context, &first.id).await {
+            Ok(migration) => Ok(Some(Writable::of(&migration))),
+            Err(CliError::Usage(older)) => context.out.warning(&older).map(|()| None),
+            Err(error) => Err(error),
+        }
     }
 }

@@ -3,12 +3,12 @@
 use std::path::Path;
 
 use oms_config::LOCAL_TOKEN_FILE;
-use oms_proto::v1::{Switchover, SwitchoverState, TrafficState};
+use oms_proto::v1::{NextStep, Project, Switchover, SwitchoverState};
 
 use super::{background, chain::ProjectChain};
 use crate::{
     client::Context,
-    commands::project::{Direction, SwitchoverDriver, show_project},
+    commands::project::{SwitchoverDriver, show_project},
     error::CliError,
     exit::Exit,
     local_node,
@@ -36,14 +36,7 @@ pub(super) async fn status(data_dir: &Path, context: &Context) -> Result<Exit, C
     let console = oms_node::has_console().then(|| format!("http://{}/", node.server));
     let token_file = data_dir.join(LOCAL_TOKEN_FILE);
 
-    let mut writable = None;
-    if let Some(project) = chain.deciding() {
-        writable = Some(
-            Direction::of(&node, project)
-                .await?
-                .writable(project.switchovers.last()),
-        );
-    }
+    let writable = chain.writable(&node).await?;
 
     if node.out.is_json() {
         node.out.json(&serde_json::json!({
@@ -79,16 +72,18 @@ pub(super) async fn stop(data_dir: &Path, context: &Context) -> Result<Exit, Cli
             return Err(CliError::Usage(message.to_owned()));
         }
 
-        if let Some(project) = ProjectChain::load(&node).await?.deciding() {
-            let switchover = project.switchovers.last();
-            Direction::of(&node, project)
-                .await?
-                .writable(switchover)
-                .print(&node.out);
-            if switchover.is_some_and(Switchover::is_in_write_stop) {
-                let message = "the node must end the write stop first; finish the switchover, or run `omsnode migrate --cancel-switchover`";
-                return Err(CliError::Usage(message.to_owned()));
-            }
+        let chain = ProjectChain::load(&node).await?;
+        if let Some(writable) = chain.writable(&node).await? {
+            writable.print(&node.out);
+        }
+
+        let mut switchovers = chain
+            .projects
+            .iter()
+            .filter_map(|project| project.switchovers.last());
+        if switchovers.any(Switchover::is_in_write_stop) {
+            let message = "the node must end the write stop first; finish the switchover, or run `omsnode migrate --cancel-switchover`";
+            return Err(CliError::Usage(message.to_owned()));
         }
     }
 
@@ -107,15 +102,15 @@ pub(super) async fn cancel_switchover(
     driver: &mut SwitchoverDriver,
 ) -> Result<Exit, CliError> {
     let chain = ProjectChain::load(node).await?;
-    let needs_undo = |switchover: &Switchover| match switchover.state() {
-        SwitchoverState::Running | SwitchoverState::Cancelling => true,
-        SwitchoverState::Canceled => switchover.traffic() == TrafficState::Held,
-        _ => false,
+    let is_under_way = |project: &&Project| {
+        let state = project.switchovers.last().map(Switchover::state);
+        matches!(
+            state,
+            Some(SwitchoverState::Running | SwitchoverState::Cancelling)
+        )
     };
-    let Some(project) = chain
-        .deciding()
-        .filter(|p| p.switchovers.last().is_some_and(needs_undo))
-    else {
+    let under_way = chain.projects.iter().rfind(is_under_way);
+    let Some(project) = under_way.or(chain.needing(&[NextStep::RestoreTraffic])) else {
         return Err(CliError::Usage("no switchover is under way".to_owned()));
     };
 

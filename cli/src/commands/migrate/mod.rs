@@ -256,8 +256,8 @@ impl Closing<'_> {
         let ended = Box::pin(offer_actions(&node.context, ended)).await;
 
         let chain = ProjectChain::load(&node.context).await.ok();
-        let deciding = chain.as_ref().and_then(ProjectChain::deciding);
-        let name = deciding.map(|project| project.id.as_str());
+        let first = chain.as_ref().and_then(|chain| chain.projects.first());
+        let name = first.map(|project| project.id.as_str());
         let are_writes_stopped = Box::pin(driver.report_writable(&node.context, name)).await;
 
         let is_released = self.arguments.release && matches!(ended, Ok(Exit::Ok));

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use oms_proto::v1::{Project, ProjectSpec, SwitchoverState, TrafficState};
+use oms_proto::v1::{NextStep, Project, ProjectSpec, SwitchoverState};
 
 use super::{
     MigrateArgs,
@@ -110,11 +110,8 @@ impl Workflow<'_> {
         let chain = ProjectChain::load(context).await?;
 
         // An interrupted command may have left the traffic of a finished switchover held.
-        let is_held = |project: &&Project| {
-            has_switched_over(project)
-                && switchover_of(project).is_some_and(|s| s.traffic() == TrafficState::Held)
-        };
-        if let Some(project) = chain.deciding().filter(is_held).filter(|_| wanted.switches()) {
+        let held = chain.needing(&[NextStep::MoveTraffic, NextStep::RecoverWrites]);
+        if let Some(project) = held.filter(|project| has_switched_over(project) && wanted.switches()) {
             Box::pin(self.driver.run(context, &project.id)).await?;
         }
 

@@ -43,7 +43,7 @@ pub(crate) use {
     inspect::{explain_prechecks, offer_actions, show as show_project},
     lifecycle::{ResumeDecisionArgs, resume_confirmed},
     switchover::{
-        direction::Direction,
+        direction::{Writable, migration_of},
         driver::{DriverOptions, SwitchoverDriver, switchover_of},
         traffic::WriteStopArgs,
     },

@@ -1,246 +1,135 @@
-//! Names the two databases of a project as the first project of its switchovers does, and says which one takes writes.
+//! Names the two databases of a project as its migration's first project does, and prints which one takes writes.
 
-use oms_proto::v1::{
-    Connection, ListDataSourcesRequest, ListProjectsRequest, Project, SwitchStepKind, Switchover,
-    SwitchoverState, TrafficState,
-};
+use oms_proto::v1::{Migration, MigrationDatabase, ProjectRequest, WritableDatabase};
+use oms_types::swap_end_names;
 use serde::Serialize;
+use tonic::Code;
 
 use crate::{client::Context, error::CliError, output::Output};
+
+/// Asks the node for the migration that a project belongs to.
+pub(crate) async fn migration_of(context: &Context, project: &str) -> Result<Migration, CliError> {
+    let request = ProjectRequest {
+        project: project.to_owned(),
+    };
+
+    match context.projects().await?.get_migration(request).await {
+        Ok(found) => Ok(found.into_inner()),
+        Err(status) if status.code() == Code::Unimplemented => Err(CliError::Usage(
+            "the node is older than this command; upgrade it, or for `omsnode migrate` stop it with --stop"
+                .to_owned(),
+        )),
+        Err(status) => Err(context.failed()(status)),
+    }
+}
 
 /// A database, and its role in the first direction.
 #[derive(Clone, Debug)]
 pub(super) struct Database {
     /// `source` or `destination`.
     pub(super) role: &'static str,
-    pub(super) connection: Connection,
-}
-
-impl Database {
-    fn name(&self) -> String {
-        format!(
-            "the {} ({}:{})",
-            self.role, self.connection.host, self.connection.port
-        )
-    }
-}
-
-/// The statement that lifts what `--set-read-only` has set.
-#[cfg(feature = "daemon")]
-fn writable_statement(connection: &Connection) -> Option<String> {
-    oms_node::CONNECTORS.writable_statement(connection)
-}
-
-/// A client without the daemon has no connectors.
-#[cfg(not(feature = "daemon"))]
-fn writable_statement(_connection: &Connection) -> Option<String> {
-    None
+    pub(super) address: MigrationDatabase,
 }
 
 /// The ends of a project. A switchover moves the applications `from` the one `to` the other.
 #[derive(Clone, Debug)]
-pub(crate) struct Direction {
+pub(super) struct Direction {
     pub(super) from: Database,
     pub(super) to: Database,
-    /// The reverse project has begun a switchover of its own, so this project no longer says where traffic belongs.
-    pub(super) is_superseded: bool,
+    pub(super) names: EndNames,
 }
 
-/// The database that applications may write to.
+impl Direction {
+    pub(super) fn of(migration: &Migration, project: &str) -> Self {
+        let database = |role, address: &Option<MigrationDatabase>| Database {
+            role,
+            address: address.clone().unwrap_or_default(),
+        };
+        let source = database("source", &migration.source);
+        let destination = database("destination", &migration.destination);
+
+        let is_backward = migration
+            .projects
+            .iter()
+            .any(|p| p.id == project && p.is_backward);
+        let names = EndNames { is_backward };
+        match is_backward {
+            true => Self {
+                from: destination,
+                to: source,
+                names,
+            },
+            false => Self {
+                from: source,
+                to: destination,
+                names,
+            },
+        }
+    }
+
+    /// The migration's source and destination.
+    pub(super) fn in_first_direction(&self) -> [&MigrationDatabase; 2] {
+        match self.names.is_backward {
+            true => [&self.to.address, &self.from.address],
+            false => [&self.from.address, &self.to.address],
+        }
+    }
+}
+
+/// Rewords a project's messages so that "the source" always means the source of the first direction.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct EndNames {
+    is_backward: bool,
+}
+
+impl EndNames {
+    pub(super) fn apply(self, text: &str) -> String {
+        match self.is_backward {
+            true => swap_end_names(text),
+            false => text.to_owned(),
+        }
+    }
+}
+
+/// The node's answer about the database that applications may write to.
 #[derive(Debug, PartialEq, Eq, Serialize)]
 pub(crate) struct Writable {
-    /// `source` or `destination`; `None` in a write stop, or if the node does not answer.
-    writable: Option<&'static str>,
-    /// Makes the database that the switchover leaves writable again.
+    /// `source` or `destination`; `None` if it is not exactly one of them, or not known.
+    pub(super) writable: Option<&'static str>,
+    /// Makes the database that a cancellation has left read-only writable again.
     statement: Option<String>,
     message: String,
 }
 
 impl Writable {
+    pub(crate) fn of(migration: &Migration) -> Self {
+        Self {
+            writable: match migration.writable() {
+                WritableDatabase::Source => Some("source"),
+                WritableDatabase::Destination => Some("destination"),
+                _ => None,
+            },
+            statement: Some(migration.writable_statement.clone()).filter(|statement| !statement.is_empty()),
+            message: migration.summary.clone().unwrap_or_default().en,
+        }
+    }
+
+    /// For a node that does not answer in a write stop.
+    pub(super) fn unknown() -> Self {
+        Self {
+            writable: None,
+            statement: None,
+            message: "it is unknown which database is writable. Change nothing by hand, because the node may still finish the \
+                switchover; repeat the command, which finishes or undoes it"
+                .to_owned(),
+        }
+    }
+
     /// A closed terminal must not change how the command ends, so errors are ignored.
     pub(crate) fn print(&self, out: &Output) {
         let _ = match out.is_json() {
             true => out.note(&serde_json::json!(self).to_string()),
             false => out.note(&self.message),
         };
-    }
-}
-
-impl Direction {
-    pub(crate) async fn of(context: &Context, project: &Project) -> Result<Self, CliError> {
-        let request = ListProjectsRequest {
-            with_sub_projects: true,
-            ..ListProjectsRequest::default()
-        };
-        let listed = context.projects().await?.list_projects(request).await;
-        let projects = listed.map_err(context.failed())?.into_inner().projects;
-        let listed = context
-            .data_sources()
-            .await?
-            .list_data_sources(ListDataSourcesRequest::default())
-            .await;
-        let data_sources = listed.map_err(context.failed())?.into_inner().data_sources;
-
-        let forward_of = |project: &Project| projects.iter().find(|other| other.id == project.reverse_of);
-        let ancestry =
-            std::iter::successors(Some(project), |project| forward_of(project)).take(projects.len() + 1);
-        let reversals = ancestry.filter(|project| !project.reverse_of.is_empty()).count();
-        let (from_role, to_role) = match reversals % 2 {
-            0 => ("source", "destination"),
-            _ => ("destination", "source"),
-        };
-
-        let database = |role: &'static str, name: &str| {
-            let found = data_sources.iter().find(|d| d.name == name || d.id == name);
-            let connection = found.and_then(|d| d.connection.clone());
-            connection
-                .map(|connection| Database { role, connection })
-                .ok_or_else(|| CliError::Usage(format!("the data source {name:?} is not visible to you")))
-        };
-        let spec = project.spec.clone().unwrap_or_default();
-        Ok(Self {
-            from: database(from_role, &spec.source)?,
-            to: database(to_role, &spec.destination)?,
-            is_superseded: projects
-                .iter()
-                .any(|other| other.reverse_of == project.id && !other.switchovers.is_empty()),
-        })
-    }
-
-    /// The database that takes writes after the project's last switchover, if it has any.
-    pub(crate) fn writable(&self, switchover: Option<&Switchover>) -> Writable {
-        let Some(switchover) = switchover else {
-            return Self::only(&self.from, "");
-        };
-        let is_frozen = switchover.source_writes.is_some_and(|before| !before.read_only);
-        let held = match switchover.traffic() {
-            TrafficState::Held => "; traffic may still be held: repeat the command with --traffic-command",
-            _ => "",
-        };
-
-        if switchover.is_destination_ready() {
-            let rule = if is_frozen {
-                "is read-only"
-            } else {
-                "must not be written"
-            };
-            return Self::only(&self.to, &format!("; {} {rule}{held}", self.from.name()));
-        }
-        let is_undo_skipped = switchover.state() == SwitchoverState::Canceled
-            && is_frozen
-            && switchover
-                .skips
-                .iter()
-                .any(|skip| skip.step() == SwitchStepKind::WritesStopped);
-        if !switchover.is_in_write_stop() && !is_undo_skipped {
-            return Self::only(&self.from, held);
-        }
-
-        let next = match switchover.state() {
-            SwitchoverState::Running if switchover.forward_stopped => {
-                "replication has ended, so the switchover can only be finished: repeat its command"
-            }
-            SwitchoverState::Running => "finish or cancel the switchover",
-            _ => "the switchover is not undone",
-        };
-        self.neither(
-            &format!("writes are stopped at both databases; {next}"),
-            is_frozen,
-        )
-    }
-
-    /// What is left to say when the node does not answer.
-    pub(super) fn unknown(&self, may_be_frozen: bool) -> Writable {
-        let state = "the switchover's state is not known; repeat the command, which finishes or undoes it";
-        self.neither(state, may_be_frozen)
-    }
-
-    fn only(database: &Database, more: &str) -> Writable {
-        Writable {
-            writable: Some(database.role),
-            statement: None,
-            message: format!("the writable database is {}{more}", database.name()),
-        }
-    }
-
-    fn neither(&self, state: &str, is_frozen: bool) -> Writable {
-        let statement = writable_statement(&self.from.connection).filter(|_| is_frozen);
-        let way_out = match &statement {
-            Some(statement) => format!("run this at {}: {statement}", self.from.name()),
-            None if is_frozen => format!("switch the read-only setting of {} off", self.from.name()),
-            None => format!("use {}, which is not read-only", self.from.name()),
-        };
-
-        Writable {
-            writable: None,
-            statement,
-            message: format!(
-                "{state}. To give it up while no application has used {}, {way_out}",
-                self.to.name()
-            ),
-        }
-    }
-}
-
-#[cfg(all(test, feature = "daemon"))]
-mod tests {
-    use oms_proto::v1::{DataSourceKind, SourceWrites, SwitchStep, SwitchStepState};
-
-    use super::*;
-
-    #[test]
-    fn every_state_names_the_writable_database_or_the_statement() {
-        use {SwitchStepKind as K, SwitchStepState as Step, SwitchoverState as S};
-        let database = |role| Database {
-            role,
-            connection: Connection {
-                kind: DataSourceKind::Mysql as i32,
-                ..Connection::default()
-            },
-        };
-        let direction = Direction {
-            from: database("source"),
-            to: database("destination"),
-            is_superseded: false,
-        };
-
-        for (state, kind, step, is_frozen, expected) in [
-            (S::Running, K::Prepared, Step::Running, false, Some("source")),
-            (
-                S::Running,
-                K::WritesStopped,
-                Step::NeedsUser,
-                false,
-                Some("source"),
-            ),
-            (S::Running, K::WritesStopped, Step::Failed, false, Some("source")),
-            (S::Running, K::WritesStopped, Step::Failed, true, None),
-            (S::Running, K::Drained, Step::Running, false, None),
-            (S::Running, K::Objects, Step::NeedsUser, true, None),
-            (S::Running, K::Objects, Step::Done, true, Some("destination")),
-            (S::Cancelling, K::Drained, Step::Running, true, None),
-            (S::Canceled, K::Drained, Step::Running, true, Some("source")),
-            (S::Done, K::Objects, Step::Skipped, false, Some("destination")),
-        ] {
-            let switchover = Switchover {
-                state: state as i32,
-                steps: vec![SwitchStep {
-                    kind: kind as i32,
-                    state: step as i32,
-                    ..SwitchStep::default()
-                }],
-                source_writes: is_frozen.then(SourceWrites::default),
-                ..Switchover::default()
-            };
-
-            let found = direction.writable(Some(&switchover));
-
-            assert_eq!(found.writable, expected, "{state:?} {kind:?} {step:?}");
-            assert_eq!(
-                found.message.contains("SET GLOBAL read_only = OFF"),
-                is_frozen && expected.is_none(),
-                "{found:?}"
-            );
-        }
     }
 }

@@ -1,17 +1,18 @@
 //! Takes a switchover to its end for one command, and undoes or finishes its write stop when that command ends.
 //!
-//! The driver keeps nothing that the next command needs: the node records whether traffic is held.
+//! The driver takes the steps that the node names, and keeps nothing that the next command needs.
 
 use std::time::Duration;
 
 use oms_proto::v1::{
-    DecideSwitchoverRequest, Project, ProjectState, StartSwitchoverRequest, SwitchStepKind, SwitchStepState,
-    Switchover, SwitchoverDecision, SwitchoverPlan, SwitchoverState, TrafficState,
+    DecideSwitchoverRequest, ErrorInfo, NextStep, Project, StartSwitchoverRequest, SwitchStepKind,
+    SwitchStepState, Switchover, SwitchoverDecision, SwitchoverItem, SwitchoverPlan, SwitchoverState,
+    TrafficState,
 };
 use oms_types::codes;
 
 use super::{
-    direction::Direction,
+    direction::{Direction, EndNames, Writable, migration_of},
     traffic::{TIME_LIMIT, TrafficCommand},
     view::print_plan,
     watch::{SwitchoverGoal, SwitchoverWatch, exit_if_ended, print_end},
@@ -23,7 +24,7 @@ use crate::{
 /// How long a command that ends waits for a cancellation, or for the sub-steps after the point of no return.
 const SETTLE_LIMIT: Duration = Duration::from_secs(120);
 /// The node may be silent by the time that the closing line is due.
-const REPORT_LIMIT: Duration = Duration::from_secs(10);
+const REPORT_LIMIT: Duration = Duration::from_secs(15);
 
 /// What the user has asked for.
 pub(crate) struct DriverOptions {
@@ -44,6 +45,8 @@ struct Driven {
     direction: Direction,
     /// The question was asked, or a request that begins the write stop was sent. That may still arrive.
     has_reached_stop: bool,
+    /// This command has held the traffic.
+    has_held_traffic: bool,
     /// Traffic is to be sent to the writable database even if the node does not record it as held.
     owes_traffic: bool,
     /// Sending it has failed, and is left to the next command.
@@ -161,13 +164,16 @@ impl SwitchoverDriver {
 
     /// Makes the project's switchover the driven one, and says whether a later one has superseded it.
     async fn take(&mut self, context: &Context, project: &Project) -> Result<bool, CliError> {
-        let direction = Direction::of(context, project).await?;
-        let is_superseded = direction.is_superseded;
+        let migration = migration_of(context, &project.id).await?;
+        let direction = Direction::of(&migration, &project.id);
+        let is_superseded = migration.switching_project != project.id;
 
+        self.watch.names = direction.names;
         self.driven = Some(Driven {
             id: project.id.clone(),
             direction,
             has_reached_stop: switchover_of(project).is_some_and(Switchover::is_in_write_stop),
+            has_held_traffic: false,
             owes_traffic: false,
             has_traffic_failed: false,
         });
@@ -227,7 +233,7 @@ impl SwitchoverDriver {
         let plan = plan.map_err(context.failed())?.into_inner();
         match context.out.is_json() {
             true => context.out.json_line(&plan)?,
-            false => print_plan(context, &plan, self.options.traffic.is_some())?,
+            false => print_plan(context, &plan, self.options.traffic.is_some(), self.watch.names)?,
         }
         if !plan.missing.is_empty() {
             return Ok(false);
@@ -244,7 +250,7 @@ impl SwitchoverDriver {
     /// Says before the verification, which may take a day, that `migrate` will end at these items.
     fn announce_items(&self, context: &Context, plan: &SwitchoverPlan) -> Result<(), CliError> {
         let items = plan.switchover.iter().flat_map(|switchover| &switchover.items);
-        let open = items.filter(|item| item.needs_user() && !self.options.accepted.contains(&item.name));
+        let open = items.filter(|item| self.is_open(item) && !self.options.accepted.contains(&item.name));
         let names: Vec<&str> = open.map(|item| item.name.as_str()).collect();
         if names.is_empty() || !self.options.is_migrate {
             return Ok(());
@@ -278,36 +284,44 @@ impl SwitchoverDriver {
                 continue;
             }
 
-            let exit = exit_of(&project, &switchover).unwrap_or(Exit::Failure);
-            if exit != Exit::NeedsUser {
-                return end(context, &project, switchover, exit);
-            }
-
-            let is_asking = !switchover.awaits_items
-                && switchover
-                    .current_step()
-                    .is_some_and(|step| step.kind() == SwitchStepKind::WritesStopped);
-            if !is_asking {
-                if !self.accept_items(context, &project, &switchover).await? {
-                    return Ok(exit);
+            let is_held_up = self.options.traffic.is_some()
+                && switchover.items.iter().any(SwitchoverItem::holds_up_traffic);
+            match switchover.next_step() {
+                NextStep::StopWrites if !is_held_up && self.options.only_prepares => {
+                    let message = format!(
+                        "switchover {} of project {} is prepared, and writes go on; repeat the command without --prepare to switch",
+                        switchover.number,
+                        name_of(&project)
+                    );
+                    context.out.done(&switchover, &message)?;
+                    return Ok(Exit::Ok);
                 }
-            } else if self.options.only_prepares {
-                let message = format!(
-                    "switchover {} of project {} is prepared, and writes go on; repeat the command without --prepare to switch",
-                    switchover.number,
-                    name_of(&project)
-                );
-                context.out.done(&switchover, &message)?;
-                return Ok(Exit::Ok);
-            } else if std::mem::replace(&mut has_confirmed, true) {
                 // The source was written again. Confirming until it is briefly idle would strand that writer.
-                let text = "writes have not stopped; stop that writer, and repeat the command";
-                context.out.warning(text)?;
-                return Ok(exit);
-            } else {
-                Box::pin(self.stop_writes(context, &project, &switchover)).await?;
+                NextStep::StopWrites if has_confirmed => {
+                    let text = "writes have not stopped; stop that writer, and repeat the command";
+                    context.out.warning(text)?;
+                    return Ok(Exit::NeedsUser);
+                }
+                NextStep::StopWrites if !is_held_up => {
+                    has_confirmed = true;
+                    Box::pin(self.stop_writes(context, &project, &switchover)).await?;
+                }
+                NextStep::StopWrites | NextStep::DecideItems => {
+                    if !self.accept_items(context, &project, &switchover).await? {
+                        return Ok(Exit::NeedsUser);
+                    }
+                }
+                _ => {
+                    let exit = exit_of(&project, &switchover).unwrap_or(Exit::Failure);
+                    return end(context, &project, switchover, exit, self.watch.names);
+                }
             }
         }
+    }
+
+    /// Whether the user must decide an item before this command can stop writes.
+    fn is_open(&self, item: &SwitchoverItem) -> bool {
+        item.needs_user() || item.holds_up_traffic() && self.options.traffic.is_some()
     }
 
     /// Completes the items that the user accepts, and says whether there were any. Otherwise names the open ones.
@@ -317,7 +331,7 @@ impl SwitchoverDriver {
         project: &Project,
         switchover: &Switchover,
     ) -> Result<bool, CliError> {
-        let open = switchover.items.iter().filter(|item| item.needs_user());
+        let open = switchover.items.iter().filter(|item| self.is_open(item));
         let (accepted, open): (Vec<_>, Vec<_>) =
             open.partition(|item| self.options.accepted.contains(&item.name));
         for item in &accepted {
@@ -331,17 +345,24 @@ impl SwitchoverDriver {
             return Ok(true);
         }
 
-        if context.out.is_json() || !self.options.is_migrate {
-            print_end(context, project, switchover)?;
+        // The closing lines of a watch would ask for the write stop, because only traffic waits for these items.
+        let names = self.watch.names;
+        let lists_items = self.options.is_migrate || switchover.next_step() == NextStep::StopWrites;
+        if context.out.is_json() || !lists_items {
+            print_end(context, project, switchover, names)?;
         }
-        if self.options.is_migrate {
+        if lists_items {
             for item in open {
-                let text = format!("{}: {}\n{}", item.name, item.error, item.statement);
+                let text = format!("{}: {}\n{}", item.name, names.apply(&item.error), item.statement);
                 context.out.warning(text.trim_end())?;
             }
-            context
-                .out
-                .warning("do or accept each item, and repeat the command with --accept ITEM")?;
+            context.out.warning(&match self.options.is_migrate {
+                true => "do or accept each item, and repeat the command with --accept ITEM".to_owned(),
+                false => format!(
+                    "do each item, or run `omsnode project switchover accept {} ITEM`, and repeat the command",
+                    project.id
+                ),
+            })?;
         }
         Ok(false)
     }
@@ -394,6 +415,7 @@ impl SwitchoverDriver {
         if let Some(traffic) = &self.options.traffic {
             let recorded = decide(context, request(SwitchoverDecision::HoldTraffic)).await;
             recorded.inspect_err(|error| driven.has_reached_stop = !is_refusal(error))?;
+            driven.has_held_traffic = true;
             driven.owes_traffic = true;
 
             let limit = TIME_LIMIT.max(Duration::from_millis(wanted.max_write_stop_ms));
@@ -404,7 +426,7 @@ impl SwitchoverDriver {
                 )
             };
             tokio::select! {
-                held = traffic.run("hold", &driven.direction.from.connection, limit, &context.out) => held?,
+                held = traffic.run("hold", &driven.direction.from.address, limit, &context.out) => held?,
                 cancelled = self.watch.until(context, &project.id, is_cancelled) => return cancelled.map(drop),
             }
         }
@@ -422,20 +444,30 @@ impl SwitchoverDriver {
         let (Some(driven), Some(traffic)) = (&mut self.driven, &self.options.traffic) else {
             return Ok(());
         };
-        let is_held = switchover.traffic() == TrafficState::Held || driven.owes_traffic;
-        if !is_held || driven.has_traffic_failed || driven.direction.is_superseded {
-            return Ok(());
-        }
-        let database = if switchover.is_destination_ready() {
-            &driven.direction.to
-        } else if switchover.state() == SwitchoverState::Canceled {
-            &driven.direction.from
-        } else {
-            return Ok(());
+        let Direction { from, to, names } = &driven.direction;
+        let database = match switchover.next_step() {
+            _ if driven.has_traffic_failed => return Ok(()),
+            NextStep::MoveTraffic => to,
+            NextStep::RestoreTraffic => from,
+            NextStep::RecoverWrites => {
+                driven.has_traffic_failed = true;
+                return Err(written_error(*names));
+            }
+            _ if driven.owes_traffic && switchover.is_destination_ready() => to,
+            _ if driven.owes_traffic && switchover.state() == SwitchoverState::Canceled => from,
+            _ => return Ok(()),
         };
 
+        // The traffic of an earlier command may have been held for long, and these records may be from a copy.
+        if !driven.has_held_traffic {
+            let writable = Writable::of(&migration_of(context, &driven.id).await?).writable;
+            if writable.is_some_and(|role| role != database.role) {
+                return Ok(());
+            }
+        }
+
         let moved = traffic
-            .run(database.role, &database.connection, TIME_LIMIT, &context.out)
+            .run(database.role, &database.address, TIME_LIMIT, &context.out)
             .await;
         driven.has_traffic_failed = moved.is_err();
         moved?;
@@ -469,9 +501,8 @@ impl SwitchoverDriver {
                 cancelled => cancelled?,
             }
 
-            let is_settled = |project: &Project, switchover: &Switchover| {
-                let is_paused = project.state() == ProjectState::Suspend && switchover.forward_stopped;
-                !switchover.is_in_write_stop() || is_paused || exit_of(project, switchover).is_some()
+            let is_settled = |_: &Project, switchover: &Switchover| {
+                !switchover.is_in_write_stop() || switchover.next_step() != NextStep::Wait
             };
             match tokio::time::timeout(SETTLE_LIMIT, self.watch.until(context, &id, is_settled)).await {
                 Ok(settled) => switchover = settled?.1,
@@ -482,35 +513,23 @@ impl SwitchoverDriver {
         self.release_traffic(context, &switchover).await
     }
 
-    /// Says which database takes writes after the last switchover of the named project. Without a name, or an answer of the
-    /// node, only the driven switchover is known. Returns whether writes may be stopped.
+    /// Prints the node's answer about the writable database of the named project's migration. Returns whether writes may be
+    /// stopped.
     pub(crate) async fn report_writable(&self, context: &Context, name: Option<&str>) -> bool {
-        let reading = async {
-            let project = context.project(name?).await.ok()?;
-            let direction = Direction::of(context, &project).await.ok()?;
-            Some((project, direction))
-        };
-
-        match tokio::time::timeout(REPORT_LIMIT, Box::pin(reading)).await {
-            Ok(Some((_, direction))) if direction.is_superseded => false,
-            Ok(Some((project, direction))) => {
-                direction.writable(project.switchovers.last()).print(&context.out);
-                project
-                    .switchovers
-                    .last()
-                    .is_some_and(Switchover::is_in_write_stop)
-            }
-            _ => {
-                let driven = self.driven.as_ref().filter(|driven| driven.has_reached_stop);
-                if let Some(driven) = driven {
-                    driven
-                        .direction
-                        .unknown(self.options.request.set_read_only)
-                        .print(&context.out);
-                }
-                driven.is_some()
-            }
+        let reading = async { migration_of(context, name?).await.ok() };
+        if let Ok(Some(migration)) = tokio::time::timeout(REPORT_LIMIT, Box::pin(reading)).await {
+            Writable::of(&migration).print(&context.out);
+            return migration
+                .switchover
+                .as_ref()
+                .is_some_and(Switchover::is_in_write_stop);
         }
+
+        let may_be_stopped = self.driven.as_ref().is_some_and(|driven| driven.has_reached_stop);
+        if may_be_stopped {
+            Writable::unknown().print(&context.out);
+        }
+        may_be_stopped
     }
 
     /// Combines how the command's work has ended with the result of [`Self::settle`]. The first failure decides the exit code.
@@ -536,10 +555,24 @@ impl SwitchoverDriver {
     }
 }
 
+fn written_error(names: EndNames) -> CliError {
+    CliError::Api(ErrorInfo {
+        code: codes::switchover::SOURCE_WRITTEN.as_str().to_owned(),
+        message: names.apply("the source was written after the switchover, and the destination lacks that, so traffic has not moved"),
+        ..ErrorInfo::default()
+    })
+}
+
 /// Prints how the switchover has ended. One that the node has cancelled is an error with the cause.
-fn end(context: &Context, project: &Project, switchover: Switchover, exit: Exit) -> Result<Exit, CliError> {
+fn end(
+    context: &Context,
+    project: &Project,
+    switchover: Switchover,
+    exit: Exit,
+    names: EndNames,
+) -> Result<Exit, CliError> {
     if context.out.is_json() || switchover.cancel_cause.is_none() {
-        print_end(context, project, &switchover)?;
+        print_end(context, project, &switchover, names)?;
     }
 
     switchover

@@ -14,6 +14,7 @@ use oms_proto::v1::{DecideSwitchoverRequest, StartSwitchoverRequest, SwitchStepK
 
 pub(super) use self::view::show;
 use self::{
+    direction::EndNames,
     driver::{DriverOptions, SwitchoverDriver},
     traffic::WriteStopArgs,
     view::{print_plan, status_line},
@@ -367,7 +368,7 @@ async fn preview(
     if context.out.is_json() {
         context.out.json(&plan)?;
     } else {
-        print_plan(context, &plan, holds_traffic)?;
+        print_plan(context, &plan, holds_traffic, EndNames::default())?;
         if plan.missing.is_empty() {
             context.out.line("nothing is missing; nothing was begun")?;
         }

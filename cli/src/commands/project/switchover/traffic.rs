@@ -10,7 +10,7 @@ use std::{
 };
 
 use clap::Args;
-use oms_proto::v1::{Connection, ErrorInfo};
+use oms_proto::v1::{ErrorInfo, MigrationDatabase};
 use oms_types::codes;
 use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::process::{Child, Command};
@@ -110,7 +110,7 @@ impl TrafficCommand {
     pub(super) async fn run(
         &self,
         action: &str,
-        database: &Connection,
+        database: &MigrationDatabase,
         limit: Duration,
         out: &Output,
     ) -> Result<(), CliError> {
@@ -141,7 +141,7 @@ impl TrafficCommand {
         }
     }
 
-    fn spawn(&self, action: &str, database: &Connection, output: &File) -> io::Result<ProcessGroup> {
+    fn spawn(&self, action: &str, database: &MigrationDatabase, output: &File) -> io::Result<ProcessGroup> {
         let mut command = Command::new(&self.program);
         command
             .args(&self.arguments)
@@ -198,10 +198,10 @@ mod tests {
     use crate::output::Format;
 
     async fn run(text: &str, host: &str, limit: Duration) -> Result<(), CliError> {
-        let database = Connection {
+        let database = MigrationDatabase {
             host: host.to_owned(),
             port: 3306,
-            ..Connection::default()
+            ..MigrationDatabase::default()
         };
         let out = Output::new(Format::Table, true);
 

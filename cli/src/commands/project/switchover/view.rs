@@ -5,7 +5,7 @@ use oms_proto::v1::{
     SwitchStepKind, SwitchStepState, Switchover, SwitchoverPlan, SwitchoverState, TrafficState,
 };
 
-use super::step_label;
+use super::{direction::EndNames, step_label};
 use crate::{
     client::Context,
     commands::project::{emergency, lifecycle::name_of},
@@ -14,11 +14,13 @@ use crate::{
     output::{Table, TimeFormatter, amount, duration_ms, timestamp},
 };
 
-pub(crate) fn print_plan(
+pub(super) fn print_plan(
     context: &Context,
     plan: &SwitchoverPlan,
     holds_traffic: bool,
+    names: EndNames,
 ) -> Result<(), CliError> {
+    let line = |text: &str| context.out.line(&names.apply(text));
     let stops_writes = |step: SwitchStepKind| match step {
         SwitchStepKind::Precheck | SwitchStepKind::Prepared => false,
         SwitchStepKind::WayBack => !holds_traffic,
@@ -39,39 +41,44 @@ pub(crate) fn print_plan(
             }
             .to_owned(),
             ms.map(duration_ms).unwrap_or_default(),
-            estimate.map(|e| e.basis.clone()).unwrap_or_default(),
+            estimate.map(|e| names.apply(&e.basis)).unwrap_or_default(),
         ]);
     }
     context.out.table(&table)?;
     print_untracked(context, plan.change_verification.as_ref())?;
     for change in &plan.source_changes {
-        context.out.line(&format!("at the source: {change}"))?;
+        line(&format!("at the source: {change}"))?;
     }
     for change in &plan.destination_changes {
-        context.out.line(&format!("at the destination: {change}"))?;
+        line(&format!("at the destination: {change}"))?;
     }
     for item in &plan.polling_cycles {
-        context.out.line(&match item.status() {
+        line(&match item.status() {
             PrecheckStatus::Passed => format!("note: {}", item.message),
             _ => format!("warning: {}. {}", item.message, item.action),
         })?;
     }
     let items = plan.switchover.as_ref().map(|s| s.items.as_slice());
     for item in items.unwrap_or_default() {
-        context.out.line(&match item.needs_user() {
-            true => format!("to decide before writes stop: {}: {}", item.name, item.error),
-            false => format!("note: {}: {}", item.name, item.what),
-        })?;
+        line(
+            &if item.needs_user() || item.holds_up_traffic() && holds_traffic {
+                format!("to decide before writes stop: {}: {}", item.name, item.error)
+            } else if item.holds_up_traffic() {
+                format!("warning: {}: {}", item.name, item.error)
+            } else {
+                format!("note: {}: {}", item.name, item.what)
+            },
+        )?;
     }
     if plan.deferred_objects > 0 {
-        context.out.line(&format!(
+        line(&format!(
             "{} would be created",
             amount(plan.deferred_objects, "constraint")
         ))?;
     }
 
     let held = plan.estimates.iter().filter(|e| stops_writes(e.step()));
-    context.out.line(&match holds_traffic {
+    line(&match holds_traffic {
         true => format!(
             "traffic would be held for about {}, and for the time that the traffic command takes",
             duration_ms(held.map(|e| e.ms).sum())
@@ -82,7 +89,7 @@ pub(crate) fn print_plan(
         ),
     })?;
     for missing in &plan.missing {
-        context.out.line(&format!("missing: {missing}"))?;
+        line(&format!("missing: {missing}"))?;
     }
     Ok(())
 }
@@ -307,6 +314,7 @@ fn print(context: &Context, name: &str, switchover: &Switchover) -> Result<(), C
         let mut table = Table::new(&["ITEM", "COMPLETED", "WHAT"]);
         for item in &switchover.items {
             let completed = match item.completed_at_ms {
+                _ if item.holds_up_traffic() => "no; holds up traffic".to_owned(),
                 0 if item.deferred => "deferred".to_owned(),
                 0 => "no".to_owned(),
                 at => human.ago(at),
@@ -315,7 +323,11 @@ fn print(context: &Context, name: &str, switchover: &Switchover) -> Result<(), C
         }
         context.out.table(&table)?;
     }
-    for item in switchover.items.iter().filter(|i| i.completed_at_ms == 0) {
+    for item in switchover
+        .items
+        .iter()
+        .filter(|i| i.completed_at_ms == 0 || i.holds_up_traffic())
+    {
         if !item.error.is_empty() {
             context.out.line(&format!("{}: {}", item.name, item.error))?;
         }

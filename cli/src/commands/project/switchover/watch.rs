@@ -5,7 +5,10 @@ use oms_proto::v1::{
 };
 use tokio_stream::StreamExt as _;
 
-use super::view::{note_failures, note_open_items, status_line, step_error};
+use super::{
+    direction::EndNames,
+    view::{note_failures, note_open_items, status_line, step_error},
+};
 use crate::{
     client::Context, commands::project::lifecycle::name_of, error::CliError, exit::Exit, output::timestamp,
 };
@@ -25,6 +28,7 @@ pub(crate) struct SwitchoverWatch {
     at_that: usize,
     /// The command drives the switchover, and so must go on when its output is closed.
     is_driving: bool,
+    pub(super) names: EndNames,
 }
 
 impl SwitchoverWatch {
@@ -93,9 +97,11 @@ impl SwitchoverWatch {
             if context.out.is_json() {
                 context.out.json_line(line)?;
             } else if Some(line) != closing_line && !is_blank {
-                context
-                    .out
-                    .line(&format!("{} {}", timestamp(line.at_ms), line.text))?;
+                context.out.line(&format!(
+                    "{} {}",
+                    timestamp(line.at_ms),
+                    self.names.apply(&line.text)
+                ))?;
             }
         }
         Ok(())
@@ -113,7 +119,7 @@ pub(crate) async fn follow(
         |project: &Project, switchover: &Switchover| exit_if_ended(project, switchover, goal).is_some();
     let (project, switchover) = watch.until(context, &name, has_ended).await?;
 
-    print_end(context, &project, &switchover)?;
+    print_end(context, &project, &switchover, watch.names)?;
     Ok(exit_if_ended(&project, &switchover, goal).unwrap_or(Exit::Failure))
 }
 
@@ -122,10 +128,10 @@ pub(super) fn print_end(
     context: &Context,
     project: &Project,
     switchover: &Switchover,
+    names: EndNames,
 ) -> Result<(), CliError> {
-    context
-        .out
-        .done(switchover, &status_line(name_of(project), switchover))?;
+    let status = names.apply(&status_line(name_of(project), switchover));
+    context.out.done(switchover, &status)?;
     note_failures(context, project)?;
     note_open_items(context, switchover)
 }

@@ -47,6 +47,8 @@ struct Driven {
     has_reached_stop: bool,
     /// This command has held the traffic.
     has_held_traffic: bool,
+    /// Its traffic command has failed at that.
+    has_hold_failed: bool,
     /// Traffic is to be sent to the writable database even if the node does not record it as held.
     owes_traffic: bool,
     /// Sending it has failed, and is left to the next command.
@@ -174,6 +176,7 @@ impl SwitchoverDriver {
             direction,
             has_reached_stop: switchover_of(project).is_some_and(Switchover::is_in_write_stop),
             has_held_traffic: false,
+            has_hold_failed: false,
             owes_traffic: false,
             has_traffic_failed: false,
         });
@@ -426,7 +429,10 @@ impl SwitchoverDriver {
                 )
             };
             tokio::select! {
-                held = traffic.run("hold", &driven.direction.from.address, limit, &context.out) => held?,
+                held = traffic.run("hold", &driven.direction.from.address, limit, &context.out) => {
+                    driven.has_hold_failed = held.is_err();
+                    held?;
+                }
                 cancelled = self.watch.until(context, &project.id, is_cancelled) => return cancelled.map(drop),
             }
         }
@@ -495,7 +501,11 @@ impl SwitchoverDriver {
         let must_settle =
             is_under_way && !switchover.emergency && (switchover.is_in_write_stop() || may_stop_writes);
         if must_settle {
-            match decide(context, decision(&id, SwitchoverDecision::Cancel)).await {
+            let request = DecideSwitchoverRequest {
+                reason: cancel_reason(driven, &switchover),
+                ..decision(&id, SwitchoverDecision::Cancel)
+            };
+            match decide(context, request).await {
                 // It is past the point of no return, or being cancelled already.
                 Err(error) if error.code() == Some(codes::api::WRONG_STATE.as_str()) => {}
                 cancelled => cancelled?,
@@ -552,6 +562,18 @@ impl SwitchoverDriver {
             }
             (ended, _) => ended,
         }
+    }
+}
+
+/// Why a command that ends cancels its switchover. Empty if the user has ended it.
+fn cancel_reason(driven: &Driven, switchover: &Switchover) -> String {
+    match switchover.current_step().and_then(|step| step.error.as_ref()) {
+        Some(error) => format!("a sub-step has failed ({})", error.code),
+        None if driven.has_hold_failed => format!(
+            "`hold` has failed ({})",
+            codes::switchover::TRAFFIC_COMMAND_FAILED
+        ),
+        None => String::new(),
     }
 }
 

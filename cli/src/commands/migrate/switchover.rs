@@ -53,6 +53,7 @@ impl SwitchoverArgs {
         SwitchoverDriver::new(DriverOptions {
             request,
             traffic: self.write_stop.traffic_command.clone(),
+            accepted_sessions: self.write_stop.accept_session.clone(),
             accepted: self.accept.clone(),
             is_migrate: true,
             only_prepares: self.prepare,

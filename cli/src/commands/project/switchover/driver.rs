@@ -2,7 +2,7 @@
 //!
 //! The driver takes the steps that the node names, and keeps nothing that the next command needs.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use oms_proto::v1::{
     DecideSwitchoverRequest, ErrorInfo, NextStep, Project, StartSwitchoverRequest, SwitchStepKind,
@@ -13,6 +13,7 @@ use oms_types::codes;
 
 use super::{
     direction::{Direction, EndNames, Writable, migration_of},
+    route::Route,
     traffic::{TIME_LIMIT, TrafficCommand},
     view::print_plan,
     watch::{SwitchoverGoal, SwitchoverWatch, exit_if_ended, print_end},
@@ -25,12 +26,16 @@ use crate::{
 const SETTLE_LIMIT: Duration = Duration::from_secs(120);
 /// The node may be silent by the time that the closing line is due.
 const REPORT_LIMIT: Duration = Duration::from_secs(15);
+/// After this the route is checked again before traffic is held.
+const ROUTE_VALIDITY: Duration = Duration::from_secs(60);
 
 /// What the user has asked for.
 pub(crate) struct DriverOptions {
     /// Its project is not used.
     pub(crate) request: StartSwitchoverRequest,
     pub(crate) traffic: Option<TrafficCommand>,
+    /// The users whose sessions at the source do not keep the traffic from moving.
+    pub(crate) accepted_sessions: Vec<String>,
     /// The items that the user has done or accepts.
     pub(crate) accepted: Vec<String>,
     /// `migrate` has its own options for items and for cancelling, and its own word to confirm.
@@ -39,10 +44,23 @@ pub(crate) struct DriverOptions {
     pub(crate) only_prepares: bool,
 }
 
+impl DriverOptions {
+    fn route<'a>(&'a self, driven: &'a Driven) -> Option<Route<'a>> {
+        Some(Route {
+            project: &driven.id,
+            direction: &driven.direction,
+            command: self.traffic.as_ref()?,
+            accepted_sessions: &self.accepted_sessions,
+            sets_read_only: self.request.set_read_only,
+        })
+    }
+}
+
 /// The switchover that the command is working on.
 struct Driven {
     id: String,
     direction: Direction,
+    route_checked_at: Option<Instant>,
     /// The question was asked, or a request that begins the write stop was sent. That may still arrive.
     has_reached_stop: bool,
     /// This command has held the traffic.
@@ -127,7 +145,16 @@ impl SwitchoverDriver {
     /// Begins or continues the project's switchover. `Exit::Ok` only when that is done, and traffic has moved, or
     /// when it is prepared and no more was asked for.
     pub(crate) async fn run(&mut self, context: &Context, name: &str) -> Result<Exit, CliError> {
-        let project = context.project(name).await?;
+        let mut project = context.project(name).await?;
+        if switchover_of(&project).is_some_and(|switchover| self.brings_accounts(switchover)) {
+            let request = DecideSwitchoverRequest {
+                reason: "it begins again with --move-accounts".to_owned(),
+                ..decision(&project.id, SwitchoverDecision::Cancel)
+            };
+            decide(context, request).await?;
+            project = context.project(&project.id).await?;
+        }
+
         let state = switchover_of(&project).map(Switchover::state);
         if let Some(switchover) = switchover_of(&project).filter(|s| s.state() == SwitchoverState::Running) {
             self.refuse_new_options(&project, switchover)?;
@@ -137,7 +164,11 @@ impl SwitchoverDriver {
         match state {
             Some(SwitchoverState::Running) if switchover_of(&project).is_some_and(has_failed_step) => {
                 // Its cause may have been removed.
-                decide(context, decision(&project.id, SwitchoverDecision::Retry)).await?;
+                let request = DecideSwitchoverRequest {
+                    accepted_sessions: self.options.accepted_sessions.clone(),
+                    ..decision(&project.id, SwitchoverDecision::Retry)
+                };
+                decide(context, request).await?;
             }
             Some(SwitchoverState::Running) => update_preparation(context, &project).await?,
             Some(SwitchoverState::Done) if !is_superseded => {}
@@ -174,6 +205,7 @@ impl SwitchoverDriver {
         self.driven = Some(Driven {
             id: project.id.clone(),
             direction,
+            route_checked_at: None,
             has_reached_stop: switchover_of(project).is_some_and(Switchover::is_in_write_stop),
             has_held_traffic: false,
             has_hold_failed: false,
@@ -181,6 +213,32 @@ impl SwitchoverDriver {
             has_traffic_failed: false,
         });
         Ok(is_superseded)
+    }
+
+    /// Whether the command adds `--move-accounts` for a switchover that waits for accounts, as its items advise.
+    fn brings_accounts(&self, switchover: &Switchover) -> bool {
+        let adds_option = self.options.request.move_accounts && !switchover.move_accounts;
+        let lacks_accounts = switchover
+            .items
+            .iter()
+            .any(|item| item.blocks_traffic && self.is_open(item));
+
+        adds_option && lacks_accounts && switchover.is_prepared_and_waiting()
+    }
+
+    async fn check_route(&mut self, context: &Context) -> Result<(), CliError> {
+        let Some(driven) = &mut self.driven else {
+            return Ok(());
+        };
+        let is_due = driven
+            .route_checked_at
+            .is_none_or(|at| at.elapsed() > ROUTE_VALIDITY);
+
+        if let Some(route) = self.options.route(driven).filter(|_| is_due) {
+            Box::pin(route.check(context)).await?;
+            driven.route_checked_at = Some(Instant::now());
+        }
+        Ok(())
     }
 
     /// Refuses an option that the switchover under way began without. With `--set-read-only --yes`, nobody would stop the writers.
@@ -222,13 +280,14 @@ impl SwitchoverDriver {
     }
 
     /// Begins the switchover if its dry run finds nothing missing, and says whether it has.
-    async fn begin(&self, context: &Context, id: &str) -> Result<bool, CliError> {
+    async fn begin(&mut self, context: &Context, id: &str) -> Result<bool, CliError> {
+        let wanted = self.options.request.clone();
         let request = |dry_run: bool| StartSwitchoverRequest {
             project: id.to_owned(),
             // Otherwise a node would stop writes after this command has ended.
-            ask_before_stop: self.options.request.set_read_only,
+            ask_before_stop: wanted.set_read_only,
             dry_run,
-            ..self.options.request.clone()
+            ..wanted.clone()
         };
         let mut client = context.projects().await?;
 
@@ -241,6 +300,7 @@ impl SwitchoverDriver {
         if !plan.missing.is_empty() {
             return Ok(false);
         }
+        self.check_route(context).await?;
         self.announce_items(context, &plan)?;
 
         client
@@ -307,6 +367,7 @@ impl SwitchoverDriver {
                 }
                 NextStep::StopWrites if !is_held_up => {
                     has_confirmed = true;
+                    self.check_route(context).await?;
                     Box::pin(self.stop_writes(context, &project, &switchover)).await?;
                 }
                 NextStep::StopWrites | NextStep::DecideItems => {
@@ -384,6 +445,7 @@ impl SwitchoverDriver {
         let request = |kind| DecideSwitchoverRequest {
             step: SwitchStepKind::WritesStopped as i32,
             max_write_stop_ms: wanted.max_write_stop_ms,
+            accepted_sessions: self.options.accepted_sessions.clone(),
             ..decision(&project.id, kind)
         };
         // A refusal has changed nothing, so the prepared switchover can stay for the next command.
@@ -469,6 +531,16 @@ impl SwitchoverDriver {
             let writable = Writable::of(&migration_of(context, &driven.id).await?).writable;
             if writable.is_some_and(|role| role != database.role) {
                 return Ok(());
+            }
+
+            if let Some(route) = self
+                .options
+                .route(driven)
+                .filter(|_| switchover.next_step() == NextStep::MoveTraffic)
+                && let Err(error) = route.refuse_writers(context).await
+            {
+                driven.has_traffic_failed = true;
+                return Err(error);
             }
         }
 

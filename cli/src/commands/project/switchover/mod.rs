@@ -2,6 +2,7 @@
 
 pub(super) mod direction;
 pub(super) mod driver;
+mod route;
 pub(super) mod traffic;
 pub(super) mod view;
 pub(super) mod watch;
@@ -14,8 +15,9 @@ use oms_proto::v1::{DecideSwitchoverRequest, StartSwitchoverRequest, SwitchStepK
 
 pub(super) use self::view::show;
 use self::{
-    direction::EndNames,
+    direction::{Direction, EndNames, migration_of},
     driver::{DriverOptions, SwitchoverDriver},
+    route::Route,
     traffic::WriteStopArgs,
     view::{print_plan, status_line},
     watch::{SwitchoverGoal, follow},
@@ -223,7 +225,7 @@ pub(super) async fn run(context: &Context, command: SwitchoverCommand) -> Result
                 max_write_stop_ms: write_stop.max_write_stop_ms(),
             };
             if dry_run {
-                return preview(context, request, write_stop.traffic_command.is_some()).await;
+                return Box::pin(preview(context, request, &write_stop)).await;
             }
             if write_stop.traffic_command.is_some() {
                 return Box::pin(start_with_traffic(context, request, write_stop, timeout)).await;
@@ -360,15 +362,37 @@ pub(super) async fn start(
 async fn preview(
     context: &Context,
     request: StartSwitchoverRequest,
-    holds_traffic: bool,
+    write_stop: &WriteStopArgs,
 ) -> Result<Exit, CliError> {
-    let plan = context.projects().await?.start_switchover(request).await;
-    let plan = plan.map_err(context.failed())?.into_inner();
+    let plan = context.projects().await?.start_switchover(request.clone()).await;
+    let mut plan = plan.map_err(context.failed())?.into_inner();
+
+    let mut names = EndNames::default();
+    if let Some(command) = &write_stop.traffic_command {
+        let project = context.project(&request.project).await?.id;
+        let direction = Direction::of(&migration_of(context, &project).await?, &project);
+        let route = Route {
+            project: &project,
+            direction: &direction,
+            command,
+            accepted_sessions: &write_stop.accept_session,
+            sets_read_only: request.set_read_only,
+        };
+
+        names = direction.names;
+        match route.check(context).await {
+            // The plan's lines are reworded when they are printed, and this message has been.
+            Err(CliError::Api(refusal)) => plan
+                .missing
+                .push(names.apply(&format!("{} {}", refusal.code, refusal.message))),
+            checked => checked?,
+        }
+    }
 
     if context.out.is_json() {
         context.out.json(&plan)?;
     } else {
-        print_plan(context, &plan, holds_traffic, EndNames::default())?;
+        print_plan(context, &plan, write_stop.traffic_command.is_some(), names)?;
         if plan.missing.is_empty() {
             context.out.line("nothing is missing; nothing was begun")?;
         }
@@ -393,6 +417,7 @@ async fn start_with_traffic(
     let mut driver = SwitchoverDriver::new(DriverOptions {
         request,
         traffic: write_stop.traffic_command,
+        accepted_sessions: write_stop.accept_session,
         accepted: Vec::new(),
         is_migrate: false,
         only_prepares: false,

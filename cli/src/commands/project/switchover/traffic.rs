@@ -25,6 +25,9 @@ use crate::{
 pub(super) const TIME_LIMIT: Duration = Duration::from_secs(60);
 /// Bytes of a run's output that are shown.
 const MAX_OUTPUT_BYTES: u64 = 16 << 10;
+/// A script with this text near its beginning knows the action `check`. Others may take any unknown action for `destination`.
+pub(super) const CHECK_MARKER: &str = "omsnode-traffic: check";
+const MARKER_SEARCH_BYTES: u64 = 4 << 10;
 /// Variables that the command has no need of.
 const SECRETS: [&str; 4] = [
     "OMSNODE_SOURCE_PASSWORD",
@@ -43,6 +46,9 @@ pub(crate) struct WriteStopArgs {
     /// `destination`, or `source`. These two always name the ends of the first direction. No shell is used
     #[arg(long, value_name = "COMMAND", value_parser = TrafficCommand::parse)]
     pub(crate) traffic_command: Option<TrafficCommand>,
+    /// Move the traffic although this user, who could write, has sessions at the source; may be repeated
+    #[arg(long, value_name = "USER", requires = "traffic_command")]
+    pub(crate) accept_session: Vec<String>,
 }
 
 impl WriteStopArgs {
@@ -103,14 +109,52 @@ impl TrafficCommand {
         })
     }
 
-    /// Runs it and shows its output. At the time limit, or if the call is dropped, it is killed with its children.
-    ///
-    /// # Errors
-    /// `OMS-SWITCH-0018` unless it exits with 0.
+    /// Whether the program, or a script among its arguments, has [`CHECK_MARKER`].
+    pub(super) fn knows_check(&self) -> bool {
+        let arguments = self.arguments.iter().map(Path::new);
+        let mut files = arguments
+            .chain([self.program.as_path()])
+            .filter(|path| path.is_file());
+
+        files.any(|path| {
+            let mut head = Vec::new();
+            let read =
+                File::open(path).and_then(|file| file.take(MARKER_SEARCH_BYTES).read_to_end(&mut head));
+            read.is_ok() && String::from_utf8_lossy(&head).contains(CHECK_MARKER)
+        })
+    }
+
+    /// Runs the action `check` for the migration's source and destination.
+    pub(super) async fn check(&self, ends: [&MigrationDatabase; 2], out: &Output) -> Result<(), CliError> {
+        let addresses = ends
+            .into_iter()
+            .flat_map(|end| [end.host.clone(), end.port.to_string()]);
+        let values: Vec<String> = addresses.chain(ends.map(|end| end.protocol.clone())).collect();
+
+        self.execute("check", &values, TIME_LIMIT, out).await
+    }
+
+    /// Runs an action for one database.
     pub(super) async fn run(
         &self,
         action: &str,
         database: &MigrationDatabase,
+        limit: Duration,
+        out: &Output,
+    ) -> Result<(), CliError> {
+        let values = [database.host.clone(), database.port.to_string()];
+
+        self.execute(action, &values, limit, out).await
+    }
+
+    /// Runs it and shows its output. At the time limit, or if the call is dropped, it is killed with its children.
+    ///
+    /// # Errors
+    /// `OMS-SWITCH-0018` unless it exits with 0.
+    async fn execute(
+        &self,
+        action: &str,
+        values: &[String],
         limit: Duration,
         out: &Output,
     ) -> Result<(), CliError> {
@@ -125,7 +169,7 @@ impl TrafficCommand {
 
         // A file, because a terminal may be closed, and a pipe may stay open in a daemon that the command starts.
         let mut output = tempfile::tempfile().map_err(not_started)?;
-        let mut running = self.spawn(action, database, &output).map_err(not_started)?;
+        let mut running = self.spawn(action, values, &output).map_err(not_started)?;
         let ended = tokio::time::timeout(limit, running.wait()).await;
         drop(running);
         show_output(&mut output, out);
@@ -141,11 +185,12 @@ impl TrafficCommand {
         }
     }
 
-    fn spawn(&self, action: &str, database: &MigrationDatabase, output: &File) -> io::Result<ProcessGroup> {
+    fn spawn(&self, action: &str, values: &[String], output: &File) -> io::Result<ProcessGroup> {
         let mut command = Command::new(&self.program);
         command
             .args(&self.arguments)
-            .args([action, database.host.as_str(), database.port.to_string().as_str()])
+            .arg(action)
+            .args(values)
             .stdin(Stdio::null())
             .stdout(output.try_clone()?)
             .stderr(output.try_clone()?)
@@ -233,6 +278,19 @@ mod tests {
             assert_eq!(error.code(), Some("OMS-SWITCH-0018"));
             assert!(error.to_string().contains(words), "{error}");
         }
+    }
+
+    #[test]
+    fn only_a_script_that_says_so_knows_check() {
+        let dir = tempfile::tempdir().unwrap();
+        let script = dir.path().join("traffic");
+        let command = TrafficCommand::parse(&format!("sh {}", script.display())).unwrap();
+
+        std::fs::write(&script, "case $1 in hold) ;; *) route ;; esac").unwrap();
+        assert!(!command.knows_check());
+
+        std::fs::write(&script, format!("# {CHECK_MARKER}")).unwrap();
+        assert!(command.knows_check());
     }
 
     #[test]

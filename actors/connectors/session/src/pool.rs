@@ -17,6 +17,11 @@ use tokio::time::{Instant, sleep, timeout};
 
 /// A checkout reads the server's facts again if they are older. Otherwise it pings, because a session may end at any time.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// A session that returned less than so many round trips ago is not pinged. The answer would be hardly more recent.
+const TRUSTED_ROUND_TRIPS: u32 = 4;
+/// A nearer server is always pinged. It takes several pings to tell a distant server from a busy one.
+const DISTANT_ROUND_TRIP: Duration = Duration::from_millis(10);
+const MIN_PINGS: u32 = 4;
 /// A session that answers a check later is replaced, and the new login reports what is wrong.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 /// The idle sessions that stay open for each purpose, and how long further ones do.
@@ -145,6 +150,8 @@ impl<F: SessionFactory> AddressPools<F> {
             needs_check: false,
             logged_in: None,
             writable: None,
+            round_trip: Duration::MAX,
+            pings: 0,
         });
         let address = Arc::new(Self {
             server: Arc::new(Server {
@@ -209,6 +216,9 @@ struct ServerState<T> {
     logged_in: Option<Instant>,
     /// When the server was last seen writable.
     writable: Option<Instant>,
+    /// The shortest time that a ping has taken.
+    round_trip: Duration,
+    pings: u32,
 }
 
 impl<F: SessionFactory> Server<F> {
@@ -250,6 +260,24 @@ impl<F: SessionFactory> Server<F> {
         state
             .logged_in
             .is_none_or(|at| is_demoted && at.elapsed() >= DEMOTED_LOGIN_INTERVAL)
+    }
+
+    fn was_used_just_now(&self, entry: &PoolEntry<F>) -> bool {
+        let state = self.state.lock();
+        let is_distant = state.pings >= MIN_PINGS && state.round_trip >= DISTANT_ROUND_TRIP;
+        is_distant && entry.returned.elapsed() < state.round_trip.saturating_mul(TRUSTED_ROUND_TRIPS)
+    }
+
+    async fn ping(&self, entry: &mut PoolEntry<F>) -> bool {
+        let began = Instant::now();
+        let is_answered = self.in_time(F::ping(&mut entry.session)).await;
+
+        if is_answered {
+            let mut state = self.state.lock();
+            state.round_trip = state.round_trip.min(began.elapsed());
+            state.pings = state.pings.saturating_add(1);
+        }
+        is_answered
     }
 
     /// Awaits a check. If it gets no answer, the other sessions are not tried either.
@@ -312,7 +340,7 @@ impl<F: SessionFactory> Manager for Recycler<F> {
             server.accepts(entry)
         } else {
             drop(checking);
-            server.in_time(F::ping(&mut entry.session)).await
+            server.was_used_just_now(entry) || server.ping(entry).await
         };
         is_valid.then_some(()).ok_or_else(invalid)
     }

@@ -251,7 +251,14 @@ impl ContinuousVerification {
             }
         };
         let (found, keys) = tokio::try_join!(verification.compare_schemas(context), last_keys)?;
-        let mut plan = verification.plan(context, &found).await?;
+
+        let recorder = following
+            .as_ref()
+            .map(|following| following.tracker.plan().recorder.clone());
+        let mut plan = match recorder {
+            Some(recorder) => verification.plan_with(context, &found, recorder).await?,
+            None => verification.plan(context, &found).await?,
+        };
         let mut message = String::new();
         if let Some(following) = &mut following {
             following.report().await?;

@@ -113,8 +113,12 @@ pub(super) async fn move_objects(
     destination: &mut ServerSession,
 ) -> Result<(Vec<SwitchoverItem>, AccountList), Failure> {
     let mut scratch = ScratchSession::new(&ends.destination);
-    let listed = Box::pin(accounts::list(ends, source, destination)).await?;
     let moves_accounts = ends.switchover().is_some_and(|s| s.move_accounts);
+    // Accounts that do not move are only shown, and the precheck's list of them will do while writes are stopped.
+    let listed = match moves_accounts || stage != CreationStage::Final {
+        true => Box::pin(accounts::list(ends, source, destination)).await?,
+        false => AccountList(Ok(Vec::new())),
+    };
     let mut mover = AccountMover::new(ends, stage, &listed, source.info.flavor);
     // Before routines, whose definers they may be.
     if moves_accounts {

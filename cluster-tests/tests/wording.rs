@@ -211,6 +211,7 @@ phrases! {
     }
     "actors/src/components/full_verification/tracking_session.rs" {
         VERIFIED_UNDER_LOAD = "were verified under load",
+        PREPARATION_UPDATED = "the changes since the last preparation were verified",
     }
     "actors/src/components/full_verification/shard.rs" {
         SHARD_COMPARES = "compares chunks too",
@@ -267,8 +268,12 @@ phrases! {
     "cli/src/commands/migrate/project.rs" {
         OTHER_MIGRATION = "a migration of other databases",
     }
-    "cli/src/commands/project/switchover/direction.rs" {
+    "node/src/api/project/migration/summary.rs" {
         WRITABLE = "the writable database is",
+    }
+    "deploy/examples/haproxy/traffic" {
+        CONNECTIONS_OPEN = "connections that are still open",
+        CONNECTIONS_CLOSED = "that were closed",
     }
     "actors/connectors/mysql/control/src/application/prepare.rs" {
         NUMBER_OUT_OF_RANGE = "a number is out of range",

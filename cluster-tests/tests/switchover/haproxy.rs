@@ -76,10 +76,14 @@ impl HaProxy {
 
     /// The value for `--traffic-command`. A busy test machine may stall a transaction for seconds.
     pub(crate) fn traffic_command(&self) -> String {
+        self.traffic_command_with("--drain 10")
+    }
+
+    pub(crate) fn traffic_command_with(&self, options: &str) -> String {
         let place = self.directory.path().display();
 
         format!(
-            "{} --drain 10 --socket {place}/admin.sock --state-file {place}/omsnode.state",
+            "{} {options} --socket {place}/admin.sock --state-file {place}/omsnode.state",
             example("traffic").display()
         )
     }

@@ -69,6 +69,7 @@ impl Servers {
     pub(super) fn migration_of(&self, database: &str) -> Migration {
         let kind = match self.destination.kind() {
             ServerKind::SeekDb => "oceanbase",
+            ServerKind::Mysql84 => "mysql",
             _ => "mariadb",
         };
 

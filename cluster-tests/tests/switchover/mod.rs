@@ -11,15 +11,18 @@ mod interrupted;
 mod late_writes;
 mod migration;
 mod passes;
+mod pools;
 mod prepared;
 mod production;
 mod programs;
+mod refusals;
 mod rehearsal;
 mod round_trips;
 mod schema_history;
 mod schemas;
 mod switch_back;
 mod terminals;
+mod writable;
 
 use oms_proto::v1::{
     ConstraintMoment, DecideSwitchoverRequest, Project, ProjectState, SchemaOptions, StartSwitchoverRequest,

@@ -142,6 +142,11 @@ async fn a_migration_does_without_the_functions_and_views_that_only_seekdb_is_as
         ("SHA2(", "no_such_function("),
         ("INT INVISIBLE", "INT NO SUCH ATTRIBUTE"),
         (".V$OB_PROCESSLIST", ".no_such_view"),
+        // A cluster lists its sessions in the global view, which seekdb lacks.
+        (
+            "time FROM oceanbase.GV$OB_PROCESSLIST",
+            "time FROM oceanbase.V$OB_PROCESSLIST",
+        ),
     ];
     let (scenario, proxy) = behind_odp(LACKING).await;
     let Scenario {
@@ -181,6 +186,8 @@ async fn a_migration_does_without_the_functions_and_views_that_only_seekdb_is_as
             name,
             "--traffic-command",
             "/bin/true",
+            "--accept-session",
+            "root",
             "--timeout",
             "200s",
         ];

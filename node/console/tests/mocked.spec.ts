@@ -2,6 +2,7 @@
 import { MonitoringService } from "@api/monitoring_pb";
 import {
   ConversionSeverity,
+  NextStep,
   ObjectKind,
   PrecheckStatus,
   ProjectService,
@@ -9,12 +10,16 @@ import {
   Side,
   StepKind,
   StepState,
+  SwitchoverState,
+  TrafficState,
+  WritableDatabase,
 } from "@api/project_pb";
 import { expect, type Page } from "@playwright/test";
 import { button, inChinese, inspect, open, region, row, test, unfold } from "./browser";
 import { answer, mockApi } from "./mockApi";
 
-const { previewProject, startSwitchover, validateProject, watchProject } = ProjectService.method;
+const { getMigration, previewProject, startSwitchover, validateProject, watchProject, watchProjects } =
+  ProjectService.method;
 const NOW_MS = 1_800_000_000_000n;
 
 test.beforeEach(({ page }) => mockApi(page));
@@ -177,4 +182,59 @@ test("a list with a title is imported from UTF-16", async ({ page }) => {
   await open(page, "4. Review");
   await unfold(page, "The project as YAML");
   await expect(region(page, "The project as YAML")).toContainText("name: 订单");
+});
+
+test("after a switch back, a migration is one entry that names the writable database", async ({ page }) => {
+  const done = { number: 1, state: SwitchoverState.DONE, nextStep: NextStep.NONE };
+  const chain = [
+    { id: "p1", name: "shop", reverseOf: "", isBackward: false },
+    { id: "p2", name: "shop (reverse)", reverseOf: "p1", isBackward: true },
+    { id: "p3", name: "shop (forward)", reverseOf: "p2", isBackward: false },
+  ];
+  const projects = chain.map(({ id, name, reverseOf }) => ({
+    id,
+    reverseOf,
+    spec: { name, source: "old", destination: "new" },
+    state: id === "p3" ? ProjectState.RUNNING : ProjectState.FINISHED,
+    steps: [{ kind: StepKind.INCR_TRANSFER, state: StepState.MONITORING }],
+    switchovers: id === "p3" ? [] : [done],
+  }));
+  let writable = WritableDatabase.SOURCE;
+  await answer(page, watchProjects, () => [{ snapshots: projects.map((project) => ({ project, atMs: NOW_MS })) }]);
+  await answer(page, watchProject, () => [{ project: projects[0], atMs: NOW_MS }]);
+  await answer(page, getMigration, () => [
+    {
+      projects: chain.map(({ id, name, isBackward }) => ({ id, name, isBackward })),
+      source: { host: "10.0.0.5", port: 3306 },
+      destination: { host: "10.0.0.9", port: 2881 },
+      writable,
+      replicatingProject: "p3",
+      lagMs: 400n,
+      switchingProject: "p2",
+      switchover: { ...done, traffic: TrafficState.RELEASED, trafficHeldMs: 1400n, maxWriteStopMs: 30_000n },
+    },
+  ]);
+
+  await page.goto("/");
+  await expect(row(page, "shop")).toHaveCount(1);
+  await expect(row(page, "shop")).toContainText(/10.0.0.5:3306 → 10.0.0.9:2881\s*Writable: 10.0.0.5:3306/);
+
+  await page.goto("/projects/p1/switchover");
+  const migration = region(page, "Migration");
+  for (const text of [
+    /Writable\s*10.0.0.5/,
+    /Do not write\s*10.0.0.9/,
+    "Source → destination",
+    "Deadline: 30",
+    "Moved after 1.4",
+  ])
+    await expect(migration).toContainText(text);
+  await inspect(page, "migration");
+  await inChinese(page, "migration", async () => {
+    await expect(region(page, "迁移")).toContainText(/可写\s*10.0.0.5/);
+  });
+
+  writable = WritableDatabase.UNKNOWN;
+  await page.reload();
+  await expect(migration.getByText("Not known whether writable")).toHaveCount(2);
 });

@@ -6,6 +6,7 @@ import { Link } from "wouter";
 import { groups, nodes, projects } from "../../api/clients";
 import { asProject } from "../../api/health";
 import { useMay } from "../../api/identity";
+import { asMigrations } from "../../api/migration";
 import { usePolled } from "../../api/queries";
 import { useStream } from "../../api/streams";
 import { count, UNKNOWN } from "../../text/format";
@@ -69,7 +70,7 @@ export function Overview(): ReactNode {
       ))}
       <OpenAlerts />
       <Loaded from={{ data: grouped.isFetched ? watched.data : undefined, error: watched.error ?? grouped.error }}>
-        {() => <ProjectList all={all} nowMs={nowMs} />}
+        {() => <ProjectList all={asMigrations(all)} nowMs={nowMs} />}
       </Loaded>
     </Page>
   );

@@ -4,6 +4,7 @@ import type { Project } from "@api/project_pb";
 import { useState, type ReactNode } from "react";
 import { Link } from "wouter";
 import { useMay } from "../../api/identity";
+import { isInSwitchedMigration } from "../../api/migration";
 import { count, duration } from "../../text/format";
 import { localized, t } from "../../text/translate";
 import { Clock } from "../../ui/Clock";
@@ -11,12 +12,28 @@ import { Check } from "../../ui/Fields";
 import { Card, Empty } from "../../ui/Layout";
 import { Table, type Column } from "../../ui/Table";
 import { HealthBadge, HealthSince, StepAdvance } from "../project/Health";
+import { MigrationRoute } from "../project/switchover/Migration";
 import { Verdict } from "../project/Verdict";
 import { BatchActions, BatchReport, type Report } from "./Batch";
 import { Filters, HealthCounts } from "./Filters";
 import { listed, useView } from "./view";
 
 const PAGE_SIZE = 25;
+
+function NameCell({ project }: { project: Project }): ReactNode {
+  const { id, spec, group } = project;
+  const ends = group ? (spec?.source ?? "") : `${spec?.source} → ${spec?.destination}`;
+  return (
+    <div>
+      <Link href={`/${group ? "groups" : "projects"}/${id}`}>{spec?.name}</Link>
+      {!group && isInSwitchedMigration(project) ? (
+        <MigrationRoute project={project} otherwise={ends} />
+      ) : (
+        <small>{ends}</small>
+      )}
+    </div>
+  );
+}
 
 function HealthCell({ project, nowMs }: { project: Project; nowMs: bigint }): ReactNode {
   const health = project.health;
@@ -65,17 +82,7 @@ export function ProjectList({ all, nowMs }: { all: Project[]; nowMs: bigint }): 
     "selection",
   ];
   const columns: Column<Project>[] = [
-    [
-      t("Project"),
-      ({ id, spec, group }) => (
-        <div>
-          <Link href={`/${group ? "groups" : "projects"}/${id}`}>{spec?.name}</Link>
-          <small>
-            {spec?.source} {!group && `→ ${spec?.destination}`}
-          </small>
-        </div>
-      ),
-    ],
+    [t("Project"), (project) => <NameCell project={project} />],
     [t("Health"), (project) => <HealthCell project={project} nowMs={nowMs} />],
     [t("Lag"), ({ health }) => duration(health?.lagMs), "number"],
     [t("Verification"), (project) => <Verdict project={project} brief />],

@@ -3,6 +3,7 @@ import { StepKind, type Project, type ProjectSnapshot } from "@api/project_pb";
 import { useCallback, type ReactNode } from "react";
 import { Link } from "wouter";
 import { projects } from "../../api/clients";
+import { isInSwitchedMigration } from "../../api/migration";
 import { useStream } from "../../api/streams";
 import { t } from "../../text/translate";
 import { Empty, Page, Tabs } from "../../ui/Layout";
@@ -19,6 +20,7 @@ import { ProjectReport } from "./ProjectReport";
 import { Reuse } from "./Reuse";
 import { Settings } from "./Settings";
 import { Summary } from "./Summary";
+import { MigrationCard } from "./switchover/Migration";
 import { SwitchoverView } from "./switchover/SwitchoverView";
 import { Tables } from "./Tables";
 import { Verification } from "./Verification";
@@ -72,6 +74,10 @@ function tabs(project: Project, snapshot: ProjectSnapshot, view: string): [strin
   return all.filter(([, , content]) => content);
 }
 
+function showsMigration(project: Project, view: string): boolean {
+  return !project.group && (view === "switchover" || (view === "" && isInSwitchedMigration(project)));
+}
+
 export default function ProjectPage({ id, view }: { id: string; view: string }): ReactNode {
   const watched = useStream(
     useCallback((signal: AbortSignal) => projects.watchProject({ project: id }, { signal }), [id]),
@@ -113,6 +119,7 @@ export default function ProjectPage({ id, view }: { id: string; view: string }):
           >
             <Tabs label={t("Project")} tabs={offered.map(([path, name]) => [href(path), name])} current={href(tab)} />
             <WriteStop project={project} nowMs={snapshot.atMs} isAtChecklist={tab === "switchover"} />
+            {showsMigration(project, view) && <MigrationCard project={project} />}
             <Failure project={project} view={view === "objects" ? view : tab} />
             {offered.find(([path]) => path === tab)?.[2] ?? (
               <Empty>{t("The console has no page at this address.")}</Empty>

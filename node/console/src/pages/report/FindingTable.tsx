@@ -2,6 +2,7 @@
 import { FindingSeverity } from "@api/assessment_pb";
 import { PrecheckStatus, Side } from "@api/project_pb";
 import type { ReactNode } from "react";
+import { preferences } from "../../preferences";
 import { count } from "../../text/format";
 import { label } from "../../text/labels";
 import { PRECHECKS } from "../../text/prechecks";
@@ -25,6 +26,18 @@ function Fix({ action }: { action: string }): ReactNode {
   );
 }
 
+/** The console's general advice. It is folded after the node's own, unless it is the only one in the user's language. */
+function Advice({ text, isSecond }: { text: string; isSecond: boolean }): ReactNode {
+  const advice = <p className="finding-advice">{t("Advice: {0}", text)}</p>;
+  if (!isSecond || preferences.language !== "en") return advice;
+  return (
+    <details className="fold">
+      <summary>{t("General advice")}</summary>
+      {advice}
+    </details>
+  );
+}
+
 function Details({ row }: { row: ReportRow }): ReactNode {
   const text = PRECHECKS[row.key];
   const needsAdvice = row.severity === FindingSeverity.BLOCKER || row.severity === FindingSeverity.WARNING;
@@ -33,7 +46,7 @@ function Details({ row }: { row: ReportRow }): ReactNode {
       {text && <strong className="finding-title">{localized(text.title)}</strong>}
       <span className="lines">{row.title}</span>
       {row.action && <Fix action={row.action} />}
-      {text && needsAdvice && <p className="finding-advice">{t("Advice: {0}", localized(text.advice))}</p>}
+      {text && needsAdvice && <Advice text={localized(text.advice)} isSecond={Boolean(row.action)} />}
       {row.losses && <LossList groups={row.losses} />}
       {row.subjects.length > 0 && (
         <Fold title={t("Affected: {0}", count(row.count))} open={row.subjects.length <= 5}>

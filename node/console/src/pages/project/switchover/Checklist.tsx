@@ -62,7 +62,7 @@ export function Checklist({
     <>
       {switchover.state === SwitchoverState.DONE && (
         <p className="notice good" role="status">
-          {t("The switchover is done. Point the applications at the destination.")}
+          {t("The switchover is done. Applications belong at the writable database.")}
         </p>
       )}
       {undoError && undoError.code !== shownCode && <ErrorBox problem={undoError} hasActions />}

@@ -40,7 +40,9 @@ export function Items({ project, switchover }: { project: Project; switchover: S
   const waits =
     awaitsItems ||
     steps.some(({ kind, state }) => kind === SwitchStepKind.OBJECTS && state === SwitchStepState.NEEDS_USER);
-  const awaited = items.filter((item) => waits && isOpen(item) && !(awaitsItems && item.deferred));
+  const awaited = items.filter(
+    (item) => waits && isOpen(item) && !item.blocksTraffic && !(awaitsItems && item.deferred),
+  );
   const completeAll = async (): Promise<void> => {
     for (const item of awaited) await decide(SwitchoverDecision.COMPLETE, item);
   };
@@ -53,7 +55,7 @@ export function Items({ project, switchover }: { project: Project; switchover: S
         >
           <p>{item.what}</p>
         </Action>
-        {awaitsItems && !item.deferred && (
+        {awaitsItems && !item.deferred && !item.blocksTraffic && (
           <Action label={t("Do it after writes stop")} run={() => decide(SwitchoverDecision.DEFER, item)} />
         )}
       </>

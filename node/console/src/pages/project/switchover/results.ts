@@ -10,6 +10,7 @@ import { t } from "../../../text/translate";
 
 /** Whether an item is open and left to the user. omsnode does the other open ones. */
 export function needsUser({ steps }: Switchover, item: SwitchoverItem): boolean {
+  if (item.blocksTraffic && item.automatic) return true;
   // By then omsnode has done all that it can.
   const awaitsAll = steps.some(
     ({ kind, state }) => kind === SwitchStepKind.OBJECTS && state === SwitchStepState.NEEDS_USER,
@@ -18,6 +19,7 @@ export function needsUser({ steps }: Switchover, item: SwitchoverItem): boolean 
 }
 
 export function itemResult(switchover: Switchover, item: SwitchoverItem): string {
+  if (item.blocksTraffic && item.automatic) return t("Applications would fail at the destination. Fix or accept that.");
   if (item.completedAtMs && item.automatic) return t("Nothing is left to do.");
   if (item.completedAtMs)
     return t(item.schemaDifference ? "You accepted this difference." : "You marked this as done.");

@@ -1,5 +1,6 @@
 //! The rules for database sessions that do not depend on a driver. See `node/docs/design/connections.md`.
 
+pub mod activity;
+pub mod limit;
 pub mod pool;
 pub mod silence;
-pub mod slow_reads;

@@ -8,6 +8,8 @@ use std::{
 
 use mysql_async::ServerError;
 use oms_core::{BinlogPosition, CapturedRecord, ContinuityProof, Failure, GtidState, Position, codes};
+use oms_session::limit::SilenceLimit;
+use tokio::time::Instant;
 
 use super::{
     dump::{BinlogDump, CaptureOptions, DumpPacket},
@@ -52,6 +54,10 @@ pub(super) struct LogStream {
     identity: String,
     address_checked_us: i64,
     silence: Duration,
+    /// The same inside a transaction, which a new connection would read from its beginning.
+    transaction_silence: SilenceLimit,
+    /// When the transaction that is being read began to arrive.
+    transaction_began: Option<Instant>,
     started: bool,
     has_received: bool,
     /// The dump began at the log's end, which the server would say only after a heartbeat interval.
@@ -118,6 +124,7 @@ impl LogStream {
         if same_server {
             follower = follower.resumed();
         }
+        let silence = (options.heartbeat * 4).max(Duration::from_secs(5));
         Ok(Self {
             options: options.clone(),
             unpacked: None,
@@ -127,7 +134,9 @@ impl LogStream {
             place: format!("{}:{}", endpoint.host, endpoint.port),
             identity,
             address_checked_us: 0,
-            silence: (options.heartbeat * 4).max(Duration::from_secs(5)),
+            silence,
+            transaction_silence: SilenceLimit::of_client(format!("{} binlog", endpoint.place()), silence),
+            transaction_began: None,
             started: false,
             has_received: false,
             is_heartbeat_due: is_idle && same_server,
@@ -183,27 +192,56 @@ impl LogStream {
     /// may be looking for the start, silently: then a server that cannot be reached is distinguished from a busy one by
     /// logins beside this connection.
     async fn packet(&mut self) -> Result<DumpPacket, Failure> {
-        let silence = match (self.started, self.has_received) {
-            (true, _) => self.silence,
-            (false, true) => START_SILENCE,
-            (false, false) => FIRST_PACKET_SILENCE,
+        if !self.started {
+            let silence = if self.has_received {
+                START_SILENCE
+            } else {
+                FIRST_PACKET_SILENCE
+            };
+            let endpoint = self.endpoint.clone();
+            let packet = tokio::select! {
+                biased;
+                packet = self.packet_within(silence) => packet?,
+                failure = lost(&endpoint, Side::Source, Instant::now()) => return Err(failure.context(endpoint.place())),
+            };
+            return packet.ok_or_else(|| self.silent_for(silence));
+        }
+
+        self.transaction_began = match self.follower.is_between_transactions() {
+            true => None,
+            false => self.transaction_began.or_else(|| Some(Instant::now())),
         };
-        let packet = match self.started {
-            true => self.dump.next(silence).await,
-            false => {
-                tokio::select! {
-                    biased;
-                    packet = self.dump.next(silence) => packet,
-                    failure = lost(&self.endpoint, Side::Source) => return Err(failure.context(&self.place)),
-                }
-            }
+        if let Some(began) = self.transaction_began {
+            self.transaction_silence.note_work(began.elapsed());
+        }
+
+        if let Some(packet) = self.packet_within(self.silence).await? {
+            return Ok(packet);
+        }
+        let Some(began) = self.transaction_began else {
+            return Err(self.silent_for(self.silence));
         };
+
+        let limit = self.transaction_silence.get();
+        if let Some(packet) = self.packet_within(limit.saturating_sub(self.silence)).await? {
+            return Ok(packet);
+        }
+        self.transaction_silence
+            .note_interrupted(began.elapsed().saturating_sub(limit));
+        Err(self.silent_for(limit))
+    }
+
+    /// The next packet; `None` when no byte came for `silence`.
+    async fn packet_within(&mut self, silence: Duration) -> Result<Option<DumpPacket>, Failure> {
+        let packet = self.dump.next(silence).await;
         let packet = packet.map_err(|e| login::broken(e).context(&self.place))?;
-        self.has_received = true;
-        packet.ok_or_else(|| {
-            let what = format!("{}: nothing came for {} s", self.place, silence.as_secs());
-            Failure::new(codes::src::UNREACHABLE, what).lasting_for(silence)
-        })
+        self.has_received |= packet.is_some();
+        Ok(packet)
+    }
+
+    fn silent_for(&self, silence: Duration) -> Failure {
+        let detail = format!("{}: nothing came for {} s", self.place, silence.as_secs());
+        Failure::new(codes::src::UNREACHABLE, detail).lasting_for(silence)
     }
 
     /// Fails if the address leads to a successor by now. The former primary would go on sending heartbeats.

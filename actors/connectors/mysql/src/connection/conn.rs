@@ -12,9 +12,9 @@ use futures::future::BoxFuture;
 use mysql_async::{DriverError, Error, Row, prelude::FromRow};
 use oms_core::Failure;
 use oms_session::{
+    limit::SilenceLimit,
     pool::{PooledSession, SessionFactory, SessionPool},
     silence::IDLE_TIMEOUT,
-    slow_reads::ReadTimeout,
 };
 
 use super::{
@@ -23,7 +23,6 @@ use super::{
     facts::LoginFacts,
     failure,
     open::{OpenSession, open_session},
-    process_list::session_watch,
     session::timeouts,
     session_effect::SessionEffect,
 };
@@ -64,10 +63,9 @@ pub struct ConnectionFactory {
 }
 
 impl ConnectionFactory {
-    /// `None` for writing sessions, which leave no result unread.
-    fn read_timeout(&self) -> Option<ReadTimeout> {
+    fn server_limit(&self) -> SilenceLimit {
         let key = format!("{} {:?} {:?}", self.endpoint.place(), self.side, self.purpose);
-        (self.purpose != Purpose::Sink).then(|| ReadTimeout::new(key))
+        SilenceLimit::of_server(key)
     }
 }
 
@@ -90,14 +88,12 @@ impl SessionFactory for ConnectionFactory {
             facts,
         } = open_session(&self.endpoint, self.side).await?;
         if idle_limit == IdleLimit::Short {
-            driver.set_watch(session_watch(
-                &self.endpoint,
-                self.side,
-                facts.identity.clone(),
-                id,
-            ));
+            driver.watch_session(&self.endpoint, self.side, facts.identity.clone(), id);
         }
-        driver.set_read_timeout(self.read_timeout());
+        // A writer's answers are short, and its throttled files would count as slow ones and keep a lost writer's locks.
+        if self.purpose != Purpose::Sink {
+            driver.set_server_limit(self.server_limit());
+        }
         driver.effect = SessionEffect::None;
 
         let session = DriverSession {
@@ -138,7 +134,7 @@ pub struct Conn(PooledSession<ConnectionFactory>);
 /// Takes a connection from the endpoint's pool.
 ///
 /// On both sides: names and results are utf8mb4, the time zone is +00:00, autocommit is
-/// on, time limits on statements are lifted and the rule of [`super::silence`] holds.
+/// on, time limits on statements are lifted and the rule of [`oms_session::silence`] holds.
 /// At a destination also: strict SQL mode without zero-date rules and with
 /// `NO_AUTO_VALUE_ON_ZERO`, foreign keys unchecked, unique keys checked, lock waits end after half
 /// a minute, and affected rows count rows *found*.
@@ -165,9 +161,7 @@ pub(crate) fn connect_for(
             side,
             purpose,
         };
-        let timeout = factory
-            .read_timeout()
-            .map_or(IDLE_TIMEOUT, |timeout| timeout.get());
+        let timeout = factory.server_limit().get();
         let mut session = endpoint.pool.get(factory).await?;
         session.driver.effect = SessionEffect::None;
 

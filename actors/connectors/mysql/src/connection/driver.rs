@@ -1,6 +1,6 @@
 //! Sends requests through the driver, and notes what they leave in the session.
 
-use std::{io, marker::PhantomData, time::Duration};
+use std::{io, marker::PhantomData, task::Context};
 
 use bytes::Bytes;
 use futures::{FutureExt as _, Stream, StreamExt as _, future::BoxFuture};
@@ -9,10 +9,11 @@ use mysql_async::{
     consts::StatusFlags,
     prelude::{AsQuery, FromRow, Protocol, Queryable, StatementLike},
 };
-use oms_session::{silence::SessionWatch, slow_reads::ReadTimeout};
-use tokio::time::Instant;
+use oms_session::limit::SilenceLimit;
 
 use super::{
+    Endpoint, Side,
+    answer_timer::AnswerTimer,
     keepalive::{KeptAlive, Ping},
     session_effect::SessionEffect,
 };
@@ -50,20 +51,21 @@ impl Drop for Driver {
 }
 
 /// The state of a session after its owner's last request. Keepalives do not change it.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct SessionStatus {
     /// No request is under way, no result is unread, and the connection is not broken.
     is_idle: bool,
     /// `None` after an error, whose packet has no status.
     is_in_transaction: Option<bool>,
-    /// When the result that is being read began to arrive.
-    result_began: Option<Instant>,
-    /// How long the owner has taken for the last result. The next answer resets it.
-    result_took: Duration,
-    read_timeout: Option<ReadTimeout>,
+    timer: AnswerTimer,
 }
 
 impl SessionStatus {
+    fn begin_request(&mut self) {
+        self.timer.begin_request(self.is_idle);
+        self.is_idle = false;
+    }
+
     fn note<T>(&mut self, driver: &mut Driver, answer: Result<T, Error>) -> Result<T, Error> {
         let is_closed = answer.as_ref().is_err_and(|error| match error {
             Error::Server(refusal) => refusal.code == CLIENT_INTERACTION_TIMEOUT,
@@ -74,32 +76,18 @@ impl SessionStatus {
         self.is_idle = !is_closed && driver.is_idle();
 
         if is_closed {
-            self.note_closed();
+            self.timer.note_closed();
         } else if self.is_idle {
-            self.note_result_end();
+            self.timer.note_answered();
         }
         answer
-    }
-
-    fn note_result_end(&mut self) {
-        if self.result_began.take().is_none() {
-            self.result_took = Duration::ZERO;
-        } else if let Some(timeout) = &self.read_timeout {
-            timeout.note_read(self.result_took);
-        }
-    }
-
-    fn note_closed(&mut self) {
-        if let Some(timeout) = &self.read_timeout {
-            timeout.note_cut(std::mem::take(&mut self.result_took));
-        }
     }
 }
 
 /// Awaits a request of the driver. A closure cannot do that, because its future would borrow its argument.
 macro_rules! request {
     ($connection:expr, |$driver:ident| $request:expr) => {{
-        $connection.status.is_idle = false;
+        $connection.status.begin_request();
         match $connection.driver.lock().await {
             Ok(mut locked) => {
                 let (Driver($driver), guard) = locked.request();
@@ -107,7 +95,7 @@ macro_rules! request {
                 $connection.status.note(locked.connection(), answer)
             }
             Err(error) => {
-                $connection.status.note_closed();
+                $connection.status.timer.note_closed();
                 Err(error)
             }
         }
@@ -127,22 +115,37 @@ pub struct DriverConnection {
 }
 
 impl DriverConnection {
-    pub(super) fn new(driver: mysql_async::Conn) -> Self {
+    pub(super) fn new(driver: mysql_async::Conn, endpoint: &Endpoint) -> Self {
+        let id = driver.id();
+        let server_version = driver.server_version();
+        let driver = KeptAlive::new(Driver(driver), endpoint);
+        let status = SessionStatus {
+            is_idle: false,
+            is_in_transaction: None,
+            timer: AnswerTimer::new(driver.activity().clone()),
+        };
         Self {
-            id: driver.id(),
-            server_version: driver.server_version(),
-            driver: KeptAlive::new(Driver(driver)),
-            status: SessionStatus::default(),
+            driver,
+            id,
+            server_version,
+            status,
             effect: SessionEffect::None,
         }
     }
 
-    pub(super) fn set_watch(&mut self, watch: SessionWatch) {
-        self.driver.set_watch(watch);
+    /// See [`KeptAlive::watch_session`].
+    pub(super) fn watch_session(&mut self, endpoint: &Endpoint, side: Side, server: String, id: u64) {
+        self.driver.watch_session(endpoint, side, server, id);
     }
 
-    pub(super) fn set_read_timeout(&mut self, read_timeout: Option<ReadTimeout>) {
-        self.status.read_timeout = read_timeout;
+    /// Has this limit raised when the server ends the session during or after a slow answer.
+    pub(super) fn set_server_limit(&mut self, limit: SilenceLimit) {
+        self.status.timer.set_limit(limit);
+    }
+
+    /// Whether the last answer has left a transaction open.
+    pub(crate) fn is_in_transaction(&self) -> bool {
+        self.status.is_in_transaction == Some(true)
     }
 
     /// The connection id of the handshake.
@@ -214,13 +217,7 @@ impl DriverConnection {
 
     /// Closes a prepared statement.
     pub fn close(&mut self, statement: Statement) -> BoxFuture<'_, Result<(), Error>> {
-        Box::pin(async move {
-            // The server does not answer, so the session may have ended although this succeeds.
-            let took = self.status.result_took;
-            request!(self, |driver| driver.close(statement))?;
-            self.status.result_took = took;
-            Ok(())
-        })
+        Box::pin(async move { request!(self, |driver| driver.close(statement)) })
     }
 
     /// The rows of a prepared statement.
@@ -281,6 +278,12 @@ impl DriverConnection {
         &mut self,
         file: impl Stream<Item = io::Result<Bytes>> + Send + Sync + 'static,
     ) -> Result<(), Error> {
+        // Pieces of the file that become ready are no sign of life of the server.
+        let waker = self.driver.activity().unobserved_waker();
+        let mut file = Box::pin(file);
+        let file =
+            futures::stream::poll_fn(move |_| file.as_mut().poll_next(&mut Context::from_waker(&waker)));
+
         let mut locked = self.driver.lock().await?;
         locked
             .connection()
@@ -299,8 +302,6 @@ impl DriverConnection {
     }
 
     fn begin_results<P>(&mut self, outcome: StatementOutcome) -> Results<'_, P> {
-        self.status.result_took = Duration::ZERO;
-        self.status.result_began = (!self.status.is_idle).then(Instant::now);
         Results {
             connection: self,
             outcome,
@@ -320,10 +321,6 @@ pub struct Results<'a, P> {
 impl<P: Protocol> Results<'_, P> {
     /// The next row. `None` ends the present result, and steps to the next statement's.
     pub async fn next(&mut self) -> Result<Option<Row>, Error> {
-        if let Some(began) = self.connection.status.result_began {
-            self.connection.status.result_took = began.elapsed();
-        }
-
         let outcome = &mut self.outcome;
         request!(self.connection, |driver| async {
             let mut result = QueryResult::<P>::new(driver);

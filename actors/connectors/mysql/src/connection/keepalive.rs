@@ -7,9 +7,14 @@ use std::{
 
 use futures::future::BoxFuture;
 use mysql_async::{DriverError, Error, IoError};
-use oms_session::silence::{KEEPALIVE_INTERVAL, SessionWatch, Silence};
+use oms_session::{
+    activity::Activity,
+    silence::{KEEPALIVE_INTERVAL, Silence, Subject, Watch},
+};
 use tokio::sync::{Mutex, MutexGuard};
 use tokio_util::task::AbortOnDropHandle;
+
+use super::{Endpoint, Side, watch::session_watch};
 
 /// A connection that can be pinged.
 pub(crate) trait Ping: Send + 'static {
@@ -25,17 +30,18 @@ struct Slot<C> {
     is_broken: bool,
 }
 
-/// A connection that follows the rule of [`super::silence`].
+/// A connection that follows the rule of [`oms_session::silence`].
 #[derive(Debug)]
 pub(crate) struct KeptAlive<C> {
     slot: Arc<Mutex<Slot<C>>>,
     /// `None` during a login, which has a deadline, and without a [short idle limit](super::IdleLimit).
-    watch: Option<SessionWatch>,
+    watch: Option<Watch>,
+    activity: Activity,
     _keepalives: AbortOnDropHandle<()>,
 }
 
 impl<C: Ping> KeptAlive<C> {
-    pub(crate) fn new(connection: C) -> Self {
+    pub(crate) fn new(connection: C, endpoint: &Endpoint) -> Self {
         let slot = Arc::new(Mutex::new(Slot {
             connection,
             was_used: true,
@@ -45,12 +51,19 @@ impl<C: Ping> KeptAlive<C> {
         Self {
             slot,
             watch: None,
+            activity: Activity::of_connection(&endpoint.place()),
             _keepalives: AbortOnDropHandle::new(keepalives),
         }
     }
 
-    pub(crate) fn set_watch(&mut self, watch: SessionWatch) {
-        self.watch = Some(watch);
+    /// Ends later requests when the server with this identity no longer has the session with this id.
+    pub(crate) fn watch_session(&mut self, endpoint: &Endpoint, side: Side, server: String, id: u64) {
+        let session = Subject::Session { server, id };
+        self.watch = Some(session_watch(endpoint, side, session, self.activity.clone()));
+    }
+
+    pub(crate) fn activity(&self) -> &Activity {
+        &self.activity
     }
 
     /// Waits for a keepalive that is under way.
@@ -65,14 +78,19 @@ impl<C: Ping> KeptAlive<C> {
         }
 
         slot.was_used = true;
-        Ok(LockedConnection { slot, watch })
+        Ok(LockedConnection {
+            slot,
+            watch,
+            activity: &self.activity,
+        })
     }
 }
 
 /// The owner's access to a connection.
 pub(crate) struct LockedConnection<'a, C> {
     slot: MutexGuard<'a, Slot<C>>,
-    watch: Option<&'a SessionWatch>,
+    watch: Option<&'a Watch>,
+    activity: &'a Activity,
 }
 
 impl<C> LockedConnection<'_, C> {
@@ -83,8 +101,12 @@ impl<C> LockedConnection<'_, C> {
             is_broken,
             ..
         } = &mut *self.slot;
-        let watch = self.watch;
-        (connection, RequestGuard { watch, is_broken })
+        let guard = RequestGuard {
+            watch: self.watch,
+            activity: self.activity,
+            is_broken,
+        };
+        (connection, guard)
     }
 
     pub(crate) fn connection(&mut self) -> &mut C {
@@ -94,20 +116,21 @@ impl<C> LockedConnection<'_, C> {
 
 /// Awaits one request.
 pub(crate) struct RequestGuard<'a> {
-    watch: Option<&'a SessionWatch>,
+    watch: Option<&'a Watch>,
+    activity: &'a Activity,
     is_broken: &'a mut bool,
 }
 
 impl RequestGuard<'_> {
     /// After silence, this and all later requests fail with an I/O error.
     pub(crate) async fn answer<T>(self, request: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
-        let answer = watched(self.watch, request).await;
+        let answer = watched(self.watch, self.activity.observe(request)).await;
         *self.is_broken = answer.is_err();
         answer?
     }
 }
 
-async fn watched<T>(watch: Option<&SessionWatch>, request: impl Future<Output = T>) -> Result<T, Error> {
+async fn watched<T>(watch: Option<&Watch>, request: impl Future<Output = T>) -> Result<T, Error> {
     let as_error = |silence: Silence| Error::Io(IoError::Io(io::Error::other(silence)));
     match watch {
         Some(watch) => watch.answer(request).await.map_err(as_error),

@@ -1,5 +1,6 @@
 //! Opens connections and classifies their errors.
 
+mod answer_timer;
 mod batch;
 mod conn;
 mod driver;
@@ -12,12 +13,12 @@ pub(crate) mod keepalive;
 mod oceanbase_errors;
 mod open;
 mod process_list;
-mod reach;
 mod server_assertion;
 mod server_info;
 mod session;
 mod session_effect;
 mod start_time;
+mod watch;
 
 pub use crate::wire::{ClientCertificate, TlsSettings};
 pub use batch::{bound, query_batch};
@@ -31,11 +32,11 @@ pub(crate) use identity::PROCESS_IDENTITY;
 pub use identity::identity;
 pub use oms_core::Secret;
 pub use open::CONNECT_TIMEOUT;
+pub(crate) use process_list::Process;
 pub use process_list::transaction_list_failure;
-pub(crate) use process_list::{Process, session_watch};
-pub(crate) use reach::{lost, unless_lost};
 pub(crate) use server_assertion::ServerAssertion;
 pub use server_info::{Flavor, ServerInfo};
 pub(crate) use server_info::{oceanbase_release, release_numbers, variables};
 pub(crate) use session::{DESTINATION_LOCK_WAITS, IdleLimit, SessionSetup};
 pub use start_time::started_at;
+pub(crate) use watch::{lost, unless_lost};

@@ -56,7 +56,7 @@ pub(super) async fn open_session(endpoint: &Endpoint, side: Side) -> Result<Open
 
     let begun = Instant::now();
     let mut driver = match open(endpoint, endpoint.tls, side).await {
-        Ok(conn) => DriverConnection::new(conn),
+        Ok(conn) => DriverConnection::new(conn, endpoint),
         Err(error) => {
             return Err(explain(endpoint, side, error, begun)
                 .await

@@ -3,14 +3,10 @@
 //! MySQL 9.7 fails every query of `information_schema.processlist` and `innodb_trx` while any session runs a statement
 //! with bytes that utf8mb3 lacks, such as an emoji or a binary literal. `SHOW PROCESSLIST` still answers.
 
-use std::sync::Arc;
-
-use futures::FutureExt as _;
 use mysql_async::{FromRowError, Row, prelude::FromRow};
 use oms_core::{Failure, codes};
-use oms_session::silence::{SessionList, SessionWatch};
 
-use super::{Endpoint, ErrorClass, Flavor, Side, failure, open::open_session};
+use super::Flavor;
 
 const ER_CANNOT_CONVERT_STRING: u16 = 3854;
 
@@ -45,44 +41,6 @@ impl FromRow for Process {
             _ => Err(FromRowError(row)),
         }
     }
-}
-
-/// The watch of a session at the server with this identity.
-pub(crate) fn session_watch(endpoint: &Endpoint, side: Side, server: String, id: u64) -> SessionWatch {
-    let endpoint = endpoint.unpooled();
-    SessionWatch {
-        key: endpoint.pool_key(),
-        server,
-        id,
-        list: Arc::new(move || list_sessions(endpoint.clone(), side).boxed()),
-    }
-}
-
-async fn list_sessions(endpoint: Endpoint, side: Side) -> SessionList {
-    match Box::pin(try_list_sessions(&endpoint, side)).await {
-        Ok(list) => list,
-        Err(failure) if failure.code() == ErrorClass::Unreachable.code(side) => SessionList::Unreachable,
-        Err(_) => SessionList::Refused,
-    }
-}
-
-async fn try_list_sessions(endpoint: &Endpoint, side: Side) -> Result<SessionList, Failure> {
-    let mut session = open_session(endpoint, side).await?;
-    let flavor = Flavor::of(&session.version);
-    let listed = session.driver.query::<Process, _>(Process::query(flavor)).await;
-    let processes = listed.map_err(|error| failure(error, side))?;
-    let ids: Vec<u64> = processes.iter().map(|process| process.id).collect();
-
-    // A proxy may number sessions in its own way.
-    if !ids.contains(&session.id) {
-        return Ok(SessionList::Refused);
-    }
-    Ok(SessionList::Listed {
-        // Another server of a TiDB cluster is no successor.
-        is_writable: flavor != Flavor::TiDb && !session.facts.is_read_only(),
-        server: session.facts.identity,
-        ids,
-    })
 }
 
 /// A transient failure, if this error of a query of the source's `innodb_trx` is due to another session's statement.

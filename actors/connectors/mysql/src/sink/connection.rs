@@ -190,6 +190,14 @@ impl Connection {
         }
     }
 
+    /// Whether a transaction is open. Our own client only imports, in one transaction after another.
+    pub(super) fn is_in_transaction(&self) -> bool {
+        match self {
+            Self::Driver(conn) => conn.is_in_transaction(),
+            Self::Own(_) => true,
+        }
+    }
+
     /// Whether one statement can be executed for many rows.
     pub(super) fn inserts_in_bulk(&self) -> bool {
         matches!(self, Self::Own(_))
@@ -219,16 +227,11 @@ async fn open_own(endpoint: &Endpoint, flavor: Flavor) -> Result<Option<KeptAliv
     if IdleLimit::by_ids(client.id, id) == IdleLimit::ServerDefault {
         let reset = client.rows(b"SET SESSION wait_timeout = DEFAULT").await;
         reset.map_err(to_failure)?;
-        return Ok(Some(KeptAlive::new(client)));
+        return Ok(Some(KeptAlive::new(client, endpoint)));
     }
 
-    let mut client = KeptAlive::new(client);
-    client.set_watch(connection::session_watch(
-        endpoint,
-        Side::Destination,
-        identity,
-        id,
-    ));
+    let mut client = KeptAlive::new(client, endpoint);
+    client.watch_session(endpoint, Side::Destination, identity, id);
     Ok(Some(client))
 }
 

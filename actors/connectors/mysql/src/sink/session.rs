@@ -103,6 +103,8 @@ pub(crate) struct Session {
     max_packet: usize,
     /// The shortest time in which the server has answered: the network's round trip.
     round_trip: Duration,
+    /// When the open transaction began.
+    transaction_began: tokio::time::Instant,
     /// See [`Dialect::write_deadline`]. Sessions for DDL have none.
     pub(crate) deadline: Option<Duration>,
     /// Each statement alone, so that its warnings can be read.
@@ -160,6 +162,7 @@ impl Session {
             server,
             max_packet: 0,
             round_trip: Duration::MAX,
+            transaction_began: tokio::time::Instant::now(),
             deadline: None,
             one_by_one: false,
             has_savepoints: false,
@@ -318,10 +321,12 @@ impl Session {
         }
         let mut outcomes = Vec::with_capacity(count);
         let sent = Instant::now();
+        let work_began = self.work_began();
         // After a loss the connection is in the middle of an answer: like any broken one it is not used again.
         let answer = unless_lost(
             &self.shared.endpoint,
             self.deadline,
+            work_began,
             self.conn.run(sql, count, file, &mut outcomes),
         )
         .await;
@@ -356,9 +361,11 @@ impl Session {
         sql: &[u8],
         rows: &BulkParameters,
     ) -> Result<StatementOutcome, SqlError> {
+        let work_began = self.work_began();
         let result = unless_lost(
             &self.shared.endpoint,
             self.deadline,
+            work_began,
             self.conn.execute_for(sql, rows),
         )
         .await?;
@@ -371,9 +378,11 @@ impl Session {
         if length + 64 > self.max_packet {
             return Err(self.too_long(length).await);
         }
+        let work_began = self.work_began();
         let result = unless_lost(
             &self.shared.endpoint,
             self.deadline,
+            work_began,
             self.conn.execute(sql, values),
         )
         .await?;
@@ -465,14 +474,28 @@ impl Session {
         sql: impl AsRef<[u8]>,
     ) -> Result<Vec<R>, SqlError> {
         let sent = Instant::now();
-        let rows = unless_lost(&self.shared.endpoint, self.deadline, self.conn.rows(sql.as_ref())).await?;
+        let work_began = self.work_began();
+        let rows = unless_lost(
+            &self.shared.endpoint,
+            self.deadline,
+            work_began,
+            self.conn.rows(sql.as_ref()),
+        )
+        .await?;
         self.round_trip = self.round_trip.min(sent.elapsed());
         self.converted(rows)
     }
 
     /// See [`connection::Conn::query_once`].
     async fn rows_once<R: FromRow>(&mut self, sql: &str) -> Result<Vec<R>, SqlError> {
-        let rows = unless_lost(&self.shared.endpoint, self.deadline, self.conn.rows_once(sql)).await?;
+        let work_began = self.work_began();
+        let rows = unless_lost(
+            &self.shared.endpoint,
+            self.deadline,
+            work_began,
+            self.conn.rows_once(sql),
+        )
+        .await?;
         self.converted(rows)
     }
 
@@ -499,9 +522,11 @@ impl Session {
         statements: &[Vec<u8>],
     ) -> Result<Vec<(StatementOutcome, Vec<mysql_async::Row>)>, SqlError> {
         let sql = statements.join(&b';');
+        let work_began = self.work_began();
         let results = unless_lost(
             &self.shared.endpoint,
             self.deadline,
+            work_began,
             self.conn.results(&sql, statements.len()),
         )
         .await?;
@@ -511,6 +536,14 @@ impl Session {
     /// The server's sessions that the account can see.
     pub(crate) async fn processes(&mut self) -> Result<Vec<Process>, SqlError> {
         self.rows(Process::query(self.server.flavor)).await
+    }
+
+    /// When the work began that is repeated if the next request fails.
+    fn work_began(&mut self) -> tokio::time::Instant {
+        if !self.conn.is_in_transaction() {
+            self.transaction_began = tokio::time::Instant::now();
+        }
+        self.transaction_began
     }
 
     fn error(&self, error: Error, at: usize) -> SqlError {
@@ -604,11 +637,16 @@ impl Session {
 async fn unless_lost<T>(
     endpoint: &Endpoint,
     deadline: Option<Duration>,
+    work_began: tokio::time::Instant,
     asked: impl Future<Output = Result<T, Error>>,
 ) -> Result<Result<T, Error>, SqlError> {
     let deadline = deadline.unwrap_or(Duration::MAX);
     let given_up = async {
-        let lost = tokio::time::timeout(deadline, connection::lost(endpoint, Side::Destination)).await;
+        let lost = tokio::time::timeout(
+            deadline,
+            connection::lost(endpoint, Side::Destination, work_began),
+        )
+        .await;
         lost.unwrap_or_else(|_| {
             Failure::new(
                 codes::dst::TRANSIENT,

@@ -8,8 +8,9 @@ use oms_core::{
     codes::{dst, src},
 };
 use oms_session::{
+    activity::Activity,
     pool::SessionPool,
-    silence::{KEEPALIVE_INTERVAL, SessionList, SessionWatch, Silence},
+    silence::{CheckResult, KEEPALIVE_INTERVAL, Silence, Subject, Watch},
 };
 use tokio::time::sleep;
 use tokio_postgres::Client;
@@ -21,31 +22,37 @@ pub(super) const SESSION_IDENTITY: &str =
     "EXTRACT(epoch FROM pg_catalog.pg_postmaster_start_time()), pg_catalog.pg_backend_pid()";
 
 /// The watch of the session whose [`SESSION_IDENTITY`] this is.
-pub(super) fn session_watch(endpoint: &Endpoint, side: Side, server: String, id: u64) -> SessionWatch {
+pub(super) fn session_watch(
+    endpoint: &Endpoint,
+    side: Side,
+    server: String,
+    id: u64,
+    activity: Activity,
+) -> Watch {
     let endpoint = Endpoint {
         pool: SessionPool::default(),
         ..endpoint.clone()
     };
-    SessionWatch {
+    Watch {
         key: endpoint.pool_key(),
-        server,
-        id,
-        list: Arc::new(move || list_sessions(endpoint.clone(), side).boxed()),
+        subject: Subject::Session { server, id },
+        activity,
+        check: Arc::new(move |_| list_sessions(endpoint.clone(), side).boxed()),
     }
 }
 
-async fn list_sessions(endpoint: Endpoint, side: Side) -> SessionList {
+async fn list_sessions(endpoint: Endpoint, side: Side) -> CheckResult {
     let unreachable = code_for_side(side, src::UNREACHABLE, dst::UNREACHABLE);
     match Box::pin(try_list_sessions(&endpoint, side)).await {
         Ok(list) => list,
         Err(failure) if failure.code() == unreachable && failure.fields().server_code.is_empty() => {
-            SessionList::Unreachable
+            CheckResult::Unreachable
         }
-        Err(_) => SessionList::Refused,
+        Err(_) => CheckResult::Refused,
     }
 }
 
-async fn try_list_sessions(endpoint: &Endpoint, side: Side) -> Result<SessionList, Failure> {
+async fn try_list_sessions(endpoint: &Endpoint, side: Side) -> Result<CheckResult, Failure> {
     let connection = Connection::log_in(endpoint, side).await?;
     let is_standby = connection.since(90_000, "pg_is_in_recovery()", "false");
     let query = format!(
@@ -55,9 +62,9 @@ async fn try_list_sessions(endpoint: &Endpoint, side: Side) -> Result<SessionLis
     let [server, own, is_standby, ids] = connection.texts(&query).await?;
 
     if !ids.split(' ').any(|id| id == own) {
-        return Ok(SessionList::Refused);
+        return Ok(CheckResult::Refused);
     }
-    Ok(SessionList::Listed {
+    Ok(CheckResult::Listed {
         server,
         is_writable: is_standby == "f",
         ids: ids.split(' ').filter_map(|id| id.parse().ok()).collect(),
@@ -67,7 +74,7 @@ async fn try_list_sessions(endpoint: &Endpoint, side: Side) -> Result<SessionLis
 /// Sends keepalives until the connection is closed or silent.
 ///
 /// The driver queues a keepalive after the owner's requests, so one that is unanswered stands for them all.
-pub(super) async fn keep_alive(client: &Client, watch: &SessionWatch) -> Result<(), Silence> {
+pub(super) async fn keep_alive(client: &Client, watch: &Watch) -> Result<(), Silence> {
     loop {
         sleep(KEEPALIVE_INTERVAL).await;
         tokio::select! {

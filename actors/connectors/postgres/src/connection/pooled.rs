@@ -80,7 +80,7 @@ impl Session {
             side,
         };
         let mut connection = Box::pin(endpoint.pool.get(factory)).await?;
-        Box::pin(connection.update_send_timeout()).await?;
+        Box::pin(connection.update_timeouts()).await?;
 
         Ok(Self {
             connection,

@@ -4,7 +4,7 @@ use std::{io, time::Duration};
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use oms_core::{Failure, codes};
-use oms_session::silence::SessionWatch;
+use oms_session::{activity::Activity, silence::Watch};
 use postgres_protocol::{
     authentication::{
         md5_hash,
@@ -45,7 +45,7 @@ pub(crate) struct ReplicationConnection {
     stream: Box<dyn ByteStream>,
     read: BytesMut,
     /// `None` during the login, which has a deadline.
-    watch: Option<SessionWatch>,
+    watch: Option<Watch>,
     /// `None` if `wal_sender_timeout` is off.
     stream_silence: Option<Duration>,
     /// Since when [`Self::fill`] has waited, over all of its cancelled calls.
@@ -94,7 +94,14 @@ impl ReplicationConnection {
         let id = id.parse().map_err(unexpected)?;
         let sender_timeout = Duration::from_millis(sender_timeout_ms.parse().map_err(unexpected)?);
 
-        self.watch = Some(session_watch(endpoint, Side::Source, server.clone(), id));
+        // Each read is watched by itself, so arriving bytes need not be noted.
+        self.watch = Some(session_watch(
+            endpoint,
+            Side::Source,
+            server.clone(),
+            id,
+            Activity::default(),
+        ));
         self.stream_silence = (!sender_timeout.is_zero()).then(|| STREAM_SILENCE.max(sender_timeout * 3 / 4));
         Ok(())
     }

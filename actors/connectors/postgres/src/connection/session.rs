@@ -12,7 +12,11 @@ use oms_core::{
     Failure,
     codes::{dst, src},
 };
-use oms_session::{silence::IDLE_TIMEOUT, slow_reads::ReadTimeout};
+use oms_session::{
+    activity::{Activity, ObservedStream},
+    limit::SilenceLimit,
+    silence::IDLE_TIMEOUT,
+};
 use tokio_postgres::{
     Client, Config, NoTls, Row, SimpleQueryMessage,
     config::SslMode,
@@ -67,9 +71,15 @@ const UNCHECKED_TEXT: &str = "SELECT set_config('client_encoding', 'SQL_ASCII', 
 pub(super) fn settings(version: u32) -> impl Iterator<Item = String> {
     let known = SETTINGS.iter().filter(move |(since, _)| version >= *since);
     let known = known.map(|(_, setting)| format!("SET {setting};"));
-    let idle = IDLE_SETTINGS.iter().filter(move |(since, _)| version >= *since);
-    let idle = idle.map(|(_, name)| format!("SET {name} = {};", IDLE_TIMEOUT.as_millis()));
-    known.chain(idle).chain([UNCHECKED_TEXT.to_owned()])
+    known
+        .chain(idle_timeouts(version, IDLE_TIMEOUT))
+        .chain([UNCHECKED_TEXT.to_owned()])
+}
+
+/// The statements by which the server ends a session that has sent nothing for this long.
+fn idle_timeouts(version: u32, timeout: Duration) -> impl Iterator<Item = String> {
+    let known = IDLE_SETTINGS.iter().filter(move |(since, _)| version >= *since);
+    known.map(move |(_, name)| format!("SET {name} = {};", timeout.as_millis()))
 }
 
 /// The statement by which the server ends a session that has taken no rows for this long.
@@ -104,9 +114,10 @@ pub(crate) struct Connection {
     pub(crate) lists_external_tables: bool,
     /// See [`SESSION_IDENTITY`].
     identity: [String; 2],
-    pub(crate) read_timeout: ReadTimeout,
-    /// The session's `tcp_user_timeout`.
-    send_timeout: Duration,
+    pub(crate) server_limit: SilenceLimit,
+    /// How long the server waits for this session.
+    timeout: Duration,
+    pub(crate) activity: Activity,
     driver: AbortOnDropHandle<()>,
     _keepalives: Option<AbortOnDropHandle<()>>,
 }
@@ -128,9 +139,9 @@ impl Connection {
         }
         // The stream is encrypted already where that is wanted.
         config.ssl_mode(SslMode::Disable);
-        let connected = config
-            .connect_raw(stream::open(endpoint, side).await?, NoTls)
-            .await;
+        let activity = Activity::default();
+        let stream = ObservedStream::new(stream::open(endpoint, side).await?, activity.clone());
+        let connected = config.connect_raw(stream, NoTls).await;
         let (client, connection) = connected.map_err(|error| {
             let cause = std::error::Error::source(&error).and_then(|e| e.downcast_ref::<std::io::Error>());
             match cause.map(std::io::Error::kind) {
@@ -161,8 +172,9 @@ impl Connection {
             lists_partitions: false,
             lists_external_tables: false,
             identity: Default::default(),
-            read_timeout: ReadTimeout::new(format!("{} {side:?}", endpoint.address())),
-            send_timeout: IDLE_TIMEOUT,
+            server_limit: SilenceLimit::of_server(format!("{} {side:?}", endpoint.address())),
+            timeout: IDLE_TIMEOUT,
+            activity,
             driver,
             _keepalives: None,
         })
@@ -219,7 +231,7 @@ impl Connection {
     pub(super) fn keep_alive(&mut self, endpoint: &Endpoint) -> Result<(), Failure> {
         let [server, id] = &self.identity;
         let id = id.parse().map_err(|_| stream::not_postgres(self.side))?;
-        let watch = keepalive::session_watch(endpoint, self.side, server.clone(), id);
+        let watch = keepalive::session_watch(endpoint, self.side, server.clone(), id, self.activity.clone());
 
         let client = self.client.clone();
         let driver = self.driver.abort_handle();
@@ -234,14 +246,18 @@ impl Connection {
         Ok(())
     }
 
-    /// Gives the session the present [`ReadTimeout`] of its address.
-    pub(super) async fn update_send_timeout(&mut self) -> Result<(), Failure> {
-        let timeout = self.read_timeout.get();
-        if timeout != self.send_timeout && self.version >= 120_000 {
-            let set = self.client.batch_execute(&send_timeout(timeout)).await;
-            set.map_err(|error| failure(error, self.side))?;
-            self.send_timeout = timeout;
+    /// Gives the session the present [`SilenceLimit`] of its address.
+    pub(super) async fn update_timeouts(&mut self) -> Result<(), Failure> {
+        let timeout = self.server_limit.get();
+        if timeout == self.timeout {
+            return Ok(());
         }
+
+        let mut statements: String = idle_timeouts(self.version, timeout).collect();
+        statements.push_str(self.since(120_000, &send_timeout(timeout), ""));
+        let set = self.client.batch_execute(&statements).await;
+        set.map_err(|error| failure(error, self.side))?;
+        self.timeout = timeout;
         Ok(())
     }
 

@@ -4,7 +4,7 @@ use std::pin::Pin;
 
 use futures::StreamExt as _;
 use oms_core::{Failure, Row, RowBatch, RowBuilder, TableName, Value, codes};
-use oms_session::slow_reads::ReadTimeout;
+use oms_session::{activity::Activity, limit::SilenceLimit};
 use tokio::time::Instant;
 use tokio_postgres::CopyOutStream;
 
@@ -18,7 +18,8 @@ pub(super) struct CopyRows {
     /// Each message is one row. `None` at the end.
     stream: Option<Pin<Box<CopyOutStream>>>,
     began: Instant,
-    read_timeout: ReadTimeout,
+    server_limit: SilenceLimit,
+    activity: Activity,
     side: Side,
     table: TableName,
     kinds: Vec<(TypeKind, Substitution)>,
@@ -37,7 +38,8 @@ impl CopyRows {
         Ok(Self {
             stream: Some(Box::pin(stream)),
             began: Instant::now(),
-            read_timeout: session.read_timeout.clone(),
+            server_limit: session.server_limit.clone(),
+            activity: session.activity.clone(),
             side: session.side,
             table: select.table,
             kinds: select.kinds,
@@ -54,7 +56,7 @@ impl CopyRows {
     /// As [`oms_core::SnapshotReader::next_batch`].
     pub(super) async fn next_batch(&mut self, max_bytes: usize) -> Result<Option<RowBatch>, Failure> {
         let took = self.began.elapsed();
-        self.read_timeout.note_read(took);
+        self.server_limit.note_work(took);
 
         let mut batch = RowBatch::default();
         while batch.rows.is_empty() || batch.bytes < max_bytes as u64 {
@@ -64,7 +66,12 @@ impl CopyRows {
                 break;
             };
             if line.as_ref().is_err_and(|error| error.as_db_error().is_none()) {
-                self.read_timeout.note_cut(took);
+                let arrived_for = self
+                    .activity
+                    .last()
+                    .map(|last| last.saturating_duration_since(self.began));
+                self.server_limit
+                    .note_interrupted(took.max(arrived_for.unwrap_or_default()));
             }
             let line = line.map_err(|e| failure(e, self.side).context(&self.table))?;
             let malformed =

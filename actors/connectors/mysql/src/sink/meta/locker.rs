@@ -140,6 +140,13 @@ pub(crate) async fn end_sessions(session: &mut Session, sql: &str) -> Result<(),
                     );
                 }
             }
+            // Inside a trigger, the session counts as the definer's.
+            Err(error) if error.number == Some(1095) => {
+                tracing::warn!(
+                    connection,
+                    "the account may not end the earlier owner's session; waiting until its transaction ends"
+                );
+            }
             other => {
                 other?;
             }

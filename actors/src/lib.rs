@@ -21,6 +21,7 @@ mod shards;
 mod supervision;
 pub(crate) mod switchover_ends;
 pub(crate) mod table_sync;
+mod transaction_names;
 pub(crate) mod trigger_watch;
 
 mod components;

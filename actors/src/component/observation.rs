@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use oms_core::{ApplyCheckpoint, ErrorCode, ErrorFields, Failure, Position};
-use oms_proto::v1::{AntiEntropyProgress, ChangeDetection, TableCounts};
+use oms_proto::v1::{AntiEntropyProgress, ChangeDetection, StepWait, TableCounts};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -66,6 +66,8 @@ pub struct Progress {
     /// For the watchdog, while the component has work that must advance: a number that changes when it does. `None` while it is
     /// idle or waits by design.
     pub work: Option<u64>,
+    /// What it waits for, after it has made no progress for a while.
+    pub wait: Option<Box<StepWait>>,
     /// The error after which it tries again, until it works.
     pub retrying: Option<RetriedError>,
 }

@@ -40,6 +40,7 @@ use crate::{
     },
     destination::{DestinationGuard, GuardedBehavior, ProjectDestination, topic_creation::TopicCreation},
     project_ends::selection_changes,
+    supervision::WaitReporter,
 };
 
 /// Builds the behavior of each component from its project's record.
@@ -81,7 +82,19 @@ impl ComponentFactory {
         component: &ComponentRecord,
     ) -> Result<Arc<dyn Behavior>, Failure> {
         let assignment = self.assignment(id, project, component)?;
-        match id.kind() {
+        let ends = [assignment.source.clone(), assignment.destination.clone()];
+        let behavior = self.behavior(assignment)?;
+
+        Ok(match id.kind() {
+            // A switchover names its waits itself, and anti-entropy has more than two ends.
+            ComponentKind::Switchover | ComponentKind::AntiEntropy => behavior,
+            _ => Arc::new(WaitReporter::new(behavior, ends)),
+        })
+    }
+
+    fn behavior(&self, assignment: AssignedComponent<'_>) -> Result<Arc<dyn Behavior>, Failure> {
+        let project = assignment.project;
+        match assignment.id.kind() {
             ComponentKind::Precheck => Ok(assignment.precheck()),
             ComponentKind::SchemaMigration => assignment.guarded(|a, _| a.schema_migration()),
             // The Store is only removed then. Capture must not depend on the destination.

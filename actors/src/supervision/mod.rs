@@ -6,6 +6,7 @@ mod host;
 mod policy;
 mod supervisor;
 mod task;
+mod wait_report;
 mod watchdog;
 mod worker;
 
@@ -13,3 +14,4 @@ pub use connection_limit::ConnectionLimit;
 pub use host::{ComponentHost, HostError};
 pub use policy::RestartPolicy;
 pub(crate) use task::TaskSupervisor;
+pub(crate) use wait_report::WaitReporter;

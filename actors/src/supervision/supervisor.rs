@@ -377,6 +377,7 @@ impl Supervisor {
         let (run, trouble) = match &state.phase {
             SupervisorPhase::Ended(last) => {
                 progress.retrying = None;
+                progress.wait = None;
                 (last.clone(), None)
             }
             _ => {

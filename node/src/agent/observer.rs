@@ -183,6 +183,7 @@ pub(crate) fn step_progress(o: &ComponentObservation) -> StepProgress {
         detail: p.detail.clone(),
         change_detection: p.change_detection.clone(),
         anti_entropy: p.anti_entropy.clone(),
+        wait: p.wait.as_deref().cloned(),
         retrying: p
             .retrying
             .as_ref()

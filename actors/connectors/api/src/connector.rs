@@ -8,6 +8,7 @@ use oms_proto::v1::{CaptureMethod, Connection, DataSourceKind, ServerFacts, Sour
 
 use crate::{
     Credentials, DataSource, DestinationDatabase, GrantRequest, LinkProbe, Queue, Route, SourceDatabase,
+    WaitingRequest,
 };
 
 /// Static properties of a kind of data source, known without connecting.
@@ -93,6 +94,15 @@ pub trait Database: Any + Send + Sync {
     /// # Errors
     /// Connection errors.
     async fn started_at(&self) -> Result<Option<i64>, Failure> {
+        Ok(None)
+    }
+
+    /// Returns the statement of the account that waits for a lock, or else the one that has run longest. `None` if there is
+    /// none, or this kind does not show them. Read-only.
+    ///
+    /// # Errors
+    /// Connection errors.
+    async fn waiting_request(&self) -> Result<Option<WaitingRequest>, Failure> {
         Ok(None)
     }
 

@@ -7,7 +7,7 @@ use oms_proto::v1::{self, CaptureMethod, ServerFacts};
 
 use crate::{
     ConnectorDescriptor, Credentials, Database, DestinationDatabase, LinkSpeed, Queue, Route, SinkSettings,
-    SourceDatabase, SourceOptions, WriteFreeze,
+    SourceDatabase, SourceOptions, WaitingRequest, WriteFreeze,
 };
 
 /// A data source that can be connected to. Cheap to clone. Asking for a role that it lacks gives `OMS-API-0001`.
@@ -87,6 +87,11 @@ impl DataSource {
     /// As [`Database::started_at`].
     pub async fn started_at(&self) -> Result<Option<i64>, Failure> {
         self.database.started_at().await
+    }
+
+    /// As [`Database::waiting_request`].
+    pub async fn waiting_request(&self) -> Result<Option<WaitingRequest>, Failure> {
+        self.database.waiting_request().await
     }
 
     /// As [`Database::best_capture`].

@@ -24,6 +24,7 @@ mod schema_drift;
 mod site;
 mod source;
 mod table_rebuild;
+mod wait;
 
 pub use address::Address;
 pub use application::{ApplicationCheck, RehearsedObjects, Workload};
@@ -47,3 +48,4 @@ pub use source::{
     RedoLogProbe, Routine, SelectionChange, SessionListing, SourceDatabase, SourceOptions,
 };
 pub use table_rebuild::{KeptForeignKey, RebuiltTable, TableRebuilder};
+pub use wait::{WaitCause, WaitingRequest};

@@ -7,7 +7,7 @@ use oms_codec::DbType;
 use oms_connector::{
     Catalog, ColumnChanges, DataSource, Database, DestinationDatabase, LinkProbe, OpenTransaction,
     OpenTransactions, PreparedTransactions, Route, Routine, SessionListing, SourceDatabase, SourceOptions,
-    WriteFreeze,
+    WaitingRequest, WriteFreeze,
 };
 use oms_core::{
     CatalogObject, ClaimToken, Failure, PrecheckItem, PrecheckPlan, PrecheckSide, Source, SqlDialect,
@@ -48,6 +48,10 @@ impl PostgresDatabase {
 
 #[async_trait]
 impl Database for PostgresDatabase {
+    async fn waiting_request(&self) -> Result<Option<WaitingRequest>, Failure> {
+        open_transactions::waiting_request(&self.session().await?).await
+    }
+
     async fn probe(&self) -> Result<ServerFacts, Failure> {
         self.refresh();
         let session = self.session().await?;

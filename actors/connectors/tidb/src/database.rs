@@ -6,6 +6,7 @@ use async_trait::async_trait;
 use oms_connector::{
     Catalog, DataSource, Database, DdlPorts, DestinationDatabase, ForeignWrites, LinkProbe, OpenTransactions,
     PreparedTransactions, Route, Routine, SchemaReader, SessionListing, SourceDatabase, SourceOptions,
+    WaitingRequest,
 };
 use oms_core::{
     CatalogObject, ClaimToken, Failure, IdentityCheck, Position, PrecheckItem, PrecheckKey, PrecheckPlan,
@@ -63,6 +64,10 @@ impl Database for TidbDatabase {
             changefeed.watermarks().await?;
         }
         Ok(facts)
+    }
+
+    async fn waiting_request(&self) -> Result<Option<WaitingRequest>, Failure> {
+        self.sql.waiting_request().await
     }
 
     fn refresh(&self) {

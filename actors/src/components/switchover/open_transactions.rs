@@ -9,7 +9,7 @@ use oms_proto::{meta::report_switchover::Outcome as ReportOutcome, v1::SwitchSte
 use tokio::time::Instant;
 
 use super::Switchover;
-use crate::{Context, switchover_ends::SwitchoverDatabases};
+use crate::{Context, switchover_ends::SwitchoverDatabases, transaction_names::named};
 
 /// After this the sub-step fails.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
@@ -19,8 +19,6 @@ const OTHER_DATABASE_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// A transaction that delays `prepared` is named after this, and looked for again as often.
 const REPORT_DELAY: Duration = Duration::from_secs(1);
-/// Transactions that are named.
-const MAX_NAMED_TRANSACTIONS: usize = 10;
 
 impl Switchover {
     /// The open writing transactions. `None` if the account cannot see them, which the switchover's log then says.
@@ -177,51 +175,9 @@ fn is_among(one: &OpenTransaction, all: &[OpenTransaction]) -> bool {
     all.iter().any(|t| t.id == one.id && t.session == one.session)
 }
 
-pub(super) fn named(open: &[OpenTransaction]) -> String {
-    let describe = |t: &OpenTransaction| {
-        let mut message = format!("session {}", t.session);
-        for (label, text) in [("of", &t.user), ("from", &t.host)] {
-            if !text.is_empty() {
-                message.push_str(&format!(" {label} {text}"));
-            }
-        }
-        message.extend(
-            t.other_database
-                .iter()
-                .map(|database| format!(" in database {database}")),
-        );
-        message.extend(t.age_seconds.map(|age| format!(", open for {age} s")));
-        message
-    };
-    let mut all: Vec<String> = open.iter().take(MAX_NAMED_TRANSACTIONS).map(describe).collect();
-    if open.len() > MAX_NAMED_TRANSACTIONS {
-        all.push(format!("and {} more", open.len() - MAX_NAMED_TRANSACTIONS));
-    }
-    all.join("; ")
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn transactions_are_named_by_what_the_server_shows() {
-        let hidden = OpenTransaction {
-            session: "7".into(),
-            ..Default::default()
-        };
-        let shown = OpenTransaction {
-            user: "app".into(),
-            host: "10.0.0.1:4".into(),
-            age_seconds: Some(3),
-            ..hidden.clone()
-        };
-        assert_eq!(
-            named(&[shown, hidden.clone()]),
-            "session 7 of app from 10.0.0.1:4, open for 3 s; session 7"
-        );
-        assert!(named(&vec![hidden; 12]).ends_with("session 7; and 2 more"));
-    }
 
     #[test]
     fn a_transaction_that_stays_open_fails_the_step_by_name() {

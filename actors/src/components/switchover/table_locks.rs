@@ -8,8 +8,8 @@ use oms_meta::{SwitchoverOrder, SwitchoverWork};
 use oms_proto::v1::{SwitchStepKind, SwitchStepState, TrafficState};
 use tokio::time::{Instant, sleep};
 
-use super::{Switchover, open_transactions::named};
-use crate::{Context, switchover_ends::SwitchoverDatabases};
+use super::Switchover;
+use crate::{Context, switchover_ends::SwitchoverDatabases, transaction_names::named};
 
 /// How long held traffic, or a write stop with a deadline, waits for a lock.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(3);

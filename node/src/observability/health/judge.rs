@@ -16,6 +16,7 @@ use super::{
         step_state,
     },
     switchover::{old_database, under_way, writes_stopped_at_ms},
+    waits::add_wait,
 };
 use crate::{failure_report, observability::actions};
 
@@ -175,7 +176,7 @@ fn own_health(
     };
     let stopped_at_ms = writes_stopped_at_ms(project);
     let completion = completion(record, progress).filter(|_| is_running(project));
-    Some(Health {
+    let mut health = Health {
         state: health as i32,
         since_ms,
         summary: Some(summary),
@@ -187,11 +188,15 @@ fn own_health(
             .and_then(|finding| finding.error.as_ref())
             .map(failure_report::render),
         actions: actions::offered(state, project),
-        rank: rank(health, stopped_at_ms.is_some()),
+        rank: 0,
         percent: completion.map(|(percent, _)| percent),
         eta_seconds: completion.and_then(|(_, eta_seconds)| eta_seconds),
         change_detection: change_detection(record, progress),
-    })
+    };
+
+    add_wait(&mut health, record, project, progress, now_ms);
+    health.rank = rank(health.state(), stopped_at_ms.is_some());
+    Some(health)
 }
 
 /// Stopped writes come before everything else.

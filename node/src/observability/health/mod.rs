@@ -12,6 +12,7 @@ mod stale_topics;
 mod switchover;
 #[cfg(test)]
 mod tests;
+mod waits;
 
 use oms_meta::MetaState;
 use oms_proto::{meta::ProjectRecord, v1::Project};

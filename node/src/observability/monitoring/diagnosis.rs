@@ -104,6 +104,9 @@ pub(crate) fn diagnose(r: &DiagnosisInput) -> Diagnosis {
         .chain([worker])
         .find_map(|interval| interval.after.retrying.as_ref());
     findings.extend(retrying.map(|error| format!("retrying after {} {}", error.code, error.message)));
+    let waits = r.store.iter().chain([worker]);
+    let waits = waits.filter_map(|interval| interval.after.wait.as_ref()?.description.as_ref());
+    findings.extend(waits.map(|description| format!("waiting {}", description.en)));
     let slow_disk = r.disk_waits.iter().find(|(_, wait)| *wait > MAX_HEALTHY_SYNC);
     findings.extend(
         slow_disk.map(|(node, wait)| format!("node {node} has waited {} s for its disk", wait.as_secs())),

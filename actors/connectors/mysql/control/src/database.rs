@@ -144,6 +144,11 @@ impl Database for MysqlFamilyDatabase {
         Some(Arc::new(database))
     }
 
+    async fn waiting_request(&self) -> Result<Option<oms_connector::WaitingRequest>, Failure> {
+        let mut server = ServerSession::open(&self.endpoint, Side::Source).await?;
+        Box::pin(crate::waiting_request::find(&mut server)).await
+    }
+
     async fn started_at(&self) -> Result<Option<i64>, Failure> {
         Box::pin(started_at(&self.endpoint, self.member.flavor())).await
     }

@@ -101,8 +101,9 @@ fn privileges(
     if is_captured && flavor != Flavor::OceanBase {
         others.push(("REPLICATION SLAVE, REPLICATION CLIENT", "*.*"));
     }
-    // PROCESS shows open transactions. Without GTIDs, MySQL's snapshots are placed in the log by them.
-    if switches || (is_captured && flavor == Flavor::Mysql) {
+    // PROCESS shows open transactions, and so who holds a lock. Without GTIDs, MySQL's snapshots are placed in the log by them.
+    let names_blockers = is_destination && matches!(flavor, Flavor::Mysql | Flavor::MariaDb);
+    if switches || names_blockers || (is_captured && flavor == Flavor::Mysql) {
         others.push(("PROCESS", "*.*"));
     }
     // An assessment reads the application's statements there.

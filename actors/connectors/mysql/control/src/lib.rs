@@ -24,6 +24,7 @@ mod server;
 mod site;
 mod switchover;
 mod traits;
+mod waiting_request;
 
 pub use database::open;
 pub use family_destination::{ForeignSource, MysqlFamilyDestination};

@@ -1,6 +1,6 @@
-//! Lists the open transactions that have written.
+//! Lists the open transactions that have written, or that keep omsnode waiting.
 
-use oms_connector::OpenTransaction;
+use oms_connector::{OpenTransaction, WaitCause, WaitingRequest};
 use oms_core::{Failure, TableName};
 use tokio_postgres::Row;
 
@@ -23,6 +23,42 @@ const WRITERS: &str = "SELECT backend_xid::text, pid::text, coalesce(usename::te
       extract(epoch FROM now() - xact_start)::int8 FROM pg_stat_activity WHERE backend_xid IS NOT NULL AND datname = current_database() \
     UNION ALL SELECT transaction::text, '(prepared transaction ' || quote_literal(gid) || ')', coalesce(owner::text, ''), '', \
       extract(epoch FROM now() - prepared)::int8 FROM pg_prepared_xacts WHERE database = current_database()";
+
+/// The first `server_version_num` with `pg_blocking_pids`.
+const FIRST_WITH_BLOCKERS: u32 = 90_600;
+
+/// The statements of omsnode's sessions but for WAL streams, those that wait for a lock first.
+const RUNNING: &str = "SELECT pid, extract(epoch FROM now() - query_start)::int8, coalesce(wait_event_type = 'Lock', false) \
+    FROM pg_stat_activity WHERE application_name = 'omsnode' AND usename = session_user AND datname = current_database() \
+      AND state = 'active' AND pid <> pg_backend_pid() AND query NOT LIKE 'START_REPLICATION%' AND query_start IS NOT NULL \
+    ORDER BY 3 DESC, 2 DESC LIMIT 1";
+
+/// Returns the columns of [`QUERY`]. A prepared transaction has the process id 0.
+const BLOCKERS: &str = "SELECT '', pid::text, coalesce(usename::text, ''), coalesce(host(client_addr), ''), \
+      extract(epoch FROM now() - xact_start)::int8 FROM pg_stat_activity WHERE pid = ANY (pg_blocking_pids($1)) \
+    UNION ALL SELECT transaction::text, '(prepared transaction ' || quote_literal(gid) || ')', coalesce(owner::text, ''), '', \
+      extract(epoch FROM now() - prepared)::int8 FROM pg_prepared_xacts WHERE 0 = ANY (pg_blocking_pids($1))";
+
+/// As [`oms_connector::Database::waiting_request`]. The creation of a slot waits for open transactions by their locks.
+pub(crate) async fn waiting_request(session: &Session) -> Result<Option<WaitingRequest>, Failure> {
+    if session.version < FIRST_WITH_BLOCKERS {
+        return Ok(None);
+    }
+    let Some(running) = session.rows(RUNNING, &[]).await?.pop() else {
+        return Ok(None);
+    };
+
+    let process: i32 = session.get(&running, 0)?;
+    let cause = match session.get(&running, 2)? {
+        true => WaitCause::Lock(read(session, &session.rows(BLOCKERS, &[&process]).await?)?),
+        false => WaitCause::Unknown(Vec::new()),
+    };
+    Ok(Some(WaitingRequest {
+        session: process.to_string(),
+        seconds: session.get::<i64>(&running, 1)?.max(0).unsigned_abs(),
+        cause,
+    }))
+}
 
 /// The transactions that hold or await a writer's lock on the tables or their partitions.
 pub(crate) async fn list(session: &Session, tables: &[TableName]) -> Result<Vec<OpenTransaction>, Failure> {

@@ -164,7 +164,10 @@ async fn try_tables(
 }
 
 /// Names the holders of locks on these tables, or on any if there are none.
-async fn describe(server: &mut ServerSession, tables: BTreeSet<TableName>) -> Result<LockWait, Failure> {
+pub(crate) async fn describe(
+    server: &mut ServerSession,
+    tables: BTreeSet<TableName>,
+) -> Result<LockWait, Failure> {
     let folded: BTreeSet<TableName> = tables.iter().map(|table| server.folded(table)).collect();
     let mut lockers: BTreeSet<String> = BTreeSet::new();
     let mut locked: BTreeSet<TableName> = BTreeSet::new();

@@ -14,7 +14,7 @@ pub(crate) mod inventory;
 mod kept;
 mod listing;
 mod logins;
-mod metadata_locks;
+pub(crate) mod metadata_locks;
 pub(crate) mod open_transactions;
 mod routine_security;
 mod saved;

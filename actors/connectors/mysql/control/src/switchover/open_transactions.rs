@@ -63,6 +63,16 @@ pub(crate) async fn list(
     Ok(OpenTransactions::Listed(writers))
 }
 
+/// The transactions that have written anything. Empty if the account does not see them.
+pub(crate) async fn of_server(server: &mut ServerSession) -> Result<Vec<OpenTransaction>, Failure> {
+    let found = match server.info.flavor {
+        Flavor::Mysql | Flavor::MariaDb => of_innodb(server).await?,
+        Flavor::TiDb => of_tidb(server).await?,
+        Flavor::OceanBase => of_oceanbase(server).await?,
+    };
+    Ok(possible_writers(&found.unwrap_or_default(), &[], &[]))
+}
+
 async fn of_innodb(server: &mut ServerSession) -> StatementResult<TransactionRows> {
     let mut rows = match server.rows(INNODB_QUERY).await? {
         Ok(rows) if rows.is_empty() => return Ok(Ok(rows)),

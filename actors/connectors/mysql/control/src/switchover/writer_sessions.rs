@@ -19,13 +19,13 @@ const NO_ACCOUNTS: [&str; 3] = ["system user", "event_scheduler", "unauthenticat
 
 /// A line of the process list.
 #[derive(Debug)]
-pub(super) struct Process {
-    pub(super) id: u64,
-    pub(super) user: String,
-    pub(super) host: String,
-    pub(super) command: String,
+pub(crate) struct Process {
+    pub(crate) id: u64,
+    pub(crate) user: String,
+    pub(crate) host: String,
+    pub(crate) command: String,
     /// The time in its present state.
-    pub(super) seconds: u64,
+    pub(crate) seconds: u64,
     state: String,
 }
 
@@ -53,17 +53,22 @@ impl Process {
         })
     }
 
-    pub(super) fn awaits_metadata_lock(&self) -> bool {
+    pub(crate) fn awaits_metadata_lock(&self) -> bool {
         self.state.ends_with("metadata lock")
     }
 
-    pub(super) fn is_client(&self) -> bool {
+    /// Also the global read lock, backup locks and the table locks of MyISAM.
+    pub(crate) fn awaits_server_lock(&self) -> bool {
+        self.state.starts_with("Waiting for") && self.state.ends_with(" lock")
+    }
+
+    pub(crate) fn is_client(&self) -> bool {
         !NO_ACCOUNTS.contains(&self.user.as_str()) && !self.command.starts_with("Binlog Dump")
     }
 }
 
 /// The sessions that the account sees, on all nodes of OceanBase and TiDB.
-pub(super) async fn processes(server: &mut ServerSession) -> StatementResult<Vec<Process>> {
+pub(crate) async fn processes(server: &mut ServerSession) -> StatementResult<Vec<Process>> {
     let select = |view: &str| format!("SELECT id, user, host, db, command, time FROM {view}");
     let rows = match server.info.flavor {
         Flavor::Mysql | Flavor::MariaDb => server.rows("SHOW PROCESSLIST").await?,
@@ -170,7 +175,7 @@ async fn readers<'u>(
 }
 
 /// The lines of SHOW GRANTS for these accounts and all their roles.
-pub(super) async fn grants_with_roles(
+pub(crate) async fn grants_with_roles(
     server: &mut ServerSession,
     mut accounts: Vec<String>,
 ) -> StatementResult<Vec<String>> {
@@ -205,7 +210,7 @@ fn allows_writes(lines: &[String], tables: &[TableName]) -> bool {
 }
 
 /// Whether a grant is on one of the tables, or on a routine of their databases. Servers differ in the case of names.
-pub(super) fn concerns(line: &GrantLine, tables: &[TableName]) -> bool {
+pub(crate) fn concerns(line: &GrantLine, tables: &[TableName]) -> bool {
     let is_same = |a: &str, b: &str| a.eq_ignore_ascii_case(b);
 
     tables.iter().any(|table| match &line.scope {

@@ -10,8 +10,7 @@ use super::{
     workload::Workload,
 };
 
-/// The throttle keeps the import running until the changes are written. Nothing is written during a verification, so a
-/// second round would only add a pause of seconds for each differing table.
+/// The throttle keeps the import running until the changes are written.
 const SPEC: &str = "
 name: test
 source: src
@@ -20,7 +19,6 @@ databases: [{name: app}]
 schema: {postpone_indexes: true}
 full: {workers: 2, chunk_rows: CHUNK_ROWS, max_rows_per_second: 1}
 incremental: {ddl: follow}
-verify: {recheck_rounds: 1}
 ";
 
 /// Phases are counted apart, so that the fixed cost of one does not hide the growth of another.

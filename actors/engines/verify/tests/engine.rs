@@ -739,6 +739,26 @@ fn a_single_look_would_take_writes_in_flight_for_differences() {
 }
 
 #[test]
+fn differing_tables_share_their_pauses() {
+    let kinds = [TableKind::Integer, TableKind::Keyless].into_iter().cycle();
+    let planted = Vec::from_iter((0..60).zip(kinds).map(|(number, kind)| plant(kind, number, &mut rng(1), 10, 0.5)));
+    let (world, pairs) = world_of(&planted);
+    let records = MemoryRecords::default();
+    let mut plan = verification(&records, &world, pairs, &RunSetup::new());
+    plan.pause = std::sync::Arc::new(oms_verify::TokioPause);
+    let pause = plan.options.recheck_pause;
+
+    runtime().block_on(async {
+        let began = tokio::time::Instant::now();
+        oms_verify::Verifier::new(plan).run(&CancellationToken::new()).await.unwrap();
+        assert!((pause..pause * 6).contains(&began.elapsed()), "{:?}", began.elapsed());
+
+        let tables = outcome(&records, 1).await;
+        assert!(tables.len() == 60 && tables.iter().all(|(_, differences)| !differences.is_empty()));
+    });
+}
+
+#[test]
 fn reading_keeps_below_the_rate() {
     let planted = plant(TableKind::Integer, 0, &mut rng(6), 300, 0.0);
     let rows = planted.keys.len() as u64;

@@ -7,6 +7,7 @@ mod digesting;
 mod fetch;
 mod multiset;
 mod pace;
+mod reader_pool;
 mod readers;
 mod recheck;
 
@@ -16,5 +17,6 @@ pub(crate) use digesting::ChecksumHeuristic;
 pub(crate) use fetch::{FetchedRow, LookupKey, RowFetcher};
 pub(crate) use multiset::{RowSum, compare_multisets};
 pub use pace::ReadThrottle;
+pub(crate) use reader_pool::{ReaderLease, ReaderPool, RoundReaders};
 pub(crate) use readers::{ReaderPair, RowStream};
 pub(crate) use recheck::{CandidateRechecker, RecheckRounds};

@@ -10,7 +10,7 @@ use oms_core::{SnapshotReader, Spill, codes};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Mutex;
 
-use super::{ReadThrottle, ReaderPair, RecheckRounds, readers::RowStream};
+use super::{ReadThrottle, ReaderPair, RecheckRounds, RoundReaders, readers::RowStream};
 use crate::{
     Difference, DifferenceKey, DifferenceKind, Side, VerifyError,
     compare::{RowDigest, TableRule},
@@ -89,7 +89,7 @@ pub(crate) async fn compare_multisets(
     rule: &TableRule,
     pace: &ReadThrottle,
     rounds: RecheckRounds<'_>,
-    readers: &mut ReaderPair,
+    readers: &mut RoundReaders<'_, '_>,
     recorded: Option<Vec<RowDigest>>,
     limit: u64,
     seen: &(dyn Fn(u64) + Send + Sync),
@@ -105,7 +105,7 @@ pub(crate) async fn compare_multisets(
         Some(digests) => (digests.len() as u64, digests),
         None => {
             let (rows, differing) = compare.differing_buckets(readers).await?;
-            (rows, compare.suspects(readers, differing).await?)
+            (rows, compare.suspects(readers.get().await?, differing).await?)
         }
     };
     let differences = compare.count_again(readers, suspects).await?;
@@ -216,16 +216,19 @@ impl MultisetComparison<'_> {
     }
 
     /// Rows of the source, and whether each bucket differs.
-    async fn differing_buckets(&self, readers: &mut ReaderPair) -> Result<(u64, Vec<bool>), VerifyError> {
+    async fn differing_buckets(
+        &self,
+        readers: &mut RoundReaders<'_, '_>,
+    ) -> Result<(u64, Vec<bool>), VerifyError> {
         let mut differing = vec![true; BUCKETS];
         let mut rows = 0;
         let last = self.rounds.options.recheck_rounds.clamp(1, SUM_ROUNDS);
         for round in 1..=last {
             if round > 1 {
-                self.rounds.pause_between_rounds().await;
+                self.rounds.pause_between_rounds(readers).await;
             }
 
-            let [source, destination] = self.start_scans(readers).await?;
+            let [source, destination] = self.start_scans(readers.get().await?).await?;
             let (source, destination) = tokio::try_join!(
                 self.sums(source, Side::Source, round == 1),
                 self.sums(destination, Side::Destination, false),
@@ -338,7 +341,7 @@ impl MultisetComparison<'_> {
 
     async fn count_again(
         &self,
-        readers: &mut ReaderPair,
+        readers: &mut RoundReaders<'_, '_>,
         mut suspects: Vec<RowDigest>,
     ) -> Result<Vec<Difference>, VerifyError> {
         let mut real = Vec::new();
@@ -346,12 +349,14 @@ impl MultisetComparison<'_> {
         if suspects.is_empty() {
             return Ok(real);
         }
-        let mut before = self.count(readers, Side::Source, &suspects).await?;
+        let mut before = self.count(readers.get().await?, Side::Source, &suspects).await?;
         let last = self.rounds.options.recheck_rounds.clamp(1, COUNT_ROUNDS);
         for round in 1..=last {
             if round > 1 {
-                self.rounds.pause_between_rounds().await;
+                self.rounds.pause_between_rounds(readers).await;
             }
+
+            let readers = readers.get().await?;
             let settled = self.rounds.settle().await?;
             let destination = self.count(readers, Side::Destination, &suspects).await?;
             let after = self.count(readers, Side::Source, &suspects).await?;

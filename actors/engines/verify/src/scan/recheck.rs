@@ -3,7 +3,7 @@
 use std::{future::Future, time::Duration};
 
 use super::{
-    ReadThrottle, ReaderPair,
+    ReadThrottle, ReaderPair, RoundReaders,
     fetch::{FetchedRow, LookupKey, RowFetcher},
 };
 use crate::{
@@ -38,7 +38,8 @@ impl RecheckRounds<'_> {
         }
     }
 
-    pub(crate) async fn pause_between_rounds(&self) {
+    pub(crate) async fn pause_between_rounds(&self, readers: &mut RoundReaders<'_, '_>) {
+        readers.release();
         self.pause.pause(self.options.recheck_pause).await;
     }
 
@@ -85,7 +86,7 @@ impl CandidateRechecker<'_> {
     /// of the batch that reached it.
     pub(crate) async fn run(
         &self,
-        readers: &mut ReaderPair,
+        readers: &mut RoundReaders<'_, '_>,
         candidates: Vec<DifferenceKey>,
         limit: u64,
     ) -> Result<Vec<Difference>, VerifyError> {
@@ -98,19 +99,22 @@ impl CandidateRechecker<'_> {
         let last = options.recheck_rounds.max(1);
         for round in 1..=last {
             let table = self.key.own_key_view(Side::Source);
+            let source = &mut readers.get().await?.source;
             suspects.retain(|suspect| match &suspect.key {
                 DifferenceKey::Key {
                     side: Side::Destination,
                     key,
-                } => !readers.source.has_expired(table, key),
+                } => !source.has_expired(table, key),
                 _ => true,
             });
             if suspects.is_empty() || real.len() as u64 >= limit {
                 break;
             }
             if round > 1 {
-                self.rounds.pause_between_rounds().await;
+                self.rounds.pause_between_rounds(readers).await;
             }
+
+            let readers = readers.get().await?;
             self.look_before(readers, &mut suspects).await?;
             let settled = self.rounds.settle().await?;
             let mut left = Vec::new();

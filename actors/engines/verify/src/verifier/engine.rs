@@ -5,7 +5,7 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 use oms_core::{TableName, TablePair, UnknownErrors};
 use parking_lot::Mutex;
 use tokio::{
-    sync::{OnceCell, Semaphore, mpsc},
+    sync::{OnceCell, mpsc},
     task::JoinSet,
 };
 use tokio_util::sync::CancellationToken;
@@ -20,7 +20,7 @@ use crate::{
     DifferenceKey, RunResults, RunScope, RunSummary, TableResult, TableVerdict, VerifyError, VerifyProgress,
     progress::TableProgressCell,
     results::{FLUSH_INTERVAL, ResultRecorder},
-    scan::{ReadThrottle, ReaderPair},
+    scan::{ReadThrottle, ReaderLease, ReaderPair, ReaderPool, RoundReaders},
     shards::{RunShards, WorkerShard, request_shards},
 };
 
@@ -288,7 +288,7 @@ async fn work(
         let comparing = async move { worker.compare_chunks(shard).await.map(|()| false) };
         workers.spawn(UnknownErrors::inherit(comparing));
     }
-    let room = Arc::new(Semaphore::new(count));
+    let pool = Arc::new(ReaderPool::new(plan.sides.clone(), count));
     let mut ended = 0;
     while ended < open {
         tokio::select! {
@@ -298,11 +298,12 @@ async fn work(
                 Err(_) => return Err(VerifyError::Cancelled),
             },
             Some(ready) = scanned.recv() => {
-                let (plan, recorder, room) = (plan.clone(), recorder.clone(), room.clone());
+                let recorder = recorder.clone();
+                let pool = pool.clone();
                 workers.spawn(UnknownErrors::inherit(async move {
-                    let _permit = room.acquire().await.map_err(|_| VerifyError::Cancelled)?;
+                    let mut lease = pool.lease().await?;
                     match ready {
-                        FinishedTable::Scanned(run) => end_table(&plan, run).await?,
+                        FinishedTable::Scanned(run) => end_table(&run, &mut lease).await?,
                         FinishedTable::Refused(opening, error) => {
                             let (from, to) = (opening.pair.source.name.clone(), opening.pair.destination.name.clone());
                             refuse(&recorder, opening.number, &opening.cell, from, to, error).await?;
@@ -396,15 +397,12 @@ async fn step(
     run.step(open, shard).await
 }
 
-async fn end_table(plan: &VerifyPlan, run: Arc<TableRun>) -> Result<(), VerifyError> {
-    let completed = async {
-        if !run.is_incomplete() {
-            return Ok(());
-        }
-        let mut readers = ReaderPair::open(plan.sides.as_ref()).await?;
-        run.complete(&mut readers).await
+async fn end_table(run: &TableRun, lease: &mut ReaderLease<'_>) -> Result<(), VerifyError> {
+    let completed = match run.is_incomplete() {
+        true => run.complete(&mut RoundReaders::Leased(lease)).await,
+        false => Ok(()),
     };
-    match completed.await {
+    match completed {
         Ok(()) => {}
         Err(error) if error.ends_run() => return Err(error),
         Err(error) => run.fail(error),

@@ -13,7 +13,7 @@ use crate::{
     results::{DoneChunk, JournalState, ResultRecorder, TableJournal},
     scan::{
         CandidateRechecker, ChecksumHeuristic, ChunkCursor, ChunkOutcome, ChunkPlan, ChunkScan,
-        ChunkScanMethod, ChunkScanResult, NextChunk, ReadThrottle, ReaderPair, RecheckRounds,
+        ChunkScanMethod, ChunkScanResult, NextChunk, ReadThrottle, ReaderPair, RecheckRounds, RoundReaders,
         compare_multisets,
     },
     shards::{WorkerShard, shared_chunk_rows},
@@ -317,7 +317,7 @@ impl TableRun {
             }
         };
         if self.record(&chunk, attempt, outcome).await? {
-            self.drain(readers, true).await?;
+            self.drain(&mut RoundReaders::Worker(readers), true).await?;
         }
         Ok(TableStepOutcome::Worked)
     }
@@ -376,7 +376,7 @@ impl TableRun {
 
     /// Re-checks the candidates that have gathered. In the middle of a scan no chunk is planned
     /// meanwhile, so that candidates cannot grow without bound.
-    async fn drain(&self, readers: &mut ReaderPair, in_scan: bool) -> Result<(), VerifyError> {
+    async fn drain(&self, readers: &mut RoundReaders<'_, '_>, in_scan: bool) -> Result<(), VerifyError> {
         let Some(key) = &self.rule.key else { return Ok(()) };
         let _planning = self.cursor.lock().await;
         let (candidates, mark, room) = {
@@ -439,7 +439,7 @@ impl TableRun {
     }
 
     /// The last re-check, or the whole comparison of a multiset.
-    pub(super) async fn complete(&self, readers: &mut ReaderPair) -> Result<(), VerifyError> {
+    pub(super) async fn complete(&self, readers: &mut RoundReaders<'_, '_>) -> Result<(), VerifyError> {
         let mode = {
             let inner = self.lock();
             if inner.error.is_some() {

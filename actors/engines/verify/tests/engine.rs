@@ -741,7 +741,11 @@ fn a_single_look_would_take_writes_in_flight_for_differences() {
 #[test]
 fn differing_tables_share_their_pauses() {
     let kinds = [TableKind::Integer, TableKind::Keyless].into_iter().cycle();
-    let planted = Vec::from_iter((0..60).zip(kinds).map(|(number, kind)| plant(kind, number, &mut rng(1), 10, 0.5)));
+    let planted = Vec::from_iter(
+        (0..60)
+            .zip(kinds)
+            .map(|(number, kind)| plant(kind, number, &mut rng(1), 10, 0.5)),
+    );
     let (world, pairs) = world_of(&planted);
     let records = MemoryRecords::default();
     let mut plan = verification(&records, &world, pairs, &RunSetup::new());
@@ -750,8 +754,15 @@ fn differing_tables_share_their_pauses() {
 
     runtime().block_on(async {
         let began = tokio::time::Instant::now();
-        oms_verify::Verifier::new(plan).run(&CancellationToken::new()).await.unwrap();
-        assert!((pause..pause * 6).contains(&began.elapsed()), "{:?}", began.elapsed());
+        oms_verify::Verifier::new(plan)
+            .run(&CancellationToken::new())
+            .await
+            .unwrap();
+        assert!(
+            (pause..pause * 6).contains(&began.elapsed()),
+            "{:?}",
+            began.elapsed()
+        );
 
         let tables = outcome(&records, 1).await;
         assert!(tables.len() == 60 && tables.iter().all(|(_, differences)| !differences.is_empty()));

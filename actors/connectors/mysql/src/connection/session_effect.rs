@@ -34,6 +34,7 @@ impl SessionEffect {
             "REPLACE ",
             "UPDATE ",
             "DELETE ",
+            "SET STATEMENT ",
         ]) {
             Self::Transaction
         } else {

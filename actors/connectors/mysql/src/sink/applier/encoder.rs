@@ -13,7 +13,7 @@ use crate::sink::{
     Dialect,
     collision::{self, CollisionGuards},
     encoding::{
-        join::{RowListSyntax, TableJoin},
+        join::{KeyedDelete, RowListSyntax, TableJoin},
         plan::TablePlan,
         statement::{self, InsertKind, Statement},
     },
@@ -138,7 +138,7 @@ impl<'p> StepEncoder<'p> {
                 let (joined, singles): (Vec<_>, Vec<_>) =
                     rows.into_iter().partition(|row| copies.next() == Some(row.count));
                 for rows in statement_rows(&joined).chain(singles.chunks(1)) {
-                    commands.push(self.delete_identical(rows)?);
+                    self.push_fitting(&mut commands, rows, &|rows| self.delete_identical(rows))?;
                 }
             }
             BatchStep::Update {
@@ -149,7 +149,9 @@ impl<'p> StepEncoder<'p> {
                 let (joined, singles): (Vec<_>, Vec<_>) =
                     rows.into_iter().partition(|row| copies.next() == Some(row.count));
                 for rows in statement_rows(&joined).chain(singles.chunks(1)) {
-                    commands.push(self.update_statement(rows, presence, is_reordered)?);
+                    self.push_fitting(&mut commands, rows, &|rows| {
+                        self.update_statement(rows, presence, is_reordered)
+                    })?;
                 }
             }
             BatchStep::Insert(_) | BatchStep::Replace(_) => {
@@ -201,17 +203,72 @@ impl<'p> StepEncoder<'p> {
         rows: &[BatchRow],
         presence: Presence,
     ) -> Result<(), Failure> {
-        for part in rows.chunks(self.dialect.keys_per_delete()) {
-            let keys = padded(part, self.dialect.padded_key_count(part.len())).map(|old| &old.row);
-            let statement = statement::delete_keys(self.plan, keys, self.dialect.indexes_row_constructors())?;
-            let origin = self.origin("delete", part.iter().map(|old| old.at));
-            commands.push(Command::Execute(
-                statement,
-                expected(presence, part.len() as u64),
-                origin,
-            ));
+        // The other forms are given up after a failure, as joins are.
+        let may_force =
+            self.max_joined_rows > 1 && rows.len() > 1 && rows.iter().all(|old| self.join.can_find(&old.row));
+        let form = if may_force {
+            self.join.keyed_delete()
+        } else {
+            KeyedDelete::Plain
+        };
+        let max_rows = match form {
+            KeyedDelete::Joined => self.max_joined_rows,
+            _ => self.dialect.keys_per_delete(),
+        };
+
+        for part in rows.chunks(max_rows) {
+            self.push_fitting(commands, part, &|rows| {
+                self.delete_statement(&form, rows, presence)
+            })?;
         }
         Ok(())
+    }
+
+    fn delete_statement(
+        &self,
+        form: &KeyedDelete,
+        rows: &[BatchRow],
+        presence: Presence,
+    ) -> Result<Command, Failure> {
+        let keys = padded(rows, self.dialect.padded_key_count(rows.len())).map(|old| &old.row);
+        let row_constructors = self.dialect.indexes_row_constructors();
+        let statement = match form {
+            KeyedDelete::Plain => statement::delete_keys(self.plan, "DELETE", keys, row_constructors)?,
+            KeyedDelete::Forced(head) => statement::delete_keys(self.plan, head, keys, row_constructors)?,
+            KeyedDelete::Joined => self.join.delete(&Vec::from_iter(keys))?,
+        };
+
+        let mut origin = self.origin("delete", rows.iter().map(|old| old.at));
+        origin.optimizations.is_joined = *form != KeyedDelete::Plain;
+        Ok(Command::Execute(
+            statement,
+            expected(presence, rows.len() as u64),
+            origin,
+        ))
+    }
+
+    /// Adds the command for these rows, or those for their halves if it outgrows a packet. The rows were chosen by an estimate,
+    /// but a literal may be many times as long as its value.
+    fn push_fitting<T>(
+        &self,
+        commands: &mut Vec<Command>,
+        rows: &[T],
+        encode: &impl Fn(&[T]) -> Result<Command, Failure>,
+    ) -> Result<(), Failure> {
+        let command = encode(rows)?;
+        let length = match &command {
+            Command::Execute(statement, ..) => statement.sql.len(),
+            Command::Match(query) => query.sql.len(),
+        };
+        if rows.len() == 1 || length <= self.max_packet / 2 {
+            commands.push(command);
+            return Ok(());
+        }
+
+        drop(command);
+        let (first, second) = rows.split_at(rows.len() / 2);
+        self.push_fitting(commands, first, encode)?;
+        self.push_fitting(commands, second, encode)
     }
 
     fn delete_without_key(&self, commands: &mut Vec<Command>, rows: Vec<BatchRow>) -> Result<(), Failure> {
@@ -219,16 +276,19 @@ impl<'p> StepEncoder<'p> {
             rows.into_iter().partition(|old| self.join.can_find(&old.row));
         let lists = self.row_lists(&joinable, |old| self.join.identity_bytes(&old.row));
 
+        let encode = |list: &[BatchRow]| {
+            if list.len() == 1 {
+                return self.delete_identical(list);
+            }
+            let step = BatchStep::Delete {
+                rows: list.to_vec(),
+                presence: Presence::Present,
+            };
+            self.match_query(step, list.iter().map(|old| (&old.row, old.count)))
+        };
+
         for list in lists.into_iter().chain(singles.chunks(1)) {
-            commands.push(if list.len() == 1 {
-                self.delete_identical(list)?
-            } else {
-                let step = BatchStep::Delete {
-                    rows: list.to_vec(),
-                    presence: Presence::Present,
-                };
-                self.match_query(step, list.iter().map(|old| (&old.row, old.count)))?
-            });
+            self.push_fitting(commands, list, &encode)?;
         }
         Ok(())
     }
@@ -257,18 +317,21 @@ impl<'p> StepEncoder<'p> {
         presence: Presence,
         is_reordered: bool,
     ) -> Result<(), Failure> {
+        let encode = |list: &[RowUpdate]| {
+            if self.plan.key.is_some() || list.len() == 1 {
+                return self.update_statement(list, presence, is_reordered);
+            }
+            let step = BatchStep::Update {
+                rows: list.to_vec(),
+                presence,
+                is_reordered,
+            };
+            self.match_query(step, list.iter().map(|update| (&update.before, update.count)))
+        };
+
         for group in self.join.update_groups(rows) {
             for list in self.row_lists(&group, |update| self.join.update_bytes(update)) {
-                commands.push(if self.plan.key.is_some() || list.len() == 1 {
-                    self.update_statement(list, presence, is_reordered)?
-                } else {
-                    let step = BatchStep::Update {
-                        rows: list.to_vec(),
-                        presence,
-                        is_reordered,
-                    };
-                    self.match_query(step, list.iter().map(|update| (&update.before, update.count)))?
-                });
+                self.push_fitting(commands, list, &encode)?;
             }
         }
         Ok(())

@@ -372,14 +372,14 @@ pub(crate) fn any_of<'r>(
     Ok(())
 }
 
-/// `DELETE` of rows by key.
+/// `DELETE` of rows by key. `head` is its text before `FROM`.
 pub(crate) fn delete_keys<'r>(
     plan: &TablePlan,
+    head: &str,
     rows: impl Iterator<Item = &'r Row>,
     row_constructors: bool,
 ) -> Result<Statement, Failure> {
-    let mut sql = b"DELETE FROM ".to_vec();
-    sql.extend_from_slice(&plan.target);
+    let mut sql = [head.as_bytes(), b" FROM ", &plan.target].concat();
     sql.extend_from_slice(b" WHERE ");
     keys(&mut sql, plan, rows, row_constructors)?;
     Ok(Statement::plain(sql))
@@ -481,7 +481,7 @@ mod tests {
             (text(made).as_str(), taken),
             ("INSERT INTO `d`.`t0`(`id`,`parent`)VALUES(1,2),(3,NULL)", 2)
         );
-        let deleted = delete_keys(plan, rows.iter(), false).unwrap();
+        let deleted = delete_keys(plan, "DELETE", rows.iter(), false).unwrap();
         assert_eq!(text(deleted), "DELETE FROM `d`.`t0` WHERE `id` IN(1,3)");
         let only_changed = update(plan, &r(1, 2), &r(1, 5)).unwrap();
         assert_eq!(text(only_changed), "UPDATE `d`.`t0` SET `parent`=5 WHERE `id`=1");

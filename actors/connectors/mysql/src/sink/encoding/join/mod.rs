@@ -25,6 +25,17 @@ pub(crate) fn fits_in_hint(name: &str) -> bool {
     !name.contains(['*', ';', '\'', '"', '\\'])
 }
 
+/// The form of a DELETE for a list of keys.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum KeyedDelete {
+    /// With a condition on the keys, which the server looks up by itself.
+    Plain,
+    /// The same, with this text before `FROM`, which rules a scan out.
+    Forced(String),
+    /// [`TableJoin::delete`], which is slower.
+    Joined,
+}
+
 /// Builds the joins of one table. Each list begins with the columns that identify a row.
 #[derive(Debug)]
 pub(crate) struct TableJoin<'p> {
@@ -95,6 +106,25 @@ impl<'p> TableJoin<'p> {
             list.end_row();
         }
         Ok(Statement::plain(self.join(list, rows)))
+    }
+
+    /// How to delete rows by key without a scan. InnoDB scans a table for a quarter of its keys, and locks all its rows.
+    /// `FORCE INDEX` does not prevent that in a DELETE.
+    pub(crate) fn keyed_delete(&self) -> KeyedDelete {
+        let table = oms_sql::quote_identifier(&self.plan.name.table);
+        let index = oms_sql::quote_identifier(self.plan.key_name.as_deref().unwrap_or_default());
+        let hinted = format!("{table} {index}");
+
+        match (self.flavor, self.syntax) {
+            (Flavor::OceanBase | Flavor::TiDb, _) => KeyedDelete::Plain,
+            (Flavor::MariaDb, _) => {
+                KeyedDelete::Forced("SET STATEMENT sql_safe_updates=1 FOR DELETE".to_owned())
+            }
+            (Flavor::Mysql, RowListSyntax::ValuesRow) if fits_in_hint(&hinted) => {
+                KeyedDelete::Forced(format!("DELETE /*+ INDEX({hinted}) */"))
+            }
+            (Flavor::Mysql, _) => KeyedDelete::Joined,
+        }
     }
 
     fn lists_in_hex(&self) -> bool {

@@ -2,16 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use futures::{StreamExt as _, TryStreamExt as _, stream};
 use oms_core::{ApplyCheckpoint, ComponentId, ComponentKind, Failure, Position, TableName, codes};
 use oms_meta::direction_ended;
 use oms_plan::{facts, mappings, message_options, position, project_topics, spec_of, topics};
 use oms_proto::meta::{ProjectRecord, TopicEnd};
 
 use super::{DestinationSink, ProjectDestination};
-
-/// Topics whose offsets are read at the same time.
-const TOPICS_AT_ONCE: usize = 8;
 
 fn lost(detail: impl Into<String>) -> Failure {
     Failure::new(codes::apply::DESTINATION_REWOUND, detail)
@@ -255,13 +251,7 @@ impl ProjectDestination {
                 ends.insert((end.topic.clone(), end.broker.clone()), end.offset);
             }
         }
-        let read = |topic: String| async move { queue.end_offsets(&topic).await.map(|ends| (topic, ends)) };
-        let found: Vec<_> = stream::iter(topics)
-            .map(read)
-            .buffered(TOPICS_AT_ONCE)
-            .try_collect()
-            .await?;
-        for (topic, by_broker) in found {
+        for (topic, by_broker) in queue.all_end_offsets(topics).await? {
             // Where partitions belong to brokers, the topic's may just be away.
             if by_broker.is_empty() && ends.remove(&(topic.clone(), String::new())).is_some() {
                 losses.insert(

@@ -100,13 +100,16 @@ impl Behavior for TopicCreation {
             .collect();
         let of_metadata = oms_plan::metadata_topics(&self.options).into_iter().flatten();
         plans.extend(of_metadata.map(|plan| (plan, "heartbeats or transactions".to_owned())));
+
+        let names = Vec::from_iter(plans.iter().map(|(plan, _)| plan.name.as_str()));
+        let listed = self.queue.listed_partitions(&names).await?;
         for (plan, table) in &plans {
             let topic = plan.name.as_str();
             if context.cancel.is_cancelled() {
                 return Ok(RunCompletion::Stopped);
             }
             context.progress.advance();
-            if self.queue.partitions(topic).await?.is_some() {
+            if listed.contains_key(topic) || self.queue.partitions(topic).await?.is_some() {
                 there += 1;
                 continue;
             }

@@ -163,6 +163,9 @@ async fn partitions(
     if let Some(peer) = sink.peer.as_ref().filter(|_| has_new_topic || sink.is_for_copies) {
         new.extend(adopted(sink.queue.notes(peer).await?, &mut known));
     }
+
+    let topics = Vec::from_iter(tables.iter().map(|table| table.topic.as_str()));
+    let listed = sink.queue.listed_partitions(&topics).await?;
     let mut all = BTreeMap::new();
     for (pair, table) in options.tables.iter().zip(&tables) {
         let published = &pair.destination.name;
@@ -171,7 +174,15 @@ async fn partitions(
             continue;
         }
         let note = known.get(&note_of(topic)).cloned();
-        let found = used(&*sink.queue, &sink.publication, topic, published, note).await;
+        let found = used(
+            &*sink.queue,
+            &sink.publication,
+            topic,
+            listed.get(topic).copied(),
+            published,
+            note,
+        )
+        .await;
         let (used, is_new) = found.map_err(|failure| failure.of_table(&pair.source.name))?;
         if is_new {
             new.push((note_of(topic), Some(Bytes::from(used.to_string()))));
@@ -231,6 +242,7 @@ async fn used(
     queue: &dyn MessageSink,
     publication: &Publication,
     topic: &str,
+    listed_partitions: Option<u32>,
     table: &TableName,
     note: Option<Bytes>,
 ) -> Result<(u32, bool), Failure> {
@@ -238,7 +250,10 @@ async fn used(
     let plan = publication.follows.as_ref().and_then(|new| new.plan.as_ref());
     // A topic that was written to and is gone is another matter.
     let creation = plan.filter(|_| note.is_none()).map(|plan| plan(topic));
-    let there = existing_topic(queue, topic, creation, &format!("table {table}")).await?;
+    let there = match listed_partitions {
+        Some(count) => count,
+        None => existing_topic(queue, topic, creation, &format!("table {table}")).await?,
+    };
     let Some(note) = note else {
         return Ok((there, true));
     };
@@ -364,7 +379,7 @@ impl Claim for TopicClaim {
                 continue;
             }
             let note = known.get(&note_of(&topic)).cloned();
-            let found = used(&*self.queue, &self.publication, &topic, published, note).await;
+            let found = used(&*self.queue, &self.publication, &topic, None, published, note).await;
             let (used, is_new) = match found {
                 // No consumer can miss the statement. The claim for the table's rows fails next, which can park it.
                 Err(failure) if failure.code() == codes::message::TOPIC_NAME => continue,

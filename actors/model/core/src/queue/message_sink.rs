@@ -4,9 +4,13 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use futures::{StreamExt as _, TryStreamExt as _, stream};
 use oms_types::codes;
 
 use crate::{ApplyCheckpoint, ClaimNumber, ClaimToken, ComponentId, Failure, LaneId, LaneState, ProjectId};
+
+/// Topics that are asked for at the same time, where one request cannot cover many.
+const TOPICS_AT_ONCE: usize = 8;
 
 /// A queue that messages are written to. Cheap to share.
 ///
@@ -17,6 +21,11 @@ use crate::{ApplyCheckpoint, ClaimNumber, ClaimToken, ComponentId, Failure, Lane
 pub trait MessageSink: Send + Sync + std::fmt::Debug {
     /// Returns the number of partitions of a topic, or `None` if there is no such topic.
     async fn partitions(&self, topic: &str) -> Result<Option<u32>, Failure>;
+
+    /// Returns [`Self::partitions`] of as many of these topics as a few requests show. It proves nothing about the others.
+    async fn listed_partitions(&self, _topics: &[&str]) -> Result<BTreeMap<String, u32>, Failure> {
+        Ok(BTreeMap::new())
+    }
 
     /// Whether a topic has at least so many partitions, counting those that take no writes at present.
     async fn has_partitions(&self, topic: &str, count: u32) -> Result<bool, Failure> {
@@ -55,6 +64,34 @@ pub trait MessageSink: Send + Sync + std::fmt::Debug {
     /// brokers, there is one sum per broker, omitting unavailable brokers; otherwise there is one sum under the empty
     /// name. The map is empty if the topic does not exist.
     async fn end_offsets(&self, topic: &str) -> Result<BTreeMap<String, u64>, Failure>;
+
+    /// Returns [`Self::end_offsets`] of as many of these topics as a few requests show. It proves nothing about the others.
+    async fn listed_end_offsets(&self, _topics: &[&str]) -> Result<BTreeMap<String, u64>, Failure> {
+        Ok(BTreeMap::new())
+    }
+
+    /// Returns [`Self::end_offsets`] of each of these topics.
+    async fn all_end_offsets(
+        &self,
+        topics: Vec<String>,
+    ) -> Result<BTreeMap<String, BTreeMap<String, u64>>, Failure> {
+        let listed = self
+            .listed_end_offsets(&Vec::from_iter(topics.iter().map(String::as_str)))
+            .await?;
+        let listed = &listed;
+        let read = |topic: String| async move {
+            let ends = match listed.get(&topic) {
+                Some(sum) => BTreeMap::from([(String::new(), *sum)]),
+                None => self.end_offsets(&topic).await?,
+            };
+            Ok((topic, ends))
+        };
+        stream::iter(topics)
+            .map(read)
+            .buffered(TOPICS_AT_ONCE)
+            .try_collect()
+            .await
+    }
 
     /// Opens a reader of committed messages, for verification.
     ///

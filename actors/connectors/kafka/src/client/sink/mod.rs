@@ -4,6 +4,7 @@ pub(super) mod at_least_once;
 mod claim;
 mod delivery_order;
 pub(super) mod handover;
+mod listing;
 mod positions;
 pub(super) mod producer;
 
@@ -519,6 +520,14 @@ impl MessageSink for KafkaSink {
             }
         }
         Ok(())
+    }
+
+    async fn listed_partitions(&self, topics: &[&str]) -> Result<BTreeMap<String, u32>, Failure> {
+        self.list_partitions(topics).await
+    }
+
+    async fn listed_end_offsets(&self, topics: &[&str]) -> Result<BTreeMap<String, u64>, Failure> {
+        self.list_end_offsets(topics).await
     }
 
     async fn end_offsets(&self, topic: &str) -> Result<BTreeMap<String, u64>, Failure> {

@@ -208,6 +208,14 @@ impl MessageSink for AtLeastOnceSink {
         book.write(left.collect()).await
     }
 
+    async fn listed_partitions(&self, topics: &[&str]) -> Result<BTreeMap<String, u32>, Failure> {
+        self.topics.listed_partitions(topics).await
+    }
+
+    async fn listed_end_offsets(&self, topics: &[&str]) -> Result<BTreeMap<String, u64>, Failure> {
+        self.topics.listed_end_offsets(topics).await
+    }
+
     async fn end_offsets(&self, topic: &str) -> Result<BTreeMap<String, u64>, Failure> {
         self.topics.end_offsets(topic).await
     }

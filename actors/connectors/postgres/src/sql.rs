@@ -2,6 +2,13 @@
 
 use oms_core::TableName;
 
+/// Without these, the planner scans a table of some 100,000 rows for every few hundred keys, and any table if its statistics
+/// are stale.
+pub(crate) const FORCE_INDEXES: &str =
+    "SET enable_seqscan = off; SET enable_hashjoin = off; SET enable_mergejoin = off";
+/// Undoes [`FORCE_INDEXES`].
+pub(crate) const RESET_PLANNER: &str = "RESET enable_seqscan; RESET enable_hashjoin; RESET enable_mergejoin";
+
 /// A quoted identifier.
 pub(crate) fn identifier(name: &str) -> String {
     format!("\"{}\"", name.replace('"', "\"\""))

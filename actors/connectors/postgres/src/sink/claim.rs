@@ -176,11 +176,10 @@ impl Claim for PostgresClaim {
                 lane.0, self.0.lanes
             )));
         }
-        Ok(Box::new(PostgresApplier::new(
-            self.0.session().await?,
-            self.0.clone(),
-            lane,
-        )))
+
+        let session = self.0.session().await?;
+        session.execute(sql::FORCE_INDEXES).await?;
+        Ok(Box::new(PostgresApplier::new(session, self.0.clone(), lane)))
     }
 
     async fn chunk_writer(&self) -> Result<Box<dyn ChunkWriter>, Failure> {

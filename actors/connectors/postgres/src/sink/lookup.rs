@@ -5,7 +5,10 @@ use std::collections::{BTreeMap, HashMap};
 use oms_core::{Failure, Row, RowOp};
 
 use super::plan::{ColumnPlan, TablePlan, literal, numbered};
-use crate::connection::Session;
+use crate::{
+    connection::Session,
+    sql::{FORCE_INDEXES, RESET_PLANNER},
+};
 
 /// The texts of a row's columns; `None` is NULL.
 type RowTexts = Vec<Option<String>>;
@@ -64,8 +67,11 @@ pub(super) async fn versions(
             .push(place);
     }
 
+    // Without an index, only a hash join reads the table once. After a failure, the rollback restores the applier's settings.
+    session.execute(RESET_PLANNER).await?;
     let located = session.rows(&query(plan, &wanted), &[]).await;
     let located = located.map_err(|failure| failure.context(&plan.name))?;
+    session.execute(FORCE_INDEXES).await?;
 
     let mut places: Vec<Vec<usize>> = wanted.into_values().collect();
     let mut versions = vec![None; images.len()];

@@ -21,13 +21,9 @@ use crate::{
     capture::{slot::Slot, wal},
     catalog::{self, Table},
     connection::{Endpoint, ReplicationConnection, Session, Side},
-    dialect, sql,
+    dialect,
+    sql::{self, FORCE_INDEXES, RESET_PLANNER},
 };
-
-/// Without these, the planner scans a table of some 100,000 rows for every few hundred keys, and any table if its statistics
-/// are stale.
-const FORCE_INDEXES: &str = "SET enable_seqscan = off; SET enable_hashjoin = off; SET enable_mergejoin = off";
-const RESET_PLANNER: &str = "RESET enable_seqscan; RESET enable_hashjoin; RESET enable_mergejoin";
 
 /// Reads rows over one connection.
 pub(crate) struct PostgresSnapshotReader {

@@ -1,6 +1,13 @@
 //! A proxy that hits chosen statements on unencrypted connections with a fault.
 
-use std::{io, sync::Arc};
+use std::{
+    io,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
 use tokio::{
     io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _},
@@ -10,13 +17,20 @@ use tokio::{
     },
     sync::Mutex,
     task::JoinSet,
+    time::sleep,
 };
 
 const COM_QUERY: u8 = 0x03;
 const COM_BINLOG_DUMP: u8 = 0x12;
 const COM_STMT_PREPARE: u8 = 0x16;
 const COM_STMT_EXECUTE: u8 = 0x17;
+const COM_STMT_CLOSE: u8 = 0x19;
 const COM_STMT_BULK_EXECUTE: u8 = 0xfa;
+
+/// Longer than the servers wait for a session, and than omsnode waits before it checks one.
+const SLOW_TIME: Duration = Duration::from_secs(45);
+/// A slow statement or answer is divided into so many steps.
+const SLOW_STEPS: u32 = 9;
 
 /// The protocol of the server behind a [`FaultProxy`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,16 +54,22 @@ pub enum StatementFault {
     LostAnswer,
     /// The server executes it, and no byte passes its connection any more. Neither end is told.
     Silence,
+    /// It takes 45 seconds, during which the server keeps its session.
+    SlowStatement,
+    /// Its answer trickles in for 45 seconds, during which the server ends its session as idle.
+    SlowAnswer,
 }
 
 impl StatementFault {
     /// All of them.
-    pub const ALL: [Self; 5] = [
+    pub const ALL: [Self; 7] = [
         Self::PassingError,
         Self::UnknownError,
         Self::Reset,
         Self::LostAnswer,
         Self::Silence,
+        Self::SlowStatement,
+        Self::SlowAnswer,
     ];
 }
 
@@ -97,6 +117,29 @@ struct Request {
     text: Option<String>,
 }
 
+/// The way of answers to a client.
+struct ClientEnd {
+    socket: Mutex<OwnedWriteHalf>,
+    is_next_answer_slow: AtomicBool,
+}
+
+impl ClientEnd {
+    async fn send(&self, mut bytes: &[u8]) -> io::Result<()> {
+        let mut socket = self.socket.lock().await;
+        if self.is_next_answer_slow.swap(false, Ordering::Relaxed) {
+            for _ in 0..SLOW_STEPS {
+                let Some((byte, rest)) = bytes.split_first() else {
+                    break;
+                };
+                socket.write_u8(*byte).await?;
+                bytes = rest;
+                sleep(SLOW_TIME / SLOW_STEPS).await;
+            }
+        }
+        socket.write_all(bytes).await
+    }
+}
+
 async fn serve(
     client: TcpStream,
     server: u16,
@@ -108,7 +151,10 @@ async fn serve(
     server.set_nodelay(true)?;
     let (mut from_client, to_client) = client.into_split();
     let (mut from_server, mut to_server) = server.into_split();
-    let to_client = Mutex::new(to_client);
+    let to_client = ClientEnd {
+        socket: Mutex::new(to_client),
+        is_next_answer_slow: AtomicBool::new(false),
+    };
 
     let requests = pass_requests(&mut from_client, &mut to_server, &to_client, protocol, &choose);
     let (fault, request) = tokio::select! {
@@ -126,10 +172,10 @@ async fn serve(
     }
 }
 
-async fn pass_answers(from_server: &mut OwnedReadHalf, to_client: &Mutex<OwnedWriteHalf>) -> io::Result<()> {
+async fn pass_answers(from_server: &mut OwnedReadHalf, to_client: &ClientEnd) -> io::Result<()> {
     let mut buffer = vec![0; 1 << 16];
     while let length @ 1.. = from_server.read(&mut buffer).await? {
-        to_client.lock().await.write_all(&buffer[..length]).await?;
+        to_client.send(&buffer[..length]).await?;
     }
     Ok(())
 }
@@ -138,7 +184,7 @@ async fn pass_answers(from_server: &mut OwnedReadHalf, to_client: &Mutex<OwnedWr
 async fn pass_requests(
     from_client: &mut OwnedReadHalf,
     to_server: &mut OwnedWriteHalf,
-    to_client: &Mutex<OwnedWriteHalf>,
+    to_client: &ClientEnd,
     protocol: WireProtocol,
     choose: &ChooseFault,
 ) -> io::Result<(StatementFault, Request)> {
@@ -160,14 +206,35 @@ async fn pass_requests(
                 Some(fault @ (StatementFault::PassingError | StatementFault::UnknownError)),
                 WireProtocol::Mysql,
             ) => {
-                to_client.lock().await.write_all(&mysql_error(fault)).await?;
+                to_client.send(&mysql_error(fault)).await?;
             }
             (Some(fault @ (StatementFault::PassingError | StatementFault::UnknownError)), _) => {
                 to_server.write_all(&postgres_failing_query(fault)).await?;
             }
+            (Some(StatementFault::SlowStatement), _) => {
+                keep_session_busy(to_server, protocol).await?;
+                to_server.write_all(&request.bytes).await?;
+            }
+            (Some(StatementFault::SlowAnswer), _) => {
+                to_client.is_next_answer_slow.store(true, Ordering::Relaxed);
+                to_server.write_all(&request.bytes).await?;
+            }
             (Some(fault), _) => return Ok((fault, request)),
         }
     }
+}
+
+/// Sends messages that have no effect and no answer: the closing of an unknown statement, or a Flush.
+async fn keep_session_busy(to_server: &mut OwnedWriteHalf, protocol: WireProtocol) -> io::Result<()> {
+    let message: &[u8] = match protocol {
+        WireProtocol::Mysql => &[5, 0, 0, 0, COM_STMT_CLOSE, 0xff, 0xff, 0xff, 0x7e],
+        WireProtocol::Postgres => &[b'H', 0, 0, 0, 4],
+    };
+    for _ in 0..SLOW_STEPS {
+        to_server.write_all(message).await?;
+        sleep(SLOW_TIME / SLOW_STEPS).await;
+    }
+    Ok(())
 }
 
 /// An execution counts as that of the statement that was prepared last.

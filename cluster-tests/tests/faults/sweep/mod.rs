@@ -47,8 +47,11 @@ async fn sweep(protocol: WireProtocol, fault: StatementFault) {
         lived.inspect_err(|error| println!("=== {protocol:?}, {fault:?}, shard {shard}:\n{error}"))
     });
 
-    // Lives with silence mostly wait.
-    let at_once = if fault == StatementFault::Silence { 16 } else { 8 };
+    let at_once = match fault {
+        // These lives mostly wait.
+        StatementFault::Silence | StatementFault::SlowStatement | StatementFault::SlowAnswer => 16,
+        _ => 8,
+    };
     let outcomes: Vec<_> = stream::iter(lives).buffer_unordered(at_once).collect().await;
     let hits: usize = outcomes.iter().flatten().sum();
     println!(
@@ -83,9 +86,13 @@ sweeps! {
     resets_from_mariadb_long: Mysql, Reset;
     lost_answers_from_mariadb_long: Mysql, LostAnswer;
     silence_from_mariadb_long: Mysql, Silence;
+    slow_statements_from_mariadb_long: Mysql, SlowStatement;
+    slow_answers_from_mariadb_long: Mysql, SlowAnswer;
     passing_errors_from_postgres_long: Postgres, PassingError;
     unknown_errors_from_postgres_long: Postgres, UnknownError;
     resets_from_postgres_long: Postgres, Reset;
     lost_answers_from_postgres_long: Postgres, LostAnswer;
     silence_from_postgres_long: Postgres, Silence;
+    slow_statements_from_postgres_long: Postgres, SlowStatement;
+    slow_answers_from_postgres_long: Postgres, SlowAnswer;
 }

@@ -1,5 +1,6 @@
 //! Incremental synchronization.
 
+mod batch_statements;
 mod cascades;
 mod commit_order;
 mod generated_columns;

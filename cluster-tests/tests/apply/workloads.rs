@@ -1,4 +1,4 @@
-//! The backlog of every ordinary workload takes at most 5 statements for 100 changes.
+//! The backlog of every ordinary workload takes at most 5 statements for 100 changes, and reads few rows for each.
 #![allow(clippy::print_stdout, reason = "the costs show the margin")]
 
 use oms_proto::v1::{PartialRows, ProjectSpec, ProjectState, Steps};
@@ -6,9 +6,15 @@ use oms_testbed::{Client, ProjectClient, Scenario, ServerKind, ServerOptions, Wo
 
 const CHANGES: u64 = 20_000;
 
-async fn statements(destination: &mut Client) -> u64 {
-    let query = "SHOW GLOBAL STATUS WHERE Variable_name REGEXP '^Com_(insert|replace|update|delete|select)'";
-    let counters = destination.query_strings(query).await.unwrap();
+const STATEMENTS: &str = "^Com_(insert|replace|update|delete|select)";
+/// They include the rows of a statement's own list, and those that a cascade changes.
+const ROWS_READ: &str = "^Handler_read";
+/// A joined UPDATE at MySQL reads five for each row.
+const MAX_ROWS_READ_PER_CHANGE: f64 = 6.0;
+
+async fn count(destination: &mut Client, counters: &str) -> u64 {
+    let query = format!("SHOW GLOBAL STATUS WHERE Variable_name REGEXP '{counters}'");
+    let counters = destination.query_strings(&query).await.unwrap();
     counters.iter().map(|row| row[1].parse::<u64>().unwrap()).sum()
 }
 
@@ -23,6 +29,7 @@ async fn backlogs_take_few_statements(kind: ServerKind, row_image: &str, is_safe
     let mut destination = scenario.destination.client().await.unwrap();
     let mut source = scenario.source.client().await.unwrap();
     let mut costs = Vec::new();
+    let mut reads = Vec::new();
 
     // A table with a second unique key needs full images.
     for workload in Workload::ALL
@@ -74,11 +81,14 @@ async fn backlogs_take_few_statements(kind: ServerKind, row_image: &str, is_safe
                 .unwrap();
         }
 
-        let before = statements(&mut destination).await;
+        let before = count(&mut destination, STATEMENTS).await;
+        let read_before = count(&mut destination, ROWS_READ).await;
         let changes = writer.write_until(CHANGES).await.unwrap();
         node.client(&resume).unwrap();
         project.wait_caught_up(node).await.unwrap();
-        let sent = statements(&mut destination).await - before;
+        let read = count(&mut destination, ROWS_READ).await - read_before;
+        reads.push((workload.name, read as f64 / changes as f64));
+        let sent = count(&mut destination, STATEMENTS).await - before;
         costs.push((workload.name, 100.0 * sent as f64 / changes as f64));
 
         scenario
@@ -90,6 +100,11 @@ async fn backlogs_take_few_statements(kind: ServerKind, row_image: &str, is_safe
     }
     println!("statements for 100 changes: {costs:.1?}");
     assert!(costs.iter().all(|(_, cost)| *cost <= 5.0), "{costs:.1?}");
+    println!("rows read for each change: {reads:.1?}");
+    assert!(
+        reads.iter().all(|(_, read)| *read <= MAX_ROWS_READ_PER_CHANGE),
+        "{reads:.1?}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -12,3 +12,4 @@ mod retrying;
 mod silence;
 mod starved;
 mod sweep;
+mod waits;

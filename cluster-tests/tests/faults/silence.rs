@@ -1,7 +1,10 @@
 //! Tests that a silent connection ends within a minute at both ends, and that slow work is not taken for one.
 
 use std::{
-    sync::atomic::{AtomicBool, Ordering},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicUsize, Ordering},
+    },
     time::{Duration, Instant},
 };
 
@@ -109,6 +112,53 @@ async fn a_change_arrives_within_a_minute_of_a_silent_write() {
     s.project.wait_caught_up_within(&s.node, MINUTE).await.unwrap();
     assert!(begun.elapsed() > Duration::from_secs(10), "the write was not hit");
     assert_eq!(s.assert_equal("d", &["t"]).await.unwrap(), 1);
+}
+
+/// Every attempt would be given up in the same way.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_write_is_sent_once_while_a_trigger_hides_its_session() {
+    let table = "CREATE TABLE t (id INT PRIMARY KEY)";
+    let s = scenario(ServerKind::MariaDb, table).await;
+    let writes = Arc::new(AtomicUsize::new(0));
+    let counted = writes.clone();
+    let count = move |sql: &str| {
+        counted.fetch_add(sql.contains("(1234567)").into(), Ordering::Relaxed);
+        None
+    };
+    let _proxy = migrate_through_proxy(&s, count).await;
+
+    let hiding = [
+        "CREATE TRIGGER d.audit BEFORE INSERT ON d.t FOR EACH ROW SET @slow = SLEEP(22)",
+        "GRANT PROCESS ON *.* TO oms",
+        "REVOKE PROCESS ON *.* FROM oms",
+    ];
+    sql(&s.destination, &hiding).await;
+    sql(&s.source, &["INSERT INTO d.t VALUES (1234567)"]).await;
+
+    s.project.wait_caught_up_within(&s.node, MINUTE).await.unwrap();
+    assert_eq!(s.assert_equal("d", &["t"]).await.unwrap(), 1);
+    assert_eq!(writes.load(Ordering::Relaxed), 1);
+}
+
+/// The server ends the session while the answer is on its way.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_table_whose_rows_always_trickle_in_is_verified_long() {
+    let table = "CREATE TABLE t (n INT, trickling TEXT) SELECT 1 n, 'x' trickling";
+    let s = scenario(ServerKind::MariaDb, table).await;
+    let choose = |sql: &str| {
+        (sql.starts_with("execute SELECT") && sql.contains("trickling")).then_some(StatementFault::SlowAnswer)
+    };
+
+    let _proxy = migrate_through_proxy(&s, choose).await;
+    assert!(
+        s.project
+            .get(&s.node)
+            .await
+            .unwrap()
+            .verification
+            .unwrap()
+            .consistent
+    );
 }
 
 /// The table is larger than the sockets' buffers, and is read too slowly for the server's timeout.

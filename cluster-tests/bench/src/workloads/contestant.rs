@@ -165,6 +165,28 @@ impl Contestant<'_> {
         self.execute(&format!("DROP DATABASE `{}`", workload.name)).await
     }
 
+    /// The transactions a second at which the destination runs the workload's own SQL, on one connection. Call it after
+    /// [`Self::finish`].
+    pub(super) async fn run_own_sql(
+        &self,
+        workload: &Workload,
+        rows: u64,
+        time: Duration,
+    ) -> anyhow::Result<f64> {
+        let rate = async {
+            workload
+                .create(&self.destination, rows)
+                .await?
+                .measure_rate(time)
+                .await
+        };
+        let rate = rate.await;
+
+        self.execute(&format!("DROP DATABASE IF EXISTS `{}`", workload.name))
+            .await?;
+        rate
+    }
+
     async fn ensure_equal(&self, workload: &Workload) -> anyhow::Result<()> {
         let database = workload.name;
         let tables = workload.tables();

@@ -1,8 +1,8 @@
-//! Benchmarks incremental apply on ordinary workloads, beside the source's own replication.
+//! Benchmarks incremental apply on ordinary workloads, beside the source's own replication and the workload's own SQL.
 
 mod contestant;
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use anyhow::Context as _;
 use oms_testbed::{OmsNode, Role, Server, ServerKind, Workload};
@@ -19,6 +19,8 @@ const ROWS_PER_SECOND: u64 = 4_000;
 const TRIAL_CHANGES_PER_SECOND: u64 = 2_000;
 /// A backlog is so much larger than the estimate, because a turn that is too short must be repeated.
 const MARGIN: f64 = 1.4;
+/// The limit: omsnode's destination runs the workload itself.
+const OWN_SQL: &str = "the workload's own SQL";
 
 /// A server and the tool that writes to it.
 #[derive(Clone, Copy, PartialEq)]
@@ -113,6 +115,8 @@ impl Pair {
 struct Figures {
     rates: Measurements,
     used: BTreeMap<&'static str, Vec<ProcessUse>>,
+    /// For each of omsnode's setups: its rates beside those of [`OWN_SQL`] at its destination.
+    limits: BTreeMap<&'static str, Measurements>,
 }
 
 /// The source builds one growing backlog. Each contestant drains it when it would take that contestant `rows` seconds, so the slowest
@@ -240,6 +244,10 @@ async fn from_source(
                 options.rounds,
             );
             let used = figures.used.get(ours).into_iter().flatten().cloned();
+            let result = match figures.limits.get(ours) {
+                Some(limits) => result.within(limits, ours, OWN_SQL, None),
+                None => result,
+            };
             results.push(
                 result
                     .against(&figures.rates, ours, pair.peer.name, None)
@@ -279,10 +287,7 @@ impl Round<'_> {
         for contestant in contestants {
             contestant.follow().await?;
         }
-        let mut writer = self
-            .workload
-            .create(self.source, self.seconds.clamp(1, 10) * ROWS_PER_SECOND)
-            .await?;
+        let mut writer = self.workload.create(self.source, self.table_rows()).await?;
 
         let mut queue = Vec::new();
         for &contestant in contestants {
@@ -323,6 +328,27 @@ impl Round<'_> {
                 );
                 figures.used.entry(contestant.name).or_default().extend(used);
                 contestant.finish(self.workload).await?;
+
+                if contestant.node.is_some() {
+                    let time = Duration::from_secs(self.seconds) / 2;
+                    let own_rate = contestant
+                        .run_own_sql(self.workload, self.table_rows(), time)
+                        .await
+                        .context(OWN_SQL)?;
+                    let limit = own_rate * writer.changes_per_transaction();
+                    progress(format!("{name}, {label}: {OWN_SQL} {limit:.0} changes/s"));
+
+                    let limits = figures.limits.entry(contestant.name).or_default();
+                    for (name, rate) in [(contestant.name, rate), (OWN_SQL, limit)] {
+                        limits.record(
+                            BenchTurn {
+                                round: self.number,
+                                name,
+                            },
+                            rate,
+                        );
+                    }
+                }
             } else {
                 let due_at = written + self.next_backlog(changes, seconds, next.idle_seconds);
                 queue.push(Waiting {
@@ -340,6 +366,10 @@ impl Round<'_> {
             "PURGE BINARY LOGS BEFORE NOW()".to_owned(),
         ];
         Ok(self.source.client().await?.run_all(&cleanup).await?)
+    }
+
+    fn table_rows(&self) -> u64 {
+        self.seconds.clamp(1, 10) * ROWS_PER_SECOND
     }
 
     /// The changes of the turn after one that was too short. A very short one estimates badly, so another trial follows it.

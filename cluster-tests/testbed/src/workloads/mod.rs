@@ -2,6 +2,8 @@
 //!
 //! A script fills its tables from `numbers`, in proportion to `@rows`. After [`TRANSACTION_MARK`] it has the body of one transaction.
 
+use std::time::{Duration, Instant};
+
 use anyhow::Context as _;
 
 use crate::{Client, Server};
@@ -97,13 +99,36 @@ impl WorkloadWriter {
             let last = self.transactions + estimate.min(self.transactions).max(1);
 
             let before = self.handler_calls().await?;
-            self.client
-                .query_drop(&format!("CALL transactions({}, {last})", self.transactions))
-                .await?;
+            self.commit_through(last).await?;
             self.changes += self.handler_calls().await? - before;
-            self.transactions = last;
         }
         Ok(self.changes)
+    }
+
+    /// The mean of what [`Self::write_until`] has committed.
+    pub fn changes_per_transaction(&self) -> f64 {
+        self.changes as f64 / self.transactions.max(1) as f64
+    }
+
+    /// Commits for at least this long, and returns the transactions a second. It needs no counters, which OceanBase lacks.
+    pub async fn measure_rate(mut self, time: Duration) -> anyhow::Result<f64> {
+        // The first call compiles the procedure.
+        self.commit_through(self.transactions + 1).await?;
+
+        let first = self.transactions;
+        let began = Instant::now();
+        while began.elapsed() < time {
+            let done = self.transactions - first;
+            self.commit_through(self.transactions + (done / 4).max(1)).await?;
+        }
+        Ok((self.transactions - first) as f64 / began.elapsed().as_secs_f64())
+    }
+
+    async fn commit_through(&mut self, last: u64) -> anyhow::Result<()> {
+        let call = format!("CALL transactions({}, {last})", self.transactions);
+        self.client.query_drop(&call).await?;
+        self.transactions = last;
+        Ok(())
     }
 
     async fn handler_calls(&mut self) -> anyhow::Result<u64> {

@@ -33,6 +33,11 @@ pub trait Connector: Send + Sync {
         (capture == CaptureMethod::Unspecified).then(|| self.descriptor())
     }
 
+    /// Returns the kind whose wire protocol this kind's clients speak.
+    fn protocol(&self) -> DataSourceKind {
+        self.descriptor().kind
+    }
+
     /// Whether the tenants that OCP lists are data sources of this kind.
     fn is_listed_by_ocp(&self) -> bool {
         false

@@ -63,6 +63,11 @@ impl ConnectorRegistry {
         statements.ok_or_else(|| invalid(format!("{} has no GRANT statements", kind.name())))
     }
 
+    /// As [`Connector::protocol`]. A kind without a connector has its own.
+    pub fn protocol(self, kind: DataSourceKind) -> DataSourceKind {
+        self.connector(kind).map_or(kind, Connector::protocol)
+    }
+
     /// As [`Connector::writable_statement`].
     pub fn writable_statement(self, connection: &Connection) -> Option<String> {
         self.connector(connection.kind())

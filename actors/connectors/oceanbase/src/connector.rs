@@ -74,6 +74,10 @@ const BINLOG_DESCRIPTOR: ConnectorDescriptor = ConnectorDescriptor {
 pub struct OceanBaseConnector;
 
 impl Connector for OceanBaseConnector {
+    fn protocol(&self) -> DataSourceKind {
+        DataSourceKind::Mysql
+    }
+
     fn descriptor(&self) -> &ConnectorDescriptor {
         &POLLING_DESCRIPTOR
     }

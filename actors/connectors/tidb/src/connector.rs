@@ -41,6 +41,10 @@ const DESCRIPTOR: ConnectorDescriptor = ConnectorDescriptor {
 pub struct TidbConnector;
 
 impl Connector for TidbConnector {
+    fn protocol(&self) -> DataSourceKind {
+        DataSourceKind::Mysql
+    }
+
     fn descriptor(&self) -> &ConnectorDescriptor {
         &DESCRIPTOR
     }

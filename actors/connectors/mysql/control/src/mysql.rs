@@ -58,6 +58,10 @@ impl MysqlConnector {
 }
 
 impl Connector for MysqlConnector {
+    fn protocol(&self) -> DataSourceKind {
+        DataSourceKind::Mysql
+    }
+
     fn descriptor(&self) -> &ConnectorDescriptor {
         &self.descriptor
     }

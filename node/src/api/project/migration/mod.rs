@@ -5,7 +5,7 @@ mod writable;
 
 use oms_core::{Failure, codes};
 use oms_meta::{MetaState, MigrationProjects};
-use oms_proto::v1::{DataSourceKind, Migration, MigrationDatabase, MigrationProject, Project, Switchover};
+use oms_proto::v1::{Migration, MigrationDatabase, MigrationProject, Project, Switchover};
 
 use super::{ProjectApi, find, public};
 use crate::CONNECTORS;
@@ -116,19 +116,10 @@ fn database(
     let connection = data_source.connection.unwrap_or_default();
     Ok(MigrationDatabase {
         data_source: data_source.name,
-        protocol: protocol(connection.kind()).to_owned(),
+        protocol: CONNECTORS.protocol(connection.kind()).name().to_owned(),
         host: connection.host,
         port: connection.port,
     })
-}
-
-fn protocol(kind: DataSourceKind) -> &'static str {
-    match kind {
-        DataSourceKind::Mariadb | DataSourceKind::Oceanbase | DataSourceKind::Tidb => {
-            DataSourceKind::Mysql.name()
-        }
-        other => other.name(),
-    }
 }
 
 /// The statement that lifts the read-only setting of the project's source.

@@ -13,6 +13,10 @@ const EXEMPT: &[(&str, &str)] = &[
     ("GetEffectiveSpec", "the forms show the defaults"),
     ("TuneProject", "SetProject changes the same options"),
     ("WaitCaughtUp", "for scripts; the console shows the lag"),
+    (
+        "ListWriterSessions",
+        "for a client that holds traffic, which the console cannot",
+    ),
     ("CreateLabel", "for OMS's clients; LabelProject creates labels"),
 ];
 

@@ -1,5 +1,7 @@
 //! Reads stored programs: triggers, routines and events.
 
+use std::collections::BTreeMap;
+
 use mysql_async::Row;
 use oms_core::{Failure, codes};
 
@@ -57,24 +59,47 @@ pub struct ProgramDefinition {
     pub enabled: bool,
 }
 
+/// How often triggers are listed while they change.
+const TRIGGER_READS: u32 = 3;
+
 impl Catalog<'_> {
     /// The triggers of a database that would fire for rows that omsnode writes, as far as the account sees them.
     pub async fn firing_triggers(&mut self, database: &str) -> Result<Vec<Trigger>, Failure> {
-        let mut triggers = self.triggers(database).await?;
-        if !triggers.is_empty() {
-            let guarded = self.guarded_triggers(database).await?;
-            triggers.retain(|t| !guarded.contains(&t.name));
+        let mut attempts = 1..TRIGGER_READS;
+        loop {
+            let mut triggers = self.triggers(database).await?;
+            if triggers.is_empty() {
+                return Ok(triggers);
+            }
+            let guards = self.trigger_guards(database).await?;
+
+            // A trigger that is being replaced may be missing in the second answer, which says nothing about its guard.
+            let is_complete = triggers.iter().all(|trigger| guards.contains_key(&trigger.name));
+            if is_complete || attempts.next().is_none() {
+                triggers.retain(|trigger| guards.get(&trigger.name) != Some(&true));
+                return Ok(triggers);
+            }
         }
-        Ok(triggers)
     }
 
     /// The names of the triggers of a database whose bodies begin with [`TRIGGER_GUARD`].
     pub async fn guarded_triggers(&mut self, database: &str) -> Result<Vec<String>, Failure> {
+        let guards = self.trigger_guards(database).await?;
+        Ok(guards
+            .into_iter()
+            .filter_map(|(name, is_guarded)| is_guarded.then_some(name))
+            .collect())
+    }
+
+    /// For each trigger of a database, whether it has the guard.
+    async fn trigger_guards(&mut self, database: &str) -> Result<BTreeMap<String, bool>, Failure> {
         let query = "SELECT trigger_name AS a, action_statement AS b FROM information_schema.triggers \
                      WHERE trigger_schema = ?";
         let rows = self.rows_if_any(query, database).await?;
-        let guarded = rows.iter().filter(|row| is_guarded(&text(row, 1)));
-        Ok(guarded.map(|row| text(row, 0)).collect())
+        Ok(rows
+            .iter()
+            .map(|row| (text(row, 0), is_guarded(&text(row, 1))))
+            .collect())
     }
 
     /// The definition of a program of this `kind` (see [`StoredProgram`]).

@@ -49,6 +49,7 @@ pub(crate) fn as_published(table: &TableSchema, to: &TableName) -> TableSchema {
     for column in &mut schema.columns {
         column.generated = None;
     }
+    schema.columns.reintern();
     schema
 }
 

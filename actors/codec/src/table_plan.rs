@@ -168,7 +168,7 @@ impl TablePlan {
         let schema = TableSchema {
             name: name.clone(),
             engine: String::new(),
-            columns: Vec::new(),
+            columns: Vec::new().into(),
             keys: Vec::new(),
             estimated_rows: 0,
             estimated_bytes: 0,

@@ -177,7 +177,7 @@ mod tests {
         let tables = [("d", "a"), ("d", "b"), ("e", "a")].map(|(database, table)| TableSchema {
             name: TableName::new(database, table),
             engine: "InnoDB".into(),
-            columns: Vec::new(),
+            columns: Vec::new().into(),
             keys: Vec::new(),
             estimated_rows: 0,
             estimated_bytes: 0,

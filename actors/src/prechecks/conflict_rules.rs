@@ -171,7 +171,8 @@ mod tests {
                 column("id", int()),
                 column("sold", int()),
                 column("weight", ColumnType::Double),
-            ],
+            ]
+            .into(),
             keys: vec![Key {
                 name: "PRIMARY".to_owned(),
                 primary: true,

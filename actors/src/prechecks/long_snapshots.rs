@@ -134,7 +134,7 @@ mod tests {
         TableSchema {
             name: TableName::new("d", name),
             engine: "InnoDB".into(),
-            columns: vec![column("id"), column("parent")],
+            columns: vec![column("id"), column("parent")].into(),
             keys: Vec::from_iter(has_key.then_some(key)),
             estimated_rows: 0,
             estimated_bytes: gib << 30,

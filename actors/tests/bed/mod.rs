@@ -74,7 +74,7 @@ fn table(name: &str, key: bool) -> Arc<TableSchema> {
     Arc::new(TableSchema {
         name: TableName::new("d", name),
         engine: "InnoDB".into(),
-        columns: vec![column("a"), column("b")],
+        columns: vec![column("a"), column("b")].into(),
         keys: if key { vec![primary] } else { Vec::new() },
         estimated_rows: 0,
         estimated_bytes: 0,

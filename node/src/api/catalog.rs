@@ -48,7 +48,8 @@ pub(super) async fn list(
         let schemas = source.reader()?.load_tables(&names).await?;
         for (name, schema) in with_columns.iter().zip(schemas) {
             if let Ok(at) = listed.objects.binary_search_by(|entry| entry.name.cmp(name)) {
-                listed.objects[at].columns = schema.columns.into_iter().map(|column| column.name).collect();
+                listed.objects[at].columns =
+                    schema.columns.iter().map(|column| column.name.clone()).collect();
             }
         }
     }

@@ -91,7 +91,8 @@ impl Family {
                 column("Q", qualifier),
                 column("T", version),
                 column("V", value),
-            ],
+            ]
+            .into(),
             keys: vec![Key {
                 name: "PRIMARY".to_owned(),
                 primary: true,

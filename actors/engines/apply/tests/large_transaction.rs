@@ -239,7 +239,8 @@ fn table() -> Arc<TableSchema> {
         columns: vec![
             column("id", integer),
             column("v", ColumnType::VarBinary { length: 100 }),
-        ],
+        ]
+        .into(),
         keys: vec![Key {
             name: "PRIMARY".into(),
             primary: true,

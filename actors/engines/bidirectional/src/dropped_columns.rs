@@ -38,7 +38,7 @@ impl DroppedColumns {
         }
 
         let columns = Arc::new(TableSchema {
-            columns: dropped,
+            columns: dropped.into(),
             keys: Vec::new(),
             ..TableSchema::clone(&pair.source)
         });

@@ -341,7 +341,7 @@ fn table() -> impl Strategy<Value = TableDefinition> {
             )| {
                 TableDefinition {
                     name,
-                    columns,
+                    columns: columns.into(),
                     indexes,
                     foreign_keys,
                     checks,

@@ -255,7 +255,7 @@ fn restored_table(
     }
 
     let mut table = TableDefinition {
-        columns,
+        columns: columns.into(),
         indexes: restored(&now.indexes, &before.indexes, &after.indexes, |part| &part.name),
         foreign_keys: restored(
             &now.foreign_keys,

@@ -386,7 +386,7 @@ mod tests {
             let mut schema = TableSchema {
                 name: name(&number.to_string()),
                 engine: String::new(),
-                columns: vec![column("id")],
+                columns: vec![column("id")].into(),
                 keys: vec![Key {
                     name: "PRIMARY".to_owned(),
                     primary: true,

@@ -349,7 +349,7 @@ impl Catalog<'_> {
         Ok(TableSchema {
             name,
             engine,
-            columns,
+            columns: columns.into(),
             keys,
             estimated_rows,
             estimated_bytes,

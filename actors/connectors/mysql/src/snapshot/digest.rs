@@ -311,7 +311,8 @@ mod tests {
                 column("v", ColumnType::VarBinary { length: 9 }),
                 column("l", ColumnType::Blob { tier: 4 }),
                 column("j", ColumnType::Json),
-            ],
+            ]
+            .into(),
             keys: vec![Key {
                 name: "PRIMARY".into(),
                 primary: true,

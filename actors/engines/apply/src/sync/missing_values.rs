@@ -215,7 +215,7 @@ mod tests {
         let table = Arc::new(TableSchema {
             name: TableName::new("d", "t"),
             engine: String::new(),
-            columns: vec![column("id"), column("u"), column("body")],
+            columns: vec![column("id"), column("u"), column("body")].into(),
             keys: (0..keys).map(key).collect(),
             estimated_rows: 0,
             estimated_bytes: 0,

@@ -57,7 +57,7 @@ pub(crate) fn schema(name: &str, columns: Vec<Column>, keys: Vec<Key>) -> Arc<Ta
     Arc::new(TableSchema {
         name: TableName::new("d", name),
         engine: "InnoDB".into(),
-        columns,
+        columns: columns.into(),
         keys,
         estimated_rows: 0,
         estimated_bytes: 0,

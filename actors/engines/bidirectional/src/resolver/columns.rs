@@ -154,7 +154,7 @@ impl Resolver {
             cause: ConflictCause::Row,
             losing_site: None,
             detail: Some(LossDetail::DroppedColumns {
-                columns: dropped.columns.columns.clone(),
+                columns: dropped.columns.columns.to_vec(),
                 values: dropped.values.clone(),
             }),
         });

@@ -117,7 +117,7 @@ fn zero_texts(table: &TableSchema, column: &Column, settings: &MessageSettings) 
         _ => return None,
     };
     let alone = TableSchema {
-        columns: vec![column.clone()],
+        columns: vec![column.clone()].into(),
         keys: Vec::new(),
         ..table.clone()
     };

@@ -235,7 +235,7 @@ mod tests {
             let table = TableSchema {
                 name: TableName::new("d", "t"),
                 engine: String::new(),
-                columns: Vec::new(),
+                columns: Vec::new().into(),
                 keys: Vec::new(),
                 estimated_rows,
                 estimated_bytes: estimated_rows * row_bytes,

@@ -224,7 +224,8 @@ mod tests {
                     generated: None,
                     invisible: false,
                     declared: Default::default(),
-                }],
+                }]
+                .into(),
                 keys: vec![Key {
                     name: "PRIMARY".into(),
                     primary: true,

@@ -37,7 +37,7 @@ impl PartialEq for ColumnDeclaration {
 impl Eq for ColumnDeclaration {}
 
 /// A column's default.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ColumnDefault {
     /// A string or a number, without quotes and escapes.

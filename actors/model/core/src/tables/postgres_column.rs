@@ -8,7 +8,7 @@ use crate::TableSchema;
 ///
 /// The column's values are those of its [`crate::ColumnType`] where that loses nothing but padding, and else the
 /// server's text.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(default)]
 pub struct PostgresColumn {
     /// The column's type.
@@ -24,7 +24,7 @@ pub struct PostgresColumn {
 }
 
 /// A PostgreSQL type with its domains resolved. Of an array, the class, name and modifier are those of its elements.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(default)]
 pub struct PostgresType {
     /// Where the type comes from.
@@ -42,7 +42,7 @@ pub struct PostgresType {
 }
 
 /// The origin of a PostgreSQL type, which decides what its name means.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum PostgresTypeClass {
     /// A type of `pg_catalog`.

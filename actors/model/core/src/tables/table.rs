@@ -1,8 +1,10 @@
 //! Table schemas, limited to what is needed to move rows.
 
+use std::hash::Hash;
+
 use serde::{Deserialize, Serialize};
 
-use crate::{Cascade, ColumnDeclaration, TableName};
+use crate::{Cascade, ColumnDeclaration, Internable, Interned, TableName};
 
 /// The schema of a table at one point in time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -12,7 +14,7 @@ pub struct TableSchema {
     /// Storage engine as the server names it.
     pub engine: String,
     /// Columns in the order of the table (which is the order of log events).
-    pub columns: Vec<Column>,
+    pub columns: Interned<Vec<Column>>,
     /// Primary key first, then unique keys, in the server's order. Non-unique indexes are not here.
     pub keys: Vec<Key>,
     /// The server's estimate of the number of rows, for progress only.
@@ -42,8 +44,37 @@ pub struct Column {
     pub declared: ColumnDeclaration,
 }
 
+impl Internable for Column {
+    fn identity(&self) -> impl Eq + Hash {
+        // The patterns name every field, so that a new one cannot be forgotten.
+        let Self {
+            name,
+            ty,
+            nullable,
+            generated,
+            invisible,
+            declared,
+        } = self;
+        let ColumnDeclaration {
+            default,
+            scaled_float,
+            postgres,
+        } = declared;
+        (
+            name,
+            ty,
+            nullable,
+            generated,
+            invisible,
+            default,
+            scaled_float,
+            postgres,
+        )
+    }
+}
+
 /// The storage kind of a generated column.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum GeneratedKind {
     /// Computed when read.
@@ -53,7 +84,7 @@ pub enum GeneratedKind {
 }
 
 /// A column's type: what is needed to decode, write and compare its values.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", tag = "type")]
 pub enum ColumnType {
     /// TINYINT to BIGINT.
@@ -173,6 +204,12 @@ pub enum ColumnType {
     Inet4,
     /// MariaDB's INET6. Values are [`crate::Value::Text`] in the server's form.
     Inet6,
+}
+
+impl Internable for ColumnType {
+    fn identity(&self) -> impl Eq + Hash {
+        self
+    }
 }
 
 impl ColumnType {

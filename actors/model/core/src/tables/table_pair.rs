@@ -259,7 +259,7 @@ mod tests {
         TableSchema {
             name: TableName::new("shop", "orders"),
             engine: "InnoDB".to_owned(),
-            columns: ["id", "deal", "code", "nullable"].map(column).to_vec(),
+            columns: ["id", "deal", "code", "nullable"].map(column).to_vec().into(),
             keys: keys.iter().enumerate().map(key).collect(),
             estimated_rows: 0,
             estimated_bytes: 0,

@@ -69,7 +69,8 @@ impl TableShape {
                     true,
                 ),
                 column("t", text, true),
-            ],
+            ]
+            .into(),
             keys,
             estimated_rows: 0,
             estimated_bytes: 0,

@@ -73,7 +73,8 @@ pub(super) fn restore(
         columns: vec![ColumnDefinition {
             name: String::new(),
             ..column.clone()
-        }],
+        }]
+        .into(),
         ..TableDefinition::default()
     };
     if before.options.collation != after.options.collation {

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use super::DataType;
 
 /// The definition of a column.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ColumnDefinition {
     /// The column's name.
     pub name: String,
@@ -41,6 +41,12 @@ pub struct ColumnDefinition {
     /// How the column is kept on disk, in the words of the server: COMPRESSED, COLUMN_FORMAT,
     /// STORAGE, NOT SECONDARY. It has no effect on values.
     pub storage: Vec<String>,
+}
+
+impl oms_core::Internable for ColumnDefinition {
+    fn identity(&self) -> impl Eq + std::hash::Hash {
+        self
+    }
 }
 
 impl ColumnDefinition {
@@ -81,7 +87,7 @@ impl ColumnDefinition {
 }
 
 /// The value of a column's DEFAULT clause.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum DefaultValue {
     /// NULL.
@@ -99,7 +105,7 @@ pub enum DefaultValue {
 }
 
 /// The GENERATED ALWAYS AS clause of a column.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct GeneratedColumn {
     /// The expression, without the parentheses around it.
     pub expression: String,
@@ -108,7 +114,7 @@ pub struct GeneratedColumn {
 }
 
 /// Which end of a system-versioned row a column holds.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum RowPeriod {
     /// ROW START.

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::syntax;
 
 /// The storage size of an integer type.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum IntegerKind {
     /// 1 byte.
@@ -46,7 +46,7 @@ impl IntegerKind {
 }
 
 /// The declared type of a column.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum DataType {
     /// TINYINT to BIGINT.

@@ -94,7 +94,7 @@ impl TableDefinition {
             cascades: self.cascades(&name.database),
             name,
             engine: self.options.engine.clone().unwrap_or_default(),
-            columns,
+            columns: columns.into(),
             keys,
             estimated_rows: 0,
             estimated_bytes: 0,

@@ -1,5 +1,6 @@
 //! Table definitions.
 
+use oms_core::Interned;
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -13,7 +14,7 @@ pub struct TableDefinition {
     /// The table's name.
     pub name: String,
     /// Columns in order.
-    pub columns: Vec<ColumnDefinition>,
+    pub columns: Interned<Vec<ColumnDefinition>>,
     /// Indexes in the server's order.
     pub indexes: Vec<IndexDefinition>,
     /// Foreign keys.

@@ -268,6 +268,7 @@ impl PlanBuilder<'_> {
         let Some(mut wanted) = converted.definition.take() else {
             return planned(record, after);
         };
+        wanted.columns.reintern();
         let renamed = self.constraint_names.make_unique(&name, &mut wanted, destination);
         if !renamed.is_empty() {
             converted.notes.extend(renamed);

@@ -120,9 +120,8 @@ pub(super) fn insert(
             }
         },
     };
-    // A schema history keeps this table, and the usual growth would double its size.
-    table.columns.reserve_exact(1);
-    table.columns.insert(at.min(table.columns.len()), column);
+    let at = at.min(table.columns.len());
+    table.columns.insert(at, column);
     Ok(())
 }
 

@@ -107,6 +107,8 @@ impl SchemaTracker {
     pub fn load_table(&mut self, database: &str, shown: &TableDefinition) -> Result<()> {
         let mut definition = shown.clone();
         self.make_charsets_explicit(&mut definition);
+        definition.columns.reintern();
+
         let name = definition.name.clone();
         let table = TrackedTable {
             definition,
@@ -253,6 +255,7 @@ impl SchemaTracker {
 
     fn put(&mut self, name: &TableName, mut table: TrackedTable) {
         table.definition.name.clone_from(&name.table);
+        table.definition.columns.reintern();
         if let Some(database) = self.databases.get_mut(&name.database) {
             database.tables.insert(name.table.clone(), table);
         }

@@ -62,7 +62,8 @@ fn table() -> TableSchema {
             column("f", ColumnType::Double),
             column("order", SIGNED),
             column("g", varchar("gbk")),
-        ],
+        ]
+        .into(),
         keys: Vec::new(),
         estimated_rows: 0,
         estimated_bytes: 0,

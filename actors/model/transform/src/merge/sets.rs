@@ -208,7 +208,7 @@ mod tests {
         TableSchema {
             name: name(table),
             engine: "InnoDB".into(),
-            columns,
+            columns: columns.into(),
             keys: if keyed { vec![key] } else { Vec::new() },
             estimated_rows: 1,
             estimated_bytes: 1,

@@ -132,7 +132,8 @@ mod tests {
                 generated: None,
                 invisible: false,
                 declared: Default::default(),
-            }],
+            }]
+            .into(),
             keys: Vec::new(),
             estimated_rows: 0,
             estimated_bytes: 0,

@@ -11,7 +11,7 @@ fn names() -> ProjectNames {
         Arc::new(TableSchema {
             name: TableName::new(d, t),
             engine: "InnoDB".into(),
-            columns: Vec::new(),
+            columns: Vec::new().into(),
             keys: Vec::new(),
             estimated_rows: 0,
             estimated_bytes: 0,

@@ -148,6 +148,7 @@ impl Catalog<'_> {
                 }
             }
         }
+        table.columns.reintern();
         Ok(unreadable)
     }
 

@@ -50,7 +50,7 @@ fn pairs(keys: &ForeignKeys) -> Vec<TablePair> {
         let table = Arc::new(TableSchema {
             name: name(number),
             engine: "InnoDB".into(),
-            columns: vec![column("id", false), column("parent", true)],
+            columns: vec![column("id", false), column("parent", true)].into(),
             keys: vec![Key {
                 name: "PRIMARY".into(),
                 primary: true,

@@ -40,7 +40,8 @@ fn table() -> TableSchema {
                     collation: "gbk_bin".into(),
                 },
             ),
-        ],
+        ]
+        .into(),
         keys: vec![Key {
             name: "PRIMARY".into(),
             primary: true,

@@ -51,7 +51,7 @@ fn rewind_table(
         }
     }
     Some(TableSchema {
-        columns,
+        columns: columns.into(),
         keys,
         ..schema.clone()
     })

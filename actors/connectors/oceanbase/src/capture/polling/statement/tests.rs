@@ -19,7 +19,7 @@ fn table(keys: &[(&str, &[Option<usize>])]) -> Arc<TableSchema> {
     Arc::new(TableSchema {
         name: TableName::new("d", "t"),
         engine: String::new(),
-        columns: vec![column("a"), column("b`"), column("c")],
+        columns: vec![column("a"), column("b`"), column("c")].into(),
         keys: keys
             .iter()
             .map(|(name, parts)| Key {

@@ -50,7 +50,7 @@ fn may_collide(from: &str, to: &str, flavor: Flavor) -> bool {
 
 /// The source's collation of a text column, if other strings are equal under it than under the destination's.
 pub(super) fn differing_collation(column: &ColumnPlan, flavor: Flavor) -> Option<&str> {
-    let (from, to) = (&column.from, &column.to);
+    let (from, to) = (&*column.from, &*column.to);
     collations(from, to, flavor)
         .or_else(|| collations(to, from, flavor))
         .and(from.collation())

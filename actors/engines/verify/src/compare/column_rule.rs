@@ -1,7 +1,7 @@
 //! Rules for comparing a source column with its destination column.
 
 use oms_charset::{Charsets, is_utf8_family};
-use oms_core::{ColumnType, Row, RowBuilder, Value};
+use oms_core::{ColumnType, Interned, Row, RowBuilder, Value};
 
 use super::normal_form;
 use crate::Side;
@@ -40,8 +40,8 @@ pub(crate) struct ColumnRule {
     pub(crate) destination: usize,
     /// The destination computes it.
     pub(crate) computed: bool,
-    pub(crate) source_type: ColumnType,
-    pub(crate) destination_type: ColumnType,
+    pub(crate) source_type: Interned<ColumnType>,
+    pub(crate) destination_type: Interned<ColumnType>,
     pub(crate) form: ComparisonForm,
 }
 

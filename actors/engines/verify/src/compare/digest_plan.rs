@@ -69,7 +69,7 @@ fn form(rule: &ColumnRule) -> Option<DigestForm> {
             DigestForm::Bytes
         }
     };
-    Some(match (rule.form, &rule.source_type, &rule.destination_type) {
+    Some(match (rule.form, &*rule.source_type, &*rule.destination_type) {
         (ComparisonForm::Same | ComparisonForm::Exact, Integer { .. }, Integer { .. })
         | (ComparisonForm::Same, Decimal { .. }, Decimal { .. })
         | (ComparisonForm::Same, Bit { .. }, Bit { .. })

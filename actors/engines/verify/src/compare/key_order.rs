@@ -20,7 +20,7 @@ pub(super) enum KeyColumnOrder {
 /// Text needs a `_bin` collation of a character set whose byte order is its code order, with equal
 /// padding on both sides. MariaDB's UUID is ordered by rearranged bytes, its INETs by address.
 pub(super) fn common(rule: &ColumnRule) -> Option<KeyColumnOrder> {
-    let (a, b) = (&rule.source_type, &rule.destination_type);
+    let (a, b) = (&*rule.source_type, &*rule.destination_type);
     match rule.form {
         ComparisonForm::Same | ComparisonForm::Exact | ComparisonForm::Moment => {}
         _ => return None,

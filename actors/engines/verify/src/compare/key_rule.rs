@@ -43,7 +43,7 @@ impl KeyRule {
         both_ways: bool,
     ) -> Result<Option<Self>, VerifyError> {
         let unusable = |rule: &ColumnRule| {
-            [&rule.source_type, &rule.destination_type]
+            [&*rule.source_type, &*rule.destination_type]
                 .into_iter()
                 .any(|ty| match ty {
                     ColumnType::Json | ColumnType::Geometry { .. } => true,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use oms_charset::Charsets;
-use oms_core::{Row, TablePair};
+use oms_core::{Interned, Row, TablePair};
 use ring::digest;
 
 use super::{
@@ -81,8 +81,8 @@ impl TableRule {
                 source,
                 destination,
                 computed: number >= written,
-                source_type: from.ty.clone(),
-                destination_type: to.ty.clone(),
+                source_type: Interned::new(&from.ty),
+                destination_type: Interned::new(&to.ty),
                 form,
             });
         }

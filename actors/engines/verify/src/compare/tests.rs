@@ -32,8 +32,8 @@ fn equal(a: (&ColumnType, Value<'_>), b: (&ColumnType, Value<'_>)) -> bool {
         source: 0,
         destination: 0,
         computed: false,
-        source_type: a.0.clone(),
-        destination_type: b.0.clone(),
+        source_type: a.0.clone().into(),
+        destination_type: b.0.clone().into(),
         form: form(a.0, b.0).expect("the pair has a meaning"),
     };
     let row = |v| RowBuilder::build([v].into_iter()).unwrap();

@@ -80,7 +80,7 @@ fn collation(ty: &ColumnType) -> Option<&str> {
 
 /// Whether the destination's column takes the source's values as they are, and finds the same rows for them.
 fn matches_alike(column: &ColumnRule, indirect: IndirectTracking) -> bool {
-    let (from, to) = (&column.source_type, &column.destination_type);
+    let (from, to) = (&*column.source_type, &*column.destination_type);
     let is_trusted = |name: &str| {
         indirect.same_collations || name == "general_ci" || name == "bin" || name.ends_with("_bin")
     };
@@ -111,7 +111,7 @@ impl ForeignKey {
         let mut parts = Vec::new();
         for (column, referenced) in self.columns.iter().zip(&self.referenced) {
             let (column, referenced) = (column_of(child, *column)?, column_of(parent, *referenced)?);
-            let (own, parents) = (&column.source_type, &referenced.source_type);
+            let (own, parents) = (&*column.source_type, &*referenced.source_type);
             let is_text = own.charset().is_some();
             // InnoDB matches CHAR with VARCHAR, or one ENUM with another, by what it stores.
             let is_same_type = match own {

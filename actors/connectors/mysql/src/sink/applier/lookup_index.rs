@@ -237,7 +237,7 @@ enum IndexPart {
 }
 
 fn part(column: &ColumnPlan, flavor: Flavor) -> Option<IndexPart> {
-    let (length, width) = match &column.to {
+    let (length, width) = match &*column.to {
         ColumnType::Char { length, .. } | ColumnType::VarChar { length, .. } => (*length, 4),
         ColumnType::Binary { length } | ColumnType::VarBinary { length } => (*length, 1),
         ColumnType::Text { .. } => (u32::MAX, 4),

@@ -263,7 +263,7 @@ enum KeyValueFormat {
 impl KeyValueFormat {
     fn for_column(column: &ColumnPlan) -> Self {
         use ColumnType as T;
-        match column.to {
+        match *column.to {
             T::Integer { .. }
             | T::Decimal { .. }
             | T::Year

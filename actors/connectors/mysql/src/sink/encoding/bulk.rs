@@ -38,7 +38,7 @@ enum ParameterType {
 
 impl ParameterType {
     fn for_column(column: &ColumnPlan) -> Self {
-        match (&column.from, &column.to) {
+        match (&*column.from, &*column.to) {
             (ColumnType::Integer { unsigned, .. }, ColumnType::Integer { .. }) if *unsigned => Self::Unsigned,
             (ColumnType::Integer { .. }, ColumnType::Integer { .. }) => Self::Signed,
             (ColumnType::DateTime { .. }, ColumnType::DateTime { .. }) => Self::DateTime,
@@ -143,7 +143,7 @@ fn write(
         (ParameterType::Signed, Value::Int(v)) => out.extend_from_slice(&v.to_le_bytes()),
         (ParameterType::Unsigned, Value::UInt(v)) => out.extend_from_slice(&v.to_le_bytes()),
         (ParameterType::DateTime, Value::DateTime(v)) => {
-            let ColumnType::DateTime { fraction } = &column.to else {
+            let ColumnType::DateTime { fraction } = &*column.to else {
                 return false;
             };
             match value::checked_date_time(v, *fraction) {

@@ -27,7 +27,8 @@ pub(crate) struct DateColumns(Vec<(usize, AtomicBool)>);
 impl DateColumns {
     pub(crate) fn new(columns: &[ColumnPlan], flavor: Flavor) -> Self {
         let dates = columns.iter().enumerate().filter(|(_, column)| {
-            flavor == Flavor::OceanBase && matches!(column.to, ColumnType::Date | ColumnType::DateTime { .. })
+            flavor == Flavor::OceanBase
+                && matches!(*column.to, ColumnType::Date | ColumnType::DateTime { .. })
         });
         Self(dates.map(|(at, _)| (at, AtomicBool::new(false))).collect())
     }

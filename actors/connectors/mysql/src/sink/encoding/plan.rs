@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use oms_batch::{BatchTables, CascadeRules, TableRules};
 use oms_charset::Decoder;
-use oms_core::{Column, ColumnType, Failure, Key, StorageEngineClass, TableName, TablePair, codes};
+use oms_core::{Column, ColumnType, Failure, Interned, Key, StorageEngineClass, TableName, TablePair, codes};
 
 use super::{bulk::BulkInsert, invalid_dates::DateColumns, literal, load};
 use crate::{
@@ -53,8 +53,8 @@ pub(crate) struct ColumnPlan {
     pub(crate) label: String,
     /// Quoted.
     pub(crate) name: Vec<u8>,
-    pub(crate) from: ColumnType,
-    pub(crate) to: ColumnType,
+    pub(crate) from: Interned<ColumnType>,
+    pub(crate) to: Interned<ColumnType>,
     pub(crate) text: TextPath,
     /// ENUM and SET to the same: for each source member the number of the destination's member.
     pub(crate) members: Option<Vec<Option<u32>>>,
@@ -176,8 +176,8 @@ impl ColumnPlan {
             members: member_numbers(&from.ty, &to.ty),
             is_redefinable: false,
             default: None,
-            from: from.ty.clone(),
-            to: to.ty.clone(),
+            from: Interned::new(&from.ty),
+            to: Interned::new(&to.ty),
             text,
             negative_zero,
             key_by_number: server.flavor == crate::connection::Flavor::OceanBase,
@@ -189,7 +189,7 @@ impl ColumnPlan {
     /// Whether the server may set this column by itself when others change.
     pub(crate) fn is_time(&self) -> bool {
         matches!(
-            self.to,
+            *self.to,
             ColumnType::Timestamp { .. } | ColumnType::DateTime { .. }
         )
     }

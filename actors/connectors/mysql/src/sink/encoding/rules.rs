@@ -118,7 +118,7 @@ impl MysqlColumnRule {
         if !text.chars().all(|character| self.repertoire.has(character)) {
             return Some("a character that the destination's character set lacks");
         }
-        let is_long = match self.plan.to {
+        let is_long = match *self.plan.to {
             ColumnType::Char { length, .. } | ColumnType::VarChar { length, .. } => {
                 text.chars().count() > length as usize
             }
@@ -131,7 +131,7 @@ impl MysqlColumnRule {
 
 impl ColumnRule for MysqlColumnRule {
     fn has_hidden_limits(&self) -> bool {
-        match self.plan.to {
+        match *self.plan.to {
             ColumnType::Float | ColumnType::Double => !self.plan.negative_zero,
             ColumnType::Date | ColumnType::DateTime { .. } => !self.invalid_dates,
             // Every byte is a character of latin1.

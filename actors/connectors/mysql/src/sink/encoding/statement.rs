@@ -294,7 +294,7 @@ pub(crate) fn condition(sql: &mut Vec<u8>, plan: &TablePlan, before: &Row) -> Re
 fn is_short_text(column: &ColumnPlan, value: Value<'_>) -> bool {
     const MAX_BYTES: usize = 16 << 10;
     let is_text = matches!(
-        column.to,
+        *column.to,
         ColumnType::Char { .. } | ColumnType::VarChar { .. } | ColumnType::Text { .. }
     );
     is_text && matches!(value, Value::Text(text) if text.len() <= MAX_BYTES)

@@ -46,7 +46,7 @@ pub(crate) fn write_as<F: ValueFormat>(
     column: &ColumnPlan,
     value: Value<'_>,
 ) -> Result<bool, UnfitValue> {
-    match (value, &column.to) {
+    match (value, &*column.to) {
         (Value::Null, _) => F::null(out),
         (Value::Absent, _) => return Err(UnfitValue("absent in the row image")),
         (Value::Int(v), to) => integer::<F>(out, i128::from(v), to)?,
@@ -161,13 +161,13 @@ fn document<F: ValueFormat>(out: &mut Vec<u8>, column: &ColumnPlan, text: &str, 
 
 /// Whether [`write`] has written a JSON document as an expression.
 pub(super) fn is_expression(column: &ColumnPlan, written: &[u8]) -> bool {
-    matches!(column.to, ColumnType::Json) && !written.starts_with(b"'") && written != b"NULL"
+    matches!(*column.to, ColumnType::Json) && !written.starts_with(b"'") && written != b"NULL"
 }
 
 /// Whether [`write`] would write an expression.
 pub(super) fn needs_expression(column: &ColumnPlan, value: Value<'_>) -> bool {
     let mut written = Vec::new();
-    matches!(column.to, ColumnType::Json)
+    matches!(*column.to, ColumnType::Json)
         && write(&mut written, column, value).is_ok()
         && is_expression(column, &written)
 }
@@ -178,7 +178,7 @@ const LONG_VALUE_BYTES: usize = 1 << 20;
 /// The bytes of a long value that can be given beside the statement and mean there what their literal would mean;
 /// characters are UTF-8. `None`: it is not long, or has another form.
 pub(crate) fn long<'v>(column: &ColumnPlan, value: Value<'v>) -> Result<Option<&'v [u8]>, UnfitValue> {
-    match (value, &column.to) {
+    match (value, &*column.to) {
         (Value::Bytes(v), ColumnType::Blob { tier }) if v.len() >= LONG_VALUE_BYTES => {
             fits_tier(v.len(), *tier)?;
             Ok(Some(v))
@@ -211,7 +211,7 @@ pub(crate) fn write_beginning(
         literal::text(out, labels.as_bytes());
         return Ok((false, Vec::new()));
     }
-    let bytes: Cow<'_, [u8]> = match (value, &column.to, longest) {
+    let bytes: Cow<'_, [u8]> = match (value, &*column.to, longest) {
         (Value::Bytes(v), ColumnType::Blob { tier }, Some(most)) if v.len() > most => {
             fits_tier(v.len(), *tier)?;
             Cow::Borrowed(v)
@@ -371,7 +371,7 @@ fn is_utf8(charset: &str) -> bool {
 }
 
 fn text<F: ValueFormat>(out: &mut Vec<u8>, column: &ColumnPlan, value: &[u8]) -> Result<(), UnfitValue> {
-    match &column.to {
+    match &*column.to {
         ColumnType::Char { .. } | ColumnType::VarChar { .. } | ColumnType::Text { .. } => {}
         ColumnType::Uuid | ColumnType::Inet4 | ColumnType::Inet6 => {}
         ColumnType::Enum { members, .. } => {
@@ -388,7 +388,7 @@ fn text<F: ValueFormat>(out: &mut Vec<u8>, column: &ColumnPlan, value: &[u8]) ->
         TextPath::Utf8 => {
             let text = std::str::from_utf8(value).map_err(|_| INVALID_CHARACTER)?;
             // The server would refuse it, too, but without saying which row.
-            if let ColumnType::VarChar { length, .. } = column.to
+            if let ColumnType::VarChar { length, .. } = *column.to
                 && value.len() > length as usize
                 && text.chars().count() > length as usize
             {
@@ -400,7 +400,7 @@ fn text<F: ValueFormat>(out: &mut Vec<u8>, column: &ColumnPlan, value: &[u8]) ->
         TextPath::Introducer(charset, _) => F::introduced(out, charset, value),
         TextPath::Decode(decoder) => {
             let converted = decoder.decode(value).map_err(|_| INVALID_CHARACTER)?;
-            if let ColumnType::Text { tier, charset, .. } = &column.to
+            if let ColumnType::Text { tier, charset, .. } = &*column.to
                 && is_utf8(charset)
             {
                 fits_tier(converted.len(), *tier)?;
@@ -435,7 +435,7 @@ fn check_length(column: &ColumnPlan, value: &[u8]) -> Result<(), UnfitValue> {
     if !spaces_at_end {
         return Ok(());
     }
-    match &column.to {
+    match &*column.to {
         ColumnType::Char { .. } => Err(PADDING),
         ColumnType::VarChar { length, .. } => {
             if value.len() <= *length as usize {
@@ -499,7 +499,7 @@ fn member<F: ValueFormat>(out: &mut Vec<u8>, column: &ColumnPlan, value: u16) ->
         return Ok(false);
     }
     let label = enum_label(column, value)?;
-    match &column.to {
+    match &*column.to {
         ColumnType::Char { .. } | ColumnType::VarChar { .. } | ColumnType::Text { .. } => {
             F::text(out, label.as_bytes());
             Ok(false)
@@ -509,7 +509,7 @@ fn member<F: ValueFormat>(out: &mut Vec<u8>, column: &ColumnPlan, value: u16) ->
 }
 
 fn enum_label(column: &ColumnPlan, value: u16) -> Result<&str, UnfitValue> {
-    match &column.from {
+    match &*column.from {
         ColumnType::Enum { members, .. } if value > 0 => members
             .get(usize::from(value) - 1)
             .map(String::as_str)
@@ -535,14 +535,14 @@ fn members<F: ValueFormat>(out: &mut Vec<u8>, column: &ColumnPlan, value: u64) -
         F::set(out, bits);
         return Ok(());
     }
-    let ColumnType::Set { members, .. } = &column.from else {
+    let ColumnType::Set { members, .. } = &*column.from else {
         return Err(WRONG_KIND);
     };
     let labels: Option<Vec<&str>> = chosen
         .map(|b| members.get(b as usize).map(String::as_str))
         .collect();
     let labels = labels.ok_or(UNKNOWN_MEMBER)?.join(",");
-    match &column.to {
+    match &*column.to {
         ColumnType::Char { .. } | ColumnType::VarChar { .. } | ColumnType::Text { .. } => {
             F::text(out, labels.as_bytes());
             Ok(())
@@ -565,11 +565,11 @@ pub(crate) fn key_literal(
     column: &ColumnPlan,
     value: Value<'_>,
 ) -> Result<(), UnfitValue> {
-    let labels = match (&column.to, value) {
+    let labels = match (&*column.to, value) {
         _ if column.key_by_number => None,
         (ColumnType::Enum { .. }, Value::Enum(0)) => Some(String::new()),
         (ColumnType::Enum { .. }, Value::Enum(v)) => Some(enum_label(column, v)?.to_owned()),
-        (ColumnType::Set { .. }, Value::Set(v)) => match &column.from {
+        (ColumnType::Set { .. }, Value::Set(v)) => match &*column.from {
             ColumnType::Set { members, .. } => {
                 let chosen = (0..64usize).filter(|bit| v >> bit & 1 == 1);
                 let labels: Option<Vec<&str>> = chosen.map(|b| members.get(b).map(String::as_str)).collect();
@@ -595,7 +595,7 @@ pub(crate) fn key_literal(
 pub(super) fn compared(out: &mut Vec<u8>, column: &ColumnPlan, value: Value<'_>) -> Result<(), UnfitValue> {
     let start = out.len();
     write(out, column, value)?;
-    let wide = match (&column.to, value) {
+    let wide = match (&*column.to, value) {
         (ColumnType::Float, Value::Float(v)) => f64::from(v),
         (ColumnType::Float, Value::Double(v)) => v,
         _ => return Ok(()),
@@ -615,7 +615,7 @@ pub(crate) fn identical(out: &mut Vec<u8>, column: &ColumnPlan, value: Value<'_>
         out.extend_from_slice(b"<=>NULL");
         return Ok(());
     }
-    match &column.to {
+    match &*column.to {
         ColumnType::Char { charset, .. }
         | ColumnType::VarChar { charset, .. }
         | ColumnType::Text { charset, .. } => {

@@ -58,7 +58,7 @@ pub(super) fn can_keep(column: &ColumnPlan, row: &Row) -> bool {
         return false;
     }
 
-    match (&column.to, row.get(column.source)) {
+    match (&*column.to, row.get(column.source)) {
         // Some servers would pass them through their text.
         (T::Json | T::Geometry { .. }, _) => false,
         // Strict mode refuses to assign the empty value.
@@ -110,7 +110,7 @@ pub(super) fn write(
     let start = sql.len();
     value::write(sql, column, value)?;
 
-    match (value, &column.to, &column.text) {
+    match (value, &*column.to, &column.text) {
         (Value::Null, ..) => {}
         // Without quotes their types would depend on their sizes.
         (
@@ -145,7 +145,7 @@ pub(super) fn write_matched(
     value: Value<'_>,
     in_hex: bool,
 ) -> Result<(), UnfitValue> {
-    match column.to {
+    match *column.to {
         T::Float => value::compared(sql, column, value),
         _ => write(sql, column, value, in_hex),
     }
@@ -153,7 +153,7 @@ pub(super) fn write_matched(
 
 /// The expression that gives the column a listed value.
 pub(super) fn assigned(column: &ColumnPlan, listed: &str) -> String {
-    match &column.to {
+    match &*column.to {
         T::Decimal { precision, scale, .. } => format!("CAST({listed} AS DECIMAL({precision},{scale}))"),
         T::Integer { unsigned: true, .. } => format!("CAST({listed} AS UNSIGNED)"),
         _ => kept(column, listed),
@@ -162,7 +162,7 @@ pub(super) fn assigned(column: &ColumnPlan, listed: &str) -> String {
 
 /// The stored value in the type of [`assigned`].
 pub(super) fn kept(column: &ColumnPlan, stored: &str) -> String {
-    match &column.to {
+    match &*column.to {
         ty if is_numbered(ty) => format!("CAST({stored} AS UNSIGNED)"),
         ty if is_text(ty) => format!("CONVERT({stored} USING {})", list_charset(column)),
         _ => stored.to_owned(),
@@ -171,7 +171,7 @@ pub(super) fn kept(column: &ColumnPlan, stored: &str) -> String {
 
 /// A listed value as the column's indexes compare it.
 pub(super) fn matched(column: &ColumnPlan, listed: &str) -> String {
-    match &column.to {
+    match &*column.to {
         T::Char {
             charset, collation, ..
         }
@@ -197,7 +197,7 @@ pub(super) fn identical(column: &ColumnPlan, stored: &str, listed: &str, has_nul
     let equal = equal_by(str::to_owned);
     let equal_bytes = equal_by(|value| format!("CAST({value} AS BINARY)"));
 
-    let condition = match &column.to {
+    let condition = match &*column.to {
         ty if is_text(ty) => format!("{equal} AND {equal_bytes}"),
         ty if is_numbered(ty) => format!("{}{equals}{wanted}", kept(column, stored)),
         T::Json => equal_by(|value| format!("CAST(CAST(CAST({value} AS JSON) AS CHAR) AS BINARY)")),

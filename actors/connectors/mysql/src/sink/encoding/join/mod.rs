@@ -65,7 +65,7 @@ impl<'p> TableJoin<'p> {
         self.identifying.iter().all(|part| {
             // MariaDB's hash keys find no rows, and a join that scans would lock those of other apply workers.
             let is_hashed = self.plan.key.is_some()
-                && matches!(part.to, ColumnType::Text { .. } | ColumnType::Blob { .. });
+                && matches!(*part.to, ColumnType::Text { .. } | ColumnType::Blob { .. });
             !is_hashed && column::can_match(part, row)
         })
     }

@@ -99,7 +99,7 @@ impl<'p> TableJoin<'p> {
             true => changed.len().div_ceil(MASK_BITS),
             false => 0,
         };
-        let has_json = changed.iter().any(|column| column.to == ColumnType::Json);
+        let has_json = changed.iter().any(|column| *column.to == ColumnType::Json);
 
         let mut list = RowList::after(format!("UPDATE {}", self.hint()).into_bytes(), self.syntax);
         for (index, update) in (0..).zip(updates) {

@@ -75,6 +75,20 @@ impl<'c> Catalog<'c> {
         }
     }
 
+    /// Visits the rows of a query. Unless they were read ahead, only one is in memory at a time.
+    async fn for_each_row(&mut self, query: &str, mut visit: impl FnMut(Row) + Send) -> Result<(), Error> {
+        if let Some(rows) = self.prefetched.remove(query) {
+            rows?.into_iter().for_each(visit);
+            return Ok(());
+        }
+
+        let mut result = self.conn.query_iter(query).await?;
+        while let Some(row) = result.next().await? {
+            visit(row);
+        }
+        result.drop_result().await
+    }
+
     async fn rows(&mut self, query: &str, names: &[&str]) -> Result<Vec<Row>, Failure> {
         self.query(&bound(query, names))
             .await

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use futures::future::BoxFuture;
 use mysql_async::{Error, Row};
 use oms_core::{
-    Column, ColumnDeclaration, Failure, GeneratedKind, Key, KeyPart, TableName, TableSchema, codes,
+    Column, ColumnDeclaration, Failure, GeneratedKind, Interned, Key, KeyPart, TableName, TableSchema, codes,
 };
 
 use super::{
@@ -19,6 +19,9 @@ use crate::connection::{Flavor, Side, bound, catalog_failure, failure};
 /// Up to this many tables of a database are asked for one by one: MySQL 5.6 opens every table of a
 /// database for a query that does not name one by equality.
 const FEW_TABLES: usize = 12;
+
+/// The columns of up to this many tables are read ahead together. As rows of a result they take 600 bytes each.
+const PREFETCHED_TABLES: usize = 500;
 
 /// `ER_BAD_FIELD_ERROR`.
 const UNKNOWN_COLUMN: u16 = 1054;
@@ -40,19 +43,24 @@ type FoundParts = Vec<(Option<String>, Option<u32>)>;
 struct CatalogRows {
     /// Engine, rows, bytes.
     tables: HashMap<String, (String, u64, u64)>,
-    columns: HashMap<String, Vec<(Column, Option<String>)>>,
+    columns: HashMap<String, Interned<Vec<Column>>>,
+    /// By table: the name and the type of each column whose type cannot be read.
+    unreadable: HashMap<String, Vec<(String, String)>>,
     /// By table, then by key.
     keys: HashMap<String, BTreeMap<String, FoundParts>>,
 }
 
 impl CatalogRows {
-    fn columns_of(&self, name: &TableName) -> impl Iterator<Item = &(Column, Option<String>)> {
-        self.columns.get(&name.table).into_iter().flatten()
+    fn add_columns(&mut self, table: String, columns: Vec<Column>) {
+        let known = self.columns.entry(table).or_default();
+        known.extend(columns);
+        known.reintern();
     }
 
     fn unreadable_columns(&self, name: &TableName) -> Vec<String> {
-        self.columns_of(name)
-            .filter_map(|(c, bad)| bad.as_ref().map(|ty| format!("{name}.{} {ty}", quoted(&c.name))))
+        let columns = self.unreadable.get(&name.table).into_iter().flatten();
+        columns
+            .map(|(column, ty)| format!("{name}.{} {ty}", quoted(column)))
             .collect()
     }
 }
@@ -146,18 +154,8 @@ impl Catalog<'_> {
             by_database.entry(&name.database).or_default().insert(&name.table);
         }
         let fold = self.folds_case();
-        self.prefetch(
-            by_database
-                .iter()
-                .flat_map(|(database, tables)| queries(database, tables))
-                .flatten()
-                .collect(),
-        )
-        .await?;
-        let mut found: HashMap<&str, CatalogRows> = HashMap::new();
-        for (database, tables) in &by_database {
-            found.insert(database, self.find(database, tables).await?);
-        }
+        let found = self.find_in_databases(by_database).await?;
+
         let mut loaded = Vec::with_capacity(names.len());
         let mut unreadable = Vec::new();
         for name in names {
@@ -212,6 +210,36 @@ impl Catalog<'_> {
         matches!(self.conn.facts().variable("lower_case_table_names"), "1" | "2")
     }
 
+    /// Reads several small databases in one round trip, and streams the columns of a large one.
+    async fn find_in_databases<'n>(
+        &mut self,
+        by_database: BTreeMap<&'n str, BTreeSet<&str>>,
+    ) -> Result<HashMap<&'n str, CatalogRows>, Failure> {
+        let mut found = HashMap::new();
+        let mut remaining = by_database.into_iter().peekable();
+        while remaining.peek().is_some() {
+            let mut room = PREFETCHED_TABLES;
+            let mut group = Vec::new();
+            while let Some((database, tables)) = remaining.next_if(|(_, tables)| tables.len() <= room) {
+                room -= tables.len();
+                group.push((database, tables));
+            }
+
+            if group.is_empty() {
+                group.extend(remaining.next());
+            } else {
+                let all = group
+                    .iter()
+                    .flat_map(|(database, tables)| queries(database, tables));
+                self.prefetch(all.flatten().collect()).await?;
+            }
+            for (database, tables) in group {
+                found.insert(database, self.find(database, &tables).await?);
+            }
+        }
+        Ok(found)
+    }
+
     async fn find(&mut self, database: &str, tables: &BTreeSet<&str>) -> Result<CatalogRows, Failure> {
         let mut found = CatalogRows::default();
         for queries in queries(database, tables) {
@@ -235,11 +263,11 @@ impl Catalog<'_> {
     ) -> Result<(), Failure> {
         let side = self.side;
         let failed = |e| catalog_failure(e, side).context("reading definitions");
-        let (tables, column_rows, keys) = (
-            self.query(&tables).await,
-            self.query(&columns).await,
-            self.query(&keys).await,
-        );
+        // All three are taken before any can end the function, so that no result stays read ahead.
+        let tables = self.query(&tables).await;
+        let columns_read = self.read_columns(found, &columns).await;
+        let keys = self.query(&keys).await;
+
         let tables = tables.map_err(failed)?;
         if tables.is_empty() {
             return Ok(());
@@ -255,17 +283,15 @@ impl Catalog<'_> {
             );
             found.tables.insert(text(&row, 0), entry);
         }
-        let rows = match column_rows {
+        match columns_read {
             // MySQL 5.5 has no fractions of seconds.
             Err(Error::Server(e)) if e.code == UNKNOWN_COLUMN => {
-                self.query(&columns.replacen("datetime_precision", "0", 1)).await
+                self.read_columns(found, &columns.replacen("datetime_precision", "0", 1))
+                    .await
             }
-            rows => rows,
-        };
-        for row in rows.map_err(failed)? {
-            let column = self.column(&row);
-            found.columns.entry(text(&row, 0)).or_default().push(column);
+            read => read,
         }
+        .map_err(failed)?;
         for row in keys.map_err(failed)? {
             let prefix = number(&row, 4).and_then(|n| u32::try_from(n).ok());
             let key = found.keys.entry(text(&row, 0)).or_default();
@@ -276,8 +302,39 @@ impl Catalog<'_> {
         Ok(())
     }
 
+    /// Reads columns, and interns those of each table as soon as the next table begins.
+    async fn read_columns(&mut self, found: &mut CatalogRows, query: &str) -> Result<(), Error> {
+        let flavor = self.flavor;
+        let mut table = String::new();
+        let mut columns = Vec::new();
+
+        self.for_each_row(query, |row| {
+            let row_table = text(&row, 0);
+            if row_table != table {
+                found.add_columns(
+                    std::mem::replace(&mut table, row_table),
+                    std::mem::take(&mut columns),
+                );
+            }
+
+            let (column, unreadable_type) = Self::column(&row, flavor);
+            if let Some(ty) = unreadable_type {
+                found
+                    .unreadable
+                    .entry(table.clone())
+                    .or_default()
+                    .push((column.name.clone(), ty));
+            }
+            columns.push(column);
+        })
+        .await?;
+
+        found.add_columns(table, columns);
+        Ok(())
+    }
+
     /// A column, and its type's text if that type cannot be read.
-    fn column(&self, row: &Row) -> (Column, Option<String>) {
+    fn column(row: &Row, flavor: Flavor) -> (Column, Option<String>) {
         let mut kind = ColumnTypeInfo {
             data_type: text(row, 2),
             column_type: text(row, 3),
@@ -288,7 +345,7 @@ impl Catalog<'_> {
             charset: optional_text(row, 8),
             collation: optional_text(row, 9),
         };
-        if self.flavor == Flavor::TiDb {
+        if flavor == Flavor::TiDb {
             kind.present_as_utf8();
         }
         let extra = text(row, 11).to_ascii_uppercase();
@@ -300,11 +357,11 @@ impl Catalog<'_> {
         } else {
             None
         };
-        let ty = parse(&kind, self.flavor);
+        let ty = parse(&kind, flavor);
         let unreadable = ty.is_none().then(|| kind.column_type.clone());
         let declared = ColumnDeclaration {
             default: optional_text(row, 12)
-                .and_then(|default| parse_default(&default, ty.as_ref()?, &extra, self.flavor)),
+                .and_then(|default| parse_default(&default, ty.as_ref()?, &extra, flavor)),
             scaled_float: kind.data_type.eq_ignore_ascii_case("float") && kind.column_type.contains(','),
             postgres: None,
         };
@@ -322,7 +379,7 @@ impl Catalog<'_> {
 
     /// Puts a table together.
     async fn assemble(&mut self, name: TableName, all: &CatalogRows) -> Result<TableSchema, Failure> {
-        let columns: Vec<Column> = all.columns_of(&name).map(|(c, _)| c.clone()).collect();
+        let columns = all.columns.get(&name.table).cloned().unwrap_or_default();
         let mut keys = Vec::new();
         if let Some(found) = all.keys.get(&name.table) {
             for key in self.key_order(&name, found).await? {
@@ -349,7 +406,7 @@ impl Catalog<'_> {
         Ok(TableSchema {
             name,
             engine,
-            columns: columns.into(),
+            columns,
             keys,
             estimated_rows,
             estimated_bytes,

@@ -27,8 +27,6 @@ const COM_STMT_EXECUTE: u8 = 0x17;
 const COM_STMT_CLOSE: u8 = 0x19;
 const COM_STMT_BULK_EXECUTE: u8 = 0xfa;
 
-/// Longer than the servers wait for a session, and than omsnode waits before it checks one.
-const SLOW_TIME: Duration = Duration::from_secs(45);
 /// A slow statement or answer is divided into so many steps.
 const SLOW_STEPS: u32 = 9;
 
@@ -54,9 +52,9 @@ pub enum StatementFault {
     LostAnswer,
     /// The server executes it, and no byte passes its connection any more. Neither end is told.
     Silence,
-    /// It takes 45 seconds, during which the server keeps its session.
+    /// It takes the proxy's slow time, during which the server keeps its session.
     SlowStatement,
-    /// Its answer trickles in for 45 seconds, during which the server ends its session as idle.
+    /// Its answer trickles in for the proxy's slow time, during which the server ends its session as idle.
     SlowAnswer,
 }
 
@@ -85,10 +83,23 @@ pub struct FaultProxy {
 }
 
 impl FaultProxy {
+    /// Longer than the servers wait for a session, and than omsnode waits before it checks one.
+    pub const SLOW_TIME: Duration = Duration::from_secs(45);
+
     /// Starts a proxy to a local port. `choose` gets the text of every statement.
     pub async fn to(
         server: u16,
         protocol: WireProtocol,
+        choose: impl Fn(&str) -> Option<StatementFault> + Send + Sync + 'static,
+    ) -> io::Result<Self> {
+        Self::with_slow_time(server, protocol, Self::SLOW_TIME, choose).await
+    }
+
+    /// As [`Self::to`], with another duration of slow statements and answers.
+    pub async fn with_slow_time(
+        server: u16,
+        protocol: WireProtocol,
+        slow_time: Duration,
         choose: impl Fn(&str) -> Option<StatementFault> + Send + Sync + 'static,
     ) -> io::Result<Self> {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
@@ -100,7 +111,7 @@ impl FaultProxy {
             let mut connections = JoinSet::new();
             while let Ok((client, _)) = listener.accept().await {
                 while connections.try_join_next().is_some() {}
-                connections.spawn(serve(client, server, protocol, choose.clone()));
+                connections.spawn(serve(client, server, protocol, slow_time, choose.clone()));
             }
         });
         Ok(Self {
@@ -121,6 +132,7 @@ struct Request {
 struct ClientEnd {
     socket: Mutex<OwnedWriteHalf>,
     is_next_answer_slow: AtomicBool,
+    slow_time: Duration,
 }
 
 impl ClientEnd {
@@ -133,7 +145,7 @@ impl ClientEnd {
                 };
                 socket.write_u8(*byte).await?;
                 bytes = rest;
-                sleep(SLOW_TIME / SLOW_STEPS).await;
+                sleep(self.slow_time / SLOW_STEPS).await;
             }
         }
         socket.write_all(bytes).await
@@ -144,6 +156,7 @@ async fn serve(
     client: TcpStream,
     server: u16,
     protocol: WireProtocol,
+    slow_time: Duration,
     choose: ChooseFault,
 ) -> io::Result<()> {
     let server = TcpStream::connect(("127.0.0.1", server)).await?;
@@ -154,6 +167,7 @@ async fn serve(
     let to_client = ClientEnd {
         socket: Mutex::new(to_client),
         is_next_answer_slow: AtomicBool::new(false),
+        slow_time,
     };
 
     let requests = pass_requests(&mut from_client, &mut to_server, &to_client, protocol, &choose);
@@ -212,7 +226,7 @@ async fn pass_requests(
                 to_server.write_all(&postgres_failing_query(fault)).await?;
             }
             (Some(StatementFault::SlowStatement), _) => {
-                keep_session_busy(to_server, protocol).await?;
+                keep_session_busy(to_server, protocol, to_client.slow_time).await?;
                 to_server.write_all(&request.bytes).await?;
             }
             (Some(StatementFault::SlowAnswer), _) => {
@@ -225,14 +239,18 @@ async fn pass_requests(
 }
 
 /// Sends messages that have no effect and no answer: the closing of an unknown statement, or a Flush.
-async fn keep_session_busy(to_server: &mut OwnedWriteHalf, protocol: WireProtocol) -> io::Result<()> {
+async fn keep_session_busy(
+    to_server: &mut OwnedWriteHalf,
+    protocol: WireProtocol,
+    slow_time: Duration,
+) -> io::Result<()> {
     let message: &[u8] = match protocol {
         WireProtocol::Mysql => &[5, 0, 0, 0, COM_STMT_CLOSE, 0xff, 0xff, 0xff, 0x7e],
         WireProtocol::Postgres => &[b'H', 0, 0, 0, 4],
     };
     for _ in 0..SLOW_STEPS {
         to_server.write_all(message).await?;
-        sleep(SLOW_TIME / SLOW_STEPS).await;
+        sleep(slow_time / SLOW_STEPS).await;
     }
     Ok(())
 }

@@ -8,7 +8,7 @@ use std::{collections::BTreeMap, time::Duration};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::silence::IDLE_TIMEOUT;
+use super::silence::idle_timeout;
 
 const FACTOR: u32 = 4;
 const LONGEST_SERVER_LIMIT: Duration = Duration::from_secs(86_400);
@@ -36,17 +36,17 @@ impl SilenceLimit {
     pub fn of_server(key: String) -> Self {
         Self {
             key,
-            initial: IDLE_TIMEOUT,
+            initial: idle_timeout(),
             longest: LONGEST_SERVER_LIMIT,
         }
     }
 
-    /// How long omsnode waits for a server. It grows only to [`IDLE_TIMEOUT`], after which a server has ended its sessions.
+    /// How long omsnode waits for a server. It grows only to [`idle_timeout`], after which a server has ended its sessions.
     pub fn of_client(key: String, initial: Duration) -> Self {
         Self {
             key,
             initial,
-            longest: IDLE_TIMEOUT.max(initial),
+            longest: idle_timeout().max(initial),
         }
     }
 
@@ -105,10 +105,10 @@ mod tests {
         let limit = SilenceLimit::of_server("slow".to_owned());
         limit.note_interrupted(Duration::from_secs(2));
         limit.note_work(MINUTE);
-        assert_eq!(limit.get(), IDLE_TIMEOUT);
+        assert_eq!(limit.get(), idle_timeout());
 
         limit.note_interrupted(MINUTE);
-        assert_eq!(SilenceLimit::of_server("other".to_owned()).get(), IDLE_TIMEOUT);
+        assert_eq!(SilenceLimit::of_server("other".to_owned()).get(), idle_timeout());
         for _ in 0..30 {
             advance(MINUTE).await;
             limit.note_work(MINUTE);
@@ -116,7 +116,7 @@ mod tests {
         assert_eq!(limit.get(), MINUTE * 4);
 
         advance(MINUTE * 15).await;
-        assert_eq!(limit.get(), IDLE_TIMEOUT);
+        assert_eq!(limit.get(), idle_timeout());
     }
 
     #[tokio::test(start_paused = true)]
@@ -126,7 +126,7 @@ mod tests {
         limit.note_interrupted(MINUTE * 60);
 
         advance(MINUTE * 200).await;
-        assert_eq!(limit.get(), IDLE_TIMEOUT);
+        assert_eq!(limit.get(), idle_timeout());
 
         advance(MINUTE * 60).await;
         assert_eq!(limit.get(), initial);

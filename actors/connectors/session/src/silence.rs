@@ -1,12 +1,12 @@
 //! The rule that ends a silent database connection at both of its ends. See `node/docs/design/connections.md`.
 //!
-//! The server ends a session that it has not heard from for [`IDLE_TIMEOUT`], and keepalives prevent that while the connection
+//! The server ends a session that it has not heard from for [`idle_timeout`], and keepalives prevent that while the connection
 //! works. So a request may wait for as long as bytes arrive, or the server may still have its session.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     pin::pin,
-    sync::Arc,
+    sync::{Arc, LazyLock},
     time::Duration,
 };
 
@@ -19,10 +19,25 @@ use tokio::{
 
 use crate::{activity::Activity, limit::SilenceLimit};
 
+/// A development build divides its limits on silent sessions by this environment variable, so that tests wait less.
+const DIVISOR_VARIABLE: &str = "OMS_TEST_SILENCE_DIVISOR";
+
+static DIVISOR: LazyLock<u32> = LazyLock::new(|| {
+    let text = std::env::var(DIVISOR_VARIABLE)
+        .ok()
+        .filter(|_| cfg!(debug_assertions));
+    text.and_then(|text| text.parse().ok()).unwrap_or(1).max(1)
+});
+
 /// The server ends a session after this long without a request, which frees its locks and its snapshot.
-pub const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
+pub fn idle_timeout() -> Duration {
+    Duration::from_secs(30) / *DIVISOR
+}
+
 /// The time between the keepalives of a session without requests.
-pub const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
+pub fn keepalive_interval() -> Duration {
+    idle_timeout() / 6
+}
 
 /// The pause after a refusal. Servers may lock an account after failed logins.
 const REFUSED_INTERVAL: Duration = Duration::from_secs(15);
@@ -36,11 +51,11 @@ struct CheckSchedule {
     timeout: Duration,
 }
 
-const SESSION_CHECKS: CheckSchedule = CheckSchedule {
-    first: Duration::from_secs(10),
-    interval: Duration::from_secs(4),
+static SESSION_CHECKS: LazyLock<CheckSchedule> = LazyLock::new(|| CheckSchedule {
+    first: Duration::from_secs(10) / *DIVISOR,
+    interval: Duration::from_secs(4) / *DIVISOR,
     timeout: Duration::from_secs(10),
-};
+});
 const SERVER_CHECKS: CheckSchedule = CheckSchedule {
     first: Duration::from_millis(1_500),
     interval: Duration::from_secs(2),
@@ -219,7 +234,7 @@ impl Watch {
     /// How long the server may be unreachable.
     fn outage_limit(&self) -> Duration {
         match self.subject {
-            Subject::Session { .. } => IDLE_TIMEOUT,
+            Subject::Session { .. } => idle_timeout(),
             Subject::Server { .. } => self.server_limit().raised().unwrap_or_default(),
         }
     }
@@ -258,7 +273,7 @@ impl Watch {
         // A request that still waits has asked again by now.
         let sought = {
             let mut sought = shared.sought.lock();
-            sought.retain(|_, asked| asked.elapsed() < IDLE_TIMEOUT);
+            sought.retain(|_, asked| asked.elapsed() < idle_timeout());
             sought.keys().copied().collect()
         };
         let result = Arc::new(within(schedule.timeout, (self.check)(sought)).await);
@@ -339,7 +354,11 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_silent_connection_ends_within_a_minute() {
         let timed_out = watch("timed out", |after| {
-            Some(listed("a", true, if after < IDLE_TIMEOUT { &[7] } else { &[8] }))
+            Some(listed(
+                "a",
+                true,
+                if after < idle_timeout() { &[7] } else { &[8] },
+            ))
         });
         assert_eq!(outcome(&timed_out).await, Err(Silence::SessionEnded));
 

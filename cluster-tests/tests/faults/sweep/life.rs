@@ -122,13 +122,15 @@ struct Life {
 
 /// Lives one life under a plan. An error names the faults and shows the node's log.
 pub(super) async fn live(protocol: WireProtocol, plan: Arc<FaultPlan>) -> anyhow::Result<()> {
+    let divisor = plan.time_divisor().to_string();
+    let environment = [("OMS_TEST_SILENCE_DIVISOR", divisor.as_str())];
     let folder = tempfile::tempdir()?;
     let data = folder.path().join("node");
     let life = Life {
         source: Source::start(protocol).await?,
         // The reverse project of the switchover reads its log.
         destination: Box::pin(Server::start(ServerKind::MariaDb, ServerOptions::source())).await?,
-        node: Box::pin(OmsNode::start(&data)).await?,
+        node: Box::pin(OmsNode::start_with(&data, &environment)).await?,
         project: ProjectClient {
             name: "test".to_owned(),
         },
@@ -147,8 +149,10 @@ pub(super) async fn live(protocol: WireProtocol, plan: Arc<FaultPlan>) -> anyhow
 
 impl Life {
     async fn register(&self, protocol: WireProtocol) -> anyhow::Result<[FaultProxy; 2]> {
+        let slow_time = FaultProxy::SLOW_TIME / self.plan.time_divisor();
+
         let plan = self.plan.clone();
-        let source = FaultProxy::to(self.source.port(), protocol, move |sql| {
+        let source = FaultProxy::with_slow_time(self.source.port(), protocol, slow_time, move |sql| {
             plan.choose("source", sql)
         })
         .await?;
@@ -157,7 +161,8 @@ impl Life {
         let plan = self.plan.clone();
         let server = &self.destination;
         let choose = move |sql: &str| plan.choose("destination", sql);
-        let destination = FaultProxy::to(server.port(), WireProtocol::Mysql, choose).await?;
+        let destination =
+            FaultProxy::with_slow_time(server.port(), WireProtocol::Mysql, slow_time, choose).await?;
         server
             .client()
             .await?

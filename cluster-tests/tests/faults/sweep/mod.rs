@@ -33,7 +33,7 @@ async fn sample(protocol: WireProtocol) {
     let seed = oms_testbed::seed("SWEEP_SEED", 1).unwrap();
     let lived = live(protocol, FaultPlan::new(None, seed, 0, SAMPLE_SHARDS)).await;
     let hits = lived.unwrap_or_else(|error| panic!("seed {seed}: {error}"));
-    assert!(hits > 0 || seed != 1);
+    assert!(hits >= 2 || seed != 1, "the sample lacks a slow fault");
 }
 
 async fn sweep(protocol: WireProtocol, fault: StatementFault) {

@@ -14,7 +14,7 @@ const SHAPE_LENGTH: usize = 140;
 /// Hits each distinct statement of one shard once, when it is first sent.
 #[derive(Debug)]
 pub(super) struct FaultPlan {
-    /// `None`: each statement draws its fault.
+    /// `None`: a sample, in which the faults take turns.
     fault: Option<StatementFault>,
     seed: u64,
     shard: u64,
@@ -40,6 +40,11 @@ impl FaultPlan {
         }
     }
 
+    /// How much shorter the node's limits and the slow faults are. Only a sample shortens them.
+    pub(super) fn time_divisor(&self) -> u32 {
+        if self.fault.is_some() { 1 } else { 3 }
+    }
+
     pub(super) fn arm(&self) {
         self.state.lock().unwrap().is_armed = true;
     }
@@ -58,8 +63,15 @@ impl FaultPlan {
             return None;
         }
 
-        let drawn = StatementFault::ALL[(hash / self.shards) as usize % StatementFault::ALL.len()];
-        let fault = self.fault.unwrap_or(drawn);
+        // The seed 1 begins with the slow faults, which are the last.
+        let turn = (self.seed as usize)
+            .wrapping_sub(1)
+            .wrapping_add(state.hits.len());
+        let in_turn = StatementFault::ALL
+            .iter()
+            .rev()
+            .nth(turn % StatementFault::ALL.len());
+        let fault = self.fault.or(in_turn.copied())?;
         state.hits.push(format!("{fault:?} at the {shape}"));
         Some(fault)
     }

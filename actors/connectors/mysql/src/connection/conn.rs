@@ -14,7 +14,7 @@ use oms_core::Failure;
 use oms_session::{
     limit::SilenceLimit,
     pool::{PooledSession, SessionFactory, SessionPool},
-    silence::IDLE_TIMEOUT,
+    silence::idle_timeout,
 };
 
 use super::{
@@ -100,7 +100,7 @@ impl SessionFactory for ConnectionFactory {
             driver,
             flavor: Flavor::of(&version),
             version,
-            timeout: IDLE_TIMEOUT,
+            timeout: idle_timeout(),
             idle_limit,
             executed: HashMap::new(),
         };

@@ -9,7 +9,7 @@ use futures::future::BoxFuture;
 use mysql_async::{DriverError, Error, IoError};
 use oms_session::{
     activity::Activity,
-    silence::{KEEPALIVE_INTERVAL, Silence, Subject, Watch},
+    silence::{Silence, Subject, Watch, keepalive_interval},
 };
 use tokio::sync::{Mutex, MutexGuard};
 use tokio_util::task::AbortOnDropHandle;
@@ -140,7 +140,7 @@ async fn watched<T>(watch: Option<&Watch>, request: impl Future<Output = T>) -> 
 
 async fn send_keepalives<C: Ping>(slot: Weak<Mutex<Slot<C>>>) {
     loop {
-        tokio::time::sleep(KEEPALIVE_INTERVAL).await;
+        tokio::time::sleep(keepalive_interval()).await;
         let Some(slot) = slot.upgrade() else { return };
         let Ok(mut slot) = slot.try_lock() else { continue };
         if std::mem::take(&mut slot.was_used) || slot.is_broken {

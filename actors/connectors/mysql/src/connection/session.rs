@@ -3,7 +3,7 @@
 use std::{collections::VecDeque, time::Duration};
 
 use mysql_async::Error;
-use oms_session::silence::IDLE_TIMEOUT;
+use oms_session::silence::idle_timeout;
 
 use super::{DriverConnection, Flavor, Side, oceanbase_release, release_numbers};
 
@@ -128,7 +128,7 @@ impl SessionSetup {
             Flavor::OceanBase | Flavor::TiDb => steps.push_back(names),
         }
         together.push(required);
-        together.push(SetupStep::Optional(timeouts(IDLE_TIMEOUT, idle_limit)));
+        together.push(SetupStep::Optional(timeouts(idle_timeout(), idle_limit)));
         let optional = |statement: &str| SetupStep::Optional(statement.to_owned());
         together.extend(optional_settings(flavor, side).into_iter().map(optional));
         steps.push_back(SetupStep::combined(together));

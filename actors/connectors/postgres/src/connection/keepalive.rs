@@ -10,7 +10,7 @@ use oms_core::{
 use oms_session::{
     activity::Activity,
     pool::SessionPool,
-    silence::{CheckResult, KEEPALIVE_INTERVAL, Silence, Subject, Watch},
+    silence::{CheckResult, Silence, Subject, Watch, keepalive_interval},
 };
 use tokio::time::sleep;
 use tokio_postgres::Client;
@@ -76,7 +76,7 @@ async fn try_list_sessions(endpoint: &Endpoint, side: Side) -> Result<CheckResul
 /// The driver queues a keepalive after the owner's requests, so one that is unanswered stands for them all.
 pub(super) async fn keep_alive(client: &Client, watch: &Watch) -> Result<(), Silence> {
     loop {
-        sleep(KEEPALIVE_INTERVAL).await;
+        sleep(keepalive_interval()).await;
         tokio::select! {
             answer = watch.answer(client.check_connection()) => {
                 if answer?.is_err() {
@@ -92,7 +92,7 @@ pub(super) async fn keep_alive(client: &Client, watch: &Watch) -> Result<(), Sil
 async fn send_unawaited(client: &Client) {
     loop {
         // Each stays queued for as long as a statement runs, so they are rarer.
-        sleep(KEEPALIVE_INTERVAL * 3).await;
+        sleep(keepalive_interval() * 3).await;
         let _ = client.check_connection().now_or_never();
     }
 }

@@ -15,7 +15,7 @@ use oms_core::{
 use oms_session::{
     activity::{Activity, ObservedStream},
     limit::SilenceLimit,
-    silence::IDLE_TIMEOUT,
+    silence::idle_timeout,
 };
 use tokio_postgres::{
     Client, Config, NoTls, Row, SimpleQueryMessage,
@@ -55,7 +55,7 @@ const SETTINGS: [(u32, &str); 17] = [
     (170_000, "transaction_timeout = 0"),
 ];
 
-/// The settings that get [`IDLE_TIMEOUT`], each with its first version.
+/// The settings that get [`idle_timeout`], each with its first version.
 const IDLE_SETTINGS: [(u32, &str); 2] = [
     (90_600, "idle_in_transaction_session_timeout"),
     (140_000, "idle_session_timeout"),
@@ -72,7 +72,7 @@ pub(super) fn settings(version: u32) -> impl Iterator<Item = String> {
     let known = SETTINGS.iter().filter(move |(since, _)| version >= *since);
     let known = known.map(|(_, setting)| format!("SET {setting};"));
     known
-        .chain(idle_timeouts(version, IDLE_TIMEOUT))
+        .chain(idle_timeouts(version, idle_timeout()))
         .chain([UNCHECKED_TEXT.to_owned()])
 }
 
@@ -173,7 +173,7 @@ impl Connection {
             lists_external_tables: false,
             identity: Default::default(),
             server_limit: SilenceLimit::of_server(format!("{} {side:?}", endpoint.address())),
-            timeout: IDLE_TIMEOUT,
+            timeout: idle_timeout(),
             activity,
             driver,
             _keepalives: None,
@@ -214,7 +214,7 @@ impl Connection {
         session.money_scale = u8::try_from(one.matches('0').count()).unwrap_or(2);
         let mut all: String = settings(session.version).collect();
         all.push_str(session.since(90_000, "SET application_name = 'omsnode';", ""));
-        all.push_str(session.since(120_000, &send_timeout(IDLE_TIMEOUT), ""));
+        all.push_str(session.since(120_000, &send_timeout(idle_timeout()), ""));
         if session.banner.contains("linux") {
             all.push_str(session.since(140_000, CONNECTION_CHECK, ""));
         }

@@ -143,7 +143,7 @@ impl MessageComposer {
         let mut done = 0;
         for (i, op) in ops.iter().enumerate() {
             let prepared = context.table(op.table)?;
-            let table = &prepared.plan;
+            let table = &*prepared.plan;
             let change = match (&op.before, &op.after) {
                 (None, Some(after)) => Change::Insert { table, after },
                 (Some(before), Some(after)) => Change::Update { table, before, after },

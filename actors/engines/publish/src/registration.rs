@@ -59,10 +59,15 @@ fn with_optional_columns(table: &TableSchema, key_columns: &[String]) -> TableSc
 mod tests {
     use async_trait::async_trait;
     use oms_codec::{DbType, Dialect, Encoding, Format};
+    use oms_core::{ColumnDefault, TablePair};
+    use parking_lot::Mutex;
     use serde_json::Value;
 
     use super::*;
-    use crate::example::tests::table;
+    use crate::{
+        composer::ComposerContext,
+        example::tests::{publication, table},
+    };
 
     /// Refuses a value schema in which this field has no default.
     #[derive(Debug)]
@@ -98,6 +103,44 @@ mod tests {
             let done = register(&BackwardRegistry(new_column), "t", &mut plan, &[], &settings).await;
             let is_optional = done.ok().map(|()| plan.schema().columns[1].nullable);
             assert_eq!(is_optional, expected, "{new_column}");
+        }
+    }
+
+    #[derive(Debug, Default)]
+    struct RecordingRegistry(Mutex<Vec<String>>);
+
+    #[async_trait]
+    impl SchemaRegistry for RecordingRegistry {
+        async fn register(&self, subject: &str, _: &str) -> Result<u32, Failure> {
+            self.0.lock().push(subject.to_owned());
+            Ok(1)
+        }
+    }
+
+    #[tokio::test]
+    async fn a_later_claim_registers_a_table_only_if_it_has_changed() {
+        let unchanged = table();
+        let mut with_default = table();
+        Arc::make_mut(&mut with_default).columns[1].declared.default =
+            Some(ColumnDefault::Literal("1".into()));
+
+        let mut published = publication(Format::Debezium, &unchanged, &unchanged.name);
+        published.settings.dialect = Dialect::Upstream;
+        published.settings.encoding = Encoding::Avro;
+
+        let mut earlier = None;
+        for (schema, registrations) in [(table(), 2), (unchanged, 0), (with_default, 2)] {
+            let pairs = [TablePair::by_name(schema.clone(), schema).unwrap()];
+            let mut context =
+                ComposerContext::succeeding(earlier.as_ref(), &published, &pairs, "s".to_owned(), |_| {
+                    Some(1)
+                })
+                .unwrap();
+
+            let registry = RecordingRegistry::default();
+            context.register(&registry).await.unwrap();
+            assert_eq!(registry.0.lock().len(), registrations);
+            earlier = Some(context);
         }
     }
 }

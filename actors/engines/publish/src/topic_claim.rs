@@ -44,7 +44,7 @@ const NEW_TOPIC_POLL_INTERVAL: Duration = Duration::from_millis(100);
 #[debug("TopicClaim({:?})", self.claim)]
 pub(crate) struct TopicClaim {
     claim: Arc<dyn MessageClaim>,
-    context: Arc<ComposerContext>,
+    pub(crate) context: Arc<ComposerContext>,
     clock: Clock,
     import: Arc<ImportState>,
     options: SinkOptions,
@@ -70,7 +70,14 @@ impl TopicClaim {
     ) -> Result<Self, Failure> {
         let partitions = partitions(sink, &*claim, &options, &state_store).await?;
         let find = |topic: &str| partitions.get(topic).copied();
-        let mut context = ComposerContext::new(&sink.publication, &options.tables, stream, find)?;
+        let earlier = sink.prepared.lock().clone();
+        let mut context = ComposerContext::succeeding(
+            earlier.as_deref(),
+            &sink.publication,
+            &options.tables,
+            stream,
+            find,
+        )?;
         if let Some(probe) = &sink.compaction {
             context.learn_compaction(&**probe).await?;
         }

@@ -10,7 +10,10 @@ use oms_core::{
 use oms_plan::{EnvelopeOptions, Publication};
 use parking_lot::Mutex;
 
-use crate::{CompactionProbe, note_records::NoteRecords, state_store::StateStore, topic_claim::TopicClaim};
+use crate::{
+    CompactionProbe, composer::ComposerContext, note_records::NoteRecords, state_store::StateStore,
+    topic_claim::TopicClaim,
+};
 
 /// The time now, in milliseconds since the epoch.
 pub type Clock = Arc<dyn Fn() -> i64 + Send + Sync>;
@@ -35,6 +38,8 @@ pub struct TopicSink {
     pub(crate) is_for_copies: bool,
     /// The notes of the latest claim.
     claimed: Mutex<Option<(ComponentId, Arc<StateStore>)>>,
+    /// The tables of the main stream's latest claim, so that DDL prepares and registers only those that it has changed.
+    pub(crate) prepared: Mutex<Option<Arc<ComposerContext>>>,
 }
 
 impl TopicSink {
@@ -50,6 +55,7 @@ impl TopicSink {
             peer: None,
             is_for_copies: false,
             claimed: Mutex::default(),
+            prepared: Mutex::default(),
         }
     }
 
@@ -90,6 +96,7 @@ impl TopicSink {
             peer: Some(main),
             is_for_copies: true,
             claimed: Mutex::default(),
+            prepared: Mutex::default(),
         };
         let peer = Some(copies);
         (Self { peer, ..self }, for_copies)
@@ -138,9 +145,10 @@ impl Sink for TopicSink {
         // An import must not keep its producers, or a copy of its receipts, beyond its claim.
         let reads_records = has_own_lane || component.kind() == ComponentKind::FullVerification;
         *self.claimed.lock() = reads_records.then(|| (component, state_store.clone()));
-        Ok(Arc::new(
-            TopicClaim::new(self, claim, options, lanes, stream, run, state_store).await?,
-        ))
+
+        let claim = TopicClaim::new(self, claim, options, lanes, stream, run, state_store).await?;
+        *self.prepared.lock() = has_own_lane.then(|| claim.context.clone());
+        Ok(Arc::new(claim))
     }
 
     /// Under a claim, those that are written under it; else those that are committed.

@@ -1,11 +1,15 @@
 //! Prepares the tables, encoder and router that all composers of a claim share, and builds the messages about DDL.
 
-use std::{collections::BTreeSet, num::NonZeroUsize, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    num::NonZeroUsize,
+    sync::Arc,
+};
 
 use oms_codec::{Change, ChangeMetadata, Ddl, DdlKind, Encoder, PartitionRule, Router, Sequence, TablePlan};
 use oms_core::{
-    DdlAnnouncement, DdlStatementKind, Failure, Message, MessageProducer, SchemaRegistry, TableName,
-    TablePair, codes,
+    DdlAnnouncement, DdlStatementKind, Failure, Internable as _, Message, MessageProducer, SchemaRegistry,
+    TableName, TablePair, TableSchema, codes,
 };
 use oms_plan::{OversizePolicy, Publication};
 use parking_lot::Mutex;
@@ -26,7 +30,9 @@ pub(super) struct PreparedTable {
     pub(super) collection: Arc<str>,
     /// The table's name at the source.
     pub(super) source: TableName,
-    pub(super) plan: TablePlan,
+    /// The schema that `plan` was made for. The plan's own may be relaxed for a registry.
+    schema: Arc<TableSchema>,
+    pub(super) plan: Arc<TablePlan>,
     key_columns: Vec<String>,
     pub(super) topic: Arc<str>,
     partitions: u32,
@@ -36,6 +42,11 @@ pub(super) struct PreparedTable {
 }
 
 impl PreparedTable {
+    /// Whether its plan encodes this schema, whose defaults are part of the messages.
+    fn encodes<'s>(&'s self, schema: &'s TableSchema) -> bool {
+        *self.schema == *schema && self.schema.columns.identity() == schema.columns.identity()
+    }
+
     pub(super) fn place(&self) -> (&Arc<str>, u32) {
         (&self.topic, self.partitions)
     }
@@ -83,15 +94,40 @@ impl ComposerContext {
         stream: String,
         partitions: impl Fn(&str) -> Option<u32>,
     ) -> Result<Self, Failure> {
+        Self::succeeding(None, publication, pairs, stream, partitions)
+    }
+
+    /// As [`Self::new`], but shares the plans of unchanged tables with an earlier context of the same publication.
+    pub(crate) fn succeeding(
+        earlier: Option<&Self>,
+        publication: &Publication,
+        pairs: &[TablePair],
+        stream: String,
+        partitions: impl Fn(&str) -> Option<u32>,
+    ) -> Result<Self, Failure> {
+        let earlier = earlier.into_iter().flat_map(|context| &context.tables);
+        let earlier: BTreeMap<_, _> = earlier.map(|table| (&table.source, table)).collect();
+
         let mut tables = Vec::with_capacity(pairs.len());
         for pair in pairs {
             let name = &pair.destination.name;
             let table = publication.table(&pair.source.name, name)?;
+
             // Rows come in the source's columns, under the table's name in messages.
-            let mut schema = oms_core::TableSchema::clone(&pair.source);
-            schema.name = name.clone();
-            let plan = TablePlan::new(Arc::new(schema), &publication.settings, None, &table.key_columns)
-                .map_err(|error| Failure::from(error).of_table(&pair.source.name))?;
+            let schema = Arc::new(TableSchema {
+                name: name.clone(),
+                ..TableSchema::clone(&pair.source)
+            });
+            let unchanged = earlier
+                .get(&pair.source.name)
+                .filter(|table| table.encodes(&schema));
+            let plan = match unchanged {
+                Some(table) => table.plan.clone(),
+                None => TablePlan::new(schema.clone(), &publication.settings, None, &table.key_columns)
+                    .map(Arc::new)
+                    .map_err(|error| Failure::from(error).of_table(&pair.source.name))?,
+            };
+
             let missing = |what: String| Failure::new(codes::message::TOPIC_MISSING, what);
             let count = partitions(&table.topic)
                 .ok_or_else(|| missing(format!("topic `{}` of table {name}", table.topic)))?;
@@ -107,6 +143,7 @@ impl ComposerContext {
             tables.push(PreparedTable {
                 collection: collection(name).into(),
                 source: pair.source.name.clone(),
+                schema,
                 plan,
                 key_columns: table.key_columns.clone(),
                 topic: table.topic.as_str().into(),
@@ -167,14 +204,13 @@ impl ComposerContext {
     /// Those of the registry, naming the table.
     pub(crate) async fn register(&mut self, registry: &dyn SchemaRegistry) -> Result<(), Failure> {
         for prepared in &mut self.tables {
+            // The earlier context has registered the plans that it shares.
+            let Some(plan) = Arc::get_mut(&mut prepared.plan) else {
+                continue;
+            };
+
             let settings = self.encoder.settings();
-            let registering = register(
-                registry,
-                &prepared.topic,
-                &mut prepared.plan,
-                &prepared.key_columns,
-                settings,
-            );
+            let registering = register(registry, &prepared.topic, plan, &prepared.key_columns, settings);
             if let Err(failure) = registering.await {
                 let table = &prepared.plan.schema().name;
                 return Err(failure
@@ -214,7 +250,7 @@ impl ComposerContext {
         let is_asked_for = announcement.kind == DdlStatementKind::TruncateTable && settings.sends_truncates();
         let truncates = (announcement.is_rebuild || is_asked_for) && settings.has_truncate_event();
         // Debezium's event has the table's schema. In Avro no other is registered.
-        let mut plans = self.tables.iter().map(|known| &known.plan);
+        let mut plans = self.tables.iter().map(|known| &*known.plan);
         let known = plans.find(|plan| truncates && self.envelope.is_some() && plan.schema().name == *table);
         let bare = (truncates && known.is_none() && settings.encoding == oms_codec::Encoding::Json)
             .then(|| TablePlan::without_columns(table, settings))

@@ -160,6 +160,11 @@ impl ReplicatedTables {
         outdated
     }
 
+    /// Takes the destination tables that must be read again, for a caller that pairs them itself.
+    pub(super) fn take_outdated(&mut self) -> BTreeSet<TableName> {
+        std::mem::take(&mut self.outdated)
+    }
+
     pub(super) fn destination_count(&self) -> usize {
         self.sources.len()
     }

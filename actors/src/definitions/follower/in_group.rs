@@ -279,7 +279,11 @@ impl DdlReplicator {
             return self.pairs().await;
         };
 
-        let schemas = self.present_tables()?.schemas();
+        // Other tables keep the definitions of the last run, as if that had gone on: their DDL fails a write or ends a run.
+        let outdated = self.present_tables()?.take_outdated();
+        link.paired.lock().retain(|name, _| !outdated.contains(name));
+
+        let schemas = self.tables.lock().schemas();
         let state = self.history.state.lock().clone();
         let mut tables = Vec::with_capacity(schemas.len());
         for schema in &schemas {
@@ -322,6 +326,7 @@ impl DdlReplicator {
                 Duration::ZERO
             };
             sleep(pause).await;
+            link.paired.lock().clear();
             pending = self.read_pending(link, state, log, from).await?;
             has_read_log = true;
         }
@@ -347,7 +352,7 @@ impl DdlReplicator {
         Ok(pending)
     }
 
-    /// Pairs the tables with the destination's present ones. The inner error is a misfit.
+    /// Pairs the tables with the destination's, reading those that the link does not know. The inner error is a misfit.
     async fn pair_after(
         &self,
         link: &GroupLink,
@@ -355,8 +360,16 @@ impl DdlReplicator {
         pending: &[DdlStatement],
     ) -> Result<Result<Vec<TablePair>, Failure>, Failure> {
         let names = self.with_destinations(Lineage::names(tables, pending));
-        let targets = names.iter().map(|(_, to)| to.clone()).collect();
-        let found = read_catalog(&*self.parts.sink, targets).await?;
+        let mut found = DestinationCatalog::new();
+        let mut unknown = Vec::new();
+        for (_, target) in &names {
+            if let Some(Some(table)) = link.paired.lock().get(target) {
+                found.insert(target.clone(), Some(table.clone()));
+            } else {
+                unknown.push(target.clone());
+            }
+        }
+        found.extend(read_catalog(&*self.parts.sink, unknown).await?);
 
         let catalog: DestinationCatalog = names
             .into_iter()

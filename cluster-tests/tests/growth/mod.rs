@@ -3,6 +3,7 @@
 
 mod counts;
 mod migration;
+mod other_tables;
 mod workload;
 
 use oms_testbed::ServerKind;

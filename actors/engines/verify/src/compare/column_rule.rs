@@ -1,13 +1,15 @@
 //! Rules for comparing a source column with its destination column.
 
+use std::hash::Hash;
+
 use oms_charset::{Charsets, is_utf8_family};
-use oms_core::{ColumnType, Interned, Row, RowBuilder, Value};
+use oms_core::{ColumnType, Internable, Interned, Row, RowBuilder, Value};
 
 use super::normal_form;
 use crate::Side;
 
 /// How a pair of columns is compared: as encoded values, or after conversion to a common normal form.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum ComparisonForm {
     /// Canonical values are equal when their bytes are.
     Same,
@@ -43,6 +45,29 @@ pub(crate) struct ColumnRule {
     pub(crate) source_type: Interned<ColumnType>,
     pub(crate) destination_type: Interned<ColumnType>,
     pub(crate) form: ComparisonForm,
+}
+
+impl Internable for ColumnRule {
+    fn identity(&self) -> impl Eq + Hash {
+        let Self {
+            name,
+            source,
+            destination,
+            computed,
+            source_type,
+            destination_type,
+            form,
+        } = self;
+        (
+            name,
+            source,
+            destination,
+            computed,
+            &**source_type,
+            &**destination_type,
+            form,
+        )
+    }
 }
 
 impl ColumnRule {

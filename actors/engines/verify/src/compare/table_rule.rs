@@ -20,7 +20,7 @@ pub(crate) type RowDigest = [u8; 32];
 #[derive(Clone)]
 pub(crate) struct TableRule {
     pub(crate) pair: TablePair,
-    pub(crate) columns: Vec<ColumnRule>,
+    pub(crate) columns: Interned<Vec<ColumnRule>>,
     /// `None`: rows are a multiset.
     pub(crate) key: Option<KeyRule>,
     /// `None`: rows must be read to be compared.
@@ -108,7 +108,7 @@ impl TableRule {
         let digests = DigestPlan::new(&pair, &columns);
         Ok(Self {
             pair,
-            columns,
+            columns: columns.into(),
             key,
             digests,
             charsets,

@@ -1,10 +1,12 @@
 //! Per-table write plans, prepared before the first row is written.
 
-use std::sync::Arc;
+use std::{hash::Hash, sync::Arc};
 
 use oms_batch::{BatchTables, CascadeRules, TableRules};
 use oms_charset::Decoder;
-use oms_core::{Column, ColumnType, Failure, Interned, Key, StorageEngineClass, TableName, TablePair, codes};
+use oms_core::{
+    Column, ColumnType, Failure, Internable, Interned, Key, StorageEngineClass, TableName, TablePair, codes,
+};
 
 use super::{bulk::BulkInsert, invalid_dates::DateColumns, literal, load};
 use crate::{
@@ -26,7 +28,7 @@ pub(crate) struct TablePlan {
     /// The table's changes roll back with the checkpoint.
     pub(crate) transactional: bool,
     /// Written columns, in the order of the pair.
-    pub(crate) columns: Vec<ColumnPlan>,
+    pub(crate) columns: Interned<Vec<ColumnPlan>>,
     /// Indexes into `columns`.
     pub(crate) key: Option<Vec<usize>>,
     /// The name of the key's index.
@@ -46,7 +48,7 @@ pub(crate) struct TablePlan {
 }
 
 /// A written column.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct ColumnPlan {
     pub(crate) source: usize,
     /// The column's name at the destination, for messages.
@@ -71,8 +73,39 @@ pub(crate) struct ColumnPlan {
     pub(crate) default: Option<String>,
 }
 
+impl Internable for ColumnPlan {
+    fn identity(&self) -> impl Eq + Hash {
+        let Self {
+            source,
+            label,
+            name,
+            from,
+            to,
+            text,
+            members,
+            key_by_number,
+            key_as_float,
+            negative_zero,
+            exact_json_doubles,
+            is_redefinable,
+            default,
+        } = self;
+
+        // The rest of a text path follows from the source's type.
+        let text = std::mem::discriminant(text);
+        let flags = [
+            key_by_number,
+            key_as_float,
+            negative_zero,
+            exact_json_doubles,
+            is_redefinable,
+        ];
+        (source, label, name, &**from, &**to, text, members, flags, default)
+    }
+}
+
 /// The way a column's text is encoded for the server.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) enum TextPath {
     /// The bytes are UTF-8.
     Utf8,
@@ -135,7 +168,7 @@ impl TablePlan {
             lookup: LookupIndex::default(),
             dates: DateColumns::new(&columns, server.flavor),
             target,
-            columns,
+            columns: columns.into(),
             key: pair.key.clone(),
             // Appending needs a key to find the row by.
             max_literal_bytes: dialect.max_literal_bytes().filter(|_| pair.key.is_some()),

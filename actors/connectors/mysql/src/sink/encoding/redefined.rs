@@ -13,6 +13,7 @@ pub(crate) fn allow_absent(plans: &mut TablePlans) {
             let value = filled.and_then(|filled| filled.value.as_deref().or(implicit_default(&column.to)));
             column.default = Some(value.unwrap_or("DEFAULT").to_owned());
         }
+        plan.columns.reintern();
     }
 }
 

@@ -1,10 +1,14 @@
 //! Feature levels: the level that every node must support before a command may be proposed.
+//!
+//! A command's level decides whether a stored log entry is accepted, so it must never change for a command that a release
+//! has written. Where several options of a command need a feature, the first in its list decides.
 
 use oms_proto::{
     Feature,
     meta::{
-        DataSourceRecord, DecideSwitchover, ProjectRecord, ReportSwitchover, StartSwitchover, UpsertObjects,
-        change_operations::Change, command::Body, report_switchover::Outcome as ReportOutcome,
+        AssignComponent, ChangeProject, ComponentFacts, DataSourceRecord, DecideSwitchover, ProjectRecord,
+        ReportComponent, ReportSwitchover, StartSwitchover, UpsertObjects, change_operations::Change,
+        command::Body, report_switchover::Outcome as ReportOutcome,
     },
     v1::{Connection, ObjectKind, ProjectSpec, StepKind, SwitchoverDecision, SwitchoverItem, TableSelection},
 };
@@ -28,7 +32,7 @@ const BASE: u32 = Feature::Base.level();
 
 /// Whether a project chooses rows, columns or changes of its tables, and does not move all of them as they are.
 pub fn chooses_rows_or_columns(spec: &ProjectSpec) -> bool {
-    let shapes = |t: &TableSelection| {
+    let is_filtered = |t: &TableSelection| {
         !t.filter.is_empty()
             || !t.columns.is_empty()
             || !t.omit_columns.is_empty()
@@ -37,7 +41,7 @@ pub fn chooses_rows_or_columns(spec: &ProjectSpec) -> bool {
             || t.dml.is_some()
     };
     spec.incremental.is_some_and(|i| i.dml.is_some())
-        || spec.databases.iter().flat_map(|d| &d.tables).any(shapes)
+        || spec.databases.iter().flat_map(|d| &d.tables).any(is_filtered)
 }
 
 /// The feature level that a spec needs: an older node would ignore its newest options. `spec.proto` has the level of
@@ -71,7 +75,7 @@ fn of_project(record: Option<&ProjectRecord>) -> u32 {
             project.is_some_and(|p| !p.reverse_of.is_empty()),
         ),
     ];
-    let needed = needs.into_iter().filter(|(_, is)| *is);
+    let needed = needs.into_iter().filter(|(_, is_used)| *is_used);
     let spec = project.and_then(|p| p.spec.as_ref());
     let of_spec = spec.map_or(BASE, of_spec);
     needed
@@ -144,6 +148,8 @@ fn reports_schemas(c: &ReportSwitchover) -> bool {
 /// [`crate::MetaState::feature_level`] also where they are known.
 pub fn level_of(body: &MetaCommand) -> u32 {
     match body {
+        Body::CreateDataSource(c) => of_data_source(c.record.as_ref()),
+        Body::UpdateDataSource(c) => of_data_source(c.record.as_ref()),
         Body::CreateProject(c) => of_project(c.record.as_ref()),
         Body::AddObjects(c) => of_project(c.sub_project.as_ref()).max(Feature::ObjectChanges.level()),
         Body::PutTemplate(c) => c
@@ -157,88 +163,18 @@ pub fn level_of(body: &MetaCommand) -> u32 {
             .as_ref()
             .map_or(BASE, of_spec)
             .max(Feature::ProjectSettings.level()),
-        Body::StartSwitchover(c) if c.continues_verification => Feature::GuardedCutover.level(),
-        Body::DecideSwitchover(c) if guards_cutover(c) => Feature::GuardedCutover.level(),
-        Body::ReportSwitchover(c) if c.items.iter().any(|i| i.blocks_traffic) => {
-            Feature::GuardedCutover.level()
-        }
-        Body::StartSwitchover(c) if c.max_write_stop_ms != 0 => Feature::WriteStopDeadline.level(),
-        Body::DecideSwitchover(c) if c.request.as_ref().is_some_and(times_write_stop) => {
-            Feature::WriteStopDeadline.level()
-        }
+
+        Body::ChangeProject(c) => of_project_change(c).level(),
+        Body::AssignComponent(c) => of_assignment(c).level(),
+        Body::ReportComponent(c) => of_component_report(c).level(),
+
+        Body::StartSwitchover(c) => of_switchover_start(c).level(),
+        Body::DecideSwitchover(c) => of_switchover_decision(c).level(),
+        Body::ReportSwitchover(c) => of_switchover_report(c).level(),
+        Body::AdvanceSwitchover(_) => Feature::Switchover.level(),
         Body::KeepObjects(c) if c.continues => Feature::KeptObjectsInParts.level(),
-        Body::DecideSwitchover(c)
-            if c.request
-                .as_ref()
-                .is_some_and(|r| r.decision() == SwitchoverDecision::Prepare) =>
-        {
-            Feature::Reverification.level()
-        }
-        Body::ChangeProject(c) if !c.verify_tables.is_empty() => Feature::PartialVerification.level(),
-        Body::KeepObjects(_)
-        | Body::StartSwitchover(StartSwitchover { emergency: true, .. })
-        | Body::ReportSwitchover(ReportSwitchover {
-            outcome: Some(ReportOutcome::Captured(_)),
-            ..
-        }) => Feature::EmergencySwitchover.level(),
-        Body::ReportComponent(r) if r.facts.as_ref().is_some_and(|f| f.captured_on != 0) => {
-            Feature::EmergencySwitchover.level()
-        }
-        Body::StartSwitchover(StartSwitchover {
-            watches_source: true, ..
-        })
-        | Body::ReportSwitchover(ReportSwitchover {
-            outcome: Some(ReportOutcome::Note(_) | ReportOutcome::Watched(_)),
-            ..
-        }) => Feature::LateWrites.level(),
-        Body::DecideSwitchover(c) if c.request.as_ref().is_some_and(|r| clears_alert(r.decision())) => {
-            Feature::LateWrites.level()
-        }
-        Body::ReportComponent(r) if r.destination.is_some() => Feature::DestinationTracking.level(),
-        Body::ChangeProject(c) if c.accept_destination => Feature::DestinationTracking.level(),
-        Body::CreateDataSource(c) => of_data_source(c.record.as_ref()),
-        Body::UpdateDataSource(c) => of_data_source(c.record.as_ref()),
-        Body::AssignComponent(a) if a.kind == ComponentKind::AntiEntropy.as_str() => {
-            Feature::AntiEntropy.level()
-        }
-        Body::ReportComponent(r) if r.kind == ComponentKind::AntiEntropy.as_str() => {
-            Feature::AntiEntropy.level()
-        }
-        // An older node would pass over the assignment.
-        Body::AssignComponent(a) if a.step() == StepKind::TransferAppSwitch => Feature::Switchover.level(),
-        Body::AssignComponent(a) if a.by_user || a.avoid_former || !a.waiting.is_empty() => {
-            Feature::Placement.level()
-        }
-        Body::ReportComponent(r)
-            if r.facts
-                .as_ref()
-                .is_some_and(|f| !f.verification_expired.is_empty()) =>
-        {
-            Feature::VerificationExpiry.level()
-        }
-        Body::ReportComponent(r)
-            if r.facts
-                .iter()
-                .flat_map(|f| &f.orphans)
-                .any(|orphans| orphans.first_conflict != 0) =>
-        {
-            Feature::LastingOrphans.level()
-        }
-        Body::ReportComponent(r)
-            if r.facts
-                .as_ref()
-                .is_some_and(|f| f.discarded_writes.is_some() || f.orphans.is_some()) =>
-        {
-            Feature::ConflictAlerts.level()
-        }
-        Body::ReportComponent(r) if r.facts.as_ref().is_some_and(|f| f.shares_log) => {
-            Feature::SharedLog.level()
-        }
-        Body::ChangeProject(c)
-            if !c.safe_mode_until.is_empty() || c.skip_transaction != 0 || c.ddl_applied =>
-        {
-            Feature::ResumeOptions.level()
-        }
+        Body::KeepObjects(_) => Feature::EmergencySwitchover.level(),
+
         Body::StartRecopy(c) if c.recopy.as_ref().is_some_and(|r| r.capture_only || r.resend) => {
             Feature::CaptureRestart.level()
         }
@@ -250,17 +186,12 @@ pub fn level_of(body: &MetaCommand) -> u32 {
             Feature::NewTopics.level()
         }
         Body::ReportStaleTopics(_) => Feature::TableStates.level(),
-        Body::RequestShards(_) | Body::AssignShards(_) => Feature::Shards.level(),
-        Body::ReportBlocker(c) if c.blocker.as_ref().is_some_and(|b| b.statement != 0) => {
-            Feature::TablePipeline.level()
-        }
-        Body::SetSiteRepair(_) => Feature::VersionVectors.level(),
-        Body::ReportPrograms(_) => Feature::ReplicationGroups.level(),
         Body::RequestTableCopy(_) | Body::ReportTableStates(_) | Body::ReportNewTables(_) => {
             Feature::TableStates.level()
         }
-        Body::ReportSwitchover(c) if c.items.iter().any(|i| !i.creation_mark.is_empty()) => {
-            Feature::EarlyObjects.level()
+
+        Body::ReportBlocker(c) if c.blocker.as_ref().is_some_and(|b| b.statement != 0) => {
+            Feature::TablePipeline.level()
         }
         Body::ReportBlocker(c)
             if c.blocker
@@ -269,50 +200,21 @@ pub fn level_of(body: &MetaCommand) -> u32 {
         {
             Feature::TableStates.level()
         }
+        Body::ReportBlocker(_) => Feature::ResumeOptions.level(),
+
+        Body::SetSiteRepair(_) => Feature::VersionVectors.level(),
+        Body::ReportPrograms(_) => Feature::ReplicationGroups.level(),
         Body::PutGroup(_) | Body::ChangeGroup(_) | Body::AdvanceGroup(_) => {
             Feature::ReplicationGroups.level()
         }
-        Body::ReportBlocker(_) => Feature::ResumeOptions.level(),
+
         Body::ChangeOperations(c)
             if matches!(c.change, Some(Change::SilenceAlert(_) | Change::UpdateAlerts(_))) =>
         {
             Feature::AlertUpdates.level()
         }
         Body::ChangeOperations(_) => Feature::Operations.level(),
-        Body::StartSwitchover(c) if c.compares_schemas => Feature::SwitchoverSchemas.level(),
-        Body::ReportSwitchover(c) if reports_schemas(c) => Feature::SwitchoverSchemas.level(),
-        Body::DecideSwitchover(c)
-            if c.request
-                .as_ref()
-                .is_some_and(|r| r.decision() == SwitchoverDecision::Defer) =>
-        {
-            Feature::SwitchoverSchemas.level()
-        }
-        Body::StartSwitchover(c) if c.moves_programs || c.move_accounts => {
-            Feature::SwitchoverRoutines.level()
-        }
-        Body::StartSwitchover(c) if c.prepares || c.ask_before_stop => Feature::SwitchoverPreparation.level(),
-        Body::ReportSwitchover(ReportSwitchover {
-            outcome: Some(ReportOutcome::ChangeVerification(_) | ReportOutcome::Prepared(_)),
-            ..
-        }) => Feature::SwitchoverPreparation.level(),
-        Body::ReportSwitchover(c) if reports_programs(c) => Feature::SwitchoverRoutines.level(),
-        Body::StartSwitchover(c) if c.way_back.is_some() => Feature::SwitchoverReverse.level(),
-        Body::ReportComponent(r) if r.facts.as_ref().is_some_and(|f| !f.settled.is_empty()) => {
-            Feature::ObjectChanges.level()
-        }
-        Body::UpsertObjects(c) if records_conversions(c) => Feature::ObjectConversions.level(),
-        Body::DeleteDataSource(_)
-        | Body::ChangeProject(_)
-        | Body::DeleteProject(_)
-        | Body::StepTransition(_)
-        | Body::AssignComponent(_)
-        | Body::ReportComponent(_)
-        | Body::UpsertObjects(_)
-        | Body::DecideObject(_)
-        | Body::SetPrecheckItems(_)
-        | Body::SetVerifiedTables(_)
-        | Body::RegisterNode(_) => BASE,
+
         Body::AdmitNode(_)
         | Body::ChangeNode(_)
         | Body::RemoveNode(_)
@@ -321,6 +223,8 @@ pub fn level_of(body: &MetaCommand) -> u32 {
         | Body::RaiseEpochs(_) => Feature::Membership.level(),
         Body::FreezeComponent(_) => Feature::Placement.level(),
         Body::SetPreferredRegions(_) => Feature::LeadershipTransfer.level(),
+        Body::RequestShards(_) | Body::AssignShards(_) => Feature::Shards.level(),
+
         Body::TuneProject(_) => Feature::Tuning.level(),
         Body::RemoveObjects(_) | Body::DecideObjectChange(_) | Body::JoinObjects(_) => {
             Feature::ObjectChanges.level()
@@ -328,11 +232,133 @@ pub fn level_of(body: &MetaCommand) -> u32 {
         Body::DeleteTemplate(_) => Feature::Templates.level(),
         Body::SetFollowedTables(c) if !c.forgotten.is_empty() => Feature::ForgottenTables.level(),
         Body::DecideDdl(_) | Body::SetFollowedTables(_) => Feature::DdlReplication.level(),
-        Body::StartSwitchover(_)
-        | Body::DecideSwitchover(_)
-        | Body::AdvanceSwitchover(_)
-        | Body::ReportSwitchover(_) => Feature::Switchover.level(),
+        Body::UpsertObjects(c) if records_conversions(c) => Feature::ObjectConversions.level(),
+
+        Body::DeleteDataSource(_)
+        | Body::DeleteProject(_)
+        | Body::StepTransition(_)
+        | Body::UpsertObjects(_)
+        | Body::DecideObject(_)
+        | Body::SetPrecheckItems(_)
+        | Body::SetVerifiedTables(_)
+        | Body::RegisterNode(_) => BASE,
     }
+}
+
+/// The first feature that a command uses, if any.
+fn first_used(features: &[(Feature, bool)]) -> Option<Feature> {
+    let used = features.iter().find(|(_, is_used)| *is_used);
+    used.map(|(feature, _)| *feature)
+}
+
+fn of_project_change(c: &ChangeProject) -> Feature {
+    let has_resume_option = !c.safe_mode_until.is_empty() || c.skip_transaction != 0 || c.ddl_applied;
+    let features = [
+        (Feature::PartialVerification, !c.verify_tables.is_empty()),
+        (Feature::DestinationTracking, c.accept_destination),
+        (Feature::ResumeOptions, has_resume_option),
+    ];
+    first_used(&features).unwrap_or(Feature::Base)
+}
+
+fn of_assignment(c: &AssignComponent) -> Feature {
+    let features = [
+        (
+            Feature::AntiEntropy,
+            c.kind == ComponentKind::AntiEntropy.as_str(),
+        ),
+        // An older node would pass over the assignment.
+        (Feature::Switchover, c.step() == StepKind::TransferAppSwitch),
+        (
+            Feature::Placement,
+            c.by_user || c.avoid_former || !c.waiting.is_empty(),
+        ),
+    ];
+    first_used(&features).unwrap_or(Feature::Base)
+}
+
+fn of_component_report(c: &ReportComponent) -> Feature {
+    let no_facts = ComponentFacts::default();
+    let facts = c.facts.as_ref().unwrap_or(&no_facts);
+    let has_lasting_orphans = facts.orphans.iter().any(|orphans| orphans.first_conflict != 0);
+    let has_conflicts = facts.discarded_writes.is_some() || facts.orphans.is_some();
+
+    let features = [
+        (Feature::EmergencySwitchover, facts.captured_on != 0),
+        (Feature::DestinationTracking, c.destination.is_some()),
+        (
+            Feature::AntiEntropy,
+            c.kind == ComponentKind::AntiEntropy.as_str(),
+        ),
+        (
+            Feature::VerificationExpiry,
+            !facts.verification_expired.is_empty(),
+        ),
+        (Feature::LastingOrphans, has_lasting_orphans),
+        (Feature::ConflictAlerts, has_conflicts),
+        (Feature::SharedLog, facts.shares_log),
+        (Feature::ObjectChanges, !facts.settled.is_empty()),
+    ];
+    first_used(&features).unwrap_or(Feature::Base)
+}
+
+fn of_switchover_start(c: &StartSwitchover) -> Feature {
+    let features = [
+        (Feature::GuardedCutover, c.continues_verification),
+        (Feature::WriteStopDeadline, c.max_write_stop_ms != 0),
+        (Feature::EmergencySwitchover, c.emergency),
+        (Feature::LateWrites, c.watches_source),
+        (Feature::SwitchoverSchemas, c.compares_schemas),
+        (Feature::SwitchoverRoutines, c.moves_programs || c.move_accounts),
+        (Feature::SwitchoverPreparation, c.prepares || c.ask_before_stop),
+        (Feature::SwitchoverReverse, c.way_back.is_some()),
+    ];
+    first_used(&features).unwrap_or(Feature::Switchover)
+}
+
+fn of_switchover_decision(c: &DecideSwitchover) -> Feature {
+    let request = c.request.as_ref();
+    let decision = request.map(|request| request.decision());
+
+    let features = [
+        (Feature::GuardedCutover, guards_cutover(c)),
+        (Feature::WriteStopDeadline, request.is_some_and(times_write_stop)),
+        (
+            Feature::Reverification,
+            decision == Some(SwitchoverDecision::Prepare),
+        ),
+        (Feature::LateWrites, decision.is_some_and(clears_alert)),
+        (
+            Feature::SwitchoverSchemas,
+            decision == Some(SwitchoverDecision::Defer),
+        ),
+    ];
+    first_used(&features).unwrap_or(Feature::Switchover)
+}
+
+fn of_switchover_report(c: &ReportSwitchover) -> Feature {
+    let blocks_traffic = c.items.iter().any(|item| item.blocks_traffic);
+    let has_creation_mark = c.items.iter().any(|item| !item.creation_mark.is_empty());
+    let is_captured = matches!(c.outcome, Some(ReportOutcome::Captured(_)));
+    let is_note_or_watch = matches!(
+        c.outcome,
+        Some(ReportOutcome::Note(_) | ReportOutcome::Watched(_))
+    );
+    let is_preparation = matches!(
+        c.outcome,
+        Some(ReportOutcome::ChangeVerification(_) | ReportOutcome::Prepared(_))
+    );
+
+    let features = [
+        (Feature::GuardedCutover, blocks_traffic),
+        (Feature::EmergencySwitchover, is_captured),
+        (Feature::LateWrites, is_note_or_watch),
+        (Feature::EarlyObjects, has_creation_mark),
+        (Feature::SwitchoverSchemas, reports_schemas(c)),
+        (Feature::SwitchoverPreparation, is_preparation),
+        (Feature::SwitchoverRoutines, reports_programs(c)),
+    ];
+    first_used(&features).unwrap_or(Feature::Switchover)
 }
 
 #[cfg(test)]

@@ -1,4 +1,9 @@
 //! The replicated metadata state: command dispatch, read access and snapshots.
+//!
+//! Every node applies the same log, and rebuilds its state from a snapshot and that log at each start. The result of a
+//! command therefore depends only on the state and the command, which carries its own time. A command above the cluster's
+//! feature level is refused even by a node that knows it, so that old and new nodes agree. Where a release has changed what
+//! a command does, `OldRule` keeps the earlier result for the entries of earlier levels.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -38,8 +43,11 @@ pub enum StateError {
     },
 }
 
-/// The result of applying a command, before it is encoded as a reply: a number, or a refusal's code and message.
-pub(crate) type CommandResult = Result<u64, (ErrorCode, String)>;
+/// The code and the message with which a command is refused.
+pub(crate) type CommandError = (ErrorCode, String);
+
+/// The result of applying a command, before it is encoded as a reply: a number, such as a new version or epoch, or a refusal.
+pub(crate) type CommandResult = Result<u64, CommandError>;
 
 pub(crate) fn refuse(code: ErrorCode, message: impl Into<String>) -> CommandResult {
     Err((code, message.into()))
@@ -62,7 +70,7 @@ pub struct MetaState {
 }
 
 impl MetaState {
-    /// Carries out an encoded command and gives the encoded [`Reply`].
+    /// Applies an encoded command and returns the encoded [`Reply`].
     pub fn apply_bytes(&mut self, bytes: &[u8]) -> Vec<u8> {
         let reply = match Command::decode(bytes) {
             Ok(command) => self.apply(&command),
@@ -74,87 +82,9 @@ impl MetaState {
         reply.encode_to_vec()
     }
 
-    /// Carries out a command.
+    /// Applies a command.
     pub fn apply(&mut self, command: &Command) -> Reply {
-        if command.version > VERSION {
-            return refused(
-                codes::cluster::UNSUPPORTED_FORMAT,
-                format!("command version {} is not known to this node", command.version),
-            );
-        }
-        let (now, level) = (command.now_ms, self.feature_level());
-        if let Some(body) = &command.body {
-            let needed = level_of(body);
-            if needed > level {
-                return refused(
-                    codes::cluster::FEATURE_LEVEL,
-                    format!("this needs feature level {needed}; all nodes together have {level}"),
-                );
-            }
-            if let Err((code, message)) = self.protect_links(body) {
-                return refused(code, message);
-            }
-        }
-        let outcome = match &command.body {
-            None => refuse(codes::api::INTERNAL, "the command is empty or of an unknown kind"),
-            Some(Body::CreateDataSource(c)) => self.create_data_source(now, c),
-            Some(Body::UpdateDataSource(c)) => self.update_data_source(now, c),
-            Some(Body::DeleteDataSource(c)) => self.delete_data_source(&c.id),
-            Some(Body::CreateProject(c)) => self.create_project(now, c),
-            Some(Body::ChangeProject(c)) => self.change_project(now, c),
-            Some(Body::DeleteProject(c)) => self.delete_project(now, &c.id),
-            Some(Body::TuneProject(c)) => self.tune_project(now, c),
-            Some(Body::AddObjects(c)) => self.add_objects(now, c),
-            Some(Body::RemoveObjects(c)) => self.remove_objects(now, c),
-            Some(Body::DecideObjectChange(c)) => self.decide_object_change(now, c),
-            Some(Body::JoinObjects(c)) => self.join_objects(now, c),
-            Some(Body::SetProject(c)) => self.set_project(now, c),
-            Some(Body::PutTemplate(c)) => self.put_template(now, c.template.as_ref()),
-            Some(Body::DeleteTemplate(c)) => self.delete_template(&c.name),
-            Some(Body::StepTransition(c)) => self.step_transition(now, c),
-            Some(Body::AssignComponent(c)) => self.assign_component(now, c),
-            Some(Body::ReportComponent(c)) => self.report_component(now, c),
-            Some(Body::RequestShards(c)) => self.request_shards(c),
-            Some(Body::AssignShards(c)) => self.assign_shards(c),
-            Some(Body::UpsertObjects(c)) => self.upsert_objects(now, c),
-            Some(Body::DecideObject(c)) => self.decide_object(now, c),
-            Some(Body::DecideDdl(c)) => self.decide_ddl(now, c),
-            Some(Body::SetFollowedTables(c)) => self.set_followed_tables(now, c),
-            Some(Body::SetPrecheckItems(c)) => self.set_precheck_items(now, c),
-            Some(Body::SetVerifiedTables(c)) => self.set_verified_tables(now, c),
-            Some(Body::FreezeComponent(c)) => self.freeze_component(now, c),
-            Some(Body::RaiseEpochs(c)) => self.raise_epochs(now, c),
-            Some(Body::StartSwitchover(c)) => self.start_switchover(now, c),
-            Some(Body::DecideSwitchover(c)) => self.decide_switchover(now, c),
-            Some(Body::AdvanceSwitchover(c)) => self.advance_switchover(now, c),
-            Some(Body::ReportSwitchover(c)) => self.report_switchover(now, c),
-            Some(Body::KeepObjects(c)) => self.keep_objects(c),
-            Some(Body::StartRecopy(c)) => self.start_recopy(now, c),
-            Some(Body::RequestTableCopy(c)) => self.request_table_copy(now, c),
-            Some(Body::ReportTableStates(c)) => self.report_table_states(now, c),
-            Some(Body::ReportNewTables(c)) => self.report_new_tables(now, c),
-            Some(Body::ReportStaleTopics(c)) => self.report_stale_topics(now, c),
-            Some(Body::ReportPrograms(c)) => self.report_programs(now, c),
-            Some(Body::SetSiteRepair(c)) => self.set_site_repair(now, c),
-            Some(Body::ReportRecopy(c)) => self.report_recopy(now, c),
-            Some(Body::ReportBlocker(c)) => self.report_blocker(now, c),
-            Some(Body::PutGroup(c)) => self.put_group(now, c),
-            Some(Body::ChangeGroup(c)) => self.change_group(now, c),
-            Some(Body::AdvanceGroup(c)) => self.advance_group(now, c),
-            Some(Body::RegisterNode(c)) => self.register_node(now, c.node.as_ref()),
-            Some(Body::AdmitNode(c)) => self.admit_node(now, c),
-            Some(Body::ChangeNode(c)) => self.change_node(c),
-            Some(Body::RemoveNode(c)) => self.remove_node(c.id),
-            Some(Body::CreateToken(c)) => self.create_token(now, c),
-            Some(Body::RevokeToken(c)) => self.revoke_token(now, &c.id),
-            Some(Body::SetPreferredRegions(c)) => self.set_preferred_regions(&c.regions),
-            Some(Body::ChangeOperations(c)) => self.change_operations(now, c),
-        };
-        if let (Ok(_), Some(body)) = (&outcome, &command.body) {
-            self.follow_tickets(now, &command.user, body);
-            self.migrate(level);
-        }
-        match outcome {
+        match self.try_apply(command) {
             Ok(object_version) => Reply {
                 version: VERSION,
                 refusal: None,
@@ -164,7 +94,93 @@ impl MetaState {
         }
     }
 
-    /// The whole state as bytes.
+    fn try_apply(&mut self, command: &Command) -> CommandResult {
+        if command.version > VERSION {
+            return refuse(
+                codes::cluster::UNSUPPORTED_FORMAT,
+                format!("command version {} is not known to this node", command.version),
+            );
+        }
+        let Some(body) = &command.body else {
+            return refuse(codes::api::INTERNAL, "the command is empty or of an unknown kind");
+        };
+
+        let level = self.feature_level();
+        let needed = level_of(body);
+        if needed > level {
+            return refuse(
+                codes::cluster::FEATURE_LEVEL,
+                format!("this needs feature level {needed}; all nodes together have {level}"),
+            );
+        }
+        self.protect_links(body)?;
+
+        let object_version = self.dispatch(command.now_ms, body)?;
+
+        self.follow_tickets(command.now_ms, &command.user, body);
+        // The command may have raised the cluster's level above `level`.
+        self.migrate(level);
+        Ok(object_version)
+    }
+
+    fn dispatch(&mut self, now: i64, body: &Body) -> CommandResult {
+        match body {
+            Body::CreateDataSource(c) => self.create_data_source(now, c),
+            Body::UpdateDataSource(c) => self.update_data_source(now, c),
+            Body::DeleteDataSource(c) => self.delete_data_source(&c.id),
+            Body::CreateProject(c) => self.create_project(now, c),
+            Body::ChangeProject(c) => self.change_project(now, c),
+            Body::DeleteProject(c) => self.delete_project(now, &c.id),
+            Body::TuneProject(c) => self.tune_project(now, c),
+            Body::AddObjects(c) => self.add_objects(now, c),
+            Body::RemoveObjects(c) => self.remove_objects(now, c),
+            Body::DecideObjectChange(c) => self.decide_object_change(now, c),
+            Body::JoinObjects(c) => self.join_objects(now, c),
+            Body::SetProject(c) => self.set_project(now, c),
+            Body::PutTemplate(c) => self.put_template(now, c.template.as_ref()),
+            Body::DeleteTemplate(c) => self.delete_template(&c.name),
+            Body::StepTransition(c) => self.step_transition(now, c),
+            Body::AssignComponent(c) => self.assign_component(now, c),
+            Body::ReportComponent(c) => self.report_component(now, c),
+            Body::RequestShards(c) => self.request_shards(c),
+            Body::AssignShards(c) => self.assign_shards(c),
+            Body::UpsertObjects(c) => self.upsert_objects(now, c),
+            Body::DecideObject(c) => self.decide_object(now, c),
+            Body::DecideDdl(c) => self.decide_ddl(now, c),
+            Body::SetFollowedTables(c) => self.set_followed_tables(now, c),
+            Body::SetPrecheckItems(c) => self.set_precheck_items(now, c),
+            Body::SetVerifiedTables(c) => self.set_verified_tables(now, c),
+            Body::FreezeComponent(c) => self.freeze_component(now, c),
+            Body::RaiseEpochs(c) => self.raise_epochs(now, c),
+            Body::StartSwitchover(c) => self.start_switchover(now, c),
+            Body::DecideSwitchover(c) => self.decide_switchover(now, c),
+            Body::AdvanceSwitchover(c) => self.advance_switchover(now, c),
+            Body::ReportSwitchover(c) => self.report_switchover(now, c),
+            Body::KeepObjects(c) => self.keep_objects(c),
+            Body::StartRecopy(c) => self.start_recopy(now, c),
+            Body::RequestTableCopy(c) => self.request_table_copy(now, c),
+            Body::ReportTableStates(c) => self.report_table_states(now, c),
+            Body::ReportNewTables(c) => self.report_new_tables(now, c),
+            Body::ReportStaleTopics(c) => self.report_stale_topics(now, c),
+            Body::ReportPrograms(c) => self.report_programs(now, c),
+            Body::SetSiteRepair(c) => self.set_site_repair(now, c),
+            Body::ReportRecopy(c) => self.report_recopy(now, c),
+            Body::ReportBlocker(c) => self.report_blocker(now, c),
+            Body::PutGroup(c) => self.put_group(now, c),
+            Body::ChangeGroup(c) => self.change_group(now, c),
+            Body::AdvanceGroup(c) => self.advance_group(now, c),
+            Body::RegisterNode(c) => self.register_node(now, c.node.as_ref()),
+            Body::AdmitNode(c) => self.admit_node(now, c),
+            Body::ChangeNode(c) => self.change_node(c),
+            Body::RemoveNode(c) => self.remove_node(c.id),
+            Body::CreateToken(c) => self.create_token(now, c),
+            Body::RevokeToken(c) => self.revoke_token(now, &c.id),
+            Body::SetPreferredRegions(c) => self.set_preferred_regions(&c.regions),
+            Body::ChangeOperations(c) => self.change_operations(now, c),
+        }
+    }
+
+    /// Encodes the whole state.
     pub fn snapshot(&self) -> Vec<u8> {
         State {
             version: VERSION,
@@ -190,16 +206,20 @@ impl MetaState {
                 known: VERSION,
             });
         }
-        let id_of = |r: &DataSourceRecord| r.public.as_ref().map(|p| p.id.clone()).unwrap_or_default();
+
+        let data_source_id =
+            |r: &DataSourceRecord| r.public.as_ref().map(|p| p.id.clone()).unwrap_or_default();
         let token_id = |r: &TokenRecord| r.public.as_ref().map(|p| p.id.clone()).unwrap_or_default();
+
         let nodes: BTreeMap<u64, NodeRecord> = state.nodes.into_iter().map(|n| (n.id, n)).collect();
         // Snapshots from before ids were counted know the nodes alone.
-        let highest = nodes.keys().next_back().copied().unwrap_or_default();
+        let highest_node_id = nodes.keys().next_back().copied().unwrap_or_default();
+
         Ok(Self {
             data_sources: state
                 .data_sources
                 .into_iter()
-                .map(|r| (id_of(&r), Arc::new(r)))
+                .map(|r| (data_source_id(&r), Arc::new(r)))
                 .collect(),
             projects: state
                 .projects
@@ -213,7 +233,7 @@ impl MetaState {
                 .collect(),
             nodes: Arc::new(nodes),
             tokens: Arc::new(state.tokens.into_iter().map(|t| (token_id(&t), t)).collect()),
-            last_node_id: state.last_node_id.max(highest),
+            last_node_id: state.last_node_id.max(highest_node_id),
             preferred_regions: state.preferred_regions.into(),
             templates: Arc::new(state.templates.into_iter().map(|t| (t.name.clone(), t)).collect()),
             operations: AdministrativeState::restore(state.operations.unwrap_or_default()),
@@ -230,7 +250,7 @@ impl MetaState {
         self.data_sources
             .get(name_or_id)
             .map(Arc::as_ref)
-            .or_else(|| self.data_sources().find(|r| named(r, name_or_id)))
+            .or_else(|| self.data_sources().find(|r| has_name(r, name_or_id)))
     }
 
     /// Projects by id.
@@ -257,6 +277,16 @@ impl MetaState {
     /// The record of a project by id, for changing it; readers of older copies keep what they have.
     pub(crate) fn project_mut(&mut self, id: &str) -> Option<&mut ProjectRecord> {
         self.projects.get_mut(id).map(Arc::make_mut)
+    }
+
+    /// A project by id, or the refusal of a command that names an unknown one.
+    pub(crate) fn existing_project(&self, id: &str) -> Result<&Arc<ProjectRecord>, CommandError> {
+        self.projects.get(id).ok_or_else(|| unknown_project(id))
+    }
+
+    /// As [`Self::existing_project`], for changing it.
+    pub(crate) fn existing_project_mut(&mut self, id: &str) -> Result<&mut ProjectRecord, CommandError> {
+        self.project_mut(id).ok_or_else(|| unknown_project(id))
     }
 
     /// Nodes by id, removed ones too: their records stay as tombstones.
@@ -296,7 +326,7 @@ impl MetaState {
 
     /// The feature level that every node supports: commands above it must not be proposed, and are refused.
     ///
-    /// Without nodes, what this binary can do: the one that makes a cluster is alone.
+    /// Without nodes it is this binary's level, because the node that founds a cluster is alone.
     pub fn feature_level(&self) -> u32 {
         self.nodes()
             .filter(|n| !is_removed(n))
@@ -321,8 +351,12 @@ impl MetaState {
     }
 }
 
-fn named(record: &DataSourceRecord, name: &str) -> bool {
+fn has_name(record: &DataSourceRecord, name: &str) -> bool {
     record.public.as_ref().is_some_and(|p| p.name == name)
+}
+
+fn unknown_project(id: &str) -> CommandError {
+    (codes::api::NOT_FOUND, format!("project {id} does not exist"))
 }
 
 fn refused(code: ErrorCode, message: String) -> Reply {

@@ -14,9 +14,9 @@ use crate::{
     state::{CommandResult, refuse},
 };
 
-/// Regions that can be preferred.
+/// The most regions that can be preferred.
 const MAX_REGIONS: usize = 16;
-/// Characters of a region's name.
+/// The most characters in a region's name.
 const MAX_NAME: usize = 500;
 
 impl MetaState {
@@ -28,20 +28,22 @@ impl MetaState {
                 format!("at most {MAX_REGIONS} regions can be preferred"),
             );
         }
-        for (at, region) in regions.iter().enumerate() {
+
+        for (index, region) in regions.iter().enumerate() {
             if region.trim().is_empty() || region.chars().count() > MAX_NAME {
                 return refuse(
                     codes::api::INVALID_ARGUMENT,
                     format!("the name of a region has 1 to {MAX_NAME} characters"),
                 );
             }
-            if regions.iter().take(at).any(|earlier| earlier == region) {
+            if regions.iter().take(index).any(|earlier| earlier == region) {
                 return refuse(
                     codes::api::INVALID_ARGUMENT,
                     format!("region {region:?} is named twice"),
                 );
             }
         }
+
         self.preferred_regions = regions.into();
         Ok(0)
     }
@@ -50,9 +52,9 @@ impl MetaState {
 /// The thresholds for transferring leadership. All times are milliseconds of the leader's monotonic clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LeadershipPolicy {
-    /// A leader that may stay, and only stands in a region that is not the best one, stays at least this long.
+    /// A leader stays at least this long before it yields to a more preferred region.
     pub residence_ms: u64,
-    /// A voter must have been there for this long before it is preferred for its region.
+    /// A voter must have been alive for this long before it is preferred for its region.
     pub steady_ms: u64,
     /// A leader that is cordoned, draining or removed stays at least this long: until every lease that an earlier
     /// leader may have given is over.
@@ -92,19 +94,19 @@ pub struct LeaderTenure {
 pub struct FollowerProgress {
     /// The end of the leader's log.
     pub last_log: u64,
-    /// Up to where each member has stored it.
+    /// The last index that each member has stored.
     pub matched: BTreeMap<u64, u64>,
     /// For how long each has been alive without a break.
     pub steady_ms: BTreeMap<u64, u64>,
 }
 
-/// Entries that a voter may lack and still be caught up: it gets them while the leader waits.
+/// The most entries that a voter may lack and still count as caught up: it gets them while the leader waits.
 const MAX_VOTER_LAG: u64 = 64;
 
 /// The target and the reason of a leadership transfer that is due.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HandoverTarget {
-    /// A voter that is alive and has the leader's log, nearly.
+    /// A voter that is alive and nearly caught up.
     pub to: u64,
     /// The reason, for the log.
     pub because: String,
@@ -135,12 +137,11 @@ fn rank(state: &MetaState, node: Option<&NodeRecord>) -> LeaderRank {
 }
 
 impl LeadershipPolicy {
-    /// To whom the leader, `view.me`, should hand over now, if to anybody.
+    /// The voter to which the leader, `view.me`, should transfer leadership now, if any.
     ///
-    /// To the best voter that [`successor`] finds, when it is strictly better than the leader: its state is better
-    /// (active, cordoned, draining, removed in this order), or as good and its region stands earlier in the list.
-    /// `Better` is a strict order that depends on state and regions alone, so while those stay as they are,
-    /// leadership never goes round in a circle.
+    /// That is the best voter that [`successor`] finds, if it is strictly better than the leader: its state is better
+    /// (active, cordoned, draining, removed in this order), or as good and its region comes earlier in the list.
+    /// This order depends only on states and regions, so while those stay the same, transfers never form a cycle.
     pub fn handover(
         &self,
         state: &MetaState,
@@ -152,27 +153,30 @@ impl LeadershipPolicy {
         if !members.voters.contains(&view.me) || self.pauses(tenure) {
             return None;
         }
-        let mine = rank(state, state.node(view.me));
-        let steady = |n: &NodeRecord| {
-            let leaving = rank(state, Some(n)).standing < mine.standing;
-            leaving
+
+        let leader_rank = rank(state, state.node(view.me));
+        let is_steady = |n: &NodeRecord| {
+            let is_leaving = rank(state, Some(n)).standing < leader_rank.standing;
+            is_leaving
                 || followers
                     .steady_ms
                     .get(&n.id)
                     .is_some_and(|ms| *ms >= self.steady_ms)
         };
-        let node = best(state, view, members, followers, steady)?;
-        let theirs = rank(state, Some(node));
-        let leaving = theirs.standing < mine.standing;
-        let residence = if leaving {
+        let node = best_successor(state, view, members, followers, is_steady)?;
+
+        let target_rank = rank(state, Some(node));
+        let is_leaving = target_rank.standing < leader_rank.standing;
+        let residence = if is_leaving {
             self.leaving_ms
         } else {
             self.residence_ms
         };
-        if theirs >= mine || tenure.led_ms < residence {
+        if target_rank >= leader_rank || tenure.led_ms < residence {
             return None;
         }
-        let because = match (leaving, mine.standing) {
+
+        let because = match (is_leaving, leader_rank.standing) {
             (true, 1) => format!("node {} is cordoned", view.me),
             (true, 2) => format!("node {} is drained", view.me),
             (true, _) => format!("node {} was removed", view.me),
@@ -181,6 +185,7 @@ impl LeadershipPolicy {
         Some(HandoverTarget { to: node.id, because })
     }
 
+    /// Whether the back-off after a failed transfer still lasts.
     fn pauses(&self, tenure: LeaderTenure) -> bool {
         let doubled = tenure.failures.saturating_sub(1).min(32);
         let pause = self
@@ -191,18 +196,18 @@ impl LeadershipPolicy {
     }
 }
 
-/// The voter that should lead when `view.me` does not: one that is alive, has the log and understands the request.
-/// The best by state, then by region; among equals no witness before a witness, then the one with more of the log.
+/// The voter that should lead in place of `view.me`: one that is alive and nearly caught up. Voters rank by state, then by
+/// region; among equals a witness comes last, and a longer log first.
 pub fn successor(
     state: &MetaState,
     view: &ClusterView,
     members: &RaftMembers,
     followers: &FollowerProgress,
 ) -> Option<u64> {
-    best(state, view, members, followers, |_| true).map(|n| n.id)
+    best_successor(state, view, members, followers, |_| true).map(|n| n.id)
 }
 
-fn best<'a>(
+fn best_successor<'a>(
     state: &'a MetaState,
     view: &ClusterView,
     members: &RaftMembers,

@@ -1,4 +1,8 @@
 //! Applies the commands that admit, register, change and remove nodes.
+//!
+//! A node id is never reused: `last_node_id` only rises, so a removed node is refused even after its tombstone is gone. An
+//! interrupted join can be repeated, because the same data directory gets the same id without using the token again. A node
+//! below the cluster's feature level is refused, because it could not apply the log.
 
 use std::sync::Arc;
 
@@ -9,11 +13,11 @@ use oms_proto::{
 };
 use oms_types::codes;
 
-use crate::state::{CommandResult, MetaState, refuse};
+use crate::state::{CommandError, CommandResult, MetaState, refuse};
 
-/// Removed nodes that are remembered by more than the fact that their id was given away.
+/// The most records of removed nodes that are kept.
 const MAX_TOMBSTONES: usize = 256;
-/// Characters of a reason, an address, a region and the like.
+/// The most characters in a reason, an address, a region and the like.
 const MAX_TEXT: usize = 500;
 
 /// Whether the node was removed from the cluster.
@@ -21,7 +25,7 @@ pub(crate) fn is_removed(node: &NodeRecord) -> bool {
     node.state() == NodeState::Removed
 }
 
-/// The state that others decided; records from before there were states are active.
+/// The node's administrative state. Records from before there were states count as active.
 pub(crate) fn state_of(node: &NodeRecord) -> NodeState {
     match node.state() {
         NodeState::Unspecified => NodeState::Active,
@@ -30,7 +34,7 @@ pub(crate) fn state_of(node: &NodeRecord) -> NodeState {
 }
 
 impl MetaState {
-    /// Lets a node in; gives its id.
+    /// Admits a node with a join token, and returns its id.
     pub(crate) fn admit_node(&mut self, now: i64, c: &AdmitNode) -> CommandResult {
         let Some(node) = &c.node else {
             return refuse(codes::api::INVALID_ARGUMENT, "the node is missing");
@@ -41,29 +45,32 @@ impl MetaState {
                 "a node needs an address and the id of its data directory",
             );
         }
-        bounded(node)?;
+        check_text_lengths(node)?;
         self.check_feature_level(node)?;
         self.check_token(now, &c.token_id)?;
+
+        // A node whose answer was lost asks again, and gets the same id.
         let known = self.nodes.values().find(|n| n.folder_id == node.folder_id);
         if let Some(known) = known {
             let id = known.id;
-            // An answer that got lost: the node asks again and gets the same one.
             if is_removed(known) {
                 return refuse(
                     codes::cluster::NODE_REMOVED,
                     format!("node {id} was removed from the cluster; its data directory cannot join again"),
                 );
             }
-            self.address_is_free(&node.address, id)?;
+            self.check_address_free(&node.address, id)?;
             let record = merge_description(node, Some(known), id);
             self.insert_node(record);
             return Ok(id);
         }
+
         let Some(id) = self.last_node_id.checked_add(1) else {
             return refuse(codes::api::INTERNAL, "there are no more node ids");
         };
-        self.address_is_free(&node.address, id)?;
+        self.check_address_free(&node.address, id)?;
         self.use_token(now, &c.token_id)?;
+
         let mut record = merge_description(node, None, id);
         record.joined_at_ms = now;
         self.insert_node(record);
@@ -75,7 +82,8 @@ impl MetaState {
         let Some(node) = node.filter(|n| n.id != 0) else {
             return refuse(codes::api::INVALID_ARGUMENT, "a node needs an id");
         };
-        bounded(node)?;
+        check_text_lengths(node)?;
+
         let known = self.nodes.get(&node.id);
         match known {
             Some(known) if is_removed(known) => {
@@ -85,6 +93,7 @@ impl MetaState {
                 );
             }
             Some(_) => {}
+            // The node that founds the cluster needs no admission.
             None if self.nodes.is_empty() => {}
             None if node.id <= self.last_node_id => {
                 return refuse(
@@ -99,10 +108,12 @@ impl MetaState {
                 );
             }
         }
+
         if !self.nodes.is_empty() {
             self.check_feature_level(node)?;
         }
-        self.address_is_free(&node.address, node.id)?;
+        self.check_address_free(&node.address, node.id)?;
+
         let mut record = merge_description(node, known, node.id);
         record.generation = known.map_or(0, |n| n.generation).saturating_add(1);
         if record.joined_at_ms == 0 {
@@ -126,6 +137,7 @@ impl MetaState {
                 "a node can be made active, cordoned or draining; removing it is a command of its own",
             );
         }
+
         let mut record = self.live_node(c.id)?.clone();
         if c.state() != NodeState::Unspecified {
             record.state = c.state;
@@ -134,6 +146,7 @@ impl MetaState {
         if let Some(quota) = c.quota {
             record.quota = quota;
         }
+
         let id = record.id;
         self.insert_node(record);
         Ok(id)
@@ -142,24 +155,26 @@ impl MetaState {
     pub(crate) fn remove_node(&mut self, id: u64) -> CommandResult {
         let mut record = match self.live_node(id) {
             Ok(record) => record.clone(),
-            // Asked twice.
+            // A repeated removal succeeds.
             Err(_) if self.nodes.get(&id).is_some_and(is_removed) => return Ok(id),
             Err(refusal) => return Err(refusal),
         };
-        let others = self.nodes.values().any(|n| n.id != id && !is_removed(n));
-        if !others {
+
+        let has_others = self.nodes.values().any(|n| n.id != id && !is_removed(n));
+        if !has_others {
             return refuse(
                 codes::cluster::MEMBERSHIP_REFUSED,
                 format!("node {id} is the last one of the cluster"),
             );
         }
+
         record.set_state(NodeState::Removed);
         self.insert_node(record);
         self.forget_oldest_tombstones();
         Ok(id)
     }
 
-    fn live_node(&self, id: u64) -> Result<&NodeRecord, (oms_types::ErrorCode, String)> {
+    fn live_node(&self, id: u64) -> Result<&NodeRecord, CommandError> {
         match self.nodes.get(&id) {
             Some(node) if is_removed(node) => Err((
                 codes::cluster::NODE_REMOVED,
@@ -170,12 +185,10 @@ impl MetaState {
         }
     }
 
-    /// A node that knows less than all others together would not understand what is in the log.
+    /// Refuses a node below the cluster's feature level, which would not understand the log.
     fn check_feature_level(&self, node: &NodeRecord) -> CommandResult {
-        let (has, needs) = (
-            node.feature_level.max(Feature::Base.level()),
-            self.feature_level(),
-        );
+        let has = node.feature_level.max(Feature::Base.level());
+        let needs = self.feature_level();
         if has < needs {
             return refuse(
                 codes::cluster::FEATURE_LEVEL,
@@ -185,7 +198,7 @@ impl MetaState {
         Ok(0)
     }
 
-    fn address_is_free(&self, address: &str, id: u64) -> CommandResult {
+    fn check_address_free(&self, address: &str, id: u64) -> CommandResult {
         let same = |n: &&NodeRecord| {
             n.id != id && !is_removed(n) && !address.is_empty() && n.address.eq_ignore_ascii_case(address)
         };
@@ -203,7 +216,7 @@ impl MetaState {
         Arc::make_mut(&mut self.nodes).insert(node.id, node);
     }
 
-    /// A tombstone that a component still names is kept: the component has to be taken from it first.
+    /// Drops the oldest tombstones above the limit. One that a component still names is kept until the component has moved.
     fn forget_oldest_tombstones(&mut self) {
         let named: std::collections::BTreeSet<u64> = self
             .projects
@@ -216,6 +229,7 @@ impl MetaState {
             .filter(|n| is_removed(n))
             .map(|n| n.id)
             .collect();
+
         let excess = removed.len().saturating_sub(MAX_TOMBSTONES);
         for id in removed.iter().filter(|id| !named.contains(id)).take(excess) {
             Arc::make_mut(&mut self.nodes).remove(id);
@@ -246,7 +260,7 @@ fn merge_description(node: &NodeRecord, known: Option<&NodeRecord>, id: u64) -> 
     record
 }
 
-fn bounded(node: &NodeRecord) -> CommandResult {
+fn check_text_lengths(node: &NodeRecord) -> CommandResult {
     let texts = [
         &node.address,
         &node.region,

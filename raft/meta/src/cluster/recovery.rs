@@ -1,4 +1,8 @@
 //! Disaster recovery: turns the state of a lost cluster into that of a new single-node cluster.
+//!
+//! The lost cluster may have assigned epochs that this state has never seen, and their owners may still run. Every epoch is
+//! therefore raised far above them, and the destination fences those owners once the new one has claimed it. The new epochs
+//! derive from the clock, so that a second restore of the same backup also fences the first.
 
 use std::sync::Arc;
 
@@ -10,32 +14,42 @@ use oms_proto::{
 use super::node::is_removed;
 use crate::{project::destination, replay::OldRule, state::MetaState};
 
-/// More than any cluster assigns its components while it lives: what the lost part of a cluster assigned
-/// without this part's knowledge stays below.
+/// The amount by which a recovery raises epochs. No cluster assigns a component this often, so every epoch that the lost
+/// nodes assigned stays below.
 pub(crate) const RECOVERY_EPOCH_JUMP: u64 = 1 << 20;
 
 impl MetaState {
-    /// Makes the state that of a new cluster with one node: `survivor`, which is one of its nodes or, with id
-    /// 0, a new one. Gives the node's id.
+    /// Makes the state that of a new cluster with one node, and returns that node's id. `survivor` is one of the state's
+    /// nodes or, with id 0, a new one.
     ///
-    /// All other nodes are removed: they cannot come back, only join again with an empty directory. Every component
-    /// gets an epoch above all that may have been given out, so that no former owner can write to a
-    /// destination once the new one has claimed it. Join tokens and freezes end, because both were
-    /// decided about nodes that are no more.
+    /// All other nodes are removed: they cannot come back, only join again with an empty directory. Every component gets an
+    /// epoch above all that may have been given out. Join tokens and freezes end, because both were about the former nodes.
     pub fn recover(&mut self, now_ms: i64, survivor: NodeRecord) -> u64 {
+        // First, because it records the epochs as the backup has them.
         let records_ends = !self.replays(OldRule::UntrackedDestination);
         for project in self.projects.values_mut() {
             destination::note_restore(Arc::make_mut(project), records_ends);
         }
+
+        let id = self.keep_only_node(now_ms, survivor);
+        self.tokens = Arc::default();
+        self.fence_former_owners(now_ms);
+        id
+    }
+
+    /// Removes all nodes except the survivor, and returns its id.
+    fn keep_only_node(&mut self, now_ms: i64, survivor: NodeRecord) -> u64 {
         let id = match survivor.id {
             0 => self.last_node_id.saturating_add(1),
             id => id,
         };
+
         let nodes = Arc::make_mut(&mut self.nodes);
         for node in nodes.values_mut().filter(|n| n.id != id && !is_removed(n)) {
             node.set_state(NodeState::Removed);
             node.reason = "lost before the cluster was recovered".to_owned();
         }
+
         let mut record = nodes.remove(&id).unwrap_or_default();
         if record.joined_at_ms == 0 {
             record.joined_at_ms = now_ms;
@@ -57,7 +71,11 @@ impl MetaState {
             },
         );
         self.last_node_id = self.last_node_id.max(id);
-        self.tokens = Arc::default();
+        id
+    }
+
+    /// Unfreezes every component, and raises its epoch above those of the lost cluster.
+    fn fence_former_owners(&mut self, now_ms: i64) {
         // The state does not know of earlier restores of it, so the clock orders them.
         let lowest_epoch = u64::try_from(now_ms / 1000)
             .unwrap_or(0)
@@ -68,6 +86,7 @@ impl MetaState {
                 component.epoch = component.epoch.max(lowest_epoch);
             }
         }
+
         // `raise_epochs` only refuses to raise by zero.
         let _ = self.raise_epochs(
             now_ms,
@@ -75,6 +94,5 @@ impl MetaState {
                 by: RECOVERY_EPOCH_JUMP,
             },
         );
-        id
     }
 }

@@ -10,13 +10,13 @@ use oms_types::codes;
 
 use crate::state::{CommandResult, MetaState, refuse};
 
-/// Tokens that can still be used.
+/// The most tokens that can be usable at a time.
 const MAX_TOKENS: usize = 100;
 /// Expired tokens are remembered for a day, so that a late join is refused as expired.
 const EXPIRED_RETENTION_MS: i64 = 86_400_000;
-/// Nodes that one token can let in.
+/// The most nodes that one token can admit.
 const MAX_USES: u32 = 1000;
-/// Characters of the remarks.
+/// The most characters in the remarks.
 const MAX_REMARKS: usize = 500;
 
 impl MetaState {
@@ -29,6 +29,7 @@ impl MetaState {
         else {
             return refuse(codes::api::INVALID_ARGUMENT, "the token is missing");
         };
+
         if public.expires_at_ms <= now {
             return refuse(codes::api::INVALID_ARGUMENT, "the token would be expired already");
         }
@@ -41,22 +42,25 @@ impl MetaState {
         if self.tokens.contains_key(&public.id) {
             return refuse(codes::api::ALREADY_EXISTS, format!("token {} exists", public.id));
         }
+
         // Spent tokens are kept only to explain refusals.
-        let spent = |t: &TokenRecord| {
+        let is_spent = |t: &TokenRecord| {
             t.public
                 .as_ref()
                 .is_none_or(|p| p.expires_at_ms <= now || p.uses_left == 0)
         };
-        if self.tokens.values().filter(|t| !spent(t)).count() >= MAX_TOKENS {
+        if self.tokens.values().filter(|t| !is_spent(t)).count() >= MAX_TOKENS {
             return refuse(
                 codes::cluster::TOO_MANY_TOKENS,
                 format!("{MAX_TOKENS} tokens can be used now"),
             );
         }
+
         self.forget_expired(now);
         if self.tokens.len() >= MAX_TOKENS {
-            Arc::make_mut(&mut self.tokens).retain(|_, t| !spent(t));
+            Arc::make_mut(&mut self.tokens).retain(|_, t| !is_spent(t));
         }
+
         let mut record: TokenRecord = record.clone();
         if let Some(p) = record.public.as_mut() {
             p.created_at_ms = now;
@@ -77,7 +81,7 @@ impl MetaState {
         Ok(0)
     }
 
-    /// Refuses a token that is unknown or expired.
+    /// Refuses a token that is unknown or expired, and returns its remaining uses.
     pub(crate) fn check_token(&self, now: i64, id: &str) -> CommandResult {
         let token = self.tokens.get(id).and_then(|t| t.public.as_ref());
         match token {
@@ -96,7 +100,7 @@ impl MetaState {
         }
     }
 
-    /// Takes one use from a token that [`MetaState::check_token`] let pass.
+    /// Counts one use of a token, or refuses a token that has none left.
     pub(crate) fn use_token(&mut self, now: i64, id: &str) -> CommandResult {
         if self.check_token(now, id)? == 0 {
             return refuse(
@@ -113,10 +117,13 @@ impl MetaState {
     }
 
     fn forget_expired(&mut self, now: i64) {
-        let gone = |p: &Token| p.expires_at_ms.saturating_add(EXPIRED_RETENTION_MS) <= now;
-        let any = self.tokens.values().any(|t| t.public.as_ref().is_none_or(gone));
-        if any {
-            Arc::make_mut(&mut self.tokens).retain(|_, t| !t.public.as_ref().is_none_or(gone));
+        let is_outdated = |p: &Token| p.expires_at_ms.saturating_add(EXPIRED_RETENTION_MS) <= now;
+        let has_outdated = self
+            .tokens
+            .values()
+            .any(|t| t.public.as_ref().is_none_or(is_outdated));
+        if has_outdated {
+            Arc::make_mut(&mut self.tokens).retain(|_, t| !t.public.as_ref().is_none_or(is_outdated));
         }
     }
 }

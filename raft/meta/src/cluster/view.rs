@@ -26,7 +26,7 @@ pub struct NodeView {
     pub liveness: Liveness,
     /// The node's reported load, if any.
     pub load: Option<NodeLoad>,
-    /// Components of it that run and get nowhere.
+    /// The node's components that run, but keep failing.
     pub troubles: Vec<Trouble>,
 }
 
@@ -40,7 +40,7 @@ pub struct ClusterView {
 }
 
 impl ClusterView {
-    /// Whether a node is there.
+    /// The liveness of a node.
     pub fn liveness(&self, node: u64) -> Liveness {
         self.nodes.get(&node).map(|n| n.liveness).unwrap_or_default()
     }
@@ -59,7 +59,7 @@ pub struct RaftMembers {
     /// Further sets of voters of which each must agree by majority, as long as a change is under way: first the voters
     /// before it. Empty otherwise.
     pub former: Vec<BTreeSet<u64>>,
-    /// Nodes that receive everything and have no vote. Naming one says that it may get one: whoever fills this in
-    /// leaves out those that are there but far behind.
+    /// Nodes that receive the log and have no vote. Each may become a voter, so the caller leaves out live nodes that lag
+    /// far behind.
     pub learners: BTreeSet<u64>,
 }

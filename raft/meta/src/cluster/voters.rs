@@ -1,4 +1,10 @@
 //! Selects the Raft voters and computes the next membership change.
+//!
+//! A change is proposed only while the present and the new voters both have a live majority, and an unfinished one is
+//! completed before any other. Every other change must raise `VoterSetScore`, which does not depend on who leads, so
+//! successive leaders never undo each other's choice. Only the leader may become the sole voter: another node may just have
+//! been lost, and a change that only it can complete would block the cluster permanently. The design is in
+//! `node/docs/design/placement.md`.
 
 use std::{
     cmp::Reverse,
@@ -29,7 +35,7 @@ impl Default for VoterPolicy {
 /// The next Raft membership change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum VoterChange {
-    /// Exactly these nodes vote, in one step; who loses its vote stays a learner. An odd number, never none.
+    /// Replaces the voters in one step by an odd number of nodes. A node that loses its vote stays a learner.
     Voters {
         /// All voters after the change; each is a voter or a learner now.
         voters: BTreeSet<u64>,
@@ -58,8 +64,8 @@ fn may_vote(node: &NodeRecord) -> bool {
     !is_removed(node)
 }
 
-/// A draining node keeps its vote until another can have it: a vote costs it nothing, and with one voter less there
-/// would be one copy less of what was acknowledged.
+/// Whether the node is draining. It keeps its vote until another node can take it: with one voter less, there would be one
+/// copy less of what was acknowledged.
 fn is_leaving(node: &NodeRecord) -> bool {
     state_of(node) == NodeState::Draining
 }
@@ -84,21 +90,17 @@ struct VoterSetScore {
 impl VoterPolicy {
     /// The next change, if one is due.
     ///
-    /// There should be one voter for fewer than three nodes that may vote, three for three or four, five for more,
-    /// spread over regions and zones as evenly as can be, witnesses first. A change that was begun and not finished is
-    /// finished before anything else. Nothing changes while the leader does not
-    /// know about a voter, while the present voters have no majority, or when the new ones would have none. Of several
-    /// voters none but the leader is made the only one: another leads first. At most one change must be under way at a
-    /// time: call again when it is done.
+    /// There should be one voter for fewer than three nodes that may vote, three for three or four, and five for more. They
+    /// are spread evenly over regions and zones, witnesses first. Nothing changes while a voter's liveness is unknown.
+    /// At most one change may be under way at a time: call again when it is done.
     pub fn change(
         &self,
         state: &MetaState,
         view: &ClusterView,
         members: &RaftMembers,
     ) -> Option<VoterChange> {
-        let removed = |id: &&u64| state.node(**id).is_none_or(is_removed);
-        let unknown = |id: &u64| view.liveness(*id) == Liveness::Unknown;
-        if members.voters.is_empty() || members.voters.iter().any(unknown) {
+        let is_unknown = |id: &u64| view.liveness(*id) == Liveness::Unknown;
+        if members.voters.is_empty() || members.voters.iter().any(is_unknown) {
             return None;
         }
         let has_majority =
@@ -106,14 +108,16 @@ impl VoterPolicy {
         if !members.former.iter().chain([&members.voters]).all(has_majority) {
             return None;
         }
-        // The leader that began it did not get to its end. Until then each set must agree, and losing a majority of
-        // the smaller one would stop the cluster.
+
+        // An earlier leader did not finish this change. Until it ends each set must agree, and losing a majority of the
+        // smaller one would stop the cluster.
         if !members.former.is_empty() {
             return Some(VoterChange::Voters {
                 voters: members.voters.clone(),
                 because: "a change of voters that was begun is finished".to_owned(),
             });
         }
+
         let eligible = state
             .nodes()
             .filter(|n| may_vote(n) && (!is_leaving(n) || members.voters.contains(&n.id)))
@@ -123,25 +127,28 @@ impl VoterPolicy {
             3 | 4 => 3,
             _ => 5,
         };
+
         let chosen = self.choose(state, view, members, target);
         let chosen = self.safe_step(state, view, members, chosen);
-        let now = self.score(state, view, &members.voters, target);
-        let better =
-            !chosen.is_empty() && self.score(state, view, &chosen, target) > now && has_majority(&chosen);
-        if better {
+        let present_score = self.score(state, view, &members.voters, target);
+        let is_better = !chosen.is_empty()
+            && self.score(state, view, &chosen, target) > present_score
+            && has_majority(&chosen);
+        if is_better {
             let because = self.change_reason(state, view, members, &chosen);
             return Some(VoterChange::Voters {
                 voters: chosen,
                 because,
             });
         }
-        let node = members.learners.iter().find(removed).copied()?;
+
+        let was_removed = |id: &&u64| state.node(**id).is_none_or(is_removed);
+        let node = members.learners.iter().find(was_removed).copied()?;
         Some(VoterChange::Forget { node })
     }
 
-    /// Only the leader may become the sole voter. Another voter may just have been lost unnoticed:
-    /// the rest could continue without it, but not once a change has begun that only its vote completes. That the leader is there is
-    /// certain. One that is to go hands over first: an empty set as long as a voter is there that may lead in its place.
+    /// Returns `chosen`, or no voters if it would make another node than the leader the sole voter while a live voter could
+    /// lead instead. A leader that is removed or draining then transfers leadership first.
     fn safe_step(
         &self,
         state: &MetaState,
@@ -152,24 +159,24 @@ impl VoterPolicy {
         if chosen.len() != 1 || members.voters.len() == 1 || chosen.contains(&view.me) {
             return chosen;
         }
-        let own = state.node(view.me);
-        let better = |node: &NodeRecord| {
+
+        let leader = state.node(view.me);
+        let is_better_leader = |node: &NodeRecord| {
             may_vote(node)
                 && view.is_alive(node.id)
-                && own.is_none_or(|own| !may_vote(own) || is_leaving(own) && !is_leaving(node))
+                && leader.is_none_or(|leader| !may_vote(leader) || is_leaving(leader) && !is_leaving(node))
         };
+
         let mut others = members.voters.iter().filter(|id| **id != view.me);
-        match others.any(|id| state.node(*id).is_some_and(better)) {
-            true => BTreeSet::new(),
-            false => chosen,
-        }
+        let has_successor = others.any(|id| state.node(*id).is_some_and(is_better_leader));
+        if has_successor { BTreeSet::new() } else { chosen }
     }
 
     fn long_lost(&self, view: &ClusterView, id: u64) -> bool {
         matches!(view.liveness(id), Liveness::Lost { for_ms } if for_ms >= self.lost_ms)
     }
 
-    /// Picks one after the other where there are fewest yet. An odd number of at most `target`.
+    /// Picks an odd number of voters, at most `target`, each from the region and zone that have the fewest so far.
     fn choose(
         &self,
         state: &MetaState,
@@ -189,13 +196,14 @@ impl VoterPolicy {
             even if even % 2 == 0 => even.saturating_sub(1),
             odd => odd,
         };
+
         let mut chosen: Vec<&NodeRecord> = Vec::new();
         while chosen.len() < size {
             let best = pool.iter().enumerate().min_by_key(|(_, n)| {
-                let in_region = chosen.iter().filter(|c| c.region == n.region).count();
+                let in_region = chosen.iter().filter(|voter| voter.region == n.region).count();
                 let in_zone = chosen
                     .iter()
-                    .filter(|c| c.region == n.region && c.zone == n.zone)
+                    .filter(|voter| voter.region == n.region && voter.zone == n.zone)
                     .count();
                 (
                     is_leaving(n) || self.long_lost(view, n.id),
@@ -209,8 +217,8 @@ impl VoterPolicy {
                     n.id,
                 )
             });
-            let Some((at, _)) = best else { break };
-            chosen.push(pool.remove(at));
+            let Some((index, _)) = best else { break };
+            chosen.push(pool.remove(index));
         }
         chosen.iter().map(|n| n.id).collect()
     }
@@ -224,7 +232,10 @@ impl VoterPolicy {
     ) -> VoterSetScore {
         let mut regions: BTreeMap<&str, usize> = BTreeMap::new();
         let mut zones: BTreeMap<(&str, &str), usize> = BTreeMap::new();
-        let (mut forbidden, mut lost, mut witnesses) = (0, 0, 0);
+        let mut forbidden = 0;
+        let mut lost = 0;
+        let mut witnesses = 0;
+
         for id in set {
             let Some(node) = state.node(*id).filter(|n| may_vote(n)) else {
                 forbidden += 1;
@@ -235,6 +246,7 @@ impl VoterPolicy {
             *regions.entry(&node.region).or_default() += 1;
             *zones.entry((&node.region, &node.zone)).or_default() += 1;
         }
+
         VoterSetScore {
             forbidden: Reverse(forbidden),
             missing: Reverse(set.len().abs_diff(target)),

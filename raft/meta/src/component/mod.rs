@@ -1,4 +1,9 @@
 //! Applies the commands that assign and freeze components, and records the components' reports.
+//!
+//! Each epoch of a component has one owner: the node changes only together with the epoch, and epochs only rise. An
+//! assignment names the epoch that it was computed from, so one that is stale or proposed twice is refused. A report names
+//! its owner's epoch, so a former owner cannot change the record. Nothing here waits for a former owner to stop, because the
+//! destination fences it by the same epoch. The design is in `node/docs/design/fencing-and-exactly-once.md`.
 
 pub(crate) mod shards;
 
@@ -20,107 +25,74 @@ use crate::{
         verification::verifies_failed,
     },
     replay::OldRule,
-    state::{CommandResult, MetaState, refuse},
+    state::{CommandError, CommandResult, MetaState, refuse},
     switchover::{forward_stopped, is_cancelling},
 };
 
-/// A component that was with its node for this long ran well there: what it avoided before is forgotten
-/// with its next failover.
+/// After this long on one node, a component no longer avoids the nodes on which it failed before.
 pub(crate) const STABLE_RUN_MS: i64 = 600_000;
-/// Nodes that a component remembers to avoid.
+/// The most nodes that a component avoids.
 const MAX_AVOIDED_NODES: usize = 16;
-/// Characters of a reason to freeze.
+/// The most characters in a reason to freeze.
 const MAX_REASON: usize = 500;
 
 impl MetaState {
+    /// Gives a component to a node under a new epoch, and returns the component's epoch.
+    ///
+    /// Without `raise_epoch` the owner stays, and only the desired state and the reason for waiting change.
     pub(crate) fn assign_component(&mut self, now: i64, c: &AssignComponent) -> CommandResult {
         if c.raise_epoch {
-            self.takes_components(c.node)?;
+            self.check_takes_components(c.node)?;
         }
-        let raises_first = !self.replays(OldRule::UntrackedDestination);
-        let may_undo = !self.replays(OldRule::CancelOnlyWhileRunning)
-            && c.kind == ComponentKind::Switchover.as_str()
-            && c.desired() == Desired::Run;
         if c.kind == ComponentKind::AntiEntropy.as_str() {
             self.check_anti_entropy(c)?;
         }
-        let Some(record) = self.project_mut(&c.project) else {
-            return refuse(
-                codes::api::NOT_FOUND,
-                format!("project {} does not exist", c.project),
-            );
-        };
+
+        let tracks_restores = !self.replays(OldRule::UntrackedDestination);
+        let cancels_in_any_state = !self.replays(OldRule::CancelOnlyWhileRunning);
+        let record = self.existing_project_mut(&c.project)?;
         if c.kind.parse::<ComponentKind>().is_err() {
             return refuse(
                 codes::api::INVALID_ARGUMENT,
                 format!("{:?} is not a component", c.kind),
             );
         }
-        let at = record.components.iter().position(|k| k.kind == c.kind);
-        let current = at.and_then(|i| record.components.get(i)).map_or(0, |k| k.epoch);
-        if current != c.expected_epoch {
-            return refuse(
-                codes::api::CONFLICT,
-                format!("the epoch is {current}, not {}", c.expected_epoch),
-            );
+
+        let index = record
+            .components
+            .iter()
+            .position(|component| component.kind == c.kind);
+        let current = index.and_then(|index| record.components.get(index));
+        check_expected_epoch(current, c)?;
+        if c.raise_epoch {
+            // A cancelled switchover must restore the source even if its project is paused or has failed.
+            let is_exempt = cancels_in_any_state && runs_cancellation(record, c);
+            if !is_exempt {
+                check_still_desired(record, current, c)?;
+            }
+            check_not_frozen(current, c)?;
         }
-        let undoes = may_undo && record.public.as_ref().is_some_and(is_cancelling);
-        if c.raise_epoch && !undoes {
-            check_still_desired(record, at.and_then(|i| record.components.get(i)), c)?;
-        }
-        let mut component = at
-            .and_then(|i| record.components.get(i))
-            .cloned()
-            .unwrap_or(ComponentRecord {
-                kind: c.kind.clone(),
-                ..Default::default()
-            });
+
+        let mut component = current.cloned().unwrap_or(ComponentRecord {
+            kind: c.kind.clone(),
+            ..Default::default()
+        });
         if c.desired() != Desired::Unspecified {
             component.desired = c.desired;
         }
         component.updated_at_ms = now;
+
         if c.raise_epoch {
-            let moves = component.epoch != 0 && component.node != c.node;
-            // A component that is to be removed may go anywhere: it does not run there.
-            if moves && !component.frozen_reason.is_empty() && c.desired() != Desired::Remove {
-                return refuse(
-                    codes::cluster::COMPONENT_FROZEN,
-                    format!(
-                        "{}.{} is frozen to node {}: {}",
-                        c.project, c.kind, component.node, component.frozen_reason
-                    ),
-                );
-            }
-            let was_live = is_live(&component);
-            let ran_well = elapsed(now, component.assigned_at_ms, STABLE_RUN_MS);
-            if c.by_user || !was_live && !c.failover || ran_well {
-                component.avoid.clear();
-            }
-            if c.failover {
-                note_failover(&mut component, c.avoid_former);
-            } else if moves && was_live {
-                component.moved_at_ms = now;
-            }
-            component.by_user = c.by_user;
-            component.waiting.clear();
-            component.node = c.node;
-            component.step = c.step;
-            // The cluster before a restore may have assigned a component that the backup does not have.
-            let highest = record.components.iter().map(|k| k.epoch).max();
-            let highest = highest.filter(|_| raises_first && current == 0).unwrap_or(0);
-            component.epoch = current
-                .max(highest / RECOVERY_EPOCH_JUMP * RECOVERY_EPOCH_JUMP)
-                .saturating_add(1);
-            component.set_state(ComponentState::Assigned);
-            component.error = None;
-            component.removed = false;
-            component.assigned_at_ms = now;
-            component.placed_because.clone_from(&c.because);
+            let new_epoch = next_epoch(record, component.epoch, tracks_restores);
+            // First, because it reads the former owner's node, state and time of assignment.
+            note_move(&mut component, now, c);
+            set_owner(&mut component, now, c, new_epoch);
         } else {
             component.waiting.clone_from(&c.waiting);
         }
+
         let epoch = component.epoch;
-        match at.and_then(|i| record.components.get_mut(i)) {
+        match index.and_then(|index| record.components.get_mut(index)) {
             Some(slot) => *slot = component,
             None => record.components.push(component),
         }
@@ -129,7 +101,7 @@ impl MetaState {
     }
 
     /// Refuses nodes that never run components, whoever asks.
-    pub(crate) fn takes_components(&self, node: u64) -> CommandResult {
+    pub(crate) fn check_takes_components(&self, node: u64) -> CommandResult {
         match self.node(node) {
             None => refuse(codes::api::NOT_FOUND, format!("node {node} does not exist")),
             Some(n) if is_removed(n) => refuse(
@@ -144,19 +116,11 @@ impl MetaState {
         }
     }
 
+    /// Records the report of a component's owner. A report under any other epoch is refused as fenced.
     pub(crate) fn report_component(&mut self, now: i64, c: &ReportComponent) -> CommandResult {
-        let Some(record) = self.project_mut(&c.project) else {
-            return refuse(
-                codes::api::NOT_FOUND,
-                format!("project {} does not exist", c.project),
-            );
-        };
-        let Some(component) = record.components.iter_mut().find(|k| k.kind == c.kind) else {
-            return refuse(
-                codes::api::NOT_FOUND,
-                format!("{} has no component {}", c.project, c.kind),
-            );
-        };
+        let record = self.existing_project_mut(&c.project)?;
+        let is_partial_recopy = record.recopy.as_ref().is_some_and(|recopy| recopy.partial);
+        let component = existing_component(record, &c.project, &c.kind)?;
         if component.epoch != c.epoch {
             return refuse(
                 codes::apply::FENCED,
@@ -166,13 +130,16 @@ impl MetaState {
                 ),
             );
         }
+
         if let Some(reported) = &c.destination {
             destination::report(record, reported);
             return Ok(0);
         }
+
         // Where a Store begins is decided once: rows may have been read since.
-        let known = component.facts.as_ref().filter(|f| !f.store_start.is_empty());
-        if let (Some(known), true) = (known, c.facts.as_ref().is_some_and(|f| f.shares_log)) {
+        if c.facts.as_ref().is_some_and(|f| f.shares_log)
+            && let Some(known) = component.facts.as_ref().filter(|f| !f.store_start.is_empty())
+        {
             if known.shares_log {
                 return Ok(0);
             }
@@ -181,50 +148,19 @@ impl MetaState {
                 "the project has begun a change log of its own",
             );
         }
-        if c.state() != ComponentState::Unspecified {
-            component.state = c.state;
-            component.error.clone_from(&c.error);
-        }
-        // A removal that failed says why and is tried again; one that succeeded or was given up has no error.
-        let removes = component.desired() == Desired::Remove && (c.removed || c.error.is_some());
-        if removes && c.state() == ComponentState::Unspecified {
-            component.error = c.error.clone().filter(|_| !c.removed);
-        }
-        let given_up = c.removed && !component.removed && !c.left_behind.is_empty();
-        component.removed |= c.removed;
-        component.updated_at_ms = now;
+
+        let reports_removal = component.desired() == Desired::Remove && (c.removed || c.error.is_some());
+        let gives_up_removal = c.removed && !component.removed && !c.left_behind.is_empty();
+        record_state(component, now, c, reports_removal);
         if let Some(facts) = &c.facts {
-            let known = component.facts.get_or_insert_default();
-            let partial = record.recopy.as_ref().is_some_and(|r| r.partial);
-            let earlier = (partial && !facts.snapshots.is_empty()).then(|| known.snapshots.clone());
-            merge_facts(known, facts);
-            // The snapshots of the other tables still count.
-            if let Some(earlier) = earlier {
-                known.snapshots = earlier;
-            }
-            recopy::note_snapshots(record, &facts.snapshots);
-            if !facts.applied.is_empty() {
-                destination::note_applied(record);
-            }
-            if c.kind == ComponentKind::IncrSync.as_str()
-                && let Some(project) = record.public.as_mut()
-            {
-                note_removal(project, &facts.applied);
-            }
+            record_facts(component, facts, is_partial_recopy);
+            note_positions(record, &c.kind, facts);
         }
-        if removes {
-            let error = record.components.iter().find_map(|k| {
-                let left = k.desired() == Desired::Remove && !k.removed;
-                k.error.clone().filter(|_| left)
-            });
-            if let Some(project) = record.public.as_mut() {
-                project.error = error;
-                if given_up {
-                    project.left_behind.push(c.left_behind.clone());
-                }
-            }
+        if reports_removal {
+            show_removal_result(record, gives_up_removal.then_some(&c.left_behind));
         }
         partial_verification::end_with_component(record, now);
+
         let version = bump(record, now);
         if let Some(facts) = c.facts.as_ref().filter(|f| !f.verification_expired.is_empty()) {
             self.expire_verification(now, &c.project, &facts.verification_expired);
@@ -232,6 +168,7 @@ impl MetaState {
         version
     }
 
+    /// Pins a component to its node. An empty reason ends that.
     pub(crate) fn freeze_component(&mut self, now: i64, c: &FreezeComponent) -> CommandResult {
         if c.reason.chars().count() > MAX_REASON {
             return refuse(
@@ -239,18 +176,9 @@ impl MetaState {
                 format!("a reason has at most {MAX_REASON} characters"),
             );
         }
-        let Some(record) = self.project_mut(&c.project) else {
-            return refuse(
-                codes::api::NOT_FOUND,
-                format!("project {} does not exist", c.project),
-            );
-        };
-        let Some(component) = record.components.iter_mut().find(|k| k.kind == c.kind) else {
-            return refuse(
-                codes::api::NOT_FOUND,
-                format!("{} has no component {}", c.project, c.kind),
-            );
-        };
+
+        let record = self.existing_project_mut(&c.project)?;
+        let component = existing_component(record, &c.project, &c.kind)?;
         c.reason.trim().clone_into(&mut component.frozen_reason);
         component.updated_at_ms = now;
         bump(record, now)
@@ -261,10 +189,12 @@ impl MetaState {
         if c.by == 0 {
             return refuse(codes::api::INVALID_ARGUMENT, "epochs are raised by at least 1");
         }
+
         for record in self.projects.values_mut() {
             if record.components.is_empty() {
                 continue;
             }
+
             let record = Arc::make_mut(record);
             for component in &mut record.components {
                 component.epoch = component.epoch.saturating_add(c.by);
@@ -282,8 +212,8 @@ impl MetaState {
     }
 }
 
-/// Whether `limit` has passed since `at`. Times come from the clocks of several leaders: one that lies further in
-/// the future than the limit is wrong, and nothing waits for it.
+/// Whether `limit` has passed since `at_ms`. Times come from the clocks of several leaders: one that lies further in the
+/// future than the limit is wrong, and nothing waits for it.
 pub(crate) fn elapsed(now_ms: i64, at_ms: i64, limit: i64) -> bool {
     now_ms.saturating_sub(at_ms).saturating_abs() >= limit
 }
@@ -296,6 +226,25 @@ pub(crate) fn is_live(component: &ComponentRecord) -> bool {
     )
 }
 
+/// Refuses an assignment that was computed before the component's epoch last changed.
+fn check_expected_epoch(current: Option<&ComponentRecord>, c: &AssignComponent) -> CommandResult {
+    let epoch = current.map_or(0, |component| component.epoch);
+    if epoch != c.expected_epoch {
+        return refuse(
+            codes::api::CONFLICT,
+            format!("the epoch is {epoch}, not {}", c.expected_epoch),
+        );
+    }
+    Ok(0)
+}
+
+/// Whether the assignment runs the component that undoes a cancelled switchover.
+fn runs_cancellation(record: &ProjectRecord, c: &AssignComponent) -> bool {
+    c.kind == ComponentKind::Switchover.as_str()
+        && c.desired() == Desired::Run
+        && record.public.as_ref().is_some_and(is_cancelling)
+}
+
 /// Refuses an assignment that a user's action has outdated: the epoch does not show that a project was paused or
 /// released, or a step skipped.
 fn check_still_desired(
@@ -306,33 +255,39 @@ fn check_still_desired(
     let Some(project) = &record.public else {
         return refuse(codes::api::INTERNAL, "the project's record is empty");
     };
+
     let desired = current.map_or(Desired::Unspecified, ComponentRecord::desired);
-    let skipped = project
+    let is_step_skipped = project
         .steps
         .iter()
         .any(|s| s.kind == c.step && s.state() == StepState::Skipped);
-    let ended = forward_stopped(project)
+    let has_ended = forward_stopped(project)
         && [ComponentKind::Store.as_str(), ComponentKind::IncrSync.as_str()].contains(&c.kind.as_str());
-    let wanted = match (c.desired(), project.state()) {
-        (Desired::Run, _) if ended => false,
-        (Desired::Remove, _) if ended && desired == Desired::Remove => true,
+
+    let is_desired = match (c.desired(), project.state()) {
+        // Nothing is captured or applied after a switchover has stopped the forward direction.
+        (Desired::Run, _) if has_ended => false,
+        (Desired::Remove, _) if has_ended && desired == Desired::Remove => true,
         (Desired::Remove, state) => state == ProjectState::Releasing,
         (
             Desired::Run,
             ProjectState::Running | ProjectState::RunningModifying | ProjectState::RunningMerging,
-        ) => !skipped,
+        ) => !is_step_skipped,
         (Desired::Run, ProjectState::Failed)
             if c.kind == ComponentKind::FullVerification.as_str() && verifies_failed(record) =>
         {
-            !skipped
+            !is_step_skipped
         }
+        // Capture goes on during a pause, because the source may purge its log.
         (Desired::Run, ProjectState::Suspend) if c.kind == ComponentKind::Store.as_str() => true,
+        // A component that is still meant to run may fail over.
         (Desired::Run, ProjectState::Suspend | ProjectState::Failed | ProjectState::Finished) => {
             desired == Desired::Run
         }
         _ => false,
     };
-    if wanted {
+
+    if is_desired {
         Ok(0)
     } else {
         refuse(
@@ -347,7 +302,61 @@ fn check_still_desired(
     }
 }
 
-/// Whether the node that it left is to be avoided from now on.
+/// Refuses to move a frozen component to another node.
+fn check_not_frozen(current: Option<&ComponentRecord>, c: &AssignComponent) -> CommandResult {
+    let Some(component) = current.filter(|component| !component.frozen_reason.is_empty()) else {
+        return Ok(0);
+    };
+
+    // A component that is to be removed may go anywhere: it does not run there.
+    if changes_node(component, c) && c.desired() != Desired::Remove {
+        return refuse(
+            codes::cluster::COMPONENT_FROZEN,
+            format!(
+                "{}.{} is frozen to node {}: {}",
+                c.project, c.kind, component.node, component.frozen_reason
+            ),
+        );
+    }
+    Ok(0)
+}
+
+/// Whether the component has had an owner, and the assignment names another node.
+fn changes_node(component: &ComponentRecord, c: &AssignComponent) -> bool {
+    component.epoch != 0 && component.node != c.node
+}
+
+/// The epoch of a component's next owner.
+///
+/// The cluster before a restore may have assigned a component that the backup does not have. With `tracks_restores`, a first
+/// epoch therefore begins at the multiple of [`RECOVERY_EPOCH_JUMP`] that the project's other components have reached.
+fn next_epoch(record: &ProjectRecord, current_epoch: u64, tracks_restores: bool) -> u64 {
+    if current_epoch != 0 || !tracks_restores {
+        return current_epoch.saturating_add(1);
+    }
+
+    let epochs = record.components.iter().map(|component| component.epoch);
+    let highest = epochs.max().unwrap_or(0);
+    (highest / RECOVERY_EPOCH_JUMP * RECOVERY_EPOCH_JUMP).saturating_add(1)
+}
+
+/// Updates what the scheduler remembers of a component's moves: when it last moved, and which nodes it avoids.
+fn note_move(component: &mut ComponentRecord, now: i64, c: &AssignComponent) {
+    let was_live = is_live(component);
+    let is_fresh_start = !was_live && !c.failover;
+    let ran_well = elapsed(now, component.assigned_at_ms, STABLE_RUN_MS);
+    if c.by_user || is_fresh_start || ran_well {
+        component.avoid.clear();
+    }
+
+    if c.failover {
+        note_failover(component, c.avoid_former);
+    } else if was_live && changes_node(component, c) {
+        component.moved_at_ms = now;
+    }
+}
+
+/// Counts a failover. With `avoid_former`, the component avoids its present node from now on.
 fn note_failover(component: &mut ComponentRecord, avoid_former: bool) {
     component.failovers = component.failovers.saturating_add(1);
     if avoid_former && !component.avoid.contains(&component.node) {
@@ -357,17 +366,103 @@ fn note_failover(component: &mut ComponentRecord, avoid_former: bool) {
     }
 }
 
+/// Makes the assignment's node the owner of the new epoch, and forgets how the former owner ended.
+fn set_owner(component: &mut ComponentRecord, now: i64, c: &AssignComponent, epoch: u64) {
+    component.epoch = epoch;
+    component.node = c.node;
+    component.step = c.step;
+    component.by_user = c.by_user;
+    component.assigned_at_ms = now;
+    component.placed_because.clone_from(&c.because);
+
+    component.set_state(ComponentState::Assigned);
+    component.error = None;
+    component.removed = false;
+    component.waiting.clear();
+}
+
+fn existing_component<'r>(
+    record: &'r mut ProjectRecord,
+    project: &str,
+    kind: &str,
+) -> Result<&'r mut ComponentRecord, CommandError> {
+    let component = record
+        .components
+        .iter_mut()
+        .find(|component| component.kind == kind);
+    component.ok_or_else(|| {
+        (
+            codes::api::NOT_FOUND,
+            format!("{project} has no component {kind}"),
+        )
+    })
+}
+
+/// Records the state and the error that the owner reports.
+fn record_state(component: &mut ComponentRecord, now: i64, c: &ReportComponent, reports_removal: bool) {
+    if c.state() != ComponentState::Unspecified {
+        component.state = c.state;
+        component.error.clone_from(&c.error);
+    } else if reports_removal {
+        // A removal that failed says why and is tried again; one that succeeded or was given up has no error.
+        component.error = c.error.clone().filter(|_| !c.removed);
+    }
+    component.removed |= c.removed;
+    component.updated_at_ms = now;
+}
+
+/// Adds the reported facts to the component's.
+fn record_facts(component: &mut ComponentRecord, facts: &ComponentFacts, is_partial_recopy: bool) {
+    let known = component.facts.get_or_insert_default();
+    // A recopy of some tables reports only their snapshots, and those of the other tables still count.
+    let kept_snapshots = (is_partial_recopy && !facts.snapshots.is_empty()).then(|| known.snapshots.clone());
+
+    merge_facts(known, facts);
+
+    if let Some(snapshots) = kept_snapshots {
+        known.snapshots = snapshots;
+    }
+}
+
+/// Passes the reported positions on to the parts of the project's record that wait for them.
+fn note_positions(record: &mut ProjectRecord, kind: &str, facts: &ComponentFacts) {
+    recopy::note_snapshots(record, &facts.snapshots);
+    if !facts.applied.is_empty() {
+        destination::note_applied(record);
+    }
+    if kind == ComponentKind::IncrSync.as_str()
+        && let Some(project) = record.public.as_mut()
+    {
+        note_removal(project, &facts.applied);
+    }
+}
+
+/// Shows in the project the error of a component's removal that still fails, and what an abandoned one has left behind.
+fn show_removal_result(record: &mut ProjectRecord, left_behind: Option<&String>) {
+    let error = record.components.iter().find_map(|component| {
+        let is_pending = component.desired() == Desired::Remove && !component.removed;
+        component.error.clone().filter(|_| is_pending)
+    });
+
+    if let Some(project) = record.public.as_mut() {
+        project.error = error;
+        project.left_behind.extend(left_behind.cloned());
+    }
+}
+
+/// Merges reported facts into the known ones. A fact that the report leaves empty stays as it is.
 fn merge_facts(into: &mut ComponentFacts, from: &ComponentFacts) {
-    let take = |a: &mut String, b: &String| {
-        if !b.is_empty() {
-            a.clone_from(b);
+    let set_if_reported = |known: &mut String, reported: &String| {
+        if !reported.is_empty() {
+            known.clone_from(reported);
         }
     };
-    take(&mut into.store_start, &from.store_start);
-    take(&mut into.safe_until, &from.safe_until);
-    take(&mut into.summary, &from.summary);
-    take(&mut into.applied, &from.applied);
-    take(&mut into.settled, &from.settled);
+    set_if_reported(&mut into.store_start, &from.store_start);
+    set_if_reported(&mut into.safe_until, &from.safe_until);
+    set_if_reported(&mut into.summary, &from.summary);
+    set_if_reported(&mut into.applied, &from.applied);
+    set_if_reported(&mut into.settled, &from.settled);
+
     if !from.snapshots.is_empty() {
         into.snapshots.clone_from(&from.snapshots);
     }
@@ -376,6 +471,7 @@ fn merge_facts(into: &mut ComponentFacts, from: &ComponentFacts) {
     if from.captured_on != 0 {
         into.captured_on = from.captured_on;
     }
+
     if from.discarded_writes.is_some() {
         into.discarded_writes.clone_from(&from.discarded_writes);
     }

@@ -8,7 +8,7 @@ use crate::{
     state::{CommandResult, MetaState, refuse},
 };
 
-/// Shards of one component at most. With its own node, that is one for each worker of `concurrency: auto`.
+/// The most shards of one component. With its own node, that is one for each worker of `concurrency: auto`.
 pub(crate) const MAX_SHARDS: usize = 15;
 
 /// The shards of a component, if its present owner runs and has asked for them.
@@ -33,13 +33,15 @@ impl MetaState {
 
     pub(crate) fn assign_shards(&mut self, c: &AssignShards) -> CommandResult {
         for node in &c.nodes {
-            self.takes_components(*node)?;
+            self.check_takes_components(*node)?;
         }
+
         let component = self.coordinator(&c.project, &c.kind, c.epoch)?;
         if shards_of(component).is_none() {
             let message = format!("{}.{} wants no shards", c.project, c.kind);
             return refuse(codes::api::CONFLICT, message);
         }
+
         component.shards = Some(ShardSet {
             epoch: c.epoch,
             nodes: c.nodes.clone(),
@@ -47,6 +49,7 @@ impl MetaState {
         Ok(0)
     }
 
+    /// The component that coordinates the shards, if `epoch` is still its epoch.
     fn coordinator(
         &mut self,
         project: &str,
@@ -60,7 +63,7 @@ impl MetaState {
             )
         };
         let parsed: ComponentKind = kind.parse().map_err(|_| missing())?;
-        let components = &mut self.owned(project, parsed, epoch)?.components;
+        let components = &mut self.owned_project(project, parsed, epoch)?.components;
         components.iter_mut().find(|c| c.kind == kind).ok_or_else(missing)
     }
 }

@@ -81,7 +81,8 @@ impl MetaState {
         if !self.data_sources.contains_key(id) {
             return refuse(codes::api::NOT_FOUND, format!("data source {id} does not exist"));
         }
-        self.not_a_site(id)?;
+        self.check_not_a_site(id)?;
+
         let users: Vec<_> = self
             .projects()
             .filter(|r| r.source_id == id || r.destination_id == id)
@@ -98,6 +99,7 @@ impl MetaState {
                 format!("used by project {}", users.join(", ")),
             );
         }
+
         let public = self.data_sources.get(id).and_then(|r| r.public.as_ref());
         let is_named = |name: &str| name == id || public.is_some_and(|p| p.name == name);
         let all = self.data_sources.values().filter_map(|r| r.public.as_ref());
@@ -115,6 +117,7 @@ impl MetaState {
                 format!("it holds the changefeed of data source {}", readers.join(", ")),
             );
         }
+
         self.data_sources.remove(id);
         Ok(0)
     }

@@ -1,4 +1,8 @@
 //! Applies the state transitions that the leader proposes while sites join or leave a replication group.
+//!
+//! The state machine computes the due move again, and accepts a proposal only for that step and the group's present version.
+//! A stale or repeated proposal is therefore refused. A move creates its links and changes the phase atomically, so a new
+//! leader never finds half of one. If a handover fails, the join returns to its first phase and the held links continue.
 
 use std::sync::Arc;
 
@@ -20,10 +24,11 @@ impl MetaState {
             return unknown_group(&c.group);
         };
         let mut group = GroupRecord::clone(group);
-        let is_meant = |due: &GroupMove| due.step == c.step() && group.version == c.expected_version;
-        let Some(due) = self.group_move(&group).filter(is_meant) else {
+        let is_proposed = |due: &GroupMove| due.step == c.step() && group.version == c.expected_version;
+        let Some(due) = self.group_move(&group).filter(is_proposed) else {
             return refuse(codes::api::CONFLICT, "the group has changed");
         };
+
         if c.error.is_some() {
             if due.step == GroupStep::HandOver {
                 group.join.get_or_insert_default().set_phase(SiteJoinPhase::Copy);
@@ -34,6 +39,7 @@ impl MetaState {
             self.groups.insert(c.group.clone(), Arc::new(group));
             return Ok(c.expected_version);
         }
+
         if due.created.len() != c.links.len() {
             return refuse(codes::api::INTERNAL, "the move has other links than are due");
         }
@@ -46,10 +52,12 @@ impl MetaState {
     }
 
     fn take_step(&mut self, now: i64, mut group: GroupRecord, step: GroupStep) -> CommandResult {
-        let (id, leaving) = (group_id(&group).to_owned(), sites_in(&group, SiteState::Leaving));
+        let id = group_id(&group).to_owned();
+        let leaving = sites_in(&group, SiteState::Leaving);
         let enter = |group: &mut GroupRecord, phase: SiteJoinPhase| {
             group.join.get_or_insert_default().set_phase(phase)
         };
+
         match step {
             GroupStep::Unspecified => return refuse(codes::api::INTERNAL, "the step is not named"),
             GroupStep::BeginJoin => {
@@ -66,17 +74,7 @@ impl MetaState {
             }
             GroupStep::StartCatchUp => enter(&mut group, SiteJoinPhase::CatchUp),
             GroupStep::StartScan => enter(&mut group, SiteJoinPhase::Scan),
-            GroupStep::Activate => {
-                let joined = group.join.take().unwrap_or_default().sites;
-                for site in &mut group.public.get_or_insert_default().sites {
-                    if joined.contains(&site.data_source) {
-                        site.set_state(SiteState::Active);
-                    }
-                }
-                for site in joined {
-                    history::note_active(&mut group, site, now);
-                }
-            }
+            GroupStep::Activate => activate_joined_sites(&mut group, now),
             GroupStep::ReleaseSites => {
                 self.release_links(now, &id, &leaving, false)?;
             }
@@ -98,6 +96,7 @@ impl MetaState {
                 return Ok(0);
             }
         }
+
         self.update_holds(now, &group)?;
         self.store_group(group)
     }
@@ -118,6 +117,7 @@ impl MetaState {
         if !is_of_family || link.source_id != ends.source || link.destination_id != ends.destination {
             return refuse(codes::api::INTERNAL, format!("{id} is not a link that is due"));
         }
+
         let mut record = link.clone();
         if let (Some(project), Some(group)) = (record.public.as_mut(), &group.public) {
             project.group.clone_from(&group.id);
@@ -125,10 +125,24 @@ impl MetaState {
             project.department.clone_from(&group.department);
         }
         self.create_project(now, &CreateProject { record: Some(record) })?;
+
         if let Some(project) = self.project_mut(id).and_then(|record| record.public.as_mut()) {
             project.set_state(ProjectState::Running);
             project.started_at_ms = now;
         }
         Ok(0)
+    }
+}
+
+/// Ends the join, and makes its sites active.
+fn activate_joined_sites(group: &mut GroupRecord, now: i64) {
+    let joined = group.join.take().unwrap_or_default().sites;
+    for site in &mut group.public.get_or_insert_default().sites {
+        if joined.contains(&site.data_source) {
+            site.set_state(SiteState::Active);
+        }
+    }
+    for site in joined {
+        history::note_active(group, site, now);
     }
 }

@@ -17,7 +17,7 @@ use crate::{
 /// How long a link stays failed before it is tried again.
 const RETRY_AFTER_MS: i64 = 5_000;
 
-/// Whether a link has given up on an error that passes by itself, long enough ago.
+/// Whether a link has failed with a transient error, long enough ago to be tried again.
 fn is_retried(link: &ProjectRecord, now: i64) -> bool {
     lasting_error(link, now).is_some_and(|code| code.disposition() == Disposition::Retry)
 }
@@ -86,6 +86,7 @@ impl MetaState {
         if group.deleted && c.change() != GroupChange::Delete {
             return refuse(codes::api::WRONG_STATE, "the group is being deleted");
         }
+
         match c.change() {
             GroupChange::Unspecified => {
                 return refuse(codes::api::INVALID_ARGUMENT, "the change is not named");
@@ -97,10 +98,10 @@ impl MetaState {
             }
             GroupChange::Resume => {
                 group.paused = false;
-                let rests = |link: &ProjectRecord| {
+                let is_stopped = |link: &ProjectRecord| {
                     matches!(state_of(link), ProjectState::Suspend | ProjectState::Failed)
                 };
-                let links = self.link_ids(&c.group, rests);
+                let links = self.link_ids(&c.group, is_stopped);
                 self.change_links(now, &links, resume_link)?;
             }
             GroupChange::Delete => {
@@ -133,7 +134,8 @@ impl MetaState {
     }
 }
 
-/// Unlike resuming the link itself, this does not accept rows that its destination already has.
+/// Resumes a link. Unlike a user's resumption of the link itself, this does not accept rows that its destination already
+/// has.
 fn resume_link(link: &mut ProjectRecord) {
     let accepted = link.existing_rows_accepted;
     resume(link);

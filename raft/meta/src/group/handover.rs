@@ -1,5 +1,11 @@
 //! The handover phase of a join: joining sites switch from receiving other sites' writes through the donor to receiving
 //! them directly.
+//!
+//! Each write of another site must reach a joining site once. Until the handover, the link from the donor relays the group's
+//! own writes. Then every link to the donor settles at an exact position and anti-entropy stops, so the group writes nothing
+//! at the donor, and the leader waits until the relay has applied all that the donor has logged. One command ends the relay
+//! and starts each new link at the position where its source's link to the donor has settled. The links to the donor stay
+//! held until the components that relayed have restarted.
 
 use oms_proto::{
     meta::{GroupRecord, ProjectRecord, SiteJoin, SiteJoinPhase},
@@ -13,7 +19,7 @@ use crate::{
     component::is_live,
     project::{
         bump,
-        changes::{restart, restart_component, settled},
+        changes::{continue_sync, restart_component, settle_sync, settled},
     },
     state::{CommandResult, project_id, refuse},
 };
@@ -69,8 +75,11 @@ impl MetaState {
             |link: &ProjectRecord| !has_ended(link) && link.settle != (Some(&link.destination_id) == donor);
         for id in self.link_ids(group_id(group), is_outdated) {
             if let Some(link) = self.project_mut(&id) {
-                let settles = !link.settle;
-                restart(link, now, settles, "");
+                if link.settle {
+                    continue_sync(link, now);
+                } else {
+                    settle_sync(link, now, "");
+                }
                 bump(link, now)?;
             }
         }
@@ -82,12 +91,14 @@ impl MetaState {
         let Some(join) = group.join.as_ref().filter(|_| self.is_donor_held(group)) else {
             return refuse(codes::api::CONFLICT, "the links to the donor have not settled");
         };
+
         let id = group_id(group);
         let starts: Vec<(String, String)> = self
             .links(id)
             .filter(|link| link.destination_id == join.donor)
             .filter_map(|link| Some((link.source_id.clone(), settled(link)?.clone())))
             .collect();
+
         for incoming in self.link_ids(id, |link| join.sites.contains(&link.destination_id)) {
             let Some(link) = self.project_mut(&incoming) else {
                 continue;
@@ -109,11 +120,12 @@ impl MetaState {
             }
             bump(link, now)?;
         }
+
         // A link takes turns with others at its destination only if the group had three sites when it started.
         let is_outgoing = |link: &ProjectRecord| link.source_id == join.donor && !is_copy(link, join);
         for outgoing in self.link_ids(id, is_outgoing) {
             if let Some(link) = self.project_mut(&outgoing) {
-                restart(link, now, false, "");
+                continue_sync(link, now);
                 bump(link, now)?;
             }
         }

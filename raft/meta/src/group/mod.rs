@@ -73,6 +73,7 @@ impl MetaState {
     fn store_group(&mut self, mut group: GroupRecord) -> CommandResult {
         group.version = group.version.saturating_add(1);
         group.error = None;
+
         // The last DDL of a leaving site must still be replicated.
         let drains = sites_in(&group, SiteState::Leaving).contains(&group.ddl_site)
             && self
@@ -81,12 +82,13 @@ impl MetaState {
         if !drains && sites_in(&group, SiteState::Active).contains(&group.next_ddl_site) {
             group.ddl_site = std::mem::take(&mut group.next_ddl_site);
         }
+
         let version = group.version;
         self.groups.insert(group_id(&group).to_owned(), Arc::new(group));
         Ok(version)
     }
 
-    /// Carries out a command that may be refused after it has changed something.
+    /// Applies a change to a copy of the state, so that a refusal after its first effects changes nothing.
     fn atomically(&mut self, change: impl FnOnce(&mut Self) -> CommandResult) -> CommandResult {
         let mut changed = self.clone();
         let outcome = change(&mut changed)?;
@@ -125,9 +127,10 @@ pub fn sites_in(record: &GroupRecord, state: SiteState) -> Vec<String> {
 /// The site that the next joining sites are copied from: the DDL site if that is active, else the first that is.
 pub fn donor_of(record: &GroupRecord) -> Option<String> {
     let active = sites_in(record, SiteState::Active);
-    match active.contains(&record.ddl_site) {
-        true => Some(record.ddl_site.clone()),
-        false => active.into_iter().next(),
+    if active.contains(&record.ddl_site) {
+        Some(record.ddl_site.clone())
+    } else {
+        active.into_iter().next()
     }
 }
 

@@ -1,4 +1,8 @@
 //! Computes a replication group's next state transition from the state alone, so that any leader can continue a join or a leave.
+//!
+//! A join passes through copy, hold, handover, catch-up and scan; without other active sites, the copy leads straight to the
+//! scan. Each move names the links that the leader must wait for before proposing it. A new leader repeats those waits with
+//! later positions, which is always safe.
 
 use oms_proto::{
     meta::{GroupRecord, GroupStep, ProjectRecord, SiteJoin, SiteJoinPhase},
@@ -72,6 +76,7 @@ impl MetaState {
                 .all(is_released)
                 .then(|| GroupMove::from_step(GroupStep::RemoveGroup));
         }
+
         let leaving = sites_in(group, SiteState::Leaving);
         if !leaving.is_empty() {
             let links = || self.links(id).filter(|link| touches(link, &leaving));
@@ -85,12 +90,14 @@ impl MetaState {
                 ..GroupMove::from_step(GroupStep::ReleaseSites)
             });
         }
+
         if group.paused {
             return None;
         }
         if let Some(join) = &group.join {
             return self.join_move(group, join);
         }
+
         let joining = sites_in(group, SiteState::Joining);
         let donor = donor_of(group).filter(|_| !joining.is_empty())?;
         Some(GroupMove {
@@ -107,12 +114,14 @@ impl MetaState {
             .filter(|site| **site != join.donor)
             .cloned()
             .collect();
+
         let is_incoming = |link: &ProjectRecord| join.sites.contains(&link.destination_id);
         let is_copy = |link: &ProjectRecord| is_copy(link, join);
-        let all_passed = |is_meant: &dyn Fn(&ProjectRecord) -> bool, kind: StepKind| {
+        let all_passed = |is_selected: &dyn Fn(&ProjectRecord) -> bool, kind: StepKind| {
             self.links(id)
-                .all(|link| !is_meant(link) || has_passed(link, kind))
+                .all(|link| !is_selected(link) || has_passed(link, kind))
         };
+
         match join.phase() {
             SiteJoinPhase::Unspecified => None,
             // The hold delays the active sites, so it begins only while all links keep up.
@@ -122,6 +131,7 @@ impl MetaState {
                     ..GroupMove::from_step(GroupStep::HoldDonor)
                 })
             }
+
             SiteJoinPhase::Hold => Some(GroupMove {
                 awaited: self.link_ids(id, is_copy),
                 created: mesh(&others, &join.sites, false),
@@ -130,6 +140,7 @@ impl MetaState {
             SiteJoinPhase::Handover => self
                 .has_relay_ended(group, join)
                 .then(|| GroupMove::from_step(GroupStep::StartCatchUp)),
+
             // Safe mode must have ended before a joining site is read: at a polled site it removes rows without a journal entry.
             SiteJoinPhase::Copy | SiteJoinPhase::CatchUp => all_passed(&is_incoming, StepKind::IncrTransfer)
                 .then(|| GroupMove {
@@ -141,6 +152,7 @@ impl MetaState {
                     ),
                     ..GroupMove::from_step(GroupStep::StartScan)
                 }),
+
             SiteJoinPhase::Scan => {
                 let is_linked = all_passed(
                     &|link: &ProjectRecord| touches(link, &join.sites),

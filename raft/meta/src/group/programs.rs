@@ -10,7 +10,7 @@ pub const LISTED_PROGRAMS: usize = 100;
 
 impl MetaState {
     pub(crate) fn report_programs(&mut self, now: i64, c: &ReportPrograms) -> CommandResult {
-        let record = self.owned(&c.project, ComponentKind::IncrSync, c.epoch)?;
+        let record = self.owned_project(&c.project, ComponentKind::IncrSync, c.epoch)?;
         let programs = record.programs.get_or_insert_default();
         if !c.unguarded.is_empty() {
             programs.unguarded = c.unguarded.iter().take(LISTED_PROGRAMS).cloned().collect();

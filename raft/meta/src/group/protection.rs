@@ -12,13 +12,15 @@ use crate::{
 impl MetaState {
     /// The refusal of a change to one direction alone; `None` if the project is no link.
     pub fn link_refusal(&self, record: &ProjectRecord) -> Option<(ErrorCode, String)> {
-        let (link, group) = (project_name(record), group_name(self.group_of(record)?));
+        let link = project_name(record);
+        let group = group_name(self.group_of(record)?);
         let message = format!(
             "project {link:?} is a link of group {group:?}; `omsnode group apply` changes its sites and rules, and `omsnode group delete` ends it"
         );
         Some((codes::api::LINK_OF_GROUP, message))
     }
 
+    /// Refuses a command that would change one link of a group alone.
     pub(crate) fn protect_links(&self, body: &Body) -> CommandResult {
         let id = match body {
             Body::CreateProject(c) => match c.record.as_ref().and_then(|r| r.public.as_ref()) {
@@ -54,19 +56,20 @@ impl MetaState {
             }
             _ => return Ok(0),
         };
+
         let refusal = self.projects.get(id).and_then(|record| self.link_refusal(record));
         refusal.map_or(Ok(0), Err)
     }
 
     /// Groups and projects share their names, because some calls take either.
-    pub(crate) fn not_a_group_name(&self, name: &str) -> CommandResult {
+    pub(crate) fn check_not_a_group_name(&self, name: &str) -> CommandResult {
         match self.group(name) {
             Some(_) => refuse(codes::api::ALREADY_EXISTS, format!("group {name:?} exists")),
             None => Ok(0),
         }
     }
 
-    pub(crate) fn not_a_site(&self, data_source: &str) -> CommandResult {
+    pub(crate) fn check_not_a_site(&self, data_source: &str) -> CommandResult {
         for group in self.groups() {
             let mut sites = group.public.iter().flat_map(|group| &group.sites);
             if sites.any(|site| site.data_source == data_source) {

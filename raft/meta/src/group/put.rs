@@ -1,4 +1,8 @@
 //! Creates a group or replaces its spec, which makes sites join and leave.
+//!
+//! This command only marks sites as joining or leaving; the moves in `next_move` do the rest. A site that was still joining,
+//! or that leaves by force, has its links released at once. One active site always stays, and none leaves during a join,
+//! because its link may hold changes that the joining sites get from nowhere else.
 
 use oms_proto::{
     meta::{GroupRecord, LinkSpec, PutGroup},
@@ -11,7 +15,7 @@ use crate::{
     MetaState,
     component::is_live,
     project::{bump, changes::restart_component},
-    state::{CommandResult, refuse},
+    state::{CommandError, CommandResult, refuse},
 };
 
 impl MetaState {
@@ -19,6 +23,7 @@ impl MetaState {
         let Some((record, wanted)) = c.record.as_ref().and_then(|r| Some((r, r.public.as_ref()?))) else {
             return refuse(codes::api::INVALID_ARGUMENT, "the group is missing");
         };
+
         let count = |id: &str| wanted.sites.iter().filter(|site| site.data_source == id).count();
         for site in &wanted.sites {
             if !self.data_sources.contains_key(&site.data_source) {
@@ -35,6 +40,7 @@ impl MetaState {
                 "a group has two or more different sites, and its DDL site is one of them",
             );
         }
+
         if c.expected_version == 0 {
             return self.create_group(now, record, wanted);
         }
@@ -60,25 +66,27 @@ impl MetaState {
             return refuse(codes::api::INVALID_ARGUMENT, "the group's name or id is missing");
         }
         for name in [name, wanted.id.as_str()] {
-            self.not_a_group_name(name)?;
+            self.check_not_a_group_name(name)?;
             if self.project(name).is_some() {
                 return refuse(codes::api::ALREADY_EXISTS, format!("project {name:?} exists"));
             }
         }
         self.check_project_quota(&wanted.owner)?;
+
         let mut group = Group {
             created_at_ms: now,
             links: Vec::new(),
             health: None,
             ..wanted.clone()
         };
-        for (i, site) in group.sites.iter_mut().enumerate() {
-            site.set_state(if i == 0 {
+        for (index, site) in group.sites.iter_mut().enumerate() {
+            site.set_state(if index == 0 {
                 SiteState::Active
             } else {
                 SiteState::Joining
             });
         }
+
         self.store_group(GroupRecord {
             ddl_site: group
                 .sites
@@ -100,64 +108,47 @@ impl MetaState {
         wanted: &Group,
         c: &PutGroup,
     ) -> CommandResult {
-        let wrong = |message: String| refuse(codes::api::WRONG_STATE, message);
         let before = old.public.clone().unwrap_or_default();
-        let (old_spec, spec) = (
-            before.spec.clone().unwrap_or_default(),
-            wanted.spec.clone().unwrap_or_default(),
-        );
+        let old_spec = before.spec.clone().unwrap_or_default();
+        let spec = wanted.spec.clone().unwrap_or_default();
         if spec.name != old_spec.name || spec.databases != old_spec.databases {
             return refuse(
                 codes::api::INVALID_ARGUMENT,
                 "databases: a group's name and selection cannot be changed; make another group for other tables",
             );
         }
-        let mut sites: Vec<GroupSite> = wanted.sites.clone();
-        for site in &mut sites {
-            let known = before
-                .sites
-                .iter()
-                .find(|known| known.data_source == site.data_source);
-            site.set_state(known.map_or(SiteState::Joining, |known| known.state()));
-            if site.state() == SiteState::Leaving {
-                return wrong(format!(
-                    "site {:?} is leaving; it can join again when it has left",
-                    site.name
-                ));
-            }
-        }
-        if sites.iter().all(|site| site.state() != SiteState::Active) {
-            return wrong(
-                "sites: one of the active sites must stay, because joining sites are copied from it"
-                    .to_owned(),
-            );
-        }
+
+        let mut sites = wanted_sites(&before, wanted)?;
         let mut group = old.clone();
         let stays = |id: &String| wanted.sites.iter().any(|site| site.data_source == *id);
         if let Some(join) = &mut group.join {
             join.sites.retain(stays);
         }
         group.join.take_if(|join| join.sites.is_empty());
+
         let mut released = Vec::new();
-        for (i, site) in before
+        let leaving = before
             .sites
             .iter()
             .enumerate()
-            .filter(|(_, site)| !stays(&site.data_source))
-        {
+            .filter(|(_, site)| !stays(&site.data_source));
+        for (index, site) in leaving {
             // The site's link may hold changes that the joining sites get from nowhere else.
             if site.state() == SiteState::Active && group.join.is_some() {
-                return wrong(format!(
-                    "site {:?} cannot leave while others join; wait for them, or remove them, too",
-                    site.name
-                ));
+                return refuse(
+                    codes::api::WRONG_STATE,
+                    format!(
+                        "site {:?} cannot leave while others join; wait for them, or remove them, too",
+                        site.name
+                    ),
+                );
             }
             // Anti-entropy distrusts only joining sites, so an incomplete copy must not stay linked.
             if c.force || site.state() == SiteState::Joining {
                 released.push(site.data_source.clone());
             }
             sites.insert(
-                i.min(sites.len()),
+                index.min(sites.len()),
                 GroupSite {
                     state: SiteState::Leaving as i32,
                     ..site.clone()
@@ -166,10 +157,12 @@ impl MetaState {
         }
         self.release_links(now, &wanted.id, &released, c.force)?;
         self.update_holds(now, &group)?;
+
         let changes_scans = (&old_spec.conflicts, old_spec.verify) != (&spec.conflicts, spec.verify);
         for link in &c.links {
             self.update_link(now, &wanted.id, link, changes_scans)?;
         }
+
         group.next_ddl_site.clone_from(&record.ddl_site);
         if !record.selection.is_empty() {
             group.selection.clone_from(&record.selection);
@@ -201,10 +194,13 @@ impl MetaState {
                 format!("{} is no link of the group", wanted.project),
             );
         };
+
         let changes_apply = spec.conflicts != new.conflicts;
         spec.conflicts.clone_from(&new.conflicts);
         spec.precheck.clone_from(&new.precheck);
-        (spec.full, spec.alert_level) = (new.full, new.alert_level);
+        spec.full = new.full;
+        spec.alert_level = new.alert_level;
+
         for component in link.components.iter_mut().filter(|component| is_live(component)) {
             let restarts = match component.kind.parse::<ComponentKind>() {
                 Ok(ComponentKind::IncrSync) => changes_apply,
@@ -217,4 +213,31 @@ impl MetaState {
         }
         bump(link, now)
     }
+}
+
+/// The sites of the new spec, each in its present state or, if it is new, as joining.
+fn wanted_sites(before: &Group, wanted: &Group) -> Result<Vec<GroupSite>, CommandError> {
+    let wrong = |message: String| Err((codes::api::WRONG_STATE, message));
+
+    let mut sites: Vec<GroupSite> = wanted.sites.clone();
+    for site in &mut sites {
+        let known = before
+            .sites
+            .iter()
+            .find(|known| known.data_source == site.data_source);
+        site.set_state(known.map_or(SiteState::Joining, |known| known.state()));
+        if site.state() == SiteState::Leaving {
+            return wrong(format!(
+                "site {:?} is leaving; it can join again when it has left",
+                site.name
+            ));
+        }
+    }
+
+    if sites.iter().all(|site| site.state() != SiteState::Active) {
+        return wrong(
+            "sites: one of the active sites must stay, because joining sites are copied from it".to_owned(),
+        );
+    }
+    Ok(sites)
 }

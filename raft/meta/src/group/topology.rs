@@ -51,7 +51,8 @@ fn has_caught_up(record: &ProjectRecord) -> bool {
     steps.any(|step| step.kind() == StepKind::IncrTransfer && step.state() == StepState::Monitoring)
 }
 
-/// A switchover's verification does not see a repair in the logs, and the handover of a join would lose it.
+/// Whether a link runs, has caught up, and is neither switching over nor settling. A switchover's verification would not see
+/// a repair in the logs, and the handover of a join would lose it.
 fn replicates(record: &ProjectRecord) -> bool {
     use ProjectState as S;
     let runs = |project: &Project| {
@@ -88,11 +89,13 @@ impl MetaState {
                 self.reverse_projects(&project.id).find(|r| is_ongoing(r))?,
             ),
         };
+
         let mut sites = vec![forward.source_id.clone(), forward.destination_id.clone()];
         let rule = forward.public.as_ref()?.spec.as_ref()?.conflicts.as_ref();
         if rule.is_some_and(|rule| [rule.winner(), rule.ties()].contains(&ConflictWinner::Destination)) {
             sites.reverse();
         }
+
         let mut links = vec![project_id(forward).to_owned(), project_id(reverse).to_owned()];
         links.sort();
         Some(Topology {
@@ -105,6 +108,7 @@ impl MetaState {
     fn group_topology(&self, group: &GroupRecord) -> Option<Topology> {
         let group = group.public.as_ref()?;
         let mut links: Vec<&ProjectRecord> = self.links(&group.id).filter(|r| is_ongoing(r)).collect();
+
         let mut members: Vec<&str> = Vec::new();
         for site in group.sites.iter().filter(|s| s.state() == SiteState::Active) {
             members.push(&site.data_source);
@@ -125,6 +129,7 @@ impl MetaState {
                 members.push(id);
             }
         }
+
         links.retain(|link| {
             members.contains(&link.source_id.as_str()) && members.contains(&link.destination_id.as_str())
         });
@@ -133,6 +138,7 @@ impl MetaState {
             let created_at_ms = link.public.as_ref().map(|project| project.created_at_ms);
             (!has_component(link), created_at_ms, project_id(link))
         })?;
+
         let mut ids: Vec<String> = links.iter().map(|link| project_id(link).to_owned()).collect();
         ids.sort();
         let sites = group.sites.iter().map(|site| &site.data_source);
@@ -196,10 +202,10 @@ impl MetaState {
             Desired::Stop => !self.projects.get(&c.project).is_some_and(|r| has_component(r)),
             Desired::Remove | Desired::Unspecified => false,
         };
-        match is_overtaken {
-            true => refuse(codes::api::CONFLICT, "the links of anti-entropy have changed"),
-            false => Ok(0),
+        if is_overtaken {
+            return refuse(codes::api::CONFLICT, "the links of anti-entropy have changed");
         }
+        Ok(0)
     }
 
     pub(crate) fn set_site_repair(&mut self, now: i64, c: &SetSiteRepair) -> CommandResult {
@@ -207,6 +213,7 @@ impl MetaState {
         let Some(record) = self.project_mut(&c.project) else {
             return refuse(codes::api::NOT_FOUND, "the project does not exist");
         };
+
         if let Some(repair) = &c.repair {
             let Some(topology) = topology else {
                 return refuse(
@@ -227,6 +234,7 @@ impl MetaState {
                 );
             }
         }
+
         record.site_repair.clone_from(&c.repair);
         bump(record, now)
     }

@@ -49,7 +49,8 @@ impl MetaState {
 
     /// The update that gives the firing alert with this key this message; `None` if it has it.
     pub fn alert_update(&self, key: &str, message: &str) -> Option<AlertMessage> {
-        let (alert, message) = (self.firing_alert(key)?, shortened(message));
+        let alert = self.firing_alert(key)?;
+        let message = shortened(message);
         (alert.message != message).then_some(AlertMessage {
             id: alert.id,
             message,
@@ -66,7 +67,8 @@ impl MetaState {
             created_at_ms: now,
             ..record.public.clone().unwrap_or_default()
         };
-        let (name, channels) = (channel.name.clone(), &mut self.operations.alert_channels);
+        let name = channel.name.clone();
+        let channels = &mut self.operations.alert_channels;
         if !(1..=50).contains(&name.chars().count()) || name.contains(char::is_control) {
             return refuse(
                 codes::api::INVALID_ARGUMENT,
@@ -107,10 +109,9 @@ impl MetaState {
         if let Some((_, id)) = self.firing_alerts().find(|(key, _)| *key == record.key) {
             return Ok(id);
         }
-        let (id, from) = (
-            self.operations.last_alert_id.saturating_add(1),
-            self.kept_from(now, Parameter::AlertDays),
-        );
+
+        let id = self.operations.last_alert_id.saturating_add(1);
+        let kept_from = self.kept_from(now, Parameter::AlertDays);
         let given = record.public.clone().unwrap_or_default();
         let alert = Alert {
             id,
@@ -120,18 +121,20 @@ impl MetaState {
             ..given
         };
         self.operations.last_alert_id = id;
+
         let alerts = Arc::make_mut(&mut self.operations.alerts);
         let mut resolved = alerts.iter().filter(|record| !fires(record)).count();
         alerts.retain(|record| {
-            let goes = !fires(record)
+            let is_dropped = !fires(record)
                 && (resolved >= MAX_RESOLVED_ALERTS
                     || record
                         .public
                         .as_ref()
-                        .is_none_or(|alert| alert.resolved_at_ms < from));
-            resolved -= usize::from(goes);
-            !goes
+                        .is_none_or(|alert| alert.resolved_at_ms < kept_from));
+            resolved -= usize::from(is_dropped);
+            !is_dropped
         });
+
         alerts.push(Arc::new(AlertRecord {
             public: Some(alert),
             key: record.key.clone(),

@@ -98,6 +98,7 @@ impl AdministrativeState {
             .ocps
             .into_iter()
             .filter_map(|r| Some((r.public.as_ref()?.name.clone(), r)));
+
         Self {
             users: Arc::new(users.collect()),
             departments: Arc::new(state.departments.into_iter().collect()),

@@ -29,7 +29,8 @@ impl MetaState {
             associated_at_ms: now,
             ..record.public.unwrap_or_default()
         };
-        let (name, ocps) = (ocp.name.clone(), &mut self.operations.ocps);
+        let name = ocp.name.clone();
+        let ocps = &mut self.operations.ocps;
         if !(1..=32).contains(&name.chars().count())
             || name.contains(|c: char| c.is_whitespace() || c.is_control())
         {

@@ -132,7 +132,8 @@ impl MetaState {
     }
 
     pub(super) fn set_parameters(&mut self, values: &[ParameterValue]) -> CommandResult {
-        let (mut next, mut problems) = (self.clone(), Vec::new());
+        let mut next = self.clone();
+        let mut problems = Vec::new();
         let set = Arc::make_mut(&mut next.operations.parameters);
         for ParameterValue { name, value } in values {
             match (PARAMETERS.iter().find(|known| known.0 == name), value) {
@@ -151,6 +152,7 @@ impl MetaState {
                 }
             }
         }
+
         let levels =
             [AlertLevel::High, AlertLevel::Medium, AlertLevel::Low].map(|level| next.alert_thresholds(level));
         if !levels
@@ -161,6 +163,7 @@ impl MetaState {
             problems
                 .push("a higher alert level must not have a longer threshold than a lower one".to_owned());
         }
+
         if !problems.is_empty() {
             return refuse(codes::api::INVALID_ARGUMENT, problems.join("; "));
         }

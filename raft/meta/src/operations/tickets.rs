@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use oms_proto::{
-    meta::{ComponentRecord, Desired, ProjectChange, ProjectRecord, command::Body},
+    meta::{AssignComponent, ComponentRecord, Desired, ProjectChange, ProjectRecord, command::Body},
     v1::{ComponentState, NodeState, ProjectState, Ticket, TicketKind, TicketState, TicketStep},
 };
 use oms_types::codes;
@@ -68,89 +68,40 @@ impl MetaState {
             .for_each(|ticket| self.replace_ticket(ticket));
     }
 
+    /// The ticket that an applied command opens, if any.
     fn ticket_of(&self, body: &Body) -> Option<Ticket> {
-        let of = |kind: TicketKind, project: &ProjectRecord, steps: Vec<TicketStep>| Ticket {
-            kind: kind as i32,
-            subject: project_name(project).to_owned(),
-            project: project_id(project).to_owned(),
-            steps,
-            ..Ticket::default()
-        };
         match body {
             Body::AssignComponent(c)
                 if c.raise_epoch && (c.by_user || c.failover) && c.desired() != Desired::Remove =>
             {
-                let project = self.projects.get(&c.project)?;
-                let steps = vec![
-                    done(format!("assign it to node {}: {}", c.node, shortened(&c.because))),
-                    waiting(format!("start it on node {}", c.node), project, &c.kind),
-                ];
-                let ticket = of(
-                    if c.failover {
-                        TicketKind::Failover
-                    } else {
-                        TicketKind::Move
-                    },
-                    project,
-                    steps,
-                );
-                Some(Ticket {
-                    subject: format!("{}.{}", ticket.subject, c.kind),
-                    node: c.node,
-                    ..ticket
-                })
+                Some(move_ticket(self.projects.get(&c.project)?, c))
             }
-            Body::ChangeNode(c) if c.state() == NodeState::Draining => {
-                let here = self.projects().flat_map(|p| {
-                    p.components
-                        .iter()
-                        .filter(|k| k.node == c.id && is_wanted(k))
-                        .map(move |k| (p, k))
-                });
-                let moves = here.map(|(project, k)| {
-                    waiting(
-                        format!("move {}.{} away", project_id(project), k.kind),
-                        project,
-                        &k.kind,
-                    )
-                });
-                Some(Ticket {
-                    kind: TicketKind::Drain as i32,
-                    subject: format!("node {}", c.id),
-                    node: c.id,
-                    steps: [done("cordon the node".to_owned())]
-                        .into_iter()
-                        .chain(moves)
-                        .collect(),
-                    ..Ticket::default()
-                })
-            }
+            Body::ChangeNode(c) if c.state() == NodeState::Draining => Some(self.drain_ticket(c.id)),
             Body::ChangeProject(c) if c.change() == ProjectChange::Release => {
-                let project = self.projects.get(&c.id)?;
-                let steps = project
-                    .components
-                    .iter()
-                    .filter(|k| k.epoch > 0)
-                    .map(|k| waiting(format!("remove what {} keeps", k.kind), project, &k.kind));
-                Some(of(TicketKind::Release, project, steps.collect()))
+                Some(release_ticket(self.projects.get(&c.id)?))
             }
-            Body::SetProject(c) => {
-                let project = self.projects.get(&c.id)?;
-                let restarted = project
-                    .components
-                    .iter()
-                    .filter(|k| c.restart.contains(&k.kind) && is_wanted(k));
-                let steps = restarted.map(|k| waiting(format!("restart {}", k.kind), project, &k.kind));
-                Some(of(
-                    TicketKind::Update,
-                    project,
-                    [done("store the options".to_owned())]
-                        .into_iter()
-                        .chain(steps)
-                        .collect(),
-                ))
-            }
+            Body::SetProject(c) => Some(update_ticket(self.projects.get(&c.id)?, &c.restart)),
             _ => None,
+        }
+    }
+
+    fn drain_ticket(&self, node: u64) -> Ticket {
+        let mut steps = vec![done("cordon the node".to_owned())];
+        for project in self.projects() {
+            for component in &project.components {
+                if component.node == node && is_wanted(component) {
+                    let description = format!("move {}.{} away", project_id(project), component.kind);
+                    steps.push(waiting(description, project, &component.kind));
+                }
+            }
+        }
+
+        Ticket {
+            kind: TicketKind::Drain as i32,
+            subject: format!("node {node}"),
+            node,
+            steps,
+            ..Ticket::default()
         }
     }
 
@@ -165,17 +116,17 @@ impl MetaState {
         {
             return;
         }
-        let (id, from) = (
-            self.operations.last_ticket_id.saturating_add(1),
-            self.kept_from(ticket.created_at_ms, Parameter::TicketDays),
-        );
+
+        let id = self.operations.last_ticket_id.saturating_add(1);
+        let kept_from = self.kept_from(ticket.created_at_ms, Parameter::TicketDays);
         self.operations.last_ticket_id = id;
+
         let tickets = Arc::make_mut(&mut self.operations.tickets);
         let mut count = tickets.len();
         tickets.retain(|old| {
-            let goes = count >= MAX_TICKETS || !is_open(old.state()) && old.finished_at_ms < from;
-            count -= usize::from(goes);
-            !goes
+            let is_dropped = count >= MAX_TICKETS || !is_open(old.state()) && old.finished_at_ms < kept_from;
+            count -= usize::from(is_dropped);
+            !is_dropped
         });
         tickets.push(Arc::new(Ticket { id, ..ticket }));
     }
@@ -272,4 +223,56 @@ impl MetaState {
         self.replace_ticket(self.advanced(now, &ticket));
         Ok(id)
     }
+}
+
+fn project_ticket(kind: TicketKind, project: &ProjectRecord, steps: Vec<TicketStep>) -> Ticket {
+    Ticket {
+        kind: kind as i32,
+        subject: project_name(project).to_owned(),
+        project: project_id(project).to_owned(),
+        steps,
+        ..Ticket::default()
+    }
+}
+
+fn move_ticket(project: &ProjectRecord, c: &AssignComponent) -> Ticket {
+    let kind = if c.failover {
+        TicketKind::Failover
+    } else {
+        TicketKind::Move
+    };
+    let steps = vec![
+        done(format!("assign it to node {}: {}", c.node, shortened(&c.because))),
+        waiting(format!("start it on node {}", c.node), project, &c.kind),
+    ];
+
+    let ticket = project_ticket(kind, project, steps);
+    Ticket {
+        subject: format!("{}.{}", ticket.subject, c.kind),
+        node: c.node,
+        ..ticket
+    }
+}
+
+fn release_ticket(project: &ProjectRecord) -> Ticket {
+    let steps = project
+        .components
+        .iter()
+        .filter(|k| k.epoch > 0)
+        .map(|k| waiting(format!("remove what {} keeps", k.kind), project, &k.kind));
+    project_ticket(TicketKind::Release, project, steps.collect())
+}
+
+fn update_ticket(project: &ProjectRecord, restarted_kinds: &[String]) -> Ticket {
+    let mut steps = vec![done("store the options".to_owned())];
+    for component in &project.components {
+        if restarted_kinds.contains(&component.kind) && is_wanted(component) {
+            steps.push(waiting(
+                format!("restart {}", component.kind),
+                project,
+                &component.kind,
+            ));
+        }
+    }
+    project_ticket(TicketKind::Update, project, steps)
 }

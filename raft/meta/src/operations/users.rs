@@ -59,6 +59,7 @@ impl MetaState {
         if !is_name {
             return invalid("a user's name has 1 to 64 letters, digits and characters of _.@-");
         }
+
         if user.role() == Role::Unspecified {
             return invalid(&format!("name a role: {}", Role::NAMES.join(", ")));
         }
@@ -70,6 +71,7 @@ impl MetaState {
                 "email and remarks have at most {MAX_CHARACTERS} characters"
             ));
         }
+
         if self.departments().all(|name| name != user.department) {
             return refuse(
                 codes::api::NOT_FOUND,
@@ -85,18 +87,19 @@ impl MetaState {
         }
     }
 
-    /// Without users the cluster would be open again, and without a root nobody could administer it.
+    /// Refuses unless another user is a root. Without users the cluster would be open again, and without a root nobody could
+    /// administer it.
     fn check_other_root(&self, name: &str) -> CommandResult {
-        match self
+        if self
             .users()
             .any(|user| user.name != name && user.role() == Role::Root)
         {
-            true => Ok(0),
-            false => refuse(
-                codes::api::WRONG_STATE,
-                "a cluster with users needs one of the role root; create that first",
-            ),
+            return Ok(0);
         }
+        refuse(
+            codes::api::WRONG_STATE,
+            "a cluster with users needs one of the role root; create that first",
+        )
     }
 
     pub(super) fn create_user(&mut self, now: i64, record: &UserRecord) -> CommandResult {
@@ -192,10 +195,8 @@ impl MetaState {
     }
 
     pub(super) fn note_login(&mut self, now: i64, c: &NoteLogin) -> CommandResult {
-        let (attempts, seconds) = (
-            self.parameter(Parameter::LoginAttempts),
-            self.parameter(Parameter::LockSeconds),
-        );
+        let attempts = self.parameter(Parameter::LoginAttempts);
+        let seconds = self.parameter(Parameter::LockSeconds);
         let Some(record) = self.user_mut(&c.user) else {
             return unknown(&c.user);
         };
@@ -242,6 +243,7 @@ impl MetaState {
                 format!("department {name:?} does not exist"),
             );
         }
+
         let is_used = self.users().any(|user| user.department == name)
             || self
                 .groups()
@@ -261,6 +263,7 @@ impl MetaState {
                 format!("department {name:?} has users, projects or data sources"),
             );
         }
+
         Arc::make_mut(&mut self.operations.departments).remove(name);
         Ok(0)
     }

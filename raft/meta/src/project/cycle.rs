@@ -143,15 +143,17 @@ impl MetaState {
         }
     }
 
-    /// For each data source the first that has the same server.
+    /// Maps each data source to the first one that has the same server.
     fn servers(&self, identities: &BTreeMap<&str, String>) -> BTreeMap<&str, &str> {
-        let (mut by_identity, mut by_address) = (BTreeMap::new(), BTreeMap::new());
         let mut all: Vec<_> = self
             .data_sources()
             .filter_map(|record| record.public.as_ref())
             .collect();
         // Identified ones first, so that the others join them by address.
         all.sort_by_key(|data_source| !identities.contains_key(data_source.id.as_str()));
+
+        let mut by_identity = BTreeMap::new();
+        let mut by_address = BTreeMap::new();
         let mut servers = BTreeMap::new();
         for data_source in all {
             let mut server = data_source.id.as_str();

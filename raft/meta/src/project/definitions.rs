@@ -13,17 +13,12 @@ use crate::{
     state::{CommandResult, MetaState, refuse},
 };
 
-/// Decisions that are kept. Older ones were followed long ago.
+/// The most decisions that are kept. Older ones were applied long ago.
 const MAX_KEPT_DECISIONS: usize = 1_000;
 
 impl MetaState {
     pub(crate) fn decide_ddl(&mut self, now: i64, c: &DecideDdl) -> CommandResult {
-        let Some(record) = self.project_mut(&c.project) else {
-            return refuse(
-                codes::api::NOT_FOUND,
-                format!("project {} does not exist", c.project),
-            );
-        };
+        let record = self.existing_project_mut(&c.project)?;
         let project = record.public.as_ref();
         let state = project.map_or(ProjectState::Unspecified, |p| p.state());
         if matches!(state, ProjectState::Releasing | ProjectState::Released) {
@@ -39,6 +34,7 @@ impl MetaState {
                 "the project does not replicate DDL (incremental.ddl)",
             );
         }
+
         if c.number == 0 {
             return refuse(
                 codes::api::INVALID_ARGUMENT,
@@ -48,6 +44,7 @@ impl MetaState {
         if c.statements.iter().any(|s| s.trim().is_empty()) {
             return refuse(codes::api::INVALID_ARGUMENT, "a statement is empty");
         }
+
         let last = record.ddl_decisions.iter().map(|d| d.decided_at_ms).max();
         record.ddl_decisions.retain(|d| d.number != c.number);
         record.ddl_decisions.push(DdlDecisionRecord {
@@ -56,8 +53,9 @@ impl MetaState {
             decided_at_ms: now.max(last.unwrap_or(0).saturating_add(1)),
             statements: c.statements.clone(),
         });
-        let over = record.ddl_decisions.len().saturating_sub(MAX_KEPT_DECISIONS);
-        record.ddl_decisions.drain(..over);
+        let excess = record.ddl_decisions.len().saturating_sub(MAX_KEPT_DECISIONS);
+        record.ddl_decisions.drain(..excess);
+
         let version = bump(record, now);
         let decision = if c.statements.is_empty() {
             "skipped"
@@ -73,7 +71,7 @@ impl MetaState {
     }
 
     pub(crate) fn set_followed_tables(&mut self, now: i64, c: &SetFollowedTables) -> CommandResult {
-        let known = self.owned(&c.project, ComponentKind::IncrSync, c.epoch)?;
+        let known = self.owned_project(&c.project, ComponentKind::IncrSync, c.epoch)?;
         let wanted = ProjectRecord {
             public: known.public.clone(),
             source_id: known.source_id.clone(),
@@ -84,23 +82,29 @@ impl MetaState {
         if let Some((code, message)) = self.overlap_or_cycle(&wanted) {
             return refuse(code, message);
         }
-        let record = self.owned(&c.project, ComponentKind::IncrSync, c.epoch)?;
-        let is = |object: &SelectedObject, name: Option<&QualifiedName>| {
+
+        let record = self.owned_project(&c.project, ComponentKind::IncrSync, c.epoch)?;
+        let is_table = |object: &SelectedObject, name: Option<&QualifiedName>| {
             !object.view && object.source.as_ref() == name
         };
         for object in &mut record.selection {
-            if c.gone.iter().any(|name| is(object, Some(name))) {
+            if c.gone.iter().any(|name| is_table(object, Some(name))) {
                 object.gone = true;
             }
         }
+
         forget_tables(record, &c.forgotten);
         for added in &c.added {
-            let slot = record.selection.iter_mut().find(|o| is(o, added.source.as_ref()));
+            let slot = record
+                .selection
+                .iter_mut()
+                .find(|o| is_table(o, added.source.as_ref()));
             match slot {
                 Some(slot) => *slot = added.clone(),
                 None => record.selection.push(added.clone()),
             }
         }
+
         super::stale_topics::keep_selected(record);
         bump(record, now)
     }

@@ -44,14 +44,15 @@ pub(crate) fn report(record: &mut ProjectRecord, reported: &DestinationState) {
     known.end_recorded |= reported.end_recorded;
 }
 
-/// Incremental synchronization has noted a position, so it has passed the checks of the destination.
+/// Ends the doubts about the destination: incremental synchronization has reported a position, so it has passed its checks.
 pub(crate) fn note_applied(record: &mut ProjectRecord) {
     if let Some(known) = &mut record.destination {
-        (known.accepted, known.restored) = (false, None);
+        known.accepted = false;
+        known.restored = None;
     }
 }
 
-/// Expects nothing of the destination's data any more. A doubt whether the project has ended stays.
+/// Forgets what the destination is expected to hold. A doubt whether the project has ended stays.
 pub(crate) fn reset(record: &mut ProjectRecord) {
     if let Some(known) = &mut record.destination {
         *known = DestinationState {
@@ -70,10 +71,9 @@ pub(crate) fn accept(record: &mut ProjectRecord) -> CommandResult {
     let code = failed
         .and_then(|p| p.error.as_ref())
         .map_or("", |e| e.code.as_str());
-    let (rewound, doubt) = (
-        codes::apply::DESTINATION_REWOUND,
-        codes::apply::DIRECTION_MAY_HAVE_ENDED,
-    );
+    let rewound = codes::apply::DESTINATION_REWOUND;
+    let doubt = codes::apply::DIRECTION_MAY_HAVE_ENDED;
+
     if code == doubt.as_str() {
         record.destination.get_or_insert_default().restored = None;
         return Ok(0);
@@ -83,6 +83,7 @@ pub(crate) fn accept(record: &mut ProjectRecord) -> CommandResult {
             format!("a destination is accepted only after {rewound} or {doubt}; resume without that");
         return refuse(codes::api::WRONG_STATE, message);
     }
+
     reset(record);
     record.destination.get_or_insert_default().accepted = true;
     // A new checkpoint counts transactions from 0 again.
@@ -95,19 +96,23 @@ pub(crate) fn accept(record: &mut ProjectRecord) -> CommandResult {
 /// Prepares [`may_have_ended`] for a restored project, before its epochs are raised. `records_ends`: a later switchover has
 /// left its end record, unless the release has dropped the whole fence.
 pub(crate) fn note_restore(record: &mut ProjectRecord, records_ends: bool) {
-    let of = |kind: ComponentKind| record.components.iter().find(|c| c.kind == kind.as_str());
-    let epoch = |kind| of(kind).map_or(1, |c| c.epoch);
-    let switches = record.public.as_ref().and_then(under_way).is_some();
+    let find = |kind: ComponentKind| record.components.iter().find(|c| c.kind == kind.as_str());
+    let epoch = |kind| find(kind).map_or(1, |c| c.epoch);
+    let is_switching = record.public.as_ref().and_then(under_way).is_some();
+
+    let verification = if records_ends {
+        u64::MAX
+    } else if is_switching {
+        0
+    } else {
+        find(ComponentKind::FullVerification).map_or(1, |c| c.epoch.saturating_add(1))
+    };
     let restored = RestoredEpochs {
         // Draining and verifying each take a new epoch, unless the backup has it already.
-        incr_sync: epoch(ComponentKind::IncrSync).saturating_add(u64::from(!(switches && record.settle))),
-        verification: match switches {
-            _ if records_ends => u64::MAX,
-            true => 0,
-            false => of(ComponentKind::FullVerification).map_or(1, |c| c.epoch.saturating_add(1)),
-        },
-        claimed: of(ComponentKind::FullImport).is_some_and(|c| c.state() != ComponentState::Assigned)
-            || of(ComponentKind::IncrSync)
+        incr_sync: epoch(ComponentKind::IncrSync).saturating_add(u64::from(!(is_switching && record.settle))),
+        verification,
+        claimed: find(ComponentKind::FullImport).is_some_and(|c| c.state() != ComponentState::Assigned)
+            || find(ComponentKind::IncrSync)
                 .and_then(|c| c.facts.as_ref())
                 .is_some_and(|facts| !facts.applied.is_empty()),
     };
@@ -120,12 +125,14 @@ pub fn may_have_ended(record: &ProjectRecord, fence: impl Fn(ComponentKind) -> u
     let Some(restored) = record.destination.as_ref().and_then(|d| d.restored) else {
         return false;
     };
+
     let sync = fence(ComponentKind::IncrSync);
     // Far higher epochs are those of the restored cluster.
     let drained = sync
         .checked_sub(restored.incr_sync)
         .is_some_and(|later| later < RECOVERY_EPOCH_JUMP / 2);
     let switched = drained && fence(ComponentKind::FullVerification) >= restored.verification;
+
     let released = restored.claimed && sync == 0 && fence(ComponentKind::FullImport) == 0;
     (switched || released) && !direction_ended(record)
 }

@@ -17,6 +17,7 @@ impl MetaState {
         else {
             return false;
         };
+
         let is_tied = |other: &ProjectRecord| {
             other.public.as_ref().is_some_and(|p| {
                 p.parent == id || p.reverse_of == id || p.id == project.reverse_of || p.id == project.parent
@@ -28,6 +29,7 @@ impl MetaState {
             .iter()
             .any(|body| matches!(body, Body::AddObjects(_) | Body::RemoveObjects(_)));
         projects.insert(id.to_owned(), Arc::new(without_results(record, selects)));
+
         let ends = [&record.source_id, &record.destination_id].into_iter();
         let mut copy = Self {
             data_sources: ends
@@ -38,6 +40,7 @@ impl MetaState {
             nodes: self.nodes.clone(),
             ..Default::default()
         };
+
         commands.into_iter().all(|body| {
             let command = Command {
                 version: VERSION,
@@ -58,9 +61,10 @@ fn without_results(record: &ProjectRecord, with_selection: bool) -> ProjectRecor
         source_id: record.source_id.clone(),
         destination_id: record.destination_id.clone(),
         components: record.components.clone(),
-        selection: match with_selection {
-            true => record.selection.clone(),
-            false => Vec::new(),
+        selection: if with_selection {
+            record.selection.clone()
+        } else {
+            Vec::new()
         },
         verify_run: record.verify_run,
         settle: record.settle,

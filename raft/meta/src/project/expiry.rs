@@ -11,10 +11,10 @@ use crate::{
     project::bump,
     replay::OldRule,
     state::{MetaState, project_id},
-    switchover::{expire_proof, forward_stopped, under_way, under_way_mut},
+    switchover::{forward_stopped, repeat_expired_steps, under_way, under_way_mut},
 };
 
-/// Characters of a reason.
+/// The most characters in a reason.
 const MAX_REASON: usize = 500;
 
 impl MetaState {
@@ -83,7 +83,7 @@ impl MetaState {
     }
 }
 
-/// Whether the project has a verification, finished or under way, that speaks of the present.
+/// Whether the project has not ended, and has a verification, finished or under way, that could be relied on.
 fn can_expire(project: &Project) -> bool {
     use ProjectState as S;
     let has_begun = |s: &Step| {
@@ -118,12 +118,13 @@ fn expire(record: &mut ProjectRecord, now: i64, reason: &str) {
     };
     mark_expired(project, now, reason);
     record.verified_tables.retain(differs);
+
     let mut steps = project.steps.iter();
     let is_queued = steps.any(|s| s.kind() == StepKind::FullVerifier && s.state() == StepState::Init);
     if !is_queued || under_way(project).is_some() {
         requeue(record);
     }
-    expire_proof(record, now, reason);
+    repeat_expired_steps(record, now, reason);
     // `bump` only refuses an empty record.
     let _ = bump(record, now);
 }
@@ -148,10 +149,11 @@ pub(crate) fn requeue(record: &mut ProjectRecord) {
 
 /// Ends the queued verification step, whose place a switchover has taken.
 pub(crate) fn end_reverification(project: &mut Project, state: StepState, summary: &str, now: i64) {
-    let at = project.steps.iter().position(|s| is_reverification(project, s));
-    if let Some(step) = at.and_then(|at| project.steps.get_mut(at)) {
+    let index = project.steps.iter().position(|s| is_reverification(project, s));
+    if let Some(step) = index.and_then(|index| project.steps.get_mut(index)) {
         step.set_state(state);
-        (step.started_at_ms, step.finished_at_ms) = (now, now);
+        step.started_at_ms = now;
+        step.finished_at_ms = now;
         summary.clone_into(&mut step.summary);
     }
 }

@@ -9,6 +9,11 @@
 //! Resume returns SUSPEND and FAILED to RUNNING, and verify returns FINISHED. While objects are added, RUNNING becomes
 //! RUNNING_MODIFYING or RUNNING_MERGING. Only INIT and RELEASED projects can be deleted. The steps are in
 //! `node/docs/reference/lifecycle.md`.
+//!
+//! User commands change the project's state and what is desired of its components; the scheduler then assigns components and
+//! advances the steps. Each such command raises the project's version, and a step transition names the version that it was
+//! computed from, so a stale one cannot undo a pause or a release. A pause leaves the Store running, because the source may
+//! purge changes that were not captured. A resumed component is assigned under a new epoch, which fences its former owner.
 
 pub(crate) mod changes;
 pub(crate) mod copy_refusal;
@@ -36,7 +41,7 @@ use std::sync::Arc;
 
 use oms_proto::{
     meta::{ChangeProject, CreateProject, Desired, ProjectChange, ProjectRecord, StepTransition},
-    v1::{ComponentState, JoinPhase, Project, ProjectState, StepKind, StepState},
+    v1::{ComponentState, JoinPhase, Project, ProjectSpec, ProjectState, StepKind, StepState},
 };
 use oms_types::{ComponentKind, codes};
 
@@ -44,7 +49,7 @@ use self::changes::is_under_way;
 use crate::{
     Parameter,
     replay::OldRule,
-    state::{CommandResult, MetaState, project_id, refuse},
+    state::{CommandError, CommandResult, MetaState, project_id, refuse},
     steps_of,
     switchover::{abandon, forward_stopped, under_way},
 };
@@ -57,33 +62,8 @@ impl MetaState {
         }) else {
             return refuse(codes::api::INVALID_ARGUMENT, "the project is missing");
         };
-        if !(1..=128).contains(&spec.name.chars().count()) {
-            return refuse(
-                codes::api::INVALID_ARGUMENT,
-                "a project's name has 1 to 128 characters",
-            );
-        }
-        if self.project(&spec.name).is_some() || self.projects.contains_key(id) {
-            return refuse(
-                codes::api::ALREADY_EXISTS,
-                format!("project {:?} exists", spec.name),
-            );
-        }
-        self.not_a_group_name(&spec.name)?;
-        for data_source in [&record.source_id, &record.destination_id] {
-            if !self.data_sources.contains_key(data_source) {
-                return refuse(
-                    codes::api::NOT_FOUND,
-                    format!("data source {data_source} does not exist"),
-                );
-            }
-        }
-        if let Some(refusal) = self
-            .reverse_obstacle(record)
-            .or_else(|| self.overlap_or_cycle(record))
-        {
-            return Err(refusal);
-        }
+        self.check_new_project(record, spec, id)?;
+
         let owner = record.public.as_ref().map_or("", |p| &p.owner);
         let is_link = self.group_of(record).is_some();
         let forward = record
@@ -94,6 +74,7 @@ impl MetaState {
         if forward.is_none() && !is_link {
             self.check_project_quota(owner)?;
         }
+
         let mut record = record.clone();
         record.components.clear();
         record.began_with_anti_entropy = forward.is_some() && !self.replays(OldRule::NoAntiEntropy);
@@ -108,164 +89,70 @@ impl MetaState {
             p.created_at_ms = now;
             p.updated_at_ms = now;
         }
+
         self.find_log(now, &mut record);
         self.projects.insert(id.to_owned(), Arc::new(record));
         Ok(1)
     }
 
+    /// Refuses a project whose name or id is taken, whose data sources are unknown, or that conflicts with other projects.
+    fn check_new_project(&self, record: &ProjectRecord, spec: &ProjectSpec, id: &str) -> CommandResult {
+        if !(1..=128).contains(&spec.name.chars().count()) {
+            return refuse(
+                codes::api::INVALID_ARGUMENT,
+                "a project's name has 1 to 128 characters",
+            );
+        }
+        if self.project(&spec.name).is_some() || self.projects.contains_key(id) {
+            return refuse(
+                codes::api::ALREADY_EXISTS,
+                format!("project {:?} exists", spec.name),
+            );
+        }
+        self.check_not_a_group_name(&spec.name)?;
+
+        for data_source in [&record.source_id, &record.destination_id] {
+            if !self.data_sources.contains_key(data_source) {
+                return refuse(
+                    codes::api::NOT_FOUND,
+                    format!("data source {data_source} does not exist"),
+                );
+            }
+        }
+
+        if let Some(refusal) = self
+            .reverse_obstacle(record)
+            .or_else(|| self.overlap_or_cycle(record))
+        {
+            return Err(refusal);
+        }
+        Ok(0)
+    }
+
     /// Refuses another project or group of this user. A group counts as one project.
     pub(crate) fn check_project_quota(&self, owner: &str) -> CommandResult {
-        let most = self.parameter(Parameter::ProjectsPerUser);
+        let quota = self.parameter(Parameter::ProjectsPerUser);
         let projects = self.projects().flat_map(|r| &r.public);
         let projects = projects.filter(|p| p.owner == owner && p.reverse_of.is_empty() && p.group.is_empty());
         let groups = self.groups().flat_map(|r| &r.public).filter(|g| g.owner == owner);
-        if most > 0 && !owner.is_empty() && (projects.count() + groups.count()) as u64 >= most {
+        if quota > 0 && !owner.is_empty() && (projects.count() + groups.count()) as u64 >= quota {
             return refuse(
                 codes::api::QUOTA,
-                format!("user {owner:?} owns as many projects as quota.projects_per_user allows: {most}"),
+                format!("user {owner:?} owns as many projects as quota.projects_per_user allows: {quota}"),
             );
         }
         Ok(0)
     }
 
+    /// Applies a user's change to a project, and passes it on to the projects that depend on this one.
     pub(crate) fn change_project(&mut self, now: i64, c: &ChangeProject) -> CommandResult {
         let level = self.feature_level();
-        let verifies_failed = !OldRule::NoVerificationWhileFailed.holds_at(level);
-        let verifies_late = !OldRule::NoLateVerification.holds_at(level);
-        self.not_a_log(&c.id)?;
-        let Some(record) = self.project_mut(&c.id) else {
-            return refuse(codes::api::NOT_FOUND, format!("project {} does not exist", c.id));
-        };
-        let verifies_tables = partial_verification::running_partial_verification(record).is_some();
-        let Some(project) = record.public.as_mut() else {
-            return refuse(codes::api::INTERNAL, "the project's record is empty");
-        };
-        if !project.parent.is_empty() && c.change() != ProjectChange::SkipVerification {
-            return refuse(
-                codes::api::WRONG_STATE,
-                format!(
-                    "it moves objects that were added to project {}; `omsnode project objects` decides about them",
-                    project.parent
-                ),
-            );
-        }
-        refuse_while_switching(project, c)?;
-        let state = project.state();
-        use ProjectState as S;
-        let allowed: &[S] = match c.change() {
-            ProjectChange::Unspecified => {
-                return refuse(codes::api::INVALID_ARGUMENT, "the change is not named");
-            }
-            ProjectChange::Start => &[S::Init],
-            ProjectChange::Pause => &[S::Running, S::RunningModifying, S::RunningMerging],
-            ProjectChange::Resume => &[S::Suspend, S::Failed],
-            ProjectChange::Release if c.force => &[S::Suspend, S::Failed, S::Finished, S::Releasing],
-            ProjectChange::Release => &[S::Suspend, S::Failed, S::Finished],
-            ProjectChange::Verify if verifies_failed => &[S::Running, S::Failed, S::Finished],
-            ProjectChange::Verify => &[S::Running, S::Finished],
-            ProjectChange::SkipVerification => &[S::Running, S::RunningModifying, S::Failed],
-            ProjectChange::Label => &[
-                S::Init,
-                S::Running,
-                S::RunningModifying,
-                S::RunningMerging,
-                S::Suspend,
-                S::Failed,
-                S::Finished,
-                S::Released,
-            ],
-        };
-        if !allowed.contains(&state) {
-            let names: Vec<_> = allowed.iter().map(|s| s.name()).collect();
-            return refuse(
-                codes::api::WRONG_STATE,
-                format!(
-                    "the project is {}; this is possible in {}",
-                    state.name(),
-                    names.join(", ")
-                ),
-            );
-        }
-        match c.change() {
-            ProjectChange::Unspecified => {}
-            ProjectChange::Start => {
-                project.set_state(S::Running);
-                project.started_at_ms = now;
-            }
-            ProjectChange::Pause => suspend(record),
-            ProjectChange::Resume => {
-                stops::decide(record, c, now)?;
-                resume(record);
-            }
-            ProjectChange::Release => {
-                partial_verification::discard(record);
-                abandon(record, now, level);
-                release(record, c.force);
-            }
-            ProjectChange::Verify if !c.verify_tables.is_empty() => {
-                partial_verification::begin(record, &c.verify_tables, now)?;
-            }
-            ProjectChange::Verify => {
-                verification::begin(record, c.verify_scope, verifies_late, now)?;
-            }
-            ProjectChange::SkipVerification if verifies_tables => partial_verification::discard(record),
-            ProjectChange::SkipVerification => {
-                let Some(step) = project
-                    .steps
-                    .iter_mut()
-                    .find(|s| s.kind() == StepKind::FullVerifier)
-                else {
-                    return refuse(codes::api::WRONG_STATE, "the project has no verification");
-                };
-                if !matches!(step.state(), StepState::Running | StepState::Failed) {
-                    return refuse(
-                        codes::api::WRONG_STATE,
-                        format!(
-                            "the verification is {}, not RUNNING or FAILED",
-                            step.state().name()
-                        ),
-                    );
-                }
-                step.set_state(StepState::Skipped);
-                step.finished_at_ms = now;
-                step.summary = "skipped by the user".to_owned();
-                // With `verifies_failed`, the project has failed for another reason.
-                if !record.stops.as_ref().is_some_and(|stops| stops.verifies_failed) {
-                    project.error = None;
-                    project.set_state(running_state(project));
-                }
-                for component in &mut record.components {
-                    if component.kind == ComponentKind::FullVerification.as_str() {
-                        component.set_desired(Desired::Stop);
-                    }
-                }
-            }
-            ProjectChange::Label => {
-                let Some(spec) = project.spec.as_mut() else {
-                    return refuse(codes::api::INTERNAL, "the project has no spec");
-                };
-                let mut labels = spec.labels.clone();
-                labels.retain(|l| !c.remove_labels.contains(l));
-                for label in &c.add_labels {
-                    let ok =
-                        (1..=20).contains(&label.chars().count()) && !label.contains(char::is_whitespace);
-                    if !ok {
-                        return refuse(
-                            codes::api::INVALID_ARGUMENT,
-                            format!("{label:?} is not a label: 1 to 20 characters without white space"),
-                        );
-                    }
-                    if !labels.contains(label) {
-                        labels.push(label.clone());
-                    }
-                }
-                if labels.len() > 5 {
-                    return refuse(codes::api::INVALID_ARGUMENT, "a project carries at most 5 labels");
-                }
-                spec.labels = labels;
-            }
-        }
+        self.check_not_a_log(&c.id)?;
+        let record = self.existing_project_mut(&c.id)?;
+
+        apply_change(record, now, c, level)?;
         bump(record, now)?;
+
         if let Some(reason) = stops::expiry_reason(c) {
             self.expire_verification(now, &c.id, &reason);
         }
@@ -274,6 +161,8 @@ impl MetaState {
         }
         self.follow_parent(now, &c.id, c.change(), c.force);
         self.note_sub_project(now, &c.id);
+
+        // Read again, because the steps above may have raised the version further.
         match self.project_mut(&c.id).and_then(|r| r.public.as_ref()) {
             Some(project) => Ok(project.version),
             None => refuse(codes::api::INTERNAL, "the project is gone"),
@@ -281,10 +170,11 @@ impl MetaState {
     }
 
     pub(crate) fn delete_project(&mut self, now: i64, id: &str) -> CommandResult {
-        self.not_a_log(id)?;
+        self.check_not_a_log(id)?;
         let Some(record) = self.projects.get(id) else {
             return refuse(codes::api::NOT_FOUND, format!("project {id} does not exist"));
         };
+
         let parent = record.public.as_ref().map_or("", |p| p.parent.as_str());
         if self.adds_objects(parent, id) {
             return refuse(
@@ -305,6 +195,7 @@ impl MetaState {
                 ),
             );
         }
+
         let log = record.log_project.clone();
         self.note_full_copy(id);
         self.projects.remove(id);
@@ -312,19 +203,16 @@ impl MetaState {
         Ok(0)
     }
 
+    /// Moves a step, the project or both to the states that the scheduler proposes, unless the project has changed since.
     pub(crate) fn step_transition(&mut self, now: i64, c: &StepTransition) -> CommandResult {
-        let Some(record) = self.project_mut(&c.project) else {
-            return refuse(
-                codes::api::NOT_FOUND,
-                format!("project {} does not exist", c.project),
-            );
-        };
+        let record = self.existing_project_mut(&c.project)?;
         let Some(project) = record.public.as_mut() else {
             return refuse(codes::api::INTERNAL, "the project's record is empty");
         };
         if project.version != c.expected_version {
             return refuse(codes::api::CONFLICT, "the project has changed");
         }
+
         if c.step() != StepKind::Unspecified {
             let Some(step) = project.steps.iter_mut().find(|s| s.kind == c.step) else {
                 return refuse(codes::api::INTERNAL, "the project has no such step");
@@ -340,6 +228,7 @@ impl MetaState {
                 step.summary.clone_from(&c.summary);
             }
         }
+
         if c.project_state() != ProjectState::Unspecified {
             project.state = c.project_state;
             project.error.clone_from(&c.error);
@@ -353,6 +242,7 @@ impl MetaState {
                 .and_then(|k| k.facts.as_ref())
                 .and_then(|f| f.verification);
         }
+
         let version = touch(project, now);
         let log = record.log_project.clone();
         self.note_sub_project(now, &c.project);
@@ -365,7 +255,179 @@ impl MetaState {
     }
 }
 
-/// The state of a project that runs, by what becomes of its objects.
+/// Checks a user's change, and applies it to the project's own record.
+fn apply_change(record: &mut ProjectRecord, now: i64, c: &ChangeProject, level: u32) -> CommandResult {
+    let verifies_tables = partial_verification::running_partial_verification(record).is_some();
+    let Some(project) = record.public.as_mut() else {
+        return refuse(codes::api::INTERNAL, "the project's record is empty");
+    };
+    check_change(project, c, level)?;
+
+    match c.change() {
+        ProjectChange::Unspecified => {}
+        ProjectChange::Start => {
+            project.set_state(ProjectState::Running);
+            project.started_at_ms = now;
+        }
+        ProjectChange::Pause => suspend(record),
+        ProjectChange::Resume => {
+            stops::decide(record, c, now)?;
+            resume(record);
+        }
+        ProjectChange::Release => {
+            partial_verification::discard(record);
+            abandon(record, now, level);
+            release(record, c.force);
+        }
+        ProjectChange::Verify if !c.verify_tables.is_empty() => {
+            partial_verification::begin(record, &c.verify_tables, now)?;
+        }
+        ProjectChange::Verify => {
+            let verifies_late = !OldRule::NoLateVerification.holds_at(level);
+            verification::begin(record, c.verify_scope, verifies_late, now)?;
+        }
+        ProjectChange::SkipVerification if verifies_tables => partial_verification::discard(record),
+        ProjectChange::SkipVerification => {
+            skip_verification(record, now)?;
+        }
+        ProjectChange::Label => {
+            change_labels(project, c)?;
+        }
+    }
+    Ok(0)
+}
+
+/// Refuses a change that the project's role or state does not allow.
+fn check_change(project: &Project, c: &ChangeProject, level: u32) -> CommandResult {
+    if !project.parent.is_empty() && c.change() != ProjectChange::SkipVerification {
+        return refuse(
+            codes::api::WRONG_STATE,
+            format!(
+                "it moves objects that were added to project {}; `omsnode project objects` decides about them",
+                project.parent
+            ),
+        );
+    }
+    refuse_while_switching(project, c)?;
+
+    let allowed = allowed_states(c, level)?;
+    check_state(project, allowed)
+}
+
+/// The states of a project in which a change is possible.
+fn allowed_states(c: &ChangeProject, level: u32) -> Result<&'static [ProjectState], CommandError> {
+    use ProjectState as S;
+
+    let verifies_failed = !OldRule::NoVerificationWhileFailed.holds_at(level);
+    Ok(match c.change() {
+        ProjectChange::Unspecified => {
+            return Err((codes::api::INVALID_ARGUMENT, "the change is not named".to_owned()));
+        }
+        ProjectChange::Start => &[S::Init],
+        ProjectChange::Pause => &[S::Running, S::RunningModifying, S::RunningMerging],
+        ProjectChange::Resume => &[S::Suspend, S::Failed],
+        ProjectChange::Release if c.force => &[S::Suspend, S::Failed, S::Finished, S::Releasing],
+        ProjectChange::Release => &[S::Suspend, S::Failed, S::Finished],
+        ProjectChange::Verify if verifies_failed => &[S::Running, S::Failed, S::Finished],
+        ProjectChange::Verify => &[S::Running, S::Finished],
+        ProjectChange::SkipVerification => &[S::Running, S::RunningModifying, S::Failed],
+        ProjectChange::Label => &[
+            S::Init,
+            S::Running,
+            S::RunningModifying,
+            S::RunningMerging,
+            S::Suspend,
+            S::Failed,
+            S::Finished,
+            S::Released,
+        ],
+    })
+}
+
+/// Refuses a project that is in none of the allowed states.
+fn check_state(project: &Project, allowed: &[ProjectState]) -> CommandResult {
+    let state = project.state();
+    if !allowed.contains(&state) {
+        let names: Vec<_> = allowed.iter().map(|s| s.name()).collect();
+        return refuse(
+            codes::api::WRONG_STATE,
+            format!(
+                "the project is {}; this is possible in {}",
+                state.name(),
+                names.join(", ")
+            ),
+        );
+    }
+    Ok(0)
+}
+
+/// Skips a verification that runs or has failed, and lets a project that it has failed run again.
+fn skip_verification(record: &mut ProjectRecord, now: i64) -> CommandResult {
+    let Some(project) = record.public.as_mut() else {
+        return refuse(codes::api::INTERNAL, "the project's record is empty");
+    };
+    let Some(step) = project
+        .steps
+        .iter_mut()
+        .find(|s| s.kind() == StepKind::FullVerifier)
+    else {
+        return refuse(codes::api::WRONG_STATE, "the project has no verification");
+    };
+    if !matches!(step.state(), StepState::Running | StepState::Failed) {
+        return refuse(
+            codes::api::WRONG_STATE,
+            format!(
+                "the verification is {}, not RUNNING or FAILED",
+                step.state().name()
+            ),
+        );
+    }
+
+    step.set_state(StepState::Skipped);
+    step.finished_at_ms = now;
+    step.summary = "skipped by the user".to_owned();
+    // With `verifies_failed`, the project has failed for another reason.
+    if !record.stops.as_ref().is_some_and(|stops| stops.verifies_failed) {
+        project.error = None;
+        project.set_state(running_state(project));
+    }
+
+    for component in &mut record.components {
+        if component.kind == ComponentKind::FullVerification.as_str() {
+            component.set_desired(Desired::Stop);
+        }
+    }
+    Ok(0)
+}
+
+fn change_labels(project: &mut Project, c: &ChangeProject) -> CommandResult {
+    let Some(spec) = project.spec.as_mut() else {
+        return refuse(codes::api::INTERNAL, "the project has no spec");
+    };
+
+    let mut labels = spec.labels.clone();
+    labels.retain(|l| !c.remove_labels.contains(l));
+    for label in &c.add_labels {
+        let is_valid = (1..=20).contains(&label.chars().count()) && !label.contains(char::is_whitespace);
+        if !is_valid {
+            return refuse(
+                codes::api::INVALID_ARGUMENT,
+                format!("{label:?} is not a label: 1 to 20 characters without white space"),
+            );
+        }
+        if !labels.contains(label) {
+            labels.push(label.clone());
+        }
+    }
+
+    if labels.len() > 5 {
+        return refuse(codes::api::INVALID_ARGUMENT, "a project carries at most 5 labels");
+    }
+    spec.labels = labels;
+    Ok(0)
+}
+
+/// The state of a project that runs. It shows how far an addition of objects has come.
 pub(crate) fn running_state(project: &Project) -> ProjectState {
     match project.changes.last() {
         Some(c) if !is_under_way(c) => ProjectState::Running,
@@ -375,7 +437,7 @@ pub(crate) fn running_state(project: &Project) -> ProjectState {
     }
 }
 
-/// To rest: RUNNING to SUSPEND.
+/// Pauses a project: RUNNING to SUSPEND.
 pub(crate) fn suspend(record: &mut ProjectRecord) {
     if let Some(project) = record.public.as_mut() {
         project.set_state(ProjectState::Suspend);
@@ -388,20 +450,24 @@ pub(crate) fn suspend(record: &mut ProjectRecord) {
     }
 }
 
-/// SUSPEND or FAILED to RUNNING.
+/// Resumes a project: SUSPEND or FAILED to RUNNING.
 pub(crate) fn resume(record: &mut ProjectRecord) {
     // The verification counted changes that were not applied yet as differences.
     if verification::verifies_failed(record) {
         verification::reset(record);
     }
+
     let Some(project) = record.public.as_mut() else {
         return;
     };
-    let not_empty = project
+
+    // Resuming after this error is how the user accepts the destination's rows.
+    let failed_on_existing_rows = project
         .error
         .as_ref()
         .is_some_and(|e| e.code == codes::import::DESTINATION_NOT_EMPTY.as_str());
-    record.existing_rows_accepted |= not_empty;
+    record.existing_rows_accepted |= failed_on_existing_rows;
+
     project.set_state(running_state(project));
     project.error = None;
     for step in project
@@ -413,6 +479,7 @@ pub(crate) fn resume(record: &mut ProjectRecord) {
         step.error = None;
         step.finished_at_ms = 0;
     }
+
     for component in &mut record.components {
         if component.state() == ComponentState::Failed {
             // Stopped first: the controller then assigns it under a new epoch.
@@ -423,7 +490,7 @@ pub(crate) fn resume(record: &mut ProjectRecord) {
     }
 }
 
-/// To RELEASING.
+/// Begins the release of a project: every component is to remove what it has left.
 pub(crate) fn release(record: &mut ProjectRecord, force: bool) {
     if let Some(project) = record.public.as_mut() {
         project.set_state(ProjectState::Releasing);
@@ -451,12 +518,14 @@ fn refuse_while_switching(project: &Project, c: &ChangeProject) -> CommandResult
     }
 }
 
+/// Raises the project's version, which makes the commands that name the former one stale. Returns the new version.
 pub(crate) fn touch(project: &mut Project, now: i64) -> CommandResult {
     project.version = project.version.saturating_add(1);
     project.updated_at_ms = now;
     Ok(project.version)
 }
 
+/// [`touch`] for a project's record.
 pub(crate) fn bump(record: &mut ProjectRecord, now: i64) -> CommandResult {
     match record.public.as_mut() {
         Some(project) => touch(project, now),

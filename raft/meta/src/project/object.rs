@@ -20,16 +20,14 @@ fn key(o: &SchemaObject) -> Key<'_> {
 }
 
 impl MetaState {
-    /// The record, if the component's epoch is the caller's.
-    pub(crate) fn owned(
+    /// The project's record, if the component still has the caller's epoch. A former owner is refused as fenced.
+    pub(crate) fn owned_project(
         &mut self,
         project: &str,
         kind: ComponentKind,
         epoch: u64,
     ) -> Result<&mut ProjectRecord, (ErrorCode, String)> {
-        let Some(record) = self.project_mut(project) else {
-            return Err((codes::api::NOT_FOUND, format!("project {project} does not exist")));
-        };
+        let record = self.existing_project_mut(project)?;
         let current = record
             .components
             .iter()
@@ -45,7 +43,7 @@ impl MetaState {
     }
 
     pub(crate) fn upsert_objects(&mut self, now: i64, c: &UpsertObjects) -> CommandResult {
-        let record = self.owned(&c.project, ComponentKind::SchemaMigration, c.epoch)?;
+        let record = self.owned_project(&c.project, ComponentKind::SchemaMigration, c.epoch)?;
 
         let named: BTreeSet<Key<'_>> = c.objects.iter().map(key).collect();
         if c.replace {
@@ -65,19 +63,16 @@ impl MetaState {
         bump(record, now)
     }
 
+    /// Retries, skips, removes or edits a failed schema object. A request without a name is for all failed objects.
     pub(crate) fn decide_object(&mut self, now: i64, c: &DecideObject) -> CommandResult {
         let Some(request) = &c.request else {
             return refuse(codes::api::INVALID_ARGUMENT, "the decision is missing");
         };
-        let Some(record) = self.project_mut(&request.project) else {
-            return refuse(
-                codes::api::NOT_FOUND,
-                format!("project {} does not exist", request.project),
-            );
-        };
+        let record = self.existing_project_mut(&request.project)?;
+
         let decision = request.decision();
-        let every = request.table.is_empty() && request.database.is_empty();
-        if decision == ObjectDecision::Unspecified || (every && decision == ObjectDecision::Edit) {
+        let is_for_all = request.table.is_empty() && request.database.is_empty();
+        if decision == ObjectDecision::Unspecified || (is_for_all && decision == ObjectDecision::Edit) {
             return refuse(
                 codes::api::INVALID_ARGUMENT,
                 "name the object and one of retry, skip, remove, edit",
@@ -89,23 +84,24 @@ impl MetaState {
                 "an edit needs at least one statement",
             );
         }
-        let open = |s: ObjectState| {
+
+        let has_failed = |s: ObjectState| {
             matches!(
                 s,
                 ObjectState::Failed | ObjectState::NotObtained | ObjectState::NotSupported
             )
         };
-        let mut hit = 0u64;
+        let mut decided = 0u64;
         for object in &mut record.objects {
-            let named = object.kind == request.kind
+            let is_named = object.kind == request.kind
                 && object.database == request.database
                 && object.table == request.table
                 && object.part == request.part;
-            if !(named || every) {
+            if !(is_named || is_for_all) {
                 continue;
             }
-            if !open(object.state()) {
-                if every {
+            if !has_failed(object.state()) {
+                if is_for_all {
                     continue;
                 }
                 return refuse(
@@ -116,25 +112,11 @@ impl MetaState {
                     ),
                 );
             }
-            hit += 1;
-            // A retried object keeps its error until it was tried: the next run knows by it that this project had not
-            // created what is there.
-            if decision != ObjectDecision::Retry {
-                object.error = None;
-            }
-            match decision {
-                ObjectDecision::Unspecified => {}
-                ObjectDecision::Retry => object.set_state(ObjectState::Ready),
-                ObjectDecision::Skip => object.set_state(ObjectState::Skipped),
-                ObjectDecision::Remove => object.set_state(ObjectState::Removed),
-                ObjectDecision::Edit => {
-                    object.statements.clone_from(&request.statements);
-                    object.edited = true;
-                    object.set_state(ObjectState::Ready);
-                }
-            }
+            decided += 1;
+            apply_decision(object, decision, &request.statements);
         }
-        if hit == 0 && !every {
+
+        if decided == 0 && !is_for_all {
             return refuse(
                 codes::api::NOT_FOUND,
                 format!(
@@ -147,13 +129,13 @@ impl MetaState {
     }
 
     pub(crate) fn set_precheck_items(&mut self, now: i64, c: &SetPrecheckItems) -> CommandResult {
-        let record = self.owned(&c.project, ComponentKind::Precheck, c.epoch)?;
+        let record = self.owned_project(&c.project, ComponentKind::Precheck, c.epoch)?;
         record.precheck_items.clone_from(&c.items);
         bump(record, now)
     }
 
     pub(crate) fn set_verified_tables(&mut self, now: i64, c: &SetVerifiedTables) -> CommandResult {
-        let record = self.owned(&c.project, ComponentKind::FullVerification, c.epoch)?;
+        let record = self.owned_project(&c.project, ComponentKind::FullVerification, c.epoch)?;
         if super::partial_verification::take_results(record, &c.tables) {
             return bump(record, now);
         }
@@ -162,6 +144,26 @@ impl MetaState {
         }
         upsert_verified_tables(&mut record.verified_tables, &c.tables);
         bump(record, now)
+    }
+}
+
+fn apply_decision(object: &mut SchemaObject, decision: ObjectDecision, statements: &[String]) {
+    // A retried object keeps its error until it was tried: the error tells the next run that this project did not create
+    // what is there.
+    if decision != ObjectDecision::Retry {
+        object.error = None;
+    }
+
+    match decision {
+        ObjectDecision::Unspecified => {}
+        ObjectDecision::Retry => object.set_state(ObjectState::Ready),
+        ObjectDecision::Skip => object.set_state(ObjectState::Skipped),
+        ObjectDecision::Remove => object.set_state(ObjectState::Removed),
+        ObjectDecision::Edit => {
+            object.statements = statements.to_vec();
+            object.edited = true;
+            object.set_state(ObjectState::Ready);
+        }
     }
 }
 

@@ -11,22 +11,28 @@ use crate::{
     switchover::forward_stopped,
 };
 
-/// Names in a message.
+/// The most names in a message.
 const MAX_NAMES: usize = 5;
 
 impl MetaState {
-    /// Why a project must not be created, or get further tables, beside what other projects there are, if so.
+    /// Why a project must not be created or get further tables: it would write a table onto itself, or one that another
+    /// project writes.
     ///
     /// Names are compared without regard to letter case, because many servers do so. Servers are the same when the data
     /// source is the same or their addresses are.
     pub fn overlap(&self, wanted: &ProjectRecord) -> Option<(ErrorCode, String)> {
+        self.overlap_with_itself(wanted)
+            .or_else(|| self.overlap_with_others(wanted))
+    }
+
+    fn overlap_with_itself(&self, wanted: &ProjectRecord) -> Option<(ErrorCode, String)> {
         if self.same_server(&wanted.source_id, &wanted.destination_id) {
             let onto_itself: Vec<_> = wanted
                 .selection
                 .iter()
                 .filter_map(|o| Some((o.source.as_ref()?, o.destination.as_ref()?)))
-                .filter(|(s, d)| folded(s) == folded(d))
-                .map(|(s, _)| s)
+                .filter(|(source, destination)| folded(source) == folded(destination))
+                .map(|(source, _)| source)
                 .collect();
             if !onto_itself.is_empty() {
                 return Some((
@@ -38,7 +44,11 @@ impl MetaState {
                 ));
             }
         }
-        // Messages overwrite nothing: the precheck looks whether their readers could take them for each other's.
+        None
+    }
+
+    fn overlap_with_others(&self, wanted: &ProjectRecord) -> Option<(ErrorCode, String)> {
+        // Messages overwrite nothing. The precheck tests whether consumers could confuse those of two projects.
         let publishes = wanted
             .public
             .as_ref()
@@ -47,6 +57,7 @@ impl MetaState {
         if publishes {
             return None;
         }
+
         let released = |r: &ProjectRecord| {
             r.public
                 .as_ref()
@@ -61,6 +72,7 @@ impl MetaState {
         let group = wanted.public.as_ref().map_or("", |p| p.group.as_str());
         let is_sibling =
             |r: &ProjectRecord| !group.is_empty() && r.public.as_ref().is_some_and(|p| p.group == group);
+
         for other in others.filter(|r| id(r) != own && !is_sibling(r)) {
             if !self.same_server(&other.destination_id, &wanted.destination_id) {
                 continue;

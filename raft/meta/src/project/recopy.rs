@@ -1,4 +1,10 @@
 //! Commands that recopy or repair tables within their project. The design is in `node/docs/design/recopy.md`.
+//!
+//! One command puts the needed steps back and raises their components' epochs, so no earlier owner can report, and none can
+//! commit once the destination is claimed again. Full import reports the position up to which the emptied tables are left
+//! out of the log. Only its first report counts, because rows may have been copied since. A recopy that interrupts another
+//! takes over that one's tables, so none stays half copied. A recopy of all tables forgets everything that refers to the old
+//! log.
 
 use oms_proto::{
     Feature,
@@ -48,6 +54,7 @@ pub fn combined_recopy(record: &ProjectRecord, wanted: &Recopy) -> Recopy {
         done(StepKind::FullTransfer) && done(StepKind::IndexTransfer)
     });
     let earlier = unfinished(record);
+
     // After its preparation a recopy of all tables resumes from its chunk checkpoints, as a first import does.
     if wanted.all || earlier.is_some_and(|e| e.all && !e.prepared) {
         return Recopy {
@@ -59,13 +66,15 @@ pub fn combined_recopy(record: &ProjectRecord, wanted: &Recopy) -> Recopy {
             ..Default::default()
         };
     }
-    let both = |tables: fn(&Recopy) -> &[QualifiedName]| {
+
+    let union_of = |tables: fn(&Recopy) -> &[QualifiedName]| {
         let mut all = [tables(wanted), earlier.map(tables).unwrap_or_default()].concat();
         all.sort_by(|a, b| (&a.database, &a.table).cmp(&(&b.database, &b.table)));
         all.dedup();
         all
     };
-    let (emptied, mut repaired) = (both(|r| &r.emptied), both(|r| &r.repaired));
+    let emptied = union_of(|recopy| &recopy.emptied);
+    let mut repaired = union_of(|recopy| &recopy.repaired);
     repaired.retain(|table| !emptied.contains(table));
     Recopy {
         emptied,
@@ -188,8 +197,9 @@ impl MetaState {
         let project = record.public.as_ref()?;
         let is_queue = self.is_to_queue(record);
         let is_done = |kind| state_of(project, kind).is_none_or(is_passed);
-        let restarts =
+        let is_restarting_capture =
             record.recopy.as_ref().is_some_and(|r| r.capture_only) && !is_done(StepKind::TransferIncrLogPull);
+
         Some(if !project.parent.is_empty() || record.keeps_log {
             CopyRefusal::NotStandalone
         } else if let Some(change) = project
@@ -206,7 +216,7 @@ impl MetaState {
             CopyRefusal::Queue
         } else if wanted.resend && !is_queue {
             CopyRefusal::NoQueue
-        } else if restarts && !wanted.all {
+        } else if is_restarting_capture && !wanted.all {
             CopyRefusal::CaptureRestarting
         } else if state_of(project, StepKind::FullTransfer).is_none()
             && !wanted.capture_only
@@ -237,12 +247,7 @@ impl MetaState {
     }
 
     pub(crate) fn start_recopy(&mut self, now: i64, c: &StartRecopy) -> CommandResult {
-        let Some(record) = self.projects.get(&c.project) else {
-            return refuse(
-                codes::api::NOT_FOUND,
-                format!("project {} does not exist", c.project),
-            );
-        };
+        let record = self.existing_project(&c.project)?;
         if let Some(obstacle) = self.recopy_obstacle(record, &c.recopy.clone().unwrap_or_default()) {
             return refuse(codes::api::WRONG_STATE, obstacle.to_string());
         }
@@ -253,18 +258,21 @@ impl MetaState {
         else {
             return refuse(codes::api::INVALID_ARGUMENT, "name the tables");
         };
+
         let is_queue = self.is_to_queue(record);
         let keeps_accepted_rows = self.supports(Feature::KeptAcceptedRows);
         let recopy = combined_recopy(record, wanted);
         let Some(record) = self.project_mut(&c.project) else {
             return refuse(codes::api::INTERNAL, "the project is gone");
         };
+
         rewind(record, &recopy);
         if recopy.all {
             forget_log(record);
             // A restart of capture empties no table.
             record.existing_rows_accepted &= recopy.capture_only && keeps_accepted_rows;
         }
+
         if let Some(project) = record.public.as_mut() {
             if !recopy.capture_only {
                 add_import(project);
@@ -278,18 +286,20 @@ impl MetaState {
                 now,
             );
         }
+
         // A shared log stays in the old history for its other readers.
-        let left = (recopy.capture_only || recopy.resend).then(|| std::mem::take(&mut record.log_project));
+        let left_log =
+            (recopy.capture_only || recopy.resend).then(|| std::mem::take(&mut record.log_project));
         record.recopy = Some(recopy);
         let version = bump(record, now);
-        if let Some(log) = left {
+        if let Some(log) = left_log {
             self.leave_log(now, &log);
         }
         version
     }
 
     pub(crate) fn report_recopy(&mut self, now: i64, c: &ReportRecopy) -> CommandResult {
-        let record = self.owned(&c.project, ComponentKind::FullImport, c.epoch)?;
+        let record = self.owned_project(&c.project, ComponentKind::FullImport, c.epoch)?;
         // The first report counts: rows may have been copied since.
         let Some(recopy) = record.recopy.as_mut().filter(|r| !r.prepared) else {
             return Ok(0);
@@ -307,7 +317,7 @@ impl MetaState {
 /// Inserts full import before incremental synchronization, if the project lacks it.
 fn add_import(project: &mut Project) {
     if state_of(project, StepKind::FullTransfer).is_none()
-        && let Some(at) = project
+        && let Some(index) = project
             .steps
             .iter()
             .position(|s| s.kind() == StepKind::IncrTransfer)
@@ -317,10 +327,11 @@ fn add_import(project: &mut Project) {
             state: StepState::Init as i32,
             ..Default::default()
         };
-        project.steps.insert(at, step);
+        project.steps.insert(index, step);
     }
 }
 
+/// Records the position after which a table's changes are applied.
 fn join_at(joined: &mut Vec<SnapshotPosition>, table: &QualifiedName, position: &str) {
     joined.retain(|j| j.table.as_ref() != Some(table));
     joined.push(SnapshotPosition {
@@ -329,7 +340,7 @@ fn join_at(joined: &mut Vec<SnapshotPosition>, table: &QualifiedName, position: 
     });
 }
 
-/// A table that was copied again in a snapshot is synchronized from that snapshot on.
+/// Lets each table that was copied again in a snapshot be synchronized from that snapshot on.
 pub(crate) fn note_snapshots(record: &mut ProjectRecord, snapshots: &[SnapshotPosition]) {
     let Some(recopy) = &record.recopy else { return };
     for snapshot in snapshots {
@@ -342,7 +353,7 @@ pub(crate) fn note_snapshots(record: &mut ProjectRecord, snapshots: &[SnapshotPo
     }
 }
 
-/// Puts the steps back that the recopy needs, and stops their components under higher epochs.
+/// Resumes the project at the first step that the recopy repeats.
 fn rewind(record: &mut ProjectRecord, recopy: &Recopy) {
     if let Some(project) = record.public.as_mut() {
         // Resuming after this error would accept the rows of all tables.
@@ -353,6 +364,7 @@ fn rewind(record: &mut ProjectRecord, recopy: &Recopy) {
     verification::reset(record);
     record.verified_tables.clear();
     stops::forget_blocker(record);
+
     if recopy.capture_only {
         // The import's positions are of the old log.
         let is_import = |c: &&mut ComponentRecord| c.kind == ComponentKind::FullImport.as_str();
@@ -366,21 +378,29 @@ fn rewind(record: &mut ProjectRecord, recopy: &Recopy) {
             facts.snapshots.clear();
         }
     }
-    let creates = recopy.all && !recopy.capture_only || !recopy.emptied.is_empty();
-    let repeated = |kind: StepKind| match kind {
-        StepKind::StructTransfer | StepKind::IndexTransfer => creates,
+
+    reset_steps(record, recopy);
+}
+
+/// Puts the steps that the recopy repeats back to INIT, and stops their components under higher epochs.
+fn reset_steps(record: &mut ProjectRecord, recopy: &Recopy) {
+    let creates_tables = recopy.all && !recopy.capture_only || !recopy.emptied.is_empty();
+    let is_repeated = |kind: StepKind| match kind {
+        StepKind::StructTransfer | StepKind::IndexTransfer => creates_tables,
         StepKind::TransferIncrLogPull => recopy.all,
         StepKind::FullTransfer => !recopy.capture_only,
         StepKind::IncrTransfer => true,
         _ => false,
     };
+
     let steps = record.public.iter_mut().flat_map(|project| &mut project.steps);
-    for step in steps.filter(|step| repeated(step.kind())) {
+    for step in steps.filter(|step| is_repeated(step.kind())) {
         *step = Step {
             kind: step.kind,
             state: StepState::Init as i32,
             ..Default::default()
         };
+
         let kind = component_of(step.kind()).map(ComponentKind::as_str);
         for component in record
             .components
@@ -414,6 +434,7 @@ fn forget_log(record: &mut ProjectRecord) {
         .for_each(|request| request.added.clear());
 }
 
+/// Records the recopy among the project's interventions.
 fn note(project: &mut Project, wanted: &Recopy, now: i64) {
     if wanted.from_server_start {
         let description = "all that were not applied when the source went back in time".to_owned();

@@ -1,5 +1,9 @@
 //! Reverse replication: projects that replicate changes from the destination back to the source. The design is in
 //! `node/docs/design/reverse-and-loops.md`.
+//!
+//! A reverse project's id is of its project's family, so that each skips the other's writes and no change loops. It
+//! replicates exactly that project's tables, or some of them, with the two ends exchanged. After a switchover it needs a
+//! start position, because one that began now would miss what was written at the destination since.
 
 use oms_proto::{
     meta::{ProjectRecord, QualifiedName, SelectedObject},
@@ -17,10 +21,10 @@ use crate::{
 
 impl MetaState {
     /// The reverse projects of a project that are not released, by id.
-    pub fn reverse_projects<'a>(&'a self, of: &'a str) -> impl Iterator<Item = &'a ProjectRecord> {
+    pub fn reverse_projects<'a>(&'a self, forward_id: &'a str) -> impl Iterator<Item = &'a ProjectRecord> {
         self.projects().filter(move |r| {
             let project = r.public.as_ref();
-            project.is_some_and(|p| p.reverse_of == of && p.state() != ProjectState::Released)
+            project.is_some_and(|p| p.reverse_of == forward_id && p.state() != ProjectState::Released)
         })
     }
 
@@ -41,15 +45,13 @@ impl MetaState {
             .or_else(|| forward.filter(goes_on))
     }
 
-    /// Why a record must not become a reverse project, if it wants to be one and must not.
+    /// Why the record cannot become the reverse project that it asks to be. `None` also if it asks for none.
     pub(crate) fn reverse_obstacle(&self, record: &ProjectRecord) -> Option<(ErrorCode, String)> {
         let project = record.public.as_ref()?;
         if project.reverse_of.is_empty() {
             return None;
         }
-        let invalid = |message: String| Some((codes::api::INVALID_ARGUMENT, message));
-        let wrong = |message: String| Some((codes::api::WRONG_STATE, message));
-        let Some((forward, of)) = self
+        let Some((forward, forward_project)) = self
             .projects
             .get(&project.reverse_of)
             .and_then(|r| Some((r.as_ref(), r.public.as_ref()?)))
@@ -59,81 +61,17 @@ impl MetaState {
                 format!("project {} does not exist", project.reverse_of),
             ));
         };
-        let id = |p: &Project| p.id.parse::<ProjectId>().ok();
-        let related = match (id(project), id(of)) {
-            (Some(own), Some(of)) => own != of && own.family() == of.family(),
-            _ => false,
-        };
-        if !related {
-            return invalid(format!(
-                "{:?} is not the id of a reverse project of {}: its writes would not be told from others",
-                project.id, of.id
-            ));
-        }
-        if record.source_id != forward.destination_id || record.destination_id != forward.source_id {
-            return invalid(
-                "a reverse project has its project's source and destination exchanged".to_owned(),
-            );
-        }
+
         let may_fold = !self.replays(OldRule::ExactReverseNames);
-        if !record
-            .selection
-            .iter()
-            .all(|o| is_reversed_table(o, &forward.selection, may_fold))
-        {
-            return invalid(
-                "a reverse project moves its project's tables in the opposite direction, and no others"
-                    .to_owned(),
-            );
+        if let Some(message) = reverse_mismatch(record, project, forward, forward_project, may_fold) {
+            return Some((codes::api::INVALID_ARGUMENT, message));
         }
-        let alone = project.spec.as_ref().is_some_and(|spec| {
-            steps_of(spec).iter().all(|s| {
-                matches!(
-                    s.kind(),
-                    StepKind::TransferPrecheck | StepKind::TransferIncrLogPull | StepKind::IncrTransfer
-                )
-            })
-        });
-        if !alone {
-            return invalid("a reverse project has the step `incremental` alone".to_owned());
+        if let Some(message) = forward_state_obstacle(record, forward, forward_project) {
+            return Some((codes::api::WRONG_STATE, message));
         }
-        if !of.parent.is_empty() {
-            return wrong(format!(
-                "it moves objects that were added to project {}",
-                of.parent
-            ));
-        }
-        if matches!(
-            of.state(),
-            ProjectState::Init | ProjectState::Releasing | ProjectState::Released
-        ) {
-            return wrong(format!(
-                "project {:?} is {}; its changes can come back while it moves something",
-                project_name(forward),
-                of.state().name()
-            ));
-        }
-        if forward_stopped(of) && record.log_start.is_empty() {
-            return wrong(format!(
-                "project {:?} has switched over: what was written at its destination since would be missed by a link that begins now",
-                project_name(forward)
-            ));
-        }
-        // The switchover's own reverse project begins after everything that the switchover has written.
-        if under_way(of).is_some_and(|s| !creates_reverse_project(s, &record.log_start)) {
-            return wrong(format!(
-                "project {:?} is switching over; wait for that",
-                project_name(forward)
-            ));
-        }
-        if of.changes.last().is_some_and(is_under_way) {
-            return wrong(format!(
-                "objects are being added to project {:?}; wait for that",
-                project_name(forward)
-            ));
-        }
-        let counts = |r: &&ProjectRecord| !r.public.as_ref().is_some_and(forward_stopped);
-        if let Some(other) = self.reverse_projects(&of.id).find(counts) {
+
+        let is_replicating = |r: &&ProjectRecord| !r.public.as_ref().is_some_and(forward_stopped);
+        if let Some(other) = self.reverse_projects(&forward_project.id).find(is_replicating) {
             return Some((
                 codes::api::ALREADY_EXISTS,
                 format!(
@@ -146,8 +84,8 @@ impl MetaState {
         None
     }
 
-    /// Refuses to add objects where a link in the other direction would not know of them.
-    pub(crate) fn has_fixed_objects(&self, project: &Project) -> CommandResult {
+    /// Refuses to add objects where a project in the other direction would not know of them.
+    pub(crate) fn check_not_reversed(&self, project: &Project) -> CommandResult {
         if !project.reverse_of.is_empty() {
             return refuse(
                 codes::api::WRONG_STATE,
@@ -168,6 +106,100 @@ impl MetaState {
             None => Ok(0),
         }
     }
+}
+
+/// How a would-be reverse project fails to mirror its forward project, if it does.
+fn reverse_mismatch(
+    record: &ProjectRecord,
+    project: &Project,
+    forward: &ProjectRecord,
+    forward_project: &Project,
+    may_fold: bool,
+) -> Option<String> {
+    let id = |p: &Project| p.id.parse::<ProjectId>().ok();
+    let is_same_family = match (id(project), id(forward_project)) {
+        (Some(own), Some(other)) => own != other && own.family() == other.family(),
+        _ => false,
+    };
+    if !is_same_family {
+        return Some(format!(
+            "{:?} is not the id of a reverse project of {}: its writes would not be told from others",
+            project.id, forward_project.id
+        ));
+    }
+
+    if record.source_id != forward.destination_id || record.destination_id != forward.source_id {
+        return Some("a reverse project has its project's source and destination exchanged".to_owned());
+    }
+    if !record
+        .selection
+        .iter()
+        .all(|o| is_reversed_table(o, &forward.selection, may_fold))
+    {
+        return Some(
+            "a reverse project moves its project's tables in the opposite direction, and no others"
+                .to_owned(),
+        );
+    }
+
+    let is_incremental_only = project.spec.as_ref().is_some_and(|spec| {
+        steps_of(spec).iter().all(|s| {
+            matches!(
+                s.kind(),
+                StepKind::TransferPrecheck | StepKind::TransferIncrLogPull | StepKind::IncrTransfer
+            )
+        })
+    });
+    if !is_incremental_only {
+        return Some("a reverse project has the step `incremental` alone".to_owned());
+    }
+    None
+}
+
+/// Why the state of the forward project allows no new reverse project now, if so.
+fn forward_state_obstacle(
+    record: &ProjectRecord,
+    forward: &ProjectRecord,
+    forward_project: &Project,
+) -> Option<String> {
+    if !forward_project.parent.is_empty() {
+        return Some(format!(
+            "it moves objects that were added to project {}",
+            forward_project.parent
+        ));
+    }
+    if matches!(
+        forward_project.state(),
+        ProjectState::Init | ProjectState::Releasing | ProjectState::Released
+    ) {
+        return Some(format!(
+            "project {:?} is {}; its changes can come back while it moves something",
+            project_name(forward),
+            forward_project.state().name()
+        ));
+    }
+
+    if forward_stopped(forward_project) && record.log_start.is_empty() {
+        return Some(format!(
+            "project {:?} has switched over: what was written at its destination since would be missed by a link that begins now",
+            project_name(forward)
+        ));
+    }
+    // The switchover's own reverse project begins after everything that the switchover has written.
+    if under_way(forward_project).is_some_and(|s| !creates_reverse_project(s, &record.log_start)) {
+        return Some(format!(
+            "project {:?} is switching over; wait for that",
+            project_name(forward)
+        ));
+    }
+
+    if forward_project.changes.last().is_some_and(is_under_way) {
+        return Some(format!(
+            "objects are being added to project {:?}; wait for that",
+            project_name(forward)
+        ));
+    }
+    None
 }
 
 /// Whether the object is one of the tables with its names exchanged.

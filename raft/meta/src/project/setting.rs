@@ -203,17 +203,16 @@ impl MetaState {
         let Some(spec) = &c.spec else {
             return refuse(codes::api::INVALID_ARGUMENT, "the spec is missing");
         };
-        let namesake = self
+        let is_name_taken = self
             .project(&spec.name)
             .and_then(|r| r.public.as_ref())
             .is_some_and(|p| p.id != c.id);
-        self.not_a_log(&c.id)?;
-        self.not_a_group_name(&spec.name)?;
+        self.check_not_a_log(&c.id)?;
+        self.check_not_a_group_name(&spec.name)?;
+
         let obstacle = self.obstacle_to_ddl_setting(&c.id, spec);
         let follows_late = !self.replays(OldRule::UncheckedDdlSetting);
-        let Some(record) = self.project_mut(&c.id) else {
-            return refuse(codes::api::NOT_FOUND, format!("project {} does not exist", c.id));
-        };
+        let record = self.existing_project_mut(&c.id)?;
         let Some((project, old)) = record
             .public
             .as_mut()
@@ -221,6 +220,7 @@ impl MetaState {
         else {
             return refuse(codes::api::INTERNAL, "the project's record is empty");
         };
+
         if project.version != c.expected_version {
             return refuse(
                 codes::api::CONFLICT,
@@ -230,15 +230,16 @@ impl MetaState {
                 ),
             );
         }
-        if let Err(problem) = may_become(project, &old, spec) {
+        if let Err(problem) = check_spec_change(project, &old, spec) {
             return refuse(codes::api::WRONG_STATE, problem);
         }
-        if namesake {
+        if is_name_taken {
             return refuse(
                 codes::api::ALREADY_EXISTS,
                 format!("project {:?} exists", spec.name),
             );
         }
+
         let problems = [
             spec.full.as_ref().map(check_full),
             spec.incremental.as_ref().map(check_incremental),
@@ -248,6 +249,7 @@ impl MetaState {
                 return refuse(codes::api::INVALID_ARGUMENT, problem);
             }
         }
+
         if follows_late
             && old.replicates_ddl() != spec.replicates_ddl()
             && project.state() != ProjectState::Init
@@ -257,6 +259,7 @@ impl MetaState {
             }
             record.stops.get_or_insert_default().follows_late = true;
         }
+
         project.spec = Some(spec.clone());
         for component in &mut record.components {
             if c.restart.contains(&component.kind) && is_live(component) {
@@ -267,7 +270,8 @@ impl MetaState {
     }
 }
 
-fn may_become(project: &Project, old: &ProjectSpec, new: &ProjectSpec) -> Result<(), String> {
+/// Checks that only options differ between the specs, and that the project may change options now.
+fn check_spec_change(project: &Project, old: &ProjectSpec, new: &ProjectSpec) -> Result<(), String> {
     if !project.parent.is_empty() {
         return Err(format!(
             "it moves objects that were added to project {}",

@@ -16,6 +16,49 @@ use crate::{
     state::{CommandResult, MetaState, project_id, project_name, refuse},
 };
 
+/// The project that keeps the shared log which its first reader names.
+fn new_log_project(reader: &ProjectRecord, now: i64) -> ProjectRecord {
+    let id = reader.log_project.clone();
+    let spec = ProjectSpec {
+        name: format!("change log {id}"),
+        source: reader
+            .public
+            .as_ref()
+            .and_then(|p| p.spec.as_ref())
+            .map(|s| s.source.clone())
+            .unwrap_or_default(),
+        steps: Some(Steps {
+            incremental: true,
+            ..Default::default()
+        }),
+        ..Default::default()
+    };
+
+    let project = Project {
+        id: id.clone(),
+        spec: Some(spec),
+        state: ProjectState::Init as i32,
+        steps: vec![Step {
+            kind: StepKind::TransferIncrLogPull as i32,
+            state: StepState::Init as i32,
+            ..Default::default()
+        }],
+        version: 1,
+        created_at_ms: now,
+        updated_at_ms: now,
+        ..Default::default()
+    };
+
+    ProjectRecord {
+        public: Some(project),
+        source_id: reader.source_id.clone(),
+        // A shared log writes nowhere; every record names two ends.
+        destination_id: reader.source_id.clone(),
+        keeps_log: true,
+        ..Default::default()
+    }
+}
+
 fn state_of(record: &ProjectRecord) -> ProjectState {
     record
         .public
@@ -30,12 +73,13 @@ impl MetaState {
             .filter(move |r| !log.is_empty() && r.log_project == log && state_of(r) != ProjectState::Released)
     }
 
-    /// A new project that wants to share reads the log that is kept of its source already; if there is none, one is kept from now
-    /// on under the id that it brought.
+    /// Gives a new project that wants to share a log the one that its source has. If there is none, one is created under the
+    /// id that the project names.
     pub(crate) fn find_log(&mut self, now: i64, record: &mut ProjectRecord) {
         if record.log_project.is_empty() {
             return;
         }
+
         let goes_on =
             |r: &ProjectRecord| !matches!(state_of(r), ProjectState::Releasing | ProjectState::Released);
         let known = self
@@ -46,44 +90,9 @@ impl MetaState {
             record.log_project = known;
             return;
         }
-        let id = record.log_project.clone();
-        let spec = ProjectSpec {
-            name: format!("change log {id}"),
-            source: record
-                .public
-                .as_ref()
-                .and_then(|p| p.spec.as_ref())
-                .map(|s| s.source.clone())
-                .unwrap_or_default(),
-            steps: Some(Steps {
-                incremental: true,
-                ..Default::default()
-            }),
-            ..Default::default()
-        };
-        let project = Project {
-            id: id.clone(),
-            spec: Some(spec),
-            state: ProjectState::Init as i32,
-            steps: vec![Step {
-                kind: StepKind::TransferIncrLogPull as i32,
-                state: StepState::Init as i32,
-                ..Default::default()
-            }],
-            version: 1,
-            created_at_ms: now,
-            updated_at_ms: now,
-            ..Default::default()
-        };
-        let log = ProjectRecord {
-            public: Some(project),
-            source_id: record.source_id.clone(),
-            // A shared log writes nowhere; every record names two ends.
-            destination_id: record.source_id.clone(),
-            keeps_log: true,
-            ..Default::default()
-        };
-        self.projects.insert(id, Arc::new(log));
+
+        let log = new_log_project(record, now);
+        self.projects.insert(record.log_project.clone(), Arc::new(log));
     }
 
     /// Starts or resumes a shared log when one of its readers does.
@@ -94,6 +103,7 @@ impl MetaState {
         let Some(log) = self.project_mut(&id) else {
             return;
         };
+
         match state_of(log) {
             ProjectState::Init => {
                 if let Some(project) = log.public.as_mut() {
@@ -114,13 +124,14 @@ impl MetaState {
                 for reader in failed {
                     if let Some(record) = self.project_mut(&reader) {
                         resume(record);
-                        // A record that is there is touched.
+                        // `bump` only refuses an empty record.
                         let _ = bump(record, now);
                     }
                 }
             }
             _ => return,
         }
+
         if let Some(project) = self.project_mut(&id).and_then(|r| r.public.as_mut()) {
             let _ = touch(project, now);
         }
@@ -148,7 +159,7 @@ impl MetaState {
         }
     }
 
-    /// A log that nobody reads any more is released.
+    /// Releases a log that has no readers any more.
     pub(crate) fn leave_log(&mut self, now: i64, log: &str) {
         if self.log_readers(log).next().is_some() {
             return;
@@ -168,8 +179,8 @@ impl MetaState {
         }
     }
 
-    /// Refuses what users cannot do to a project that only keeps a log.
-    pub(crate) fn not_a_log(&self, id: &str) -> CommandResult {
+    /// Refuses a user's command on a project that only keeps a log.
+    pub(crate) fn check_not_a_log(&self, id: &str) -> CommandResult {
         let Some(record) = self.projects.get(id).filter(|r| r.keeps_log) else {
             return Ok(0);
         };

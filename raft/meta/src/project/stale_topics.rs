@@ -41,7 +41,7 @@ fn shell_word(text: &str) -> String {
 
 impl MetaState {
     pub(crate) fn report_stale_topics(&mut self, now: i64, c: &ReportStaleTopics) -> CommandResult {
-        let record = self.owned(&c.project, ComponentKind::IncrSync, c.epoch)?;
+        let record = self.owned_project(&c.project, ComponentKind::IncrSync, c.epoch)?;
         if let Some(project) = record.public.as_mut() {
             project.stale_topics.retain(|stale| {
                 stale

@@ -16,13 +16,17 @@ pub fn steps_of(spec: &ProjectSpec) -> Vec<Step> {
         // Topics are verified on request: that takes the right to read them.
         chosen.verification = !spec.publishes();
     }
-    let postponed = spec.schema.as_ref().is_some_and(|s| s.postpone_indexes);
+
+    let postpones_indexes = spec.schema.as_ref().is_some_and(|s| s.postpone_indexes);
     let all = [
         (true, StepKind::TransferPrecheck),
         (chosen.schema, StepKind::StructTransfer),
         (chosen.incremental, StepKind::TransferIncrLogPull),
         (chosen.full, StepKind::FullTransfer),
-        (chosen.schema && chosen.full && postponed, StepKind::IndexTransfer),
+        (
+            chosen.schema && chosen.full && postpones_indexes,
+            StepKind::IndexTransfer,
+        ),
         (chosen.incremental, StepKind::IncrTransfer),
         (chosen.verification, StepKind::FullVerifier),
     ];

@@ -1,7 +1,11 @@
 //! Records blockers that stop incremental synchronization, and the user decisions that resolve them.
+//!
+//! A decision applies only to what has stopped the project: a transaction is skipped, or a DDL statement confirmed, only if
+//! it is the recorded blocker of a failed project. Only the present owner of incremental synchronization can report a
+//! blocker. A skip, a confirmation and safe mode each expire the verification, because the two sides may differ afterwards.
 
 use oms_proto::{
-    meta::{ChangeProject, ProjectChange, ProjectRecord, QualifiedName, ReportBlocker},
+    meta::{Blocker, ChangeProject, ProjectChange, ProjectRecord, QualifiedName, ReportBlocker, Stops},
     v1::{Intervention, InterventionKind, Project, ProjectState},
 };
 use oms_types::{ComponentKind, codes};
@@ -12,12 +16,12 @@ use crate::{
     state::{CommandResult, MetaState, refuse},
 };
 
-/// Interventions and decisions that are kept. The log has long passed older ones.
+/// The most interventions and decisions that are kept. The log has long passed older ones.
 const MAX_KEPT_ENTRIES: usize = 1_000;
 
 impl MetaState {
     pub(crate) fn report_blocker(&mut self, now: i64, c: &ReportBlocker) -> CommandResult {
-        let record = self.owned(&c.project, ComponentKind::IncrSync, c.epoch)?;
+        let record = self.owned_project(&c.project, ComponentKind::IncrSync, c.epoch)?;
         record
             .stops
             .get_or_insert_default()
@@ -63,6 +67,7 @@ pub(crate) fn decide(record: &mut ProjectRecord, c: &ChangeProject, now: i64) ->
             "safe mode, a skipped transaction, applied DDL and an accepted destination exclude each other";
         return refuse(codes::api::INVALID_ARGUMENT, message);
     }
+
     if c.accept_destination {
         super::destination::accept(record)?;
     }
@@ -73,56 +78,80 @@ pub(crate) fn decide(record: &mut ProjectRecord, c: &ChangeProject, now: i64) ->
         refuse_needless_safe_mode(project)?;
         project.safe_mode_until.clone_from(&c.safe_mode_until);
     }
+
     let blocker = record.stops.as_ref().and_then(|stops| stops.blocker.clone());
     let blocker = blocker.filter(|_| project.state() == ProjectState::Failed);
     if c.skip_transaction != 0 {
-        let blocker = match blocker {
-            Some(blocker) if blocker.transaction == c.skip_transaction => blocker,
-            Some(other) if other.transaction != 0 => {
-                let message = format!(
-                    "transaction {} stops the project; no other can be skipped",
-                    other.transaction
-                );
-                return refuse(codes::api::WRONG_STATE, message);
-            }
-            _ => {
-                return refuse(
-                    codes::api::WRONG_STATE,
-                    "no transaction stops the project; resume without skipping",
-                );
-            }
-        };
-        push_bounded(
-            &mut record.stops.get_or_insert_default().skipped,
-            blocker.transaction,
-        );
-        note(
-            project,
-            InterventionKind::TransactionSkipped,
-            blocker.description,
-            now,
-        );
+        skip_transaction(project, &mut record.stops, blocker, c.skip_transaction, now)?;
     } else if c.ddl_applied {
-        let Some(mut blocker) = blocker.filter(|b| !b.position.is_empty()) else {
-            let message =
-                "no DDL statement stops the project with OMS-APPLY-0003; resume without confirming one";
-            return refuse(codes::api::WRONG_STATE, message);
-        };
-        note(
-            project,
-            InterventionKind::DdlApplied,
-            blocker.description.clone(),
-            now,
-        );
-        (blocker.changed, blocker.dropped) = (Vec::new(), Vec::new());
-        push_bounded(&mut record.stops.get_or_insert_default().applied_ddl, blocker);
+        confirm_ddl(project, &mut record.stops, blocker, now)?;
     }
+
     if let Some(stops) = &mut record.stops {
-        // A statement stays in the way until it is confirmed, also where the next run fails before it comes there.
+        // A DDL statement stays the blocker until it is confirmed, even if the next run fails before it reaches the statement.
         stops
             .blocker
             .take_if(|blocker| c.ddl_applied || blocker.transaction != 0);
     }
+    Ok(0)
+}
+
+/// Records that a transaction is to be skipped, if it is the one that stops the project.
+fn skip_transaction(
+    project: &mut Project,
+    stops: &mut Option<Stops>,
+    blocker: Option<Blocker>,
+    transaction: u64,
+    now: i64,
+) -> CommandResult {
+    let blocker = match blocker {
+        Some(blocker) if blocker.transaction == transaction => blocker,
+        Some(other) if other.transaction != 0 => {
+            let message = format!(
+                "transaction {} stops the project; no other can be skipped",
+                other.transaction
+            );
+            return refuse(codes::api::WRONG_STATE, message);
+        }
+        _ => {
+            return refuse(
+                codes::api::WRONG_STATE,
+                "no transaction stops the project; resume without skipping",
+            );
+        }
+    };
+
+    push_bounded(&mut stops.get_or_insert_default().skipped, blocker.transaction);
+    note(
+        project,
+        InterventionKind::TransactionSkipped,
+        blocker.description,
+        now,
+    );
+    Ok(0)
+}
+
+/// Records that the user has applied the DDL statement that stops the project.
+fn confirm_ddl(
+    project: &mut Project,
+    stops: &mut Option<Stops>,
+    blocker: Option<Blocker>,
+    now: i64,
+) -> CommandResult {
+    let Some(mut blocker) = blocker.filter(|b| !b.position.is_empty()) else {
+        let message = "no DDL statement stops the project with OMS-APPLY-0003; resume without confirming one";
+        return refuse(codes::api::WRONG_STATE, message);
+    };
+
+    note(
+        project,
+        InterventionKind::DdlApplied,
+        blocker.description.clone(),
+        now,
+    );
+    blocker.changed = Vec::new();
+    blocker.dropped = Vec::new();
+    push_bounded(&mut stops.get_or_insert_default().applied_ddl, blocker);
     Ok(0)
 }
 
@@ -153,6 +182,7 @@ fn refuse_needless_safe_mode(project: &Project) -> CommandResult {
         let message = "safe mode would overwrite the increments of counter columns; correct the row at one site, and resume without it";
         return refuse(codes::api::WRONG_STATE, message);
     }
+
     let [missing, exists] = [codes::apply::ROW_MISSING, codes::apply::ROW_EXISTS].map(|code| code.as_str());
     if project
         .error

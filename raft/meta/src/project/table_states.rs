@@ -20,10 +20,10 @@ use crate::{
     state::{CommandResult, MetaState, refuse},
 };
 
-/// Tables that a project lists.
+/// The most tables that a project lists.
 pub const LISTED_TABLE_STATES: usize = 1_000;
 
-/// Requests that are kept.
+/// The most requests that are kept, unless they have not been taken.
 const KEPT_REQUESTS: usize = 32;
 
 /// Names the tables that are not streaming, if there are any.
@@ -49,14 +49,12 @@ pub fn takes_table_requests(record: &ProjectRecord) -> bool {
 impl MetaState {
     pub(crate) fn request_table_copy(&mut self, now: i64, c: &RequestTableCopy) -> CommandResult {
         if c.import_epoch != 0 {
-            let record = self.owned(&c.project, ComponentKind::FullImport, c.import_epoch)?;
+            let record = self.owned_project(&c.project, ComponentKind::FullImport, c.import_epoch)?;
             add_request(record, c.request.clone().unwrap_or_default(), now);
             return bump(record, now);
         }
-        let missing = || format!("project {} does not exist", c.project);
-        let Some(record) = self.projects.get(&c.project) else {
-            return refuse(codes::api::NOT_FOUND, missing());
-        };
+
+        let record = self.existing_project(&c.project)?;
         if let Some(obstacle) = self.table_copy_obstacle(record) {
             return refuse(codes::api::WRONG_STATE, obstacle.to_string());
         }
@@ -67,13 +65,13 @@ impl MetaState {
             let message = "earlier requests have not been taken; see why in `omsnode project show`";
             return refuse(codes::api::WRONG_STATE, message);
         }
+
         let request = c.request.clone().unwrap_or_default();
         if request.emptied.is_empty() && request.repaired.is_empty() && request.rebuilt.is_empty() {
             return refuse(codes::api::INVALID_ARGUMENT, "name the tables");
         }
-        let Some(record) = self.project_mut(&c.project) else {
-            return refuse(codes::api::NOT_FOUND, missing());
-        };
+
+        let record = self.existing_project_mut(&c.project)?;
         if let Some(project) = record.public.as_mut() {
             // Resuming after one error would accept the existing rows of all tables.
             project.error = None;
@@ -85,6 +83,7 @@ impl MetaState {
         verification::reset(record);
         record.verified_tables.clear();
         stops::forget_blocker(record);
+
         add_request(record, request, now);
         let version = bump(record, now);
         self.follow_parent(now, &c.project, ProjectChange::Resume, false);
@@ -92,14 +91,16 @@ impl MetaState {
     }
 
     pub(crate) fn report_table_states(&mut self, now: i64, c: &ReportTableStates) -> CommandResult {
-        let record = self.owned(&c.project, ComponentKind::IncrSync, c.epoch)?;
+        let record = self.owned_project(&c.project, ComponentKind::IncrSync, c.epoch)?;
         let before = left_out(record);
+
         record.taken_table_request = c.taken_request;
         if let Some(project) = record.public.as_mut() {
             project.table_states = c.tables.iter().take(LISTED_TABLE_STATES).cloned().collect();
             project.unlisted_table_states = c.unlisted;
         }
         list_requested(record, now);
+
         let after = left_out(record);
         let version = bump(record, now);
         // Also when a table joins: a run that began before has an outdated list of tables.
@@ -111,7 +112,7 @@ impl MetaState {
     }
 
     pub(crate) fn report_new_tables(&mut self, now: i64, c: &ReportNewTables) -> CommandResult {
-        let record = self.owned(&c.project, ComponentKind::IncrSync, c.epoch)?;
+        let record = self.owned_project(&c.project, ComponentKind::IncrSync, c.epoch)?;
         if let Some(project) = record.public.as_mut() {
             project.new_tables = c.tables.iter().take(LISTED_TABLE_STATES).cloned().collect();
         }
@@ -127,6 +128,7 @@ pub(crate) fn add_request(record: &mut ProjectRecord, request: TableRequest, now
         number: u64::try_from(now).unwrap_or_default().max(after),
         ..request
     });
+
     let taken = record
         .table_requests
         .iter()
@@ -137,6 +139,7 @@ pub(crate) fn add_request(record: &mut ProjectRecord, request: TableRequest, now
         .saturating_sub(KEPT_REQUESTS)
         .min(taken.count());
     record.table_requests.drain(..excess);
+
     list_requested(record, now);
 }
 

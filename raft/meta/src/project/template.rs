@@ -10,7 +10,7 @@ use crate::{
     state::{CommandResult, MetaState, refuse},
 };
 
-/// Templates of a cluster.
+/// The most templates of a cluster.
 const MAX_TEMPLATES: usize = 1_000;
 
 impl MetaState {
@@ -25,18 +25,20 @@ impl MetaState {
                 "a template's name has 1 to 64 characters without white space",
             );
         }
-        let of_a_project = !(spec.name.is_empty()
+
+        let has_project_fields = !(spec.name.is_empty()
             && spec.labels.is_empty()
             && spec.source.is_empty()
             && spec.destination.is_empty()
             && spec.databases.is_empty()
             && spec.rules.is_none());
-        if of_a_project {
+        if has_project_fields {
             return refuse(
                 codes::api::INVALID_ARGUMENT,
                 "a template names no project, labels, data sources and objects",
             );
         }
+
         let problems = [
             spec.full.as_ref().map(check_full),
             spec.incremental.as_ref().map(check_incremental),
@@ -52,6 +54,7 @@ impl MetaState {
                 format!("there are {MAX_TEMPLATES} templates; delete one first"),
             );
         }
+
         let version = self
             .templates
             .get(name)

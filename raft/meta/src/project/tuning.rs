@@ -16,9 +16,7 @@ pub const MAX_WORKERS: u32 = 64;
 
 impl MetaState {
     pub(crate) fn tune_project(&mut self, now: i64, c: &TuneProject) -> CommandResult {
-        let Some(record) = self.project_mut(&c.id) else {
-            return refuse(codes::api::NOT_FOUND, format!("project {} does not exist", c.id));
-        };
+        let record = self.existing_project_mut(&c.id)?;
         let Some(project) = record.public.as_mut() else {
             return refuse(codes::api::INTERNAL, "the project's record is empty");
         };
@@ -31,6 +29,7 @@ impl MetaState {
                 ),
             );
         }
+
         let Some(full) = &c.full else {
             return refuse(codes::api::INVALID_ARGUMENT, "nothing is to be changed");
         };
@@ -45,6 +44,7 @@ impl MetaState {
             }
             Some(_) => {}
         }
+
         let Some(spec) = project.spec.as_mut() else {
             return refuse(codes::api::INTERNAL, "the project has no spec");
         };

@@ -61,19 +61,21 @@ fn repeat(record: &mut ProjectRecord, scope: i32, runs_skipped: bool, now: i64) 
     let Some(project) = record.public.as_mut() else {
         return refuse(codes::api::INTERNAL, "the project's record is empty");
     };
-    let failed = project.state() == ProjectState::Failed;
+
+    let has_failed = project.state() == ProjectState::Failed;
     let is_verifier = |s: &Step| s.kind() == StepKind::FullVerifier;
-    let sync = [StepKind::TransferIncrLogPull, StepKind::IncrTransfer];
-    let stopped = |s: &Step| sync.contains(&s.kind());
+    let sync_steps = [StepKind::TransferIncrLogPull, StepKind::IncrTransfer];
+    let is_sync_step = |s: &Step| sync_steps.contains(&s.kind());
     let earlier = || project.steps.iter().take_while(|s| !is_verifier(s));
     let unfinished = earlier()
-        .find(|s| !(is_passed(s.state()) || failed && stopped(s)))
+        .find(|s| !(is_passed(s.state()) || has_failed && is_sync_step(s)))
         .map(Step::kind);
-    let at_sync = earlier().any(|s| stopped(s) && s.state() != StepState::Finished);
+    let is_sync_unfinished = earlier().any(|s| is_sync_step(s) && s.state() != StepState::Finished);
     let reverifies = project.steps.iter().any(|s| is_reverification(project, s));
-    if reverifies && !failed && unfinished.is_some() {
+    if reverifies && !has_failed && unfinished.is_some() {
         return Ok(0);
     }
+
     let is_skipped = project
         .steps
         .iter()
@@ -85,30 +87,32 @@ fn repeat(record: &mut ProjectRecord, scope: i32, runs_skipped: bool, now: i64) 
     } else {
         scope
     };
+
     let Some(step) = project.steps.iter_mut().find(|s| is_verifier(s)) else {
         return refuse(codes::api::WRONG_STATE, "the project has no verification step");
     };
-    if failed && let Some(kind) = unfinished {
+    if has_failed && let Some(kind) = unfinished {
         let message = format!(
             "the project has failed before the end of {}; resume it first",
             kind.name()
         );
         return refuse(codes::api::WRONG_STATE, message);
     }
-    if failed && (!at_sync || step.error.is_some() && step.error == project.error) {
+    if has_failed && (!is_sync_unfinished || step.error.is_some() && step.error == project.error) {
         return refuse(
             codes::api::WRONG_STATE,
             "the project is FAILED by its verification; resume it",
         );
     }
-    if !failed && is_skipped && !runs_skipped {
+
+    if !has_failed && is_skipped && !runs_skipped {
         return refuse(
             codes::api::WRONG_STATE,
             "the verification is SKIPPED; upgrade all nodes to run it again",
         );
     }
     let has_ended = !matches!(step.state(), StepState::Init | StepState::Running);
-    if !failed && !reverifies && (unfinished.is_some() || !has_ended) {
+    if !has_failed && !reverifies && (unfinished.is_some() || !has_ended) {
         let state = step.state().name();
         let message = match unfinished.filter(|_| has_ended) {
             Some(kind) => format!(
@@ -119,13 +123,14 @@ fn repeat(record: &mut ProjectRecord, scope: i32, runs_skipped: bool, now: i64) 
         };
         return refuse(codes::api::WRONG_STATE, message);
     }
+
     *step = Step {
         kind: step.kind,
         state: StepState::Running as i32,
         started_at_ms: now,
         ..Default::default()
     };
-    if failed {
+    if has_failed {
         record.stops.get_or_insert_default().verifies_failed = true;
     } else {
         project.set_state(ProjectState::Running);
@@ -134,7 +139,7 @@ fn repeat(record: &mut ProjectRecord, scope: i32, runs_skipped: bool, now: i64) 
     Ok(0)
 }
 
-/// Voids the last verification: the next one begins when the steps before it are passed.
+/// Voids the last verification. The next one begins when the steps before it are passed.
 pub(crate) fn reset(record: &mut ProjectRecord) {
     if let Some(project) = record.public.as_mut() {
         project.verification = None;
@@ -185,7 +190,6 @@ pub(super) fn stop_component(record: &mut ProjectRecord) {
             component.error = None;
             component.facts = None;
             // A late report of the former run would end the new one before it began.
-
             component.epoch = component.epoch.saturating_add(1);
         }
     }

@@ -14,7 +14,10 @@ use crate::{
     MetaState,
     project::{
         bump,
-        changes::{end, follows, is_under_way, merge_sub_project, restart, settled},
+        changes::{
+            continue_sync, end, has_reached_replication, is_under_way, merge_sub_project, settle_sync,
+            settled,
+        },
         release, running_state,
         steps::is_passed,
     },
@@ -34,7 +37,8 @@ pub(crate) enum JoinTransition {
 
 /// The phase that is due, if any. A function of both records: proposed by the controller, checked again when applied.
 pub(crate) fn due_transition(parent: &ProjectRecord, sub: &ProjectRecord) -> Option<JoinTransition> {
-    let (project, sub_project) = (parent.public.as_ref()?, sub.public.as_ref()?);
+    let project = parent.public.as_ref()?;
+    let sub_project = sub.public.as_ref()?;
     let runs = matches!(
         project.state(),
         ProjectState::RunningModifying | ProjectState::RunningMerging
@@ -46,10 +50,12 @@ pub(crate) fn due_transition(parent: &ProjectRecord, sub: &ProjectRecord) -> Opt
     if !runs || !sub_runs {
         return None;
     }
+
     let change = project.changes.last().filter(|c| is_under_way(c))?;
     match change.phase() {
         JoinPhase::Unspecified => {
-            let ready = sub_project.steps.iter().all(|s| is_passed(s.state())) && follows(project);
+            let ready =
+                sub_project.steps.iter().all(|s| is_passed(s.state())) && has_reached_replication(project);
             let continues = sub_project
                 .steps
                 .iter()
@@ -74,22 +80,24 @@ impl MetaState {
         if let Some(record) = self.project_mut(sub_id) {
             match &next {
                 JoinTransition::Hold => {}
-                JoinTransition::Drain(behind) => restart(record, now, true, behind),
+                JoinTransition::Drain(min_position) => settle_sync(record, now, min_position),
                 JoinTransition::Join(_) => release(record, false),
             }
             bump(record, now)?;
         }
+
         let Some(record) = self.project_mut(&c.project) else {
             return refuse(codes::api::INTERNAL, "the project is gone");
         };
         match &next {
-            JoinTransition::Hold => restart(record, now, true, ""),
+            JoinTransition::Hold => settle_sync(record, now, ""),
             JoinTransition::Drain(_) => {}
             JoinTransition::Join(position) => {
                 merge_sub_project(record, sub, position, keeps_whole);
-                restart(record, now, false, "");
+                continue_sync(record, now);
             }
         }
+
         if let Some(project) = record.public.as_mut() {
             if let Some(change) = project.changes.last_mut() {
                 match next {

@@ -32,7 +32,7 @@ impl<'a> SchedulerPass<'a> {
     /// The node on which a Store has last captured, if it can take the Store.
     fn log_node(&self, store: &ComponentRecord) -> Option<&'a NodeRecord> {
         let node = self.state.node(store.facts.as_ref()?.captured_on)?;
-        self.unfit(node).is_none().then_some(node)
+        self.unfit_reason(node).is_none().then_some(node)
     }
 
     /// Starts a Store where its change log is, unless a user has placed it.

@@ -1,4 +1,7 @@
 //! Urgent moves: takes components off nodes that are lost, draining or unable to run them.
+//!
+//! Each move raises the epoch, so it need not wait for the former owner. A drain does not move a Store whose change log is
+//! still needed, because the source may have purged those changes.
 
 use oms_proto::{
     meta::{AssignComponent, ComponentRecord, Desired, ProjectRecord, command::Body},
@@ -20,7 +23,7 @@ use crate::{
 };
 
 impl SchedulerPass<'_> {
-    /// The commands that take a project's components from where they cannot stay.
+    /// The commands that take a project's components off the nodes on which they cannot stay.
     pub(super) fn forced(&mut self, record: &ProjectRecord) -> Vec<MetaCommand> {
         let Some(project) = record.public.as_ref() else {
             return Vec::new();
@@ -59,26 +62,44 @@ impl SchedulerPass<'_> {
         } else if self.is_draining(c.node) {
             PlacementReason::Drain(format!("node {} is drained", c.node))
         } else {
-            let code = self.persistent_error(project, c)?;
-            if !c.frozen_reason.is_empty() {
-                return None;
-            }
-            let what = match code.split('-').nth(1) {
-                Some("STORE") => "cannot keep the change log",
-                Some("API") => "cannot reach another node",
-                _ => "cannot reach a database",
-            };
-            let cause = format!("node {} {what} ({code})", c.node);
-            let why = PlacementReason::CannotRun(cause.clone());
-            let moved = self
-                .assign(record, project, kind, c.step(), Some(c), &why)
-                .or_else(|| self.return_to_log(project, c, &cause));
-            // The component is retried where it is: nothing waits.
-            self.waiting
-                .retain(|(p, k), _| moved.is_some() || *p != project.id || *k != c.kind);
-            return moved;
+            return self.move_after_errors(record, project, kind, c);
         };
         self.assign(record, project, kind, c.step(), Some(c), &why)
+    }
+
+    /// Moves a running component that has met the same error for too long, if another node can take it.
+    fn move_after_errors(
+        &mut self,
+        record: &ProjectRecord,
+        project: &Project,
+        kind: ComponentKind,
+        c: &ComponentRecord,
+    ) -> Option<MetaCommand> {
+        let code = self.persistent_error(project, c)?;
+        if !c.frozen_reason.is_empty() {
+            return None;
+        }
+
+        let what = match code.split('-').nth(1) {
+            Some("STORE") => "cannot keep the change log",
+            Some("API") => "cannot reach another node",
+            _ => "cannot reach a database",
+        };
+        let cause = format!("node {} {what} ({code})", c.node);
+        let why = PlacementReason::CannotRun(cause.clone());
+        let moved = self
+            .assign(record, project, kind, c.step(), Some(c), &why)
+            .or_else(|| self.return_to_log(project, c, &cause));
+
+        if moved.is_none() {
+            self.forget_wait(project, c);
+        }
+        moved
+    }
+
+    /// Drops the reason for waiting that a failed search for another node has noted: the component stays where it is.
+    fn forget_wait(&mut self, project: &Project, c: &ComponentRecord) {
+        self.waiting.remove(&(project.id.clone(), c.kind.clone()));
     }
 
     fn is_draining(&self, node: u64) -> bool {
@@ -105,8 +126,7 @@ impl SchedulerPass<'_> {
             .map(|t| t.code.clone())
     }
 
-    /// A component that failed goes to another node if that may help: after a crash, or when errors that
-    /// should have passed did not.
+    /// Moves a failed component to another node if that may help: after a crash, or when transient errors did not pass.
     pub(super) fn after_failure(
         &mut self,
         record: &ProjectRecord,
@@ -127,8 +147,9 @@ impl SchedulerPass<'_> {
         }
         let why = PlacementReason::CannotRun(cause);
         let moved = self.assign(record, project, kind, c.step(), Some(c), &why);
-        self.waiting
-            .retain(|(p, k), _| moved.is_some() || *p != project.id || *k != c.kind);
+        if moved.is_none() {
+            self.forget_wait(project, c);
+        }
         moved
     }
 
@@ -155,6 +176,7 @@ impl SchedulerPass<'_> {
             );
             return None;
         };
+
         self.wait(project, kind, None);
         Some(Body::AssignComponent(AssignComponent {
             project: project.id.clone(),

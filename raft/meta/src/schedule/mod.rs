@@ -2,6 +2,10 @@
 //!
 //! The scheduler is a function of the replicated state, the leader's view and the time. It keeps no state of its own:
 //! what it needs to know about earlier moves is in the components' records.
+//!
+//! The view may be stale, and a former leader may still propose. Neither can give one epoch to two nodes, because an
+//! assignment names the epoch that it was computed from, and the state machine refuses it otherwise. A failover therefore
+//! waits for no former owner: the destination fences it. The design is in `node/docs/design/placement.md`.
 
 mod change_log;
 mod forced;
@@ -41,11 +45,12 @@ impl SchedulePolicy {
     /// version that it was computed from. To be run by the leader; call it again when the commands were carried out.
     /// `now_ms` is the leader's wall clock, which only moves that could wait depend on.
     pub fn plan(&self, state: &MetaState, view: &ClusterView, now_ms: i64) -> Vec<MetaCommand> {
-        let mut plan = SchedulerPass::new(state, view, self, now_ms);
+        let mut pass = SchedulerPass::new(state, view, self, now_ms);
         let mut commands = Vec::new();
+
         let mut busy = BTreeSet::new();
         for record in state.projects() {
-            let forced = plan.forced(record);
+            let forced = pass.forced(record);
             if !forced.is_empty() {
                 busy.insert(crate::state::project_id(record));
             }
@@ -53,69 +58,82 @@ impl SchedulePolicy {
         }
         for record in state.projects() {
             if !busy.contains(crate::state::project_id(record)) {
-                commands.extend(plan.next_move(record));
+                commands.extend(pass.next_move(record));
             }
         }
         commands.extend(state.link_retries(now_ms));
-        let due = !commands.is_empty();
+
+        let has_due_commands = !commands.is_empty();
         // A preempted component is stopped before another is started.
-        commands.splice(0..0, plan.stops());
-        commands.extend(plan.anti_entropy());
-        commands.extend(plan.shards());
-        commands.extend(plan.waiting_changes());
-        if !due {
-            commands.extend(plan.rebalance());
+        commands.splice(0..0, pass.stops());
+        commands.extend(pass.anti_entropy());
+        commands.extend(pass.shards());
+        commands.extend(pass.waiting_changes());
+        if !has_due_commands {
+            commands.extend(pass.rebalance());
         }
         commands
     }
 }
 
 impl SchedulerPass<'_> {
-    /// The commands that say why components wait, or that they do no more.
+    /// The commands that record why components wait, where that differs from their records.
     fn waiting_changes(&self) -> Vec<MetaCommand> {
-        let mut said: BTreeMap<(&str, &str), (&str, u64)> = BTreeMap::new();
-        for record in self.state.projects() {
-            let project = crate::state::project_id(record);
-            for c in &record.components {
-                let text = c.waiting.as_str();
-                // Only who runs or should run waits for something.
-                if !text.is_empty() || (c.desired() == Desired::Run && is_live(c)) {
-                    said.insert((project, c.kind.as_str()), (text, c.epoch));
-                }
-            }
-        }
-        let change = |project: &str, kind: &str, epoch, text: &str| {
-            Body::AssignComponent(AssignComponent {
-                project: project.to_owned(),
-                kind: kind.to_owned(),
-                expected_epoch: epoch,
-                waiting: text.to_owned(),
-                ..Default::default()
-            })
-        };
+        let recorded = self.recorded_waits();
         let mut commands = Vec::new();
-        for ((project, kind), (text, epoch)) in &said {
+
+        for ((project, kind), (old_reason, epoch)) in &recorded {
             let key = ((*project).to_owned(), (*kind).to_owned());
-            match self.waiting.get(&key) {
-                Some(None) => {}
-                Some(Some(now)) if now == text => {}
-                Some(Some(now)) => commands.push(change(project, kind, *epoch, now)),
-                None if text.is_empty() => {}
-                None => commands.push(change(project, kind, *epoch, "")),
+            let new_reason = match self.waiting.get(&key) {
+                Some(Some(reason)) => reason.as_str(),
+                // The recorded reason still holds.
+                Some(None) => continue,
+                None => "",
+            };
+            if new_reason != *old_reason {
+                commands.push(set_waiting(project, kind, *epoch, new_reason));
             }
         }
-        for ((project, kind), text) in &self.waiting {
-            let (Some(text), false) = (text, said.contains_key(&(project.as_str(), kind.as_str()))) else {
+
+        for ((project, kind), reason) in &self.waiting {
+            let Some(reason) = reason else { continue };
+            if recorded.contains_key(&(project.as_str(), kind.as_str())) {
                 continue;
-            };
+            }
             let epoch = self
                 .state
                 .projects
                 .get(project)
                 .and_then(|r| r.components.iter().find(|c| c.kind == *kind))
                 .map_or(0, |c| c.epoch);
-            commands.push(change(project, kind, epoch, text));
+            commands.push(set_waiting(project, kind, epoch, reason));
         }
         commands
     }
+
+    /// The recorded reason for waiting and the epoch of each component that waits or runs, by project and kind.
+    fn recorded_waits(&self) -> BTreeMap<(&str, &str), (&str, u64)> {
+        let mut recorded = BTreeMap::new();
+        for record in self.state.projects() {
+            let project = crate::state::project_id(record);
+            for component in &record.components {
+                let reason = component.waiting.as_str();
+                if !reason.is_empty() || (component.desired() == Desired::Run && is_live(component)) {
+                    recorded.insert((project, component.kind.as_str()), (reason, component.epoch));
+                }
+            }
+        }
+        recorded
+    }
+}
+
+/// The command that records why a component waits, and leaves its owner as it is.
+fn set_waiting(project: &str, kind: &str, epoch: u64, reason: &str) -> MetaCommand {
+    Body::AssignComponent(AssignComponent {
+        project: project.to_owned(),
+        kind: kind.to_owned(),
+        expected_epoch: epoch,
+        waiting: reason.to_owned(),
+        ..Default::default()
+    })
 }

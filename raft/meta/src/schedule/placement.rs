@@ -17,7 +17,7 @@ use crate::{
     component::{STABLE_RUN_MS, elapsed, is_live},
 };
 
-/// Nodes in a text.
+/// The most nodes that a message names.
 const MAX_NAMED_NODES: usize = 8;
 
 /// The reason why a component is assigned to a node.
@@ -36,9 +36,9 @@ pub(super) enum PlacementReason {
 /// The result of selecting a node for a component.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum PlacementDecision {
-    /// This one, for this reason.
+    /// The selected node, and the reason for it.
     Node(u64, String),
-    /// None, and why.
+    /// No node can take the component, for this reason.
     None(String),
     /// No decision is possible yet.
     Later,
@@ -106,7 +106,7 @@ impl<'a> SchedulerPass<'a> {
         }
     }
 
-    /// The region in which the component belongs, and whose it is. None: any.
+    /// The component's preferred region, and whether it is that of the source or the destination. `None`: any region.
     pub(super) fn region(
         &self,
         record: &ProjectRecord,
@@ -127,7 +127,7 @@ impl<'a> SchedulerPass<'a> {
     }
 
     /// Why the node takes no component now, if so.
-    pub(super) fn unfit(&self, node: &NodeRecord) -> Option<String> {
+    pub(super) fn unfit_reason(&self, node: &NodeRecord) -> Option<String> {
         let message = match (state_of(node), self.view.liveness(node.id)) {
             (NodeState::Removed, _) => "was removed",
             _ if node.witness => "is a witness",
@@ -182,7 +182,7 @@ impl<'a> SchedulerPass<'a> {
             .sum()
     }
 
-    /// The node that takes it best: preferred region, resources, load, zone, in this order.
+    /// The node that is not overloaded and has the least load, first its own and then that of its zone.
     pub(super) fn best_node<'n>(
         &self,
         nodes: impl Iterator<Item = &'n NodeRecord>,
@@ -190,7 +190,7 @@ impl<'a> SchedulerPass<'a> {
         nodes.min_by_key(|n| (self.overloaded(n.id), self.load_of(n.id), self.zone_load(n), n.id))
     }
 
-    /// Looks for a node.
+    /// Selects a node: the one that the component is frozen to, the one with its change log, or the best eligible one.
     fn choose(
         &self,
         record: &ProjectRecord,
@@ -198,8 +198,8 @@ impl<'a> SchedulerPass<'a> {
         current: Option<&ComponentRecord>,
         why: &PlacementReason,
     ) -> PlacementDecision {
-        if let Some(c) = current.filter(|c| !c.frozen_reason.is_empty() && c.epoch > 0) {
-            return self.frozen(c, why);
+        if let Some(frozen) = current.filter(|c| !c.frozen_reason.is_empty() && c.epoch > 0) {
+            return self.frozen(frozen, why);
         }
         if matches!(why, PlacementReason::Start)
             && let Some(decision) = current.and_then(|c| self.start_at_log(c))
@@ -207,60 +207,66 @@ impl<'a> SchedulerPass<'a> {
             return decision;
         }
 
-        let leaves = current
+        let former_node = current
             .filter(|_| !matches!(why, PlacementReason::Start))
             .map(|c| c.node);
         let nodes = || {
             self.state
                 .nodes()
-                .filter(move |n| !is_removed(n) && Some(n.id) != leaves)
+                .filter(move |n| !is_removed(n) && Some(n.id) != former_node)
         };
-        let fit = || nodes().filter(|n| self.unfit(n).is_none());
+        let fit_nodes = || nodes().filter(|n| self.unfit_reason(n).is_none());
+
         let avoided = self.avoided(current);
-        let strict = matches!(why, PlacementReason::CannotRun(_));
-        let usable = |n: &NodeRecord| {
-            !(avoided.contains(&n.id) || strict && self.has_database_errors(n.id, record, kind))
+        let could_not_run = matches!(why, PlacementReason::CannotRun(_));
+        let is_usable = |n: &NodeRecord| {
+            !(avoided.contains(&n.id) || could_not_run && self.has_database_errors(n.id, record, kind))
         };
-        let mut pool: Vec<&NodeRecord> = fit().filter(|n| usable(n)).collect();
-        if pool.is_empty() && !strict {
-            pool = fit().collect();
+        let mut pool: Vec<&NodeRecord> = fit_nodes().filter(|n| is_usable(n)).collect();
+        if pool.is_empty() && !could_not_run {
+            pool = fit_nodes().collect();
         }
-        let expected = |n: &NodeRecord| self.may_become_eligible(n) && usable(n);
+
+        let is_expected = |n: &NodeRecord| self.may_become_eligible(n) && is_usable(n);
         if pool.is_empty() {
-            if nodes().any(expected) {
+            if nodes().any(is_expected) {
                 return PlacementDecision::Later;
             }
             let reasons: Vec<String> = nodes()
-                .filter_map(|n| Some(format!("node {} {}", n.id, self.unfit(n)?)))
+                .filter_map(|n| Some(format!("node {} {}", n.id, self.unfit_reason(n)?)))
                 .collect();
             return PlacementDecision::None(self.no_node_reason(why, &reasons));
         }
+
         let region = self.region(record, kind);
-        let belongs = |n: &NodeRecord| region.is_none_or(|(r, _)| n.region == r);
+        let is_in_region = |n: &NodeRecord| region.is_none_or(|(region, _)| n.region == region);
         let mut because = Vec::new();
         because.extend(prefix(why).map(str::to_owned));
-        if pool.iter().any(|n| belongs(n)) {
-            pool.retain(|n| belongs(n));
-            because.extend(region.map(|(r, side)| format!("region {r} of the {side}")));
+        if pool.iter().any(|n| is_in_region(n)) {
+            pool.retain(|n| is_in_region(n));
+            because.extend(region.map(|(region, side)| format!("region {region} of the {side}")));
         } else {
-            if nodes().any(|n| expected(n) && belongs(n)) {
+            if nodes().any(|n| is_expected(n) && is_in_region(n)) {
                 return PlacementDecision::Later;
             }
-            because
-                .extend(region.map(|(r, side)| format!("no node of region {r} of the {side} can take it")));
+            because.extend(
+                region.map(|(region, side)| format!("no node of region {region} of the {side} can take it")),
+            );
         }
-        // What the component kept on its disk is still there.
-        let stays = current.filter(|c| leaves.is_none() && pool.iter().any(|n| n.id == c.node));
-        if let Some(c) = stays {
+
+        // The component stays if it can, because what it kept on its disk is still there.
+        let staying =
+            current.filter(|component| former_node.is_none() && pool.iter().any(|n| n.id == component.node));
+        if let Some(component) = staying {
             because.push("it was there before".to_owned());
-            return PlacementDecision::Node(c.node, because.join("; "));
+            return PlacementDecision::Node(component.node, because.join("; "));
         }
         match self.best_node(pool.into_iter()) {
             Some(node) => {
                 because.push(match self.load_of(node.id) {
                     0 => "nothing else runs there".to_owned(),
                     1 => "one other runs there".to_owned(),
-                    n => format!("{n} others run there"),
+                    others => format!("{others} others run there"),
                 });
                 PlacementDecision::Node(node.id, because.join("; "))
             }
@@ -342,12 +348,13 @@ impl<'a> SchedulerPass<'a> {
         why: &PlacementReason,
     ) -> MetaCommand {
         if let Some(c) = current.filter(|c| c.desired() == Desired::Run && is_live(c))
-            && let Some(n) = self.load.get_mut(&c.node)
+            && let Some(load) = self.load.get_mut(&c.node)
         {
-            *n = n.saturating_sub(1);
+            *load = load.saturating_sub(1);
         }
         *self.load.entry(node).or_default() += 1;
         self.wait(project, kind, None);
+
         Body::AssignComponent(AssignComponent {
             project: project.id.clone(),
             kind: kind.as_str().to_owned(),
@@ -363,7 +370,7 @@ impl<'a> SchedulerPass<'a> {
         })
     }
 
-    /// Notes why a component waits; `None`: nothing new to say.
+    /// Notes why a component waits. With `None`, the recorded reason stays.
     pub(super) fn wait(&mut self, project: &Project, kind: ComponentKind, text: Option<String>) {
         self.waiting
             .insert((project.id.clone(), kind.as_str().to_owned()), text);

@@ -48,17 +48,18 @@ impl<'a> SchedulerPass<'a> {
         if !self.is_stable() {
             return None;
         }
+
         let movable: Vec<MovableComponent<'a>> =
             self.state.projects().flat_map(|r| self.movable(r)).collect();
-        let (m, node, because) = self
+        let (candidate, node, because) = self
             .move_to_preferred_region(&movable)
             .or_else(|| self.spread(&movable))?;
-        let (project, kind, component) = (m.project, m.kind, m.component);
+
         Some(self.give(
-            project,
-            kind,
-            component.step(),
-            Some(component),
+            candidate.project,
+            candidate.kind,
+            candidate.component.step(),
+            Some(candidate.component),
             node,
             because,
             &PlacementReason::Start,
@@ -85,11 +86,12 @@ impl<'a> SchedulerPass<'a> {
         else {
             return Vec::new();
         };
+
         let caught_up = is_caught_up(record);
-        let look = |component: &'a ComponentRecord| {
+        let as_movable = |component: &'a ComponentRecord| {
             let kind: ComponentKind = component.kind.parse().ok()?;
             let owner = self.state.node(component.node)?;
-            let ready = component.desired() == Desired::Run
+            let is_ready = component.desired() == Desired::Run
                 && is_live(component)
                 && component.state() == ComponentState::Running
                 && component.frozen_reason.is_empty()
@@ -105,23 +107,27 @@ impl<'a> SchedulerPass<'a> {
                 project,
                 component,
                 kind,
-                cost: cost(kind).filter(|_| ready)?,
+                cost: cost(kind).filter(|_| is_ready)?,
                 owner,
             })
         };
-        record.components.iter().filter_map(look).collect()
+
+        record.components.iter().filter_map(as_movable).collect()
     }
 
-    /// Nodes to which it may go for no other reason than a better place.
-    fn better_places<'m>(&'m self, m: &'m MovableComponent<'a>) -> impl Iterator<Item = &'a NodeRecord> + 'm {
-        let avoided = self.avoided(Some(m.component));
+    /// The nodes to which rebalancing may move a component.
+    fn better_places<'m>(
+        &'m self,
+        candidate: &'m MovableComponent<'a>,
+    ) -> impl Iterator<Item = &'a NodeRecord> + 'm {
+        let avoided = self.avoided(Some(candidate.component));
         self.state.nodes().filter(move |n| {
-            n.id != m.owner.id
-                && self.unfit(n).is_none()
+            n.id != candidate.owner.id
+                && self.unfit_reason(n).is_none()
                 && !avoided.contains(&n.id)
-                // Where all are overloaded it is as good as any.
-                && (!self.overloaded(n.id) || self.overloaded(m.owner.id))
-                && !self.has_database_errors(n.id, m.record, m.kind)
+                // An overloaded node takes a component only from another one.
+                && (!self.overloaded(n.id) || self.overloaded(candidate.owner.id))
+                && !self.has_database_errors(n.id, candidate.record, candidate.kind)
         })
     }
 
@@ -129,13 +135,17 @@ impl<'a> SchedulerPass<'a> {
         &self,
         movable: &'m [MovableComponent<'a>],
     ) -> Option<(&'m MovableComponent<'a>, u64, String)> {
-        movable.iter().find_map(|m| {
-            let (region, side) = self.region(m.record, m.kind)?;
-            if m.owner.region == region {
+        movable.iter().find_map(|candidate| {
+            let (region, side) = self.region(candidate.record, candidate.kind)?;
+            if candidate.owner.region == region {
                 return None;
             }
-            let node = self.best_node(self.better_places(m).filter(|n| n.region == region))?;
-            Some((m, node.id, format!("back to region {region} of the {side}")))
+            let node = self.best_node(self.better_places(candidate).filter(|n| n.region == region))?;
+            Some((
+                candidate,
+                node.id,
+                format!("back to region {region} of the {side}"),
+            ))
         })
     }
 
@@ -143,20 +153,27 @@ impl<'a> SchedulerPass<'a> {
         &self,
         movable: &'m [MovableComponent<'a>],
     ) -> Option<(&'m MovableComponent<'a>, u64, String)> {
-        let gains = movable.iter().filter_map(|m| {
-            let belongs = |n: &NodeRecord| match self.region(m.record, m.kind) {
+        let gains = movable.iter().filter_map(|candidate| {
+            let belongs = |n: &NodeRecord| match self.region(candidate.record, candidate.kind) {
                 // Load never moves a component out of its preferred region.
-                Some((region, _)) => n.region == region || m.owner.region != region,
+                Some((region, _)) => n.region == region || candidate.owner.region != region,
                 None => true,
             };
-            let node = self.best_node(self.better_places(m).filter(|n| belongs(n)))?;
-            let (here, there) = (self.load_of(m.owner.id), self.load_of(node.id));
+            let node = self.best_node(self.better_places(candidate).filter(|n| belongs(n)))?;
+            let here = self.load_of(candidate.owner.id);
+            let there = self.load_of(node.id);
             let gain = here.saturating_sub(there);
-            (gain >= self.policy.imbalance.max(2)).then_some((m, node, gain, here, there))
+            (gain >= self.policy.imbalance.max(2)).then_some((candidate, node, gain, here, there))
         });
-        let best = gains.min_by_key(|(m, _, gain, ..)| (Reverse(*gain), m.cost, m.project.id.as_str()))?;
-        let (m, node, _, here, there) = best;
-        let because = format!("node {} ran {here} components, this one {there}", m.owner.id);
-        Some((m, node.id, because))
+
+        let best = gains.min_by_key(|(candidate, _, gain, ..)| {
+            (Reverse(*gain), candidate.cost, candidate.project.id.as_str())
+        })?;
+        let (candidate, node, _, here, there) = best;
+        let because = format!(
+            "node {} ran {here} components, this one {there}",
+            candidate.owner.id
+        );
+        Some((candidate, node.id, because))
     }
 }

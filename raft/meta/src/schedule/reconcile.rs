@@ -1,4 +1,9 @@
 //! Reconciliation: computes the next command that brings a project closer to its desired state.
+//!
+//! Steps run in their order, and one begins only when all earlier ones are passed. Capture is passed once the Store has
+//! reported where its log begins, so the copy that follows misses no change. A component is not started again while its
+//! owner may still run it, unless that owner's node is gone. All progress is in the project's record, so a new leader
+//! continues where the old one stopped.
 
 use oms_proto::{
     meta::{
@@ -42,14 +47,13 @@ impl SchedulerPass<'_> {
             ProjectState::Running | ProjectState::RunningModifying | ProjectState::RunningMerging => {
                 next_join(self.state, record, project)
                     .or_else(|| next_switchover_command(self, record, project))
-                    .or_else(|| running(self, record, project))
+                    .or_else(|| advance_running(self, record, project))
             }
-            ProjectState::Suspend => {
-                run_cancellation(self, record, project).or_else(|| long_running(self, record, project, true))
-            }
+            ProjectState::Suspend => run_cancellation(self, record, project)
+                .or_else(|| keep_capture_and_apply(self, record, project, true)),
             ProjectState::Failed => run_cancellation(self, record, project)
                 .or_else(|| self.after_rewind(record))
-                .or_else(|| verifying_failed(self, record, project))
+                .or_else(|| verify_failed_project(self, record, project))
                 .or_else(|| copied_by_parent(self.state, project)),
             ProjectState::Releasing => record
                 .components
@@ -64,8 +68,14 @@ impl SchedulerPass<'_> {
                 }))
             }
             ProjectState::Finished if running_watch(project).is_some() => {
-                let (step, kind) = (StepKind::TransferAppSwitch, ComponentKind::Switchover);
-                self.start(record, project, kind, step, find(record, kind))
+                let kind = ComponentKind::Switchover;
+                self.start(
+                    record,
+                    project,
+                    kind,
+                    StepKind::TransferAppSwitch,
+                    find(record, kind),
+                )
             }
             ProjectState::Unspecified
             | ProjectState::Init
@@ -74,7 +84,7 @@ impl SchedulerPass<'_> {
         }
     }
 
-    /// The state of a component; one that was to stop has stopped when its node is gone.
+    /// The state of a component. One that was to stop counts as stopped when its node is gone.
     fn state_of_component(&self, c: &ComponentRecord) -> ComponentState {
         let nobody_confirms =
             is_live(c) && c.desired() == Desired::Stop && self.unavailable_reason(c.node).is_some();
@@ -85,6 +95,7 @@ impl SchedulerPass<'_> {
         }
     }
 
+    /// The command that starts a component, unless an owner still has it.
     pub(super) fn start(
         &mut self,
         record: &ProjectRecord,
@@ -106,6 +117,7 @@ impl SchedulerPass<'_> {
         self.assign(record, project, kind, step, current, &PlacementReason::Start)
     }
 
+    /// Moves a failed component to another node if that may help, and otherwise fails its step and the project.
     fn failed(
         &mut self,
         record: &ProjectRecord,
@@ -127,10 +139,16 @@ impl SchedulerPass<'_> {
     }
 }
 
-fn running(plan: &mut SchedulerPass<'_>, record: &ProjectRecord, project: &Project) -> Option<MetaCommand> {
-    if let Some(command) = long_running(plan, record, project, false) {
+/// The next command for a running project: it restarts capture or apply, or advances the first step that is not passed.
+fn advance_running(
+    pass: &mut SchedulerPass<'_>,
+    record: &ProjectRecord,
+    project: &Project,
+) -> Option<MetaCommand> {
+    if let Some(command) = keep_capture_and_apply(pass, record, project, false) {
         return Some(command);
     }
+
     // The switchover step is scheduled separately.
     let mut steps = project
         .steps
@@ -139,20 +157,9 @@ fn running(plan: &mut SchedulerPass<'_>, record: &ProjectRecord, project: &Proje
         // A switchover needs the verification's component for itself.
         .filter(|s| !(under_way(project).is_some() && is_reverification(project, s)));
     let Some(step) = steps.find(|s| !is_passed(s.state())) else {
-        if under_way(project).is_some() {
-            return None;
-        }
-        if running_partial_verification(record).is_some() {
-            let kind = ComponentKind::FullVerification;
-            return plan.start(record, project, kind, StepKind::Unspecified, find(record, kind));
-        }
-        let endless = record.keeps_log || project.steps.iter().any(|s| s.state() == StepState::Monitoring);
-        let changes = project.state() != ProjectState::Running;
-        if let Some(again) = next_periodic_verification(project, plan.now_ms).filter(|_| !changes) {
-            return Some(again);
-        }
-        return (!endless && !changes).then(|| project_to(project, ProjectState::Finished, None));
+        return after_last_step(pass, record, project);
     };
+
     let kind = step.kind();
     if matches!(step.state(), StepState::Init | StepState::Failed) {
         return Some(step_to(
@@ -165,40 +172,72 @@ fn running(plan: &mut SchedulerPass<'_>, record: &ProjectRecord, project: &Proje
         ));
     }
     if record.copied_by_parent && kind == StepKind::FullTransfer {
-        return copied_by_parent(plan.state, project);
+        return copied_by_parent(pass.state, project);
     }
-    let wanted = component_of(kind)?;
-    let component = find(record, wanted);
-    let fresh = component.filter(|c| c.step() == kind);
-    let Some(component) = fresh else {
-        return plan.start(record, project, wanted, kind, component);
+    run_step_component(pass, record, project, kind)
+}
+
+/// The next command for a running project whose steps are all passed.
+fn after_last_step(
+    pass: &mut SchedulerPass<'_>,
+    record: &ProjectRecord,
+    project: &Project,
+) -> Option<MetaCommand> {
+    if under_way(project).is_some() {
+        return None;
+    }
+    if running_partial_verification(record).is_some() {
+        let kind = ComponentKind::FullVerification;
+        return pass.start(record, project, kind, StepKind::Unspecified, find(record, kind));
+    }
+
+    let never_finishes = record.keeps_log || project.steps.iter().any(|s| s.state() == StepState::Monitoring);
+    let is_adding_objects = project.state() != ProjectState::Running;
+    if let Some(again) = next_periodic_verification(project, pass.now_ms).filter(|_| !is_adding_objects) {
+        return Some(again);
+    }
+    (!never_finishes && !is_adding_objects).then(|| project_to(project, ProjectState::Finished, None))
+}
+
+/// Starts the component of a running step, or ends the step by what that component has reported.
+fn run_step_component(
+    pass: &mut SchedulerPass<'_>,
+    record: &ProjectRecord,
+    project: &Project,
+    step: StepKind,
+) -> Option<MetaCommand> {
+    let kind = component_of(step)?;
+    let component = find(record, kind);
+    let of_this_step = component.filter(|c| c.step() == step);
+    let Some(component) = of_this_step else {
+        return pass.start(record, project, kind, step, component);
     };
+
     let facts = component.facts.as_ref();
     let summary = facts.map(|f| f.summary.clone()).unwrap_or_default();
-    let done = |to| {
+    let end_step = |to| {
         Some(step_to(
             project,
-            kind,
+            step,
             to,
             None,
             summary.clone(),
             ProjectState::Unspecified,
         ))
     };
-    match plan.state_of_component(component) {
-        ComponentState::Failed => plan.failed(record, project, kind, component),
-        ComponentState::Completed => done(StepState::Finished),
+
+    match pass.state_of_component(component) {
+        ComponentState::Failed => pass.failed(record, project, step, component),
+        ComponentState::Completed => end_step(StepState::Finished),
         ComponentState::Running
-            if wanted == ComponentKind::Store && facts.is_some_and(|f| !f.store_start.is_empty()) =>
+            if kind == ComponentKind::Store && facts.is_some_and(|f| !f.store_start.is_empty()) =>
         {
-            done(StepState::Finished)
+            end_step(StepState::Finished)
         }
-        ComponentState::Running
-            if wanted == ComponentKind::IncrSync && facts.is_some_and(|f| f.caught_up) =>
-        {
-            done(StepState::Monitoring)
+        ComponentState::Running if kind == ComponentKind::IncrSync && facts.is_some_and(|f| f.caught_up) => {
+            end_step(StepState::Monitoring)
         }
-        ComponentState::Stopped => plan.start(record, project, wanted, kind, Some(component)),
+        ComponentState::Stopped => pass.start(record, project, kind, step, Some(component)),
         ComponentState::Assigned | ComponentState::Running | ComponentState::Unspecified => None,
     }
 }
@@ -225,27 +264,30 @@ fn copied_by_parent(state: &MetaState, project: &Project) -> Option<MetaCommand>
 }
 
 /// The verification that was asked of a FAILED project. However it ends, the project keeps its state and its error.
-fn verifying_failed(
-    plan: &mut SchedulerPass<'_>,
+fn verify_failed_project(
+    pass: &mut SchedulerPass<'_>,
     record: &ProjectRecord,
     project: &Project,
 ) -> Option<MetaCommand> {
-    let (step, kind) = (StepKind::FullVerifier, ComponentKind::FullVerification);
+    let step = StepKind::FullVerifier;
+    let kind = ComponentKind::FullVerification;
     let runs = |s: &oms_proto::v1::Step| s.kind() == step && s.state() == StepState::Running;
     if !verifies_failed(record) || !project.steps.iter().any(runs) {
         return None;
     }
+
     let Some(component) = find(record, kind) else {
-        return plan.start(record, project, kind, step, None);
+        return pass.start(record, project, kind, step, None);
     };
-    let (to, error) = match plan.state_of_component(component) {
+    let (to, error) = match pass.state_of_component(component) {
         ComponentState::Completed => (StepState::Finished, None),
         ComponentState::Failed => (StepState::Failed, component.error.clone()),
         ComponentState::Assigned | ComponentState::Running => return None,
         ComponentState::Stopped | ComponentState::Unspecified => {
-            return plan.start(record, project, kind, step, Some(component));
+            return pass.start(record, project, kind, step, Some(component));
         }
     };
+
     let summary = component
         .facts
         .as_ref()
@@ -285,37 +327,40 @@ fn next_periodic_verification(project: &Project, now_ms: i64) -> Option<MetaComm
 
 /// The next command of a switchover: its own transition, or the assignment of a component that it needs.
 fn next_switchover_command(
-    plan: &mut SchedulerPass<'_>,
+    pass: &mut SchedulerPass<'_>,
     record: &ProjectRecord,
     project: &Project,
 ) -> Option<MetaCommand> {
-    if under_way(project).is_some() && plan.awaits_anti_entropy(record) {
+    if under_way(project).is_some() && pass.awaits_anti_entropy(record) {
         return None;
     }
-    let moved = failed_component(record).and_then(|c| plan.after_failure(record, project, c));
+
+    let moved = failed_component(record).and_then(|c| pass.after_failure(record, project, c));
     if moved.is_some() {
         return moved;
     }
-    let (command, needed) = next_switch(record, project, plan.now_ms);
+
+    let (command, needed) = next_switch(record, project, pass.now_ms);
     if command.is_some() {
         return command;
     }
-    if let Some(report) = confirm_orphaned_stop(plan, record, project) {
+    if let Some(report) = confirm_orphaned_stop(pass, record, project) {
         return Some(report);
     }
+
     for kind in needed {
         let step = StepKind::TransferAppSwitch;
         let component = find(record, kind);
         let Some(present) = component.filter(|c| c.step() == step) else {
-            return plan.start(record, project, kind, step, component);
+            return pass.start(record, project, kind, step, component);
         };
-        match plan.state_of_component(present) {
+        match pass.state_of_component(present) {
             // Failures of the other kinds are failures of their sub-step.
             ComponentState::Failed if kind == ComponentKind::Switchover => {
-                return plan.failed(record, project, step, present);
+                return pass.failed(record, project, step, present);
             }
             ComponentState::Stopped | ComponentState::Unspecified => {
-                return plan.start(record, project, kind, step, component);
+                return pass.start(record, project, kind, step, component);
             }
             _ => {}
         }
@@ -325,18 +370,21 @@ fn next_switchover_command(
 
 /// Runs the component that restores the source for a paused or failed project, which keeps its state and its error.
 fn run_cancellation(
-    plan: &mut SchedulerPass<'_>,
+    pass: &mut SchedulerPass<'_>,
     record: &ProjectRecord,
     project: &Project,
 ) -> Option<MetaCommand> {
-    if !is_cancelling(project) || plan.state.feature_level() < crate::MIN_RUNNING_LEVEL {
+    if !is_cancelling(project) || pass.state.feature_level() < crate::MIN_RUNNING_LEVEL {
         return None;
     }
-    let (step, kind) = (StepKind::TransferAppSwitch, ComponentKind::Switchover);
+
+    let step = StepKind::TransferAppSwitch;
+    let kind = ComponentKind::Switchover;
     let component = find(record, kind)?;
     if component.state() != ComponentState::Failed {
-        return plan.start(record, project, kind, step, Some(component));
+        return pass.start(record, project, kind, step, Some(component));
     }
+
     project
         .steps
         .iter()
@@ -353,12 +401,12 @@ fn run_cancellation(
 
 /// Reports that permanently ended incremental synchronization has stopped, on behalf of a node that is gone.
 fn confirm_orphaned_stop(
-    plan: &SchedulerPass<'_>,
+    pass: &SchedulerPass<'_>,
     record: &ProjectRecord,
     project: &Project,
 ) -> Option<MetaCommand> {
     let component = find(record, ComponentKind::IncrSync).filter(|_| forward_stopped(project))?;
-    let stopped = is_live(component) && plan.state_of_component(component) == ComponentState::Stopped;
+    let stopped = is_live(component) && pass.state_of_component(component) == ComponentState::Stopped;
     stopped.then(|| {
         Body::ReportComponent(ReportComponent {
             project: project.id.clone(),
@@ -370,9 +418,9 @@ fn confirm_orphaned_stop(
     })
 }
 
-/// Store and incremental synchronization live on after their step was passed.
-fn long_running(
-    plan: &mut SchedulerPass<'_>,
+/// Keeps the Store and incremental synchronization running after their steps were passed.
+fn keep_capture_and_apply(
+    pass: &mut SchedulerPass<'_>,
     record: &ProjectRecord,
     project: &Project,
     suspended: bool,
@@ -380,15 +428,17 @@ fn long_running(
     if forward_stopped(project) {
         return None;
     }
+
     let kinds = [
         (StepKind::TransferIncrLogPull, StepState::Finished, true),
         (StepKind::IncrTransfer, StepState::Monitoring, !suspended),
     ];
-    for (kind, lives_in, wanted_now) in kinds {
+
+    for (kind, passed_state, wanted_now) in kinds {
         let Some(step) = project
             .steps
             .iter()
-            .find(|s| s.kind() == kind && s.state() == lives_in)
+            .find(|s| s.kind() == kind && s.state() == passed_state)
         else {
             continue;
         };
@@ -397,10 +447,10 @@ fn long_running(
         if !wanted_now {
             continue;
         }
-        match plan.state_of_component(component) {
-            ComponentState::Failed => return plan.failed(record, project, kind, component),
+        match pass.state_of_component(component) {
+            ComponentState::Failed => return pass.failed(record, project, kind, component),
             ComponentState::Stopped | ComponentState::Completed => {
-                return plan.start(record, project, wanted, kind, Some(component));
+                return pass.start(record, project, wanted, kind, Some(component));
             }
             ComponentState::Assigned | ComponentState::Running | ComponentState::Unspecified => {}
         }

@@ -14,13 +14,13 @@ use crate::{
     state::project_id,
 };
 
-/// Whether others make room for it: while it waits, changes wait, and the source may forget them.
+/// Whether the component may preempt others. While it waits, the source may purge changes that it needs.
 fn has_precedence(kind: ComponentKind) -> bool {
     matches!(kind, ComponentKind::Store | ComponentKind::IncrSync)
 }
 
 /// Whether the component can be preempted: it resumes later from its checkpoint, and nothing waits for it.
-fn makes_room(c: &ComponentRecord) -> bool {
+fn is_preemptible(c: &ComponentRecord) -> bool {
     c.kind == ComponentKind::FullVerification.as_str()
         && c.desired() == Desired::Run
         && is_live(c)
@@ -28,8 +28,8 @@ fn makes_room(c: &ComponentRecord) -> bool {
 }
 
 impl SchedulerPass<'_> {
-    /// A node that is full, and would take the component if verifications there stopped, which they are to do then; and
-    /// why. A stopped verification resumes when there is room again.
+    /// Finds a full node that would take the component if verifications there stopped, and notes that they are to stop.
+    /// Returns the node and the reason. A stopped verification resumes when there is room again.
     pub(super) fn make_room(
         &mut self,
         record: &ProjectRecord,
@@ -41,30 +41,33 @@ impl SchedulerPass<'_> {
         if !has_precedence(kind) || !is_free {
             return None;
         }
-        let leaves = current
+
+        let former_node = current
             .filter(|_| !matches!(why, PlacementReason::Start))
             .map(|c| c.node);
         let avoided = self.avoided(current);
-        let strict = matches!(why, PlacementReason::CannotRun(_));
+        let could_not_run = matches!(why, PlacementReason::CannotRun(_));
         let region = self.region(record, kind);
-        let candidate = |n: &&NodeRecord| {
-            Some(n.id) != leaves
+        let is_candidate = |n: &&NodeRecord| {
+            Some(n.id) != former_node
                 && state_of(n) == NodeState::Active
                 && !is_removed(n)
                 && !n.witness
                 && self.view.is_alive(n.id)
-                && !(strict && (avoided.contains(&n.id) || self.has_database_errors(n.id, record, kind)))
+                && !(could_not_run
+                    && (avoided.contains(&n.id) || self.has_database_errors(n.id, record, kind)))
         };
+
         let (node, stopping) = self
             .state
             .nodes()
-            .filter(candidate)
+            .filter(is_candidate)
             .filter_map(|n| Some((n, self.preemption_candidates(n)?)))
             .min_by_key(|(n, stopping)| {
-                let belongs = region.is_none_or(|(r, _)| n.region == r);
+                let is_in_region = region.is_none_or(|(region, _)| n.region == region);
                 let was_there = current.is_some_and(|c| c.node == n.id);
                 (
-                    !belongs,
+                    !is_in_region,
                     avoided.contains(&n.id),
                     stopping.len(),
                     !was_there,
@@ -73,10 +76,14 @@ impl SchedulerPass<'_> {
                 )
             })
             .map(|(n, stopping)| (n.id, stopping))?;
+
         if let Some(load) = self.load.get_mut(&node) {
             *load = load.saturating_sub(stopping.len());
         }
-        let names: Vec<String> = stopping.iter().map(|((p, k), _)| format!("{p}.{k}")).collect();
+        let names: Vec<String> = stopping
+            .iter()
+            .map(|((project, kind), _)| format!("{project}.{kind}"))
+            .collect();
         let verb = if names.len() == 1 { "makes" } else { "make" };
         let room = format!("{} {verb} room", names.join(", "));
         let because = prefix(why).map_or_else(|| room.clone(), |message| format!("{message}; {room}"));
@@ -84,15 +91,18 @@ impl SchedulerPass<'_> {
         Some((node, because))
     }
 
-    /// Components on the node that were not asked yet and make room for one more if they stop: as few as that takes, which
-    /// are several where a quota was lowered below what runs there.
+    /// The fewest components that must stop so that the node has room for one more, among those not yet preempted. That is
+    /// several if a quota was lowered below what runs there.
     fn preemption_candidates(&self, node: &NodeRecord) -> Option<Vec<((String, String), u64)>> {
         let quota = usize::try_from(self.state.quota(node.quota))
             .ok()
             .filter(|quota| *quota > 0)?;
         let needed = (self.load_of(node.id) + 1).saturating_sub(quota).max(1);
         let able = self.state.projects().flat_map(|p| {
-            let there = p.components.iter().filter(|c| c.node == node.id && makes_room(c));
+            let there = p
+                .components
+                .iter()
+                .filter(|c| c.node == node.id && is_preemptible(c));
             there.map(|c| ((project_id(p).to_owned(), c.kind.clone()), c.epoch))
         });
         let stopping: Vec<_> = able
@@ -102,7 +112,7 @@ impl SchedulerPass<'_> {
         (stopping.len() == needed).then_some(stopping)
     }
 
-    /// The commands that stop what makes room.
+    /// The commands that stop the preempted components.
     pub(super) fn stops(&self) -> Vec<MetaCommand> {
         let stop = |((project, kind), epoch): (&(String, String), &u64)| {
             Body::AssignComponent(AssignComponent {

@@ -50,6 +50,7 @@ impl SchedulerPass<'_> {
         if !component.frozen_reason.is_empty() {
             return Vec::new();
         }
+
         let avoided = self.avoided(Some(component));
         // A new leader leaves shards where they are until it has heard from their nodes.
         let stays = |n: &NodeRecord| {
@@ -58,10 +59,11 @@ impl SchedulerPass<'_> {
                 && self.view.liveness(n.id) == Liveness::Unknown
         };
         let is_able = |n: &NodeRecord| {
-            self.unfit(n).is_none()
+            self.unfit_reason(n).is_none()
                 && !avoided.contains(&n.id)
                 && !self.has_database_errors(n.id, record, kind)
         };
+
         let mut pool: Vec<&NodeRecord> = self
             .state
             .nodes()
@@ -73,6 +75,7 @@ impl SchedulerPass<'_> {
             pool.retain(|n| n.region == region);
         }
         pool.retain(|n| n.id != component.node);
+
         pool.sort_by_key(|n| {
             (
                 !current.contains(&n.id),

@@ -59,7 +59,8 @@ impl SchedulerPass<'_> {
         record: &ProjectRecord,
         current: Option<&ComponentRecord>,
     ) -> Option<MetaCommand> {
-        let (state, project) = (self.state, record.public.as_ref()?);
+        let state = self.state;
+        let project = record.public.as_ref()?;
         // A new component would not fence that of an earlier host.
         if !project.group.is_empty() && state.links(&project.group).any(|link| self.may_correct(link)) {
             return None;

@@ -1,10 +1,15 @@
 //! The automatic state transitions of a switchover.
+//!
+//! The leader proposes a transition without naming it. The state machine computes it again from the record, and only if the
+//! project's version and the switchover's number are those that the leader saw. A stale or repeated proposal therefore
+//! changes nothing. The deadline is checked first, with the command's time, so a switchover either stops forward replication
+//! in time or is cancelled, never both.
 
 use oms_proto::{
     meta::{AdvanceSwitchover, ComponentRecord, Desired, ProjectRecord, command::Body},
     v1::{
         ComponentState, ErrorInfo, Project, ProjectState, StepKind, StepState, SwitchStep, SwitchStepKind,
-        SwitchStepState, SwitchoverState, VerificationResult, VerifyScope,
+        SwitchStepState, Switchover, SwitchoverState, VerificationResult, VerifyScope,
     },
 };
 use oms_types::{ComponentKind, codes};
@@ -24,7 +29,7 @@ use crate::{
     component::is_live,
     project::{
         bump,
-        changes::{restart, settled},
+        changes::{settle_sync, settled},
         expiry::end_reverification,
     },
     state::{CommandResult, MetaState, refuse},
@@ -52,70 +57,106 @@ enum SwitchoverTransition {
 /// The transition that is due, if any. A function of the record: proposed by the controller, checked again when
 /// applied.
 fn due_transition(record: &ProjectRecord, now: i64) -> Option<SwitchoverTransition> {
+    use {SwitchStepKind as Kind, SwitchStepState as State};
+
     let project = record.public.as_ref()?;
     let switchover = under_way(project)
         .filter(|s| s.state() == SwitchoverState::Running && project.state() == ProjectState::Running)?;
     let Some(step) = current_step(switchover) else {
         return Some(SwitchoverTransition::Finish);
     };
-    use SwitchStepKind as K;
-    use SwitchStepState as S;
+
     match (step.kind(), step.state()) {
-        (_, S::Waiting) => Some(SwitchoverTransition::Begin),
-        (K::Prepared, S::Running) if constraints_wait(record, switchover) => failed_component(record)?
-            .error
-            .clone()
-            .map(SwitchoverTransition::Fail),
-        (K::Prepared, S::Running) if restarts_verification(record, step.attempt) => {
-            Some(SwitchoverTransition::Begin)
+        (_, State::Waiting) => Some(SwitchoverTransition::Begin),
+        (Kind::Prepared, State::Running) => due_in_prepared(record, switchover, step, now),
+        (Kind::Drained, State::Running) => due_in_drained(record, switchover, step),
+        (Kind::Verified, State::Running) => {
+            verification_outcome(worker(record, ComponentKind::FullVerification)?, now)
         }
-        // While all is well it does not end, and reports that the sub-step is done.
-        (K::Prepared, S::Running) => verified(worker(record, ComponentKind::FullVerification)?, now)
-            .filter(|next| matches!(next, SwitchoverTransition::Fail(_))),
-        (K::Drained, S::Running) if switchover.emergency => {
-            let end = settled(record).and(switchover.captured.as_ref())?;
-            Some(SwitchoverTransition::Done(format!(
-                "everything up to {} is applied",
-                end.description
-            )))
-        }
-        (K::Drained, S::Running) => {
-            settled(record)?;
-            is_quiet(switchover, step).then(|| {
-                SwitchoverTransition::Done("everything up to the stop of writes is applied".to_owned())
-            })
-        }
-        (K::Verified, S::Running) => verified(worker(record, ComponentKind::FullVerification)?, now),
-        (K::ForwardStopped, S::Running) if !switchover.forward_stopped => {
-            is_quiet(switchover, step).then_some(SwitchoverTransition::StopForward)
-        }
-        (K::ForwardStopped, S::Running) => {
-            let of = |kind: ComponentKind| record.components.iter().find(move |c| c.kind == kind.as_str());
-            let stopped = of(ComponentKind::IncrSync).is_none_or(|c| !is_live(c));
-            let removed = of(ComponentKind::Store).is_none_or(|c| c.removed);
-            (stopped && removed)
-                .then(|| SwitchoverTransition::Done("nothing is captured or applied any more".to_owned()))
-        }
-        (K::Objects, S::NeedsUser) => {
+        (Kind::ForwardStopped, State::Running) => due_in_forward_stopped(record, switchover, step),
+        (Kind::Objects, State::Running) => due_in_objects(record, switchover, step),
+        (Kind::Objects, State::NeedsUser) => {
             items_are_complete(switchover).then_some(SwitchoverTransition::ItemsComplete)
-        }
-        (K::Objects, S::Running) => {
-            let failed = failed_component(record).and_then(|c| c.error.clone());
-            if let Some(error) = failed {
-                return Some(SwitchoverTransition::Fail(error));
-            }
-            if !constraints_are_created(record) || programs_wait(switchover) {
-                return None;
-            }
-            let over = is_quiet(switchover, step) && !activation_waits(switchover);
-            match (items_are_complete(switchover), over) {
-                (false, _) => Some(SwitchoverTransition::AwaitItems),
-                (true, false) => None,
-                (true, true) => Some(SwitchoverTransition::Done(schema_summary(record))),
-            }
         }
         _ => None,
     }
+}
+
+/// `prepared` only fails or restarts here. Its verification keeps running, and itself reports that the sub-step is done.
+fn due_in_prepared(
+    record: &ProjectRecord,
+    switchover: &Switchover,
+    step: &SwitchStep,
+    now: i64,
+) -> Option<SwitchoverTransition> {
+    if constraints_wait(record, switchover) {
+        return failed_component(record)?
+            .error
+            .clone()
+            .map(SwitchoverTransition::Fail);
+    }
+    if restarts_verification(record, step.attempt) {
+        return Some(SwitchoverTransition::Begin);
+    }
+
+    let verification = worker(record, ComponentKind::FullVerification)?;
+    verification_outcome(verification, now).filter(|next| matches!(next, SwitchoverTransition::Fail(_)))
+}
+
+/// `drained` is done when incremental synchronization has settled, and the source's log shows no write after the stop.
+fn due_in_drained(
+    record: &ProjectRecord,
+    switchover: &Switchover,
+    step: &SwitchStep,
+) -> Option<SwitchoverTransition> {
+    settled(record)?;
+
+    if switchover.emergency {
+        let end = switchover.captured.as_ref()?;
+        let summary = format!("everything up to {} is applied", end.description);
+        return Some(SwitchoverTransition::Done(summary));
+    }
+    is_quiet(switchover, step)
+        .then(|| SwitchoverTransition::Done("everything up to the stop of writes is applied".to_owned()))
+}
+
+/// `forward-stopped` passes the point of no return after another check of the log, and then waits for capture and apply to
+/// end.
+fn due_in_forward_stopped(
+    record: &ProjectRecord,
+    switchover: &Switchover,
+    step: &SwitchStep,
+) -> Option<SwitchoverTransition> {
+    if !switchover.forward_stopped {
+        return is_quiet(switchover, step).then_some(SwitchoverTransition::StopForward);
+    }
+
+    let find = |kind: ComponentKind| record.components.iter().find(move |c| c.kind == kind.as_str());
+    let has_apply_stopped = find(ComponentKind::IncrSync).is_none_or(|sync| !is_live(sync));
+    let is_store_removed = find(ComponentKind::Store).is_none_or(|store| store.removed);
+    (has_apply_stopped && is_store_removed)
+        .then(|| SwitchoverTransition::Done("nothing is captured or applied any more".to_owned()))
+}
+
+/// `objects` waits for the constraints and programs, then for the user's items, and then for the last check of the log and
+/// the activation of the programs.
+fn due_in_objects(
+    record: &ProjectRecord,
+    switchover: &Switchover,
+    step: &SwitchStep,
+) -> Option<SwitchoverTransition> {
+    if let Some(error) = failed_component(record).and_then(|c| c.error.clone()) {
+        return Some(SwitchoverTransition::Fail(error));
+    }
+    if !constraints_are_created(record) || programs_wait(switchover) {
+        return None;
+    }
+    if !items_are_complete(switchover) {
+        return Some(SwitchoverTransition::AwaitItems);
+    }
+
+    let is_done = is_quiet(switchover, step) && !activation_waits(switchover);
+    is_done.then(|| SwitchoverTransition::Done(schema_summary(record)))
 }
 
 fn schema_summary(record: &ProjectRecord) -> String {
@@ -125,7 +166,8 @@ fn schema_summary(record: &ProjectRecord) -> String {
     summary.filter(|_| has_schema(record)).unwrap_or_default()
 }
 
-fn verified(component: &ComponentRecord, now: i64) -> Option<SwitchoverTransition> {
+/// The transition that the end of a verification causes. Only a consistent result completes the sub-step.
+fn verification_outcome(component: &ComponentRecord, now: i64) -> Option<SwitchoverTransition> {
     let facts = component.facts.as_ref();
     let closing_summary = facts.map(|f| f.summary.clone()).unwrap_or_default();
     match component.state() {
@@ -157,7 +199,7 @@ pub(crate) fn failed_component(record: &ProjectRecord) -> Option<&ComponentRecor
     worker(record, kind).filter(|c| runs && c.state() == ComponentState::Failed)
 }
 
-/// The command that brings a switchover closer to its end, if that is its turn, and the components that it needs now.
+/// The command that advances a switchover, if a transition is due, and the components that the switchover needs now.
 pub(crate) fn next_switch(
     record: &ProjectRecord,
     project: &Project,
@@ -166,6 +208,7 @@ pub(crate) fn next_switch(
     let Some(switchover) = under_way(project) else {
         return (None, Vec::new());
     };
+
     let command = due_transition(record, now).map(|_| {
         Body::AdvanceSwitchover(AdvanceSwitchover {
             project: project.id.clone(),
@@ -173,6 +216,7 @@ pub(crate) fn next_switch(
             number: switchover.number,
         })
     });
+
     let mut needed = vec![ComponentKind::Switchover];
     let step = current_step(switchover)
         .filter(|s| s.state() == SwitchStepState::Running && switchover.state() == SwitchoverState::Running);
@@ -195,7 +239,7 @@ pub(crate) fn next_switch(
     (command, needed)
 }
 
-/// A component that worked for a step works for the switchover next, from the beginning.
+/// Resets a component, so that its next assignment begins work for the switchover.
 pub(super) fn renew(record: &mut ProjectRecord, kind: ComponentKind, now: i64) {
     for component in record.components.iter_mut().filter(|c| c.kind == kind.as_str()) {
         component.set_state(ComponentState::Stopped);
@@ -209,7 +253,7 @@ pub(super) fn renew(record: &mut ProjectRecord, kind: ComponentKind, now: i64) {
     }
 }
 
-/// The present sub-step begins, for the first time or again.
+/// Begins the current sub-step, for the first time or again.
 pub(super) fn begin(record: &mut ProjectRecord, now: i64) {
     let Some(switchover) = under_way_mut(record) else {
         return;
@@ -217,6 +261,7 @@ pub(super) fn begin(record: &mut ProjectRecord, now: i64) {
     if open_items::hold(switchover, now) {
         return;
     }
+
     match current_step(switchover).map(SwitchStep::kind) {
         Some(SwitchStepKind::Prepared) => switchover.schema_applied = false,
         // An emergency cut-over lists the differences: nobody has accepted them.
@@ -225,24 +270,16 @@ pub(super) fn begin(record: &mut ProjectRecord, now: i64) {
         }
         _ => {}
     }
-    let stops_by_itself = switchover.set_read_only && !switchover.ask_before_stop;
-    let (set_read_only, stop) = (switchover.set_read_only, switchover.stop_position.clone());
-    let (prepares_constraints, is_emergency) = (switchover.prepares_constraints, switchover.emergency);
-    let is_confirmed = switchover.confirmed_at_ms != 0
-        && current_step(switchover).is_some_and(|s| s.kind() == SwitchStepKind::WritesStopped);
-    if is_confirmed {
-        let confirmed_at_ms = std::mem::take(&mut switchover.confirmed_at_ms);
-        if !set_read_only {
-            switchover.writes_stopped_at_ms = confirmed_at_ms;
-        }
-    }
+    let is_confirmed = take_early_confirmation(switchover);
+    let set_read_only = switchover.set_read_only;
+    let stops_by_itself = set_read_only && !switchover.ask_before_stop;
+
     let Some(step) = current_step_mut(switchover) else {
         return;
     };
-    let kind = step.kind();
-    // Who retries has been asked before.
-    let goes_on = is_confirmed || stops_by_itself || set_read_only && step.attempt > 0;
-    let asks = kind == SwitchStepKind::WritesStopped && !goes_on;
+    // A user who retries has been asked before.
+    let may_stop_writes = is_confirmed || stops_by_itself || (set_read_only && step.attempt > 0);
+    let asks = step.kind() == SwitchStepKind::WritesStopped && !may_stop_writes;
     step.set_state(if asks {
         SwitchStepState::NeedsUser
     } else {
@@ -254,12 +291,45 @@ pub(super) fn begin(record: &mut ProjectRecord, now: i64) {
     if step.started_at_ms == 0 {
         step.started_at_ms = now;
     }
-    let first = step.attempt == 1;
+
+    let kind = step.kind();
+    let is_first_attempt = step.attempt == 1;
+    restart_step_components(record, kind, is_first_attempt, now);
+}
+
+/// Uses up a confirmation that came before `writes-stopped`, if that sub-step begins now. Returns whether there was one.
+fn take_early_confirmation(switchover: &mut Switchover) -> bool {
+    let is_confirmed = switchover.confirmed_at_ms != 0
+        && current_step(switchover).is_some_and(|s| s.kind() == SwitchStepKind::WritesStopped);
+    if is_confirmed {
+        let confirmed_at_ms = std::mem::take(&mut switchover.confirmed_at_ms);
+        // Without `set_read_only`, the user had stopped the writers before confirming.
+        if !switchover.set_read_only {
+            switchover.writes_stopped_at_ms = confirmed_at_ms;
+        }
+    }
+    is_confirmed
+}
+
+/// Restarts the components that do the work of a sub-step that begins.
+fn restart_step_components(
+    record: &mut ProjectRecord,
+    kind: SwitchStepKind,
+    is_first_attempt: bool,
+    now: i64,
+) {
+    let Some(switchover) = record.public.as_ref().and_then(under_way) else {
+        return;
+    };
+    let stop_position = switchover.stop_position.clone();
+    let prepares_constraints = switchover.prepares_constraints;
+    let is_emergency = switchover.emergency;
+
     match kind {
         // The Store's report says where to settle.
         SwitchStepKind::Drained if is_emergency => {}
-        SwitchStepKind::Drained if !(record.settle && record.settle_behind == stop) => {
-            restart(record, now, true, &stop);
+        SwitchStepKind::Drained if !(record.settle && record.settle_behind == stop_position) => {
+            settle_sync(record, now, &stop_position);
         }
         SwitchStepKind::Prepared | SwitchStepKind::Verified => {
             record.verify_run = record.verify_run.saturating_add(1);
@@ -269,15 +339,15 @@ pub(super) fn begin(record: &mut ProjectRecord, now: i64) {
             }
             if kind == SwitchStepKind::Prepared
                 && prepares_constraints
-                && (first || !constraints_are_created(record))
+                && (is_first_attempt || !constraints_are_created(record))
             {
                 renew(record, ComponentKind::SchemaMigration, now);
             }
         }
         SwitchStepKind::Objects => {
-            let failed = worker(record, ComponentKind::SchemaMigration)
+            let has_failed = worker(record, ComponentKind::SchemaMigration)
                 .is_some_and(|c| c.state() == ComponentState::Failed);
-            if first || failed || is_emergency {
+            if is_first_attempt || has_failed || is_emergency {
                 renew(record, ComponentKind::SchemaMigration, now);
             }
         }
@@ -292,6 +362,7 @@ fn stop_forward(record: &mut ProjectRecord, now: i64) {
         switchover.forward_stopped_at_ms = now;
         note(switchover, now, "capture and application of changes end for good");
     }
+
     for component in &mut record.components {
         if component.kind == ComponentKind::IncrSync.as_str() {
             // Incremental synchronization's state at the destination keeps fencing its former owners until the project
@@ -301,27 +372,29 @@ fn stop_forward(record: &mut ProjectRecord, now: i64) {
             component.set_desired(Desired::Remove);
         }
     }
+
     if let Some(project) = record.public.as_mut() {
         end_reverification(project, StepState::Skipped, "skipped in the switchover", now);
     }
-    let applies = record.public.as_mut().and_then(|p| {
-        let of_kind = |s: &&mut oms_proto::v1::Step| s.kind() == StepKind::IncrTransfer;
-        p.steps.iter_mut().find(of_kind)
+    let sync_step = record.public.as_mut().and_then(|p| {
+        let is_sync = |s: &&mut oms_proto::v1::Step| s.kind() == StepKind::IncrTransfer;
+        p.steps.iter_mut().find(is_sync)
     });
-    if let Some(step) = applies {
+    if let Some(step) = sync_step {
         step.set_state(StepState::Finished);
         step.finished_at_ms = now;
         "ended by the switchover".clone_into(&mut step.summary);
     }
 }
 
+/// Ends the switchover and its project, and begins the watch of the old source.
 fn finish(record: &mut ProjectRecord, now: i64) {
     let mut message = String::new();
     if let Some(switchover) = under_way_mut(record) {
         switchover.set_state(SwitchoverState::Done);
         switchover.finished_at_ms = now;
-        let stopped = now.saturating_sub(switchover.writes_stopped_at_ms);
-        switchover.write_stop_ms = u64::try_from(stopped).unwrap_or_default();
+        let stopped_ms = now.saturating_sub(switchover.writes_stopped_at_ms);
+        switchover.write_stop_ms = u64::try_from(stopped_ms).unwrap_or_default();
         message = format!("writes were stopped for {} ms", switchover.write_stop_ms);
         if switchover.emergency {
             message = super::emergency::outcome(switchover);
@@ -331,10 +404,12 @@ fn finish(record: &mut ProjectRecord, now: i64) {
         }
         note(switchover, now, format!("done: {message}"));
     }
+
     if !super::source_watch::begin(record, now) {
         end_switchover_component(record);
     }
     super::remove_store_again(record);
+
     if let Some(project) = record.public.as_mut() {
         project.set_state(ProjectState::Finished);
         for step in &mut project.steps {
@@ -349,10 +424,11 @@ fn finish(record: &mut ProjectRecord, now: i64) {
 }
 
 fn complete_step(record: &mut ProjectRecord, now: i64, message: String) {
-    let drained = settled(record).cloned();
+    let settled_position = settled(record).cloned();
     let result: Option<VerificationResult> = worker(record, ComponentKind::FullVerification)
         .and_then(|c| c.facts.as_ref())
         .and_then(|f| f.verification);
+
     let Some(switchover) = under_way_mut(record) else {
         return;
     };
@@ -364,8 +440,9 @@ fn complete_step(record: &mut ProjectRecord, now: i64, message: String) {
     step.finished_at_ms = now;
     step.error = None;
     note_end(switchover, kind, now, &message);
+
     match kind {
-        SwitchStepKind::Drained => switchover.drained_position = drained.unwrap_or_default(),
+        SwitchStepKind::Drained => switchover.drained_position = settled_position.unwrap_or_default(),
         SwitchStepKind::Verified => {
             if let Some(project) = record.public.as_mut() {
                 project.verification = result;
@@ -377,13 +454,24 @@ fn complete_step(record: &mut ProjectRecord, now: i64, message: String) {
     }
 }
 
+fn fail_current_step(switchover: &mut Switchover, now: i64, error: ErrorInfo) {
+    let Some(kind) = current_step(switchover).map(SwitchStep::kind) else {
+        return;
+    };
+
+    note(
+        switchover,
+        now,
+        format!("{}: {} {}", step_label(kind), error.code, error.message),
+    );
+    withdraw_confirmation(switchover, now);
+    if let Some(step) = current_step_mut(switchover) {
+        fail_step(step, error);
+    }
+}
+
 /// Records a sub-step's closing summary.
-pub(super) fn note_end(
-    switchover: &mut oms_proto::v1::Switchover,
-    kind: SwitchStepKind,
-    now: i64,
-    message: &str,
-) {
+pub(super) fn note_end(switchover: &mut Switchover, kind: SwitchStepKind, now: i64, message: &str) {
     if let Some(step) = step_mut(switchover, kind) {
         message.clone_into(&mut step.summary);
     }
@@ -392,44 +480,31 @@ pub(super) fn note_end(
 
 impl MetaState {
     pub(crate) fn advance_switchover(&mut self, now: i64, c: &AdvanceSwitchover) -> CommandResult {
-        let Some(record) = self.project_mut(&c.project) else {
-            return refuse(
-                codes::api::NOT_FOUND,
-                format!("project {} does not exist", c.project),
-            );
-        };
-        let current = record.public.as_ref().is_some_and(|p| {
+        let record = self.existing_project_mut(&c.project)?;
+        let is_current = record.public.as_ref().is_some_and(|p| {
             p.version == c.expected_version && under_way(p).is_some_and(|s| s.number == c.number)
         });
+
         // The deadline comes before any transition, so that a late one cannot pass the point of no return.
-        if current && deadline::has_passed(record, now) {
+        if is_current && deadline::has_passed(record, now) {
             deadline::cancel(record, now)?;
             return bump(record, now);
         }
 
-        let Some(next) = due_transition(record, now).filter(|_| current) else {
+        let Some(next) = due_transition(record, now).filter(|_| is_current) else {
             return refuse(codes::api::CONFLICT, "the project has changed");
         };
-        let differs =
+        let found_differences =
             matches!(&next, SwitchoverTransition::Fail(e) if e.code == codes::switchover::DIFFERENT.as_str());
         // A component that fails with that code has found changed rows, which its results per table lack.
         let has_results = failed_component(record).is_none();
+
         match next {
             SwitchoverTransition::Begin => begin(record, now),
             SwitchoverTransition::Done(closing_summary) => complete_step(record, now, closing_summary),
             SwitchoverTransition::Fail(error) => {
-                let failed = under_way_mut(record).and_then(|s| {
-                    let kind = current_step(s)?.kind();
-                    note(
-                        s,
-                        now,
-                        format!("{}: {} {}", step_label(kind), error.code, error.message),
-                    );
-                    withdraw_confirmation(s, now);
-                    current_step_mut(s)
-                });
-                if let Some(step) = failed {
-                    fail_step(step, error);
+                if let Some(switchover) = under_way_mut(record) {
+                    fail_current_step(switchover, now, error);
                 }
             }
             SwitchoverTransition::AwaitItems => {
@@ -447,9 +522,10 @@ impl MetaState {
             SwitchoverTransition::StopForward => stop_forward(record, now),
             SwitchoverTransition::Finish => finish(record, now),
         }
+
         deadline::start(record, now);
         let version = bump(record, now);
-        if differs {
+        if found_differences {
             self.expire_by_differences(now, &c.project, has_results);
         }
         version

@@ -41,6 +41,7 @@ pub fn switchover_missing(
     if wanted.emergency {
         return emergency::missing(state, record, project);
     }
+
     let mut missing = Vec::new();
     if !project.parent.is_empty() {
         missing.push(format!(
@@ -53,8 +54,9 @@ pub fn switchover_missing(
     } else if forward_stopped(project) {
         missing.push("the project has switched over".to_owned());
     } else {
-        missing.extend(missing_of(project));
+        missing.extend(unmet_project_conditions(project));
     }
+
     let source = state.data_source(&record.source_id).map(capabilities_of);
     // Nodes below level 6 would refuse what is allowed here, and know nothing of what is refused.
     if let Some(source) = source
@@ -80,6 +82,7 @@ pub fn switchover_missing(
             ));
         }
     }
+
     let destination = state.data_source(&record.destination_id).map(capabilities_of);
     if let Some(queue) = destination.filter(|d| d.messages) {
         missing.push(format!(
@@ -90,16 +93,18 @@ pub fn switchover_missing(
     missing
 }
 
-fn missing_of(project: &Project) -> Vec<String> {
+/// The reasons that lie in the project's own state, steps and tables.
+fn unmet_project_conditions(project: &Project) -> Vec<String> {
     let mut missing = Vec::new();
     if project.state() != ProjectState::Running {
         missing.push(format!("the project is {}, not RUNNING", project.state().name()));
     }
-    let open = project
+
+    let unfinished = project
         .steps
         .iter()
         .find(|s| !is_passed(s.state()) && !is_reverification(project, s));
-    if let Some(step) = open {
+    if let Some(step) = unfinished {
         missing.push(format!(
             "the step {} is {}",
             step.kind().name(),
@@ -107,8 +112,9 @@ fn missing_of(project: &Project) -> Vec<String> {
         ));
     }
     missing.extend(not_streaming(project));
-    let follows = project.steps.iter().any(|s| s.kind() == StepKind::IncrTransfer);
-    if !follows {
+
+    let has_incremental_sync = project.steps.iter().any(|s| s.kind() == StepKind::IncrTransfer);
+    if !has_incremental_sync {
         missing
             .push("the project has no incremental synchronization: it has no step INCR_TRANSFER".to_owned());
     }
@@ -122,6 +128,7 @@ pub fn planned_switchover(wanted: &StartSwitchover) -> Switchover {
         state: SwitchStepState::Waiting as i32,
         ..Default::default()
     };
+
     let mut steps = ORDER.map(waiting).to_vec();
     if wanted.prepares {
         steps.insert(1, waiting(SwitchStepKind::Prepared));
@@ -134,6 +141,7 @@ pub fn planned_switchover(wanted: &StartSwitchover) -> Switchover {
         }
         steps.push(step);
     }
+
     Switchover {
         number: 1,
         state: SwitchoverState::Running as i32,
@@ -147,7 +155,7 @@ pub fn planned_switchover(wanted: &StartSwitchover) -> Switchover {
         prepares_constraints: wanted.prepares && wanted.prepares_constraints,
         max_lag_seconds: match wanted.max_lag_seconds {
             0 => DEFAULT_MAX_LAG_SECONDS,
-            n => n,
+            seconds => seconds,
         },
         steps,
         ..Default::default()
@@ -155,33 +163,19 @@ pub fn planned_switchover(wanted: &StartSwitchover) -> Switchover {
 }
 
 impl MetaState {
+    /// Starts a switchover. An emergency request converts the one that is under way, if there is one.
     pub(crate) fn start_switchover(&mut self, now: i64, c: &StartSwitchover) -> CommandResult {
-        let Some(record) = self.projects.get(&c.project) else {
-            return refuse(
-                codes::api::NOT_FOUND,
-                format!("project {} does not exist", c.project),
-            );
-        };
-        if c.max_lag_seconds > MAX_LAG_LIMIT_SECONDS {
-            return refuse(
-                codes::api::INVALID_ARGUMENT,
-                format!("a lag of at most {MAX_LAG_LIMIT_SECONDS} seconds can be allowed"),
-            );
-        }
-        let left_out = c.way_back.as_ref().map_or("", |w| w.left_out.as_str());
-        if left_out.chars().count() > MAX_TEXT {
-            return refuse(
-                codes::api::INVALID_ARGUMENT,
-                format!("say why there is no reverse replication in at most {MAX_TEXT} characters"),
-            );
-        }
+        let record = self.existing_project(&c.project)?;
+        check_limits(c)?;
         let missing = switchover_missing(self, record, c);
         if !missing.is_empty() {
             return refuse(codes::api::WRONG_STATE, missing.join("; "));
         }
+
         if c.emergency && record.public.as_ref().and_then(under_way).is_some() {
             return self.cut_over(now, &c.project);
         }
+
         let Some(record) = self.project_mut(&c.project) else {
             return refuse(codes::api::INTERNAL, "the project is gone");
         };
@@ -189,43 +183,87 @@ impl MetaState {
         let Some(project) = record.public.as_mut() else {
             return refuse(codes::api::INTERNAL, "the project's record is empty");
         };
-        let mut switchover = Switchover {
-            number: project
-                .switchovers
-                .last()
-                .map_or(0, |s| s.number)
-                .saturating_add(1),
-            started_at_ms: now,
-            continued_tracking: continued_tracking.unwrap_or_default(),
-            ..planned_switchover(c)
-        };
-        note(&mut switchover, now, "begun");
-        if !left_out.is_empty() {
-            let kind = SwitchStepKind::WayBack;
-            switchover.skips.push(SwitchoverSkip {
-                step: kind as i32,
-                reason: left_out.to_owned(),
-                at_ms: now,
-                error: String::new(),
-            });
-            let message = format!("{} was left out by the user: {left_out}", step_label(kind));
-            note(&mut switchover, now, message);
-        }
-        project.switchovers.push(switchover);
-        let excess = project.switchovers.len().saturating_sub(MAX_KEPT_SWITCHOVERS);
-        project.switchovers.drain(..excess);
-        project.steps.retain(|s| s.kind() != StepKind::TransferAppSwitch);
-        project.steps.push(Step {
-            kind: StepKind::TransferAppSwitch as i32,
-            state: StepState::Running as i32,
-            started_at_ms: now,
-            ..Default::default()
-        });
+        let switchover = new_switchover(project, now, c, continued_tracking);
+        add_switchover(project, now, switchover);
         partial_verification::discard(record);
         requeue(record);
-        match c.emergency {
-            true => self.cut_over(now, &c.project),
-            false => bump(record, now),
+
+        if c.emergency {
+            self.cut_over(now, &c.project)
+        } else {
+            bump(record, now)
         }
     }
+}
+
+/// The user's reason for leaving out reverse replication; empty if it is not left out.
+fn left_out_reason(c: &StartSwitchover) -> &str {
+    c.way_back
+        .as_ref()
+        .map_or("", |way_back| way_back.left_out.as_str())
+}
+
+fn check_limits(c: &StartSwitchover) -> CommandResult {
+    if c.max_lag_seconds > MAX_LAG_LIMIT_SECONDS {
+        return refuse(
+            codes::api::INVALID_ARGUMENT,
+            format!("a lag of at most {MAX_LAG_LIMIT_SECONDS} seconds can be allowed"),
+        );
+    }
+    if left_out_reason(c).chars().count() > MAX_TEXT {
+        return refuse(
+            codes::api::INVALID_ARGUMENT,
+            format!("say why there is no reverse replication in at most {MAX_TEXT} characters"),
+        );
+    }
+    Ok(0)
+}
+
+/// The project's next switchover, with its number and the first lines of its log.
+fn new_switchover(
+    project: &Project,
+    now: i64,
+    c: &StartSwitchover,
+    continued_tracking: Option<u32>,
+) -> Switchover {
+    let mut switchover = Switchover {
+        number: project
+            .switchovers
+            .last()
+            .map_or(0, |s| s.number)
+            .saturating_add(1),
+        started_at_ms: now,
+        continued_tracking: continued_tracking.unwrap_or_default(),
+        ..planned_switchover(c)
+    };
+    note(&mut switchover, now, "begun");
+
+    let left_out = left_out_reason(c);
+    if !left_out.is_empty() {
+        let kind = SwitchStepKind::WayBack;
+        switchover.skips.push(SwitchoverSkip {
+            step: kind as i32,
+            reason: left_out.to_owned(),
+            at_ms: now,
+            error: String::new(),
+        });
+        let message = format!("{} was left out by the user: {left_out}", step_label(kind));
+        note(&mut switchover, now, message);
+    }
+    switchover
+}
+
+/// Appends a switchover to the project's bounded history, and gives the project a running step for it.
+fn add_switchover(project: &mut Project, now: i64, switchover: Switchover) {
+    project.switchovers.push(switchover);
+    let excess = project.switchovers.len().saturating_sub(MAX_KEPT_SWITCHOVERS);
+    project.switchovers.drain(..excess);
+
+    project.steps.retain(|s| s.kind() != StepKind::TransferAppSwitch);
+    project.steps.push(Step {
+        kind: StepKind::TransferAppSwitch as i32,
+        state: StepState::Running as i32,
+        started_at_ms: now,
+        ..Default::default()
+    });
 }

@@ -1,4 +1,8 @@
 //! The deadline of a write stop: when its clock starts, what it forbids, and the cancellation when it passes.
+//!
+//! The clock starts once and is never reset. The leader proposes the cancellation, but `advance_switchover` also checks the
+//! deadline before any transition, with the time in its command. A late transition therefore cancels the switchover instead
+//! of stopping forward replication.
 
 use oms_proto::{
     meta::{AdvanceSwitchover, ProjectRecord, command::Body},
@@ -43,18 +47,20 @@ pub(super) fn admit(switchover: &Switchover, request: &DecideSwitchoverRequest) 
     }
 }
 
+/// Refuses to hold traffic while an open item would make the applications fail at the destination.
 fn require_logins(switchover: &Switchover) -> CommandResult {
     let open = open_items::name_list(switchover.items.iter().filter(|item| item.holds_up_traffic()));
 
-    match open.is_empty() {
-        true => Ok(0),
-        false => refuse(
+    if !open.is_empty() {
+        return refuse(
             codes::switchover::ITEMS_OPEN,
             format!("traffic is not held while applications would fail at the destination: {open}"),
-        ),
+        );
     }
+    Ok(0)
 }
 
+/// Refuses to begin the write stop unless the switchover waits at `writes-stopped` without open items.
 fn require_ready(switchover: &Switchover) -> CommandResult {
     let open = open_items::name_list(switchover.items.iter().filter(|item| item.needs_user()));
     if !open.is_empty() {
@@ -66,13 +72,13 @@ fn require_ready(switchover: &Switchover) -> CommandResult {
         step.kind() == SwitchStepKind::WritesStopped
             && matches!(step.state(), SwitchStepState::NeedsUser | SwitchStepState::Failed)
     });
-    match is_asking {
-        true => Ok(0),
-        false => refuse(
+    if !is_asking {
+        return refuse(
             codes::api::WRONG_STATE,
             "the switchover does not wait at writes-stopped; only there can the write stop begin",
-        ),
+        );
     }
+    Ok(0)
 }
 
 /// Takes the settings of the write stop that a decision brings.

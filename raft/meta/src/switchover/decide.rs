@@ -1,4 +1,9 @@
 //! User decisions on a switchover: complete items, confirm, retry, skip and cancel.
+//!
+//! A cancellation is refused once `forward_stopped` is set. Before that, it lets incremental synchronization continue from
+//! its checkpoint under a new epoch. If the source's settings were recorded, the switchover stays `Cancelling` until the
+//! component reports them restored, or the user skips that. A skipped sub-step proves nothing, so each skip is recorded with
+//! its reason; skipping `forward-stopped` omits only its checks.
 
 use oms_proto::{
     meta::{DecideSwitchover, ProjectRecord},
@@ -8,7 +13,7 @@ use oms_proto::{
         TrafficState,
     },
 };
-use oms_types::{ComponentKind, codes};
+use oms_types::{ComponentKind, ErrorCode, codes};
 
 use super::{
     MAX_SKIPS, MAX_TEXT,
@@ -17,18 +22,19 @@ use super::{
     note, open_items, prepared, source_watch, step_label, traffic, under_way_mut, worker,
 };
 use crate::{
-    project::{bump, changes::restart, expiry::requeue},
+    project::{bump, changes::continue_sync, expiry::requeue},
     replay::OldRule,
-    state::{CommandResult, MetaState, refuse},
+    state::{CommandError, CommandResult, MetaState, refuse},
 };
 
 /// The line of the switchover's log about a requested cancellation.
 fn cancellation_line(request: &DecideSwitchoverRequest, level: u32) -> String {
     let reason: String = request.reason.trim().chars().take(MAX_TEXT).collect();
 
-    match reason.is_empty() || OldRule::NoCancelReason.holds_at(level) {
-        true => "cancelled by the user".to_owned(),
-        false => format!("cancelled: {reason}"),
+    if reason.is_empty() || OldRule::NoCancelReason.holds_at(level) {
+        "cancelled by the user".to_owned()
+    } else {
+        format!("cancelled: {reason}")
     }
 }
 
@@ -42,12 +48,9 @@ impl MetaState {
             return refuse(codes::api::INVALID_ARGUMENT, "the decision is missing");
         };
         let level = self.feature_level();
-        let Some(record) = self.project_mut(&request.project) else {
-            return refuse(
-                codes::api::NOT_FOUND,
-                format!("project {} does not exist", request.project),
-            );
-        };
+        let record = self.existing_project_mut(&request.project)?;
+
+        // These decisions are also possible after the switchover has ended.
         if clears_alert(request.decision()) {
             source_watch::clear(record, now, request.decision())?;
             return bump(record, now);
@@ -57,68 +60,9 @@ impl MetaState {
             return bump(record, now);
         }
 
-        let state = record
-            .public
-            .as_ref()
-            .map_or(ProjectState::Unspecified, |p| p.state());
-        let works = matches!(
-            state,
-            ProjectState::Running | ProjectState::Suspend | ProjectState::Failed
-        );
-        let restarts = !OldRule::CancelOnlyWhileRunning.holds_at(level)
-            && worker(record, ComponentKind::Switchover).is_some_and(|c| c.state() == ComponentState::Failed);
-        let Some(switchover) = under_way_mut(record).filter(|_| works) else {
-            return refuse_wrong_state("no switchover is under way");
-        };
-        deadline::admit(switchover, request)?;
+        apply_decision(record, now, request, level)?;
 
-        match request.decision() {
-            SwitchoverDecision::Unspecified
-            | SwitchoverDecision::ReleaseTraffic
-            | SwitchoverDecision::ClearAlert
-            | SwitchoverDecision::StopWatching => {
-                return refuse(codes::api::INVALID_ARGUMENT, "the decision is not named");
-            }
-            SwitchoverDecision::Complete => complete(switchover, now, &request.item)?,
-            SwitchoverDecision::Defer => open_items::defer(switchover, now, &request.item)?,
-            SwitchoverDecision::Skip => skip(record, now, request, level)?,
-            SwitchoverDecision::Cancel if restarts => {
-                cancel(record, now, &cancellation_line(request, level))?;
-                restart_failed(record, now);
-                0
-            }
-            _ if switchover.state() == SwitchoverState::Cancelling => {
-                return refuse_wrong_state("the switchover is being cancelled");
-            }
-            SwitchoverDecision::HoldTraffic => traffic::hold(switchover, now),
-            SwitchoverDecision::Confirm
-                if switchover.awaits_items && request.step() == SwitchStepKind::WritesStopped =>
-            {
-                open_items::confirm(switchover, now);
-                0
-            }
-            SwitchoverDecision::Retry if switchover.awaits_items => {
-                open_items::retry(record, now);
-                0
-            }
-            SwitchoverDecision::Confirm
-                if !OldRule::NoEarlyConfirmation.holds_at(level) && is_early(switchover, request.step()) =>
-            {
-                if switchover.confirmed_at_ms == 0 {
-                    switchover.confirmed_at_ms = now.max(1);
-                    note(
-                        switchover,
-                        now,
-                        "the user confirmed writes-stopped, which follows when prepared is done",
-                    );
-                }
-                0
-            }
-            SwitchoverDecision::Confirm => confirm(switchover, now, request.step())?,
-            SwitchoverDecision::Prepare => prepared::repeat(record, now)?,
-            SwitchoverDecision::Retry => retry(record, now)?,
-            SwitchoverDecision::Cancel => cancel(record, now, &cancellation_line(request, level))?,
-        };
+        // The decision may have closed the last open item, and so begin the write stop, which starts the deadline's clock.
         open_items::release(record, now);
         deadline::replace(record, request, c.reserved_ms);
         deadline::start(record, now);
@@ -126,6 +70,74 @@ impl MetaState {
     }
 }
 
+/// Applies a decision on the switchover that is under way.
+fn apply_decision(
+    record: &mut ProjectRecord,
+    now: i64,
+    request: &DecideSwitchoverRequest,
+    level: u32,
+) -> CommandResult {
+    let state = record
+        .public
+        .as_ref()
+        .map_or(ProjectState::Unspecified, |p| p.state());
+    let takes_decisions = matches!(
+        state,
+        ProjectState::Running | ProjectState::Suspend | ProjectState::Failed
+    );
+    let restarts_component = !OldRule::CancelOnlyWhileRunning.holds_at(level)
+        && worker(record, ComponentKind::Switchover).is_some_and(|c| c.state() == ComponentState::Failed);
+    let Some(switchover) = under_way_mut(record).filter(|_| takes_decisions) else {
+        return refuse_wrong_state("no switchover is under way");
+    };
+    deadline::admit(switchover, request)?;
+
+    match request.decision() {
+        SwitchoverDecision::Unspecified
+        | SwitchoverDecision::ReleaseTraffic
+        | SwitchoverDecision::ClearAlert
+        | SwitchoverDecision::StopWatching => {
+            refuse(codes::api::INVALID_ARGUMENT, "the decision is not named")
+        }
+        SwitchoverDecision::Complete => complete(switchover, now, &request.item),
+        SwitchoverDecision::Defer => open_items::defer(switchover, now, &request.item),
+        SwitchoverDecision::Skip => skip(record, now, request, level),
+        SwitchoverDecision::Cancel if restarts_component => {
+            cancel(record, now, &cancellation_line(request, level))?;
+            restart_failed(record, now);
+            Ok(0)
+        }
+
+        // Only the decisions above are possible during a cancellation.
+        _ if switchover.state() == SwitchoverState::Cancelling => {
+            refuse_wrong_state("the switchover is being cancelled")
+        }
+
+        SwitchoverDecision::HoldTraffic => Ok(traffic::hold(switchover, now)),
+        SwitchoverDecision::Confirm
+            if switchover.awaits_items && request.step() == SwitchStepKind::WritesStopped =>
+        {
+            open_items::confirm(switchover, now);
+            Ok(0)
+        }
+        SwitchoverDecision::Confirm
+            if !OldRule::NoEarlyConfirmation.holds_at(level) && is_early(switchover, request.step()) =>
+        {
+            confirm_early(switchover, now);
+            Ok(0)
+        }
+        SwitchoverDecision::Confirm => confirm(switchover, now, request.step()),
+        SwitchoverDecision::Retry if switchover.awaits_items => {
+            open_items::retry(record, now);
+            Ok(0)
+        }
+        SwitchoverDecision::Retry => retry(record, now),
+        SwitchoverDecision::Prepare => prepared::repeat(record, now),
+        SwitchoverDecision::Cancel => cancel(record, now, &cancellation_line(request, level)),
+    }
+}
+
+/// Marks an item as completed by the user.
 fn complete(switchover: &mut Switchover, now: i64, name: &str) -> CommandResult {
     let mut items = switchover.items.iter_mut().chain(&mut switchover.planned_items);
     let Some(item) = items.find(|i| i.name == name) else {
@@ -146,19 +158,33 @@ fn complete(switchover: &mut Switchover, now: i64, name: &str) -> CommandResult 
 fn is_early(switchover: &Switchover, confirmed: SwitchStepKind) -> bool {
     use {SwitchStepKind as K, SwitchStepState as S};
     let will_ask = !switchover.set_read_only || switchover.ask_before_stop;
-    let at = current_step(switchover).map(|s| (s.kind(), s.state()));
+    let current = current_step(switchover).map(|s| (s.kind(), s.state()));
     confirmed == K::WritesStopped
         && will_ask
         && matches!(
-            at,
+            current,
             Some((K::Prepared, S::Waiting | S::Running) | (K::WritesStopped, S::Waiting))
         )
 }
 
+/// Keeps a confirmation until `writes-stopped` begins.
+fn confirm_early(switchover: &mut Switchover, now: i64) {
+    if switchover.confirmed_at_ms == 0 {
+        switchover.confirmed_at_ms = now.max(1);
+        note(
+            switchover,
+            now,
+            "the user confirmed writes-stopped, which follows when prepared is done",
+        );
+    }
+}
+
+/// Lets a `writes-stopped` that waits or has failed run its next attempt.
 fn confirm(switchover: &mut Switchover, now: i64, kind: SwitchStepKind) -> CommandResult {
     if kind != SwitchStepKind::WritesStopped {
         return refuse(codes::api::INVALID_ARGUMENT, "only writes-stopped is confirmed");
     }
+
     use SwitchStepState as S;
     let was_asked =
         switchover.set_read_only && current_step(switchover).is_some_and(|s| s.state() == S::NeedsUser);
@@ -169,13 +195,15 @@ fn confirm(switchover: &mut Switchover, now: i64, kind: SwitchStepKind) -> Comma
             step.error = None;
         }
         Some(step) => {
-            let (kind, state) = (step_label(step.kind()), step.state().name().to_owned());
+            let kind = step_label(step.kind());
+            let state = step.state().name();
             return refuse_wrong_state(format!(
                 "the switchover is at {kind}, which is {state}; a confirmation is not awaited"
             ));
         }
         None => return refuse_wrong_state("all sub-steps are over"),
     }
+
     if switchover.traffic() == TrafficState::Held {
         switchover.set_read_only = was_asked;
         note(switchover, now, "traffic is held");
@@ -189,6 +217,7 @@ fn confirm(switchover: &mut Switchover, now: i64, kind: SwitchStepKind) -> Comma
         );
         return Ok(0);
     }
+
     // A user who confirms has stopped the writers in another way.
     switchover.set_read_only = false;
     note(
@@ -199,23 +228,27 @@ fn confirm(switchover: &mut Switchover, now: i64, kind: SwitchStepKind) -> Comma
     Ok(0)
 }
 
+/// Begins a failed sub-step again.
 fn retry(record: &mut ProjectRecord, now: i64) -> CommandResult {
     let Some(switchover) = under_way_mut(record) else {
         return refuse_wrong_state("no switchover is under way");
     };
+
     // A statement that a server has refused may work now, for example after a GRANT.
-    let refused = |s: &SwitchStep| {
+    let may_retry_programs = |s: &SwitchStep| {
         s.kind() == SwitchStepKind::Objects
             && s.state() == SwitchStepState::NeedsUser
             && switchover.moves_programs
             && !switchover.programs_activated
     };
-    let Some(step) = current_step(switchover).filter(|s| s.state() == SwitchStepState::Failed || refused(s))
+    let Some(step) =
+        current_step(switchover).filter(|s| s.state() == SwitchStepState::Failed || may_retry_programs(s))
     else {
         return refuse_wrong_state("no sub-step has failed");
     };
+
     let kind = step.kind();
-    if refused(step) {
+    if may_retry_programs(step) {
         switchover.programs_created = false;
     }
     note(switchover, now, format!("{}: tried again", step_label(kind)));
@@ -223,13 +256,15 @@ fn retry(record: &mut ProjectRecord, now: i64) -> CommandResult {
     Ok(0)
 }
 
+/// Skips the current sub-step or only its check, or the undoing of a cancelled switchover.
 fn skip(
     record: &mut ProjectRecord,
     now: i64,
     request: &DecideSwitchoverRequest,
     level: u32,
 ) -> CommandResult {
-    let (kind, reason) = (request.step(), request.reason.trim());
+    let kind = request.step();
+    let reason = request.reason.trim();
     if reason.is_empty() || reason.chars().count() > MAX_TEXT {
         return refuse(
             codes::api::INVALID_ARGUMENT,
@@ -244,64 +279,96 @@ fn skip(
             "too many sub-steps were skipped; cancel the switchover and begin another",
         );
     }
-    let skipped = |switchover: &mut Switchover, error: String| {
-        switchover.skips.push(SwitchoverSkip {
-            step: kind as i32,
-            reason: reason.to_owned(),
-            at_ms: now,
-            error,
-        });
-        let message = format!("{} was skipped by the user: {reason}", step_label(kind));
-        note(switchover, now, message);
-    };
+
     if switchover.state() == SwitchoverState::Cancelling {
         if kind != SwitchStepKind::WritesStopped {
             return refuse_wrong_state(
                 "the switchover is being cancelled; only the undoing of writes-stopped can be skipped",
             );
         }
-        skipped(switchover, "the source was left as it is".to_owned());
+        record_skip(
+            switchover,
+            now,
+            kind,
+            reason,
+            "the source was left as it is".to_owned(),
+        );
         canceled(record, now);
         return Ok(0);
     }
-    let Some(step) = current_step(switchover) else {
-        return refuse_wrong_state("all sub-steps are over");
-    };
-    if step.kind() != kind {
-        let at = step_label(step.kind());
-        return refuse_wrong_state(format!("the switchover is at {at}, not at {}", step_label(kind)));
-    }
-    if step.state() == SwitchStepState::Waiting {
-        return refuse_wrong_state("the sub-step has not begun");
-    }
+
+    let step = step_to_skip(switchover, kind)?;
+    let skips_only_check = skips_only_check(step, level);
     let error = step
         .error
         .as_ref()
         .map(|e| format!("{} {}", e.code, e.message))
         .unwrap_or_default();
-    let looks = step
-        .error
-        .as_ref()
-        .is_some_and(|e| e.code == codes::switchover::SOURCE_WRITTEN.as_str());
-    let has_waited = !OldRule::NoWaitForTransactions.holds_at(level)
-        && step
-            .error
-            .as_ref()
-            .is_some_and(|e| e.code == codes::switchover::OPEN_TRANSACTIONS.as_str());
-    // In these sub-steps only the check of the source's log, or the wait for its transactions, can be skipped.
-    let unchecked = match kind {
-        SwitchStepKind::ForwardStopped if switchover.forward_stopped => {
-            return refuse_wrong_state(
-                "forward synchronization is being stopped for good, which cannot be skipped",
-            );
-        }
-        SwitchStepKind::ForwardStopped => true,
-        SwitchStepKind::Objects => looks,
-        SwitchStepKind::WritesStopped => has_waited,
-        _ => false,
-    };
-    skipped(switchover, error);
+
+    record_skip(switchover, now, kind, reason, error);
     open_items::undo_hold(switchover);
+    mark_skipped(switchover, now, kind, skips_only_check);
+
+    let is_emergency = switchover.emergency;
+    if !skips_only_check {
+        end_workers(record);
+    }
+    if is_emergency {
+        emergency::resume_without_source(record, now);
+    }
+    Ok(0)
+}
+
+/// The current sub-step, if it is of this kind and can be skipped now.
+fn step_to_skip(switchover: &Switchover, kind: SwitchStepKind) -> Result<&SwitchStep, CommandError> {
+    let problem = match current_step(switchover) {
+        None => "all sub-steps are over".to_owned(),
+        Some(step) if step.kind() != kind => {
+            let current = step_label(step.kind());
+            format!("the switchover is at {current}, not at {}", step_label(kind))
+        }
+        Some(step) if step.state() == SwitchStepState::Waiting => "the sub-step has not begun".to_owned(),
+        Some(_) if kind == SwitchStepKind::ForwardStopped && switchover.forward_stopped => {
+            "forward synchronization is being stopped for good, which cannot be skipped".to_owned()
+        }
+        Some(step) => return Ok(step),
+    };
+    Err((codes::api::WRONG_STATE, problem))
+}
+
+/// Whether a skip omits only the check of the source's log, or the wait for its transactions, and the sub-step goes on.
+fn skips_only_check(step: &SwitchStep, level: u32) -> bool {
+    let failed_with = |code: ErrorCode| {
+        step.error
+            .as_ref()
+            .is_some_and(|error| error.code == code.as_str())
+    };
+
+    match step.kind() {
+        SwitchStepKind::ForwardStopped => true,
+        SwitchStepKind::Objects => failed_with(codes::switchover::SOURCE_WRITTEN),
+        SwitchStepKind::WritesStopped => {
+            !OldRule::NoWaitForTransactions.holds_at(level)
+                && failed_with(codes::switchover::OPEN_TRANSACTIONS)
+        }
+        _ => false,
+    }
+}
+
+/// Adds a skip to the switchover's list and to its log.
+fn record_skip(switchover: &mut Switchover, now: i64, kind: SwitchStepKind, reason: &str, error: String) {
+    switchover.skips.push(SwitchoverSkip {
+        step: kind as i32,
+        reason: reason.to_owned(),
+        at_ms: now,
+        error,
+    });
+    let message = format!("{} was skipped by the user: {reason}", step_label(kind));
+    note(switchover, now, message);
+}
+
+/// Ends the current sub-step as skipped or, with `unchecked`, lets it run without its check.
+fn mark_skipped(switchover: &mut Switchover, now: i64, kind: SwitchStepKind, unchecked: bool) {
     if let Some(step) = current_step_mut(switchover) {
         step.error = None;
         if unchecked {
@@ -313,25 +380,18 @@ fn skip(
             "skipped by the user".clone_into(&mut step.summary);
         }
     }
+
     if kind == SwitchStepKind::WritesStopped {
         switchover.writes_stopped_at_ms = now;
     }
     if kind == SwitchStepKind::Prepared {
         switchover.change_verification = None;
     }
-    let is_emergency = switchover.emergency;
-    if !unchecked {
-        end_workers(record);
-    }
-    if is_emergency {
-        emergency::resume_without_source(record, now);
-    }
-    Ok(0)
 }
 
-/// `reason` is the line for the switchover's log.
+/// Cancels the switchover, unless it has stopped forward replication. `reason` is the line for its log.
 pub(super) fn cancel(record: &mut ProjectRecord, now: i64, reason: &str) -> CommandResult {
-    let settles = record.settle;
+    let was_settling = record.settle;
     let Some(switchover) = under_way_mut(record) else {
         return refuse_wrong_state("no switchover is under way");
     };
@@ -341,23 +401,27 @@ pub(super) fn cancel(record: &mut ProjectRecord, now: i64, reason: &str) -> Comm
              is left",
         );
     }
+
     open_items::undo_hold(switchover);
     note(switchover, now, reason);
-    if settles {
+    if was_settling {
         note(switchover, now, "undone: incremental synchronization goes on");
     }
-    let (undoes, is_emergency) = (switchover.source_writes.is_some(), switchover.emergency);
-    if undoes {
+
+    let is_emergency = switchover.emergency;
+    let must_restore_source = switchover.source_writes.is_some();
+    if must_restore_source {
         switchover.set_state(SwitchoverState::Cancelling);
     }
+
     end_workers(record);
-    if settles {
-        restart(record, now, false, "");
+    if was_settling {
+        continue_sync(record, now);
     }
     if is_emergency {
         emergency::restart_components(record, ComponentKind::Store, now);
     }
-    if !undoes {
+    if !must_restore_source {
         canceled(record, now);
     }
     Ok(0)
@@ -380,12 +444,14 @@ pub(crate) fn abandon(record: &mut ProjectRecord, now: i64, level: u32) {
         source_watch::end(record, now, "the project was released");
         super::remove_store_again(record);
     }
+
     if let Some(switchover) = under_way_mut(record) {
         let has_frozen =
             !OldRule::CancelOnlyWhileRunning.holds_at(level) && switchover.source_writes.is_some();
         // Without a cancellation the applications may be at the destination, as when this record is from a backup.
         switchover.undone_by_release = has_frozen && switchover.state() == SwitchoverState::Cancelling;
         let stays_frozen = has_frozen && !switchover.undone_by_release;
+
         switchover.set_state(SwitchoverState::Canceled);
         switchover.finished_at_ms = now;
         note(switchover, now, "given up: the project was released by force");
@@ -398,7 +464,7 @@ pub(crate) fn abandon(record: &mut ProjectRecord, now: i64, level: u32) {
     }
 }
 
-/// The project is as it was before the switchover.
+/// Ends a cancellation: the project is as it was before the switchover.
 pub(super) fn canceled(record: &mut ProjectRecord, now: i64) {
     if let Some(switchover) = under_way_mut(record) {
         switchover.set_state(SwitchoverState::Canceled);

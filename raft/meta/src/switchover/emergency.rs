@@ -1,4 +1,9 @@
 //! The emergency cut-over: a switchover that applies what was captured and does not use the source.
+//!
+//! Only `drained`, `forward-stopped` and `objects` remain of the sub-steps. The Store is restarted on the node where it last
+//! captured, because other nodes lack that change log. It reports the log's end, and incremental synchronization settles
+//! there, so the destination has each captured transaction once. What the source committed later is lost, and the
+//! switchover's summary says so.
 
 use oms_proto::{
     meta::{Desired, KeepObjects, ProjectRecord},
@@ -17,7 +22,7 @@ use crate::{
     cluster::node::is_removed,
     project::{
         bump,
-        changes::{is_under_way, restart, restart_component},
+        changes::{is_under_way, restart_component, settle_sync},
         resume,
         steps::is_passed,
         stops::forget_blocker,
@@ -30,9 +35,10 @@ pub fn emergency_switchover(record: &ProjectRecord) -> Option<&Switchover> {
     under_way(record.public.as_ref()?).filter(|s| s.emergency && s.state() == SwitchoverState::Running)
 }
 
-/// Why a project cannot be cut over; empty: it can.
+/// All reasons why a project cannot be cut over; empty if it can.
 pub(super) fn missing(state: &MetaState, record: &ProjectRecord, project: &Project) -> Vec<String> {
     use {ProjectState as P, StepKind as K};
+
     let mut missing = Vec::new();
     if switched_over(project).is_some() {
         missing.push("the project has switched over".to_owned());
@@ -45,20 +51,23 @@ pub(super) fn missing(state: &MetaState, record: &ProjectRecord, project: &Proje
         missing
             .push("the project has no incremental synchronization: it has no step INCR_TRANSFER".to_owned());
     }
+
     let mut components = record.components.iter();
     let store = components.find(|c| c.kind == ComponentKind::Store.as_str());
     let has_captured = store
         .and_then(|c| c.facts.as_ref())
         .is_some_and(|f| !f.store_start.is_empty());
-    let open = project.steps.iter().find(|s| match s.kind() {
+    let unfinished = project.steps.iter().find(|s| match s.kind() {
         K::TransferPrecheck | K::StructTransfer | K::FullTransfer | K::IndexTransfer => !is_passed(s.state()),
         K::TransferIncrLogPull => !has_captured,
         _ => false,
     });
-    if let Some(step) = open {
-        let (kind, at) = (step.kind().name(), step.state().name());
-        missing.push(format!("the step {kind} is {at}, and needs the source"));
+    if let Some(step) = unfinished {
+        let kind = step.kind().name();
+        let step_state = step.state().name();
+        missing.push(format!("the step {kind} is {step_state}, and needs the source"));
     }
+
     let destination = state.data_source(&record.destination_id).map(capabilities_of);
     if let Some(queue) = destination.filter(|d| d.messages) {
         missing.push(format!(
@@ -78,27 +87,31 @@ impl MetaState {
             .filter(|c| c.kind == ComponentKind::Store.as_str())
             .find_map(|c| Some(c.facts.as_ref()?.captured_on))
             .filter(|node| self.node(*node).is_some_and(|n| !is_removed(n)));
+
         let Some(record) = self.project_mut(id) else {
             return refuse(codes::api::INTERNAL, "the project is gone");
         };
         let Some(switchover) = under_way_mut(record) else {
             return refuse(codes::api::INTERNAL, "no switchover is under way");
         };
+
         let drains = !switchover.forward_stopped;
         leave_source(switchover, now);
         resume_without_source(record, now);
         end_workers(record);
         // The switchover component may be waiting for the source.
         restart_components(record, ComponentKind::Switchover, now);
+
         if drains {
             serve_log(record, log_node, now);
         }
         bump(record, now)
     }
 
-    /// Users see nothing of it, so the project keeps its version.
+    /// Stores a copy of the source's objects for an emergency cut-over. Users see nothing of it, so the project keeps its
+    /// version.
     pub(crate) fn keep_objects(&mut self, c: &KeepObjects) -> CommandResult {
-        let record = self.owned(&c.project, ComponentKind::IncrSync, c.epoch)?;
+        let record = self.owned_project(&c.project, ComponentKind::IncrSync, c.epoch)?;
         if !c.continues {
             record.kept_objects.clone_from(&c.objects);
             return Ok(0);
@@ -120,17 +133,22 @@ impl MetaState {
 /// Leaves out the sub-steps that need the source, and begins the others again.
 fn leave_source(switchover: &mut Switchover, now: i64) {
     use SwitchStepKind as K;
+
     switchover.set_state(SwitchoverState::Running);
-    (switchover.emergency, switchover.moves_programs) = (true, true);
+    switchover.emergency = true;
+    switchover.moves_programs = true;
     // The accounts' passwords are at the source.
     switchover.move_accounts &= switchover.programs_created;
-    (switchover.watches_source, switchover.compares_schemas) = (false, false);
+    switchover.watches_source = false;
+    switchover.compares_schemas = false;
+
     super::open_items::undo_hold(switchover);
     switchover.confirmed_at_ms = 0;
     switchover.change_verification = None;
     if switchover.writes_stopped_at_ms == 0 {
         switchover.writes_stopped_at_ms = now;
     }
+
     let has_ended = switchover.forward_stopped;
     if !has_ended {
         switchover.captured = None;
@@ -149,6 +167,7 @@ fn leave_source(switchover: &mut Switchover, now: i64) {
             }
         }
     }
+
     note(
         switchover,
         now,
@@ -173,6 +192,7 @@ pub(super) fn restart_components(record: &mut ProjectRecord, kind: ComponentKind
     }
 }
 
+/// Ends the project's steps that need the source, and stops the verification.
 fn end_steps(record: &mut ProjectRecord, now: i64) {
     let steps = record.public.iter_mut().flat_map(|p| &mut p.steps);
     for step in steps.filter(|s| !is_passed(s.state())) {
@@ -186,6 +206,7 @@ fn end_steps(record: &mut ProjectRecord, now: i64) {
         }
         step.finished_at_ms = now;
     }
+
     for component in &mut record.components {
         if component.kind == ComponentKind::FullVerification.as_str() {
             component.set_desired(Desired::Stop);
@@ -217,6 +238,7 @@ pub(super) fn report_captured(record: &mut ProjectRecord, now: i64, end: &Captur
             "no emergency cut-over applies the change log",
         );
     };
+
     if switchover.captured.as_ref() != Some(end) {
         switchover.captured = Some(end.clone());
         note(
@@ -224,7 +246,7 @@ pub(super) fn report_captured(record: &mut ProjectRecord, now: i64, end: &Captur
             now,
             format!("the change log ends at {}", end.description),
         );
-        restart(record, now, true, &end.position);
+        settle_sync(record, now, &end.position);
     }
     bump(record, now)
 }

@@ -6,12 +6,13 @@ use oms_proto::{
 };
 
 use super::{current_step, note, step_mut, under_way_mut, withdraw_confirmation};
-use crate::project::changes::{restart, settled};
+use crate::project::changes::{settle_sync, settled};
 
-/// Before the write stop `prepared` is repeated; during it the drain is, and `verified` compares all rows.
+/// Reopens the sub-steps that relied on the expired verification. Before the write stop that is `prepared`. During it the
+/// drain is repeated, and `verified` compares all rows.
 ///
 /// The caller has stopped the verification's component, and the forward direction has not ended.
-pub(crate) fn expire_proof(record: &mut ProjectRecord, now: i64, reason: &str) {
+pub(crate) fn repeat_expired_steps(record: &mut ProjectRecord, now: i64, reason: &str) {
     let Some(switchover) = under_way_mut(record).filter(|s| s.state() == SwitchoverState::Running) else {
         return;
     };
@@ -23,12 +24,14 @@ pub(crate) fn expire_proof(record: &mut ProjectRecord, now: i64, reason: &str) {
         Some((K::Prepared, _) | (K::WritesStopped, S::Waiting | S::NeedsUser)) => true,
         Some(_) => false,
     };
+
     super::open_items::undo_hold(switchover);
     switchover.expirations = switchover.expirations.saturating_add(1);
     switchover.change_verification = None;
     switchover.drained_position.clear();
     note(switchover, now, format!("the verification has expired: {reason}"));
     withdraw_confirmation(switchover, now);
+
     if let Some(prepared) = step_mut(switchover, K::Prepared).filter(|s| s.state() != S::Skipped) {
         if is_before_stop {
             reopen(prepared);
@@ -49,13 +52,15 @@ pub(crate) fn expire_proof(record: &mut ProjectRecord, now: i64, reason: &str) {
             _ => {}
         }
     }
+
     // The destination may no longer be where incremental synchronization settled.
     if settled(record).is_some() {
         let stop_position = record.settle_behind.clone();
-        restart(record, now, true, &stop_position);
+        settle_sync(record, now, &stop_position);
     }
 }
 
+/// Lets a sub-step wait again. It keeps its count of attempts, so that reports of earlier ones stay stale.
 pub(super) fn reopen(step: &mut SwitchStep) {
     *step = SwitchStep {
         kind: step.kind,

@@ -82,9 +82,10 @@ fn traffic_step(switchover: &Switchover) -> Option<NextStep> {
     }
 
     let mut written = switchover.source_watch.iter().flat_map(|watch| &watch.written);
-    let step = match written.any(|table| !table.by_ddl) {
-        true => NextStep::RecoverWrites,
-        false => NextStep::MoveTraffic,
+    let step = if written.any(|table| !table.by_ddl) {
+        NextStep::RecoverWrites
+    } else {
+        NextStep::MoveTraffic
     };
     switchover.is_destination_ready().then_some(step)
 }

@@ -10,6 +10,12 @@
 //! Bracketed sub-steps are optional. Each must be done or skipped before the next begins. Once `forward_stopped` is set,
 //! the switchover can neither return to `WritesStopped` nor be cancelled. Until then an expired verification repeats
 //! `Prepared` or, during the write stop, `Drained`, and a deadline that passes cancels the switchover.
+//!
+//! No write is lost or repeated if no sub-step is skipped. `Drained` ends only when incremental synchronization has settled
+//! at or after the stop position, and `forward_stopped` is set only when the source's log shows no later change of the
+//! project's tables. From then on, capture and apply are never assigned to run again. The next action is a function of the
+//! project's record, so any leader or owner can continue after a crash. Transitions name the record's version, and reports
+//! name the epoch, sub-step and attempt, so stale ones are refused.
 
 mod advance;
 mod begin;
@@ -47,16 +53,16 @@ pub use source_watch::running_watch;
 pub(crate) use advance::{failed_component, next_switch};
 pub(crate) use deadline::{cancellation_at_deadline, times_write_stop};
 pub(crate) use decide::abandon;
-pub(crate) use expiry::expire_proof;
+pub(crate) use expiry::repeat_expired_steps;
 pub(crate) use source_watch::clears_alert;
 
-/// Switchovers that a project remembers.
+/// The most switchovers that a project remembers.
 const MAX_KEPT_SWITCHOVERS: usize = 20;
-/// Lines of a switchover's log.
+/// The most lines in a switchover's log.
 const LOG_LINES: usize = 100;
-/// Characters of a reason to skip, and of other texts of users.
+/// The most characters in a reason to skip, and in other texts of users.
 const MAX_TEXT: usize = 500;
-/// Sub-steps that may be skipped in one switchover.
+/// The most skips in one switchover.
 const MAX_SKIPS: usize = 50;
 
 /// The sub-steps that every switchover has, in their order.
@@ -134,6 +140,7 @@ fn step_label(kind: SwitchStepKind) -> String {
     kind.name().replace('_', "-")
 }
 
+/// Appends a line to the switchover's bounded log.
 fn note(switchover: &mut Switchover, at_ms: i64, text: impl Into<String>) {
     let text = text.into();
     switchover.log.push(SwitchoverLogLine { at_ms, text });
@@ -148,7 +155,7 @@ fn withdraw_confirmation(switchover: &mut Switchover, now: i64) {
     }
 }
 
-/// A component as far as it works for the switchover.
+/// The component of this kind, if it was last assigned or reset for a switchover.
 fn worker(record: &ProjectRecord, kind: ComponentKind) -> Option<&ComponentRecord> {
     record
         .components
@@ -158,18 +165,19 @@ fn worker(record: &ProjectRecord, kind: ComponentKind) -> Option<&ComponentRecor
 
 /// Ends the verification and schema migration components that work for the switchover.
 fn end_workers(record: &mut ProjectRecord) {
-    let of_steps = [
+    let worker_kinds = [
         ComponentKind::FullVerification.as_str(),
         ComponentKind::SchemaMigration.as_str(),
     ];
     for component in &mut record.components {
-        if component.step() == StepKind::TransferAppSwitch && of_steps.contains(&component.kind.as_str()) {
+        if component.step() == StepKind::TransferAppSwitch && worker_kinds.contains(&component.kind.as_str())
+        {
             component.set_desired(Desired::Stop);
         }
     }
 }
 
-/// The switchover's own component has nothing more to do.
+/// Stops the switchover's own component.
 fn end_switchover_component(record: &mut ProjectRecord) {
     for component in &mut record.components {
         if component.kind == ComponentKind::Switchover.as_str() {
@@ -204,8 +212,9 @@ fn outlives_store(project: &Project) -> bool {
     running_watch(project).is_some() || is_emergency && project.state() == ProjectState::Finished
 }
 
-/// Whether a switchover of the project may still read the source's log from its stop position. Until writes are to stop it may
-/// take hours, and whatever a record says is applied lies before a stop position that is read later.
+/// Whether a switchover of the project may still read the source's log from its stop position. That excludes the preparation
+/// and the wait for the user, which may take hours: whatever is applied by then lies before a stop position that is read
+/// later.
 pub fn reads_from_stop(record: &ProjectRecord) -> bool {
     let before_stop = |step: &SwitchStep| match step.kind() {
         SwitchStepKind::Prepared => true,
@@ -216,8 +225,8 @@ pub fn reads_from_stop(record: &ProjectRecord) -> bool {
     switchover.is_some_and(|s| !current_step(s).is_some_and(before_stop))
 }
 
-/// A Store that was removed during a switchover has left its replication slot for the last look at the log. Removing it once
-/// more drops that. Switchovers from below feature level 7 have no such source.
+/// Orders a second removal of the Store, which drops its replication slot. The first one, during the switchover, has left
+/// the slot for the last check of the log. Switchovers from below feature level 7 have no such source.
 fn remove_store_again(record: &mut ProjectRecord) {
     let last = record.public.as_ref().and_then(|p| p.switchovers.last());
     if !last.is_some_and(|s| s.forward_stopped && s.moves_programs) {
@@ -237,10 +246,11 @@ impl crate::MetaState {
     /// Whether a switchover of the project, or the one that has created it as its reverse project, has stopped writes and not ended.
     pub fn is_in_write_stop(&self, id: &str) -> bool {
         let public = |id: &str| self.project(id)?.public.as_ref();
-        let both = public(id)
+        let with_forward_project = public(id)
             .into_iter()
             .flat_map(|project| [Some(project), public(&project.reverse_of)]);
-        both.flatten()
+        with_forward_project
+            .flatten()
             .filter_map(|project| project.switchovers.last())
             .any(|s| s.writes_stopped_at_ms != 0 && s.finished_at_ms == 0)
     }

@@ -12,7 +12,7 @@ use super::{
 };
 use crate::state::{CommandResult, refuse};
 
-/// Items that a line of the log names.
+/// The most items that a line of the log names.
 const MAX_NAMED_ITEMS: usize = 10;
 
 pub(super) fn name_list<'i>(items: impl Iterator<Item = &'i SwitchoverItem>) -> String {
@@ -35,11 +35,12 @@ fn must_wait(switchover: &Switchover) -> bool {
     switchover.compares_schemas && !are_stopped && switchover.items.iter().any(blocks_write_stop)
 }
 
-/// Lets `writes-stopped` wait instead of beginning, if items need the user. Whether it does.
+/// Lets `writes-stopped` wait instead of beginning, if items need the user. Returns whether it waits.
 pub(super) fn hold(switchover: &mut Switchover, now: i64) -> bool {
     if current_step(switchover).is_none_or(|s| s.kind() != K::WritesStopped) || !must_wait(switchover) {
         return false;
     }
+
     switchover.awaits_items = true;
     if switchover.set_read_only {
         // Scripts complete every open item at `needs_user`, and omsnode would then not create these.
@@ -49,6 +50,7 @@ pub(super) fn hold(switchover: &mut Switchover, now: i64) -> bool {
         switchover.items = others;
         switchover.planned_items.extend(planned);
     }
+
     let code = codes::switchover::ITEMS_OPEN.as_str();
     let names = name_list(switchover.items.iter().filter(|i| blocks_write_stop(i)));
     note(
@@ -91,9 +93,10 @@ pub(super) fn release(record: &mut ProjectRecord, now: i64) {
 /// A confirmation while items are awaited. With `set_read_only` it takes effect when they are decided.
 pub(super) fn confirm(switchover: &mut Switchover, now: i64) {
     switchover.confirmed_at_ms = now.max(1);
-    let message = match switchover.set_read_only {
-        true => "the user confirmed writes-stopped, which follows when no item is open",
-        false => "the user confirmed that writes at the source have stopped, although items are open",
+    let message = if switchover.set_read_only {
+        "the user confirmed writes-stopped, which follows when no item is open"
+    } else {
+        "the user confirmed that writes at the source have stopped, although items are open"
     };
     note(switchover, now, message);
 }
@@ -126,15 +129,18 @@ pub(super) fn retry(record: &mut ProjectRecord, now: i64) {
     };
     undo_hold(switchover);
     withdraw_confirmation(switchover, now);
-    let repeated = match verifies_changes(switchover) {
-        true => K::Prepared,
-        false => K::Precheck,
+
+    let repeated = if verifies_changes(switchover) {
+        K::Prepared
+    } else {
+        K::Precheck
     };
     for step in &mut switchover.steps {
         if step.kind() == repeated || step.kind() == K::WritesStopped {
             reopen(step);
         }
     }
+
     note(switchover, now, "the open items are tried again");
     end_workers(record);
 }

@@ -1,4 +1,9 @@
 //! Derives the next task of the switchover component from the project's record.
+//!
+//! The component keeps no progress of its own, so a new owner derives the same task and repeats it. Within `objects` the
+//! order matters: constraints and programs are created, the user completes the items, the last check of the log records
+//! where reverse replication begins, and only then are events enabled at the destination. So all that those events write is
+//! replicated back.
 
 use oms_proto::{
     meta::ProjectRecord,
@@ -19,14 +24,14 @@ pub enum SwitchoverWork {
     Precheck,
     /// Apply the source's schema changes at the destination, and report the differences that remain.
     ApplySchema,
-    /// See to it that nobody writes, and say where the source's log ends then.
+    /// Make sure that writes have stopped, and report the end of the source's log.
     StopWrites {
         /// Set the source read-only. Otherwise the user has stopped the writers.
         set_read_only: bool,
         /// The source's earlier write settings, if they were recorded.
         before: Option<SourceWrites>,
     },
-    /// Look through the source's log from the stop position to its end for changes of the project's tables.
+    /// Check the source's log from the stop position to its end for changes of the project's tables.
     LookAtLog {
         /// The encoded position at which to begin.
         stop_position: String,
@@ -35,7 +40,7 @@ pub enum SwitchoverWork {
     CreatePrograms,
     /// Guard triggers and disable events at the source, then enable events at the destination.
     ActivatePrograms,
-    /// See to it that a reverse project brings changes of the destination back.
+    /// Make sure that a reverse project replicates the destination's changes.
     WayBack,
     /// Allow writes at the source as before.
     Undo {
@@ -62,6 +67,7 @@ pub struct SwitchoverOrder {
 pub fn switchover_order(record: &ProjectRecord) -> Option<SwitchoverOrder> {
     let project = record.public.as_ref()?;
     let switchover = under_way(project)?;
+
     if switchover.state() == SwitchoverState::Cancelling {
         let step = switchover
             .steps
@@ -70,14 +76,16 @@ pub fn switchover_order(record: &ProjectRecord) -> Option<SwitchoverOrder> {
         let before = switchover.source_writes?;
         return Some(order(switchover, step, SwitchoverWork::Undo { before }));
     }
+
     let step = current_step(switchover).filter(|_| project.state() == ProjectState::Running)?;
     let runs = step.state() == SwitchStepState::Running;
-    let looks = |due: bool| {
+    let check_log_if = |due: bool| {
         let due = due && !is_quiet(switchover, step);
         due.then(|| SwitchoverWork::LookAtLog {
             stop_position: switchover.stop_position.clone(),
         })
     };
+
     let work = match step.kind() {
         SwitchStepKind::Prepared if runs && schema_waits(switchover) => Some(SwitchoverWork::ApplySchema),
         SwitchStepKind::Unspecified | SwitchStepKind::Prepared | SwitchStepKind::Verified => None,
@@ -86,15 +94,14 @@ pub fn switchover_order(record: &ProjectRecord) -> Option<SwitchoverOrder> {
             set_read_only: switchover.set_read_only,
             before: switchover.source_writes,
         }),
-        SwitchStepKind::Drained => looks(runs && settled(record).is_some()),
-        SwitchStepKind::ForwardStopped => looks(runs && !switchover.forward_stopped),
+        SwitchStepKind::Drained => check_log_if(runs && settled(record).is_some()),
+        SwitchStepKind::ForwardStopped => check_log_if(runs && !switchover.forward_stopped),
         SwitchStepKind::Objects if !runs || !constraints_are_created(record) => None,
         SwitchStepKind::Objects if programs_wait(switchover) => Some(SwitchoverWork::CreatePrograms),
         SwitchStepKind::Objects if !items_are_complete(switchover) => None,
         // After the check that records where reverse replication begins: what events write from now on comes back.
-        SwitchStepKind::Objects => {
-            looks(true).or_else(|| activation_waits(switchover).then_some(SwitchoverWork::ActivatePrograms))
-        }
+        SwitchStepKind::Objects => check_log_if(true)
+            .or_else(|| activation_waits(switchover).then_some(SwitchoverWork::ActivatePrograms)),
         SwitchStepKind::WayBack => runs.then_some(SwitchoverWork::WayBack),
     }?;
     Some(order(switchover, step, work))
@@ -109,7 +116,7 @@ fn order(switchover: &Switchover, step: &SwitchStep, work: SwitchoverWork) -> Sw
     }
 }
 
-/// Whether the schema of the project has steps: what waited for the switchover is known then.
+/// Whether the project migrates the schema. Only then are constraints postponed until the switchover.
 pub(super) fn has_schema(record: &ProjectRecord) -> bool {
     let project = record.public.as_ref();
     project.is_some_and(|p| p.steps.iter().any(|s| s.kind() == StepKind::StructTransfer))
@@ -117,9 +124,9 @@ pub(super) fn has_schema(record: &ProjectRecord) -> bool {
 
 /// Whether foreign keys and checks that waited have been created.
 pub(super) fn constraints_are_created(record: &ProjectRecord) -> bool {
-    let made = worker(record, ComponentKind::SchemaMigration)
+    let is_completed = worker(record, ComponentKind::SchemaMigration)
         .is_some_and(|c| c.state() == ComponentState::Completed);
-    made || !has_schema(record)
+    is_completed || !has_schema(record)
 }
 
 /// Whether the user has done everything that only the user can do. An emergency cut-over lists that, and does not wait.

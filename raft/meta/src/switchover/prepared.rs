@@ -15,7 +15,7 @@ use crate::{
     state::{CommandResult, refuse},
 };
 
-/// Attempts of the sub-step that are made without the user when a log cannot be read on.
+/// The most attempts of the sub-step that are made without the user when the verification loses its place in a log.
 const MAX_AUTOMATIC_ATTEMPTS: u32 = 3;
 /// How long a cancelled switchover's verification can be continued. Older logs may take longer to read than the tables.
 const MAX_UNTRACKED_MS: i64 = 24 * 3_600_000;
@@ -49,6 +49,7 @@ pub struct VerificationOrder {
 pub fn verification_order(record: &ProjectRecord) -> Option<VerificationOrder> {
     let switchover = under_way(record.public.as_ref()?).filter(|s| verifies_changes(s))?;
     let step = current_step(switchover)?;
+
     let runs = step.state() == SwitchStepState::Running;
     let work = match step.kind() {
         SwitchStepKind::Prepared
@@ -63,6 +64,7 @@ pub fn verification_order(record: &ProjectRecord) -> Option<VerificationOrder> {
         SwitchStepKind::Verified => VerificationWork::Conclude,
         _ => return None,
     };
+
     Some(VerificationOrder {
         number: switchover.number,
         tracking: tracking(switchover),
@@ -160,23 +162,25 @@ pub fn prepares_constraints(record: &ProjectRecord) -> bool {
     step.is_some_and(|s| s.kind() == SwitchStepKind::Prepared)
 }
 
-/// Whether the switchover has the sub-step, and the user has not skipped it.
+/// Whether the switchover has the sub-step `prepared`, and the user has not skipped it.
 pub(super) fn verifies_changes(switchover: &Switchover) -> bool {
     let mut steps = switchover.steps.iter();
     steps.any(|s| s.kind() == SwitchStepKind::Prepared && s.state() != SwitchStepState::Skipped)
 }
 
-/// The source's schema changes come before the constraints that waited, and before the verification for the same reason.
+/// Whether the source's schema changes are still to be applied. They come before the postponed constraints and the
+/// verification, which their DDL would disturb.
 pub(super) fn schema_waits(switchover: &Switchover) -> bool {
     switchover.compares_schemas && !switchover.schema_applied
 }
 
-/// Constraints come first: their DDL would make the verification give up on their tables.
+/// Whether constraints are still to be created. They come first: their DDL would make the verification give up on their
+/// tables.
 pub(super) fn constraints_wait(record: &ProjectRecord, switchover: &Switchover) -> bool {
     switchover.prepares_constraints && !constraints_are_created(record)
 }
 
-/// Whether the verification is at work, so that it ends without a restart.
+/// Whether the verification is running and tracks changes, so that it can conclude without a restart.
 pub(super) fn is_following(record: &ProjectRecord) -> bool {
     let verifies = record
         .public

@@ -1,4 +1,9 @@
 //! Applies the switchover component's reports to the state.
+//!
+//! Every report needs its component's present epoch. One about a sub-step also counts only while the sub-step runs in the
+//! attempt that it names, so neither a former owner nor an earlier attempt can complete it. A write that is found before
+//! `forward_stopped` returns the switchover to `writes-stopped` and discards the stop position and all that relied on it. A
+//! write that is found later can no longer be replicated, so it fails `objects`.
 
 use oms_proto::{
     meta::{ProjectRecord, ReportSwitchover, report_switchover::Outcome as ReportOutcome},
@@ -16,11 +21,11 @@ use super::{
     step_label, step_mut, under_way_mut, withdraw_confirmation,
 };
 use crate::{
-    project::{bump, changes::restart},
+    project::{bump, changes::continue_sync},
     state::{CommandResult, MetaState, refuse},
 };
 
-/// Items that a report may add.
+/// The most items that a report may add.
 const MAX_ITEMS: usize = 1_000;
 /// Items and accounts that a report may add to a switchover that moves programs. Its component reports no more.
 pub const MAX_PROGRAM_ITEMS: usize = 5_000;
@@ -34,19 +39,23 @@ impl MetaState {
             Some(ReportOutcome::Captured(_)) => ComponentKind::Store,
             _ => ComponentKind::Switchover,
         };
-        let record = self.owned(&c.project, reporter, c.epoch)?;
+        let record = self.owned_project(&c.project, reporter, c.epoch)?;
+
+        // These reports belong to no sub-step's attempt, and check their own conditions.
         match &c.outcome {
             Some(ReportOutcome::Watched(found)) => return super::source_watch::report(record, now, found),
             Some(ReportOutcome::Captured(end)) => return super::emergency::report_captured(record, now, end),
             _ => {}
         }
+
         let Some(switchover) = under_way_mut(record).filter(|s| s.number == c.number) else {
             return refuse(codes::api::CONFLICT, "this switchover is over");
         };
-        let Some(said) = &c.outcome else {
+        let Some(outcome) = &c.outcome else {
             return refuse(codes::api::INVALID_ARGUMENT, "the report is empty");
         };
-        if let ReportOutcome::Undone(message) = said {
+
+        if let ReportOutcome::Undone(message) = outcome {
             if switchover.state() != SwitchoverState::Cancelling {
                 return refuse(codes::api::CONFLICT, "nothing is to be undone");
             }
@@ -54,131 +63,160 @@ impl MetaState {
             canceled(record, now);
             return bump(record, now);
         }
-        if let ReportOutcome::ChangeVerification(known) = said {
+
+        if let ReportOutcome::ChangeVerification(progress) = outcome {
             if !verifies_changes(switchover) {
                 return refuse(codes::api::CONFLICT, "all rows are compared at rest");
             }
-            switchover.change_verification = Some(known.clone());
+            switchover.change_verification = Some(progress.clone());
             let version = bump(record, now);
-            if known.differing_rows > 0 {
+            if progress.differing_rows > 0 {
                 self.expire_by_differences(now, &c.project, false);
             }
             return version;
         }
-        let is_present = switchover.state() == SwitchoverState::Running
-            && current_step(switchover).is_some_and(|s| {
-                s.kind() == c.step() && s.attempt == c.attempt && s.state() == SwitchStepState::Running
-            });
-        if !is_present {
-            return refuse(codes::api::CONFLICT, "the switchover is not there any more");
-        }
-        match (said, c.step()) {
-            (ReportOutcome::Failed(error), kind) => failed(switchover, now, kind, error),
-            (ReportOutcome::Note(message), kind) => {
-                let message: String = message.chars().take(4 * MAX_TEXT).collect();
-                note_end(switchover, kind, now, &message);
-            }
-            (ReportOutcome::Done(message), kind @ SwitchStepKind::Precheck) if switchover.moves_programs => {
-                record_items(switchover, now, c);
-                complete_step(switchover, now, kind, message);
-            }
-            (ReportOutcome::SchemaApplied(message), SwitchStepKind::Prepared)
-                if switchover.compares_schemas =>
-            {
-                switchover.schema_applied = true;
-                record_items(switchover, now, c);
-                note(switchover, now, format!("prepared: {message}"));
-            }
-            (ReportOutcome::ProgramsCreated(message), SwitchStepKind::Objects)
-                if switchover.moves_programs =>
-            {
-                // A report that comes twice must not reopen what was completed since.
-                if switchover.programs_created {
-                    return refuse(codes::api::CONFLICT, "routines have been created");
-                }
-                switchover.programs_created = true;
-                record_items(switchover, now, c);
-                note(switchover, now, format!("objects: {message}"));
-            }
-            (ReportOutcome::ProgramsActivated(message), SwitchStepKind::Objects)
-                if switchover.programs_created =>
-            {
-                if switchover.programs_activated {
-                    return refuse(codes::api::CONFLICT, "routines have been activated");
-                }
-                switchover.programs_activated = true;
-                record_items(switchover, now, c);
-                note(switchover, now, format!("objects: {message}"));
-            }
-            (ReportOutcome::Done(message), kind @ SwitchStepKind::Precheck) => {
-                for item in c.items.iter().take(MAX_ITEMS) {
-                    if !switchover.items.iter().any(|i| i.name == item.name) {
-                        switchover.items.push(item.clone());
-                    }
-                }
-                complete_step(switchover, now, kind, message);
-            }
-            (ReportOutcome::Done(message), kind @ SwitchStepKind::WayBack)
-            | (ReportOutcome::Prepared(message), kind @ SwitchStepKind::Prepared) => {
-                complete_step(switchover, now, kind, message)
-            }
-            (ReportOutcome::Before(before), SwitchStepKind::WritesStopped) => {
-                // The first is how it really was.
-                if switchover.source_writes.is_none() {
-                    switchover.source_writes = Some(*before);
-                    note(
-                        switchover,
-                        now,
-                        "the source's settings were noted, to be restored if it is cancelled",
-                    );
-                }
-            }
-            (ReportOutcome::StoppedAt(position), kind @ SwitchStepKind::WritesStopped)
-                if !position.is_empty() =>
-            {
-                switchover.stop_position.clone_from(position);
-                // An early confirmation has set it.
-                if switchover.writes_stopped_at_ms == 0 {
-                    switchover.writes_stopped_at_ms = now;
-                }
-                complete_step(switchover, now, kind, "writes have stopped");
-            }
-            (
-                ReportOutcome::QuietUntil(position),
-                SwitchStepKind::Drained | SwitchStepKind::ForwardStopped | SwitchStepKind::Objects,
-            ) if !position.is_empty() => {
-                if let Some(step) = current_step_mut(switchover) {
-                    step.quiet_until.clone_from(position);
-                }
-                if c.step() == SwitchStepKind::Objects {
-                    switchover.reverse_from.clone_from(&c.destination_end);
-                }
-            }
+
+        check_current_attempt(switchover, c)?;
+        match (outcome, c.step()) {
             (ReportOutcome::Written(error), SwitchStepKind::Drained | SwitchStepKind::ForwardStopped)
                 if !switchover.forward_stopped =>
             {
                 undo_write_stop(record, now, error);
             }
-            // Too late to bring it over: the user must know.
-            (ReportOutcome::Written(error), kind @ SwitchStepKind::Objects) => {
-                failed(switchover, now, kind, error)
-            }
             _ => {
-                return refuse(
-                    codes::api::INVALID_ARGUMENT,
-                    "this cannot be said of that sub-step",
-                );
+                record_outcome(switchover, now, c, outcome)?;
             }
         }
+
         // Incremental synchronization orders changes by the keys that it read when it began.
         if c.keys_changed && !record.settle {
-            restart(record, now, false, "");
+            continue_sync(record, now);
         }
         bump(record, now)
     }
 }
 
-/// Takes the reported items in place of those of their names. What the user has completed stays completed.
+/// Refuses a report unless its sub-step is the current one, and runs in the attempt that the report names.
+fn check_current_attempt(switchover: &Switchover, c: &ReportSwitchover) -> CommandResult {
+    let is_current = switchover.state() == SwitchoverState::Running
+        && current_step(switchover).is_some_and(|s| {
+            s.kind() == c.step() && s.attempt == c.attempt && s.state() == SwitchStepState::Running
+        });
+    if !is_current {
+        return refuse(codes::api::CONFLICT, "the switchover is not there any more");
+    }
+    Ok(0)
+}
+
+/// Records what the component reports of the current sub-step.
+fn record_outcome(
+    switchover: &mut Switchover,
+    now: i64,
+    c: &ReportSwitchover,
+    outcome: &ReportOutcome,
+) -> CommandResult {
+    match (outcome, c.step()) {
+        (ReportOutcome::Failed(error), kind) => record_failure(switchover, now, kind, error),
+        (ReportOutcome::Note(message), kind) => {
+            let message: String = message.chars().take(4 * MAX_TEXT).collect();
+            note_end(switchover, kind, now, &message);
+        }
+
+        (ReportOutcome::Done(message), kind @ SwitchStepKind::Precheck) => {
+            if switchover.moves_programs {
+                record_items(switchover, now, c);
+            } else {
+                add_new_items(switchover, c);
+            }
+            complete_step(switchover, now, kind, message);
+        }
+        (ReportOutcome::SchemaApplied(message), SwitchStepKind::Prepared) if switchover.compares_schemas => {
+            switchover.schema_applied = true;
+            record_items(switchover, now, c);
+            note(switchover, now, format!("prepared: {message}"));
+        }
+        (ReportOutcome::Done(message), kind @ SwitchStepKind::WayBack)
+        | (ReportOutcome::Prepared(message), kind @ SwitchStepKind::Prepared) => {
+            complete_step(switchover, now, kind, message)
+        }
+
+        (ReportOutcome::Before(before), SwitchStepKind::WritesStopped) => {
+            // Only the first report has the original settings: a later attempt may find the source read-only.
+            if switchover.source_writes.is_none() {
+                switchover.source_writes = Some(*before);
+                note(
+                    switchover,
+                    now,
+                    "the source's settings were noted, to be restored if it is cancelled",
+                );
+            }
+        }
+        (ReportOutcome::StoppedAt(position), kind @ SwitchStepKind::WritesStopped)
+            if !position.is_empty() =>
+        {
+            switchover.stop_position.clone_from(position);
+            // An early confirmation has set it.
+            if switchover.writes_stopped_at_ms == 0 {
+                switchover.writes_stopped_at_ms = now;
+            }
+            complete_step(switchover, now, kind, "writes have stopped");
+        }
+        (
+            ReportOutcome::QuietUntil(position),
+            SwitchStepKind::Drained | SwitchStepKind::ForwardStopped | SwitchStepKind::Objects,
+        ) if !position.is_empty() => {
+            if let Some(step) = current_step_mut(switchover) {
+                step.quiet_until.clone_from(position);
+            }
+            if c.step() == SwitchStepKind::Objects {
+                switchover.reverse_from.clone_from(&c.destination_end);
+            }
+        }
+
+        (ReportOutcome::ProgramsCreated(message), SwitchStepKind::Objects) if switchover.moves_programs => {
+            // A report that comes twice must not reopen what was completed since.
+            if switchover.programs_created {
+                return refuse(codes::api::CONFLICT, "routines have been created");
+            }
+            switchover.programs_created = true;
+            record_items(switchover, now, c);
+            note(switchover, now, format!("objects: {message}"));
+        }
+        (ReportOutcome::ProgramsActivated(message), SwitchStepKind::Objects)
+            if switchover.programs_created =>
+        {
+            if switchover.programs_activated {
+                return refuse(codes::api::CONFLICT, "routines have been activated");
+            }
+            switchover.programs_activated = true;
+            record_items(switchover, now, c);
+            note(switchover, now, format!("objects: {message}"));
+        }
+        // The write can no longer be replicated, so the user must learn of it.
+        (ReportOutcome::Written(error), kind @ SwitchStepKind::Objects) => {
+            record_failure(switchover, now, kind, error)
+        }
+
+        _ => {
+            return refuse(
+                codes::api::INVALID_ARGUMENT,
+                "this cannot be said of that sub-step",
+            );
+        }
+    }
+    Ok(0)
+}
+
+/// Adds the reported items whose names are new.
+fn add_new_items(switchover: &mut Switchover, c: &ReportSwitchover) {
+    for item in c.items.iter().take(MAX_ITEMS) {
+        if !switchover.items.iter().any(|i| i.name == item.name) {
+            switchover.items.push(item.clone());
+        }
+    }
+}
+
+/// Adds the reported items, or replaces those of the same names. What the user has completed stays completed.
 fn record_items(switchover: &mut Switchover, now: i64, c: &ReportSwitchover) {
     for reported in c.items.iter().take(MAX_PROGRAM_ITEMS) {
         let mut item = reported.clone();
@@ -199,6 +237,7 @@ fn record_items(switchover: &mut Switchover, now: i64, c: &ReportSwitchover) {
     }
 }
 
+/// The error with its message cut to a bounded length.
 pub(super) fn bounded(error: &ErrorInfo) -> ErrorInfo {
     ErrorInfo {
         message: error.message.chars().take(4 * MAX_TEXT).collect(),
@@ -206,7 +245,7 @@ pub(super) fn bounded(error: &ErrorInfo) -> ErrorInfo {
     }
 }
 
-fn failed(switchover: &mut Switchover, now: i64, kind: SwitchStepKind, error: &ErrorInfo) {
+fn record_failure(switchover: &mut Switchover, now: i64, kind: SwitchStepKind, error: &ErrorInfo) {
     let error = bounded(error);
     note(
         switchover,
@@ -228,7 +267,7 @@ fn complete_step(switchover: &mut Switchover, now: i64, kind: SwitchStepKind, me
     note_end(switchover, kind, now, message);
 }
 
-/// Writes have not stopped: synchronization continues, and the switchover waits before the write stop.
+/// Returns to a failed `writes-stopped`, because the source was written after the stop. Synchronization continues.
 fn undo_write_stop(record: &mut ProjectRecord, now: i64, error: &ErrorInfo) {
     let Some(switchover) = under_way_mut(record) else {
         return;
@@ -242,6 +281,7 @@ fn undo_write_stop(record: &mut ProjectRecord, now: i64, error: &ErrorInfo) {
             error.code, error.message
         ),
     );
+
     switchover.stop_position.clear();
     switchover.writes_stopped_at_ms = 0;
     switchover.drained_position.clear();
@@ -264,13 +304,14 @@ fn undo_write_stop(record: &mut ProjectRecord, now: i64, error: &ErrorInfo) {
             step.set_state(SwitchStepState::Waiting);
         }
     }
-    let follows = verifies_changes(switchover);
+
+    let tracks_changes = verifies_changes(switchover);
     end_workers(record);
-    if follows {
+    if tracks_changes {
         // The verification may have ended; it resumes from its checkpoint.
         renew(record, ComponentKind::FullVerification, now);
     }
     if record.settle {
-        restart(record, now, false, "");
+        continue_sync(record, now);
     }
 }

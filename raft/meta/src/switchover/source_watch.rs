@@ -14,7 +14,7 @@ use crate::{
     state::{CommandResult, refuse},
 };
 
-/// Written tables that are recorded.
+/// The most written tables that are recorded.
 const MAX_WRITTEN_TABLES: usize = 100;
 
 /// The project's watch, unless it has ended.
@@ -35,11 +35,12 @@ fn last(record: &mut ProjectRecord) -> Option<&mut Switchover> {
     record.public.as_mut()?.switchovers.last_mut()
 }
 
-/// Begins the watch of a switchover that is done, where its last check of the log has ended. False: it has none.
+/// Begins the watch of a switchover that is done, where its last check of the log has ended. Returns whether it has a watch.
 pub(super) fn begin(record: &mut ProjectRecord, now: i64) -> bool {
     let Some(switchover) = last(record).filter(|s| s.watches_source) else {
         return false;
     };
+
     let done = |kind: SwitchStepKind| {
         let mut steps = switchover.steps.iter();
         steps.find(|s| s.kind() == kind && s.state() == SwitchStepState::Done)
@@ -48,6 +49,7 @@ pub(super) fn begin(record: &mut ProjectRecord, now: i64) -> bool {
     let Some(position) = checked.map(|s| s.quiet_until.clone()).filter(|p| !p.is_empty()) else {
         return false;
     };
+
     switchover.source_watch = Some(SourceWatch {
         position,
         ..Default::default()
@@ -78,12 +80,14 @@ pub(super) fn end(record: &mut ProjectRecord, now: i64, why: &str) {
     remove_store_again(record);
 }
 
-/// Adds what the watch has found since its last report.
+/// Adds what the watch has found since its last report. Findings and position are recorded by one command, so a new owner
+/// misses none.
 pub(super) fn report(record: &mut ProjectRecord, now: i64, found: &SourceWatch) -> CommandResult {
     let watch = last(record).and_then(|s| s.source_watch.as_mut());
     let Some(watch) = watch.filter(|w| w.ended.is_empty()) else {
         return refuse(codes::api::CONFLICT, "the source is not watched");
     };
+
     if !found.position.is_empty() {
         watch.position.clone_from(&found.position);
     }
@@ -100,12 +104,14 @@ pub(super) fn report(record: &mut ProjectRecord, now: i64, found: &SourceWatch) 
     if let Some(gap) = &found.gap {
         watch.gap = Some(bounded(gap));
     }
+
     // The alert counts from the first of successive failures.
     let since = watch.failure.as_ref().map_or(now, |known| known.failed_at_ms);
     watch.failure = found.failure.as_ref().map(bounded);
     if let Some(failure) = &mut watch.failure {
         failure.failed_at_ms = since;
     }
+
     if !found.ended.is_empty() {
         end(record, now, &found.ended);
     }
@@ -126,6 +132,7 @@ pub(super) fn clear(record: &mut ProjectRecord, now: i64, decision: SwitchoverDe
     let Some(watch) = &mut switchover.source_watch else {
         return unwatched();
     };
+
     watch.gap = None;
     let tables: Vec<String> = watch.written.drain(..).map(|written| written.table).collect();
     let mut message = "the user cleared the alert about the old database".to_owned();
@@ -134,6 +141,7 @@ pub(super) fn clear(record: &mut ProjectRecord, now: i64, decision: SwitchoverDe
         message.extend(tables.join(", ").chars().take(MAX_TEXT));
     }
     note(switchover, now, message);
+
     if decision == SwitchoverDecision::StopWatching {
         end(record, now, "the user has stopped the watch");
     }

@@ -9,7 +9,7 @@ use oms_types::codes;
 use super::note;
 use crate::state::{CommandResult, refuse};
 
-/// Comes before the client holds anything. Idempotent.
+/// Records that traffic is held, before the client holds anything. Idempotent.
 pub(super) fn hold(switchover: &mut Switchover, now: i64) -> u64 {
     if switchover.traffic() != TrafficState::Held {
         switchover.set_traffic(TrafficState::Held);
@@ -18,7 +18,7 @@ pub(super) fn hold(switchover: &mut Switchover, now: i64) -> u64 {
     0
 }
 
-/// Comes after the client has sent the traffic to the database that takes writes. Idempotent.
+/// Records that the client has sent the traffic to the database that takes writes. Idempotent.
 pub(super) fn release(record: &mut ProjectRecord, now: i64) -> CommandResult {
     let last = record.public.as_mut().and_then(|p| p.switchovers.last_mut());
     let Some(switchover) = last else {

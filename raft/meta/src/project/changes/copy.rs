@@ -1,5 +1,9 @@
 //! Adds tables to a running project by copying them within the project, tracked by its table states. The sub-project
 //! checks and creates the objects. Its step of full import has no component: it shows how far that copy is.
+//!
+//! One command selects the tables, requests their copy and restarts the Store and incremental synchronization, so no owner
+//! has the tables without the request. The addition succeeds only when every request has been taken and none of its tables
+//! is still being copied or parked. An abort removes the tables as a removal does, and restores the earlier spec.
 
 use std::collections::BTreeSet;
 
@@ -22,7 +26,7 @@ use crate::{
 /// The copy progress of the tables of an addition.
 pub(crate) enum CopyState {
     UnderWay,
-    /// One of them is, with this error.
+    /// One of the tables is parked, with this error.
     Parked(ErrorInfo),
     Streaming,
 }
@@ -68,10 +72,11 @@ fn detached(record: &ProjectRecord) -> Vec<&TableStatus> {
         .collect()
 }
 
-/// `None` unless the parent has taken in the objects of this sub-project.
+/// The copy progress of a sub-project's tables. `None` unless the parent has taken in its objects.
 pub(crate) fn copy_state(state: &MetaState, sub: &Project) -> Option<CopyState> {
     let parent = state.projects.get(&sub.parent)?;
     copied_addition(parent).filter(|change| change.sub_project == sub.id)?;
+
     let tables = detached(parent);
     let parked = tables.iter().filter_map(|s| Some((name_of(s), s.error.clone()?)));
     // A child that is parked with its parent has this code, and does not name the cause.
@@ -80,12 +85,14 @@ pub(crate) fn copy_state(state: &MetaState, sub: &Project) -> Option<CopyState> 
         let message = format!("{}: {}", quoted(&name.database, &name.table), error.message);
         return Some(CopyState::Parked(ErrorInfo { message, ..error }));
     }
+
     let mut requests = parent.table_requests.iter();
     let lists_all = requests.all(|r| r.number <= parent.taken_table_request)
         && parent.public.as_ref()?.unlisted_table_states == 0;
-    Some(match tables.is_empty() && lists_all {
-        true => CopyState::Streaming,
-        false => CopyState::UnderWay,
+    Some(if tables.is_empty() && lists_all {
+        CopyState::Streaming
+    } else {
+        CopyState::UnderWay
     })
 }
 
@@ -97,7 +104,7 @@ pub(super) fn is_due(parent: &ProjectRecord, sub: &ProjectRecord) -> bool {
     let waits = |step: &Step| step.kind() == StepKind::FullTransfer && step.state() == StepState::Running;
     project.state() == ProjectState::RunningModifying
         && match copied_addition(parent) {
-            None => sub_project.steps.iter().any(waits) && join::follows(project),
+            None => sub_project.steps.iter().any(waits) && join::has_reached_replication(project),
             Some(_) => sub_project.state() == ProjectState::Finished,
         }
 }
@@ -117,8 +124,8 @@ pub(super) fn retry(record: &mut ProjectRecord, now: i64) {
     request(record, parked, now);
 }
 
-/// Keeps the tables from being added a second time where the destination forgets its states. Gives the position at which the last
-/// of them joined.
+/// Clears the requests' added tables, so that they are not added again if the destination loses its table states. Returns
+/// the position at which the last of them joined.
 fn close(record: &mut ProjectRecord) -> String {
     for request in &mut record.table_requests {
         request.added.clear();
@@ -135,12 +142,14 @@ fn begin(record: &mut ProjectRecord, sub: &ProjectRecord, now: i64) {
     join::merge_sub_project(record, sub, "", true);
     let tables = sub.selection.iter().filter(|o| !o.view);
     request(record, tables.filter_map(|o| o.source.clone()).collect(), now);
-    join::restart(record, now, false, "");
+
+    join::continue_sync(record, now);
     for component in &mut record.components {
         if component.kind == ComponentKind::Store.as_str() {
             restart_component(component, now);
         }
     }
+
     // The skip applied to the verification of the other tables.
     let is_skipped = |s: &Step| s.kind() == StepKind::FullVerifier && s.state() == StepState::Skipped;
     if record.public.iter().flat_map(|p| &p.steps).any(is_skipped) {
@@ -151,6 +160,7 @@ fn begin(record: &mut ProjectRecord, sub: &ProjectRecord, now: i64) {
     }
 }
 
+/// Ends the addition as succeeded.
 pub(super) fn succeed(record: &mut ProjectRecord, now: i64) {
     let position = close(record);
     if let Some(project) = record.public.as_mut() {
@@ -163,7 +173,7 @@ pub(super) fn succeed(record: &mut ProjectRecord, now: i64) {
 }
 
 impl MetaState {
-    /// Makes the move that [`is_due`].
+    /// Begins the copy or ends the addition, whichever [`is_due`].
     pub(super) fn advance_copy(&mut self, now: i64, id: &str, sub: &ProjectRecord) -> CommandResult {
         let Some(record) = self.project_mut(id) else {
             return refuse(codes::api::INTERNAL, "the project is gone");
@@ -171,19 +181,19 @@ impl MetaState {
         let sub_id = project_id(sub);
         if copied_addition(record).is_some() {
             succeed(record, now);
-            self.with_sub(now, sub_id, |sub| release(sub, false));
+            self.change_sub_project(now, sub_id, |sub| release(sub, false));
         } else {
             let spec = record.public.as_ref().and_then(|p| p.spec.as_ref());
             let databases = spec.map(|spec| spec.databases.clone()).unwrap_or_default();
             begin(record, sub, now);
-            self.with_sub(now, sub_id, |sub| {
+            self.change_sub_project(now, sub_id, |sub| {
                 // A table belongs to one project.
                 sub.selection.clear();
                 sub.parent_databases = databases;
             });
             self.expire_verification(now, id, "tables were added");
         }
-        self.touched(now, id)
+        self.bump_project(now, id)
     }
 
     /// Takes the objects of the [`copied_addition`] out of the project again, if it has one.
@@ -192,14 +202,17 @@ impl MetaState {
             return;
         };
         let sub = self.projects.get(&change.sub_project);
-        let (databases, is_polled) = (sub.map(|sub| sub.parent_databases.clone()), self.is_polled(id));
+        let databases = sub.map(|sub| sub.parent_databases.clone());
+        let is_polled = self.is_polled(id);
         let Some(record) = self.project_mut(id) else {
             return;
         };
+
         let added = names(&change);
         let is_added = |database: &str, table: &str| added.contains(&(database, table));
         forget_objects(record, &is_added, is_polled, now);
         close(record);
+
         if let Some(project) = record.public.as_mut() {
             project
                 .table_states

@@ -1,4 +1,8 @@
-//! Merges a sub-project's objects into its project.
+//! Merges a sub-project's objects into its project, and orders incremental synchronization to settle or to continue.
+//!
+//! To settle is to stop at an exact position, with no transaction applied above it. The order raises the epoch and discards
+//! the earlier position in one command, so a position in the record always comes from an owner that has seen the present
+//! order. The design is in `node/docs/design/changing-projects.md`.
 
 use oms_proto::{
     meta::{ComponentRecord, JoinObjects, ProjectRecord, SnapshotPosition, command::Body},
@@ -28,7 +32,7 @@ pub(crate) fn settled(record: &ProjectRecord) -> Option<&String> {
 }
 
 /// Whether the project has finished all work on its rows that precedes pure replication.
-pub(crate) fn follows(project: &Project) -> bool {
+pub(crate) fn has_reached_replication(project: &Project) -> bool {
     project
         .steps
         .iter()
@@ -36,13 +40,14 @@ pub(crate) fn follows(project: &Project) -> bool {
         .all(|s| is_passed(s.state()))
 }
 
-/// The command that brings objects closer to their project, if that is its turn.
+/// The command that advances an addition of objects, if one is due.
 pub(crate) fn next_join(state: &MetaState, record: &ProjectRecord, project: &Project) -> Option<MetaCommand> {
     let change = project.changes.last().filter(|c| is_under_way(c))?;
     let sub = state.projects.get(&change.sub_project)?;
-    let is_due = match sub.copied_by_parent {
-        true => copy::is_due(record, sub),
-        false => has_copied(project, sub) || due_transition(record, sub).is_some(),
+    let is_due = if sub.copied_by_parent {
+        copy::is_due(record, sub)
+    } else {
+        has_copied(project, sub) || due_transition(record, sub).is_some()
     };
     is_due.then(|| {
         Body::JoinObjects(JoinObjects {
@@ -53,10 +58,22 @@ pub(crate) fn next_join(state: &MetaState, record: &ProjectRecord, project: &Pro
     })
 }
 
-/// Restarts incremental synchronization, to settle or to continue, and discards its earlier report.
-pub(crate) fn restart(record: &mut ProjectRecord, now: i64, settle: bool, behind: &str) {
-    record.settle = settle;
-    behind.clone_into(&mut record.settle_behind);
+/// Restarts incremental synchronization with the order to settle, not before `min_position` unless that is empty.
+pub(crate) fn settle_sync(record: &mut ProjectRecord, now: i64, min_position: &str) {
+    record.settle = true;
+    min_position.clone_into(&mut record.settle_behind);
+    restart_sync(record, now);
+}
+
+/// Restarts incremental synchronization without an order to settle, so that it continues from its checkpoint.
+pub(crate) fn continue_sync(record: &mut ProjectRecord, now: i64) {
+    record.settle = false;
+    record.settle_behind.clear();
+    restart_sync(record, now);
+}
+
+/// Raises the epoch of incremental synchronization, and discards the position at which it had settled.
+fn restart_sync(record: &mut ProjectRecord, now: i64) {
     for component in &mut record.components {
         if component.kind == ComponentKind::IncrSync.as_str() {
             restart_component(component, now);
@@ -74,18 +91,20 @@ pub(crate) fn merge_sub_project(
     position: &str,
     keeps_whole: bool,
 ) {
-    let added = |database: &str, table: &str| {
+    let is_added = |database: &str, table: &str| {
         sub.selection
             .iter()
             .filter_map(|o| o.source.as_ref())
             .any(|s| s.database == database && s.table == table)
     };
-    let is_added = |j: &SnapshotPosition| j.table.as_ref().is_some_and(|t| added(&t.database, &t.table));
-    record.joined.retain(|j| !is_added(j));
+    let is_of_added_table =
+        |j: &SnapshotPosition| j.table.as_ref().is_some_and(|t| is_added(&t.database, &t.table));
+
+    record.joined.retain(|j| !is_of_added_table(j));
     if !position.is_empty() {
-        let names = sub.selection.iter().filter(|o| !o.view);
+        let tables = sub.selection.iter().filter(|o| !o.view);
         record.joined.extend(
-            names
+            tables
                 .filter_map(|o| o.source.clone())
                 .map(|table| SnapshotPosition {
                     table: Some(table),
@@ -93,23 +112,27 @@ pub(crate) fn merge_sub_project(
                 }),
         );
     }
+
     record.selection.extend(sub.selection.iter().cloned());
-    record.objects.retain(|o| !added(&o.database, &o.table));
+    record.objects.retain(|o| !is_added(&o.database, &o.table));
     record
         .objects
         .extend(sub.objects.iter().filter(|o| !o.table.is_empty()).cloned());
-    record.verified_tables.retain(|t| !added(&t.database, &t.table));
+    record
+        .verified_tables
+        .retain(|t| !is_added(&t.database, &t.table));
     record.verified_tables.extend(sub.verified_tables.iter().cloned());
-    let of_sub = sub.public.as_ref().and_then(|p| p.spec.as_ref());
-    if let (Some(spec), Some(of_sub)) = (record.public.as_mut().and_then(|p| p.spec.as_mut()), of_sub) {
+
+    let sub_spec = sub.public.as_ref().and_then(|p| p.spec.as_ref());
+    if let (Some(spec), Some(sub_spec)) = (record.public.as_mut().and_then(|p| p.spec.as_mut()), sub_spec) {
         spec::add_to(
             spec,
-            &of_sub.databases,
+            &sub_spec.databases,
             &sub.selection,
             &record.selection,
             keeps_whole,
         );
-        if let Some(values) = &of_sub.values {
+        if let Some(values) = &sub_spec.values {
             spec.add_large_objects(&values.large_objects);
         }
     }
@@ -117,32 +140,28 @@ pub(crate) fn merge_sub_project(
 
 impl MetaState {
     pub(crate) fn join_objects(&mut self, now: i64, c: &JoinObjects) -> CommandResult {
-        let Some(parent) = self.projects.get(&c.project).cloned() else {
-            return refuse(
-                codes::api::NOT_FOUND,
-                format!("project {} does not exist", c.project),
-            );
-        };
+        let parent = self.existing_project(&c.project)?.clone();
         let project = public(&parent)?;
         let change = project.changes.last().filter(|k| k.number == c.number);
         let sub = change.and_then(|k| self.projects.get(&k.sub_project)).cloned();
-        let changed = || refuse(codes::api::CONFLICT, "the project has changed");
+
+        let refuse_stale = || refuse(codes::api::CONFLICT, "the project has changed");
         match sub.as_ref().filter(|_| project.version == c.expected_version) {
             Some(sub) if sub.copied_by_parent && copy::is_due(&parent, sub) => {
                 self.advance_copy(now, &c.project, sub)
             }
             Some(sub) if !sub.copied_by_parent && has_copied(project, sub) => {
                 let keeps_whole = !self.replays(OldRule::SelectionByName);
-                self.with_sub(now, project_id(sub), |sub| release(sub, false));
+                self.change_sub_project(now, project_id(sub), |sub| release(sub, false));
                 if let Some(record) = self.project_mut(&c.project) {
                     merge_sub_project(record, sub, "", keeps_whole);
                     copy::succeed(record, now);
                 }
-                self.touched(now, &c.project)
+                self.bump_project(now, &c.project)
             }
             Some(sub) if !sub.copied_by_parent => due_transition(&parent, sub)
-                .map_or_else(changed, |next| self.join_sub_project(now, c, sub, next)),
-            _ => changed(),
+                .map_or_else(refuse_stale, |next| self.join_sub_project(now, c, sub, next)),
+            _ => refuse_stale(),
         }
     }
 }
@@ -157,6 +176,6 @@ fn has_copied(project: &Project, sub: &ProjectRecord) -> bool {
                 .all(|s| is_passed(s.state()) && s.kind() != StepKind::IncrTransfer)
     };
     project.state() == ProjectState::RunningModifying
-        && follows(project)
+        && has_reached_replication(project)
         && sub.public.as_ref().is_some_and(is_done)
 }

@@ -1,4 +1,9 @@
 //! Commands that add objects to a project and remove them. The design is in `node/docs/design/changing-projects.md`.
+//!
+//! A project has at most one open change, and none during or after a switchover. An addition to a project that has started
+//! goes through a sub-project, which checks and creates the objects before they join. A removal takes the objects out and
+//! raises the epochs in one command, so an owner that still had them is fenced before the next one applies anything. A table
+//! that is merged with others leaves only together with them, because their rows cannot be told apart.
 
 mod copy;
 mod join;
@@ -7,10 +12,13 @@ mod spec;
 use std::{collections::BTreeSet, sync::Arc};
 
 use oms_proto::{
-    meta::{AddObjects, ComponentRecord, DecideObjectChange, ProjectChange, ProjectRecord, RemoveObjects},
+    meta::{
+        AddObjects, ComponentRecord, DecideObjectChange, ProjectChange, ProjectRecord, QualifiedName,
+        RemoveObjects, SelectedObject,
+    },
     v1::{
         ChangedObject, ComponentState, DdlSynchronization, JoinPhase, ObjectChange, ObjectChangeDecision,
-        ObjectChangeKind, ObjectChangeState, Project, ProjectState,
+        ObjectChangeKind, ObjectChangeState, Project, ProjectSpec, ProjectState,
     },
 };
 use oms_types::{ComponentKind, codes};
@@ -18,20 +26,22 @@ use oms_types::{ComponentKind, codes};
 use crate::{
     capabilities_of,
     component::is_live,
-    project::{bump, release, resume, running_state, suspend, touch},
+    project::{bump, check_state, release, resume, running_state, suspend, touch},
     replay::OldRule,
-    state::{CommandResult, MetaState, refuse},
+    state::{CommandError, CommandResult, MetaState, refuse},
     steps_of,
     switchover::{forward_stopped, under_way},
 };
 
 pub use copy::copied_addition;
 pub(crate) use copy::{CopyState, copy_state};
-pub(crate) use join::{follows, merge_sub_project, next_join, restart, settled};
+pub(crate) use join::{
+    continue_sync, has_reached_replication, merge_sub_project, next_join, settle_sync, settled,
+};
 
-/// Changes that a project remembers.
+/// The most changes that a project remembers.
 const MAX_KEPT_CHANGES: usize = 100;
-/// Names in a message.
+/// The most names in a message.
 const MAX_NAMES: usize = 5;
 
 /// Whether the change has begun and not ended.
@@ -57,7 +67,7 @@ pub(crate) fn note_removal(project: &mut Project, applied: &str) {
     }
 }
 
-/// The component restarts under a higher epoch, wherever it is: with what the record says from now on.
+/// Restarts a component on its node under a higher epoch, so that it is built from the current record.
 pub(crate) fn restart_component(component: &mut ComponentRecord, now: i64) {
     component.epoch = component.epoch.saturating_add(1);
     component.updated_at_ms = now;
@@ -67,7 +77,7 @@ pub(crate) fn restart_component(component: &mut ComponentRecord, now: i64) {
     }
 }
 
-fn public(record: &ProjectRecord) -> Result<&Project, (oms_types::ErrorCode, String)> {
+fn public(record: &ProjectRecord) -> Result<&Project, CommandError> {
     record
         .public
         .as_ref()
@@ -75,14 +85,14 @@ fn public(record: &ProjectRecord) -> Result<&Project, (oms_types::ErrorCode, Str
 }
 
 /// Whether the project replicates DDL.
-fn follows_ddl(project: &Project) -> bool {
+fn replicates_ddl(project: &Project) -> bool {
     let spec = project.spec.as_ref();
     spec.and_then(|s| s.incremental)
         .is_some_and(|i| i.ddl() == DdlSynchronization::Follow)
 }
 
 /// Refuses to change the objects of a project that has none of its own or, unless `also_by_rules`, does not select by name.
-fn takes_changes(project: &Project, allowed: &[ProjectState], also_by_rules: bool) -> CommandResult {
+fn check_takes_changes(project: &Project, allowed: &[ProjectState], also_by_rules: bool) -> CommandResult {
     if !project.parent.is_empty() {
         return refuse(
             codes::api::WRONG_STATE,
@@ -95,6 +105,7 @@ fn takes_changes(project: &Project, allowed: &[ProjectState], also_by_rules: boo
             "the project selects by rules; only objects of projects that select by name can be added and removed",
         );
     }
+
     if let Some(open) = project.changes.last().filter(|c| is_open(c)) {
         return refuse(
             codes::api::WRONG_STATE,
@@ -111,20 +122,11 @@ fn takes_changes(project: &Project, allowed: &[ProjectState], also_by_rules: boo
             "the project switches over or has done so; its objects do not change any more",
         );
     }
-    if !allowed.contains(&project.state()) {
-        let names: Vec<_> = allowed.iter().map(|s| s.name()).collect();
-        return refuse(
-            codes::api::WRONG_STATE,
-            format!(
-                "the project is {}; this is possible in {}",
-                project.state().name(),
-                names.join(", ")
-            ),
-        );
-    }
-    Ok(0)
+
+    check_state(project, allowed)
 }
 
+/// Joins the first names for a message, and counts the rest.
 pub(crate) fn listed(names: &[String]) -> String {
     let shown = names
         .iter()
@@ -142,7 +144,7 @@ pub(crate) fn quoted(database: &str, table: &str) -> String {
     format!("`{database}`.`{table}`")
 }
 
-fn changed(record: &ProjectRecord) -> Vec<ChangedObject> {
+fn changed_objects(record: &ProjectRecord) -> Vec<ChangedObject> {
     record
         .selection
         .iter()
@@ -174,22 +176,29 @@ pub(crate) fn end(change: &mut ObjectChange, state: ObjectChangeState, now: i64)
     change.error = None;
 }
 
-/// Takes objects out of the record but for its spec, and restarts what works on them.
+/// Takes objects out of the record, except for its spec, and restarts the components that work on them.
 fn forget_objects(
     record: &mut ProjectRecord,
-    wanted: &dyn Fn(&str, &str) -> bool,
+    is_removed: &dyn Fn(&str, &str) -> bool,
     restarts_store: bool,
     now: i64,
 ) {
-    record
-        .selection
-        .retain(|o| o.source.as_ref().is_none_or(|s| !wanted(&s.database, &s.table)));
+    record.selection.retain(|o| {
+        o.source
+            .as_ref()
+            .is_none_or(|s| !is_removed(&s.database, &s.table))
+    });
     super::stops::forget_blocker(record);
+    record.joined.retain(|j| {
+        j.table
+            .as_ref()
+            .is_none_or(|t| !is_removed(&t.database, &t.table))
+    });
+    record.objects.retain(|o| !is_removed(&o.database, &o.table));
     record
-        .joined
-        .retain(|j| j.table.as_ref().is_none_or(|t| !wanted(&t.database, &t.table)));
-    record.objects.retain(|o| !wanted(&o.database, &o.table));
-    record.verified_tables.retain(|t| !wanted(&t.database, &t.table));
+        .verified_tables
+        .retain(|t| !is_removed(&t.database, &t.table));
+
     for component in &mut record.components {
         if restarts_store || component.kind != ComponentKind::Store.as_str() {
             restart_component(component, now);
@@ -204,65 +213,28 @@ impl MetaState {
         source.is_some_and(|s| capabilities_of(s).net_changes)
     }
 
+    /// Adds objects to a project: at once if it has not started, otherwise through a sub-project.
     pub(crate) fn add_objects(&mut self, now: i64, c: &AddObjects) -> CommandResult {
-        let Some(parent) = self.projects.get(&c.project).cloned() else {
-            return refuse(
-                codes::api::NOT_FOUND,
-                format!("project {} does not exist", c.project),
-            );
-        };
-        let project = public(&parent)?;
-        self.has_fixed_objects(project)?;
         use ProjectState as S;
-        takes_changes(project, &[S::Init, S::Running, S::Suspend], false)?;
+
+        let parent = self.existing_project(&c.project)?.clone();
+        let project = public(&parent)?;
+        self.check_not_reversed(project)?;
+        check_takes_changes(project, &[S::Init, S::Running, S::Suspend], false)?;
+
         let Some((mut sub, id, spec)) = c.sub_project.clone().and_then(|r| {
             let p = r.public.as_ref()?;
-            let (id, spec) = (p.id.clone(), p.spec.clone()?);
+            let id = p.id.clone();
+            let spec = p.spec.clone()?;
             Some((r, id, spec))
         }) else {
             return refuse(codes::api::INVALID_ARGUMENT, "the objects are missing");
         };
-        if sub.selection.is_empty() {
-            return refuse(codes::api::INVALID_ARGUMENT, "nothing is to be added");
+        check_addition_is_new(&parent, &sub)?;
+        if replicates_ddl(project) && project.state() != S::Init && !sub.copied_by_parent {
+            self.check_databases_known(&parent, project, &sub)?;
         }
-        let selected: Vec<String> = sub
-            .selection
-            .iter()
-            .filter_map(|o| o.source.as_ref())
-            .filter(|s| parent.selection.iter().any(|o| o.source.as_ref() == Some(s)))
-            .map(|s| quoted(&s.database, &s.table))
-            .collect();
-        if !selected.is_empty() {
-            return refuse(
-                codes::api::ALREADY_EXISTS,
-                format!("the project moves {} already", listed(&selected)),
-            );
-        }
-        if follows_ddl(project) && project.state() != S::Init && !sub.copied_by_parent {
-            let is_known = |name: &String| {
-                let mut known = parent.selection.iter().filter_map(|o| o.source.as_ref());
-                let mut databases = project.spec.iter().flat_map(|spec| &spec.databases);
-                known.any(|source| source.database == *name)
-                    || (!self.replays(OldRule::SelectionByName)
-                        && databases.any(|d| d.name == *name && d.is_whole()))
-            };
-            let sources = sub.selection.iter().filter_map(|o| o.source.as_ref());
-            let others: BTreeSet<String> = sources
-                .map(|s| s.database.clone())
-                .filter(|d| !is_known(d))
-                .collect();
-            if !others.is_empty() {
-                let others: Vec<String> = others.into_iter().collect();
-                return refuse(
-                    codes::api::WRONG_STATE,
-                    format!(
-                        "the project replicates DDL and does not know the definitions in {}; make \
-                         another project for objects of other databases",
-                        listed(&others)
-                    ),
-                );
-            }
-        }
+
         sub.source_id.clone_from(&parent.source_id);
         sub.destination_id.clone_from(&parent.destination_id);
         if !sub.copied_by_parent {
@@ -271,25 +243,17 @@ impl MetaState {
         if let Some(refusal) = self.overlap_or_cycle(&sub) {
             return Err(refusal);
         }
-        let state = project.state();
+
         let mut change = ObjectChange {
             kind: ObjectChangeKind::Add as i32,
-            objects: changed(&sub),
+            objects: changed_objects(&sub),
             requested_at_ms: now,
             ..Default::default()
         };
-        if state == S::Init {
-            let keeps_whole = !self.replays(OldRule::SelectionByName);
-            end(&mut change, ObjectChangeState::Succeeded, now);
-            let Some(record) = self.project_mut(&c.project) else {
-                return refuse(codes::api::INTERNAL, "the project is gone");
-            };
-            join::merge_sub_project(record, &sub, "", keeps_whole);
-            if let Some(project) = record.public.as_mut() {
-                remember(project, change);
-            }
-            return bump(record, now);
+        if project.state() == S::Init {
+            return self.add_before_start(now, &c.project, &sub, change);
         }
+
         if id.is_empty() || self.projects.contains_key(&id) || self.project(&spec.name).is_some() {
             return refuse(
                 codes::api::ALREADY_EXISTS,
@@ -298,125 +262,115 @@ impl MetaState {
         }
         change.sub_project.clone_from(&id);
         change.set_state(ObjectChangeState::Pending);
-        let steps = match sub.copied_by_parent {
-            true => copy::steps(&spec),
-            false => steps_of(&spec),
-        };
-        if let Some(p) = sub.public.as_mut() {
-            *p = Project {
-                id: id.clone(),
-                steps,
-                spec: Some(spec),
-                state: S::Init as i32,
-                version: 1,
-                created_at_ms: now,
-                updated_at_ms: now,
-                parent: c.project.clone(),
-                ..Default::default()
-            };
-        }
-        sub.components.clear();
+        init_sub_project(&mut sub, now, &id, spec, &c.project);
         self.projects.insert(id, Arc::new(sub));
         if let Some(project) = self.project_mut(&c.project).and_then(|r| r.public.as_mut()) {
             remember(project, change);
         }
-        if state == S::Running {
+
+        if project.state() == S::Running {
             self.begin_pending(now, &c.project);
         }
-        self.touched(now, &c.project)
+        self.bump_project(now, &c.project)
     }
 
+    /// Refuses objects of databases whose schema the project does not know, because it could not replicate their DDL.
+    fn check_databases_known(
+        &self,
+        parent: &ProjectRecord,
+        project: &Project,
+        sub: &ProjectRecord,
+    ) -> CommandResult {
+        let is_known = |name: &String| {
+            let mut known = parent.selection.iter().filter_map(|o| o.source.as_ref());
+            let mut databases = project.spec.iter().flat_map(|spec| &spec.databases);
+            known.any(|source| source.database == *name)
+                || (!self.replays(OldRule::SelectionByName)
+                    && databases.any(|d| d.name == *name && d.is_whole()))
+        };
+
+        let sources = sub.selection.iter().filter_map(|o| o.source.as_ref());
+        let others: BTreeSet<String> = sources
+            .map(|s| s.database.clone())
+            .filter(|d| !is_known(d))
+            .collect();
+        if !others.is_empty() {
+            let others: Vec<String> = others.into_iter().collect();
+            return refuse(
+                codes::api::WRONG_STATE,
+                format!(
+                    "the project replicates DDL and does not know the definitions in {}; make \
+                         another project for objects of other databases",
+                    listed(&others)
+                ),
+            );
+        }
+        Ok(0)
+    }
+
+    /// Adds objects to a project that has not started, and so needs no sub-project.
+    fn add_before_start(
+        &mut self,
+        now: i64,
+        id: &str,
+        sub: &ProjectRecord,
+        mut change: ObjectChange,
+    ) -> CommandResult {
+        let keeps_whole = !self.replays(OldRule::SelectionByName);
+        let Some(record) = self.project_mut(id) else {
+            return refuse(codes::api::INTERNAL, "the project is gone");
+        };
+
+        join::merge_sub_project(record, sub, "", keeps_whole);
+        end(&mut change, ObjectChangeState::Succeeded, now);
+        if let Some(project) = record.public.as_mut() {
+            remember(project, change);
+        }
+        bump(record, now)
+    }
+
+    /// Removes objects from a project, and restarts the components that had them.
     pub(crate) fn remove_objects(&mut self, now: i64, c: &RemoveObjects) -> CommandResult {
+        use ProjectState as S;
+
         let level = self.feature_level();
         let restarts_store = !self.replays(OldRule::NoTableStates) && self.is_polled(&c.project);
-        let Some(record) = self.project_mut(&c.project) else {
-            return refuse(
-                codes::api::NOT_FOUND,
-                format!("project {} does not exist", c.project),
-            );
-        };
-        use ProjectState as S;
-        takes_changes(
+        let record = self.existing_project_mut(&c.project)?;
+        check_takes_changes(
             public(record)?,
             &[S::Init, S::Running, S::Suspend, S::Failed],
             !OldRule::RemovalOnlyByName.holds_at(level),
         )?;
-        let wanted = |database: &str, table: &str| {
-            c.objects
+        check_removal(record, &c.objects)?;
+
+        let removed = ProjectRecord {
+            selection: record
+                .selection
                 .iter()
-                .any(|o| o.database == database && o.table == table)
-        };
-        let unknown: Vec<String> = c
-            .objects
-            .iter()
-            .filter(|o| !record.selection.iter().any(|s| s.source.as_ref() == Some(o)))
-            .map(|o| quoted(&o.database, &o.table))
-            .collect();
-        if c.objects.is_empty() || !unknown.is_empty() {
-            return refuse(
-                codes::api::NOT_FOUND,
-                match unknown.is_empty() {
-                    true => "name the objects to remove".to_owned(),
-                    false => format!(
-                        "the project does not move {}; nothing is removed",
-                        listed(&unknown)
-                    ),
-                },
-            );
-        }
-        let removed = |o: &oms_proto::meta::SelectedObject| {
-            o.source.as_ref().is_some_and(|s| wanted(&s.database, &s.table))
-        };
-        if record.selection.iter().all(removed) {
-            return refuse(
-                codes::api::INVALID_ARGUMENT,
-                "nothing would be left of the project; release it instead",
-            );
-        }
-        // The rows of one could not be distinguished from those of the others.
-        let merged: Vec<String> = record
-            .selection
-            .iter()
-            .filter(|o| removed(o))
-            .filter(|o| {
-                let stays = |other: &&oms_proto::meta::SelectedObject| {
-                    !removed(other) && other.destination == o.destination
-                };
-                record.selection.iter().any(|other| stays(&other))
-            })
-            .filter_map(|o| o.source.as_ref())
-            .map(|s| quoted(&s.database, &s.table))
-            .collect();
-        if !merged.is_empty() {
-            return refuse(
-                codes::api::INVALID_ARGUMENT,
-                format!(
-                    "{} are merged with tables that would stay; remove all that go to one table, or none",
-                    listed(&merged)
-                ),
-            );
-        }
-        let gone = ProjectRecord {
-            selection: record.selection.iter().filter(|o| removed(o)).cloned().collect(),
+                .filter(|o| is_among(o, &c.objects))
+                .cloned()
+                .collect(),
             ..Default::default()
         };
-        forget_objects(record, &wanted, restarts_store, now);
+        let is_removed = |database: &str, table: &str| contains_name(&c.objects, database, table);
+        forget_objects(record, &is_removed, restarts_store, now);
         super::stale_topics::keep_selected(record);
+
         let change = ObjectChange {
             kind: ObjectChangeKind::Remove as i32,
             state: ObjectChangeState::Succeeded as i32,
-            objects: changed(&gone),
+            objects: changed_objects(&removed),
             requested_at_ms: now,
             finished_at_ms: now,
             ..Default::default()
         };
-        let left = record.selection.clone();
+        let remaining = record.selection.clone();
         if let Some(project) = record.public.as_mut() {
             if let Some(spec) = project.spec.as_mut() {
                 spec::deselect(
                     spec,
                     &change.objects,
-                    &left,
+                    &remaining,
                     !OldRule::SelectionByName.holds_at(level),
                 );
             }
@@ -425,6 +379,7 @@ impl MetaState {
         bump(record, now)
     }
 
+    /// Cancels, aborts or retries the project's open change of objects.
     pub(crate) fn decide_object_change(&mut self, now: i64, c: &DecideObjectChange) -> CommandResult {
         let Some(project) = self.projects.get(&c.project).and_then(|r| r.public.as_ref()) else {
             return refuse(
@@ -435,14 +390,17 @@ impl MetaState {
         let Some(change) = project.changes.last().filter(|c| is_open(c)) else {
             return refuse(codes::api::WRONG_STATE, "no change of its objects is under way");
         };
+
         use ObjectChangeState as S;
-        let (state, phase, sub) = (change.state(), change.phase(), change.sub_project.clone());
-        let early = phase == JoinPhase::Unspecified;
+        let state = change.state();
+        let sub = change.sub_project.clone();
+        let is_before_join = change.phase() == JoinPhase::Unspecified;
         let runs = matches!(
             project.state(),
             ProjectState::RunningModifying | ProjectState::RunningMerging
         );
-        let to = match c.decision() {
+
+        let next_state = match c.decision() {
             ObjectChangeDecision::Unspecified => {
                 return refuse(codes::api::INVALID_ARGUMENT, "the decision is not named");
             }
@@ -450,26 +408,17 @@ impl MetaState {
                 self.projects.remove(&sub);
                 S::Canceled
             }
-            ObjectChangeDecision::Abort if early && matches!(state, S::Running | S::Failed) => {
-                self.abort_copy(now, &c.project);
-                if let Some(record) = self.project_mut(&sub) {
-                    release(record, false);
-                    bump(record, now)?;
-                }
+            ObjectChangeDecision::Abort if is_before_join && matches!(state, S::Running | S::Failed) => {
+                self.abort_addition(now, &c.project, &sub)?;
                 S::Aborted
             }
             ObjectChangeDecision::Retry if state == S::Failed && runs => {
-                if let Some(record) = self.project_mut(&sub) {
-                    resume(record);
-                    bump(record, now)?;
+                self.retry_addition(now, &c.project, &sub)?;
+                if is_before_join {
+                    S::Running
+                } else {
+                    S::Integrating
                 }
-                if let Some(record) = self
-                    .project_mut(&c.project)
-                    .filter(|r| copied_addition(r).is_some())
-                {
-                    copy::retry(record, now);
-                }
-                if early { S::Running } else { S::Integrating }
             }
             ObjectChangeDecision::Cancel | ObjectChangeDecision::Abort | ObjectChangeDecision::Retry => {
                 return refuse(
@@ -478,18 +427,19 @@ impl MetaState {
                         "the change is {}{} and the project {}; PENDING can be cancelled, RUNNING aborted, FAILED retried \
                          while the project runs and aborted before it integrates",
                         state.name(),
-                        if early { "" } else { " (integrating)" },
+                        if is_before_join { "" } else { " (integrating)" },
                         project.state().name()
                     ),
                 );
             }
         };
+
         if let Some(project) = self.project_mut(&c.project).and_then(|r| r.public.as_mut()) {
             if let Some(change) = project.changes.last_mut() {
-                if matches!(to, S::Canceled | S::Aborted) {
-                    end(change, to, now);
+                if matches!(next_state, S::Canceled | S::Aborted) {
+                    end(change, next_state, now);
                 } else {
-                    change.set_state(to);
+                    change.set_state(next_state);
                     change.error = None;
                 }
             }
@@ -497,7 +447,29 @@ impl MetaState {
                 project.set_state(running_state(project));
             }
         }
-        self.touched(now, &c.project)
+        self.bump_project(now, &c.project)
+    }
+
+    /// Takes the added objects out of the project again, and releases their sub-project.
+    fn abort_addition(&mut self, now: i64, id: &str, sub: &str) -> CommandResult {
+        self.abort_copy(now, id);
+        if let Some(record) = self.project_mut(sub) {
+            release(record, false);
+            bump(record, now)?;
+        }
+        Ok(0)
+    }
+
+    /// Resumes a failed sub-project, and requests another copy of the added tables that are parked.
+    fn retry_addition(&mut self, now: i64, id: &str, sub: &str) -> CommandResult {
+        if let Some(record) = self.project_mut(sub) {
+            resume(record);
+            bump(record, now)?;
+        }
+        if let Some(record) = self.project_mut(id).filter(|r| copied_addition(r).is_some()) {
+            copy::retry(record, now);
+        }
+        Ok(0)
     }
 
     /// Whether the sub-project has objects that its project still waits for.
@@ -518,6 +490,7 @@ impl MetaState {
         let Some((sub, state)) = open else {
             return;
         };
+
         let sub_state = self
             .projects
             .get(&sub)
@@ -526,20 +499,23 @@ impl MetaState {
         let mut ended = None;
         match (change, sub_state) {
             (ProjectChange::Pause, Some(ProjectState::Running | ProjectState::Finished)) => {
-                self.with_sub(now, &sub, suspend);
+                self.change_sub_project(now, &sub, suspend);
             }
             (ProjectChange::Resume, _) if state == ObjectChangeState::Pending => self.begin_pending(now, id),
-            (ProjectChange::Resume, Some(ProjectState::Suspend)) => self.with_sub(now, &sub, resume),
+            (ProjectChange::Resume, Some(ProjectState::Suspend)) => {
+                self.change_sub_project(now, &sub, resume)
+            }
             (ProjectChange::Release, Some(ProjectState::Init)) => {
                 self.projects.remove(&sub);
                 ended = Some(ObjectChangeState::Canceled);
             }
             (ProjectChange::Release, _) => {
-                self.with_sub(now, &sub, |record| release(record, force));
+                self.change_sub_project(now, &sub, |record| release(record, force));
                 ended = Some(ObjectChangeState::Aborted);
             }
             _ => {}
         }
+
         let change = self
             .project_mut(id)
             .and_then(|r| r.public.as_mut()?.changes.last_mut());
@@ -548,29 +524,31 @@ impl MetaState {
         }
     }
 
-    fn with_sub(&mut self, now: i64, id: &str, change: impl FnOnce(&mut ProjectRecord)) {
+    /// Changes a sub-project's record, if it exists, and raises its version.
+    fn change_sub_project(&mut self, now: i64, id: &str, change: impl FnOnce(&mut ProjectRecord)) {
         if let Some(record) = self.project_mut(id) {
             change(record);
             if let Some(project) = record.public.as_mut() {
-                // A touch of a record that is there is never refused.
+                // `touch` never refuses.
                 let _ = touch(project, now);
             }
         }
     }
 
+    /// Forces the release of the project's sub-projects that are being released.
     fn force_sub_projects(&mut self, parent: &str) {
         for record in self.projects.values_mut() {
-            let of_it = record
+            let is_releasing_child = record
                 .public
                 .as_ref()
                 .is_some_and(|p| p.parent == parent && p.state() == ProjectState::Releasing);
-            if of_it {
+            if is_releasing_child {
                 Arc::make_mut(record).release_forced = true;
             }
         }
     }
 
-    /// The sub-project of a pending change starts.
+    /// Starts the sub-project of a pending change.
     fn begin_pending(&mut self, now: i64, id: &str) {
         let Some(project) = self.project_mut(id).and_then(|r| r.public.as_mut()) else {
             return;
@@ -581,7 +559,7 @@ impl MetaState {
         change.set_state(ObjectChangeState::Running);
         let sub = change.sub_project.clone();
         project.set_state(running_state(project));
-        self.with_sub(now, &sub, |record| {
+        self.change_sub_project(now, &sub, |record| {
             if let Some(p) = record.public.as_mut() {
                 p.set_state(ProjectState::Running);
                 p.started_at_ms = now;
@@ -597,13 +575,17 @@ impl MetaState {
         if sub.parent.is_empty() {
             return;
         }
-        let (state, error, parent) = (sub.state(), sub.error.clone(), sub.parent.clone());
+
+        let state = sub.state();
+        let error = sub.error.clone();
+        let parent = sub.parent.clone();
         let Some(project) = self.project_mut(&parent).and_then(|r| r.public.as_mut()) else {
             return;
         };
         let Some(change) = project.changes.last_mut().filter(|c| c.sub_project == id) else {
             return;
         };
+
         use ObjectChangeState as S;
         let to = match (state, change.state()) {
             (ProjectState::Failed, S::Running | S::Integrating) => S::Failed,
@@ -613,14 +595,127 @@ impl MetaState {
         };
         change.set_state(to);
         change.error = error;
-        // As above.
+        // `touch` never refuses.
         let _ = touch(project, now);
     }
 
-    fn touched(&mut self, now: i64, id: &str) -> CommandResult {
+    fn bump_project(&mut self, now: i64, id: &str) -> CommandResult {
         match self.project_mut(id) {
             Some(record) => bump(record, now),
             None => refuse(codes::api::INTERNAL, "the project is gone"),
         }
     }
+}
+
+/// Refuses an addition that is empty, or names an object that the project has.
+fn check_addition_is_new(parent: &ProjectRecord, sub: &ProjectRecord) -> CommandResult {
+    if sub.selection.is_empty() {
+        return refuse(codes::api::INVALID_ARGUMENT, "nothing is to be added");
+    }
+
+    let selected: Vec<String> = sub
+        .selection
+        .iter()
+        .filter_map(|o| o.source.as_ref())
+        .filter(|s| parent.selection.iter().any(|o| o.source.as_ref() == Some(s)))
+        .map(|s| quoted(&s.database, &s.table))
+        .collect();
+    if !selected.is_empty() {
+        return refuse(
+            codes::api::ALREADY_EXISTS,
+            format!("the project moves {} already", listed(&selected)),
+        );
+    }
+    Ok(0)
+}
+
+/// Makes a record that of a new sub-project, which has not started.
+fn init_sub_project(sub: &mut ProjectRecord, now: i64, id: &str, spec: ProjectSpec, parent_id: &str) {
+    let steps = if sub.copied_by_parent {
+        copy::steps(&spec)
+    } else {
+        steps_of(&spec)
+    };
+
+    if let Some(project) = sub.public.as_mut() {
+        *project = Project {
+            id: id.to_owned(),
+            steps,
+            spec: Some(spec),
+            state: ProjectState::Init as i32,
+            version: 1,
+            created_at_ms: now,
+            updated_at_ms: now,
+            parent: parent_id.to_owned(),
+            ..Default::default()
+        };
+    }
+    sub.components.clear();
+}
+
+fn contains_name(names: &[QualifiedName], database: &str, table: &str) -> bool {
+    names
+        .iter()
+        .any(|name| name.database == database && name.table == table)
+}
+
+/// Whether the object has one of these names at the source.
+fn is_among(object: &SelectedObject, names: &[QualifiedName]) -> bool {
+    let source = object.source.as_ref();
+    source.is_some_and(|source| contains_name(names, &source.database, &source.table))
+}
+
+/// Refuses to remove no object, unknown ones, all of them, or only some of those that are merged into one table.
+fn check_removal(record: &ProjectRecord, names: &[QualifiedName]) -> CommandResult {
+    if names.is_empty() {
+        return refuse(codes::api::NOT_FOUND, "name the objects to remove");
+    }
+    let unknown: Vec<String> = names
+        .iter()
+        .filter(|name| {
+            !record
+                .selection
+                .iter()
+                .any(|object| object.source.as_ref() == Some(name))
+        })
+        .map(|name| quoted(&name.database, &name.table))
+        .collect();
+    if !unknown.is_empty() {
+        let message = format!(
+            "the project does not move {}; nothing is removed",
+            listed(&unknown)
+        );
+        return refuse(codes::api::NOT_FOUND, message);
+    }
+
+    let is_removed = |object: &SelectedObject| is_among(object, names);
+    if record.selection.iter().all(is_removed) {
+        return refuse(
+            codes::api::INVALID_ARGUMENT,
+            "nothing would be left of the project; release it instead",
+        );
+    }
+
+    // The rows of one merged table could not be distinguished from those of the others.
+    let shares_destination = |object: &SelectedObject| {
+        let mut selection = record.selection.iter();
+        selection.any(|other| !is_removed(other) && other.destination == object.destination)
+    };
+    let merged: Vec<String> = record
+        .selection
+        .iter()
+        .filter(|object| is_removed(object) && shares_destination(object))
+        .filter_map(|o| o.source.as_ref())
+        .map(|s| quoted(&s.database, &s.table))
+        .collect();
+    if !merged.is_empty() {
+        return refuse(
+            codes::api::INVALID_ARGUMENT,
+            format!(
+                "{} are merged with tables that would stay; remove all that go to one table, or none",
+                listed(&merged)
+            ),
+        );
+    }
+    Ok(0)
 }

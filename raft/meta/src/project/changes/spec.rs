@@ -5,7 +5,7 @@ use oms_proto::{
     v1::{ChangedObject, DatabaseSelection, ProjectSpec, TableSelection},
 };
 
-/// Names at the source that are selected of a database.
+/// The source names of the selected objects of a database.
 fn tables_of<'s>(selection: &'s [SelectedObject], database: &'s str) -> impl Iterator<Item = &'s str> {
     selection
         .iter()
@@ -14,7 +14,7 @@ fn tables_of<'s>(selection: &'s [SelectedObject], database: &'s str) -> impl Ite
         .map(|s| s.table.as_str())
 }
 
-/// Selects what `added` selects, too: `objects` of it exist, and `all` are those of the project with them.
+/// Adds the selection `added` to the spec. `objects` are the objects that it selects, and `all` the project's with them.
 /// With `keeps_whole`, a database that is selected as a whole stays so when a renamed or filtered table is added.
 pub(super) fn add_to(
     spec: &mut ProjectSpec,
@@ -31,28 +31,31 @@ pub(super) fn add_to(
                 .filter(|name| !database.tables.iter().any(|t| t.name == *name));
             tables.extend(unlisted.map(by_name));
         }
+
         let Some(present) = spec.databases.iter_mut().find(|d| d.name == database.name) else {
-            spec.databases.push(match database.all_tables {
-                true => database.clone(),
-                false => DatabaseSelection {
+            spec.databases.push(if database.all_tables {
+                database.clone()
+            } else {
+                DatabaseSelection {
                     tables,
                     exclude: Vec::new(),
                     ..database.clone()
-                },
+                }
             });
             continue;
         };
-        let plain = tables.iter().all(|t| *t == by_name(&t.name));
+
+        let only_names = tables.iter().all(|t| *t == by_name(&t.name));
         present.exclude.retain(|e| !tables.iter().any(|t| t.name == *e));
         if keeps_whole && present.is_whole() {
-            present.all_tables |= !plain;
+            present.all_tables |= !only_names;
             present
                 .tables
                 .retain(|old| !tables.iter().any(|t| t.name == old.name));
             present
                 .tables
                 .extend(tables.into_iter().filter(|t| *t != by_name(&t.name)));
-        } else if present.tables.is_empty() && !plain {
+        } else if present.tables.is_empty() && !only_names {
             present.exclude.clear();
             present.tables = tables_of(all, &database.name)
                 .filter(|name| !tables.iter().any(|t| t.name == *name))
@@ -73,8 +76,8 @@ pub(super) fn add_to(
     }
 }
 
-/// Selects them no more; `left` is what the project still moves. With `keeps_whole`, a database that is selected as a whole stays
-/// so without any table.
+/// Takes objects out of the spec's selection; `left` is what the project still moves. With `keeps_whole`, a database that is
+/// selected as a whole stays so without any table.
 pub(super) fn deselect(
     spec: &mut ProjectSpec,
     objects: &[ChangedObject],

@@ -32,16 +32,21 @@ const BASE: u32 = Feature::Base.level();
 
 /// Whether a project chooses rows, columns or changes of its tables, and does not move all of them as they are.
 pub fn chooses_rows_or_columns(spec: &ProjectSpec) -> bool {
-    let is_filtered = |t: &TableSelection| {
-        !t.filter.is_empty()
-            || !t.columns.is_empty()
-            || !t.omit_columns.is_empty()
-            || !t.rename_columns.is_empty()
-            || !t.add_columns.is_empty()
-            || t.dml.is_some()
+    let is_filtered = |table: &TableSelection| {
+        !table.filter.is_empty()
+            || !table.columns.is_empty()
+            || !table.omit_columns.is_empty()
+            || !table.rename_columns.is_empty()
+            || !table.add_columns.is_empty()
+            || table.dml.is_some()
     };
-    spec.incremental.is_some_and(|i| i.dml.is_some())
-        || spec.databases.iter().flat_map(|d| &d.tables).any(is_filtered)
+    spec.incremental
+        .is_some_and(|incremental| incremental.dml.is_some())
+        || spec
+            .databases
+            .iter()
+            .flat_map(|database| &database.tables)
+            .any(is_filtered)
 }
 
 /// The feature level that a spec needs: an older node would ignore its newest options. `spec.proto` has the level of
@@ -72,11 +77,11 @@ fn of_project(record: Option<&ProjectRecord>) -> u32 {
         (Feature::ReverseProjects, !record.log_start.is_empty()),
         (
             Feature::ReverseProjects,
-            project.is_some_and(|p| !p.reverse_of.is_empty()),
+            project.is_some_and(|project| !project.reverse_of.is_empty()),
         ),
     ];
     let needed = needs.into_iter().filter(|(_, is_used)| *is_used);
-    let spec = project.and_then(|p| p.spec.as_ref());
+    let spec = project.and_then(|project| project.spec.as_ref());
     let of_spec = spec.map_or(BASE, of_spec);
     needed
         .map(|(feature, _)| feature.level())
@@ -93,9 +98,12 @@ fn of_data_source(record: Option<&DataSourceRecord>) -> u32 {
         .capabilities
         .as_ref()
         .map_or(BASE, |_| Feature::StoredCapabilities.level());
-    let connection = record.public.as_ref().and_then(|p| p.connection.as_ref());
+    let connection = record
+        .public
+        .as_ref()
+        .and_then(|public| public.connection.as_ref());
     let certified = connection
-        .filter(|c| !c.tls_cert_pem.is_empty() && !capabilities_of(record).messages)
+        .filter(|connection| !connection.tls_cert_pem.is_empty() && !capabilities_of(record).messages)
         .map_or(BASE, |_| Feature::DatabaseCertificates.level());
     capabilities_of(record)
         .feature_level
@@ -105,41 +113,42 @@ fn of_data_source(record: Option<&DataSourceRecord>) -> u32 {
 }
 
 /// Whether an older node would forget a part of what is recorded.
-fn records_conversions(c: &UpsertObjects) -> bool {
-    c.objects.iter().any(|o| {
-        !o.conversions.is_empty()
-            || o.at_switchover
-            || o.started_at_ms != 0
-            || o.ended_at_ms != 0
-            || matches!(o.kind(), ObjectKind::Check | ObjectKind::Trigger)
+fn records_conversions(command: &UpsertObjects) -> bool {
+    command.objects.iter().any(|object| {
+        !object.conversions.is_empty()
+            || object.at_switchover
+            || object.started_at_ms != 0
+            || object.ended_at_ms != 0
+            || matches!(object.kind(), ObjectKind::Check | ObjectKind::Trigger)
     })
 }
 
 /// Whether a switchover reports on programs or accounts that it moves.
-fn reports_programs(c: &ReportSwitchover) -> bool {
-    let detailed = |i: &SwitchoverItem| {
-        i.automatic || i.program.is_some() || !i.statement.is_empty() || !i.error.is_empty()
+fn reports_programs(command: &ReportSwitchover) -> bool {
+    let detailed = |item: &SwitchoverItem| {
+        item.automatic || item.program.is_some() || !item.statement.is_empty() || !item.error.is_empty()
     };
     matches!(
-        c.outcome,
+        command.outcome,
         Some(ReportOutcome::ProgramsCreated(_) | ReportOutcome::ProgramsActivated(_))
-    ) || !c.accounts.is_empty()
-        || c.items.iter().any(detailed)
+    ) || !command.accounts.is_empty()
+        || command.items.iter().any(detailed)
 }
 
 /// Whether a decision brings settings for the checks before the point of no return.
-fn guards_cutover(c: &DecideSwitchover) -> bool {
-    c.reserved_ms != 0
-        || c.request
+fn guards_cutover(command: &DecideSwitchover) -> bool {
+    command.reserved_ms != 0
+        || command
+            .request
             .as_ref()
-            .is_some_and(|r| !r.accepted_sessions.is_empty())
+            .is_some_and(|request| !request.accepted_sessions.is_empty())
 }
 
 /// Whether a switchover reports on its comparison of the schemas.
-fn reports_schemas(c: &ReportSwitchover) -> bool {
-    matches!(c.outcome, Some(ReportOutcome::SchemaApplied(_)))
-        || c.keys_changed
-        || c.items.iter().any(|i| i.schema_difference)
+fn reports_schemas(command: &ReportSwitchover) -> bool {
+    matches!(command.outcome, Some(ReportOutcome::SchemaApplied(_)))
+        || command.keys_changed
+        || command.items.iter().any(|item| item.schema_difference)
 }
 
 /// The feature level that every node needs before a command may be proposed.
@@ -148,41 +157,53 @@ fn reports_schemas(c: &ReportSwitchover) -> bool {
 /// [`crate::MetaState::feature_level`] also where they are known.
 pub fn level_of(body: &MetaCommand) -> u32 {
     match body {
-        Body::CreateDataSource(c) => of_data_source(c.record.as_ref()),
-        Body::UpdateDataSource(c) => of_data_source(c.record.as_ref()),
-        Body::CreateProject(c) => of_project(c.record.as_ref()),
-        Body::AddObjects(c) => of_project(c.sub_project.as_ref()).max(Feature::ObjectChanges.level()),
-        Body::PutTemplate(c) => c
+        Body::CreateDataSource(command) => of_data_source(command.record.as_ref()),
+        Body::UpdateDataSource(command) => of_data_source(command.record.as_ref()),
+        Body::CreateProject(command) => of_project(command.record.as_ref()),
+        Body::AddObjects(command) => {
+            of_project(command.sub_project.as_ref()).max(Feature::ObjectChanges.level())
+        }
+        Body::PutTemplate(command) => command
             .template
             .as_ref()
-            .and_then(|t| t.spec.as_ref())
+            .and_then(|template| template.spec.as_ref())
             .map_or(BASE, of_spec)
             .max(Feature::Templates.level()),
-        Body::SetProject(c) => c
+        Body::SetProject(command) => command
             .spec
             .as_ref()
             .map_or(BASE, of_spec)
             .max(Feature::ProjectSettings.level()),
 
-        Body::ChangeProject(c) => of_project_change(c).level(),
-        Body::AssignComponent(c) => of_assignment(c).level(),
-        Body::ReportComponent(c) => of_component_report(c).level(),
+        Body::ChangeProject(command) => of_project_change(command).level(),
+        Body::AssignComponent(command) => of_assignment(command).level(),
+        Body::ReportComponent(command) => of_component_report(command).level(),
 
-        Body::StartSwitchover(c) => of_switchover_start(c).level(),
-        Body::DecideSwitchover(c) => of_switchover_decision(c).level(),
-        Body::ReportSwitchover(c) => of_switchover_report(c).level(),
+        Body::StartSwitchover(command) => of_switchover_start(command).level(),
+        Body::DecideSwitchover(command) => of_switchover_decision(command).level(),
+        Body::ReportSwitchover(command) => of_switchover_report(command).level(),
         Body::AdvanceSwitchover(_) => Feature::Switchover.level(),
-        Body::KeepObjects(c) if c.continues => Feature::KeptObjectsInParts.level(),
+        Body::KeepObjects(command) if command.continues => Feature::KeptObjectsInParts.level(),
         Body::KeepObjects(_) => Feature::EmergencySwitchover.level(),
 
-        Body::StartRecopy(c) if c.recopy.as_ref().is_some_and(|r| r.capture_only || r.resend) => {
+        Body::StartRecopy(command)
+            if command
+                .recopy
+                .as_ref()
+                .is_some_and(|recopy| recopy.capture_only || recopy.resend) =>
+        {
             Feature::CaptureRestart.level()
         }
         Body::StartRecopy(_) | Body::ReportRecopy(_) => Feature::Recopy.level(),
-        Body::ReportStaleTopics(c) if c.stale.iter().any(|stale| stale.needs_new_topic) => {
+        Body::ReportStaleTopics(command) if command.stale.iter().any(|stale| stale.needs_new_topic) => {
             Feature::NewTopics.level()
         }
-        Body::RequestTableCopy(c) if c.request.as_ref().is_some_and(|r| r.deletes_topics) => {
+        Body::RequestTableCopy(command)
+            if command
+                .request
+                .as_ref()
+                .is_some_and(|request| request.deletes_topics) =>
+        {
             Feature::NewTopics.level()
         }
         Body::ReportStaleTopics(_) => Feature::TableStates.level(),
@@ -190,13 +211,18 @@ pub fn level_of(body: &MetaCommand) -> u32 {
             Feature::TableStates.level()
         }
 
-        Body::ReportBlocker(c) if c.blocker.as_ref().is_some_and(|b| b.statement != 0) => {
+        Body::ReportBlocker(command)
+            if command
+                .blocker
+                .as_ref()
+                .is_some_and(|blocker| blocker.statement != 0) =>
+        {
             Feature::TablePipeline.level()
         }
-        Body::ReportBlocker(c)
-            if c.blocker
-                .as_ref()
-                .is_some_and(|b| b.keyless || !b.changed.is_empty() || !b.dropped.is_empty()) =>
+        Body::ReportBlocker(command)
+            if command.blocker.as_ref().is_some_and(|blocker| {
+                blocker.keyless || !blocker.changed.is_empty() || !blocker.dropped.is_empty()
+            }) =>
         {
             Feature::TableStates.level()
         }
@@ -208,8 +234,11 @@ pub fn level_of(body: &MetaCommand) -> u32 {
             Feature::ReplicationGroups.level()
         }
 
-        Body::ChangeOperations(c)
-            if matches!(c.change, Some(Change::SilenceAlert(_) | Change::UpdateAlerts(_))) =>
+        Body::ChangeOperations(command)
+            if matches!(
+                command.change,
+                Some(Change::SilenceAlert(_) | Change::UpdateAlerts(_))
+            ) =>
         {
             Feature::AlertUpdates.level()
         }
@@ -230,9 +259,9 @@ pub fn level_of(body: &MetaCommand) -> u32 {
             Feature::ObjectChanges.level()
         }
         Body::DeleteTemplate(_) => Feature::Templates.level(),
-        Body::SetFollowedTables(c) if !c.forgotten.is_empty() => Feature::ForgottenTables.level(),
+        Body::SetFollowedTables(command) if !command.forgotten.is_empty() => Feature::ForgottenTables.level(),
         Body::DecideDdl(_) | Body::SetFollowedTables(_) => Feature::DdlReplication.level(),
-        Body::UpsertObjects(c) if records_conversions(c) => Feature::ObjectConversions.level(),
+        Body::UpsertObjects(command) if records_conversions(command) => Feature::ObjectConversions.level(),
 
         Body::DeleteDataSource(_)
         | Body::DeleteProject(_)
@@ -251,44 +280,45 @@ fn first_used(features: &[(Feature, bool)]) -> Option<Feature> {
     used.map(|(feature, _)| *feature)
 }
 
-fn of_project_change(c: &ChangeProject) -> Feature {
-    let has_resume_option = !c.safe_mode_until.is_empty() || c.skip_transaction != 0 || c.ddl_applied;
+fn of_project_change(command: &ChangeProject) -> Feature {
+    let has_resume_option =
+        !command.safe_mode_until.is_empty() || command.skip_transaction != 0 || command.ddl_applied;
     let features = [
-        (Feature::PartialVerification, !c.verify_tables.is_empty()),
-        (Feature::DestinationTracking, c.accept_destination),
+        (Feature::PartialVerification, !command.verify_tables.is_empty()),
+        (Feature::DestinationTracking, command.accept_destination),
         (Feature::ResumeOptions, has_resume_option),
     ];
     first_used(&features).unwrap_or(Feature::Base)
 }
 
-fn of_assignment(c: &AssignComponent) -> Feature {
+fn of_assignment(command: &AssignComponent) -> Feature {
     let features = [
         (
             Feature::AntiEntropy,
-            c.kind == ComponentKind::AntiEntropy.as_str(),
+            command.kind == ComponentKind::AntiEntropy.as_str(),
         ),
         // An older node would pass over the assignment.
-        (Feature::Switchover, c.step() == StepKind::TransferAppSwitch),
+        (Feature::Switchover, command.step() == StepKind::TransferAppSwitch),
         (
             Feature::Placement,
-            c.by_user || c.avoid_former || !c.waiting.is_empty(),
+            command.by_user || command.avoid_former || !command.waiting.is_empty(),
         ),
     ];
     first_used(&features).unwrap_or(Feature::Base)
 }
 
-fn of_component_report(c: &ReportComponent) -> Feature {
+fn of_component_report(command: &ReportComponent) -> Feature {
     let no_facts = ComponentFacts::default();
-    let facts = c.facts.as_ref().unwrap_or(&no_facts);
+    let facts = command.facts.as_ref().unwrap_or(&no_facts);
     let has_lasting_orphans = facts.orphans.iter().any(|orphans| orphans.first_conflict != 0);
     let has_conflicts = facts.discarded_writes.is_some() || facts.orphans.is_some();
 
     let features = [
         (Feature::EmergencySwitchover, facts.captured_on != 0),
-        (Feature::DestinationTracking, c.destination.is_some()),
+        (Feature::DestinationTracking, command.destination.is_some()),
         (
             Feature::AntiEntropy,
-            c.kind == ComponentKind::AntiEntropy.as_str(),
+            command.kind == ComponentKind::AntiEntropy.as_str(),
         ),
         (
             Feature::VerificationExpiry,
@@ -302,26 +332,32 @@ fn of_component_report(c: &ReportComponent) -> Feature {
     first_used(&features).unwrap_or(Feature::Base)
 }
 
-fn of_switchover_start(c: &StartSwitchover) -> Feature {
+fn of_switchover_start(command: &StartSwitchover) -> Feature {
     let features = [
-        (Feature::GuardedCutover, c.continues_verification),
-        (Feature::WriteStopDeadline, c.max_write_stop_ms != 0),
-        (Feature::EmergencySwitchover, c.emergency),
-        (Feature::LateWrites, c.watches_source),
-        (Feature::SwitchoverSchemas, c.compares_schemas),
-        (Feature::SwitchoverRoutines, c.moves_programs || c.move_accounts),
-        (Feature::SwitchoverPreparation, c.prepares || c.ask_before_stop),
-        (Feature::SwitchoverReverse, c.way_back.is_some()),
+        (Feature::GuardedCutover, command.continues_verification),
+        (Feature::WriteStopDeadline, command.max_write_stop_ms != 0),
+        (Feature::EmergencySwitchover, command.emergency),
+        (Feature::LateWrites, command.watches_source),
+        (Feature::SwitchoverSchemas, command.compares_schemas),
+        (
+            Feature::SwitchoverRoutines,
+            command.moves_programs || command.move_accounts,
+        ),
+        (
+            Feature::SwitchoverPreparation,
+            command.prepares || command.ask_before_stop,
+        ),
+        (Feature::SwitchoverReverse, command.way_back.is_some()),
     ];
     first_used(&features).unwrap_or(Feature::Switchover)
 }
 
-fn of_switchover_decision(c: &DecideSwitchover) -> Feature {
-    let request = c.request.as_ref();
+fn of_switchover_decision(command: &DecideSwitchover) -> Feature {
+    let request = command.request.as_ref();
     let decision = request.map(|request| request.decision());
 
     let features = [
-        (Feature::GuardedCutover, guards_cutover(c)),
+        (Feature::GuardedCutover, guards_cutover(command)),
         (Feature::WriteStopDeadline, request.is_some_and(times_write_stop)),
         (
             Feature::Reverification,
@@ -336,16 +372,16 @@ fn of_switchover_decision(c: &DecideSwitchover) -> Feature {
     first_used(&features).unwrap_or(Feature::Switchover)
 }
 
-fn of_switchover_report(c: &ReportSwitchover) -> Feature {
-    let blocks_traffic = c.items.iter().any(|item| item.blocks_traffic);
-    let has_creation_mark = c.items.iter().any(|item| !item.creation_mark.is_empty());
-    let is_captured = matches!(c.outcome, Some(ReportOutcome::Captured(_)));
+fn of_switchover_report(command: &ReportSwitchover) -> Feature {
+    let blocks_traffic = command.items.iter().any(|item| item.blocks_traffic);
+    let has_creation_mark = command.items.iter().any(|item| !item.creation_mark.is_empty());
+    let is_captured = matches!(command.outcome, Some(ReportOutcome::Captured(_)));
     let is_note_or_watch = matches!(
-        c.outcome,
+        command.outcome,
         Some(ReportOutcome::Note(_) | ReportOutcome::Watched(_))
     );
     let is_preparation = matches!(
-        c.outcome,
+        command.outcome,
         Some(ReportOutcome::ChangeVerification(_) | ReportOutcome::Prepared(_))
     );
 
@@ -354,9 +390,9 @@ fn of_switchover_report(c: &ReportSwitchover) -> Feature {
         (Feature::EmergencySwitchover, is_captured),
         (Feature::LateWrites, is_note_or_watch),
         (Feature::EarlyObjects, has_creation_mark),
-        (Feature::SwitchoverSchemas, reports_schemas(c)),
+        (Feature::SwitchoverSchemas, reports_schemas(command)),
         (Feature::SwitchoverPreparation, is_preparation),
-        (Feature::SwitchoverRoutines, reports_programs(c)),
+        (Feature::SwitchoverRoutines, reports_programs(command)),
     ];
     first_used(&features).unwrap_or(Feature::Switchover)
 }

@@ -125,58 +125,58 @@ impl MetaState {
 
     fn dispatch(&mut self, now: i64, body: &Body) -> CommandResult {
         match body {
-            Body::CreateDataSource(c) => self.create_data_source(now, c),
-            Body::UpdateDataSource(c) => self.update_data_source(now, c),
-            Body::DeleteDataSource(c) => self.delete_data_source(&c.id),
-            Body::CreateProject(c) => self.create_project(now, c),
-            Body::ChangeProject(c) => self.change_project(now, c),
-            Body::DeleteProject(c) => self.delete_project(now, &c.id),
-            Body::TuneProject(c) => self.tune_project(now, c),
-            Body::AddObjects(c) => self.add_objects(now, c),
-            Body::RemoveObjects(c) => self.remove_objects(now, c),
-            Body::DecideObjectChange(c) => self.decide_object_change(now, c),
-            Body::JoinObjects(c) => self.join_objects(now, c),
-            Body::SetProject(c) => self.set_project(now, c),
-            Body::PutTemplate(c) => self.put_template(now, c.template.as_ref()),
-            Body::DeleteTemplate(c) => self.delete_template(&c.name),
-            Body::StepTransition(c) => self.step_transition(now, c),
-            Body::AssignComponent(c) => self.assign_component(now, c),
-            Body::ReportComponent(c) => self.report_component(now, c),
-            Body::RequestShards(c) => self.request_shards(c),
-            Body::AssignShards(c) => self.assign_shards(c),
-            Body::UpsertObjects(c) => self.upsert_objects(now, c),
-            Body::DecideObject(c) => self.decide_object(now, c),
-            Body::DecideDdl(c) => self.decide_ddl(now, c),
-            Body::SetFollowedTables(c) => self.set_followed_tables(now, c),
-            Body::SetPrecheckItems(c) => self.set_precheck_items(now, c),
-            Body::SetVerifiedTables(c) => self.set_verified_tables(now, c),
-            Body::FreezeComponent(c) => self.freeze_component(now, c),
-            Body::RaiseEpochs(c) => self.raise_epochs(now, c),
-            Body::StartSwitchover(c) => self.start_switchover(now, c),
-            Body::DecideSwitchover(c) => self.decide_switchover(now, c),
-            Body::AdvanceSwitchover(c) => self.advance_switchover(now, c),
-            Body::ReportSwitchover(c) => self.report_switchover(now, c),
-            Body::KeepObjects(c) => self.keep_objects(c),
-            Body::StartRecopy(c) => self.start_recopy(now, c),
-            Body::RequestTableCopy(c) => self.request_table_copy(now, c),
-            Body::ReportTableStates(c) => self.report_table_states(now, c),
-            Body::ReportNewTables(c) => self.report_new_tables(now, c),
-            Body::ReportStaleTopics(c) => self.report_stale_topics(now, c),
-            Body::ReportPrograms(c) => self.report_programs(now, c),
-            Body::SetSiteRepair(c) => self.set_site_repair(now, c),
-            Body::ReportRecopy(c) => self.report_recopy(now, c),
-            Body::ReportBlocker(c) => self.report_blocker(now, c),
-            Body::PutGroup(c) => self.put_group(now, c),
-            Body::ChangeGroup(c) => self.change_group(now, c),
-            Body::AdvanceGroup(c) => self.advance_group(now, c),
-            Body::RegisterNode(c) => self.register_node(now, c.node.as_ref()),
-            Body::AdmitNode(c) => self.admit_node(now, c),
-            Body::ChangeNode(c) => self.change_node(c),
-            Body::RemoveNode(c) => self.remove_node(c.id),
-            Body::CreateToken(c) => self.create_token(now, c),
-            Body::RevokeToken(c) => self.revoke_token(now, &c.id),
-            Body::SetPreferredRegions(c) => self.set_preferred_regions(&c.regions),
-            Body::ChangeOperations(c) => self.change_operations(now, c),
+            Body::CreateDataSource(command) => self.create_data_source(now, command),
+            Body::UpdateDataSource(command) => self.update_data_source(now, command),
+            Body::DeleteDataSource(command) => self.delete_data_source(&command.id),
+            Body::CreateProject(command) => self.create_project(now, command),
+            Body::ChangeProject(command) => self.change_project(now, command),
+            Body::DeleteProject(command) => self.delete_project(now, &command.id),
+            Body::TuneProject(command) => self.tune_project(now, command),
+            Body::AddObjects(command) => self.add_objects(now, command),
+            Body::RemoveObjects(command) => self.remove_objects(now, command),
+            Body::DecideObjectChange(command) => self.decide_object_change(now, command),
+            Body::JoinObjects(command) => self.join_objects(now, command),
+            Body::SetProject(command) => self.set_project(now, command),
+            Body::PutTemplate(command) => self.put_template(now, command.template.as_ref()),
+            Body::DeleteTemplate(command) => self.delete_template(&command.name),
+            Body::StepTransition(command) => self.step_transition(now, command),
+            Body::AssignComponent(command) => self.assign_component(now, command),
+            Body::ReportComponent(command) => self.report_component(now, command),
+            Body::RequestShards(command) => self.request_shards(command),
+            Body::AssignShards(command) => self.assign_shards(command),
+            Body::UpsertObjects(command) => self.upsert_objects(now, command),
+            Body::DecideObject(command) => self.decide_object(now, command),
+            Body::DecideDdl(command) => self.decide_ddl(now, command),
+            Body::SetFollowedTables(command) => self.set_followed_tables(now, command),
+            Body::SetPrecheckItems(command) => self.set_precheck_items(now, command),
+            Body::SetVerifiedTables(command) => self.set_verified_tables(now, command),
+            Body::FreezeComponent(command) => self.freeze_component(now, command),
+            Body::RaiseEpochs(command) => self.raise_epochs(now, command),
+            Body::StartSwitchover(command) => self.start_switchover(now, command),
+            Body::DecideSwitchover(command) => self.decide_switchover(now, command),
+            Body::AdvanceSwitchover(command) => self.advance_switchover(now, command),
+            Body::ReportSwitchover(command) => self.report_switchover(now, command),
+            Body::KeepObjects(command) => self.keep_objects(command),
+            Body::StartRecopy(command) => self.start_recopy(now, command),
+            Body::RequestTableCopy(command) => self.request_table_copy(now, command),
+            Body::ReportTableStates(command) => self.report_table_states(now, command),
+            Body::ReportNewTables(command) => self.report_new_tables(now, command),
+            Body::ReportStaleTopics(command) => self.report_stale_topics(now, command),
+            Body::ReportPrograms(command) => self.report_programs(now, command),
+            Body::SetSiteRepair(command) => self.set_site_repair(now, command),
+            Body::ReportRecopy(command) => self.report_recopy(now, command),
+            Body::ReportBlocker(command) => self.report_blocker(now, command),
+            Body::PutGroup(command) => self.put_group(now, command),
+            Body::ChangeGroup(command) => self.change_group(now, command),
+            Body::AdvanceGroup(command) => self.advance_group(now, command),
+            Body::RegisterNode(command) => self.register_node(now, command.node.as_ref()),
+            Body::AdmitNode(command) => self.admit_node(now, command),
+            Body::ChangeNode(command) => self.change_node(command),
+            Body::RemoveNode(command) => self.remove_node(command.id),
+            Body::CreateToken(command) => self.create_token(now, command),
+            Body::RevokeToken(command) => self.revoke_token(now, &command.id),
+            Body::SetPreferredRegions(command) => self.set_preferred_regions(&command.regions),
+            Body::ChangeOperations(command) => self.change_operations(now, command),
         }
     }
 
@@ -207,11 +207,22 @@ impl MetaState {
             });
         }
 
-        let data_source_id =
-            |r: &DataSourceRecord| r.public.as_ref().map(|p| p.id.clone()).unwrap_or_default();
-        let token_id = |r: &TokenRecord| r.public.as_ref().map(|p| p.id.clone()).unwrap_or_default();
+        let data_source_id = |record: &DataSourceRecord| {
+            record
+                .public
+                .as_ref()
+                .map(|public| public.id.clone())
+                .unwrap_or_default()
+        };
+        let token_id = |record: &TokenRecord| {
+            record
+                .public
+                .as_ref()
+                .map(|public| public.id.clone())
+                .unwrap_or_default()
+        };
 
-        let nodes: BTreeMap<u64, NodeRecord> = state.nodes.into_iter().map(|n| (n.id, n)).collect();
+        let nodes: BTreeMap<u64, NodeRecord> = state.nodes.into_iter().map(|node| (node.id, node)).collect();
         // Snapshots from before ids were counted know the nodes alone.
         let highest_node_id = nodes.keys().next_back().copied().unwrap_or_default();
 
@@ -219,23 +230,35 @@ impl MetaState {
             data_sources: state
                 .data_sources
                 .into_iter()
-                .map(|r| (data_source_id(&r), Arc::new(r)))
+                .map(|record| (data_source_id(&record), Arc::new(record)))
                 .collect(),
             projects: state
                 .projects
                 .into_iter()
-                .map(|r| (project_id(&r).to_owned(), Arc::new(r)))
+                .map(|record| (project_id(&record).to_owned(), Arc::new(record)))
                 .collect(),
             groups: state
                 .groups
                 .into_iter()
-                .map(|r| (group_id(&r).to_owned(), Arc::new(r)))
+                .map(|record| (group_id(&record).to_owned(), Arc::new(record)))
                 .collect(),
             nodes: Arc::new(nodes),
-            tokens: Arc::new(state.tokens.into_iter().map(|t| (token_id(&t), t)).collect()),
+            tokens: Arc::new(
+                state
+                    .tokens
+                    .into_iter()
+                    .map(|token| (token_id(&token), token))
+                    .collect(),
+            ),
             last_node_id: state.last_node_id.max(highest_node_id),
             preferred_regions: state.preferred_regions.into(),
-            templates: Arc::new(state.templates.into_iter().map(|t| (t.name.clone(), t)).collect()),
+            templates: Arc::new(
+                state
+                    .templates
+                    .into_iter()
+                    .map(|template| (template.name.clone(), template))
+                    .collect(),
+            ),
             operations: AdministrativeState::restore(state.operations.unwrap_or_default()),
         })
     }
@@ -250,7 +273,7 @@ impl MetaState {
         self.data_sources
             .get(name_or_id)
             .map(Arc::as_ref)
-            .or_else(|| self.data_sources().find(|r| has_name(r, name_or_id)))
+            .or_else(|| self.data_sources().find(|record| has_name(record, name_or_id)))
     }
 
     /// Projects by id.
@@ -271,7 +294,7 @@ impl MetaState {
         self.projects
             .get(name_or_id)
             .map(Arc::as_ref)
-            .or_else(|| self.projects().find(|r| project_name(r) == name_or_id))
+            .or_else(|| self.projects().find(|record| project_name(record) == name_or_id))
     }
 
     /// The record of a project by id, for changing it; readers of older copies keep what they have.
@@ -329,8 +352,8 @@ impl MetaState {
     /// Without nodes it is this binary's level, because the node that founds a cluster is alone.
     pub fn feature_level(&self) -> u32 {
         self.nodes()
-            .filter(|n| !is_removed(n))
-            .map(|n| n.feature_level.max(Feature::Base.level()))
+            .filter(|node| !is_removed(node))
+            .map(|node| node.feature_level.max(Feature::Base.level()))
             .min()
             .unwrap_or(FEATURE_LEVEL)
     }
@@ -347,12 +370,12 @@ impl MetaState {
             .as_ref()
             .components
             .iter()
-            .find(|c| c.kind == kind.as_str())
+            .find(|component| component.kind == kind.as_str())
     }
 }
 
 fn has_name(record: &DataSourceRecord, name: &str) -> bool {
-    record.public.as_ref().is_some_and(|p| p.name == name)
+    record.public.as_ref().is_some_and(|public| public.name == name)
 }
 
 fn unknown_project(id: &str) -> CommandError {
@@ -371,13 +394,13 @@ fn refused(code: ErrorCode, message: String) -> Reply {
 }
 
 pub(crate) fn project_id(record: &ProjectRecord) -> &str {
-    record.public.as_ref().map_or("", |p| p.id.as_str())
+    record.public.as_ref().map_or("", |project| project.id.as_str())
 }
 
 pub(crate) fn project_name(record: &ProjectRecord) -> &str {
     record
         .public
         .as_ref()
-        .and_then(|p| p.spec.as_ref())
-        .map_or("", |s| s.name.as_str())
+        .and_then(|project| project.spec.as_ref())
+        .map_or("", |spec| spec.name.as_str())
 }

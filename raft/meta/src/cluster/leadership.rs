@@ -129,7 +129,7 @@ fn rank(state: &MetaState, node: Option<&NodeRecord>) -> LeaderRank {
         Some(NodeState::Draining) => 2,
         Some(NodeState::Removed) | None => 3,
     };
-    let region = node.and_then(|n| regions.iter().position(|r| *r == n.region));
+    let region = node.and_then(|node| regions.iter().position(|region| *region == node.region));
     LeaderRank {
         standing,
         region: region.unwrap_or(regions.len()),
@@ -155,12 +155,12 @@ impl LeadershipPolicy {
         }
 
         let leader_rank = rank(state, state.node(view.me));
-        let is_steady = |n: &NodeRecord| {
-            let is_leaving = rank(state, Some(n)).standing < leader_rank.standing;
+        let is_steady = |node: &NodeRecord| {
+            let is_leaving = rank(state, Some(node)).standing < leader_rank.standing;
             is_leaving
                 || followers
                     .steady_ms
-                    .get(&n.id)
+                    .get(&node.id)
                     .is_some_and(|ms| *ms >= self.steady_ms)
         };
         let node = best_successor(state, view, members, followers, is_steady)?;
@@ -204,7 +204,7 @@ pub fn successor(
     members: &RaftMembers,
     followers: &FollowerProgress,
 ) -> Option<u64> {
-    best_successor(state, view, members, followers, |_| true).map(|n| n.id)
+    best_successor(state, view, members, followers, |_| true).map(|node| node.id)
 }
 
 fn best_successor<'a>(
@@ -218,11 +218,11 @@ fn best_successor<'a>(
     others
         .filter(|id| view.is_alive(**id))
         .filter_map(|id| state.node(*id))
-        .filter(|n| state_of(n) != NodeState::Removed && fits(n))
-        .filter_map(|n| {
-            let matched = followers.matched.get(&n.id).copied()?;
-            (matched.saturating_add(MAX_VOTER_LAG) >= followers.last_log).then_some((n, matched))
+        .filter(|node| state_of(node) != NodeState::Removed && fits(node))
+        .filter_map(|node| {
+            let matched = followers.matched.get(&node.id).copied()?;
+            (matched.saturating_add(MAX_VOTER_LAG) >= followers.last_log).then_some((node, matched))
         })
-        .min_by_key(|(n, matched)| (rank(state, Some(n)), n.witness, Reverse(*matched), n.id))
-        .map(|(n, _)| n)
+        .min_by_key(|(node, matched)| (rank(state, Some(node)), node.witness, Reverse(*matched), node.id))
+        .map(|(node, _)| node)
 }

@@ -35,8 +35,8 @@ pub(crate) fn state_of(node: &NodeRecord) -> NodeState {
 
 impl MetaState {
     /// Admits a node with a join token, and returns its id.
-    pub(crate) fn admit_node(&mut self, now: i64, c: &AdmitNode) -> CommandResult {
-        let Some(node) = &c.node else {
+    pub(crate) fn admit_node(&mut self, now: i64, command: &AdmitNode) -> CommandResult {
+        let Some(node) = &command.node else {
             return refuse(codes::api::INVALID_ARGUMENT, "the node is missing");
         };
         if node.folder_id.is_empty() || node.address.is_empty() {
@@ -47,10 +47,13 @@ impl MetaState {
         }
         check_text_lengths(node)?;
         self.check_feature_level(node)?;
-        self.check_token(now, &c.token_id)?;
+        self.check_token(now, &command.token_id)?;
 
         // A node whose answer was lost asks again, and gets the same id.
-        let known = self.nodes.values().find(|n| n.folder_id == node.folder_id);
+        let known = self
+            .nodes
+            .values()
+            .find(|known| known.folder_id == node.folder_id);
         if let Some(known) = known {
             let id = known.id;
             if is_removed(known) {
@@ -69,7 +72,7 @@ impl MetaState {
             return refuse(codes::api::INTERNAL, "there are no more node ids");
         };
         self.check_address_free(&node.address, id)?;
-        self.use_token(now, &c.token_id)?;
+        self.use_token(now, &command.token_id)?;
 
         let mut record = merge_description(node, None, id);
         record.joined_at_ms = now;
@@ -79,7 +82,7 @@ impl MetaState {
 
     /// Records a node's description of itself, sent at every start; returns its generation.
     pub(crate) fn register_node(&mut self, now: i64, node: Option<&NodeRecord>) -> CommandResult {
-        let Some(node) = node.filter(|n| n.id != 0) else {
+        let Some(node) = node.filter(|node| node.id != 0) else {
             return refuse(codes::api::INVALID_ARGUMENT, "a node needs an id");
         };
         check_text_lengths(node)?;
@@ -115,7 +118,7 @@ impl MetaState {
         self.check_address_free(&node.address, node.id)?;
 
         let mut record = merge_description(node, known, node.id);
-        record.generation = known.map_or(0, |n| n.generation).saturating_add(1);
+        record.generation = known.map_or(0, |node| node.generation).saturating_add(1);
         if record.joined_at_ms == 0 {
             record.joined_at_ms = now;
         }
@@ -124,26 +127,26 @@ impl MetaState {
         Ok(generation)
     }
 
-    pub(crate) fn change_node(&mut self, c: &ChangeNode) -> CommandResult {
-        if c.reason.chars().count() > MAX_TEXT {
+    pub(crate) fn change_node(&mut self, command: &ChangeNode) -> CommandResult {
+        if command.reason.chars().count() > MAX_TEXT {
             return refuse(
                 codes::api::INVALID_ARGUMENT,
                 format!("a reason has at most {MAX_TEXT} characters"),
             );
         }
-        if c.state == NodeState::Removed as i32 || NodeState::try_from(c.state).is_err() {
+        if command.state == NodeState::Removed as i32 || NodeState::try_from(command.state).is_err() {
             return refuse(
                 codes::api::INVALID_ARGUMENT,
                 "a node can be made active, cordoned or draining; removing it is a command of its own",
             );
         }
 
-        let mut record = self.live_node(c.id)?.clone();
-        if c.state() != NodeState::Unspecified {
-            record.state = c.state;
-            c.reason.trim().clone_into(&mut record.reason);
+        let mut record = self.live_node(command.id)?.clone();
+        if command.state() != NodeState::Unspecified {
+            record.state = command.state;
+            command.reason.trim().clone_into(&mut record.reason);
         }
-        if let Some(quota) = c.quota {
+        if let Some(quota) = command.quota {
             record.quota = quota;
         }
 
@@ -160,7 +163,7 @@ impl MetaState {
             Err(refusal) => return Err(refusal),
         };
 
-        let has_others = self.nodes.values().any(|n| n.id != id && !is_removed(n));
+        let has_others = self.nodes.values().any(|node| node.id != id && !is_removed(node));
         if !has_others {
             return refuse(
                 codes::cluster::MEMBERSHIP_REFUSED,
@@ -199,8 +202,11 @@ impl MetaState {
     }
 
     fn check_address_free(&self, address: &str, id: u64) -> CommandResult {
-        let same = |n: &&NodeRecord| {
-            n.id != id && !is_removed(n) && !address.is_empty() && n.address.eq_ignore_ascii_case(address)
+        let same = |node: &&NodeRecord| {
+            node.id != id
+                && !is_removed(node)
+                && !address.is_empty()
+                && node.address.eq_ignore_ascii_case(address)
         };
         match self.nodes.values().find(same) {
             Some(other) => refuse(
@@ -221,13 +227,13 @@ impl MetaState {
         let named: std::collections::BTreeSet<u64> = self
             .projects
             .values()
-            .flat_map(|p| p.components.iter().map(|c| c.node))
+            .flat_map(|record| record.components.iter().map(|component| component.node))
             .collect();
         let removed: Vec<u64> = self
             .nodes
             .values()
-            .filter(|n| is_removed(n))
-            .map(|n| n.id)
+            .filter(|node| is_removed(node))
+            .map(|node| node.id)
             .collect();
 
         let excess = removed.len().saturating_sub(MAX_TOMBSTONES);
@@ -268,7 +274,7 @@ fn check_text_lengths(node: &NodeRecord) -> CommandResult {
         &node.version,
         &node.folder_id,
     ];
-    if texts.iter().any(|t| t.chars().count() > MAX_TEXT) {
+    if texts.iter().any(|text| text.chars().count() > MAX_TEXT) {
         return refuse(
             codes::api::INVALID_ARGUMENT,
             format!(

@@ -45,7 +45,10 @@ impl MetaState {
         };
 
         let nodes = Arc::make_mut(&mut self.nodes);
-        for node in nodes.values_mut().filter(|n| n.id != id && !is_removed(n)) {
+        for node in nodes
+            .values_mut()
+            .filter(|node| node.id != id && !is_removed(node))
+        {
             node.set_state(NodeState::Removed);
             node.reason = "lost before the cluster was recovered".to_owned();
         }

@@ -20,12 +20,12 @@ const MAX_USES: u32 = 1000;
 const MAX_REMARKS: usize = 500;
 
 impl MetaState {
-    pub(crate) fn create_token(&mut self, now: i64, c: &CreateToken) -> CommandResult {
-        let Some((record, public)) = c
+    pub(crate) fn create_token(&mut self, now: i64, command: &CreateToken) -> CommandResult {
+        let Some((record, public)) = command
             .token
             .as_ref()
-            .and_then(|t| t.public.as_ref().map(|p| (t, p)))
-            .filter(|(_, p)| !p.id.is_empty())
+            .and_then(|token| token.public.as_ref().map(|public| (token, public)))
+            .filter(|(_, public)| !public.id.is_empty())
         else {
             return refuse(codes::api::INVALID_ARGUMENT, "the token is missing");
         };
@@ -44,12 +44,13 @@ impl MetaState {
         }
 
         // Spent tokens are kept only to explain refusals.
-        let is_spent = |t: &TokenRecord| {
-            t.public
+        let is_spent = |record: &TokenRecord| {
+            record
+                .public
                 .as_ref()
-                .is_none_or(|p| p.expires_at_ms <= now || p.uses_left == 0)
+                .is_none_or(|public| public.expires_at_ms <= now || public.uses_left == 0)
         };
-        if self.tokens.values().filter(|t| !is_spent(t)).count() >= MAX_TOKENS {
+        if self.tokens.values().filter(|token| !is_spent(token)).count() >= MAX_TOKENS {
             return refuse(
                 codes::cluster::TOO_MANY_TOKENS,
                 format!("{MAX_TOKENS} tokens can be used now"),
@@ -58,12 +59,12 @@ impl MetaState {
 
         self.forget_expired(now);
         if self.tokens.len() >= MAX_TOKENS {
-            Arc::make_mut(&mut self.tokens).retain(|_, t| !is_spent(t));
+            Arc::make_mut(&mut self.tokens).retain(|_, token| !is_spent(token));
         }
 
         let mut record: TokenRecord = record.clone();
-        if let Some(p) = record.public.as_mut() {
-            p.created_at_ms = now;
+        if let Some(token) = record.public.as_mut() {
+            token.created_at_ms = now;
         }
         Arc::make_mut(&mut self.tokens).insert(public.id.clone(), record);
         Ok(1)
@@ -83,7 +84,7 @@ impl MetaState {
 
     /// Refuses a token that is unknown or expired, and returns its remaining uses.
     pub(crate) fn check_token(&self, now: i64, id: &str) -> CommandResult {
-        let token = self.tokens.get(id).and_then(|t| t.public.as_ref());
+        let token = self.tokens.get(id).and_then(|token| token.public.as_ref());
         match token {
             None => refuse(
                 codes::cluster::TOKEN_UNKNOWN,
@@ -109,7 +110,7 @@ impl MetaState {
             );
         }
         let token = Arc::make_mut(&mut self.tokens).get_mut(id);
-        if let Some(token) = token.and_then(|t| t.public.as_mut()) {
+        if let Some(token) = token.and_then(|token| token.public.as_mut()) {
             token.uses_left = token.uses_left.saturating_sub(1);
         }
         self.forget_expired(now);
@@ -117,13 +118,13 @@ impl MetaState {
     }
 
     fn forget_expired(&mut self, now: i64) {
-        let is_outdated = |p: &Token| p.expires_at_ms.saturating_add(EXPIRED_RETENTION_MS) <= now;
+        let is_outdated = |token: &Token| token.expires_at_ms.saturating_add(EXPIRED_RETENTION_MS) <= now;
         let has_outdated = self
             .tokens
             .values()
-            .any(|t| t.public.as_ref().is_none_or(is_outdated));
+            .any(|token| token.public.as_ref().is_none_or(is_outdated));
         if has_outdated {
-            Arc::make_mut(&mut self.tokens).retain(|_, t| !t.public.as_ref().is_none_or(is_outdated));
+            Arc::make_mut(&mut self.tokens).retain(|_, token| !token.public.as_ref().is_none_or(is_outdated));
         }
     }
 }

@@ -42,7 +42,10 @@ pub struct ClusterView {
 impl ClusterView {
     /// The liveness of a node.
     pub fn liveness(&self, node: u64) -> Liveness {
-        self.nodes.get(&node).map(|n| n.liveness).unwrap_or_default()
+        self.nodes
+            .get(&node)
+            .map(|node| node.liveness)
+            .unwrap_or_default()
     }
 
     /// Whether a node's heartbeats arrive.

@@ -120,7 +120,7 @@ impl VoterPolicy {
 
         let eligible = state
             .nodes()
-            .filter(|n| may_vote(n) && (!is_leaving(n) || members.voters.contains(&n.id)))
+            .filter(|node| may_vote(node) && (!is_leaving(node) || members.voters.contains(&node.id)))
             .count();
         let target = match eligible {
             0..=2 => 1,
@@ -186,10 +186,10 @@ impl VoterPolicy {
     ) -> BTreeSet<u64> {
         let mut pool: Vec<&NodeRecord> = state
             .nodes()
-            .filter(|n| may_vote(n))
-            .filter(|n| {
-                members.voters.contains(&n.id)
-                    || (members.learners.contains(&n.id) && view.is_alive(n.id) && !is_leaving(n))
+            .filter(|node| may_vote(node))
+            .filter(|node| {
+                members.voters.contains(&node.id)
+                    || (members.learners.contains(&node.id) && view.is_alive(node.id) && !is_leaving(node))
             })
             .collect();
         let size = match pool.len().min(target) {
@@ -199,28 +199,28 @@ impl VoterPolicy {
 
         let mut chosen: Vec<&NodeRecord> = Vec::new();
         while chosen.len() < size {
-            let best = pool.iter().enumerate().min_by_key(|(_, n)| {
-                let in_region = chosen.iter().filter(|voter| voter.region == n.region).count();
+            let best = pool.iter().enumerate().min_by_key(|(_, node)| {
+                let in_region = chosen.iter().filter(|voter| voter.region == node.region).count();
                 let in_zone = chosen
                     .iter()
-                    .filter(|voter| voter.region == n.region && voter.zone == n.zone)
+                    .filter(|voter| voter.region == node.region && voter.zone == node.zone)
                     .count();
                 (
-                    is_leaving(n) || self.long_lost(view, n.id),
+                    is_leaving(node) || self.long_lost(view, node.id),
                     // The leader keeps its vote, so that changing voters does not cost an election.
-                    n.id != view.me,
-                    self.long_lost(view, n.id),
+                    node.id != view.me,
+                    self.long_lost(view, node.id),
                     in_region,
                     in_zone,
-                    !n.witness,
-                    !members.voters.contains(&n.id),
-                    n.id,
+                    !node.witness,
+                    !members.voters.contains(&node.id),
+                    node.id,
                 )
             });
             let Some((index, _)) = best else { break };
             chosen.push(pool.remove(index));
         }
-        chosen.iter().map(|n| n.id).collect()
+        chosen.iter().map(|node| node.id).collect()
     }
 
     fn score(
@@ -237,7 +237,7 @@ impl VoterPolicy {
         let mut witnesses = 0;
 
         for id in set {
-            let Some(node) = state.node(*id).filter(|n| may_vote(n)) else {
+            let Some(node) = state.node(*id).filter(|node| may_vote(node)) else {
                 forbidden += 1;
                 continue;
             };

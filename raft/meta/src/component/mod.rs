@@ -40,55 +40,55 @@ impl MetaState {
     /// Gives a component to a node under a new epoch, and returns the component's epoch.
     ///
     /// Without `raise_epoch` the owner stays, and only the desired state and the reason for waiting change.
-    pub(crate) fn assign_component(&mut self, now: i64, c: &AssignComponent) -> CommandResult {
-        if c.raise_epoch {
-            self.check_takes_components(c.node)?;
+    pub(crate) fn assign_component(&mut self, now: i64, command: &AssignComponent) -> CommandResult {
+        if command.raise_epoch {
+            self.check_takes_components(command.node)?;
         }
-        if c.kind == ComponentKind::AntiEntropy.as_str() {
-            self.check_anti_entropy(c)?;
+        if command.kind == ComponentKind::AntiEntropy.as_str() {
+            self.check_anti_entropy(command)?;
         }
 
         let tracks_restores = !self.replays(OldRule::UntrackedDestination);
         let cancels_in_any_state = !self.replays(OldRule::CancelOnlyWhileRunning);
-        let record = self.existing_project_mut(&c.project)?;
-        if c.kind.parse::<ComponentKind>().is_err() {
+        let record = self.existing_project_mut(&command.project)?;
+        if command.kind.parse::<ComponentKind>().is_err() {
             return refuse(
                 codes::api::INVALID_ARGUMENT,
-                format!("{:?} is not a component", c.kind),
+                format!("{:?} is not a component", command.kind),
             );
         }
 
         let index = record
             .components
             .iter()
-            .position(|component| component.kind == c.kind);
+            .position(|component| component.kind == command.kind);
         let current = index.and_then(|index| record.components.get(index));
-        check_expected_epoch(current, c)?;
-        if c.raise_epoch {
+        check_expected_epoch(current, command)?;
+        if command.raise_epoch {
             // A cancelled switchover must restore the source even if its project is paused or has failed.
-            let is_exempt = cancels_in_any_state && runs_cancellation(record, c);
+            let is_exempt = cancels_in_any_state && runs_cancellation(record, command);
             if !is_exempt {
-                check_still_desired(record, current, c)?;
+                check_still_desired(record, current, command)?;
             }
-            check_not_frozen(current, c)?;
+            check_not_frozen(current, command)?;
         }
 
         let mut component = current.cloned().unwrap_or(ComponentRecord {
-            kind: c.kind.clone(),
+            kind: command.kind.clone(),
             ..Default::default()
         });
-        if c.desired() != Desired::Unspecified {
-            component.desired = c.desired;
+        if command.desired() != Desired::Unspecified {
+            component.desired = command.desired;
         }
         component.updated_at_ms = now;
 
-        if c.raise_epoch {
+        if command.raise_epoch {
             let new_epoch = next_epoch(record, component.epoch, tracks_restores);
             // First, because it reads the former owner's node, state and time of assignment.
-            note_move(&mut component, now, c);
-            set_owner(&mut component, now, c, new_epoch);
+            note_move(&mut component, now, command);
+            set_owner(&mut component, now, command, new_epoch);
         } else {
-            component.waiting.clone_from(&c.waiting);
+            component.waiting.clone_from(&command.waiting);
         }
 
         let epoch = component.epoch;
@@ -104,11 +104,11 @@ impl MetaState {
     pub(crate) fn check_takes_components(&self, node: u64) -> CommandResult {
         match self.node(node) {
             None => refuse(codes::api::NOT_FOUND, format!("node {node} does not exist")),
-            Some(n) if is_removed(n) => refuse(
+            Some(record) if is_removed(record) => refuse(
                 codes::cluster::NODE_REMOVED,
                 format!("node {node} was removed from the cluster"),
             ),
-            Some(n) if n.witness => refuse(
+            Some(record) if record.witness => refuse(
                 codes::cluster::NO_SUITABLE_NODE,
                 format!("node {node} is a witness: it only votes"),
             ),
@@ -117,28 +117,31 @@ impl MetaState {
     }
 
     /// Records the report of a component's owner. A report under any other epoch is refused as fenced.
-    pub(crate) fn report_component(&mut self, now: i64, c: &ReportComponent) -> CommandResult {
-        let record = self.existing_project_mut(&c.project)?;
+    pub(crate) fn report_component(&mut self, now: i64, command: &ReportComponent) -> CommandResult {
+        let record = self.existing_project_mut(&command.project)?;
         let is_partial_recopy = record.recopy.as_ref().is_some_and(|recopy| recopy.partial);
-        let component = existing_component(record, &c.project, &c.kind)?;
-        if component.epoch != c.epoch {
+        let component = existing_component(record, &command.project, &command.kind)?;
+        if component.epoch != command.epoch {
             return refuse(
                 codes::apply::FENCED,
                 format!(
                     "the epoch of {}.{} is {}, not {}",
-                    c.project, c.kind, component.epoch, c.epoch
+                    command.project, command.kind, component.epoch, command.epoch
                 ),
             );
         }
 
-        if let Some(reported) = &c.destination {
+        if let Some(reported) = &command.destination {
             destination::report(record, reported);
             return Ok(0);
         }
 
         // Where a Store begins is decided once: rows may have been read since.
-        if c.facts.as_ref().is_some_and(|f| f.shares_log)
-            && let Some(known) = component.facts.as_ref().filter(|f| !f.store_start.is_empty())
+        if command.facts.as_ref().is_some_and(|facts| facts.shares_log)
+            && let Some(known) = component
+                .facts
+                .as_ref()
+                .filter(|facts| !facts.store_start.is_empty())
         {
             if known.shares_log {
                 return Ok(0);
@@ -149,44 +152,49 @@ impl MetaState {
             );
         }
 
-        let reports_removal = component.desired() == Desired::Remove && (c.removed || c.error.is_some());
-        let gives_up_removal = c.removed && !component.removed && !c.left_behind.is_empty();
-        record_state(component, now, c, reports_removal);
-        if let Some(facts) = &c.facts {
+        let reports_removal =
+            component.desired() == Desired::Remove && (command.removed || command.error.is_some());
+        let gives_up_removal = command.removed && !component.removed && !command.left_behind.is_empty();
+        record_state(component, now, command, reports_removal);
+        if let Some(facts) = &command.facts {
             record_facts(component, facts, is_partial_recopy);
-            note_positions(record, &c.kind, facts);
+            note_positions(record, &command.kind, facts);
         }
         if reports_removal {
-            show_removal_result(record, gives_up_removal.then_some(&c.left_behind));
+            show_removal_result(record, gives_up_removal.then_some(&command.left_behind));
         }
         partial_verification::end_with_component(record, now);
 
         let version = bump(record, now);
-        if let Some(facts) = c.facts.as_ref().filter(|f| !f.verification_expired.is_empty()) {
-            self.expire_verification(now, &c.project, &facts.verification_expired);
+        if let Some(facts) = command
+            .facts
+            .as_ref()
+            .filter(|facts| !facts.verification_expired.is_empty())
+        {
+            self.expire_verification(now, &command.project, &facts.verification_expired);
         }
         version
     }
 
     /// Pins a component to its node. An empty reason ends that.
-    pub(crate) fn freeze_component(&mut self, now: i64, c: &FreezeComponent) -> CommandResult {
-        if c.reason.chars().count() > MAX_REASON {
+    pub(crate) fn freeze_component(&mut self, now: i64, command: &FreezeComponent) -> CommandResult {
+        if command.reason.chars().count() > MAX_REASON {
             return refuse(
                 codes::api::INVALID_ARGUMENT,
                 format!("a reason has at most {MAX_REASON} characters"),
             );
         }
 
-        let record = self.existing_project_mut(&c.project)?;
-        let component = existing_component(record, &c.project, &c.kind)?;
-        c.reason.trim().clone_into(&mut component.frozen_reason);
+        let record = self.existing_project_mut(&command.project)?;
+        let component = existing_component(record, &command.project, &command.kind)?;
+        command.reason.trim().clone_into(&mut component.frozen_reason);
         component.updated_at_ms = now;
         bump(record, now)
     }
 
     /// Raises the epoch of every component, so that its node restarts it.
-    pub(crate) fn raise_epochs(&mut self, now: i64, c: &RaiseEpochs) -> CommandResult {
-        if c.by == 0 {
+    pub(crate) fn raise_epochs(&mut self, now: i64, command: &RaiseEpochs) -> CommandResult {
+        if command.by == 0 {
             return refuse(codes::api::INVALID_ARGUMENT, "epochs are raised by at least 1");
         }
 
@@ -197,7 +205,7 @@ impl MetaState {
 
             let record = Arc::make_mut(record);
             for component in &mut record.components {
-                component.epoch = component.epoch.saturating_add(c.by);
+                component.epoch = component.epoch.saturating_add(command.by);
                 component.updated_at_ms = now;
                 if is_live(component) {
                     component.set_state(ComponentState::Assigned);
@@ -208,7 +216,7 @@ impl MetaState {
                 touch(project, now)?;
             }
         }
-        Ok(c.by)
+        Ok(command.by)
     }
 }
 
@@ -227,21 +235,21 @@ pub(crate) fn is_live(component: &ComponentRecord) -> bool {
 }
 
 /// Refuses an assignment that was computed before the component's epoch last changed.
-fn check_expected_epoch(current: Option<&ComponentRecord>, c: &AssignComponent) -> CommandResult {
+fn check_expected_epoch(current: Option<&ComponentRecord>, command: &AssignComponent) -> CommandResult {
     let epoch = current.map_or(0, |component| component.epoch);
-    if epoch != c.expected_epoch {
+    if epoch != command.expected_epoch {
         return refuse(
             codes::api::CONFLICT,
-            format!("the epoch is {epoch}, not {}", c.expected_epoch),
+            format!("the epoch is {epoch}, not {}", command.expected_epoch),
         );
     }
     Ok(0)
 }
 
 /// Whether the assignment runs the component that undoes a cancelled switchover.
-fn runs_cancellation(record: &ProjectRecord, c: &AssignComponent) -> bool {
-    c.kind == ComponentKind::Switchover.as_str()
-        && c.desired() == Desired::Run
+fn runs_cancellation(record: &ProjectRecord, command: &AssignComponent) -> bool {
+    command.kind == ComponentKind::Switchover.as_str()
+        && command.desired() == Desired::Run
         && record.public.as_ref().is_some_and(is_cancelling)
 }
 
@@ -250,7 +258,7 @@ fn runs_cancellation(record: &ProjectRecord, c: &AssignComponent) -> bool {
 fn check_still_desired(
     record: &ProjectRecord,
     current: Option<&ComponentRecord>,
-    c: &AssignComponent,
+    command: &AssignComponent,
 ) -> CommandResult {
     let Some(project) = &record.public else {
         return refuse(codes::api::INTERNAL, "the project's record is empty");
@@ -260,11 +268,11 @@ fn check_still_desired(
     let is_step_skipped = project
         .steps
         .iter()
-        .any(|s| s.kind == c.step && s.state() == StepState::Skipped);
+        .any(|step| step.kind == command.step && step.state() == StepState::Skipped);
     let has_ended = forward_stopped(project)
-        && [ComponentKind::Store.as_str(), ComponentKind::IncrSync.as_str()].contains(&c.kind.as_str());
+        && [ComponentKind::Store.as_str(), ComponentKind::IncrSync.as_str()].contains(&command.kind.as_str());
 
-    let is_desired = match (c.desired(), project.state()) {
+    let is_desired = match (command.desired(), project.state()) {
         // Nothing is captured or applied after a switchover has stopped the forward direction.
         (Desired::Run, _) if has_ended => false,
         (Desired::Remove, _) if has_ended && desired == Desired::Remove => true,
@@ -274,12 +282,12 @@ fn check_still_desired(
             ProjectState::Running | ProjectState::RunningModifying | ProjectState::RunningMerging,
         ) => !is_step_skipped,
         (Desired::Run, ProjectState::Failed)
-            if c.kind == ComponentKind::FullVerification.as_str() && verifies_failed(record) =>
+            if command.kind == ComponentKind::FullVerification.as_str() && verifies_failed(record) =>
         {
             !is_step_skipped
         }
         // Capture goes on during a pause, because the source may purge its log.
-        (Desired::Run, ProjectState::Suspend) if c.kind == ComponentKind::Store.as_str() => true,
+        (Desired::Run, ProjectState::Suspend) if command.kind == ComponentKind::Store.as_str() => true,
         // A component that is still meant to run may fail over.
         (Desired::Run, ProjectState::Suspend | ProjectState::Failed | ProjectState::Finished) => {
             desired == Desired::Run
@@ -294,27 +302,27 @@ fn check_still_desired(
             codes::api::CONFLICT,
             format!(
                 "project {} is {} and does not want {} there",
-                c.project,
+                command.project,
                 project.state().name(),
-                c.kind
+                command.kind
             ),
         )
     }
 }
 
 /// Refuses to move a frozen component to another node.
-fn check_not_frozen(current: Option<&ComponentRecord>, c: &AssignComponent) -> CommandResult {
+fn check_not_frozen(current: Option<&ComponentRecord>, command: &AssignComponent) -> CommandResult {
     let Some(component) = current.filter(|component| !component.frozen_reason.is_empty()) else {
         return Ok(0);
     };
 
     // A component that is to be removed may go anywhere: it does not run there.
-    if changes_node(component, c) && c.desired() != Desired::Remove {
+    if changes_node(component, command) && command.desired() != Desired::Remove {
         return refuse(
             codes::cluster::COMPONENT_FROZEN,
             format!(
                 "{}.{} is frozen to node {}: {}",
-                c.project, c.kind, component.node, component.frozen_reason
+                command.project, command.kind, component.node, component.frozen_reason
             ),
         );
     }
@@ -322,8 +330,8 @@ fn check_not_frozen(current: Option<&ComponentRecord>, c: &AssignComponent) -> C
 }
 
 /// Whether the component has had an owner, and the assignment names another node.
-fn changes_node(component: &ComponentRecord, c: &AssignComponent) -> bool {
-    component.epoch != 0 && component.node != c.node
+fn changes_node(component: &ComponentRecord, command: &AssignComponent) -> bool {
+    component.epoch != 0 && component.node != command.node
 }
 
 /// The epoch of a component's next owner.
@@ -341,17 +349,17 @@ fn next_epoch(record: &ProjectRecord, current_epoch: u64, tracks_restores: bool)
 }
 
 /// Updates what the scheduler remembers of a component's moves: when it last moved, and which nodes it avoids.
-fn note_move(component: &mut ComponentRecord, now: i64, c: &AssignComponent) {
+fn note_move(component: &mut ComponentRecord, now: i64, command: &AssignComponent) {
     let was_live = is_live(component);
-    let is_fresh_start = !was_live && !c.failover;
+    let is_fresh_start = !was_live && !command.failover;
     let ran_well = elapsed(now, component.assigned_at_ms, STABLE_RUN_MS);
-    if c.by_user || is_fresh_start || ran_well {
+    if command.by_user || is_fresh_start || ran_well {
         component.avoid.clear();
     }
 
-    if c.failover {
-        note_failover(component, c.avoid_former);
-    } else if was_live && changes_node(component, c) {
+    if command.failover {
+        note_failover(component, command.avoid_former);
+    } else if was_live && changes_node(component, command) {
         component.moved_at_ms = now;
     }
 }
@@ -367,13 +375,13 @@ fn note_failover(component: &mut ComponentRecord, avoid_former: bool) {
 }
 
 /// Makes the assignment's node the owner of the new epoch, and forgets how the former owner ended.
-fn set_owner(component: &mut ComponentRecord, now: i64, c: &AssignComponent, epoch: u64) {
+fn set_owner(component: &mut ComponentRecord, now: i64, command: &AssignComponent, epoch: u64) {
     component.epoch = epoch;
-    component.node = c.node;
-    component.step = c.step;
-    component.by_user = c.by_user;
+    component.node = command.node;
+    component.step = command.step;
+    component.by_user = command.by_user;
     component.assigned_at_ms = now;
-    component.placed_because.clone_from(&c.because);
+    component.placed_because.clone_from(&command.because);
 
     component.set_state(ComponentState::Assigned);
     component.error = None;
@@ -399,15 +407,15 @@ fn existing_component<'r>(
 }
 
 /// Records the state and the error that the owner reports.
-fn record_state(component: &mut ComponentRecord, now: i64, c: &ReportComponent, reports_removal: bool) {
-    if c.state() != ComponentState::Unspecified {
-        component.state = c.state;
-        component.error.clone_from(&c.error);
+fn record_state(component: &mut ComponentRecord, now: i64, command: &ReportComponent, reports_removal: bool) {
+    if command.state() != ComponentState::Unspecified {
+        component.state = command.state;
+        component.error.clone_from(&command.error);
     } else if reports_removal {
         // A removal that failed says why and is tried again; one that succeeded or was given up has no error.
-        component.error = c.error.clone().filter(|_| !c.removed);
+        component.error = command.error.clone().filter(|_| !command.removed);
     }
-    component.removed |= c.removed;
+    component.removed |= command.removed;
     component.updated_at_ms = now;
 }
 

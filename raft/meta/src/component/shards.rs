@@ -20,31 +20,31 @@ pub fn shards_of(component: &ComponentRecord) -> Option<&ShardSet> {
 
 // Neither command changes the project's version: shards are not part of what clients see of a project.
 impl MetaState {
-    pub(crate) fn request_shards(&mut self, c: &RequestShards) -> CommandResult {
-        let component = self.coordinator(&c.project, &c.kind, c.epoch)?;
+    pub(crate) fn request_shards(&mut self, command: &RequestShards) -> CommandResult {
+        let component = self.coordinator(&command.project, &command.kind, command.epoch)?;
         if shards_of(component).is_none() {
             component.shards = Some(ShardSet {
-                epoch: c.epoch,
+                epoch: command.epoch,
                 nodes: Vec::new(),
             });
         }
         Ok(0)
     }
 
-    pub(crate) fn assign_shards(&mut self, c: &AssignShards) -> CommandResult {
-        for node in &c.nodes {
+    pub(crate) fn assign_shards(&mut self, command: &AssignShards) -> CommandResult {
+        for node in &command.nodes {
             self.check_takes_components(*node)?;
         }
 
-        let component = self.coordinator(&c.project, &c.kind, c.epoch)?;
+        let component = self.coordinator(&command.project, &command.kind, command.epoch)?;
         if shards_of(component).is_none() {
-            let message = format!("{}.{} wants no shards", c.project, c.kind);
+            let message = format!("{}.{} wants no shards", command.project, command.kind);
             return refuse(codes::api::CONFLICT, message);
         }
 
         component.shards = Some(ShardSet {
-            epoch: c.epoch,
-            nodes: c.nodes.clone(),
+            epoch: command.epoch,
+            nodes: command.nodes.clone(),
         });
         Ok(0)
     }
@@ -64,6 +64,9 @@ impl MetaState {
         };
         let parsed: ComponentKind = kind.parse().map_err(|_| missing())?;
         let components = &mut self.owned_project(project, parsed, epoch)?.components;
-        components.iter_mut().find(|c| c.kind == kind).ok_or_else(missing)
+        components
+            .iter_mut()
+            .find(|component| component.kind == kind)
+            .ok_or_else(missing)
     }
 }

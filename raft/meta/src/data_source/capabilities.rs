@@ -12,8 +12,11 @@ pub fn capabilities_of(record: &DataSourceRecord) -> DataSourceCapabilities {
     if let Some(recorded) = &record.capabilities {
         return recorded.clone();
     }
-    let connection = record.public.as_ref().and_then(|p| p.connection.as_ref());
-    let (product, feature, messages, net_changes) = match connection.map(|c| c.kind()) {
+    let connection = record
+        .public
+        .as_ref()
+        .and_then(|public| public.connection.as_ref());
+    let (product, feature, messages, net_changes) = match connection.map(|connection| connection.kind()) {
         Some(DataSourceKind::Oceanbase) => ("OceanBase", Feature::Base, false, true),
         Some(DataSourceKind::Kafka) => ("Kafka", Feature::Kafka, true, false),
         Some(DataSourceKind::Rocketmq) => ("RocketMQ", Feature::Rocketmq, true, false),
@@ -31,9 +34,12 @@ pub fn capabilities_of(record: &DataSourceRecord) -> DataSourceCapabilities {
 
 /// Whether anti-entropy can correct its rows. Records do not store this, so it is derived from the kind.
 pub(crate) fn takes_corrections(record: &DataSourceRecord) -> bool {
-    let connection = record.public.as_ref().and_then(|p| p.connection.as_ref());
+    let connection = record
+        .public
+        .as_ref()
+        .and_then(|public| public.connection.as_ref());
     matches!(
-        connection.map(|c| c.kind()),
+        connection.map(|connection| connection.kind()),
         None | Some(DataSourceKind::Mysql | DataSourceKind::Mariadb | DataSourceKind::Oceanbase)
     )
 }

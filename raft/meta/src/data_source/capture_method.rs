@@ -34,8 +34,12 @@ fn needs_transactions(record: &ProjectRecord) -> bool {
 impl MetaState {
     /// Refuses an update that would change how a project captures.
     pub(crate) fn check_capture(&self, old: &DataSource, new: &DataSource) -> CommandResult {
-        let has =
-            |source: &DataSource, method| source.connection.as_ref().is_some_and(|c| c.capture() == method);
+        let has = |source: &DataSource, method| {
+            source
+                .connection
+                .as_ref()
+                .is_some_and(|connection| connection.capture() == method)
+        };
         let has_other_positions = has(old, CaptureMethod::Binlog) != has(new, CaptureMethod::Binlog);
         let loses_transactions = has(old, CaptureMethod::Redo) && !has(new, CaptureMethod::Redo);
 

@@ -14,8 +14,12 @@ use oms_types::codes;
 use crate::state::{CommandResult, MetaState, project_name, refuse};
 
 impl MetaState {
-    pub(crate) fn create_data_source(&mut self, now: i64, c: &CreateDataSource) -> CommandResult {
-        let Some((record, public)) = c.record.as_ref().and_then(|r| r.public.as_ref().map(|p| (r, p))) else {
+    pub(crate) fn create_data_source(&mut self, now: i64, command: &CreateDataSource) -> CommandResult {
+        let Some((record, public)) = command
+            .record
+            .as_ref()
+            .and_then(|record| record.public.as_ref().map(|public| (record, public)))
+        else {
             return refuse(codes::api::INVALID_ARGUMENT, "the data source is missing");
         };
         let name_ok =
@@ -36,42 +40,50 @@ impl MetaState {
             );
         }
         let mut record = record.clone();
-        if let Some(p) = record.public.as_mut() {
-            p.version = 1;
-            p.created_at_ms = now;
-            p.updated_at_ms = now;
+        if let Some(created) = record.public.as_mut() {
+            created.version = 1;
+            created.created_at_ms = now;
+            created.updated_at_ms = now;
         }
         self.data_sources.insert(public.id.clone(), Arc::new(record));
         Ok(1)
     }
 
-    pub(crate) fn update_data_source(&mut self, now: i64, c: &UpdateDataSource) -> CommandResult {
-        let Some((record, public)) = c.record.as_ref().and_then(|r| r.public.as_ref().map(|p| (r, p))) else {
+    pub(crate) fn update_data_source(&mut self, now: i64, command: &UpdateDataSource) -> CommandResult {
+        let Some((record, public)) = command
+            .record
+            .as_ref()
+            .and_then(|record| record.public.as_ref().map(|public| (record, public)))
+        else {
             return refuse(codes::api::INVALID_ARGUMENT, "the data source is missing");
         };
-        let Some(old) = self.data_sources.get(&public.id).and_then(|r| r.public.as_ref()) else {
+        let Some(old) = self
+            .data_sources
+            .get(&public.id)
+            .and_then(|record| record.public.as_ref())
+        else {
             return refuse(
                 codes::api::NOT_FOUND,
                 format!("data source {} does not exist", public.id),
             );
         };
-        if c.expected_version != 0 && c.expected_version != old.version {
+        if command.expected_version != 0 && command.expected_version != old.version {
             return refuse(
                 codes::api::CONFLICT,
                 format!(
                     "data source {:?} has version {}, not {}",
-                    old.name, old.version, c.expected_version
+                    old.name, old.version, command.expected_version
                 ),
             );
         }
         self.check_capture(old, public)?;
         let version = old.version.saturating_add(1);
         let mut updated: DataSourceRecord = record.clone();
-        if let Some(p) = updated.public.as_mut() {
-            p.name.clone_from(&old.name);
-            p.created_at_ms = old.created_at_ms;
-            p.updated_at_ms = now;
-            p.version = version;
+        if let Some(new) = updated.public.as_mut() {
+            new.name.clone_from(&old.name);
+            new.created_at_ms = old.created_at_ms;
+            new.updated_at_ms = now;
+            new.version = version;
         }
         self.data_sources.insert(public.id.clone(), Arc::new(updated));
         Ok(version)
@@ -85,13 +97,14 @@ impl MetaState {
 
         let users: Vec<_> = self
             .projects()
-            .filter(|r| r.source_id == id || r.destination_id == id)
-            .filter(|r| {
-                r.public
+            .filter(|record| record.source_id == id || record.destination_id == id)
+            .filter(|record| {
+                record
+                    .public
                     .as_ref()
-                    .is_some_and(|p| p.state() != ProjectState::Released)
+                    .is_some_and(|project| project.state() != ProjectState::Released)
             })
-            .map(|r| format!("{:?}", project_name(r)))
+            .map(|record| format!("{:?}", project_name(record)))
             .collect();
         if !users.is_empty() {
             return refuse(
@@ -100,16 +113,23 @@ impl MetaState {
             );
         }
 
-        let public = self.data_sources.get(id).and_then(|r| r.public.as_ref());
-        let is_named = |name: &str| name == id || public.is_some_and(|p| p.name == name);
-        let all = self.data_sources.values().filter_map(|r| r.public.as_ref());
+        let public = self
+            .data_sources
+            .get(id)
+            .and_then(|record| record.public.as_ref());
+        let is_named = |name: &str| name == id || public.is_some_and(|public| public.name == name);
+        let all = self
+            .data_sources
+            .values()
+            .filter_map(|record| record.public.as_ref());
         let readers: Vec<_> = all
-            .filter(|p| {
-                p.connection
+            .filter(|source| {
+                source
+                    .connection
                     .as_ref()
-                    .is_some_and(|c| is_named(&c.changefeed_kafka))
+                    .is_some_and(|connection| is_named(&connection.changefeed_kafka))
             })
-            .map(|p| format!("{:?}", p.name))
+            .map(|source| format!("{:?}", source.name))
             .collect();
         if !readers.is_empty() {
             return refuse(

@@ -19,32 +19,33 @@ use crate::{
 };
 
 impl MetaState {
-    pub(crate) fn advance_group(&mut self, now: i64, c: &AdvanceGroup) -> CommandResult {
-        let Some(group) = self.groups.get(&c.group) else {
-            return unknown_group(&c.group);
+    pub(crate) fn advance_group(&mut self, now: i64, command: &AdvanceGroup) -> CommandResult {
+        let Some(group) = self.groups.get(&command.group) else {
+            return unknown_group(&command.group);
         };
         let mut group = GroupRecord::clone(group);
-        let is_proposed = |due: &GroupMove| due.step == c.step() && group.version == c.expected_version;
+        let is_proposed =
+            |due: &GroupMove| due.step == command.step() && group.version == command.expected_version;
         let Some(due) = self.group_move(&group).filter(is_proposed) else {
             return refuse(codes::api::CONFLICT, "the group has changed");
         };
 
-        if c.error.is_some() {
+        if command.error.is_some() {
             if due.step == GroupStep::HandOver {
                 group.join.get_or_insert_default().set_phase(SiteJoinPhase::Copy);
                 group.version = group.version.saturating_add(1);
                 self.update_holds(now, &group)?;
             }
-            group.error.clone_from(&c.error);
-            self.groups.insert(c.group.clone(), Arc::new(group));
-            return Ok(c.expected_version);
+            group.error.clone_from(&command.error);
+            self.groups.insert(command.group.clone(), Arc::new(group));
+            return Ok(command.expected_version);
         }
 
-        if due.created.len() != c.links.len() {
+        if due.created.len() != command.links.len() {
             return refuse(codes::api::INTERNAL, "the move has other links than are due");
         }
         self.atomically(|state| {
-            for (ends, link) in due.created.iter().zip(&c.links) {
+            for (ends, link) in due.created.iter().zip(&command.links) {
                 state.create_link(now, &group, ends, link)?;
             }
             state.take_step(now, group, due.step)

@@ -27,7 +27,7 @@ fn lasting_error(link: &ProjectRecord, now: i64) -> Option<ErrorCode> {
     let project = link
         .public
         .as_ref()
-        .filter(|p| p.state() == ProjectState::Failed)?;
+        .filter(|project| project.state() == ProjectState::Failed)?;
     let code = project
         .error
         .as_ref()
@@ -78,22 +78,22 @@ impl MetaState {
         })
     }
 
-    pub(crate) fn change_group(&mut self, now: i64, c: &ChangeGroup) -> CommandResult {
-        let Some(group) = self.groups.get(&c.group) else {
-            return unknown_group(&c.group);
+    pub(crate) fn change_group(&mut self, now: i64, command: &ChangeGroup) -> CommandResult {
+        let Some(group) = self.groups.get(&command.group) else {
+            return unknown_group(&command.group);
         };
         let mut group = GroupRecord::clone(group);
-        if group.deleted && c.change() != GroupChange::Delete {
+        if group.deleted && command.change() != GroupChange::Delete {
             return refuse(codes::api::WRONG_STATE, "the group is being deleted");
         }
 
-        match c.change() {
+        match command.change() {
             GroupChange::Unspecified => {
                 return refuse(codes::api::INVALID_ARGUMENT, "the change is not named");
             }
             GroupChange::Pause => {
                 group.paused = true;
-                let links = self.link_ids(&c.group, |link| state_of(link) == ProjectState::Running);
+                let links = self.link_ids(&command.group, |link| state_of(link) == ProjectState::Running);
                 self.change_links(now, &links, suspend)?;
             }
             GroupChange::Resume => {
@@ -101,17 +101,17 @@ impl MetaState {
                 let is_stopped = |link: &ProjectRecord| {
                     matches!(state_of(link), ProjectState::Suspend | ProjectState::Failed)
                 };
-                let links = self.link_ids(&c.group, is_stopped);
+                let links = self.link_ids(&command.group, is_stopped);
                 self.change_links(now, &links, resume_link)?;
             }
             GroupChange::Delete => {
                 let sites = group.public.iter().flat_map(|group| &group.sites);
                 let sites: Vec<String> = sites.map(|site| site.data_source.clone()).collect();
-                self.release_links(now, &c.group, &sites, group.deleted)?;
+                self.release_links(now, &command.group, &sites, group.deleted)?;
                 group.deleted = true;
             }
             GroupChange::Retry => {
-                let links = self.link_ids(&c.group, |link| !group.paused && is_retried(link, now));
+                let links = self.link_ids(&command.group, |link| !group.paused && is_retried(link, now));
                 if links.is_empty() {
                     return refuse(codes::api::CONFLICT, "no link is to be tried again");
                 }

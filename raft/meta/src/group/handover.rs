@@ -51,7 +51,7 @@ impl MetaState {
         self.links(group_id(group)).all(|link| {
             let anti_entropy = self.component(project_id(link), ComponentKind::AntiEntropy);
             let may_apply = link.destination_id == join.donor && !has_ended(link) && settled(link).is_none();
-            !may_apply && !anti_entropy.is_some_and(|c| is_live(c) && !c.removed)
+            !may_apply && !anti_entropy.is_some_and(|component| is_live(component) && !component.removed)
         })
     }
 
@@ -62,7 +62,7 @@ impl MetaState {
             let mut filters = FILTERING_COMPONENTS
                 .iter()
                 .filter_map(|kind| self.component(project_id(link), *kind));
-            filters.all(|c| c.state() != ComponentState::Assigned)
+            filters.all(|component| component.state() != ComponentState::Assigned)
         })
     }
 

@@ -45,7 +45,11 @@ impl MetaState {
     /// The links of a group by id, including those that have not started or are being released.
     pub fn links<'a>(&'a self, group_id: &'a str) -> impl Iterator<Item = &'a ProjectRecord> {
         let is_link = move |record: &&ProjectRecord| {
-            !group_id.is_empty() && record.public.as_ref().is_some_and(|p| p.group == group_id)
+            !group_id.is_empty()
+                && record
+                    .public
+                    .as_ref()
+                    .is_some_and(|project| project.group == group_id)
         };
         self.projects().filter(is_link)
     }

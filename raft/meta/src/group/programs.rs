@@ -9,14 +9,14 @@ use crate::{MetaState, project::bump, state::CommandResult};
 pub const LISTED_PROGRAMS: usize = 100;
 
 impl MetaState {
-    pub(crate) fn report_programs(&mut self, now: i64, c: &ReportPrograms) -> CommandResult {
-        let record = self.owned_project(&c.project, ComponentKind::IncrSync, c.epoch)?;
+    pub(crate) fn report_programs(&mut self, now: i64, command: &ReportPrograms) -> CommandResult {
+        let record = self.owned_project(&command.project, ComponentKind::IncrSync, command.epoch)?;
         let programs = record.programs.get_or_insert_default();
-        if !c.unguarded.is_empty() {
-            programs.unguarded = c.unguarded.iter().take(LISTED_PROGRAMS).cloned().collect();
+        if !command.unguarded.is_empty() {
+            programs.unguarded = command.unguarded.iter().take(LISTED_PROGRAMS).cloned().collect();
             programs.unguarded_at_ms = now;
         }
-        programs.differing = c.differing.iter().take(LISTED_PROGRAMS).cloned().collect();
+        programs.differing = command.differing.iter().take(LISTED_PROGRAMS).cloned().collect();
         bump(record, now)
     }
 }

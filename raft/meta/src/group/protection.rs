@@ -23,27 +23,33 @@ impl MetaState {
     /// Refuses a command that would change one link of a group alone.
     pub(crate) fn protect_links(&self, body: &Body) -> CommandResult {
         let id = match body {
-            Body::CreateProject(c) => match c.record.as_ref().and_then(|r| r.public.as_ref()) {
-                Some(project) if !project.group.is_empty() => {
-                    return refuse(codes::api::LINK_OF_GROUP, "only a group creates its links");
+            Body::CreateProject(command) => {
+                match command.record.as_ref().and_then(|record| record.public.as_ref()) {
+                    Some(project) if !project.group.is_empty() => {
+                        return refuse(codes::api::LINK_OF_GROUP, "only a group creates its links");
+                    }
+                    Some(project) => &project.reverse_of,
+                    None => return Ok(0),
                 }
-                Some(project) => &project.reverse_of,
-                None => return Ok(0),
-            },
-            Body::ChangeProject(c) if c.change() == ProjectChange::Release => &c.id,
-            Body::DeleteProject(c) => &c.id,
-            Body::AddObjects(c) => &c.project,
-            Body::RemoveObjects(c) => &c.project,
-            Body::StartSwitchover(c) => &c.project,
+            }
+            Body::ChangeProject(command) if command.change() == ProjectChange::Release => &command.id,
+            Body::DeleteProject(command) => &command.id,
+            Body::AddObjects(command) => &command.project,
+            Body::RemoveObjects(command) => &command.project,
+            Body::StartSwitchover(command) => &command.project,
             // Restarting capture is the way out for a link whose source has lost its log.
-            Body::StartRecopy(c) if !c.recopy.as_ref().is_some_and(|r| r.capture_only) => &c.project,
-            Body::RequestTableCopy(c) => &c.project,
-            Body::SetProject(c) => {
+            Body::StartRecopy(command)
+                if !command.recopy.as_ref().is_some_and(|recopy| recopy.capture_only) =>
+            {
+                &command.project
+            }
+            Body::RequestTableCopy(command) => &command.project,
+            Body::SetProject(command) => {
                 let old = self
                     .projects
-                    .get(&c.id)
-                    .and_then(|r| r.public.as_ref()?.spec.as_ref());
-                let keeps_mesh = old.zip(c.spec.as_ref()).is_some_and(|(old, new)| {
+                    .get(&command.id)
+                    .and_then(|record| record.public.as_ref()?.spec.as_ref());
+                let keeps_mesh = old.zip(command.spec.as_ref()).is_some_and(|(old, new)| {
                     old.name == new.name
                         && old.conflicts == new.conflicts
                         && old.replicates_ddl() == new.replicates_ddl()
@@ -52,7 +58,7 @@ impl MetaState {
                 if keeps_mesh {
                     return Ok(0);
                 }
-                &c.id
+                &command.id
             }
             _ => return Ok(0),
         };

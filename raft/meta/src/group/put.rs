@@ -19,8 +19,12 @@ use crate::{
 };
 
 impl MetaState {
-    pub(crate) fn put_group(&mut self, now: i64, c: &PutGroup) -> CommandResult {
-        let Some((record, wanted)) = c.record.as_ref().and_then(|r| Some((r, r.public.as_ref()?))) else {
+    pub(crate) fn put_group(&mut self, now: i64, command: &PutGroup) -> CommandResult {
+        let Some((record, wanted)) = command
+            .record
+            .as_ref()
+            .and_then(|record| Some((record, record.public.as_ref()?)))
+        else {
             return refuse(codes::api::INVALID_ARGUMENT, "the group is missing");
         };
 
@@ -41,7 +45,7 @@ impl MetaState {
             );
         }
 
-        if c.expected_version == 0 {
+        if command.expected_version == 0 {
             return self.create_group(now, record, wanted);
         }
         let Some(old) = self.groups.get(&wanted.id).cloned() else {
@@ -50,10 +54,10 @@ impl MetaState {
         if old.deleted {
             return refuse(codes::api::WRONG_STATE, "the group is being deleted");
         }
-        if old.version != c.expected_version {
+        if old.version != command.expected_version {
             return refuse(codes::api::CONFLICT, "the group has changed");
         }
-        self.atomically(|state| state.update_group(now, &old, record, wanted, c))
+        self.atomically(|state| state.update_group(now, &old, record, wanted, command))
     }
 
     fn create_group(&mut self, now: i64, record: &GroupRecord, wanted: &Group) -> CommandResult {
@@ -106,7 +110,7 @@ impl MetaState {
         old: &GroupRecord,
         record: &GroupRecord,
         wanted: &Group,
-        c: &PutGroup,
+        command: &PutGroup,
     ) -> CommandResult {
         let before = old.public.clone().unwrap_or_default();
         let old_spec = before.spec.clone().unwrap_or_default();
@@ -144,7 +148,7 @@ impl MetaState {
                 );
             }
             // Anti-entropy distrusts only joining sites, so an incomplete copy must not stay linked.
-            if c.force || site.state() == SiteState::Joining {
+            if command.force || site.state() == SiteState::Joining {
                 released.push(site.data_source.clone());
             }
             sites.insert(
@@ -155,11 +159,11 @@ impl MetaState {
                 },
             );
         }
-        self.release_links(now, &wanted.id, &released, c.force)?;
+        self.release_links(now, &wanted.id, &released, command.force)?;
         self.update_holds(now, &group)?;
 
         let changes_scans = (&old_spec.conflicts, old_spec.verify) != (&spec.conflicts, spec.verify);
-        for link in &c.links {
+        for link in &command.links {
             self.update_link(now, &wanted.id, link, changes_scans)?;
         }
 

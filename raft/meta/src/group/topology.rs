@@ -54,11 +54,11 @@ fn has_caught_up(record: &ProjectRecord) -> bool {
 /// Whether a link runs, has caught up, and is neither switching over nor settling. A switchover's verification would not see
 /// a repair in the logs, and the handover of a join would lose it.
 fn replicates(record: &ProjectRecord) -> bool {
-    use ProjectState as S;
+    use ProjectState as State;
     let runs = |project: &Project| {
         matches!(
             project.state(),
-            S::Running | S::RunningModifying | S::RunningMerging
+            State::Running | State::RunningModifying | State::RunningMerging
         ) && under_way(project).is_none()
     };
     record.public.as_ref().is_some_and(runs) && has_caught_up(record) && !record.settle
@@ -66,7 +66,9 @@ fn replicates(record: &ProjectRecord) -> bool {
 
 fn has_component(record: &ProjectRecord) -> bool {
     let mut components = record.components.iter();
-    components.any(|c| c.kind == ComponentKind::AntiEntropy.as_str() && c.desired() != Desired::Remove)
+    components.any(|component| {
+        component.kind == ComponentKind::AntiEntropy.as_str() && component.desired() != Desired::Remove
+    })
 }
 
 impl MetaState {
@@ -82,11 +84,16 @@ impl MetaState {
 
     fn two_way_topology(&self, record: &ProjectRecord) -> Option<Topology> {
         let project = record.public.as_ref().filter(|_| is_ongoing(record))?;
-        let (forward, reverse) = match self.projects.get(&project.reverse_of).filter(|r| is_ongoing(r)) {
+        let (forward, reverse) = match self
+            .projects
+            .get(&project.reverse_of)
+            .filter(|record| is_ongoing(record))
+        {
             Some(forward) => (forward.as_ref(), record),
             None => (
                 record,
-                self.reverse_projects(&project.id).find(|r| is_ongoing(r))?,
+                self.reverse_projects(&project.id)
+                    .find(|record| is_ongoing(record))?,
             ),
         };
 
@@ -107,13 +114,24 @@ impl MetaState {
 
     fn group_topology(&self, group: &GroupRecord) -> Option<Topology> {
         let group = group.public.as_ref()?;
-        let mut links: Vec<&ProjectRecord> = self.links(&group.id).filter(|r| is_ongoing(r)).collect();
+        let mut links: Vec<&ProjectRecord> = self
+            .links(&group.id)
+            .filter(|record| is_ongoing(record))
+            .collect();
 
         let mut members: Vec<&str> = Vec::new();
-        for site in group.sites.iter().filter(|s| s.state() == SiteState::Active) {
+        for site in group
+            .sites
+            .iter()
+            .filter(|site| site.state() == SiteState::Active)
+        {
             members.push(&site.data_source);
         }
-        for site in group.sites.iter().filter(|s| s.state() != SiteState::Active) {
+        for site in group
+            .sites
+            .iter()
+            .filter(|site| site.state() != SiteState::Active)
+        {
             let is_linked = |from: &str, to: &str| {
                 links.iter().any(|link| {
                     link.source_id == from
@@ -196,10 +214,13 @@ impl MetaState {
     }
 
     /// Refuses an assignment of anti-entropy that a change of its links has overtaken.
-    pub(crate) fn check_anti_entropy(&self, c: &AssignComponent) -> CommandResult {
-        let is_overtaken = match c.desired() {
-            Desired::Run => self.hosted_topology(&c.project).is_none(),
-            Desired::Stop => !self.projects.get(&c.project).is_some_and(|r| has_component(r)),
+    pub(crate) fn check_anti_entropy(&self, command: &AssignComponent) -> CommandResult {
+        let is_overtaken = match command.desired() {
+            Desired::Run => self.hosted_topology(&command.project).is_none(),
+            Desired::Stop => !self
+                .projects
+                .get(&command.project)
+                .is_some_and(|record| has_component(record)),
             Desired::Remove | Desired::Unspecified => false,
         };
         if is_overtaken {
@@ -208,13 +229,13 @@ impl MetaState {
         Ok(0)
     }
 
-    pub(crate) fn set_site_repair(&mut self, now: i64, c: &SetSiteRepair) -> CommandResult {
-        let topology = self.hosted_topology(&c.project);
-        let Some(record) = self.project_mut(&c.project) else {
+    pub(crate) fn set_site_repair(&mut self, now: i64, command: &SetSiteRepair) -> CommandResult {
+        let topology = self.hosted_topology(&command.project);
+        let Some(record) = self.project_mut(&command.project) else {
             return refuse(codes::api::NOT_FOUND, "the project does not exist");
         };
 
-        if let Some(repair) = &c.repair {
+        if let Some(repair) = &command.repair {
             let Some(topology) = topology else {
                 return refuse(
                     codes::api::WRONG_STATE,
@@ -235,7 +256,7 @@ impl MetaState {
             }
         }
 
-        record.site_repair.clone_from(&c.repair);
+        record.site_repair.clone_from(&command.repair);
         bump(record, now)
     }
 

@@ -99,8 +99,8 @@ impl MetaState {
             );
         }
         self.change_alerts(
-            |alert| alert.deliveries.iter().any(|d| d.channel == name),
-            |alert| alert.deliveries.retain(|d| d.channel != name),
+            |alert| alert.deliveries.iter().any(|delivery| delivery.channel == name),
+            |alert| alert.deliveries.retain(|delivery| delivery.channel != name),
         );
         Ok(0)
     }
@@ -168,8 +168,8 @@ impl MetaState {
         Ok(id)
     }
 
-    pub(super) fn update_alerts(&mut self, c: &UpdateAlerts) -> CommandResult {
-        for update in &c.messages {
+    pub(super) fn update_alerts(&mut self, command: &UpdateAlerts) -> CommandResult {
+        for update in &command.messages {
             self.change_alerts(
                 |alert| alert.id == update.id && alert.state() == AlertState::Firing,
                 |alert| alert.message = shortened(&update.message),
@@ -178,26 +178,28 @@ impl MetaState {
         Ok(0)
     }
 
-    pub(super) fn note_deliveries(&mut self, now: i64, c: &NoteDeliveries) -> CommandResult {
-        if !self.operations.alert_channels.contains_key(&c.channel) {
+    pub(super) fn note_deliveries(&mut self, now: i64, command: &NoteDeliveries) -> CommandResult {
+        if !self.operations.alert_channels.contains_key(&command.channel) {
             return refuse(
                 codes::api::NOT_FOUND,
-                format!("alert channel {:?} does not exist", c.channel),
+                format!("alert channel {:?} does not exist", command.channel),
             );
         }
         for (ids, state) in [
-            (&c.firing, AlertState::Firing),
-            (&c.resolved, AlertState::Resolved),
+            (&command.firing, AlertState::Firing),
+            (&command.resolved, AlertState::Resolved),
         ] {
             self.change_alerts(
                 |alert| ids.contains(&alert.id),
                 |alert| {
-                    alert.deliveries.retain(|delivery| delivery.channel != c.channel);
+                    alert
+                        .deliveries
+                        .retain(|delivery| delivery.channel != command.channel);
                     alert.deliveries.push(AlertDelivery {
-                        channel: c.channel.clone(),
+                        channel: command.channel.clone(),
                         state: state as i32,
                         at_ms: now,
-                        error: shortened(&c.error),
+                        error: shortened(&command.error),
                     });
                 },
             );

@@ -85,19 +85,19 @@ impl AdministrativeState {
         let users = state
             .users
             .into_iter()
-            .filter_map(|r| Some((r.public.as_ref()?.name.clone(), r)));
+            .filter_map(|record| Some((record.public.as_ref()?.name.clone(), record)));
         let api_keys = state
             .api_keys
             .into_iter()
-            .filter_map(|r| Some((r.public.as_ref()?.id.clone(), r)));
+            .filter_map(|record| Some((record.public.as_ref()?.id.clone(), record)));
         let channels = state
             .alert_channels
             .into_iter()
-            .filter_map(|r| Some((r.public.as_ref()?.name.clone(), r)));
+            .filter_map(|record| Some((record.public.as_ref()?.name.clone(), record)));
         let ocps = state
             .ocps
             .into_iter()
-            .filter_map(|r| Some((r.public.as_ref()?.name.clone(), r)));
+            .filter_map(|record| Some((record.public.as_ref()?.name.clone(), record)));
 
         Self {
             users: Arc::new(users.collect()),
@@ -107,7 +107,7 @@ impl AdministrativeState {
                 state
                     .parameters
                     .into_iter()
-                    .filter_map(|p| Some((p.name, p.value?)))
+                    .filter_map(|parameter| Some((parameter.name, parameter.value?)))
                     .collect(),
             ),
             audit: Arc::new(state.audit.into_iter().map(Arc::new).collect()),
@@ -128,14 +128,14 @@ pub fn operation(change: Change) -> MetaCommand {
 }
 
 impl MetaState {
-    pub(crate) fn change_operations(&mut self, now: i64, c: &ChangeOperations) -> CommandResult {
-        match &c.change {
+    pub(crate) fn change_operations(&mut self, now: i64, command: &ChangeOperations) -> CommandResult {
+        match &command.change {
             None => refuse(codes::api::INTERNAL, "the change is empty or of an unknown kind"),
             Some(Change::CreateUser(record)) => self.create_user(now, record),
             Some(Change::UpdateUser(request)) => self.update_user(request),
-            Some(Change::SetPasswordHash(c)) => self.set_password_hash(c),
+            Some(Change::SetPasswordHash(command)) => self.set_password_hash(command),
             Some(Change::DeleteUser(name)) => self.delete_user(name),
-            Some(Change::NoteLogin(c)) => self.note_login(now, c),
+            Some(Change::NoteLogin(command)) => self.note_login(now, command),
             Some(Change::CreateDepartment(name)) => self.create_department(name),
             Some(Change::DeleteDepartment(name)) => self.delete_department(name),
             Some(Change::CreateApiKey(record)) => self.create_api_key(now, record),
@@ -147,11 +147,11 @@ impl MetaState {
             Some(Change::FireAlert(record)) => self.fire_alert(now, record),
             Some(Change::ResolveAlert(id)) => self.resolve_alert(now, *id),
             Some(Change::SilenceAlert(request)) => self.silence_alert(now, request.id, request.seconds),
-            Some(Change::UpdateAlerts(c)) => self.update_alerts(c),
-            Some(Change::NoteDeliveries(c)) => self.note_deliveries(now, c),
+            Some(Change::UpdateAlerts(command)) => self.update_alerts(command),
+            Some(Change::NoteDeliveries(command)) => self.note_deliveries(now, command),
             Some(Change::SkipTicket(id)) => self.skip_ticket(now, *id),
             Some(Change::CreateLabel(name)) => self.create_label(name),
-            Some(Change::PutOcp(c)) => self.put_ocp(now, c),
+            Some(Change::PutOcp(command)) => self.put_ocp(now, command),
             Some(Change::DeleteOcp(name)) => self.delete_ocp(name),
         }
     }

@@ -23,8 +23,8 @@ impl MetaState {
         self.operations.ocps.get(name)
     }
 
-    pub(super) fn put_ocp(&mut self, now: i64, c: &PutOcp) -> CommandResult {
-        let record = c.record.clone().unwrap_or_default();
+    pub(super) fn put_ocp(&mut self, now: i64, command: &PutOcp) -> CommandResult {
+        let record = command.record.clone().unwrap_or_default();
         let ocp = Ocp {
             associated_at_ms: now,
             ..record.public.unwrap_or_default()
@@ -32,7 +32,7 @@ impl MetaState {
         let name = ocp.name.clone();
         let ocps = &mut self.operations.ocps;
         if !(1..=32).contains(&name.chars().count())
-            || name.contains(|c: char| c.is_whitespace() || c.is_control())
+            || name.contains(|character: char| character.is_whitespace() || character.is_control())
         {
             return refuse(
                 codes::api::INVALID_ARGUMENT,
@@ -40,7 +40,7 @@ impl MetaState {
             );
         }
         let exists = ocps.contains_key(&name);
-        if exists && !c.replace {
+        if exists && !command.replace {
             return refuse(
                 codes::api::ALREADY_EXISTS,
                 format!("OCP {name:?} is associated; --replace stores another address or account"),

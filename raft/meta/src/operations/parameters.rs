@@ -94,11 +94,13 @@ impl MetaState {
 
     /// The thresholds of a level; `None` for the one without alerts.
     pub fn alert_thresholds(&self, level: AlertLevel) -> Option<AlertThresholds> {
-        use Parameter as P;
+        use Parameter as State;
         let (delay, failed, repeat) = match level {
-            AlertLevel::High => (P::HighDelay, P::HighFailed, P::HighRepeat),
-            AlertLevel::Medium => (P::MediumDelay, P::MediumFailed, P::MediumRepeat),
-            AlertLevel::Low | AlertLevel::Unspecified => (P::LowDelay, P::LowFailed, P::LowRepeat),
+            AlertLevel::High => (State::HighDelay, State::HighFailed, State::HighRepeat),
+            AlertLevel::Medium => (State::MediumDelay, State::MediumFailed, State::MediumRepeat),
+            AlertLevel::Low | AlertLevel::Unspecified => {
+                (State::LowDelay, State::LowFailed, State::LowRepeat)
+            }
             AlertLevel::Ignore => return None,
         };
         Some(AlertThresholds {
@@ -155,11 +157,9 @@ impl MetaState {
 
         let levels =
             [AlertLevel::High, AlertLevel::Medium, AlertLevel::Low].map(|level| next.alert_thresholds(level));
-        if !levels
-            .iter()
-            .flatten()
-            .is_sorted_by(|a, b| a.delay_ms <= b.delay_ms && a.failed_ms <= b.failed_ms)
-        {
+        if !levels.iter().flatten().is_sorted_by(|higher, lower| {
+            higher.delay_ms <= lower.delay_ms && higher.failed_ms <= lower.failed_ms
+        }) {
             problems
                 .push("a higher alert level must not have a longer threshold than a lower one".to_owned());
         }

@@ -42,7 +42,7 @@ impl MetaState {
             record
                 .public
                 .as_ref()
-                .is_some_and(|d| scope.covers(&d.owner, &d.department))
+                .is_some_and(|source| scope.covers(&source.owner, &source.department))
         });
         seen.projects.retain(|_, record| {
             let owning = record.public.as_ref().map(|project| self.owning(project));
@@ -57,8 +57,8 @@ impl MetaState {
 
     /// The project that a sub-project or a reverse project belongs to, or the project itself.
     pub fn owning<'s>(&'s self, project: &'s Project) -> &'s Project {
-        let above = |p: &&'s Project| {
-            [&p.parent, &p.reverse_of]
+        let above = |project: &&'s Project| {
+            [&project.parent, &project.reverse_of]
                 .into_iter()
                 .find_map(|id| self.projects.get(id)?.public.as_ref())
         };

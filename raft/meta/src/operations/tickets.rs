@@ -71,16 +71,22 @@ impl MetaState {
     /// The ticket that an applied command opens, if any.
     fn ticket_of(&self, body: &Body) -> Option<Ticket> {
         match body {
-            Body::AssignComponent(c)
-                if c.raise_epoch && (c.by_user || c.failover) && c.desired() != Desired::Remove =>
+            Body::AssignComponent(command)
+                if command.raise_epoch
+                    && (command.by_user || command.failover)
+                    && command.desired() != Desired::Remove =>
             {
-                Some(move_ticket(self.projects.get(&c.project)?, c))
+                Some(move_ticket(self.projects.get(&command.project)?, command))
             }
-            Body::ChangeNode(c) if c.state() == NodeState::Draining => Some(self.drain_ticket(c.id)),
-            Body::ChangeProject(c) if c.change() == ProjectChange::Release => {
-                Some(release_ticket(self.projects.get(&c.id)?))
+            Body::ChangeNode(command) if command.state() == NodeState::Draining => {
+                Some(self.drain_ticket(command.id))
             }
-            Body::SetProject(c) => Some(update_ticket(self.projects.get(&c.id)?, &c.restart)),
+            Body::ChangeProject(command) if command.change() == ProjectChange::Release => {
+                Some(release_ticket(self.projects.get(&command.id)?))
+            }
+            Body::SetProject(command) => {
+                Some(update_ticket(self.projects.get(&command.id)?, &command.restart))
+            }
             _ => None,
         }
     }
@@ -109,9 +115,9 @@ impl MetaState {
         // A release that is forced, or a drain that is asked for again, has its ticket.
         let repeats = matches!(ticket.kind(), TicketKind::Release | TicketKind::Drain);
         if repeats
-            && self.tickets().any(|t| {
-                is_open(t.state())
-                    && (t.kind, &t.project, t.node) == (ticket.kind, &ticket.project, ticket.node)
+            && self.tickets().any(|open| {
+                is_open(open.state())
+                    && (open.kind, &open.project, open.node) == (ticket.kind, &ticket.project, ticket.node)
             })
         {
             return;
@@ -145,7 +151,13 @@ impl MetaState {
         for step in next.steps.iter_mut().filter(|step| is_open(step.state())) {
             let found = step.component.rsplit_once('.').and_then(|(project, kind)| {
                 let project = self.projects.get(project)?;
-                Some((project, project.components.iter().find(|c| c.kind == kind)?))
+                Some((
+                    project,
+                    project
+                        .components
+                        .iter()
+                        .find(|component| component.kind == kind)?,
+                ))
             });
             let (state, error) = match found {
                 Some((project, component)) => self.step_state(ticket, project, component),
@@ -172,35 +184,40 @@ impl MetaState {
         &self,
         ticket: &Ticket,
         project: &ProjectRecord,
-        c: &ComponentRecord,
+        component: &ComponentRecord,
     ) -> (TicketState, Option<String>) {
-        use TicketState as S;
-        let error = c
+        use TicketState as State;
+        let error = component
             .error
             .as_ref()
             .map(|error| format!("{} {}", error.code, error.message));
         let is_draining = self
             .node(ticket.node)
             .is_some_and(|node| node.state() == NodeState::Draining);
-        let is_releasing = project
-            .public
-            .as_ref()
-            .is_some_and(|p| matches!(p.state(), ProjectState::Releasing | ProjectState::Released));
+        let is_releasing = project.public.as_ref().is_some_and(|project| {
+            matches!(project.state(), ProjectState::Releasing | ProjectState::Released)
+        });
         match ticket.kind() {
-            TicketKind::Release if c.removed => (S::Succeeded, None),
+            TicketKind::Release if component.removed => (State::Succeeded, None),
             // Until then its error is that of its last run.
-            TicketKind::Release if c.desired() == Desired::Remove && error.is_some() => (S::Failed, error),
-            TicketKind::Release => (S::Running, None),
-            TicketKind::Drain if c.node != ticket.node || !is_wanted(c) => (S::Succeeded, None),
-            TicketKind::Drain if !is_draining => (S::Canceled, None),
-            TicketKind::Drain if !c.waiting.is_empty() => (S::Failed, Some(c.waiting.clone())),
-            TicketKind::Drain => (S::Running, None),
-            _ if is_releasing || ticket.node != 0 && c.node != ticket.node => (S::Canceled, None),
-            _ => match c.state() {
-                ComponentState::Running | ComponentState::Completed => (S::Succeeded, None),
-                ComponentState::Failed => (S::Failed, error),
-                ComponentState::Stopped => (S::Canceled, None),
-                ComponentState::Assigned | ComponentState::Unspecified => (S::Running, None),
+            TicketKind::Release if component.desired() == Desired::Remove && error.is_some() => {
+                (State::Failed, error)
+            }
+            TicketKind::Release => (State::Running, None),
+            TicketKind::Drain if component.node != ticket.node || !is_wanted(component) => {
+                (State::Succeeded, None)
+            }
+            TicketKind::Drain if !is_draining => (State::Canceled, None),
+            TicketKind::Drain if !component.waiting.is_empty() => {
+                (State::Failed, Some(component.waiting.clone()))
+            }
+            TicketKind::Drain => (State::Running, None),
+            _ if is_releasing || ticket.node != 0 && component.node != ticket.node => (State::Canceled, None),
+            _ => match component.state() {
+                ComponentState::Running | ComponentState::Completed => (State::Succeeded, None),
+                ComponentState::Failed => (State::Failed, error),
+                ComponentState::Stopped => (State::Canceled, None),
+                ComponentState::Assigned | ComponentState::Unspecified => (State::Running, None),
             },
         }
     }
@@ -235,21 +252,29 @@ fn project_ticket(kind: TicketKind, project: &ProjectRecord, steps: Vec<TicketSt
     }
 }
 
-fn move_ticket(project: &ProjectRecord, c: &AssignComponent) -> Ticket {
-    let kind = if c.failover {
+fn move_ticket(project: &ProjectRecord, command: &AssignComponent) -> Ticket {
+    let kind = if command.failover {
         TicketKind::Failover
     } else {
         TicketKind::Move
     };
     let steps = vec![
-        done(format!("assign it to node {}: {}", c.node, shortened(&c.because))),
-        waiting(format!("start it on node {}", c.node), project, &c.kind),
+        done(format!(
+            "assign it to node {}: {}",
+            command.node,
+            shortened(&command.because)
+        )),
+        waiting(
+            format!("start it on node {}", command.node),
+            project,
+            &command.kind,
+        ),
     ];
 
     let ticket = project_ticket(kind, project, steps);
     Ticket {
-        subject: format!("{}.{}", ticket.subject, c.kind),
-        node: c.node,
+        subject: format!("{}.{}", ticket.subject, command.kind),
+        node: command.node,
         ..ticket
     }
 }
@@ -258,8 +283,14 @@ fn release_ticket(project: &ProjectRecord) -> Ticket {
     let steps = project
         .components
         .iter()
-        .filter(|k| k.epoch > 0)
-        .map(|k| waiting(format!("remove what {} keeps", k.kind), project, &k.kind));
+        .filter(|component| component.epoch > 0)
+        .map(|component| {
+            waiting(
+                format!("remove what {} keeps", component.kind),
+                project,
+                &component.kind,
+            )
+        });
     project_ticket(TicketKind::Release, project, steps.collect())
 }
 

@@ -55,7 +55,7 @@ impl MetaState {
             && user
                 .name
                 .chars()
-                .all(|c| c.is_ascii_alphanumeric() || "_.@-".contains(c));
+                .all(|character| character.is_ascii_alphanumeric() || "_.@-".contains(character));
         if !is_name {
             return invalid("a user's name has 1 to 64 letters, digits and characters of _.@-");
         }
@@ -153,14 +153,14 @@ impl MetaState {
         Ok(0)
     }
 
-    pub(super) fn set_password_hash(&mut self, c: &SetPasswordHash) -> CommandResult {
-        let Some(record) = self.user_mut(&c.user) else {
-            return unknown(&c.user);
+    pub(super) fn set_password_hash(&mut self, command: &SetPasswordHash) -> CommandResult {
+        let Some(record) = self.user_mut(&command.user) else {
+            return unknown(&command.user);
         };
-        record.password_hash.clone_from(&c.password_hash);
+        record.password_hash.clone_from(&command.password_hash);
         record.failed_logins = 0;
         record.public.get_or_insert_default().locked_until_ms = 0;
-        self.revoke_keys(|key| key.user == c.user && key.kind() == ApiKeyKind::Login);
+        self.revoke_keys(|key| key.user == command.user && key.kind() == ApiKeyKind::Login);
         Ok(0)
     }
 
@@ -177,30 +177,31 @@ impl MetaState {
                 Arc::make_mut(record).public.get_or_insert_default().owner.clear();
             }
         }
-        for record in self
-            .projects
-            .values_mut()
-            .filter(|r| r.public.as_ref().is_some_and(|p| p.owner == name))
-        {
+        for record in self.projects.values_mut().filter(|record| {
+            record
+                .public
+                .as_ref()
+                .is_some_and(|project| project.owner == name)
+        }) {
             Arc::make_mut(record).public.get_or_insert_default().owner.clear();
         }
         for record in self
             .data_sources
             .values_mut()
-            .filter(|r| r.public.as_ref().is_some_and(|d| d.owner == name))
+            .filter(|record| record.public.as_ref().is_some_and(|source| source.owner == name))
         {
             Arc::make_mut(record).public.get_or_insert_default().owner.clear();
         }
         Ok(0)
     }
 
-    pub(super) fn note_login(&mut self, now: i64, c: &NoteLogin) -> CommandResult {
+    pub(super) fn note_login(&mut self, now: i64, command: &NoteLogin) -> CommandResult {
         let attempts = self.parameter(Parameter::LoginAttempts);
         let seconds = self.parameter(Parameter::LockSeconds);
-        let Some(record) = self.user_mut(&c.user) else {
-            return unknown(&c.user);
+        let Some(record) = self.user_mut(&command.user) else {
+            return unknown(&command.user);
         };
-        record.failed_logins = if c.succeeded {
+        record.failed_logins = if command.succeeded {
             0
         } else {
             record.failed_logins.saturating_add(1)
@@ -247,15 +248,15 @@ impl MetaState {
         let is_used = self.users().any(|user| user.department == name)
             || self
                 .groups()
-                .flat_map(|r| &r.public)
+                .flat_map(|record| &record.public)
                 .any(|group| group.department == name)
             || self
                 .projects()
-                .flat_map(|r| &r.public)
+                .flat_map(|record| &record.public)
                 .any(|project| project.department == name)
             || self
                 .data_sources()
-                .flat_map(|r| &r.public)
+                .flat_map(|record| &record.public)
                 .any(|source| source.department == name);
         if is_used {
             return refuse(
@@ -279,15 +280,15 @@ impl MetaState {
                 format!("remarks have at most {MAX_CHARACTERS} characters"),
             );
         }
-        let all = self.api_keys().flat_map(|r| &r.public);
+        let all = self.api_keys().flat_map(|record| &record.public);
         let alike: Vec<&ApiKey> = all
-            .filter(|k| k.user == key.user && k.kind == key.kind && k.expires_at_ms > now)
+            .filter(|other| other.user == key.user && other.kind == key.kind && other.expires_at_ms > now)
             .collect();
         let oldest = alike
             .iter()
-            .min_by_key(|k| k.created_at_ms)
+            .min_by_key(|other| other.created_at_ms)
             .filter(|_| alike.len() >= MAX_KEYS)
-            .map(|k| k.id.clone());
+            .map(|other| other.id.clone());
         // A login never fails for this: the oldest one ends.
         if oldest.is_some() && key.kind() != ApiKeyKind::Login {
             return refuse(
@@ -295,7 +296,7 @@ impl MetaState {
                 format!("user {:?} has {MAX_KEYS} keys of this kind", key.user),
             );
         }
-        self.revoke_keys(|k| k.expires_at_ms <= now || Some(&k.id) == oldest.as_ref());
+        self.revoke_keys(|other| other.expires_at_ms <= now || Some(&other.id) == oldest.as_ref());
         Arc::make_mut(&mut self.operations.api_keys).insert(key.id, record.clone());
         Ok(0)
     }

@@ -33,12 +33,12 @@ fn edges(record: &ProjectRecord) -> impl Iterator<Item = ReplicationEdge<'_>> {
         let spec = project.spec.as_ref();
         !ended
             && !forward_stopped(project)
-            && spec.is_some_and(|s| !s.publishes() && has_step(s, StepKind::IncrTransfer))
+            && spec.is_some_and(|spec| !spec.publishes() && has_step(spec, StepKind::IncrTransfer))
     });
     let tables = record
         .selection
         .iter()
-        .filter(move |o| replicates && !o.view && !o.gone);
+        .filter(move |object| replicates && !object.view && !object.gone);
     tables.filter_map(move |table| {
         Some(ReplicationEdge {
             project: record,

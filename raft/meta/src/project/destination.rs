@@ -26,7 +26,7 @@ pub(crate) fn failed_as_ended(project: &Project) -> bool {
     project
         .error
         .as_ref()
-        .is_some_and(|e| ended.iter().any(|code| code.as_str() == e.code))
+        .is_some_and(|error| ended.iter().any(|code| code.as_str() == error.code))
 }
 
 /// Merges a component's report. Users see nothing of it, so the project keeps its version.
@@ -67,10 +67,10 @@ pub(crate) fn accept(record: &mut ProjectRecord) -> CommandResult {
     let failed = record
         .public
         .as_ref()
-        .filter(|p| p.state() == ProjectState::Failed);
+        .filter(|project| project.state() == ProjectState::Failed);
     let code = failed
-        .and_then(|p| p.error.as_ref())
-        .map_or("", |e| e.code.as_str());
+        .and_then(|project| project.error.as_ref())
+        .map_or("", |error| error.code.as_str());
     let rewound = codes::apply::DESTINATION_REWOUND;
     let doubt = codes::apply::DIRECTION_MAY_HAVE_ENDED;
 
@@ -96,8 +96,13 @@ pub(crate) fn accept(record: &mut ProjectRecord) -> CommandResult {
 /// Prepares [`may_have_ended`] for a restored project, before its epochs are raised. `records_ends`: a later switchover has
 /// left its end record, unless the release has dropped the whole fence.
 pub(crate) fn note_restore(record: &mut ProjectRecord, records_ends: bool) {
-    let find = |kind: ComponentKind| record.components.iter().find(|c| c.kind == kind.as_str());
-    let epoch = |kind| find(kind).map_or(1, |c| c.epoch);
+    let find = |kind: ComponentKind| {
+        record
+            .components
+            .iter()
+            .find(|component| component.kind == kind.as_str())
+    };
+    let epoch = |kind| find(kind).map_or(1, |component| component.epoch);
     let is_switching = record.public.as_ref().and_then(under_way).is_some();
 
     let verification = if records_ends {
@@ -105,15 +110,16 @@ pub(crate) fn note_restore(record: &mut ProjectRecord, records_ends: bool) {
     } else if is_switching {
         0
     } else {
-        find(ComponentKind::FullVerification).map_or(1, |c| c.epoch.saturating_add(1))
+        find(ComponentKind::FullVerification).map_or(1, |component| component.epoch.saturating_add(1))
     };
     let restored = RestoredEpochs {
         // Draining and verifying each take a new epoch, unless the backup has it already.
         incr_sync: epoch(ComponentKind::IncrSync).saturating_add(u64::from(!(is_switching && record.settle))),
         verification,
-        claimed: find(ComponentKind::FullImport).is_some_and(|c| c.state() != ComponentState::Assigned)
+        claimed: find(ComponentKind::FullImport)
+            .is_some_and(|component| component.state() != ComponentState::Assigned)
             || find(ComponentKind::IncrSync)
-                .and_then(|c| c.facts.as_ref())
+                .and_then(|component| component.facts.as_ref())
                 .is_some_and(|facts| !facts.applied.is_empty()),
     };
     record.destination.get_or_insert_default().restored = Some(restored);
@@ -122,7 +128,11 @@ pub(crate) fn note_restore(record: &mut ProjectRecord, records_ends: bool) {
 /// Whether the fence looks as it would after a release, or after a switchover that left no end record. `fence` gives the
 /// epoch that has claimed for a component, or 0.
 pub fn may_have_ended(record: &ProjectRecord, fence: impl Fn(ComponentKind) -> u64) -> bool {
-    let Some(restored) = record.destination.as_ref().and_then(|d| d.restored) else {
+    let Some(restored) = record
+        .destination
+        .as_ref()
+        .and_then(|destination| destination.restored)
+    else {
         return false;
     };
 

@@ -13,14 +13,20 @@ impl MetaState {
     /// tied to it. The cost therefore does not grow with the cluster, and an overlap with an unrelated project is not
     /// seen.
     pub fn accepts(&self, id: &str, commands: Vec<Body>) -> bool {
-        let Some((record, project)) = self.projects.get(id).and_then(|r| Some((r, r.public.as_ref()?)))
+        let Some((record, project)) = self
+            .projects
+            .get(id)
+            .and_then(|record| Some((record, record.public.as_ref()?)))
         else {
             return false;
         };
 
         let is_tied = |other: &ProjectRecord| {
-            other.public.as_ref().is_some_and(|p| {
-                p.parent == id || p.reverse_of == id || p.id == project.reverse_of || p.id == project.parent
+            other.public.as_ref().is_some_and(|tied| {
+                tied.parent == id
+                    || tied.reverse_of == id
+                    || tied.id == project.reverse_of
+                    || tied.id == project.parent
             })
         };
         let tied = self.projects.iter().filter(|(_, other)| is_tied(other));

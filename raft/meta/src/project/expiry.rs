@@ -23,12 +23,15 @@ impl MetaState {
         if self.replays(OldRule::NoVerificationExpiry) {
             return;
         }
-        let Some(project) = self.projects.get(id).and_then(|r| r.public.as_ref()) else {
+        let Some(project) = self.projects.get(id).and_then(|record| record.public.as_ref()) else {
             return;
         };
         let mut affected = vec![id.to_owned()];
-        affected.extend(self.log_readers(id).map(|r| project_id(r).to_owned()));
-        affected.extend(self.opposite_project(project).map(|r| project_id(r).to_owned()));
+        affected.extend(self.log_readers(id).map(|record| project_id(record).to_owned()));
+        affected.extend(
+            self.opposite_project(project)
+                .map(|record| project_id(record).to_owned()),
+        );
         let reason: String = reason.chars().take(MAX_REASON).collect();
         for id in affected {
             if let Some(record) = self.project_mut(&id) {
@@ -40,10 +43,13 @@ impl MetaState {
     /// Expires the verification because a table was parked or copied. A switchover that has not stopped writes keeps its tracked
     /// changes: the source's log shows what the table has missed, and the destination's log shows the copy.
     pub(crate) fn expire_by_table(&mut self, now: i64, id: &str, reason: &str) {
-        let switchover = self.projects.get(id).and_then(|r| under_way(r.public.as_ref()?));
+        let switchover = self
+            .projects
+            .get(id)
+            .and_then(|record| under_way(record.public.as_ref()?));
         let before = switchover
-            .filter(|s| self.supports(Feature::Reverification) && !s.is_in_write_stop())
-            .map(|s| s.expirations);
+            .filter(|switchover| self.supports(Feature::Reverification) && !switchover.is_in_write_stop())
+            .map(|switchover| switchover.expirations);
 
         self.expire_verification(now, id, reason);
 
@@ -62,35 +68,40 @@ impl MetaState {
         if self.replays(OldRule::NoVerificationExpiry) {
             return;
         }
-        let says_equal = |p: &Project| p.verification.is_some_and(|result| result.consistent);
-        let project = self.projects.get(id).and_then(|r| r.public.as_ref());
+        let says_equal = |project: &Project| project.verification.is_some_and(|result| result.consistent);
+        let project = self.projects.get(id).and_then(|record| record.public.as_ref());
         let opposite = project
-            .and_then(|p| self.opposite_project(p))
-            .filter(|r| r.public.as_ref().is_some_and(says_equal))
-            .map(|r| project_id(r).to_owned());
+            .and_then(|project| self.opposite_project(project))
+            .filter(|record| record.public.as_ref().is_some_and(says_equal))
+            .map(|record| project_id(record).to_owned());
         if let Some(opposite) = opposite
             && let Some(record) = self.project_mut(&opposite)
         {
             expire(record, now, REASON);
         }
         if let Some(record) = self.project_mut(id)
-            && let Some(project) = record.public.as_mut().filter(|p| can_expire(p))
+            && let Some(project) = record.public.as_mut().filter(|project| can_expire(project))
         {
             mark_expired(project, now, REASON);
             verification::reopen_step(project, |step| step.state() != StepState::Skipped);
-            record.verified_tables.retain(|t| keeps_tables || differs(t));
+            record
+                .verified_tables
+                .retain(|table| keeps_tables || differs(table));
         }
     }
 }
 
 /// Whether the project has not ended, and has a verification, finished or under way, that could be relied on.
 fn can_expire(project: &Project) -> bool {
-    use ProjectState as S;
-    let has_begun = |s: &Step| {
-        s.kind() == StepKind::FullVerifier && !matches!(s.state(), StepState::Init | StepState::Skipped)
+    use ProjectState as State;
+    let has_begun = |step: &Step| {
+        step.kind() == StepKind::FullVerifier && !matches!(step.state(), StepState::Init | StepState::Skipped)
     };
-    let has_ended =
-        forward_stopped(project) || matches!(project.state(), S::Finished | S::Releasing | S::Released);
+    let has_ended = forward_stopped(project)
+        || matches!(
+            project.state(),
+            State::Finished | State::Releasing | State::Released
+        );
     !has_ended
         && (project.verification.is_some()
             || project.verification_expiry.is_some()
@@ -107,20 +118,21 @@ fn mark_expired(project: &mut Project, now: i64, reason: &str) {
     project.verification.take_if(|result| result.consistent);
 }
 
-pub(super) fn differs(t: &VerifiedTable) -> bool {
-    t.error.is_some() || [t.source_only, t.destination_only, t.mismatched] != [0; 3]
+pub(super) fn differs(table: &VerifiedTable) -> bool {
+    table.error.is_some() || [table.source_only, table.destination_only, table.mismatched] != [0; 3]
 }
 
 fn expire(record: &mut ProjectRecord, now: i64, reason: &str) {
     partial_verification::discard(record);
-    let Some(project) = record.public.as_mut().filter(|p| can_expire(p)) else {
+    let Some(project) = record.public.as_mut().filter(|project| can_expire(project)) else {
         return;
     };
     mark_expired(project, now, reason);
     record.verified_tables.retain(differs);
 
     let mut steps = project.steps.iter();
-    let is_queued = steps.any(|s| s.kind() == StepKind::FullVerifier && s.state() == StepState::Init);
+    let is_queued =
+        steps.any(|step| step.kind() == StepKind::FullVerifier && step.state() == StepState::Init);
     if !is_queued || under_way(project).is_some() {
         requeue(record);
     }
@@ -141,7 +153,7 @@ pub(crate) fn requeue(record: &mut ProjectRecord) {
     if record
         .public
         .as_ref()
-        .is_some_and(|p| p.verification_expiry.is_some())
+        .is_some_and(|project| project.verification_expiry.is_some())
     {
         verification::queue(record, |step| step.state() != StepState::Skipped);
     }
@@ -149,7 +161,10 @@ pub(crate) fn requeue(record: &mut ProjectRecord) {
 
 /// Ends the queued verification step, whose place a switchover has taken.
 pub(crate) fn end_reverification(project: &mut Project, state: StepState, summary: &str, now: i64) {
-    let index = project.steps.iter().position(|s| is_reverification(project, s));
+    let index = project
+        .steps
+        .iter()
+        .position(|step| is_reverification(project, step));
     if let Some(step) = index.and_then(|index| project.steps.get_mut(index)) {
         step.set_state(state);
         step.started_at_ms = now;

@@ -55,22 +55,22 @@ use crate::{
 };
 
 impl MetaState {
-    pub(crate) fn create_project(&mut self, now: i64, c: &CreateProject) -> CommandResult {
-        let Some((record, spec, id)) = c.record.as_ref().and_then(|r| {
-            let p = r.public.as_ref()?;
-            Some((r, p.spec.as_ref()?, p.id.as_str()))
+    pub(crate) fn create_project(&mut self, now: i64, command: &CreateProject) -> CommandResult {
+        let Some((record, spec, id)) = command.record.as_ref().and_then(|record| {
+            let project = record.public.as_ref()?;
+            Some((record, project.spec.as_ref()?, project.id.as_str()))
         }) else {
             return refuse(codes::api::INVALID_ARGUMENT, "the project is missing");
         };
         self.check_new_project(record, spec, id)?;
 
-        let owner = record.public.as_ref().map_or("", |p| &p.owner);
+        let owner = record.public.as_ref().map_or("", |project| &project.owner);
         let is_link = self.group_of(record).is_some();
         let forward = record
             .public
             .as_ref()
-            .and_then(|p| self.projects.get(&p.reverse_of)?.public.as_ref());
-        let forward = forward.map(|p| (p.owner.clone(), p.department.clone()));
+            .and_then(|project| self.projects.get(&project.reverse_of)?.public.as_ref());
+        let forward = forward.map(|project| (project.owner.clone(), project.department.clone()));
         if forward.is_none() && !is_link {
             self.check_project_quota(owner)?;
         }
@@ -78,16 +78,16 @@ impl MetaState {
         let mut record = record.clone();
         record.components.clear();
         record.began_with_anti_entropy = forward.is_some() && !self.replays(OldRule::NoAntiEntropy);
-        if let Some(p) = record.public.as_mut() {
+        if let Some(project) = record.public.as_mut() {
             // A reverse project keeps its owner when the forward project is deleted.
             if let Some(forward) = forward {
-                (p.owner, p.department) = forward;
+                (project.owner, project.department) = forward;
             }
-            p.steps = p.spec.as_ref().map(steps_of).unwrap_or_default();
-            p.state = ProjectState::Init as i32;
-            p.version = 1;
-            p.created_at_ms = now;
-            p.updated_at_ms = now;
+            project.steps = project.spec.as_ref().map(steps_of).unwrap_or_default();
+            project.state = ProjectState::Init as i32;
+            project.version = 1;
+            project.created_at_ms = now;
+            project.updated_at_ms = now;
         }
 
         self.find_log(now, &mut record);
@@ -132,9 +132,14 @@ impl MetaState {
     /// Refuses another project or group of this user. A group counts as one project.
     pub(crate) fn check_project_quota(&self, owner: &str) -> CommandResult {
         let quota = self.parameter(Parameter::ProjectsPerUser);
-        let projects = self.projects().flat_map(|r| &r.public);
-        let projects = projects.filter(|p| p.owner == owner && p.reverse_of.is_empty() && p.group.is_empty());
-        let groups = self.groups().flat_map(|r| &r.public).filter(|g| g.owner == owner);
+        let projects = self.projects().flat_map(|record| &record.public);
+        let projects = projects.filter(|project| {
+            project.owner == owner && project.reverse_of.is_empty() && project.group.is_empty()
+        });
+        let groups = self
+            .groups()
+            .flat_map(|record| &record.public)
+            .filter(|group| group.owner == owner);
         if quota > 0 && !owner.is_empty() && (projects.count() + groups.count()) as u64 >= quota {
             return refuse(
                 codes::api::QUOTA,
@@ -145,25 +150,28 @@ impl MetaState {
     }
 
     /// Applies a user's change to a project, and passes it on to the projects that depend on this one.
-    pub(crate) fn change_project(&mut self, now: i64, c: &ChangeProject) -> CommandResult {
+    pub(crate) fn change_project(&mut self, now: i64, command: &ChangeProject) -> CommandResult {
         let level = self.feature_level();
-        self.check_not_a_log(&c.id)?;
-        let record = self.existing_project_mut(&c.id)?;
+        self.check_not_a_log(&command.id)?;
+        let record = self.existing_project_mut(&command.id)?;
 
-        apply_change(record, now, c, level)?;
+        apply_change(record, now, command, level)?;
         bump(record, now)?;
 
-        if let Some(reason) = stops::expiry_reason(c) {
-            self.expire_verification(now, &c.id, &reason);
+        if let Some(reason) = stops::expiry_reason(command) {
+            self.expire_verification(now, &command.id, &reason);
         }
-        if matches!(c.change(), ProjectChange::Start | ProjectChange::Resume) {
-            self.wake_log(now, &c.id);
+        if matches!(command.change(), ProjectChange::Start | ProjectChange::Resume) {
+            self.wake_log(now, &command.id);
         }
-        self.follow_parent(now, &c.id, c.change(), c.force);
-        self.note_sub_project(now, &c.id);
+        self.follow_parent(now, &command.id, command.change(), command.force);
+        self.note_sub_project(now, &command.id);
 
         // Read again, because the steps above may have raised the version further.
-        match self.project_mut(&c.id).and_then(|r| r.public.as_ref()) {
+        match self
+            .project_mut(&command.id)
+            .and_then(|record| record.public.as_ref())
+        {
             Some(project) => Ok(project.version),
             None => refuse(codes::api::INTERNAL, "the project is gone"),
         }
@@ -175,7 +183,10 @@ impl MetaState {
             return refuse(codes::api::NOT_FOUND, format!("project {id} does not exist"));
         };
 
-        let parent = record.public.as_ref().map_or("", |p| p.parent.as_str());
+        let parent = record
+            .public
+            .as_ref()
+            .map_or("", |project| project.parent.as_str());
         if self.adds_objects(parent, id) {
             return refuse(
                 codes::api::WRONG_STATE,
@@ -204,50 +215,50 @@ impl MetaState {
     }
 
     /// Moves a step, the project or both to the states that the scheduler proposes, unless the project has changed since.
-    pub(crate) fn step_transition(&mut self, now: i64, c: &StepTransition) -> CommandResult {
-        let record = self.existing_project_mut(&c.project)?;
+    pub(crate) fn step_transition(&mut self, now: i64, command: &StepTransition) -> CommandResult {
+        let record = self.existing_project_mut(&command.project)?;
         let Some(project) = record.public.as_mut() else {
             return refuse(codes::api::INTERNAL, "the project's record is empty");
         };
-        if project.version != c.expected_version {
+        if project.version != command.expected_version {
             return refuse(codes::api::CONFLICT, "the project has changed");
         }
 
-        if c.step() != StepKind::Unspecified {
-            let Some(step) = project.steps.iter_mut().find(|s| s.kind == c.step) else {
+        if command.step() != StepKind::Unspecified {
+            let Some(step) = project.steps.iter_mut().find(|step| step.kind == command.step) else {
                 return refuse(codes::api::INTERNAL, "the project has no such step");
             };
-            match c.to() {
+            match command.to() {
                 StepState::Running if step.started_at_ms == 0 => step.started_at_ms = now,
                 StepState::Finished | StepState::Failed | StepState::Skipped => step.finished_at_ms = now,
                 _ => {}
             }
-            step.state = c.to;
-            step.error.clone_from(&c.error);
-            if !c.summary.is_empty() {
-                step.summary.clone_from(&c.summary);
+            step.state = command.to;
+            step.error.clone_from(&command.error);
+            if !command.summary.is_empty() {
+                step.summary.clone_from(&command.summary);
             }
         }
 
-        if c.project_state() != ProjectState::Unspecified {
-            project.state = c.project_state;
-            project.error.clone_from(&c.error);
+        if command.project_state() != ProjectState::Unspecified {
+            project.state = command.project_state;
+            project.error.clone_from(&command.error);
         }
-        if c.step() == StepKind::FullVerifier && c.to() == StepState::Finished {
+        if command.step() == StepKind::FullVerifier && command.to() == StepState::Finished {
             project.verification_expiry = None;
             project.verification = record
                 .components
                 .iter()
-                .find(|k| k.kind == ComponentKind::FullVerification.as_str())
-                .and_then(|k| k.facts.as_ref())
-                .and_then(|f| f.verification);
+                .find(|component| component.kind == ComponentKind::FullVerification.as_str())
+                .and_then(|component| component.facts.as_ref())
+                .and_then(|facts| facts.verification);
         }
 
         let version = touch(project, now);
         let log = record.log_project.clone();
-        self.note_sub_project(now, &c.project);
-        match c.project_state() {
-            ProjectState::Failed => self.fail_readers(now, &c.project),
+        self.note_sub_project(now, &command.project);
+        match command.project_state() {
+            ProjectState::Failed => self.fail_readers(now, &command.project),
             ProjectState::Released => self.leave_log(now, &log),
             _ => {}
         }
@@ -256,14 +267,14 @@ impl MetaState {
 }
 
 /// Checks a user's change, and applies it to the project's own record.
-fn apply_change(record: &mut ProjectRecord, now: i64, c: &ChangeProject, level: u32) -> CommandResult {
+fn apply_change(record: &mut ProjectRecord, now: i64, command: &ChangeProject, level: u32) -> CommandResult {
     let verifies_tables = partial_verification::running_partial_verification(record).is_some();
     let Some(project) = record.public.as_mut() else {
         return refuse(codes::api::INTERNAL, "the project's record is empty");
     };
-    check_change(project, c, level)?;
+    check_change(project, command, level)?;
 
-    match c.change() {
+    match command.change() {
         ProjectChange::Unspecified => {}
         ProjectChange::Start => {
             project.set_state(ProjectState::Running);
@@ -271,35 +282,35 @@ fn apply_change(record: &mut ProjectRecord, now: i64, c: &ChangeProject, level: 
         }
         ProjectChange::Pause => suspend(record),
         ProjectChange::Resume => {
-            stops::decide(record, c, now)?;
+            stops::decide(record, command, now)?;
             resume(record);
         }
         ProjectChange::Release => {
             partial_verification::discard(record);
             abandon(record, now, level);
-            release(record, c.force);
+            release(record, command.force);
         }
-        ProjectChange::Verify if !c.verify_tables.is_empty() => {
-            partial_verification::begin(record, &c.verify_tables, now)?;
+        ProjectChange::Verify if !command.verify_tables.is_empty() => {
+            partial_verification::begin(record, &command.verify_tables, now)?;
         }
         ProjectChange::Verify => {
             let verifies_late = !OldRule::NoLateVerification.holds_at(level);
-            verification::begin(record, c.verify_scope, verifies_late, now)?;
+            verification::begin(record, command.verify_scope, verifies_late, now)?;
         }
         ProjectChange::SkipVerification if verifies_tables => partial_verification::discard(record),
         ProjectChange::SkipVerification => {
             skip_verification(record, now)?;
         }
         ProjectChange::Label => {
-            change_labels(project, c)?;
+            change_labels(project, command)?;
         }
     }
     Ok(0)
 }
 
 /// Refuses a change that the project's role or state does not allow.
-fn check_change(project: &Project, c: &ChangeProject, level: u32) -> CommandResult {
-    if !project.parent.is_empty() && c.change() != ProjectChange::SkipVerification {
+fn check_change(project: &Project, command: &ChangeProject, level: u32) -> CommandResult {
+    if !project.parent.is_empty() && command.change() != ProjectChange::SkipVerification {
         return refuse(
             codes::api::WRONG_STATE,
             format!(
@@ -308,38 +319,40 @@ fn check_change(project: &Project, c: &ChangeProject, level: u32) -> CommandResu
             ),
         );
     }
-    refuse_while_switching(project, c)?;
+    refuse_while_switching(project, command)?;
 
-    let allowed = allowed_states(c, level)?;
+    let allowed = allowed_states(command, level)?;
     check_state(project, allowed)
 }
 
 /// The states of a project in which a change is possible.
-fn allowed_states(c: &ChangeProject, level: u32) -> Result<&'static [ProjectState], CommandError> {
-    use ProjectState as S;
+fn allowed_states(command: &ChangeProject, level: u32) -> Result<&'static [ProjectState], CommandError> {
+    use ProjectState as State;
 
     let verifies_failed = !OldRule::NoVerificationWhileFailed.holds_at(level);
-    Ok(match c.change() {
+    Ok(match command.change() {
         ProjectChange::Unspecified => {
             return Err((codes::api::INVALID_ARGUMENT, "the change is not named".to_owned()));
         }
-        ProjectChange::Start => &[S::Init],
-        ProjectChange::Pause => &[S::Running, S::RunningModifying, S::RunningMerging],
-        ProjectChange::Resume => &[S::Suspend, S::Failed],
-        ProjectChange::Release if c.force => &[S::Suspend, S::Failed, S::Finished, S::Releasing],
-        ProjectChange::Release => &[S::Suspend, S::Failed, S::Finished],
-        ProjectChange::Verify if verifies_failed => &[S::Running, S::Failed, S::Finished],
-        ProjectChange::Verify => &[S::Running, S::Finished],
-        ProjectChange::SkipVerification => &[S::Running, S::RunningModifying, S::Failed],
+        ProjectChange::Start => &[State::Init],
+        ProjectChange::Pause => &[State::Running, State::RunningModifying, State::RunningMerging],
+        ProjectChange::Resume => &[State::Suspend, State::Failed],
+        ProjectChange::Release if command.force => {
+            &[State::Suspend, State::Failed, State::Finished, State::Releasing]
+        }
+        ProjectChange::Release => &[State::Suspend, State::Failed, State::Finished],
+        ProjectChange::Verify if verifies_failed => &[State::Running, State::Failed, State::Finished],
+        ProjectChange::Verify => &[State::Running, State::Finished],
+        ProjectChange::SkipVerification => &[State::Running, State::RunningModifying, State::Failed],
         ProjectChange::Label => &[
-            S::Init,
-            S::Running,
-            S::RunningModifying,
-            S::RunningMerging,
-            S::Suspend,
-            S::Failed,
-            S::Finished,
-            S::Released,
+            State::Init,
+            State::Running,
+            State::RunningModifying,
+            State::RunningMerging,
+            State::Suspend,
+            State::Failed,
+            State::Finished,
+            State::Released,
         ],
     })
 }
@@ -348,7 +361,7 @@ fn allowed_states(c: &ChangeProject, level: u32) -> Result<&'static [ProjectStat
 fn check_state(project: &Project, allowed: &[ProjectState]) -> CommandResult {
     let state = project.state();
     if !allowed.contains(&state) {
-        let names: Vec<_> = allowed.iter().map(|s| s.name()).collect();
+        let names: Vec<_> = allowed.iter().map(|state| state.name()).collect();
         return refuse(
             codes::api::WRONG_STATE,
             format!(
@@ -369,7 +382,7 @@ fn skip_verification(record: &mut ProjectRecord, now: i64) -> CommandResult {
     let Some(step) = project
         .steps
         .iter_mut()
-        .find(|s| s.kind() == StepKind::FullVerifier)
+        .find(|step| step.kind() == StepKind::FullVerifier)
     else {
         return refuse(codes::api::WRONG_STATE, "the project has no verification");
     };
@@ -400,14 +413,14 @@ fn skip_verification(record: &mut ProjectRecord, now: i64) -> CommandResult {
     Ok(0)
 }
 
-fn change_labels(project: &mut Project, c: &ChangeProject) -> CommandResult {
+fn change_labels(project: &mut Project, command: &ChangeProject) -> CommandResult {
     let Some(spec) = project.spec.as_mut() else {
         return refuse(codes::api::INTERNAL, "the project has no spec");
     };
 
     let mut labels = spec.labels.clone();
-    labels.retain(|l| !c.remove_labels.contains(l));
-    for label in &c.add_labels {
+    labels.retain(|label| !command.remove_labels.contains(label));
+    for label in &command.add_labels {
         let is_valid = (1..=20).contains(&label.chars().count()) && !label.contains(char::is_whitespace);
         if !is_valid {
             return refuse(
@@ -430,8 +443,8 @@ fn change_labels(project: &mut Project, c: &ChangeProject) -> CommandResult {
 /// The state of a project that runs. It shows how far an addition of objects has come.
 pub(crate) fn running_state(project: &Project) -> ProjectState {
     match project.changes.last() {
-        Some(c) if !is_under_way(c) => ProjectState::Running,
-        Some(c) if c.phase() == JoinPhase::Unspecified => ProjectState::RunningModifying,
+        Some(change) if !is_under_way(change) => ProjectState::Running,
+        Some(change) if change.phase() == JoinPhase::Unspecified => ProjectState::RunningModifying,
         Some(_) => ProjectState::RunningMerging,
         None => ProjectState::Running,
     }
@@ -465,7 +478,7 @@ pub(crate) fn resume(record: &mut ProjectRecord) {
     let failed_on_existing_rows = project
         .error
         .as_ref()
-        .is_some_and(|e| e.code == codes::import::DESTINATION_NOT_EMPTY.as_str());
+        .is_some_and(|error| error.code == codes::import::DESTINATION_NOT_EMPTY.as_str());
     record.existing_rows_accepted |= failed_on_existing_rows;
 
     project.set_state(running_state(project));
@@ -473,7 +486,7 @@ pub(crate) fn resume(record: &mut ProjectRecord) {
     for step in project
         .steps
         .iter_mut()
-        .filter(|s| s.state() == StepState::Failed)
+        .filter(|step| step.state() == StepState::Failed)
     {
         step.set_state(StepState::Running);
         step.error = None;
@@ -502,16 +515,16 @@ pub(crate) fn release(record: &mut ProjectRecord, force: bool) {
 }
 
 /// Refuses changes that would disturb a switchover, or that have no meaning after it.
-fn refuse_while_switching(project: &Project, c: &ChangeProject) -> CommandResult {
+fn refuse_while_switching(project: &Project, command: &ChangeProject) -> CommandResult {
     let wrong = |message: &str| refuse(codes::api::WRONG_STATE, message);
-    match c.change() {
+    match command.change() {
         ProjectChange::Verify if under_way(project).is_some() => {
             wrong("the project switches over, and is verified by that")
         }
         ProjectChange::Verify if forward_stopped(project) => {
             wrong("the project has switched over; both sides have nothing more to do with each other")
         }
-        ProjectChange::Release if under_way(project).is_some() && !c.force => {
+        ProjectChange::Release if under_way(project).is_some() && !command.force => {
             wrong("the project switches over; finish or cancel that first (`omsnode project switchover`)")
         }
         _ => Ok(0),

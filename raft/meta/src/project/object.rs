@@ -15,8 +15,8 @@ use crate::{
 
 type Key<'a> = (i32, &'a str, &'a str, &'a str);
 
-fn key(o: &SchemaObject) -> Key<'_> {
-    (o.kind, &o.database, &o.table, &o.part)
+fn key(object: &SchemaObject) -> Key<'_> {
+    (object.kind, &object.database, &object.table, &object.part)
 }
 
 impl MetaState {
@@ -31,8 +31,8 @@ impl MetaState {
         let current = record
             .components
             .iter()
-            .find(|c| c.kind == kind.as_str())
-            .map_or(0, |c| c.epoch);
+            .find(|component| component.kind == kind.as_str())
+            .map_or(0, |component| component.epoch);
         if current != epoch {
             return Err((
                 codes::apply::FENCED,
@@ -42,19 +42,23 @@ impl MetaState {
         Ok(record)
     }
 
-    pub(crate) fn upsert_objects(&mut self, now: i64, c: &UpsertObjects) -> CommandResult {
-        let record = self.owned_project(&c.project, ComponentKind::SchemaMigration, c.epoch)?;
+    pub(crate) fn upsert_objects(&mut self, now: i64, command: &UpsertObjects) -> CommandResult {
+        let record = self.owned_project(&command.project, ComponentKind::SchemaMigration, command.epoch)?;
 
-        let named: BTreeSet<Key<'_>> = c.objects.iter().map(key).collect();
-        if c.replace {
+        let named: BTreeSet<Key<'_>> = command.objects.iter().map(key).collect();
+        if command.replace {
             record.objects.retain(|old| named.contains(&key(old)));
         }
 
         let recorded = record.objects.iter().map(key).zip(0..);
         let indexes: BTreeMap<Key<'_>, usize> = recorded.filter(|(key, _)| named.contains(key)).collect();
-        let places: Vec<Option<usize>> = c.objects.iter().map(|o| indexes.get(&key(o)).copied()).collect();
+        let places: Vec<Option<usize>> = command
+            .objects
+            .iter()
+            .map(|object| indexes.get(&key(object)).copied())
+            .collect();
 
-        for (object, place) in c.objects.iter().zip(places) {
+        for (object, place) in command.objects.iter().zip(places) {
             match place.and_then(|index| record.objects.get_mut(index)) {
                 Some(slot) => *slot = object.clone(),
                 None => record.objects.push(object.clone()),
@@ -64,8 +68,8 @@ impl MetaState {
     }
 
     /// Retries, skips, removes or edits a failed schema object. A request without a name is for all failed objects.
-    pub(crate) fn decide_object(&mut self, now: i64, c: &DecideObject) -> CommandResult {
-        let Some(request) = &c.request else {
+    pub(crate) fn decide_object(&mut self, now: i64, command: &DecideObject) -> CommandResult {
+        let Some(request) = &command.request else {
             return refuse(codes::api::INVALID_ARGUMENT, "the decision is missing");
         };
         let record = self.existing_project_mut(&request.project)?;
@@ -78,16 +82,21 @@ impl MetaState {
                 "name the object and one of retry, skip, remove, edit",
             );
         }
-        if decision == ObjectDecision::Edit && request.statements.iter().all(|s| s.trim().is_empty()) {
+        if decision == ObjectDecision::Edit
+            && request
+                .statements
+                .iter()
+                .all(|statement| statement.trim().is_empty())
+        {
             return refuse(
                 codes::api::INVALID_ARGUMENT,
                 "an edit needs at least one statement",
             );
         }
 
-        let has_failed = |s: ObjectState| {
+        let has_failed = |state: ObjectState| {
             matches!(
-                s,
+                state,
                 ObjectState::Failed | ObjectState::NotObtained | ObjectState::NotSupported
             )
         };
@@ -128,21 +137,21 @@ impl MetaState {
         bump(record, now)
     }
 
-    pub(crate) fn set_precheck_items(&mut self, now: i64, c: &SetPrecheckItems) -> CommandResult {
-        let record = self.owned_project(&c.project, ComponentKind::Precheck, c.epoch)?;
-        record.precheck_items.clone_from(&c.items);
+    pub(crate) fn set_precheck_items(&mut self, now: i64, command: &SetPrecheckItems) -> CommandResult {
+        let record = self.owned_project(&command.project, ComponentKind::Precheck, command.epoch)?;
+        record.precheck_items.clone_from(&command.items);
         bump(record, now)
     }
 
-    pub(crate) fn set_verified_tables(&mut self, now: i64, c: &SetVerifiedTables) -> CommandResult {
-        let record = self.owned_project(&c.project, ComponentKind::FullVerification, c.epoch)?;
-        if super::partial_verification::take_results(record, &c.tables) {
+    pub(crate) fn set_verified_tables(&mut self, now: i64, command: &SetVerifiedTables) -> CommandResult {
+        let record = self.owned_project(&command.project, ComponentKind::FullVerification, command.epoch)?;
+        if super::partial_verification::take_results(record, &command.tables) {
             return bump(record, now);
         }
-        if c.replace {
+        if command.replace {
             record.verified_tables.clear();
         }
-        upsert_verified_tables(&mut record.verified_tables, &c.tables);
+        upsert_verified_tables(&mut record.verified_tables, &command.tables);
         bump(record, now)
     }
 }

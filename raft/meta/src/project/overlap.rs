@@ -30,7 +30,7 @@ impl MetaState {
             let onto_itself: Vec<_> = wanted
                 .selection
                 .iter()
-                .filter_map(|o| Some((o.source.as_ref()?, o.destination.as_ref()?)))
+                .filter_map(|object| Some((object.source.as_ref()?, object.destination.as_ref()?)))
                 .filter(|(source, destination)| folded(source) == folded(destination))
                 .map(|(source, _)| source)
                 .collect();
@@ -52,43 +52,54 @@ impl MetaState {
         let publishes = wanted
             .public
             .as_ref()
-            .and_then(|p| p.spec.as_ref())
+            .and_then(|project| project.spec.as_ref())
             .is_some_and(ProjectSpec::publishes);
         if publishes {
             return None;
         }
 
-        let released = |r: &ProjectRecord| {
-            r.public
+        let released = |record: &ProjectRecord| {
+            record
+                .public
                 .as_ref()
-                .is_some_and(|p| p.state() == ProjectState::Released)
+                .is_some_and(|project| project.state() == ProjectState::Released)
         };
         // A project that has switched over writes nothing any more.
-        let ended = |r: &ProjectRecord| r.public.as_ref().is_some_and(forward_stopped);
-        let id = |r: &ProjectRecord| r.public.as_ref().map(|p| p.id.clone());
+        let ended = |record: &ProjectRecord| record.public.as_ref().is_some_and(forward_stopped);
+        let id = |record: &ProjectRecord| record.public.as_ref().map(|project| project.id.clone());
         let own = id(wanted);
-        let others = self.projects().filter(|r| !released(r) && !ended(r));
+        let others = self
+            .projects()
+            .filter(|record| !released(record) && !ended(record));
         // The links of a group all write its tables.
-        let group = wanted.public.as_ref().map_or("", |p| p.group.as_str());
-        let is_sibling =
-            |r: &ProjectRecord| !group.is_empty() && r.public.as_ref().is_some_and(|p| p.group == group);
+        let group = wanted
+            .public
+            .as_ref()
+            .map_or("", |project| project.group.as_str());
+        let is_sibling = |record: &ProjectRecord| {
+            !group.is_empty()
+                && record
+                    .public
+                    .as_ref()
+                    .is_some_and(|project| project.group == group)
+        };
 
-        for other in others.filter(|r| id(r) != own && !is_sibling(r)) {
+        for other in others.filter(|record| id(record) != own && !is_sibling(record)) {
             if !self.same_server(&other.destination_id, &wanted.destination_id) {
                 continue;
             }
             let taken: std::collections::BTreeSet<_> = other
                 .selection
                 .iter()
-                .filter(|o| !o.gone)
-                .filter_map(|o| o.destination.as_ref())
+                .filter(|object| !object.gone)
+                .filter_map(|object| object.destination.as_ref())
                 .map(folded)
                 .collect();
             let shared: Vec<_> = wanted
                 .selection
                 .iter()
-                .filter_map(|o| o.destination.as_ref())
-                .filter(|t| taken.contains(&folded(t)))
+                .filter_map(|object| object.destination.as_ref())
+                .filter(|table| taken.contains(&folded(table)))
                 .collect();
             if !shared.is_empty() {
                 return Some((
@@ -102,14 +113,14 @@ impl MetaState {
 
     /// Whether a project that is not released, nor being released, reads or writes at a data source's address.
     pub fn is_server_in_use(&self, data_source: &str) -> bool {
-        let is_released = |r: &ProjectRecord| {
-            r.public
-                .as_ref()
-                .is_some_and(|p| matches!(p.state(), ProjectState::Releasing | ProjectState::Released))
+        let is_released = |record: &ProjectRecord| {
+            record.public.as_ref().is_some_and(|project| {
+                matches!(project.state(), ProjectState::Releasing | ProjectState::Released)
+            })
         };
         self.projects()
-            .filter(|r| !is_released(r))
-            .flat_map(|r| [&r.source_id, &r.destination_id])
+            .filter(|record| !is_released(record))
+            .flat_map(|record| [&record.source_id, &record.destination_id])
             .any(|end| self.same_server(end, data_source))
     }
 
@@ -118,7 +129,7 @@ impl MetaState {
             let record = self.data_sources.get(id)?;
             Some(address(record.public.as_ref()?.connection.as_ref()?))
         };
-        one == other || address(one).is_some_and(|a| Some(a) == address(other))
+        one == other || address(one).is_some_and(|known| Some(known) == address(other))
     }
 }
 
@@ -140,7 +151,7 @@ fn name_list(names: &[&QualifiedName]) -> String {
     let shown: Vec<_> = names
         .iter()
         .take(MAX_NAMES)
-        .map(|t| format!("`{}`.`{}`", t.database, t.table))
+        .map(|table| format!("`{}`.`{}`", table.database, table.table))
         .collect();
     match names.len().saturating_sub(MAX_NAMES) {
         0 => shown.join(", "),

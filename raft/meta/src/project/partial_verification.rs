@@ -36,8 +36,8 @@ fn running_mut(record: &mut ProjectRecord) -> Option<&mut PartialVerification> {
     partial.filter(|partial| partial.state() == StepState::Running)
 }
 
-fn is_same(a: &VerifiedTable, b: &VerifiedTable) -> bool {
-    a.database == b.database && a.table == b.table
+fn is_same(table: &VerifiedTable, other: &VerifiedTable) -> bool {
+    table.database == other.database && table.table == other.table
 }
 
 /// Why the project cannot verify single tables now.
@@ -134,7 +134,9 @@ pub(crate) fn end_with_component(record: &mut ProjectRecord, now: i64) {
         return;
     }
     let mut components = record.components.iter();
-    let Some(component) = components.find(|c| c.kind == ComponentKind::FullVerification.as_str()) else {
+    let Some(component) =
+        components.find(|component| component.kind == ComponentKind::FullVerification.as_str())
+    else {
         return;
     };
     let state = match component.state() {

@@ -33,7 +33,11 @@ use crate::{
 };
 
 fn state_of(project: &Project, kind: StepKind) -> Option<StepState> {
-    project.steps.iter().find(|s| s.kind() == kind).map(Step::state)
+    project
+        .steps
+        .iter()
+        .find(|step| step.kind() == kind)
+        .map(Step::state)
 }
 
 /// The project's recopy, as long as it has steps left before incremental synchronization.
@@ -43,7 +47,7 @@ pub(crate) fn unfinished(record: &ProjectRecord) -> Option<&Recopy> {
     let open = copying
         .into_iter()
         .filter_map(|kind| state_of(project, kind))
-        .any(|s| !is_passed(s));
+        .any(|state| !is_passed(state));
     record.recopy.as_ref().filter(|_| open)
 }
 
@@ -56,7 +60,7 @@ pub fn combined_recopy(record: &ProjectRecord, wanted: &Recopy) -> Recopy {
     let earlier = unfinished(record);
 
     // After its preparation a recopy of all tables resumes from its chunk checkpoints, as a first import does.
-    if wanted.all || earlier.is_some_and(|e| e.all && !e.prepared) {
+    if wanted.all || earlier.is_some_and(|earlier| earlier.all && !earlier.prepared) {
         return Recopy {
             all: true,
             capture_only: wanted.capture_only,
@@ -69,7 +73,7 @@ pub fn combined_recopy(record: &ProjectRecord, wanted: &Recopy) -> Recopy {
 
     let union_of = |tables: fn(&Recopy) -> &[QualifiedName]| {
         let mut all = [tables(wanted), earlier.map(tables).unwrap_or_default()].concat();
-        all.sort_by(|a, b| (&a.database, &a.table).cmp(&(&b.database, &b.table)));
+        all.sort_by(|left, right| (&left.database, &left.table).cmp(&(&right.database, &right.table)));
         all.dedup();
         all
     };
@@ -79,7 +83,7 @@ pub fn combined_recopy(record: &ProjectRecord, wanted: &Recopy) -> Recopy {
     Recopy {
         emptied,
         repaired,
-        partial: earlier.map_or(imported, |e| e.partial),
+        partial: earlier.map_or(imported, |earlier| earlier.partial),
         ..Default::default()
     }
 }
@@ -87,15 +91,20 @@ pub fn combined_recopy(record: &ProjectRecord, wanted: &Recopy) -> Recopy {
 /// Whether a DML filter keeps some changes from the destination.
 pub(crate) fn filters_dml(project: &Project) -> bool {
     project.spec.as_ref().is_some_and(|spec| {
-        let mut tables = spec.databases.iter().flat_map(|d| &d.tables);
-        spec.incremental.is_some_and(|i| i.dml.is_some()) || tables.any(|t| t.dml.is_some())
+        let mut tables = spec.databases.iter().flat_map(|database| &database.tables);
+        spec.incremental
+            .is_some_and(|incremental| incremental.dml.is_some())
+            || tables.any(|table| table.dml.is_some())
     })
 }
 
 /// Whether the user has loaded the destination from a backup.
 fn was_loaded(project: &Project) -> bool {
     project.spec.as_ref().is_some_and(|spec| {
-        !spec.start_position.is_empty() || spec.incremental.is_some_and(|i| i.start_at != 0)
+        !spec.start_position.is_empty()
+            || spec
+                .incremental
+                .is_some_and(|incremental| incremental.start_at != 0)
     })
 }
 
@@ -104,7 +113,10 @@ impl MetaState {
     fn may_add_import(&self, project: &Project, wanted: &Recopy) -> bool {
         let undecodable = codes::schema::DEFINITION_UNKNOWN.as_str();
         !self.replays(OldRule::NoLateImport)
-            && project.error.as_ref().is_some_and(|e| e.code == undecodable)
+            && project
+                .error
+                .as_ref()
+                .is_some_and(|error| error.code == undecodable)
             && (wanted.resend || self.reverses_full_copy(project))
     }
 
@@ -113,12 +125,12 @@ impl MetaState {
         let forward = self
             .projects
             .get(&project.reverse_of)
-            .and_then(|r| r.public.as_ref());
+            .and_then(|record| record.public.as_ref());
         let Some(forward) = forward else {
             return self
                 .projects
                 .get(&project.id)
-                .is_some_and(|r| r.source_has_all_rows);
+                .is_some_and(|record| record.source_has_all_rows);
         };
         forward_stopped(forward)
             && !filters_dml(project)
@@ -144,7 +156,7 @@ impl MetaState {
 
     fn is_to_queue(&self, record: &ProjectRecord) -> bool {
         let destination = self.data_source(&record.destination_id);
-        destination.is_some_and(|d| capabilities_of(d).messages)
+        destination.is_some_and(|destination| capabilities_of(destination).messages)
     }
 
     /// Why the project cannot begin such a recopy now, with the way out. The tables of `wanted` do not matter.
@@ -192,24 +204,24 @@ impl MetaState {
         needs_no_import: bool,
         is_beside_addition: bool,
     ) -> Option<CopyRefusal> {
-        use ProjectState as S;
+        use ProjectState as State;
 
         let project = record.public.as_ref()?;
         let is_queue = self.is_to_queue(record);
         let is_done = |kind| state_of(project, kind).is_none_or(is_passed);
-        let is_restarting_capture =
-            record.recopy.as_ref().is_some_and(|r| r.capture_only) && !is_done(StepKind::TransferIncrLogPull);
+        let is_restarting_capture = record.recopy.as_ref().is_some_and(|recopy| recopy.capture_only)
+            && !is_done(StepKind::TransferIncrLogPull);
 
         Some(if !project.parent.is_empty() || record.keeps_log {
             CopyRefusal::NotStandalone
         } else if let Some(change) = project
             .changes
             .last()
-            .filter(|c| is_open(c) && !is_beside_addition)
+            .filter(|change| is_open(change) && !is_beside_addition)
         {
             CopyRefusal::ObjectsChanging(change.number, change.state())
         } else if !is_beside_addition
-            && ![S::Running, S::Suspend, S::Failed, S::Finished].contains(&project.state())
+            && ![State::Running, State::Suspend, State::Failed, State::Finished].contains(&project.state())
         {
             CopyRefusal::State(project.state())
         } else if is_queue && !wanted.capture_only && !wanted.resend {
@@ -233,7 +245,7 @@ impl MetaState {
             // The Store would claim without a look at the fence.
             CopyRefusal::MayHaveEnded
         } else if wanted.capture_only {
-            if project.state() != S::Failed || state_of(project, StepKind::IncrTransfer).is_none() {
+            if project.state() != State::Failed || state_of(project, StepKind::IncrTransfer).is_none() {
                 CopyRefusal::NotFailed
             } else if !is_done(StepKind::FullTransfer) {
                 CopyRefusal::ImportUnfinished
@@ -246,15 +258,15 @@ impl MetaState {
         })
     }
 
-    pub(crate) fn start_recopy(&mut self, now: i64, c: &StartRecopy) -> CommandResult {
-        let record = self.existing_project(&c.project)?;
-        if let Some(obstacle) = self.recopy_obstacle(record, &c.recopy.clone().unwrap_or_default()) {
+    pub(crate) fn start_recopy(&mut self, now: i64, command: &StartRecopy) -> CommandResult {
+        let record = self.existing_project(&command.project)?;
+        if let Some(obstacle) = self.recopy_obstacle(record, &command.recopy.clone().unwrap_or_default()) {
             return refuse(codes::api::WRONG_STATE, obstacle.to_string());
         }
-        let Some(wanted) = c
+        let Some(wanted) = command
             .recopy
             .as_ref()
-            .filter(|r| r.all || !r.emptied.is_empty() || !r.repaired.is_empty())
+            .filter(|recopy| recopy.all || !recopy.emptied.is_empty() || !recopy.repaired.is_empty())
         else {
             return refuse(codes::api::INVALID_ARGUMENT, "name the tables");
         };
@@ -262,7 +274,7 @@ impl MetaState {
         let is_queue = self.is_to_queue(record);
         let keeps_accepted_rows = self.supports(Feature::KeptAcceptedRows);
         let recopy = combined_recopy(record, wanted);
-        let Some(record) = self.project_mut(&c.project) else {
+        let Some(record) = self.project_mut(&command.project) else {
             return refuse(codes::api::INTERNAL, "the project is gone");
         };
 
@@ -298,16 +310,16 @@ impl MetaState {
         version
     }
 
-    pub(crate) fn report_recopy(&mut self, now: i64, c: &ReportRecopy) -> CommandResult {
-        let record = self.owned_project(&c.project, ComponentKind::FullImport, c.epoch)?;
+    pub(crate) fn report_recopy(&mut self, now: i64, command: &ReportRecopy) -> CommandResult {
+        let record = self.owned_project(&command.project, ComponentKind::FullImport, command.epoch)?;
         // The first report counts: rows may have been copied since.
-        let Some(recopy) = record.recopy.as_mut().filter(|r| !r.prepared) else {
+        let Some(recopy) = record.recopy.as_mut().filter(|recopy| !recopy.prepared) else {
             return Ok(0);
         };
         recopy.prepared = true;
-        if !c.position.is_empty() {
+        if !command.position.is_empty() {
             for table in &recopy.emptied {
-                join_at(&mut record.joined, table, &c.position);
+                join_at(&mut record.joined, table, &command.position);
             }
         }
         bump(record, now)
@@ -320,7 +332,7 @@ fn add_import(project: &mut Project) {
         && let Some(index) = project
             .steps
             .iter()
-            .position(|s| s.kind() == StepKind::IncrTransfer)
+            .position(|step| step.kind() == StepKind::IncrTransfer)
     {
         let step = Step {
             kind: StepKind::FullTransfer as i32,
@@ -333,7 +345,7 @@ fn add_import(project: &mut Project) {
 
 /// Records the position after which a table's changes are applied.
 fn join_at(joined: &mut Vec<SnapshotPosition>, table: &QualifiedName, position: &str) {
-    joined.retain(|j| j.table.as_ref() != Some(table));
+    joined.retain(|joined| joined.table.as_ref() != Some(table));
     joined.push(SnapshotPosition {
         table: Some(table.clone()),
         position: position.to_owned(),
@@ -345,7 +357,11 @@ pub(crate) fn note_snapshots(record: &mut ProjectRecord, snapshots: &[SnapshotPo
     let Some(recopy) = &record.recopy else { return };
     for snapshot in snapshots {
         let is_joined = |table: &&QualifiedName| {
-            recopy.emptied.contains(table) || record.joined.iter().any(|j| j.table.as_ref() == Some(*table))
+            recopy.emptied.contains(table)
+                || record
+                    .joined
+                    .iter()
+                    .any(|joined| joined.table.as_ref() == Some(*table))
         };
         if let Some(table) = snapshot.table.as_ref().filter(is_joined) {
             join_at(&mut record.joined, table, &snapshot.position);
@@ -367,12 +383,13 @@ fn rewind(record: &mut ProjectRecord, recopy: &Recopy) {
 
     if recopy.capture_only {
         // The import's positions are of the old log.
-        let is_import = |c: &&mut ComponentRecord| c.kind == ComponentKind::FullImport.as_str();
+        let is_import =
+            |component: &&mut ComponentRecord| component.kind == ComponentKind::FullImport.as_str();
         if let Some(facts) = record
             .components
             .iter_mut()
             .find(is_import)
-            .and_then(|c| c.facts.as_mut())
+            .and_then(|component| component.facts.as_mut())
         {
             facts.safe_until.clear();
             facts.snapshots.clear();
@@ -405,7 +422,7 @@ fn reset_steps(record: &mut ProjectRecord, recopy: &Recopy) {
         for component in record
             .components
             .iter_mut()
-            .filter(|c| Some(c.kind.as_str()) == kind)
+            .filter(|component| Some(component.kind.as_str()) == kind)
         {
             component.set_state(ComponentState::Stopped);
             component.set_desired(Desired::Stop);

@@ -22,19 +22,26 @@ use crate::{
 impl MetaState {
     /// The reverse projects of a project that are not released, by id.
     pub fn reverse_projects<'a>(&'a self, forward_id: &'a str) -> impl Iterator<Item = &'a ProjectRecord> {
-        self.projects().filter(move |r| {
-            let project = r.public.as_ref();
-            project.is_some_and(|p| p.reverse_of == forward_id && p.state() != ProjectState::Released)
+        self.projects().filter(move |record| {
+            let project = record.public.as_ref();
+            project.is_some_and(|project| {
+                project.reverse_of == forward_id && project.state() != ProjectState::Released
+            })
         })
     }
 
     /// The project that replicates this one's changes back, now or later: its reverse project, or its forward project
     /// while that has not stopped.
     pub fn opposite_project<'a>(&'a self, project: &'a Project) -> Option<&'a ProjectRecord> {
-        let goes_on = |r: &&ProjectRecord| r.public.as_ref().is_some_and(|p| !forward_stopped(p));
+        let goes_on = |record: &&ProjectRecord| {
+            record
+                .public
+                .as_ref()
+                .is_some_and(|project| !forward_stopped(project))
+        };
         let forward = self.projects.get(&project.reverse_of).map(AsRef::as_ref);
-        let forward = forward.filter(|r| {
-            let state = r.public.as_ref().map(Project::state);
+        let forward = forward.filter(|record| {
+            let state = record.public.as_ref().map(Project::state);
             !matches!(
                 state,
                 None | Some(ProjectState::Releasing | ProjectState::Released)
@@ -54,7 +61,7 @@ impl MetaState {
         let Some((forward, forward_project)) = self
             .projects
             .get(&project.reverse_of)
-            .and_then(|r| Some((r.as_ref(), r.public.as_ref()?)))
+            .and_then(|record| Some((record.as_ref(), record.public.as_ref()?)))
         else {
             return Some((
                 codes::api::NOT_FOUND,
@@ -70,7 +77,7 @@ impl MetaState {
             return Some((codes::api::WRONG_STATE, message));
         }
 
-        let is_replicating = |r: &&ProjectRecord| !r.public.as_ref().is_some_and(forward_stopped);
+        let is_replicating = |record: &&ProjectRecord| !record.public.as_ref().is_some_and(forward_stopped);
         if let Some(other) = self.reverse_projects(&forward_project.id).find(is_replicating) {
             return Some((
                 codes::api::ALREADY_EXISTS,
@@ -116,7 +123,7 @@ fn reverse_mismatch(
     forward_project: &Project,
     may_fold: bool,
 ) -> Option<String> {
-    let id = |p: &Project| p.id.parse::<ProjectId>().ok();
+    let id = |project: &Project| project.id.parse::<ProjectId>().ok();
     let is_same_family = match (id(project), id(forward_project)) {
         (Some(own), Some(other)) => own != other && own.family() == other.family(),
         _ => false,
@@ -134,7 +141,7 @@ fn reverse_mismatch(
     if !record
         .selection
         .iter()
-        .all(|o| is_reversed_table(o, &forward.selection, may_fold))
+        .all(|object| is_reversed_table(object, &forward.selection, may_fold))
     {
         return Some(
             "a reverse project moves its project's tables in the opposite direction, and no others"
@@ -143,9 +150,9 @@ fn reverse_mismatch(
     }
 
     let is_incremental_only = project.spec.as_ref().is_some_and(|spec| {
-        steps_of(spec).iter().all(|s| {
+        steps_of(spec).iter().all(|step| {
             matches!(
-                s.kind(),
+                step.kind(),
                 StepKind::TransferPrecheck | StepKind::TransferIncrLogPull | StepKind::IncrTransfer
             )
         })
@@ -186,7 +193,9 @@ fn forward_state_obstacle(
         ));
     }
     // The switchover's own reverse project begins after everything that the switchover has written.
-    if under_way(forward_project).is_some_and(|s| !creates_reverse_project(s, &record.log_start)) {
+    if under_way(forward_project)
+        .is_some_and(|switchover| !creates_reverse_project(switchover, &record.log_start))
+    {
         return Some(format!(
             "project {:?} is switching over; wait for that",
             project_name(forward)
@@ -209,11 +218,12 @@ fn is_reversed_table(object: &SelectedObject, tables: &[SelectedObject], may_fol
         database: name.database.to_lowercase(),
         table: name.table.to_lowercase(),
     };
-    let is_read = |t: &SelectedObject| {
-        t.destination == object.source || (may_fold && t.destination.as_ref().map(folded) == object.source)
+    let is_read = |table: &SelectedObject| {
+        table.destination == object.source
+            || (may_fold && table.destination.as_ref().map(folded) == object.source)
     };
     !object.view
         && tables
             .iter()
-            .any(|t| !t.view && t.source == object.destination && is_read(t))
+            .any(|table| !table.view && table.source == object.destination && is_read(table))
 }

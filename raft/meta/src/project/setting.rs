@@ -157,14 +157,16 @@ pub const SETTINGS: &[(&str, SettingEffect)] = &[
 impl SettingEffect {
     /// Whether the option may change in this state of its project.
     pub fn allows(self, state: ProjectState) -> bool {
-        use ProjectState as S;
+        use ProjectState as State;
         match state {
-            S::Init => true,
-            S::Suspend | S::Failed => self != Self::BeforeStart,
-            S::Running | S::Finished => matches!(self, Self::AtOnce | Self::Later | Self::Restarts(_)),
+            State::Init => true,
+            State::Suspend | State::Failed => self != Self::BeforeStart,
+            State::Running | State::Finished => {
+                matches!(self, Self::AtOnce | Self::Later | Self::Restarts(_))
+            }
             // Objects join with the options that they were added with.
-            S::RunningModifying | S::RunningMerging => false,
-            S::Releasing | S::Released | S::Unspecified => false,
+            State::RunningModifying | State::RunningMerging => false,
+            State::Releasing | State::Released | State::Unspecified => false,
         }
     }
 }
@@ -190,7 +192,7 @@ impl MetaState {
         let source = self.data_source(&record.source_id).map(capabilities_of);
         if !spec.replicates_ddl() {
             Some("DDL replication cannot be turned off after the start")
-        } else if source.is_some_and(|s| s.net_changes) {
+        } else if source.is_some_and(|source| source.net_changes) {
             Some("what is captured of this source is fixed at the start; create the project again")
         } else if self.opposite_project(project).is_some() || !project.reverse_of.is_empty() {
             Some("DDL is replicated in one direction only; release the reverse project first")
@@ -199,34 +201,34 @@ impl MetaState {
         }
     }
 
-    pub(crate) fn set_project(&mut self, now: i64, c: &SetProject) -> CommandResult {
-        let Some(spec) = &c.spec else {
+    pub(crate) fn set_project(&mut self, now: i64, command: &SetProject) -> CommandResult {
+        let Some(spec) = &command.spec else {
             return refuse(codes::api::INVALID_ARGUMENT, "the spec is missing");
         };
         let is_name_taken = self
             .project(&spec.name)
-            .and_then(|r| r.public.as_ref())
-            .is_some_and(|p| p.id != c.id);
-        self.check_not_a_log(&c.id)?;
+            .and_then(|record| record.public.as_ref())
+            .is_some_and(|project| project.id != command.id);
+        self.check_not_a_log(&command.id)?;
         self.check_not_a_group_name(&spec.name)?;
 
-        let obstacle = self.obstacle_to_ddl_setting(&c.id, spec);
+        let obstacle = self.obstacle_to_ddl_setting(&command.id, spec);
         let follows_late = !self.replays(OldRule::UncheckedDdlSetting);
-        let record = self.existing_project_mut(&c.id)?;
+        let record = self.existing_project_mut(&command.id)?;
         let Some((project, old)) = record
             .public
             .as_mut()
-            .and_then(|p| p.spec.clone().map(|s| (p, s)))
+            .and_then(|project| project.spec.clone().map(|spec| (project, spec)))
         else {
             return refuse(codes::api::INTERNAL, "the project's record is empty");
         };
 
-        if project.version != c.expected_version {
+        if project.version != command.expected_version {
             return refuse(
                 codes::api::CONFLICT,
                 format!(
                     "the project has version {}, not {}",
-                    project.version, c.expected_version
+                    project.version, command.expected_version
                 ),
             );
         }
@@ -262,7 +264,7 @@ impl MetaState {
 
         project.spec = Some(spec.clone());
         for component in &mut record.components {
-            if c.restart.contains(&component.kind) && is_live(component) {
+            if command.restart.contains(&component.kind) && is_live(component) {
                 restart_component(component, now);
             }
         }

@@ -24,8 +24,8 @@ fn new_log_project(reader: &ProjectRecord, now: i64) -> ProjectRecord {
         source: reader
             .public
             .as_ref()
-            .and_then(|p| p.spec.as_ref())
-            .map(|s| s.source.clone())
+            .and_then(|project| project.spec.as_ref())
+            .map(|spec| spec.source.clone())
             .unwrap_or_default(),
         steps: Some(Steps {
             incremental: true,
@@ -69,8 +69,9 @@ fn state_of(record: &ProjectRecord) -> ProjectState {
 impl MetaState {
     /// The projects that read, or are about to read, the change log that a project keeps: all that name it and are not released.
     pub fn log_readers<'s>(&'s self, log: &'s str) -> impl Iterator<Item = &'s ProjectRecord> {
-        self.projects()
-            .filter(move |r| !log.is_empty() && r.log_project == log && state_of(r) != ProjectState::Released)
+        self.projects().filter(move |record| {
+            !log.is_empty() && record.log_project == log && state_of(record) != ProjectState::Released
+        })
     }
 
     /// Gives a new project that wants to share a log the one that its source has. If there is none, one is created under the
@@ -80,12 +81,13 @@ impl MetaState {
             return;
         }
 
-        let goes_on =
-            |r: &ProjectRecord| !matches!(state_of(r), ProjectState::Releasing | ProjectState::Released);
+        let goes_on = |record: &ProjectRecord| {
+            !matches!(state_of(record), ProjectState::Releasing | ProjectState::Released)
+        };
         let known = self
             .projects()
-            .find(|r| r.keeps_log && r.source_id == record.source_id && goes_on(r))
-            .map(|r| project_id(r).to_owned());
+            .find(|known| known.keeps_log && known.source_id == record.source_id && goes_on(known))
+            .map(|record| project_id(record).to_owned());
         if let Some(known) = known {
             record.log_project = known;
             return;
@@ -97,7 +99,7 @@ impl MetaState {
 
     /// Starts or resumes a shared log when one of its readers does.
     pub(crate) fn wake_log(&mut self, now: i64, reader: &str) {
-        let Some(id) = self.projects.get(reader).map(|r| r.log_project.clone()) else {
+        let Some(id) = self.projects.get(reader).map(|record| record.log_project.clone()) else {
             return;
         };
         let Some(log) = self.project_mut(&id) else {
@@ -112,14 +114,19 @@ impl MetaState {
                 }
             }
             ProjectState::Failed => {
-                let error = log.public.as_ref().and_then(|p| p.error.clone());
+                let error = log.public.as_ref().and_then(|project| project.error.clone());
                 resume(log);
                 // Readers that failed with the log resume with it.
                 let failed: Vec<String> = self
                     .log_readers(&id)
-                    .filter(|r| state_of(r) == ProjectState::Failed)
-                    .filter(|r| r.public.as_ref().is_some_and(|p| p.error == error))
-                    .map(|r| project_id(r).to_owned())
+                    .filter(|record| state_of(record) == ProjectState::Failed)
+                    .filter(|record| {
+                        record
+                            .public
+                            .as_ref()
+                            .is_some_and(|project| project.error == error)
+                    })
+                    .map(|record| project_id(record).to_owned())
                     .collect();
                 for reader in failed {
                     if let Some(record) = self.project_mut(&reader) {
@@ -132,23 +139,29 @@ impl MetaState {
             _ => return,
         }
 
-        if let Some(project) = self.project_mut(&id).and_then(|r| r.public.as_mut()) {
+        if let Some(project) = self.project_mut(&id).and_then(|record| record.public.as_mut()) {
             let _ = touch(project, now);
         }
     }
 
     /// Fails the readers of a failed log with its error. A sub-project waits with its project.
     pub(crate) fn fail_readers(&mut self, now: i64, log: &str) {
-        let Some(record) = self.projects.get(log).filter(|r| r.keeps_log) else {
+        let Some(record) = self.projects.get(log).filter(|record| record.keeps_log) else {
             return;
         };
-        let error = record.public.as_ref().and_then(|p| p.error.clone());
+        let error = record.public.as_ref().and_then(|project| project.error.clone());
         if state_of(record) != ProjectState::Failed {
             return;
         }
-        let readers: Vec<String> = self.log_readers(log).map(|r| project_id(r).to_owned()).collect();
+        let readers: Vec<String> = self
+            .log_readers(log)
+            .map(|record| project_id(record).to_owned())
+            .collect();
         for reader in readers {
-            let Some(project) = self.project_mut(&reader).and_then(|r| r.public.as_mut()) else {
+            let Some(project) = self
+                .project_mut(&reader)
+                .and_then(|record| record.public.as_mut())
+            else {
                 continue;
             };
             if project.parent.is_empty() && project.state() == running_state(project) {
@@ -164,7 +177,7 @@ impl MetaState {
         if self.log_readers(log).next().is_some() {
             return;
         }
-        let Some(record) = self.project_mut(log).filter(|r| r.keeps_log) else {
+        let Some(record) = self.project_mut(log).filter(|record| record.keeps_log) else {
             return;
         };
         match state_of(record) {
@@ -181,7 +194,7 @@ impl MetaState {
 
     /// Refuses a user's command on a project that only keeps a log.
     pub(crate) fn check_not_a_log(&self, id: &str) -> CommandResult {
-        let Some(record) = self.projects.get(id).filter(|r| r.keeps_log) else {
+        let Some(record) = self.projects.get(id).filter(|record| record.keeps_log) else {
             return Ok(0);
         };
         let readers: Vec<&str> = self.log_readers(id).map(project_name).collect();

@@ -32,7 +32,10 @@ pub fn stale_topic_command(spec: &ProjectSpec, tables: &[String], needs_new_topi
 }
 
 fn shell_word(text: &str) -> String {
-    if text.chars().all(|c| c.is_alphanumeric() || "._-".contains(c)) {
+    if text
+        .chars()
+        .all(|character| character.is_alphanumeric() || "._-".contains(character))
+    {
         text.to_owned()
     } else {
         format!("'{}'", text.replace('\'', r"'\''"))
@@ -40,17 +43,17 @@ fn shell_word(text: &str) -> String {
 }
 
 impl MetaState {
-    pub(crate) fn report_stale_topics(&mut self, now: i64, c: &ReportStaleTopics) -> CommandResult {
-        let record = self.owned_project(&c.project, ComponentKind::IncrSync, c.epoch)?;
+    pub(crate) fn report_stale_topics(&mut self, now: i64, command: &ReportStaleTopics) -> CommandResult {
+        let record = self.owned_project(&command.project, ComponentKind::IncrSync, command.epoch)?;
         if let Some(project) = record.public.as_mut() {
             project.stale_topics.retain(|stale| {
                 stale
                     .table
                     .as_ref()
-                    .is_some_and(|table| !c.corrected.contains(table))
+                    .is_some_and(|table| !command.corrected.contains(table))
             });
         }
-        add(record, c.stale.clone(), now);
+        add(record, command.stale.clone(), now);
         bump(record, now)
     }
 }
@@ -86,7 +89,11 @@ fn add(record: &mut ProjectRecord, stale: Vec<StaleTopic>, now: i64) {
 
 /// Keeps the first entry of each selected table, which bounds the list.
 pub(crate) fn keep_selected(record: &mut ProjectRecord) {
-    let Some(project) = record.public.as_mut().filter(|p| !p.stale_topics.is_empty()) else {
+    let Some(project) = record
+        .public
+        .as_mut()
+        .filter(|project| !project.stale_topics.is_empty())
+    else {
         return;
     };
     let tables = record

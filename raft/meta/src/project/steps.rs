@@ -17,7 +17,7 @@ pub fn steps_of(spec: &ProjectSpec) -> Vec<Step> {
         chosen.verification = !spec.publishes();
     }
 
-    let postpones_indexes = spec.schema.as_ref().is_some_and(|s| s.postpone_indexes);
+    let postpones_indexes = spec.schema.as_ref().is_some_and(|schema| schema.postpone_indexes);
     let all = [
         (true, StepKind::TransferPrecheck),
         (chosen.schema, StepKind::StructTransfer),
@@ -64,5 +64,5 @@ pub fn component_of(step: StepKind) -> Option<ComponentKind> {
 
 /// Whether a project has this step.
 pub fn has_step(spec: &ProjectSpec, kind: StepKind) -> bool {
-    steps_of(spec).iter().any(|s| s.kind() == kind)
+    steps_of(spec).iter().any(|step| step.kind() == kind)
 }

@@ -20,13 +20,13 @@ use crate::{
 const MAX_KEPT_ENTRIES: usize = 1_000;
 
 impl MetaState {
-    pub(crate) fn report_blocker(&mut self, now: i64, c: &ReportBlocker) -> CommandResult {
-        let record = self.owned_project(&c.project, ComponentKind::IncrSync, c.epoch)?;
+    pub(crate) fn report_blocker(&mut self, now: i64, command: &ReportBlocker) -> CommandResult {
+        let record = self.owned_project(&command.project, ComponentKind::IncrSync, command.epoch)?;
         record
             .stops
             .get_or_insert_default()
             .blocker
-            .clone_from(&c.blocker);
+            .clone_from(&command.blocker);
         bump(record, now)
     }
 }
@@ -48,19 +48,22 @@ pub(crate) fn note(project: &mut Project, kind: InterventionKind, description: S
 
 /// Records an intervention on these tables, if there are any.
 pub(crate) fn note_tables(project: &mut Project, kind: InterventionKind, tables: &[QualifiedName], now: i64) {
-    let names: Vec<String> = tables.iter().map(|t| quoted(&t.database, &t.table)).collect();
+    let names: Vec<String> = tables
+        .iter()
+        .map(|table| quoted(&table.database, &table.table))
+        .collect();
     if !names.is_empty() {
         note(project, kind, listed(&names), now);
     }
 }
 
 /// Records the decision that comes with a resumption, if it has one. A refusal changes nothing.
-pub(crate) fn decide(record: &mut ProjectRecord, c: &ChangeProject, now: i64) -> CommandResult {
+pub(crate) fn decide(record: &mut ProjectRecord, command: &ChangeProject, now: i64) -> CommandResult {
     let decisions = [
-        !c.safe_mode_until.is_empty(),
-        c.skip_transaction != 0,
-        c.ddl_applied,
-        c.accept_destination,
+        !command.safe_mode_until.is_empty(),
+        command.skip_transaction != 0,
+        command.ddl_applied,
+        command.accept_destination,
     ];
     if decisions.into_iter().filter(|given| *given).count() > 1 {
         let message =
@@ -68,22 +71,22 @@ pub(crate) fn decide(record: &mut ProjectRecord, c: &ChangeProject, now: i64) ->
         return refuse(codes::api::INVALID_ARGUMENT, message);
     }
 
-    if c.accept_destination {
+    if command.accept_destination {
         super::destination::accept(record)?;
     }
     let Some(project) = record.public.as_mut() else {
         return refuse(codes::api::INTERNAL, "the project's record is empty");
     };
-    if !c.safe_mode_until.is_empty() {
+    if !command.safe_mode_until.is_empty() {
         refuse_needless_safe_mode(project)?;
-        project.safe_mode_until.clone_from(&c.safe_mode_until);
+        project.safe_mode_until.clone_from(&command.safe_mode_until);
     }
 
     let blocker = record.stops.as_ref().and_then(|stops| stops.blocker.clone());
     let blocker = blocker.filter(|_| project.state() == ProjectState::Failed);
-    if c.skip_transaction != 0 {
-        skip_transaction(project, &mut record.stops, blocker, c.skip_transaction, now)?;
-    } else if c.ddl_applied {
+    if command.skip_transaction != 0 {
+        skip_transaction(project, &mut record.stops, blocker, command.skip_transaction, now)?;
+    } else if command.ddl_applied {
         confirm_ddl(project, &mut record.stops, blocker, now)?;
     }
 
@@ -91,7 +94,7 @@ pub(crate) fn decide(record: &mut ProjectRecord, c: &ChangeProject, now: i64) ->
         // A DDL statement stays the blocker until it is confirmed, even if the next run fails before it reaches the statement.
         stops
             .blocker
-            .take_if(|blocker| c.ddl_applied || blocker.transaction != 0);
+            .take_if(|blocker| command.ddl_applied || blocker.transaction != 0);
     }
     Ok(0)
 }
@@ -138,7 +141,7 @@ fn confirm_ddl(
     blocker: Option<Blocker>,
     now: i64,
 ) -> CommandResult {
-    let Some(mut blocker) = blocker.filter(|b| !b.position.is_empty()) else {
+    let Some(mut blocker) = blocker.filter(|blocker| !blocker.position.is_empty()) else {
         let message = "no DDL statement stops the project with OMS-APPLY-0003; resume without confirming one";
         return refuse(codes::api::WRONG_STATE, message);
     };
@@ -156,15 +159,15 @@ fn confirm_ddl(
 }
 
 /// Why the decision that comes with a resumption expires the verification, if it has one.
-pub(crate) fn expiry_reason(c: &ChangeProject) -> Option<String> {
-    if c.change() != ProjectChange::Resume {
+pub(crate) fn expiry_reason(command: &ChangeProject) -> Option<String> {
+    if command.change() != ProjectChange::Resume {
         None
-    } else if c.skip_transaction != 0 {
-        Some(format!("transaction {} was skipped", c.skip_transaction))
-    } else if c.ddl_applied {
+    } else if command.skip_transaction != 0 {
+        Some(format!("transaction {} was skipped", command.skip_transaction))
+    } else if command.ddl_applied {
         Some("a DDL statement was skipped as applied by hand".to_owned())
     } else {
-        (!c.safe_mode_until.is_empty()).then(|| "a refused change was applied in safe mode".to_owned())
+        (!command.safe_mode_until.is_empty()).then(|| "a refused change was applied in safe mode".to_owned())
     }
 }
 
@@ -187,7 +190,7 @@ fn refuse_needless_safe_mode(project: &Project) -> CommandResult {
     if project
         .error
         .as_ref()
-        .is_some_and(|e| e.code == missing || e.code == exists)
+        .is_some_and(|error| error.code == missing || error.code == exists)
     {
         return Ok(0);
     }

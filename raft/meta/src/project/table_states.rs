@@ -41,37 +41,39 @@ pub fn not_streaming(project: &Project) -> Option<String> {
 pub fn takes_table_requests(record: &ProjectRecord) -> bool {
     let has_applied = record.components.iter().any(|component| {
         let facts = component.facts.as_ref();
-        component.kind == ComponentKind::IncrSync.as_str() && facts.is_some_and(|f| !f.applied.is_empty())
+        component.kind == ComponentKind::IncrSync.as_str()
+            && facts.is_some_and(|facts| !facts.applied.is_empty())
     });
     has_applied && recopy::unfinished(record).is_none()
 }
 
 impl MetaState {
-    pub(crate) fn request_table_copy(&mut self, now: i64, c: &RequestTableCopy) -> CommandResult {
-        if c.import_epoch != 0 {
-            let record = self.owned_project(&c.project, ComponentKind::FullImport, c.import_epoch)?;
-            add_request(record, c.request.clone().unwrap_or_default(), now);
+    pub(crate) fn request_table_copy(&mut self, now: i64, command: &RequestTableCopy) -> CommandResult {
+        if command.import_epoch != 0 {
+            let record =
+                self.owned_project(&command.project, ComponentKind::FullImport, command.import_epoch)?;
+            add_request(record, command.request.clone().unwrap_or_default(), now);
             return bump(record, now);
         }
 
-        let record = self.existing_project(&c.project)?;
+        let record = self.existing_project(&command.project)?;
         if let Some(obstacle) = self.table_copy_obstacle(record) {
             return refuse(codes::api::WRONG_STATE, obstacle.to_string());
         }
         let mut pending = record.table_requests.iter();
         if record.table_requests.len() >= KEPT_REQUESTS
-            && pending.all(|r| r.number > record.taken_table_request)
+            && pending.all(|request| request.number > record.taken_table_request)
         {
             let message = "earlier requests have not been taken; see why in `omsnode project show`";
             return refuse(codes::api::WRONG_STATE, message);
         }
 
-        let request = c.request.clone().unwrap_or_default();
+        let request = command.request.clone().unwrap_or_default();
         if request.emptied.is_empty() && request.repaired.is_empty() && request.rebuilt.is_empty() {
             return refuse(codes::api::INVALID_ARGUMENT, "name the tables");
         }
 
-        let record = self.existing_project_mut(&c.project)?;
+        let record = self.existing_project_mut(&command.project)?;
         if let Some(project) = record.public.as_mut() {
             // Resuming after one error would accept the existing rows of all tables.
             project.error = None;
@@ -86,18 +88,18 @@ impl MetaState {
 
         add_request(record, request, now);
         let version = bump(record, now);
-        self.follow_parent(now, &c.project, ProjectChange::Resume, false);
+        self.follow_parent(now, &command.project, ProjectChange::Resume, false);
         version
     }
 
-    pub(crate) fn report_table_states(&mut self, now: i64, c: &ReportTableStates) -> CommandResult {
-        let record = self.owned_project(&c.project, ComponentKind::IncrSync, c.epoch)?;
+    pub(crate) fn report_table_states(&mut self, now: i64, command: &ReportTableStates) -> CommandResult {
+        let record = self.owned_project(&command.project, ComponentKind::IncrSync, command.epoch)?;
         let before = left_out(record);
 
-        record.taken_table_request = c.taken_request;
+        record.taken_table_request = command.taken_request;
         if let Some(project) = record.public.as_mut() {
-            project.table_states = c.tables.iter().take(LISTED_TABLE_STATES).cloned().collect();
-            project.unlisted_table_states = c.unlisted;
+            project.table_states = command.tables.iter().take(LISTED_TABLE_STATES).cloned().collect();
+            project.unlisted_table_states = command.unlisted;
         }
         list_requested(record, now);
 
@@ -106,15 +108,15 @@ impl MetaState {
         // Also when a table joins: a run that began before has an outdated list of tables.
         if let Some((database, table, _)) = before.symmetric_difference(&after).next() {
             let reason = format!("replication of {} was interrupted", quoted(database, table));
-            self.expire_by_table(now, &c.project, &reason);
+            self.expire_by_table(now, &command.project, &reason);
         }
         version
     }
 
-    pub(crate) fn report_new_tables(&mut self, now: i64, c: &ReportNewTables) -> CommandResult {
-        let record = self.owned_project(&c.project, ComponentKind::IncrSync, c.epoch)?;
+    pub(crate) fn report_new_tables(&mut self, now: i64, command: &ReportNewTables) -> CommandResult {
+        let record = self.owned_project(&command.project, ComponentKind::IncrSync, command.epoch)?;
         if let Some(project) = record.public.as_mut() {
-            project.new_tables = c.tables.iter().take(LISTED_TABLE_STATES).cloned().collect();
+            project.new_tables = command.tables.iter().take(LISTED_TABLE_STATES).cloned().collect();
         }
         bump(record, now)
     }
@@ -122,7 +124,7 @@ impl MetaState {
 
 /// Numbers a request, and puts it after the others.
 pub(crate) fn add_request(record: &mut ProjectRecord, request: TableRequest, now: i64) {
-    let last = record.table_requests.last().map_or(0, |r| r.number);
+    let last = record.table_requests.last().map_or(0, |request| request.number);
     let after = last.max(record.taken_table_request).saturating_add(1);
     record.table_requests.push(TableRequest {
         number: u64::try_from(now).unwrap_or_default().max(after),
@@ -132,7 +134,7 @@ pub(crate) fn add_request(record: &mut ProjectRecord, request: TableRequest, now
     let taken = record
         .table_requests
         .iter()
-        .filter(|r| r.number <= record.taken_table_request);
+        .filter(|request| request.number <= record.taken_table_request);
     let excess = record
         .table_requests
         .len()
@@ -161,9 +163,16 @@ fn list_requested(record: &mut ProjectRecord, now: i64) {
     let pending = record
         .table_requests
         .iter()
-        .filter(|r| r.number > record.taken_table_request);
+        .filter(|request| request.number > record.taken_table_request);
     for name in pending
-        .flat_map(|r| [&r.emptied, &r.repaired, &r.rebuilt, &r.added])
+        .flat_map(|request| {
+            [
+                &request.emptied,
+                &request.repaired,
+                &request.rebuilt,
+                &request.added,
+            ]
+        })
         .flatten()
     {
         let table = Some(ObjectName {

@@ -15,7 +15,8 @@ const MAX_TEMPLATES: usize = 1_000;
 
 impl MetaState {
     pub(crate) fn put_template(&mut self, now: i64, template: Option<&Template>) -> CommandResult {
-        let Some((template, spec)) = template.and_then(|t| Some((t, t.spec.as_ref()?))) else {
+        let Some((template, spec)) = template.and_then(|template| Some((template, template.spec.as_ref()?)))
+        else {
             return refuse(codes::api::INVALID_ARGUMENT, "the template is missing");
         };
         let name = &template.name;
@@ -58,7 +59,7 @@ impl MetaState {
         let version = self
             .templates
             .get(name)
-            .map_or(0, |t| t.version)
+            .map_or(0, |template| template.version)
             .saturating_add(1);
         let stored = Template {
             version,

@@ -15,8 +15,8 @@ use crate::{
 pub const MAX_WORKERS: u32 = 64;
 
 impl MetaState {
-    pub(crate) fn tune_project(&mut self, now: i64, c: &TuneProject) -> CommandResult {
-        let record = self.existing_project_mut(&c.id)?;
+    pub(crate) fn tune_project(&mut self, now: i64, command: &TuneProject) -> CommandResult {
+        let record = self.existing_project_mut(&command.id)?;
         let Some(project) = record.public.as_mut() else {
             return refuse(codes::api::INTERNAL, "the project's record is empty");
         };
@@ -30,11 +30,14 @@ impl MetaState {
             );
         }
 
-        let Some(full) = &c.full else {
+        let Some(full) = &command.full else {
             return refuse(codes::api::INVALID_ARGUMENT, "nothing is to be changed");
         };
-        let step = project.steps.iter().find(|s| s.kind() == StepKind::FullTransfer);
-        match step.map(|s| s.state()) {
+        let step = project
+            .steps
+            .iter()
+            .find(|step| step.kind() == StepKind::FullTransfer);
+        match step.map(|step| step.state()) {
             None => return refuse(codes::api::WRONG_STATE, "the project has no full import"),
             Some(StepState::Finished | StepState::Skipped) => {
                 return refuse(

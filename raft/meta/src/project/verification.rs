@@ -47,7 +47,7 @@ pub(super) fn refuse_unverifiable(record: &ProjectRecord) -> CommandResult {
 
 /// Whether the project lacks the step, and should have the same rows at both ends.
 fn may_add_step(project: &Project) -> bool {
-    let has = |kind: StepKind| project.steps.iter().any(|s| s.kind() == kind);
+    let has = |kind: StepKind| project.steps.iter().any(|step| step.kind() == kind);
     !has(StepKind::FullVerifier)
         && !has(StepKind::TransferAppSwitch)
         && (has(StepKind::FullTransfer) || has(StepKind::IncrTransfer))
@@ -63,15 +63,15 @@ fn repeat(record: &mut ProjectRecord, scope: i32, runs_skipped: bool, now: i64) 
     };
 
     let has_failed = project.state() == ProjectState::Failed;
-    let is_verifier = |s: &Step| s.kind() == StepKind::FullVerifier;
+    let is_verifier = |step: &Step| step.kind() == StepKind::FullVerifier;
     let sync_steps = [StepKind::TransferIncrLogPull, StepKind::IncrTransfer];
-    let is_sync_step = |s: &Step| sync_steps.contains(&s.kind());
-    let earlier = || project.steps.iter().take_while(|s| !is_verifier(s));
+    let is_sync_step = |step: &Step| sync_steps.contains(&step.kind());
+    let earlier = || project.steps.iter().take_while(|step| !is_verifier(step));
     let unfinished = earlier()
-        .find(|s| !(is_passed(s.state()) || has_failed && is_sync_step(s)))
+        .find(|step| !(is_passed(step.state()) || has_failed && is_sync_step(step)))
         .map(Step::kind);
-    let is_sync_unfinished = earlier().any(|s| is_sync_step(s) && s.state() != StepState::Finished);
-    let reverifies = project.steps.iter().any(|s| is_reverification(project, s));
+    let is_sync_unfinished = earlier().any(|step| is_sync_step(step) && step.state() != StepState::Finished);
+    let reverifies = project.steps.iter().any(|step| is_reverification(project, step));
     if reverifies && !has_failed && unfinished.is_some() {
         return Ok(0);
     }
@@ -79,7 +79,7 @@ fn repeat(record: &mut ProjectRecord, scope: i32, runs_skipped: bool, now: i64) 
     let is_skipped = project
         .steps
         .iter()
-        .any(|s| is_verifier(s) && s.state() == StepState::Skipped);
+        .any(|step| is_verifier(step) && step.state() == StepState::Skipped);
     let is_refuted = record.verified_tables.iter().any(|table| table.partial_run != 0);
     // A narrower scope would rely for all other rows on a run that is expired, skipped, or refuted by a partial one.
     let scope = if is_refuted || project.verification_expiry.is_some() || is_skipped && runs_skipped {
@@ -88,7 +88,7 @@ fn repeat(record: &mut ProjectRecord, scope: i32, runs_skipped: bool, now: i64) 
         scope
     };
 
-    let Some(step) = project.steps.iter_mut().find(|s| is_verifier(s)) else {
+    let Some(step) = project.steps.iter_mut().find(|step| is_verifier(step)) else {
         return refuse(codes::api::WRONG_STATE, "the project has no verification step");
     };
     if has_failed && let Some(kind) = unfinished {
@@ -164,7 +164,7 @@ pub(crate) fn reopen_step(project: &mut Project, wanted: fn(&Step) -> bool) {
     for step in project
         .steps
         .iter_mut()
-        .filter(|s| s.kind() == StepKind::FullVerifier && wanted(s))
+        .filter(|step| step.kind() == StepKind::FullVerifier && wanted(step))
     {
         *step = Step {
             kind: step.kind,

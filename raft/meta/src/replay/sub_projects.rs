@@ -51,19 +51,19 @@ pub(crate) fn due_transition(parent: &ProjectRecord, sub: &ProjectRecord) -> Opt
         return None;
     }
 
-    let change = project.changes.last().filter(|c| is_under_way(c))?;
+    let change = project.changes.last().filter(|change| is_under_way(change))?;
     match change.phase() {
         JoinPhase::Unspecified => {
-            let ready =
-                sub_project.steps.iter().all(|s| is_passed(s.state())) && has_reached_replication(project);
+            let ready = sub_project.steps.iter().all(|step| is_passed(step.state()))
+                && has_reached_replication(project);
             let continues = sub_project
                 .steps
                 .iter()
-                .any(|s| s.kind() == StepKind::IncrTransfer);
+                .any(|step| step.kind() == StepKind::IncrTransfer);
             (ready && continues).then_some(JoinTransition::Hold)
         }
-        JoinPhase::Hold => settled(parent).map(|p| JoinTransition::Drain(p.clone())),
-        JoinPhase::Drain => settled(sub).map(|p| JoinTransition::Join(p.clone())),
+        JoinPhase::Hold => settled(parent).map(|position| JoinTransition::Drain(position.clone())),
+        JoinPhase::Drain => settled(sub).map(|position| JoinTransition::Join(position.clone())),
     }
 }
 
@@ -71,7 +71,7 @@ impl MetaState {
     pub(crate) fn join_sub_project(
         &mut self,
         now: i64,
-        c: &JoinObjects,
+        command: &JoinObjects,
         sub: &ProjectRecord,
         next: JoinTransition,
     ) -> CommandResult {
@@ -86,7 +86,7 @@ impl MetaState {
             bump(record, now)?;
         }
 
-        let Some(record) = self.project_mut(&c.project) else {
+        let Some(record) = self.project_mut(&command.project) else {
             return refuse(codes::api::INTERNAL, "the project is gone");
         };
         match &next {

@@ -11,10 +11,10 @@ use crate::MetaCommand;
 
 /// Whether incremental synchronization runs and has caught up, so that another node would have little to capture again.
 pub(super) fn is_caught_up(record: &ProjectRecord) -> bool {
-    record.components.iter().any(|c| {
-        c.kind == ComponentKind::IncrSync.as_str()
-            && c.state() == ComponentState::Running
-            && c.facts.as_ref().is_some_and(|f| f.caught_up)
+    record.components.iter().any(|component| {
+        component.kind == ComponentKind::IncrSync.as_str()
+            && component.state() == ComponentState::Running
+            && component.facts.as_ref().is_some_and(|facts| facts.caught_up)
     })
 }
 
@@ -23,7 +23,7 @@ pub(super) fn has_backlog(record: &ProjectRecord, component: &ComponentRecord) -
     let has_captured_here = component
         .facts
         .as_ref()
-        .is_some_and(|f| f.captured_on == component.node);
+        .is_some_and(|facts| facts.captured_on == component.node);
     // The log of a released project serves other projects, whose progress is not known here.
     has_captured_here && !record.keeps_log && !is_caught_up(record)
 }

@@ -29,13 +29,13 @@ impl SchedulerPass<'_> {
             return Vec::new();
         };
         let mut commands = Vec::new();
-        for c in record.components.iter().filter(|c| c.epoch > 0) {
-            let Ok(kind) = c.kind.parse::<ComponentKind>() else {
+        for component in record.components.iter().filter(|component| component.epoch > 0) {
+            let Ok(kind) = component.kind.parse::<ComponentKind>() else {
                 continue;
             };
-            commands.extend(match c.desired() {
-                Desired::Run if is_live(c) => self.move_off_node(record, project, kind, c),
-                Desired::Remove if !c.removed => self.remove_elsewhere(project, kind, c),
+            commands.extend(match component.desired() {
+                Desired::Run if is_live(component) => self.move_off_node(record, project, kind, component),
+                Desired::Remove if !component.removed => self.remove_elsewhere(project, kind, component),
                 Desired::Run | Desired::Remove | Desired::Stop | Desired::Unspecified => None,
             });
         }
@@ -47,24 +47,24 @@ impl SchedulerPass<'_> {
         record: &ProjectRecord,
         project: &Project,
         kind: ComponentKind,
-        c: &ComponentRecord,
+        component: &ComponentRecord,
     ) -> Option<MetaCommand> {
-        let why = if let Some(gone) = self.unavailable_reason(c.node) {
-            PlacementReason::Lost(format!("node {} {gone}", c.node))
-        } else if self.is_draining(c.node) && has_backlog(record, c) {
+        let why = if let Some(gone) = self.unavailable_reason(component.node) {
+            PlacementReason::Lost(format!("node {} {gone}", component.node))
+        } else if self.is_draining(component.node) && has_backlog(record, component) {
             let reason = format!(
                 "node {} is drained; its change log is needed until the project runs and has caught up. \
                  `omsnode component move` captures again from the source instead",
-                c.node
+                component.node
             );
             self.wait(project, kind, Some(reason));
             return None;
-        } else if self.is_draining(c.node) {
-            PlacementReason::Drain(format!("node {} is drained", c.node))
+        } else if self.is_draining(component.node) {
+            PlacementReason::Drain(format!("node {} is drained", component.node))
         } else {
-            return self.move_after_errors(record, project, kind, c);
+            return self.move_after_errors(record, project, kind, component);
         };
-        self.assign(record, project, kind, c.step(), Some(c), &why)
+        self.assign(record, project, kind, component.step(), Some(component), &why)
     }
 
     /// Moves a running component that has met the same error for too long, if another node can take it.
@@ -73,10 +73,10 @@ impl SchedulerPass<'_> {
         record: &ProjectRecord,
         project: &Project,
         kind: ComponentKind,
-        c: &ComponentRecord,
+        component: &ComponentRecord,
     ) -> Option<MetaCommand> {
-        let code = self.persistent_error(project, c)?;
-        if !c.frozen_reason.is_empty() {
+        let code = self.persistent_error(project, component)?;
+        if !component.frozen_reason.is_empty() {
             return None;
         }
 
@@ -85,21 +85,21 @@ impl SchedulerPass<'_> {
             Some("API") => "cannot reach another node",
             _ => "cannot reach a database",
         };
-        let cause = format!("node {} {what} ({code})", c.node);
+        let cause = format!("node {} {what} ({code})", component.node);
         let why = PlacementReason::CannotRun(cause.clone());
         let moved = self
-            .assign(record, project, kind, c.step(), Some(c), &why)
-            .or_else(|| self.return_to_log(project, c, &cause));
+            .assign(record, project, kind, component.step(), Some(component), &why)
+            .or_else(|| self.return_to_log(project, component, &cause));
 
         if moved.is_none() {
-            self.forget_wait(project, c);
+            self.forget_wait(project, component);
         }
         moved
     }
 
     /// Drops the reason for waiting that a failed search for another node has noted: the component stays where it is.
-    fn forget_wait(&mut self, project: &Project, c: &ComponentRecord) {
-        self.waiting.remove(&(project.id.clone(), c.kind.clone()));
+    fn forget_wait(&mut self, project: &Project, component: &ComponentRecord) {
+        self.waiting.remove(&(project.id.clone(), component.kind.clone()));
     }
 
     fn is_draining(&self, node: u64) -> bool {
@@ -107,23 +107,24 @@ impl SchedulerPass<'_> {
             && self
                 .state
                 .node(node)
-                .is_some_and(|n| state_of(n) == NodeState::Draining)
+                .is_some_and(|node| state_of(node) == NodeState::Draining)
     }
 
     /// The code of an error that this owner has met for too long, if so.
-    fn persistent_error(&self, project: &Project, c: &ComponentRecord) -> Option<String> {
-        if c.state() != ComponentState::Running {
+    fn persistent_error(&self, project: &Project, component: &ComponentRecord) -> Option<String> {
+        if component.state() != ComponentState::Running {
             return None;
         }
-        let view = self.view.nodes.get(&c.node)?;
+        let view = self.view.nodes.get(&component.node)?;
         view.troubles
             .iter()
-            .find(|t| {
-                t.epoch == c.epoch
-                    && t.for_ms >= self.policy.trouble_ms
-                    && t.component.rsplit_once('.') == Some((project.id.as_str(), c.kind.as_str()))
+            .find(|trouble| {
+                trouble.epoch == component.epoch
+                    && trouble.for_ms >= self.policy.trouble_ms
+                    && trouble.component.rsplit_once('.')
+                        == Some((project.id.as_str(), component.kind.as_str()))
             })
-            .map(|t| t.code.clone())
+            .map(|trouble| trouble.code.clone())
     }
 
     /// Moves a failed component to another node if that may help: after a crash, or when transient errors did not pass.
@@ -131,24 +132,24 @@ impl SchedulerPass<'_> {
         &mut self,
         record: &ProjectRecord,
         project: &Project,
-        c: &ComponentRecord,
+        component: &ComponentRecord,
     ) -> Option<MetaCommand> {
-        let kind = c.kind.parse().ok()?;
-        let code = ErrorCode::find(&c.error.as_ref()?.code)?;
-        let cause = format!("it failed on node {} ({code})", c.node);
-        if code == codes::src::LOG_PURGED && c.frozen_reason.is_empty() {
-            return self.return_to_log(project, c, &cause);
+        let kind = component.kind.parse().ok()?;
+        let code = ErrorCode::find(&component.error.as_ref()?.code)?;
+        let cause = format!("it failed on node {} ({code})", component.node);
+        if code == codes::src::LOG_PURGED && component.frozen_reason.is_empty() {
+            return self.return_to_log(project, component, &cause);
         }
 
         let other_node_may_help = matches!(code.disposition(), Disposition::Bug | Disposition::Retry);
-        let tried = self.avoided(Some(c)).len();
-        if !other_node_may_help || tried >= self.policy.crash_moves || !c.frozen_reason.is_empty() {
+        let tried = self.avoided(Some(component)).len();
+        if !other_node_may_help || tried >= self.policy.crash_moves || !component.frozen_reason.is_empty() {
             return None;
         }
         let why = PlacementReason::CannotRun(cause);
-        let moved = self.assign(record, project, kind, c.step(), Some(c), &why);
+        let moved = self.assign(record, project, kind, component.step(), Some(component), &why);
         if moved.is_none() {
-            self.forget_wait(project, c);
+            self.forget_wait(project, component);
         }
         moved
     }
@@ -158,20 +159,19 @@ impl SchedulerPass<'_> {
         &mut self,
         project: &Project,
         kind: ComponentKind,
-        c: &ComponentRecord,
+        component: &ComponentRecord,
     ) -> Option<MetaCommand> {
-        let gone = self.unavailable_reason(c.node)?;
-        let able = self
-            .state
-            .nodes()
-            .filter(|n| !is_removed(n) && !n.witness && self.view.liveness(n.id) == Liveness::Alive);
-        let Some(node) = self.best_node(able).map(|n| n.id) else {
+        let gone = self.unavailable_reason(component.node)?;
+        let able = self.state.nodes().filter(|node| {
+            !is_removed(node) && !node.witness && self.view.liveness(node.id) == Liveness::Alive
+        });
+        let Some(node) = self.best_node(able).map(|node| node.id) else {
             self.wait(
                 project,
                 kind,
                 Some(format!(
                     "node {} {gone}; no node is there to remove what it left",
-                    c.node
+                    component.node
                 )),
             );
             return None;
@@ -180,15 +180,15 @@ impl SchedulerPass<'_> {
         self.wait(project, kind, None);
         Some(Body::AssignComponent(AssignComponent {
             project: project.id.clone(),
-            kind: c.kind.clone(),
+            kind: component.kind.clone(),
             node,
-            expected_epoch: c.epoch,
+            expected_epoch: component.epoch,
             raise_epoch: true,
             desired: Desired::Remove as i32,
-            step: c.step,
+            step: component.step,
             because: format!(
                 "node {} {gone}; it only removes what is left at the databases",
-                c.node
+                component.node
             ),
             failover: true,
             ..Default::default()

@@ -104,8 +104,8 @@ impl SchedulerPass<'_> {
                 .state
                 .projects
                 .get(project)
-                .and_then(|r| r.components.iter().find(|c| c.kind == *kind))
-                .map_or(0, |c| c.epoch);
+                .and_then(|record| record.components.iter().find(|component| component.kind == *kind))
+                .map_or(0, |component| component.epoch);
             commands.push(set_waiting(project, kind, epoch, reason));
         }
         commands

@@ -66,7 +66,7 @@ impl<'a> SchedulerPass<'a> {
         now_ms: i64,
     ) -> Self {
         let mut load = BTreeMap::new();
-        for component in state.projects().flat_map(|p| &p.components) {
+        for component in state.projects().flat_map(|record| &record.components) {
             if component.desired() == Desired::Run && is_live(component) {
                 *load.entry(component.node).or_default() += 1;
             }
@@ -90,7 +90,7 @@ impl<'a> SchedulerPass<'a> {
     pub(super) fn unavailable_reason(&self, node: u64) -> Option<&'static str> {
         match self.state.node(node) {
             None => Some("was removed"),
-            Some(n) if is_removed(n) => Some("was removed"),
+            Some(record) if is_removed(record) => Some("was removed"),
             Some(_) => match self.view.liveness(node) {
                 Liveness::Lost { .. } => Some("is down"),
                 Liveness::Alive | Liveness::Unknown => None,
@@ -101,7 +101,9 @@ impl<'a> SchedulerPass<'a> {
     /// Nodes that the component could not run on lately.
     pub(super) fn avoided<'c>(&self, component: Option<&'c ComponentRecord>) -> &'c [u64] {
         match component {
-            Some(c) if !elapsed(self.now_ms, c.assigned_at_ms, STABLE_RUN_MS) => &c.avoid,
+            Some(component) if !elapsed(self.now_ms, component.assigned_at_ms, STABLE_RUN_MS) => {
+                &component.avoid
+            }
             _ => &[],
         }
     }
@@ -158,13 +160,13 @@ impl<'a> SchedulerPass<'a> {
             .view
             .nodes
             .get(&node.id)
-            .is_some_and(|n| n.liveness == Liveness::Unknown);
+            .is_some_and(|node| node.liveness == Liveness::Unknown);
         unheard && state_of(node) == NodeState::Active && !node.witness && !self.full(node)
     }
 
     /// Whether the node said that it has no resources to spare.
     pub(super) fn overloaded(&self, node: u64) -> bool {
-        let Some(load) = self.view.nodes.get(&node).and_then(|n| n.load.as_ref()) else {
+        let Some(load) = self.view.nodes.get(&node).and_then(|node| node.load.as_ref()) else {
             return false;
         };
         let used = load.disk_total_bytes.saturating_sub(load.disk_free_bytes);
@@ -177,8 +179,8 @@ impl<'a> SchedulerPass<'a> {
     fn zone_load(&self, node: &NodeRecord) -> usize {
         self.state
             .nodes()
-            .filter(|n| n.region == node.region && n.zone == node.zone)
-            .map(|n| self.load_of(n.id))
+            .filter(|other| other.region == node.region && other.zone == node.zone)
+            .map(|node| self.load_of(node.id))
             .sum()
     }
 
@@ -187,7 +189,14 @@ impl<'a> SchedulerPass<'a> {
         &self,
         nodes: impl Iterator<Item = &'n NodeRecord>,
     ) -> Option<&'n NodeRecord> {
-        nodes.min_by_key(|n| (self.overloaded(n.id), self.load_of(n.id), self.zone_load(n), n.id))
+        nodes.min_by_key(|node| {
+            (
+                self.overloaded(node.id),
+                self.load_of(node.id),
+                self.zone_load(node),
+                node.id,
+            )
+        })
     }
 
     /// Selects a node: the one that the component is frozen to, the one with its change log, or the best eligible one.
@@ -198,55 +207,57 @@ impl<'a> SchedulerPass<'a> {
         current: Option<&ComponentRecord>,
         why: &PlacementReason,
     ) -> PlacementDecision {
-        if let Some(frozen) = current.filter(|c| !c.frozen_reason.is_empty() && c.epoch > 0) {
+        if let Some(frozen) =
+            current.filter(|component| !component.frozen_reason.is_empty() && component.epoch > 0)
+        {
             return self.frozen(frozen, why);
         }
         if matches!(why, PlacementReason::Start)
-            && let Some(decision) = current.and_then(|c| self.start_at_log(c))
+            && let Some(decision) = current.and_then(|component| self.start_at_log(component))
         {
             return decision;
         }
 
         let former_node = current
             .filter(|_| !matches!(why, PlacementReason::Start))
-            .map(|c| c.node);
+            .map(|component| component.node);
         let nodes = || {
             self.state
                 .nodes()
-                .filter(move |n| !is_removed(n) && Some(n.id) != former_node)
+                .filter(move |node| !is_removed(node) && Some(node.id) != former_node)
         };
-        let fit_nodes = || nodes().filter(|n| self.unfit_reason(n).is_none());
+        let fit_nodes = || nodes().filter(|node| self.unfit_reason(node).is_none());
 
         let avoided = self.avoided(current);
         let could_not_run = matches!(why, PlacementReason::CannotRun(_));
-        let is_usable = |n: &NodeRecord| {
-            !(avoided.contains(&n.id) || could_not_run && self.has_database_errors(n.id, record, kind))
+        let is_usable = |node: &NodeRecord| {
+            !(avoided.contains(&node.id) || could_not_run && self.has_database_errors(node.id, record, kind))
         };
-        let mut pool: Vec<&NodeRecord> = fit_nodes().filter(|n| is_usable(n)).collect();
+        let mut pool: Vec<&NodeRecord> = fit_nodes().filter(|node| is_usable(node)).collect();
         if pool.is_empty() && !could_not_run {
             pool = fit_nodes().collect();
         }
 
-        let is_expected = |n: &NodeRecord| self.may_become_eligible(n) && is_usable(n);
+        let is_expected = |node: &NodeRecord| self.may_become_eligible(node) && is_usable(node);
         if pool.is_empty() {
             if nodes().any(is_expected) {
                 return PlacementDecision::Later;
             }
             let reasons: Vec<String> = nodes()
-                .filter_map(|n| Some(format!("node {} {}", n.id, self.unfit_reason(n)?)))
+                .filter_map(|node| Some(format!("node {} {}", node.id, self.unfit_reason(node)?)))
                 .collect();
             return PlacementDecision::None(self.no_node_reason(why, &reasons));
         }
 
         let region = self.region(record, kind);
-        let is_in_region = |n: &NodeRecord| region.is_none_or(|(region, _)| n.region == region);
+        let is_in_region = |node: &NodeRecord| region.is_none_or(|(region, _)| node.region == region);
         let mut because = Vec::new();
         because.extend(prefix(why).map(str::to_owned));
-        if pool.iter().any(|n| is_in_region(n)) {
-            pool.retain(|n| is_in_region(n));
+        if pool.iter().any(|node| is_in_region(node)) {
+            pool.retain(|node| is_in_region(node));
             because.extend(region.map(|(region, side)| format!("region {region} of the {side}")));
         } else {
-            if nodes().any(|n| is_expected(n) && is_in_region(n)) {
+            if nodes().any(|node| is_expected(node) && is_in_region(node)) {
                 return PlacementDecision::Later;
             }
             because.extend(
@@ -255,8 +266,8 @@ impl<'a> SchedulerPass<'a> {
         }
 
         // The component stays if it can, because what it kept on its disk is still there.
-        let staying =
-            current.filter(|component| former_node.is_none() && pool.iter().any(|n| n.id == component.node));
+        let staying = current
+            .filter(|component| former_node.is_none() && pool.iter().any(|node| node.id == component.node));
         if let Some(component) = staying {
             because.push("it was there before".to_owned());
             return PlacementDecision::Node(component.node, because.join("; "));
@@ -275,12 +286,20 @@ impl<'a> SchedulerPass<'a> {
     }
 
     /// A frozen component starts again where it is, or waits.
-    fn frozen(&self, c: &ComponentRecord, why: &PlacementReason) -> PlacementDecision {
-        let frozen = format!("frozen to node {}: {}", c.node, c.frozen_reason);
-        match (why, self.unavailable_reason(c.node), self.view.liveness(c.node)) {
-            (PlacementReason::Start, None, Liveness::Alive) => PlacementDecision::Node(c.node, frozen),
+    fn frozen(&self, component: &ComponentRecord, why: &PlacementReason) -> PlacementDecision {
+        let frozen = format!("frozen to node {}: {}", component.node, component.frozen_reason);
+        match (
+            why,
+            self.unavailable_reason(component.node),
+            self.view.liveness(component.node),
+        ) {
+            (PlacementReason::Start, None, Liveness::Alive) => {
+                PlacementDecision::Node(component.node, frozen)
+            }
             (PlacementReason::Start, None, _) => PlacementDecision::Later,
-            (_, Some(gone), _) => PlacementDecision::None(format!("node {} {gone}; {frozen}", c.node)),
+            (_, Some(gone), _) => {
+                PlacementDecision::None(format!("node {} {gone}; {frozen}", component.node))
+            }
             _ => PlacementDecision::None(match prefix(why) {
                 Some(cause) => format!("{cause}; {frozen}"),
                 None => frozen,
@@ -289,7 +308,7 @@ impl<'a> SchedulerPass<'a> {
     }
 
     fn no_node_reason(&self, why: &PlacementReason, reasons: &[String]) -> String {
-        let mut text = prefix(why).map(|p| format!("{p}; ")).unwrap_or_default();
+        let mut text = prefix(why).map(|cause| format!("{cause}; ")).unwrap_or_default();
         text.push_str("no node can take it");
         if !reasons.is_empty() {
             text.push_str(": ");
@@ -347,8 +366,9 @@ impl<'a> SchedulerPass<'a> {
         because: String,
         why: &PlacementReason,
     ) -> MetaCommand {
-        if let Some(c) = current.filter(|c| c.desired() == Desired::Run && is_live(c))
-            && let Some(load) = self.load.get_mut(&c.node)
+        if let Some(former) =
+            current.filter(|component| component.desired() == Desired::Run && is_live(component))
+            && let Some(load) = self.load.get_mut(&former.node)
         {
             *load = load.saturating_sub(1);
         }
@@ -359,7 +379,7 @@ impl<'a> SchedulerPass<'a> {
             project: project.id.clone(),
             kind: kind.as_str().to_owned(),
             node,
-            expected_epoch: current.map_or(0, |c| c.epoch),
+            expected_epoch: current.map_or(0, |component| component.epoch),
             raise_epoch: true,
             desired: Desired::Run as i32,
             step: step as i32,
@@ -382,8 +402,8 @@ impl<'a> SchedulerPass<'a> {
         let Some(view) = self.view.nodes.get(&node) else {
             return false;
         };
-        view.troubles.iter().any(|t| {
-            let Some((project, other)) = t.component.rsplit_once('.') else {
+        view.troubles.iter().any(|trouble| {
+            let Some((project, other)) = trouble.component.rsplit_once('.') else {
                 return false;
             };
             let (Some(other_record), Ok(other)) = (self.state.projects.get(project), other.parse()) else {

@@ -49,8 +49,11 @@ impl<'a> SchedulerPass<'a> {
             return None;
         }
 
-        let movable: Vec<MovableComponent<'a>> =
-            self.state.projects().flat_map(|r| self.movable(r)).collect();
+        let movable: Vec<MovableComponent<'a>> = self
+            .state
+            .projects()
+            .flat_map(|record| self.movable(record))
+            .collect();
         let (candidate, node, because) = self
             .move_to_preferred_region(&movable)
             .or_else(|| self.spread(&movable))?;
@@ -68,22 +71,31 @@ impl<'a> SchedulerPass<'a> {
 
     /// Whether nothing was moved recently, nothing is starting, and the leader knows every node.
     fn is_stable(&self) -> bool {
-        let known = self.view.nodes.values().all(|n| n.liveness != Liveness::Unknown);
+        let known = self
+            .view
+            .nodes
+            .values()
+            .all(|node| node.liveness != Liveness::Unknown);
         known
-            && self.state.projects().flat_map(|p| &p.components).all(|c| {
-                let starting = c.state() == ComponentState::Assigned
-                    && c.desired() == Desired::Run
-                    && !elapsed(self.now_ms, c.assigned_at_ms, self.policy.residence_ms);
-                !starting && elapsed(self.now_ms, c.moved_at_ms, self.policy.rebalance_every_ms)
-            })
+            && self
+                .state
+                .projects()
+                .flat_map(|record| &record.components)
+                .all(|component| {
+                    let starting = component.state() == ComponentState::Assigned
+                        && component.desired() == Desired::Run
+                        && !elapsed(self.now_ms, component.assigned_at_ms, self.policy.residence_ms);
+                    !starting && elapsed(self.now_ms, component.moved_at_ms, self.policy.rebalance_every_ms)
+                })
     }
 
     fn movable(&self, record: &'a ProjectRecord) -> Vec<MovableComponent<'a>> {
-        let Some(project) = record
-            .public
-            .as_ref()
-            .filter(|p| matches!(p.state(), ProjectState::Running | ProjectState::RunningModifying))
-        else {
+        let Some(project) = record.public.as_ref().filter(|project| {
+            matches!(
+                project.state(),
+                ProjectState::Running | ProjectState::RunningModifying
+            )
+        }) else {
             return Vec::new();
         };
 
@@ -121,13 +133,13 @@ impl<'a> SchedulerPass<'a> {
         candidate: &'m MovableComponent<'a>,
     ) -> impl Iterator<Item = &'a NodeRecord> + 'm {
         let avoided = self.avoided(Some(candidate.component));
-        self.state.nodes().filter(move |n| {
-            n.id != candidate.owner.id
-                && self.unfit_reason(n).is_none()
-                && !avoided.contains(&n.id)
+        self.state.nodes().filter(move |node| {
+            node.id != candidate.owner.id
+                && self.unfit_reason(node).is_none()
+                && !avoided.contains(&node.id)
                 // An overloaded node takes a component only from another one.
-                && (!self.overloaded(n.id) || self.overloaded(candidate.owner.id))
-                && !self.has_database_errors(n.id, candidate.record, candidate.kind)
+                && (!self.overloaded(node.id) || self.overloaded(candidate.owner.id))
+                && !self.has_database_errors(node.id, candidate.record, candidate.kind)
         })
     }
 
@@ -140,7 +152,7 @@ impl<'a> SchedulerPass<'a> {
             if candidate.owner.region == region {
                 return None;
             }
-            let node = self.best_node(self.better_places(candidate).filter(|n| n.region == region))?;
+            let node = self.best_node(self.better_places(candidate).filter(|node| node.region == region))?;
             Some((
                 candidate,
                 node.id,
@@ -154,12 +166,12 @@ impl<'a> SchedulerPass<'a> {
         movable: &'m [MovableComponent<'a>],
     ) -> Option<(&'m MovableComponent<'a>, u64, String)> {
         let gains = movable.iter().filter_map(|candidate| {
-            let belongs = |n: &NodeRecord| match self.region(candidate.record, candidate.kind) {
+            let belongs = |node: &NodeRecord| match self.region(candidate.record, candidate.kind) {
                 // Load never moves a component out of its preferred region.
-                Some((region, _)) => n.region == region || candidate.owner.region != region,
+                Some((region, _)) => node.region == region || candidate.owner.region != region,
                 None => true,
             };
-            let node = self.best_node(self.better_places(candidate).filter(|n| belongs(n)))?;
+            let node = self.best_node(self.better_places(candidate).filter(|node| belongs(node)))?;
             let here = self.load_of(candidate.owner.id);
             let there = self.load_of(node.id);
             let gain = here.saturating_sub(there);

@@ -59,7 +59,7 @@ impl SchedulerPass<'_> {
                 .components
                 .iter()
                 // A component that was never assigned has left nothing anywhere.
-                .all(|c| c.removed || c.epoch == 0)
+                .all(|component| component.removed || component.epoch == 0)
                 .then(|| project_to(project, ProjectState::Released, None)),
             // A sub-project is of no use to anybody once it is released, and neither is a log that nobody reads.
             ProjectState::Released if !project.parent.is_empty() || record.keeps_log => {
@@ -85,13 +85,14 @@ impl SchedulerPass<'_> {
     }
 
     /// The state of a component. One that was to stop counts as stopped when its node is gone.
-    fn state_of_component(&self, c: &ComponentRecord) -> ComponentState {
-        let nobody_confirms =
-            is_live(c) && c.desired() == Desired::Stop && self.unavailable_reason(c.node).is_some();
+    fn state_of_component(&self, component: &ComponentRecord) -> ComponentState {
+        let nobody_confirms = is_live(component)
+            && component.desired() == Desired::Stop
+            && self.unavailable_reason(component.node).is_some();
         if nobody_confirms {
             ComponentState::Stopped
         } else {
-            c.state()
+            component.state()
         }
     }
 
@@ -105,9 +106,9 @@ impl SchedulerPass<'_> {
         current: Option<&ComponentRecord>,
     ) -> Option<MetaCommand> {
         // An owner that is still stopping keeps the component until it says so.
-        let held = current.is_some_and(|c| {
+        let held = current.is_some_and(|component| {
             matches!(
-                self.state_of_component(c),
+                self.state_of_component(component),
                 ComponentState::Assigned | ComponentState::Running
             )
         });
@@ -153,10 +154,10 @@ fn advance_running(
     let mut steps = project
         .steps
         .iter()
-        .filter(|s| s.kind() != StepKind::TransferAppSwitch)
+        .filter(|step| step.kind() != StepKind::TransferAppSwitch)
         // A switchover needs the verification's component for itself.
-        .filter(|s| !(under_way(project).is_some() && is_reverification(project, s)));
-    let Some(step) = steps.find(|s| !is_passed(s.state())) else {
+        .filter(|step| !(under_way(project).is_some() && is_reverification(project, step)));
+    let Some(step) = steps.find(|step| !is_passed(step.state())) else {
         return after_last_step(pass, record, project);
     };
 
@@ -191,7 +192,11 @@ fn after_last_step(
         return pass.start(record, project, kind, StepKind::Unspecified, find(record, kind));
     }
 
-    let never_finishes = record.keeps_log || project.steps.iter().any(|s| s.state() == StepState::Monitoring);
+    let never_finishes = record.keeps_log
+        || project
+            .steps
+            .iter()
+            .any(|step| step.state() == StepState::Monitoring);
     let is_adding_objects = project.state() != ProjectState::Running;
     if let Some(again) = next_periodic_verification(project, pass.now_ms).filter(|_| !is_adding_objects) {
         return Some(again);
@@ -208,13 +213,13 @@ fn run_step_component(
 ) -> Option<MetaCommand> {
     let kind = component_of(step)?;
     let component = find(record, kind);
-    let of_this_step = component.filter(|c| c.step() == step);
+    let of_this_step = component.filter(|component| component.step() == step);
     let Some(component) = of_this_step else {
         return pass.start(record, project, kind, step, component);
     };
 
     let facts = component.facts.as_ref();
-    let summary = facts.map(|f| f.summary.clone()).unwrap_or_default();
+    let summary = facts.map(|facts| facts.summary.clone()).unwrap_or_default();
     let end_step = |to| {
         Some(step_to(
             project,
@@ -230,11 +235,13 @@ fn run_step_component(
         ComponentState::Failed => pass.failed(record, project, step, component),
         ComponentState::Completed => end_step(StepState::Finished),
         ComponentState::Running
-            if kind == ComponentKind::Store && facts.is_some_and(|f| !f.store_start.is_empty()) =>
+            if kind == ComponentKind::Store && facts.is_some_and(|facts| !facts.store_start.is_empty()) =>
         {
             end_step(StepState::Finished)
         }
-        ComponentState::Running if kind == ComponentKind::IncrSync && facts.is_some_and(|f| f.caught_up) => {
+        ComponentState::Running
+            if kind == ComponentKind::IncrSync && facts.is_some_and(|facts| facts.caught_up) =>
+        {
             end_step(StepState::Monitoring)
         }
         ComponentState::Stopped => pass.start(record, project, kind, step, Some(component)),
@@ -271,7 +278,8 @@ fn verify_failed_project(
 ) -> Option<MetaCommand> {
     let step = StepKind::FullVerifier;
     let kind = ComponentKind::FullVerification;
-    let runs = |s: &oms_proto::v1::Step| s.kind() == step && s.state() == StepState::Running;
+    let runs =
+        |candidate: &oms_proto::v1::Step| candidate.kind() == step && candidate.state() == StepState::Running;
     if !verifies_failed(record) || !project.steps.iter().any(runs) {
         return None;
     }
@@ -291,7 +299,7 @@ fn verify_failed_project(
     let summary = component
         .facts
         .as_ref()
-        .map(|f| f.summary.clone())
+        .map(|facts| facts.summary.clone())
         .unwrap_or_default();
     Some(step_to(
         project,
@@ -309,7 +317,7 @@ fn next_periodic_verification(project: &Project, now_ms: i64) -> Option<MetaComm
     let pause = project.spec.as_ref()?.verify?.again_after_seconds;
     let step = |kind: StepKind, state: StepState| {
         let mut steps = project.steps.iter();
-        steps.find(|s| s.kind() == kind && s.state() == state)
+        steps.find(|step| step.kind() == kind && step.state() == state)
     };
     let ended = step(StepKind::FullVerifier, StepState::Finished)?.finished_at_ms;
     step(StepKind::IncrTransfer, StepState::Monitoring)?;
@@ -335,7 +343,7 @@ fn next_switchover_command(
         return None;
     }
 
-    let moved = failed_component(record).and_then(|c| pass.after_failure(record, project, c));
+    let moved = failed_component(record).and_then(|component| pass.after_failure(record, project, component));
     if moved.is_some() {
         return moved;
     }
@@ -351,7 +359,7 @@ fn next_switchover_command(
     for kind in needed {
         let step = StepKind::TransferAppSwitch;
         let component = find(record, kind);
-        let Some(present) = component.filter(|c| c.step() == step) else {
+        let Some(present) = component.filter(|component| component.step() == step) else {
             return pass.start(record, project, kind, step, component);
         };
         match pass.state_of_component(present) {
@@ -388,7 +396,7 @@ fn run_cancellation(
     project
         .steps
         .iter()
-        .find(|s| s.kind() == step && s.state() != StepState::Failed)?;
+        .find(|candidate| candidate.kind() == step && candidate.state() != StepState::Failed)?;
     Some(step_to(
         project,
         step,
@@ -438,7 +446,7 @@ fn keep_capture_and_apply(
         let Some(step) = project
             .steps
             .iter()
-            .find(|s| s.kind() == kind && s.state() == passed_state)
+            .find(|step| step.kind() == kind && step.state() == passed_state)
         else {
             continue;
         };
@@ -459,7 +467,10 @@ fn keep_capture_and_apply(
 }
 
 fn find(record: &ProjectRecord, kind: ComponentKind) -> Option<&ComponentRecord> {
-    record.components.iter().find(|c| c.kind == kind.as_str())
+    record
+        .components
+        .iter()
+        .find(|component| component.kind == kind.as_str())
 }
 
 fn step_to(

@@ -20,11 +20,11 @@ fn has_precedence(kind: ComponentKind) -> bool {
 }
 
 /// Whether the component can be preempted: it resumes later from its checkpoint, and nothing waits for it.
-fn is_preemptible(c: &ComponentRecord) -> bool {
-    c.kind == ComponentKind::FullVerification.as_str()
-        && c.desired() == Desired::Run
-        && is_live(c)
-        && c.frozen_reason.is_empty()
+fn is_preemptible(component: &ComponentRecord) -> bool {
+    component.kind == ComponentKind::FullVerification.as_str()
+        && component.desired() == Desired::Run
+        && is_live(component)
+        && component.frozen_reason.is_empty()
 }
 
 impl SchedulerPass<'_> {
@@ -37,45 +37,46 @@ impl SchedulerPass<'_> {
         current: Option<&ComponentRecord>,
         why: &PlacementReason,
     ) -> Option<(u64, String)> {
-        let is_free = current.is_none_or(|c| c.frozen_reason.is_empty() || c.epoch == 0);
+        let is_free =
+            current.is_none_or(|component| component.frozen_reason.is_empty() || component.epoch == 0);
         if !has_precedence(kind) || !is_free {
             return None;
         }
 
         let former_node = current
             .filter(|_| !matches!(why, PlacementReason::Start))
-            .map(|c| c.node);
+            .map(|component| component.node);
         let avoided = self.avoided(current);
         let could_not_run = matches!(why, PlacementReason::CannotRun(_));
         let region = self.region(record, kind);
-        let is_candidate = |n: &&NodeRecord| {
-            Some(n.id) != former_node
-                && state_of(n) == NodeState::Active
-                && !is_removed(n)
-                && !n.witness
-                && self.view.is_alive(n.id)
+        let is_candidate = |node: &&NodeRecord| {
+            Some(node.id) != former_node
+                && state_of(node) == NodeState::Active
+                && !is_removed(node)
+                && !node.witness
+                && self.view.is_alive(node.id)
                 && !(could_not_run
-                    && (avoided.contains(&n.id) || self.has_database_errors(n.id, record, kind)))
+                    && (avoided.contains(&node.id) || self.has_database_errors(node.id, record, kind)))
         };
 
         let (node, stopping) = self
             .state
             .nodes()
             .filter(is_candidate)
-            .filter_map(|n| Some((n, self.preemption_candidates(n)?)))
-            .min_by_key(|(n, stopping)| {
-                let is_in_region = region.is_none_or(|(region, _)| n.region == region);
-                let was_there = current.is_some_and(|c| c.node == n.id);
+            .filter_map(|node| Some((node, self.preemption_candidates(node)?)))
+            .min_by_key(|(node, stopping)| {
+                let is_in_region = region.is_none_or(|(region, _)| node.region == region);
+                let was_there = current.is_some_and(|component| component.node == node.id);
                 (
                     !is_in_region,
-                    avoided.contains(&n.id),
+                    avoided.contains(&node.id),
                     stopping.len(),
                     !was_there,
-                    self.load_of(n.id),
-                    n.id,
+                    self.load_of(node.id),
+                    node.id,
                 )
             })
-            .map(|(n, stopping)| (n.id, stopping))?;
+            .map(|(node, stopping)| (node.id, stopping))?;
 
         if let Some(load) = self.load.get_mut(&node) {
             *load = load.saturating_sub(stopping.len());
@@ -98,12 +99,17 @@ impl SchedulerPass<'_> {
             .ok()
             .filter(|quota| *quota > 0)?;
         let needed = (self.load_of(node.id) + 1).saturating_sub(quota).max(1);
-        let able = self.state.projects().flat_map(|p| {
-            let there = p
+        let able = self.state.projects().flat_map(|record| {
+            let there = record
                 .components
                 .iter()
-                .filter(|c| c.node == node.id && is_preemptible(c));
-            there.map(|c| ((project_id(p).to_owned(), c.kind.clone()), c.epoch))
+                .filter(|component| component.node == node.id && is_preemptible(component));
+            there.map(|component| {
+                (
+                    (project_id(record).to_owned(), component.kind.clone()),
+                    component.epoch,
+                )
+            })
         });
         let stopping: Vec<_> = able
             .filter(|(key, _)| !self.yielding.contains_key(key))

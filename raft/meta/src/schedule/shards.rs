@@ -53,38 +53,38 @@ impl SchedulerPass<'_> {
 
         let avoided = self.avoided(Some(component));
         // A new leader leaves shards where they are until it has heard from their nodes.
-        let stays = |n: &NodeRecord| {
-            current.contains(&n.id)
-                && state_of(n) == NodeState::Active
-                && self.view.liveness(n.id) == Liveness::Unknown
+        let stays = |node: &NodeRecord| {
+            current.contains(&node.id)
+                && state_of(node) == NodeState::Active
+                && self.view.liveness(node.id) == Liveness::Unknown
         };
-        let is_able = |n: &NodeRecord| {
-            self.unfit_reason(n).is_none()
-                && !avoided.contains(&n.id)
-                && !self.has_database_errors(n.id, record, kind)
+        let is_able = |node: &NodeRecord| {
+            self.unfit_reason(node).is_none()
+                && !avoided.contains(&node.id)
+                && !self.has_database_errors(node.id, record, kind)
         };
 
         let mut pool: Vec<&NodeRecord> = self
             .state
             .nodes()
-            .filter(|n| n.id == component.node || stays(n) || is_able(n))
+            .filter(|node| node.id == component.node || stays(node) || is_able(node))
             .collect();
         if let Some((region, _)) = self.region(record, kind)
-            && pool.iter().any(|n| n.region == region)
+            && pool.iter().any(|node| node.region == region)
         {
-            pool.retain(|n| n.region == region);
+            pool.retain(|node| node.region == region);
         }
-        pool.retain(|n| n.id != component.node);
+        pool.retain(|node| node.id != component.node);
 
-        pool.sort_by_key(|n| {
+        pool.sort_by_key(|node| {
             (
-                !current.contains(&n.id),
-                self.overloaded(n.id),
-                self.load_of(n.id),
-                n.id,
+                !current.contains(&node.id),
+                self.overloaded(node.id),
+                self.load_of(node.id),
+                node.id,
             )
         });
-        let mut nodes: Vec<u64> = pool.iter().take(MAX_SHARDS).map(|n| n.id).collect();
+        let mut nodes: Vec<u64> = pool.iter().take(MAX_SHARDS).map(|node| node.id).collect();
         nodes.sort_unstable();
         nodes
     }

@@ -25,7 +25,7 @@ impl SchedulerPass<'_> {
         let state = self.state;
         let is_link = |record: &&ProjectRecord| {
             let project = record.public.as_ref();
-            project.is_some_and(|p| !p.reverse_of.is_empty() || !p.group.is_empty())
+            project.is_some_and(|project| !project.reverse_of.is_empty() || !project.group.is_empty())
         };
         let topologies = state
             .projects()
@@ -41,7 +41,7 @@ impl SchedulerPass<'_> {
             let current = state.component(id, KIND);
             if hosts.contains(id) {
                 commands.extend(self.start_anti_entropy(record, current));
-            } else if let Some(component) = current.filter(|c| c.desired() == Desired::Run) {
+            } else if let Some(component) = current.filter(|component| component.desired() == Desired::Run) {
                 commands.push(Body::AssignComponent(AssignComponent {
                     project: id.to_owned(),
                     kind: component.kind.clone(),
@@ -65,7 +65,7 @@ impl SchedulerPass<'_> {
         if !project.group.is_empty() && state.links(&project.group).any(|link| self.may_correct(link)) {
             return None;
         }
-        if let Some(failed) = current.filter(|c| c.state() == ComponentState::Failed)
+        if let Some(failed) = current.filter(|component| component.state() == ComponentState::Failed)
             && failed.desired() == Desired::Run
             && !elapsed(self.now_ms, failed.updated_at_ms, RETRY_MS)
         {
@@ -77,7 +77,9 @@ impl SchedulerPass<'_> {
     /// Whether the project's anti-entropy component may still write.
     fn may_correct(&self, record: &ProjectRecord) -> bool {
         let component = self.state.component(project_id(record), KIND);
-        component.is_some_and(|c| is_live(c) && !c.removed && self.unavailable_reason(c.node).is_none())
+        component.is_some_and(|component| {
+            is_live(component) && !component.removed && self.unavailable_reason(component.node).is_none()
+        })
     }
 
     /// Whether the anti-entropy of the project's topology has yet to stop.
@@ -103,7 +105,10 @@ impl SchedulerPass<'_> {
             ..Default::default()
         };
         // A position that was taken after the restart and has diverged, too, is for the user to look at.
-        let is_restarting = record.recopy.as_ref().is_some_and(|r| r.from_server_start)
+        let is_restarting = record
+            .recopy
+            .as_ref()
+            .is_some_and(|recopy| recopy.from_server_start)
             && self
                 .state
                 .component(&project.id, ComponentKind::IncrSync)?

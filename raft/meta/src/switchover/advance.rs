@@ -60,8 +60,9 @@ fn due_transition(record: &ProjectRecord, now: i64) -> Option<SwitchoverTransiti
     use {SwitchStepKind as Kind, SwitchStepState as State};
 
     let project = record.public.as_ref()?;
-    let switchover = under_way(project)
-        .filter(|s| s.state() == SwitchoverState::Running && project.state() == ProjectState::Running)?;
+    let switchover = under_way(project).filter(|switchover| {
+        switchover.state() == SwitchoverState::Running && project.state() == ProjectState::Running
+    })?;
     let Some(step) = current_step(switchover) else {
         return Some(SwitchoverTransition::Finish);
     };
@@ -131,7 +132,12 @@ fn due_in_forward_stopped(
         return is_quiet(switchover, step).then_some(SwitchoverTransition::StopForward);
     }
 
-    let find = |kind: ComponentKind| record.components.iter().find(move |c| c.kind == kind.as_str());
+    let find = |kind: ComponentKind| {
+        record
+            .components
+            .iter()
+            .find(move |component| component.kind == kind.as_str())
+    };
     let has_apply_stopped = find(ComponentKind::IncrSync).is_none_or(|sync| !is_live(sync));
     let is_store_removed = find(ComponentKind::Store).is_none_or(|store| store.removed);
     (has_apply_stopped && is_store_removed)
@@ -145,7 +151,7 @@ fn due_in_objects(
     switchover: &Switchover,
     step: &SwitchStep,
 ) -> Option<SwitchoverTransition> {
-    if let Some(error) = failed_component(record).and_then(|c| c.error.clone()) {
+    if let Some(error) = failed_component(record).and_then(|component| component.error.clone()) {
         return Some(SwitchoverTransition::Fail(error));
     }
     if !constraints_are_created(record) || programs_wait(switchover) {
@@ -161,17 +167,17 @@ fn due_in_objects(
 
 fn schema_summary(record: &ProjectRecord) -> String {
     let summary = worker(record, ComponentKind::SchemaMigration)
-        .and_then(|c| c.facts.as_ref())
-        .map(|f| f.summary.clone());
+        .and_then(|component| component.facts.as_ref())
+        .map(|facts| facts.summary.clone());
     summary.filter(|_| has_schema(record)).unwrap_or_default()
 }
 
 /// The transition that the end of a verification causes. Only a consistent result completes the sub-step.
 fn verification_outcome(component: &ComponentRecord, now: i64) -> Option<SwitchoverTransition> {
     let facts = component.facts.as_ref();
-    let closing_summary = facts.map(|f| f.summary.clone()).unwrap_or_default();
+    let closing_summary = facts.map(|facts| facts.summary.clone()).unwrap_or_default();
     match component.state() {
-        ComponentState::Completed => match facts.and_then(|f| f.verification) {
+        ComponentState::Completed => match facts.and_then(|facts| facts.verification) {
             Some(result) if result.consistent => Some(SwitchoverTransition::Done(closing_summary)),
             _ => Some(SwitchoverTransition::Fail(ErrorInfo {
                 code: codes::switchover::DIFFERENT.as_str().to_owned(),
@@ -196,7 +202,7 @@ pub(crate) fn failed_component(record: &ProjectRecord) -> Option<&ComponentRecor
         _ => return None,
     };
     let runs = step.state() == SwitchStepState::Running;
-    worker(record, kind).filter(|c| runs && c.state() == ComponentState::Failed)
+    worker(record, kind).filter(|component| runs && component.state() == ComponentState::Failed)
 }
 
 /// The command that advances a switchover, if a transition is due, and the components that the switchover needs now.
@@ -218,8 +224,9 @@ pub(crate) fn next_switch(
     });
 
     let mut needed = vec![ComponentKind::Switchover];
-    let step = current_step(switchover)
-        .filter(|s| s.state() == SwitchStepState::Running && switchover.state() == SwitchoverState::Running);
+    let step = current_step(switchover).filter(|step| {
+        step.state() == SwitchStepState::Running && switchover.state() == SwitchoverState::Running
+    });
     match step.map(SwitchStep::kind) {
         Some(SwitchStepKind::Verified) => needed.push(ComponentKind::FullVerification),
         Some(SwitchStepKind::Objects) if has_schema(record) && !constraints_are_created(record) => {
@@ -230,7 +237,8 @@ pub(crate) fn next_switch(
             needed.push(ComponentKind::SchemaMigration);
         }
         _ => {
-            let verifies = verification_order(record).is_some_and(|o| o.work != VerificationWork::Conclude);
+            let verifies =
+                verification_order(record).is_some_and(|order| order.work != VerificationWork::Conclude);
             if verifies && switchover.state() == SwitchoverState::Running {
                 needed.push(ComponentKind::FullVerification);
             }
@@ -241,7 +249,11 @@ pub(crate) fn next_switch(
 
 /// Resets a component, so that its next assignment begins work for the switchover.
 pub(super) fn renew(record: &mut ProjectRecord, kind: ComponentKind, now: i64) {
-    for component in record.components.iter_mut().filter(|c| c.kind == kind.as_str()) {
+    for component in record
+        .components
+        .iter_mut()
+        .filter(|component| component.kind == kind.as_str())
+    {
         component.set_state(ComponentState::Stopped);
         component.set_desired(Desired::Stop);
         component.set_step(StepKind::TransferAppSwitch);
@@ -300,7 +312,7 @@ pub(super) fn begin(record: &mut ProjectRecord, now: i64) {
 /// Uses up a confirmation that came before `writes-stopped`, if that sub-step begins now. Returns whether there was one.
 fn take_early_confirmation(switchover: &mut Switchover) -> bool {
     let is_confirmed = switchover.confirmed_at_ms != 0
-        && current_step(switchover).is_some_and(|s| s.kind() == SwitchStepKind::WritesStopped);
+        && current_step(switchover).is_some_and(|step| step.kind() == SwitchStepKind::WritesStopped);
     if is_confirmed {
         let confirmed_at_ms = std::mem::take(&mut switchover.confirmed_at_ms);
         // Without `set_read_only`, the user had stopped the writers before confirming.
@@ -346,7 +358,7 @@ fn restart_step_components(
         }
         SwitchStepKind::Objects => {
             let has_failed = worker(record, ComponentKind::SchemaMigration)
-                .is_some_and(|c| c.state() == ComponentState::Failed);
+                .is_some_and(|component| component.state() == ComponentState::Failed);
             if is_first_attempt || has_failed || is_emergency {
                 renew(record, ComponentKind::SchemaMigration, now);
             }
@@ -376,9 +388,9 @@ fn stop_forward(record: &mut ProjectRecord, now: i64) {
     if let Some(project) = record.public.as_mut() {
         end_reverification(project, StepState::Skipped, "skipped in the switchover", now);
     }
-    let sync_step = record.public.as_mut().and_then(|p| {
-        let is_sync = |s: &&mut oms_proto::v1::Step| s.kind() == StepKind::IncrTransfer;
-        p.steps.iter_mut().find(is_sync)
+    let sync_step = record.public.as_mut().and_then(|project| {
+        let is_sync = |step: &&mut oms_proto::v1::Step| step.kind() == StepKind::IncrTransfer;
+        project.steps.iter_mut().find(is_sync)
     });
     if let Some(step) = sync_step {
         step.set_state(StepState::Finished);
@@ -426,8 +438,8 @@ fn finish(record: &mut ProjectRecord, now: i64) {
 fn complete_step(record: &mut ProjectRecord, now: i64, message: String) {
     let settled_position = settled(record).cloned();
     let result: Option<VerificationResult> = worker(record, ComponentKind::FullVerification)
-        .and_then(|c| c.facts.as_ref())
-        .and_then(|f| f.verification);
+        .and_then(|component| component.facts.as_ref())
+        .and_then(|facts| facts.verification);
 
     let Some(switchover) = under_way_mut(record) else {
         return;
@@ -479,10 +491,11 @@ pub(super) fn note_end(switchover: &mut Switchover, kind: SwitchStepKind, now: i
 }
 
 impl MetaState {
-    pub(crate) fn advance_switchover(&mut self, now: i64, c: &AdvanceSwitchover) -> CommandResult {
-        let record = self.existing_project_mut(&c.project)?;
-        let is_current = record.public.as_ref().is_some_and(|p| {
-            p.version == c.expected_version && under_way(p).is_some_and(|s| s.number == c.number)
+    pub(crate) fn advance_switchover(&mut self, now: i64, command: &AdvanceSwitchover) -> CommandResult {
+        let record = self.existing_project_mut(&command.project)?;
+        let is_current = record.public.as_ref().is_some_and(|project| {
+            project.version == command.expected_version
+                && under_way(project).is_some_and(|switchover| switchover.number == command.number)
         });
 
         // The deadline comes before any transition, so that a late one cannot pass the point of no return.
@@ -494,8 +507,7 @@ impl MetaState {
         let Some(next) = due_transition(record, now).filter(|_| is_current) else {
             return refuse(codes::api::CONFLICT, "the project has changed");
         };
-        let found_differences =
-            matches!(&next, SwitchoverTransition::Fail(e) if e.code == codes::switchover::DIFFERENT.as_str());
+        let found_differences = matches!(&next, SwitchoverTransition::Fail(error) if error.code == codes::switchover::DIFFERENT.as_str());
         // A component that fails with that code has found changed rows, which its results per table lack.
         let has_results = failed_component(record).is_none();
 
@@ -526,7 +538,7 @@ impl MetaState {
         deadline::start(record, now);
         let version = bump(record, now);
         if found_differences {
-            self.expire_by_differences(now, &c.project, has_results);
+            self.expire_by_differences(now, &command.project, has_results);
         }
         version
     }

@@ -61,7 +61,7 @@ pub fn switchover_missing(
     // Nodes below level 6 would refuse what is allowed here, and know nothing of what is refused.
     if let Some(source) = source
         .as_ref()
-        .filter(|s| s.net_changes && wanted.way_back.is_none())
+        .filter(|source| source.net_changes && wanted.way_back.is_none())
     {
         missing.push(format!(
             "the source is {}, which has no log; only projects from MySQL and MariaDB switch over",
@@ -69,12 +69,15 @@ pub fn switchover_missing(
         ));
     }
     if wanted.way_back.is_some() {
-        if let Some(source) = source.filter(|s| wanted.set_read_only && !s.write_freeze) {
+        if let Some(source) = source.filter(|source| wanted.set_read_only && !source.write_freeze) {
             missing.push(format!("the source is {}, which is not set read-only: stop its writers, and confirm that they have stopped", source.product));
         }
-        let other = state
-            .opposite_project(project)
-            .filter(|r| r.public.as_ref().is_some_and(|p| under_way(p).is_some()));
+        let other = state.opposite_project(project).filter(|record| {
+            record
+                .public
+                .as_ref()
+                .is_some_and(|project| under_way(project).is_some())
+        });
         if let Some(other) = other {
             missing.push(format!(
                 "project {:?}, which brings its changes back, is switching over itself",
@@ -84,7 +87,7 @@ pub fn switchover_missing(
     }
 
     let destination = state.data_source(&record.destination_id).map(capabilities_of);
-    if let Some(queue) = destination.filter(|d| d.messages) {
+    if let Some(queue) = destination.filter(|destination| destination.messages) {
         missing.push(format!(
             "the destination is {}, which applications cannot be switched to",
             queue.product
@@ -103,7 +106,7 @@ fn unmet_project_conditions(project: &Project) -> Vec<String> {
     let unfinished = project
         .steps
         .iter()
-        .find(|s| !is_passed(s.state()) && !is_reverification(project, s));
+        .find(|step| !is_passed(step.state()) && !is_reverification(project, step));
     if let Some(step) = unfinished {
         missing.push(format!(
             "the step {} is {}",
@@ -113,7 +116,10 @@ fn unmet_project_conditions(project: &Project) -> Vec<String> {
     }
     missing.extend(not_streaming(project));
 
-    let has_incremental_sync = project.steps.iter().any(|s| s.kind() == StepKind::IncrTransfer);
+    let has_incremental_sync = project
+        .steps
+        .iter()
+        .any(|step| step.kind() == StepKind::IncrTransfer);
     if !has_incremental_sync {
         missing
             .push("the project has no incremental synchronization: it has no step INCR_TRANSFER".to_owned());
@@ -164,32 +170,32 @@ pub fn planned_switchover(wanted: &StartSwitchover) -> Switchover {
 
 impl MetaState {
     /// Starts a switchover. An emergency request converts the one that is under way, if there is one.
-    pub(crate) fn start_switchover(&mut self, now: i64, c: &StartSwitchover) -> CommandResult {
-        let record = self.existing_project(&c.project)?;
-        check_limits(c)?;
-        let missing = switchover_missing(self, record, c);
+    pub(crate) fn start_switchover(&mut self, now: i64, command: &StartSwitchover) -> CommandResult {
+        let record = self.existing_project(&command.project)?;
+        check_limits(command)?;
+        let missing = switchover_missing(self, record, command);
         if !missing.is_empty() {
             return refuse(codes::api::WRONG_STATE, missing.join("; "));
         }
 
-        if c.emergency && record.public.as_ref().and_then(under_way).is_some() {
-            return self.cut_over(now, &c.project);
+        if command.emergency && record.public.as_ref().and_then(under_way).is_some() {
+            return self.cut_over(now, &command.project);
         }
 
-        let Some(record) = self.project_mut(&c.project) else {
+        let Some(record) = self.project_mut(&command.project) else {
             return refuse(codes::api::INTERNAL, "the project is gone");
         };
-        let continued_tracking = tracking_to_continue(record, now).filter(|_| c.continues_verification);
+        let continued_tracking = tracking_to_continue(record, now).filter(|_| command.continues_verification);
         let Some(project) = record.public.as_mut() else {
             return refuse(codes::api::INTERNAL, "the project's record is empty");
         };
-        let switchover = new_switchover(project, now, c, continued_tracking);
+        let switchover = new_switchover(project, now, command, continued_tracking);
         add_switchover(project, now, switchover);
         partial_verification::discard(record);
         requeue(record);
 
-        if c.emergency {
-            self.cut_over(now, &c.project)
+        if command.emergency {
+            self.cut_over(now, &command.project)
         } else {
             bump(record, now)
         }
@@ -197,20 +203,21 @@ impl MetaState {
 }
 
 /// The user's reason for leaving out reverse replication; empty if it is not left out.
-fn left_out_reason(c: &StartSwitchover) -> &str {
-    c.way_back
+fn left_out_reason(command: &StartSwitchover) -> &str {
+    command
+        .way_back
         .as_ref()
         .map_or("", |way_back| way_back.left_out.as_str())
 }
 
-fn check_limits(c: &StartSwitchover) -> CommandResult {
-    if c.max_lag_seconds > MAX_LAG_LIMIT_SECONDS {
+fn check_limits(command: &StartSwitchover) -> CommandResult {
+    if command.max_lag_seconds > MAX_LAG_LIMIT_SECONDS {
         return refuse(
             codes::api::INVALID_ARGUMENT,
             format!("a lag of at most {MAX_LAG_LIMIT_SECONDS} seconds can be allowed"),
         );
     }
-    if left_out_reason(c).chars().count() > MAX_TEXT {
+    if left_out_reason(command).chars().count() > MAX_TEXT {
         return refuse(
             codes::api::INVALID_ARGUMENT,
             format!("say why there is no reverse replication in at most {MAX_TEXT} characters"),
@@ -223,22 +230,22 @@ fn check_limits(c: &StartSwitchover) -> CommandResult {
 fn new_switchover(
     project: &Project,
     now: i64,
-    c: &StartSwitchover,
+    command: &StartSwitchover,
     continued_tracking: Option<u32>,
 ) -> Switchover {
     let mut switchover = Switchover {
         number: project
             .switchovers
             .last()
-            .map_or(0, |s| s.number)
+            .map_or(0, |switchover| switchover.number)
             .saturating_add(1),
         started_at_ms: now,
         continued_tracking: continued_tracking.unwrap_or_default(),
-        ..planned_switchover(c)
+        ..planned_switchover(command)
     };
     note(&mut switchover, now, "begun");
 
-    let left_out = left_out_reason(c);
+    let left_out = left_out_reason(command);
     if !left_out.is_empty() {
         let kind = SwitchStepKind::WayBack;
         switchover.skips.push(SwitchoverSkip {
@@ -259,7 +266,9 @@ fn add_switchover(project: &mut Project, now: i64, switchover: Switchover) {
     let excess = project.switchovers.len().saturating_sub(MAX_KEPT_SWITCHOVERS);
     project.switchovers.drain(..excess);
 
-    project.steps.retain(|s| s.kind() != StepKind::TransferAppSwitch);
+    project
+        .steps
+        .retain(|step| step.kind() != StepKind::TransferAppSwitch);
     project.steps.push(Step {
         kind: StepKind::TransferAppSwitch as i32,
         state: StepState::Running as i32,

@@ -136,8 +136,8 @@ pub(crate) fn cancellation_at_deadline(record: &ProjectRecord, now: i64) -> Opti
 
 /// Cancels the switchover, and records the deadline as the cause.
 pub(super) fn cancel(record: &mut ProjectRecord, now: i64) -> CommandResult {
-    let has_failed =
-        worker(record, ComponentKind::Switchover).is_some_and(|c| c.state() == ComponentState::Failed);
+    let has_failed = worker(record, ComponentKind::Switchover)
+        .is_some_and(|component| component.state() == ComponentState::Failed);
     let Some(switchover) = under_way_mut(record) else {
         return refuse(codes::api::CONFLICT, "no switchover is under way");
     };

@@ -43,8 +43,8 @@ fn refuse_wrong_state(message: impl Into<String>) -> CommandResult {
 }
 
 impl MetaState {
-    pub(crate) fn decide_switchover(&mut self, now: i64, c: &DecideSwitchover) -> CommandResult {
-        let Some(request) = &c.request else {
+    pub(crate) fn decide_switchover(&mut self, now: i64, command: &DecideSwitchover) -> CommandResult {
+        let Some(request) = &command.request else {
             return refuse(codes::api::INVALID_ARGUMENT, "the decision is missing");
         };
         let level = self.feature_level();
@@ -64,7 +64,7 @@ impl MetaState {
 
         // The decision may have closed the last open item, and so begin the write stop, which starts the deadline's clock.
         open_items::release(record, now);
-        deadline::replace(record, request, c.reserved_ms);
+        deadline::replace(record, request, command.reserved_ms);
         deadline::start(record, now);
         bump(record, now)
     }
@@ -80,13 +80,14 @@ fn apply_decision(
     let state = record
         .public
         .as_ref()
-        .map_or(ProjectState::Unspecified, |p| p.state());
+        .map_or(ProjectState::Unspecified, |project| project.state());
     let takes_decisions = matches!(
         state,
         ProjectState::Running | ProjectState::Suspend | ProjectState::Failed
     );
     let restarts_component = !OldRule::CancelOnlyWhileRunning.holds_at(level)
-        && worker(record, ComponentKind::Switchover).is_some_and(|c| c.state() == ComponentState::Failed);
+        && worker(record, ComponentKind::Switchover)
+            .is_some_and(|component| component.state() == ComponentState::Failed);
     let Some(switchover) = under_way_mut(record).filter(|_| takes_decisions) else {
         return refuse_wrong_state("no switchover is under way");
     };
@@ -140,7 +141,7 @@ fn apply_decision(
 /// Marks an item as completed by the user.
 fn complete(switchover: &mut Switchover, now: i64, name: &str) -> CommandResult {
     let mut items = switchover.items.iter_mut().chain(&mut switchover.planned_items);
-    let Some(item) = items.find(|i| i.name == name) else {
+    let Some(item) = items.find(|item| item.name == name) else {
         return refuse(
             codes::api::NOT_FOUND,
             format!("{name:?} is not an item of this switchover"),
@@ -156,14 +157,14 @@ fn complete(switchover: &mut Switchover, now: i64, name: &str) -> CommandResult 
 
 /// Whether a confirmation comes after the precheck, and before the switchover asks for it.
 fn is_early(switchover: &Switchover, confirmed: SwitchStepKind) -> bool {
-    use {SwitchStepKind as K, SwitchStepState as S};
+    use {SwitchStepKind as Kind, SwitchStepState as State};
     let will_ask = !switchover.set_read_only || switchover.ask_before_stop;
-    let current = current_step(switchover).map(|s| (s.kind(), s.state()));
-    confirmed == K::WritesStopped
+    let current = current_step(switchover).map(|step| (step.kind(), step.state()));
+    confirmed == Kind::WritesStopped
         && will_ask
         && matches!(
             current,
-            Some((K::Prepared, S::Waiting | S::Running) | (K::WritesStopped, S::Waiting))
+            Some((Kind::Prepared, State::Waiting | State::Running) | (Kind::WritesStopped, State::Waiting))
         )
 }
 
@@ -185,12 +186,12 @@ fn confirm(switchover: &mut Switchover, now: i64, kind: SwitchStepKind) -> Comma
         return refuse(codes::api::INVALID_ARGUMENT, "only writes-stopped is confirmed");
     }
 
-    use SwitchStepState as S;
-    let was_asked =
-        switchover.set_read_only && current_step(switchover).is_some_and(|s| s.state() == S::NeedsUser);
+    use SwitchStepState as State;
+    let was_asked = switchover.set_read_only
+        && current_step(switchover).is_some_and(|step| step.state() == State::NeedsUser);
     match current_step_mut(switchover) {
-        Some(step) if step.kind() == kind && matches!(step.state(), S::NeedsUser | S::Failed) => {
-            step.set_state(S::Running);
+        Some(step) if step.kind() == kind && matches!(step.state(), State::NeedsUser | State::Failed) => {
+            step.set_state(State::Running);
             step.attempt = step.attempt.saturating_add(1);
             step.error = None;
         }
@@ -235,14 +236,14 @@ fn retry(record: &mut ProjectRecord, now: i64) -> CommandResult {
     };
 
     // A statement that a server has refused may work now, for example after a GRANT.
-    let may_retry_programs = |s: &SwitchStep| {
-        s.kind() == SwitchStepKind::Objects
-            && s.state() == SwitchStepState::NeedsUser
+    let may_retry_programs = |step: &SwitchStep| {
+        step.kind() == SwitchStepKind::Objects
+            && step.state() == SwitchStepState::NeedsUser
             && switchover.moves_programs
             && !switchover.programs_activated
     };
-    let Some(step) =
-        current_step(switchover).filter(|s| s.state() == SwitchStepState::Failed || may_retry_programs(s))
+    let Some(step) = current_step(switchover)
+        .filter(|step| step.state() == SwitchStepState::Failed || may_retry_programs(step))
     else {
         return refuse_wrong_state("no sub-step has failed");
     };
@@ -302,7 +303,7 @@ fn skip(
     let error = step
         .error
         .as_ref()
-        .map(|e| format!("{} {}", e.code, e.message))
+        .map(|error| format!("{} {}", error.code, error.message))
         .unwrap_or_default();
 
     record_skip(switchover, now, kind, reason, error);
@@ -430,8 +431,8 @@ pub(super) fn cancel(record: &mut ProjectRecord, now: i64, reason: &str) -> Comm
 /// Lets the switchover's failed component run again, without resuming the project.
 pub(super) fn restart_failed(record: &mut ProjectRecord, now: i64) {
     renew(record, ComponentKind::Switchover, now);
-    let steps = record.public.iter_mut().flat_map(|p| &mut p.steps);
-    for step in steps.filter(|s| s.kind() == StepKind::TransferAppSwitch) {
+    let steps = record.public.iter_mut().flat_map(|project| &mut project.steps);
+    for step in steps.filter(|step| step.kind() == StepKind::TransferAppSwitch) {
         step.set_state(StepState::Running);
         step.error = None;
         step.finished_at_ms = 0;
@@ -473,6 +474,8 @@ pub(super) fn canceled(record: &mut ProjectRecord, now: i64) {
     end_switchover_component(record);
     requeue(record);
     if let Some(project) = record.public.as_mut() {
-        project.steps.retain(|s| s.kind() != StepKind::TransferAppSwitch);
+        project
+            .steps
+            .retain(|step| step.kind() != StepKind::TransferAppSwitch);
     }
 }

@@ -32,34 +32,37 @@ use crate::{
 
 /// The emergency cut-over that is under way.
 pub fn emergency_switchover(record: &ProjectRecord) -> Option<&Switchover> {
-    under_way(record.public.as_ref()?).filter(|s| s.emergency && s.state() == SwitchoverState::Running)
+    under_way(record.public.as_ref()?)
+        .filter(|switchover| switchover.emergency && switchover.state() == SwitchoverState::Running)
 }
 
 /// All reasons why a project cannot be cut over; empty if it can.
 pub(super) fn missing(state: &MetaState, record: &ProjectRecord, project: &Project) -> Vec<String> {
-    use {ProjectState as P, StepKind as K};
+    use {ProjectState as State, StepKind as Kind};
 
     let mut missing = Vec::new();
     if switched_over(project).is_some() {
         missing.push("the project has switched over".to_owned());
     } else if !project.parent.is_empty() || project.changes.last().is_some_and(is_under_way) {
         missing.push("objects are being added; end that first (`omsnode project objects abort`)".to_owned());
-    } else if !matches!(project.state(), P::Running | P::Suspend | P::Failed) {
+    } else if !matches!(project.state(), State::Running | State::Suspend | State::Failed) {
         missing.push(format!("the project is {}", project.state().name()));
     }
-    if project.steps.iter().all(|s| s.kind() != K::IncrTransfer) {
+    if project.steps.iter().all(|step| step.kind() != Kind::IncrTransfer) {
         missing
             .push("the project has no incremental synchronization: it has no step INCR_TRANSFER".to_owned());
     }
 
     let mut components = record.components.iter();
-    let store = components.find(|c| c.kind == ComponentKind::Store.as_str());
+    let store = components.find(|component| component.kind == ComponentKind::Store.as_str());
     let has_captured = store
-        .and_then(|c| c.facts.as_ref())
-        .is_some_and(|f| !f.store_start.is_empty());
-    let unfinished = project.steps.iter().find(|s| match s.kind() {
-        K::TransferPrecheck | K::StructTransfer | K::FullTransfer | K::IndexTransfer => !is_passed(s.state()),
-        K::TransferIncrLogPull => !has_captured,
+        .and_then(|component| component.facts.as_ref())
+        .is_some_and(|facts| !facts.store_start.is_empty());
+    let unfinished = project.steps.iter().find(|step| match step.kind() {
+        Kind::TransferPrecheck | Kind::StructTransfer | Kind::FullTransfer | Kind::IndexTransfer => {
+            !is_passed(step.state())
+        }
+        Kind::TransferIncrLogPull => !has_captured,
         _ => false,
     });
     if let Some(step) = unfinished {
@@ -69,7 +72,7 @@ pub(super) fn missing(state: &MetaState, record: &ProjectRecord, project: &Proje
     }
 
     let destination = state.data_source(&record.destination_id).map(capabilities_of);
-    if let Some(queue) = destination.filter(|d| d.messages) {
+    if let Some(queue) = destination.filter(|destination| destination.messages) {
         missing.push(format!(
             "the destination is {}, which applications cannot be switched to",
             queue.product
@@ -81,12 +84,16 @@ pub(super) fn missing(state: &MetaState, record: &ProjectRecord, project: &Proje
 impl MetaState {
     /// Makes the switchover that is under way an emergency cut-over, or begins the open sub-steps of one again.
     pub(super) fn cut_over(&mut self, now: i64, id: &str) -> CommandResult {
-        let components = self.projects.get(id).into_iter().flat_map(|r| &r.components);
+        let components = self
+            .projects
+            .get(id)
+            .into_iter()
+            .flat_map(|record| &record.components);
         // A Store that cannot reach its source is moved to other nodes, which lack what it has captured.
         let log_node = components
-            .filter(|c| c.kind == ComponentKind::Store.as_str())
-            .find_map(|c| Some(c.facts.as_ref()?.captured_on))
-            .filter(|node| self.node(*node).is_some_and(|n| !is_removed(n)));
+            .filter(|component| component.kind == ComponentKind::Store.as_str())
+            .find_map(|component| Some(component.facts.as_ref()?.captured_on))
+            .filter(|node| self.node(*node).is_some_and(|node| !is_removed(node)));
 
         let Some(record) = self.project_mut(id) else {
             return refuse(codes::api::INTERNAL, "the project is gone");
@@ -110,14 +117,14 @@ impl MetaState {
 
     /// Stores a copy of the source's objects for an emergency cut-over. Users see nothing of it, so the project keeps its
     /// version.
-    pub(crate) fn keep_objects(&mut self, c: &KeepObjects) -> CommandResult {
-        let record = self.owned_project(&c.project, ComponentKind::IncrSync, c.epoch)?;
-        if !c.continues {
-            record.kept_objects.clone_from(&c.objects);
+    pub(crate) fn keep_objects(&mut self, command: &KeepObjects) -> CommandResult {
+        let record = self.owned_project(&command.project, ComponentKind::IncrSync, command.epoch)?;
+        if !command.continues {
+            record.kept_objects.clone_from(&command.objects);
             return Ok(0);
         }
 
-        let both = record.kept_objects.as_mut().zip(c.objects.as_ref());
+        let both = record.kept_objects.as_mut().zip(command.objects.as_ref());
         let Some((kept, part)) = both.filter(|(kept, part)| kept.read_at_ms == part.read_at_ms) else {
             return refuse(
                 codes::api::WRONG_STATE,
@@ -132,7 +139,7 @@ impl MetaState {
 
 /// Leaves out the sub-steps that need the source, and begins the others again.
 fn leave_source(switchover: &mut Switchover, now: i64) {
-    use SwitchStepKind as K;
+    use SwitchStepKind as Kind;
 
     switchover.set_state(SwitchoverState::Running);
     switchover.emergency = true;
@@ -155,10 +162,10 @@ fn leave_source(switchover: &mut Switchover, now: i64) {
     }
     for step in &mut switchover.steps {
         match step.kind() {
-            K::Drained | K::ForwardStopped if !has_ended => reopen(step),
+            Kind::Drained | Kind::ForwardStopped if !has_ended => reopen(step),
             _ if is_over(step) => {}
-            K::Drained | K::ForwardStopped => {}
-            K::Objects => reopen(step),
+            Kind::Drained | Kind::ForwardStopped => {}
+            Kind::Objects => reopen(step),
             _ => {
                 step.set_state(SwitchStepState::Skipped);
                 step.finished_at_ms = now;
@@ -187,15 +194,19 @@ pub(super) fn resume_without_source(record: &mut ProjectRecord, now: i64) {
 
 /// Restarts components, so that they are built from the current record.
 pub(super) fn restart_components(record: &mut ProjectRecord, kind: ComponentKind, now: i64) {
-    for component in record.components.iter_mut().filter(|c| c.kind == kind.as_str()) {
+    for component in record
+        .components
+        .iter_mut()
+        .filter(|component| component.kind == kind.as_str())
+    {
         restart_component(component, now);
     }
 }
 
 /// Ends the project's steps that need the source, and stops the verification.
 fn end_steps(record: &mut ProjectRecord, now: i64) {
-    let steps = record.public.iter_mut().flat_map(|p| &mut p.steps);
-    for step in steps.filter(|s| !is_passed(s.state())) {
+    let steps = record.public.iter_mut().flat_map(|project| &mut project.steps);
+    for step in steps.filter(|step| !is_passed(step.state())) {
         match step.kind() {
             StepKind::TransferIncrLogPull => step.set_state(StepState::Finished),
             StepKind::FullVerifier => {
@@ -217,7 +228,7 @@ fn end_steps(record: &mut ProjectRecord, now: i64) {
 /// Starts the Store again, on the node that has its log.
 fn serve_log(record: &mut ProjectRecord, log_node: Option<u64>, now: i64) {
     let stores = record.components.iter_mut();
-    for store in stores.filter(|c| c.kind == ComponentKind::Store.as_str()) {
+    for store in stores.filter(|component| component.kind == ComponentKind::Store.as_str()) {
         store.node = log_node.unwrap_or(store.node);
         store.set_state(ComponentState::Assigned);
         store.set_desired(Desired::Run);
@@ -256,13 +267,17 @@ pub(super) fn outcome(switchover: &Switchover) -> String {
     let is_drained = switchover
         .steps
         .iter()
-        .any(|s| s.kind() == SwitchStepKind::Drained && s.state() == SwitchStepState::Done);
+        .any(|step| step.kind() == SwitchStepKind::Drained && step.state() == SwitchStepState::Done);
     let applied = match &switchover.captured {
         _ if !is_drained => "the captured changes were not all applied".to_owned(),
         Some(end) => format!("changes up to {} are applied", end.description),
         None => "changes up to the stop of writes are applied".to_owned(),
     };
-    let left = switchover.items.iter().filter(|i| i.completed_at_ms == 0).count();
+    let left = switchover
+        .items
+        .iter()
+        .filter(|item| item.completed_at_ms == 0)
+        .count();
     format!(
         "emergency cut-over: {applied}; later commits of the source are lost; items left to the user: {left}"
     )

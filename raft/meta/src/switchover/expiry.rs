@@ -2,7 +2,7 @@
 
 use oms_proto::{
     meta::ProjectRecord,
-    v1::{SwitchStep, SwitchStepKind as K, SwitchStepState as S, SwitchoverState},
+    v1::{SwitchStep, SwitchStepKind as Kind, SwitchStepState as State, SwitchoverState},
 };
 
 use super::{current_step, note, step_mut, under_way_mut, withdraw_confirmation};
@@ -13,15 +13,17 @@ use crate::project::changes::{settle_sync, settled};
 ///
 /// The caller has stopped the verification's component, and the forward direction has not ended.
 pub(crate) fn repeat_expired_steps(record: &mut ProjectRecord, now: i64, reason: &str) {
-    let Some(switchover) = under_way_mut(record).filter(|s| s.state() == SwitchoverState::Running) else {
+    let Some(switchover) =
+        under_way_mut(record).filter(|switchover| switchover.state() == SwitchoverState::Running)
+    else {
         return;
     };
     if switchover.emergency {
         return;
     }
-    let is_before_stop = match current_step(switchover).map(|s| (s.kind(), s.state())) {
-        None | Some((K::Precheck, _)) => return,
-        Some((K::Prepared, _) | (K::WritesStopped, S::Waiting | S::NeedsUser)) => true,
+    let is_before_stop = match current_step(switchover).map(|step| (step.kind(), step.state())) {
+        None | Some((Kind::Precheck, _)) => return,
+        Some((Kind::Prepared, _) | (Kind::WritesStopped, State::Waiting | State::NeedsUser)) => true,
         Some(_) => false,
     };
 
@@ -32,7 +34,8 @@ pub(crate) fn repeat_expired_steps(record: &mut ProjectRecord, now: i64, reason:
     note(switchover, now, format!("the verification has expired: {reason}"));
     withdraw_confirmation(switchover, now);
 
-    if let Some(prepared) = step_mut(switchover, K::Prepared).filter(|s| s.state() != S::Skipped) {
+    if let Some(prepared) = step_mut(switchover, Kind::Prepared).filter(|step| step.state() != State::Skipped)
+    {
         if is_before_stop {
             reopen(prepared);
         } else {
@@ -41,14 +44,14 @@ pub(crate) fn repeat_expired_steps(record: &mut ProjectRecord, now: i64, reason:
     }
     for step in &mut switchover.steps {
         match step.kind() {
-            K::WritesStopped if is_before_stop => {
+            Kind::WritesStopped if is_before_stop => {
                 reopen(step);
                 // A second attempt would set the source read-only without asking.
                 if switchover.set_read_only {
                     step.attempt = 0;
                 }
             }
-            K::Drained | K::Verified | K::ForwardStopped => reopen(step),
+            Kind::Drained | Kind::Verified | Kind::ForwardStopped => reopen(step),
             _ => {}
         }
     }
@@ -64,7 +67,7 @@ pub(crate) fn repeat_expired_steps(record: &mut ProjectRecord, now: i64, reason:
 pub(super) fn reopen(step: &mut SwitchStep) {
     *step = SwitchStep {
         kind: step.kind,
-        state: S::Waiting as i32,
+        state: State::Waiting as i32,
         attempt: step.attempt,
         ..Default::default()
     };

@@ -77,10 +77,12 @@ const ORDER: [SwitchStepKind; 6] = [
 
 /// The switchover that has begun and not ended.
 pub(crate) fn under_way(project: &Project) -> Option<&Switchover> {
-    project
-        .switchovers
-        .last()
-        .filter(|s| matches!(s.state(), SwitchoverState::Running | SwitchoverState::Cancelling))
+    project.switchovers.last().filter(|switchover| {
+        matches!(
+            switchover.state(),
+            SwitchoverState::Running | SwitchoverState::Cancelling
+        )
+    })
 }
 
 pub(crate) fn under_way_mut(record: &mut ProjectRecord) -> Option<&mut Switchover> {
@@ -89,17 +91,25 @@ pub(crate) fn under_way_mut(record: &mut ProjectRecord) -> Option<&mut Switchove
         .as_mut()?
         .switchovers
         .last_mut()
-        .filter(|s| matches!(s.state(), SwitchoverState::Running | SwitchoverState::Cancelling))
+        .filter(|switchover| {
+            matches!(
+                switchover.state(),
+                SwitchoverState::Running | SwitchoverState::Cancelling
+            )
+        })
 }
 
 /// Whether a cancelled switchover has yet to restore the source's settings.
 pub(crate) fn is_cancelling(project: &Project) -> bool {
-    under_way(project).is_some_and(|s| s.state() == SwitchoverState::Cancelling)
+    under_way(project).is_some_and(|switchover| switchover.state() == SwitchoverState::Cancelling)
 }
 
 /// Whether a project's capture and application of changes have ended permanently.
 pub(crate) fn forward_stopped(project: &Project) -> bool {
-    project.switchovers.iter().any(|s| s.forward_stopped)
+    project
+        .switchovers
+        .iter()
+        .any(|switchover| switchover.forward_stopped)
 }
 
 /// The switchover that has ended a project's forward direction permanently and is done itself.
@@ -107,13 +117,14 @@ pub fn switched_over(project: &Project) -> Option<&Switchover> {
     project
         .switchovers
         .iter()
-        .find(|s| s.forward_stopped && s.state() == SwitchoverState::Done)
+        .find(|switchover| switchover.forward_stopped && switchover.state() == SwitchoverState::Done)
 }
 
 /// Whether a switchover is about to create its reverse project, whose log begins here.
 pub(crate) fn creates_reverse_project(switchover: &Switchover, log_start: &str) -> bool {
-    let runs = current_step(switchover)
-        .is_some_and(|s| s.kind() == SwitchStepKind::WayBack && s.state() == SwitchStepState::Running);
+    let runs = current_step(switchover).is_some_and(|step| {
+        step.kind() == SwitchStepKind::WayBack && step.state() == SwitchStepState::Running
+    });
     runs && !log_start.is_empty() && switchover.reverse_from == log_start
 }
 
@@ -128,11 +139,11 @@ pub(crate) fn current_step(switchover: &Switchover) -> Option<&SwitchStep> {
 }
 
 fn current_step_mut(switchover: &mut Switchover) -> Option<&mut SwitchStep> {
-    switchover.steps.iter_mut().find(|s| !is_over(s))
+    switchover.steps.iter_mut().find(|step| !is_over(step))
 }
 
 fn step_mut(switchover: &mut Switchover, kind: SwitchStepKind) -> Option<&mut SwitchStep> {
-    switchover.steps.iter_mut().find(|s| s.kind() == kind)
+    switchover.steps.iter_mut().find(|step| step.kind() == kind)
 }
 
 /// A sub-step's name as the command line has it.
@@ -160,7 +171,7 @@ fn worker(record: &ProjectRecord, kind: ComponentKind) -> Option<&ComponentRecor
     record
         .components
         .iter()
-        .find(|c| c.kind == kind.as_str() && c.step() == StepKind::TransferAppSwitch)
+        .find(|component| component.kind == kind.as_str() && component.step() == StepKind::TransferAppSwitch)
 }
 
 /// Ends the verification and schema migration components that work for the switchover.
@@ -208,7 +219,7 @@ pub fn keeps_slot(record: &ProjectRecord) -> bool {
 
 /// Whether the slot stays after the switchover: the watch reads it, or the source is dead.
 fn outlives_store(project: &Project) -> bool {
-    let is_emergency = switched_over(project).is_some_and(|s| s.emergency);
+    let is_emergency = switched_over(project).is_some_and(|switchover| switchover.emergency);
     running_watch(project).is_some() || is_emergency && project.state() == ProjectState::Finished
 }
 
@@ -222,20 +233,23 @@ pub fn reads_from_stop(record: &ProjectRecord) -> bool {
         _ => false,
     };
     let switchover = record.public.as_ref().and_then(under_way);
-    switchover.is_some_and(|s| !current_step(s).is_some_and(before_stop))
+    switchover.is_some_and(|switchover| !current_step(switchover).is_some_and(before_stop))
 }
 
 /// Orders a second removal of the Store, which drops its replication slot. The first one, during the switchover, has left
 /// the slot for the last check of the log. Switchovers from below feature level 7 have no such source.
 fn remove_store_again(record: &mut ProjectRecord) {
-    let last = record.public.as_ref().and_then(|p| p.switchovers.last());
-    if !last.is_some_and(|s| s.forward_stopped && s.moves_programs) {
+    let last = record
+        .public
+        .as_ref()
+        .and_then(|project| project.switchovers.last());
+    if !last.is_some_and(|switchover| switchover.forward_stopped && switchover.moves_programs) {
         return;
     }
     for store in record
         .components
         .iter_mut()
-        .filter(|c| c.kind == ComponentKind::Store.as_str())
+        .filter(|component| component.kind == ComponentKind::Store.as_str())
     {
         store.removed = false;
         store.epoch = store.epoch.saturating_add(1);
@@ -252,6 +266,6 @@ impl crate::MetaState {
         with_forward_project
             .flatten()
             .filter_map(|project| project.switchovers.last())
-            .any(|s| s.writes_stopped_at_ms != 0 && s.finished_at_ms == 0)
+            .any(|switchover| switchover.writes_stopped_at_ms != 0 && switchover.finished_at_ms == 0)
     }
 }

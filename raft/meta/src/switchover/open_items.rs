@@ -2,7 +2,7 @@
 
 use oms_proto::{
     meta::ProjectRecord,
-    v1::{SwitchStepKind as K, SwitchStepState as S, Switchover, SwitchoverItem, SwitchoverState},
+    v1::{SwitchStepKind as Kind, SwitchStepState as State, Switchover, SwitchoverItem, SwitchoverState},
 };
 use oms_types::codes;
 
@@ -16,7 +16,7 @@ use crate::state::{CommandResult, refuse};
 const MAX_NAMED_ITEMS: usize = 10;
 
 pub(super) fn name_list<'i>(items: impl Iterator<Item = &'i SwitchoverItem>) -> String {
-    let names: Vec<&str> = items.map(|i| i.name.as_str()).collect();
+    let names: Vec<&str> = items.map(|item| item.name.as_str()).collect();
     let first: Vec<&str> = names.iter().take(MAX_NAMED_ITEMS).copied().collect();
     match names.len().saturating_sub(MAX_NAMED_ITEMS) {
         0 => first.join(", "),
@@ -37,7 +37,9 @@ fn must_wait(switchover: &Switchover) -> bool {
 
 /// Lets `writes-stopped` wait instead of beginning, if items need the user. Returns whether it waits.
 pub(super) fn hold(switchover: &mut Switchover, now: i64) -> bool {
-    if current_step(switchover).is_none_or(|s| s.kind() != K::WritesStopped) || !must_wait(switchover) {
+    if current_step(switchover).is_none_or(|step| step.kind() != Kind::WritesStopped)
+        || !must_wait(switchover)
+    {
         return false;
     }
 
@@ -46,20 +48,20 @@ pub(super) fn hold(switchover: &mut Switchover, now: i64) -> bool {
         // Scripts complete every open item at `needs_user`, and omsnode would then not create these.
         let (planned, others): (Vec<_>, Vec<_>) = std::mem::take(&mut switchover.items)
             .into_iter()
-            .partition(|i| i.completed_at_ms == 0 && !i.needs_user());
+            .partition(|item| item.completed_at_ms == 0 && !item.needs_user());
         switchover.items = others;
         switchover.planned_items.extend(planned);
     }
 
     let code = codes::switchover::ITEMS_OPEN.as_str();
-    let names = name_list(switchover.items.iter().filter(|i| blocks_write_stop(i)));
+    let names = name_list(switchover.items.iter().filter(|item| blocks_write_stop(item)));
     note(
         switchover,
         now,
         format!("{code} open before the write stop: {names}"),
     );
     if let Some(step) = current_step_mut(switchover) {
-        step.set_state(S::NeedsUser);
+        step.set_state(State::NeedsUser);
         step.error = None;
         step.summary = format!("{code} items are open; do not stop writes yet");
     }
@@ -73,7 +75,7 @@ pub(super) fn undo_hold(switchover: &mut Switchover) {
         for step in switchover
             .steps
             .iter_mut()
-            .filter(|s| s.kind() == K::WritesStopped)
+            .filter(|step| step.kind() == Kind::WritesStopped)
         {
             step.summary.clear();
         }
@@ -82,8 +84,9 @@ pub(super) fn undo_hold(switchover: &mut Switchover) {
 
 /// Begins `writes-stopped` once nothing holds it up. Part of the user's decision, so that whoever watches next is not asked again.
 pub(super) fn release(record: &mut ProjectRecord, now: i64) {
-    let is_clear =
-        |s: &&mut Switchover| s.awaits_items && s.state() == SwitchoverState::Running && !must_wait(s);
+    let is_clear = |switchover: &&mut Switchover| {
+        switchover.awaits_items && switchover.state() == SwitchoverState::Running && !must_wait(switchover)
+    };
     if let Some(switchover) = under_way_mut(record).filter(is_clear) {
         undo_hold(switchover);
         begin(record, now);
@@ -105,7 +108,7 @@ pub(super) fn defer(switchover: &mut Switchover, now: i64, name: &str) -> Comman
     let Some(item) = switchover
         .items
         .iter_mut()
-        .find(|i| i.name == name && i.needs_user())
+        .find(|item| item.name == name && item.needs_user())
     else {
         return refuse(
             codes::api::NOT_FOUND,
@@ -131,12 +134,12 @@ pub(super) fn retry(record: &mut ProjectRecord, now: i64) {
     withdraw_confirmation(switchover, now);
 
     let repeated = if verifies_changes(switchover) {
-        K::Prepared
+        Kind::Prepared
     } else {
-        K::Precheck
+        Kind::Precheck
     };
     for step in &mut switchover.steps {
-        if step.kind() == repeated || step.kind() == K::WritesStopped {
+        if step.kind() == repeated || step.kind() == Kind::WritesStopped {
             reopen(step);
         }
     }
@@ -148,9 +151,9 @@ pub(super) fn retry(record: &mut ProjectRecord, now: i64) {
 /// Accepts the open schema differences once the user has stopped writes despite them, so that they do not prolong the
 /// stop.
 pub(super) fn accept_differences(switchover: &mut Switchover, now: i64) {
-    let is_open = |i: &SwitchoverItem| i.schema_difference && blocks_write_stop(i);
-    let names = name_list(switchover.items.iter().filter(|i| is_open(i)));
-    for item in switchover.items.iter_mut().filter(|i| is_open(i)) {
+    let is_open = |item: &SwitchoverItem| item.schema_difference && blocks_write_stop(item);
+    let names = name_list(switchover.items.iter().filter(|item| is_open(item)));
+    for item in switchover.items.iter_mut().filter(|item| is_open(item)) {
         item.completed_at_ms = now.max(1);
     }
     if !names.is_empty() {

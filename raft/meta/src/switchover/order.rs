@@ -72,7 +72,7 @@ pub fn switchover_order(record: &ProjectRecord) -> Option<SwitchoverOrder> {
         let step = switchover
             .steps
             .iter()
-            .find(|s| s.kind() == SwitchStepKind::WritesStopped)?;
+            .find(|step| step.kind() == SwitchStepKind::WritesStopped)?;
         let before = switchover.source_writes?;
         return Some(order(switchover, step, SwitchoverWork::Undo { before }));
     }
@@ -119,19 +119,24 @@ fn order(switchover: &Switchover, step: &SwitchStep, work: SwitchoverWork) -> Sw
 /// Whether the project migrates the schema. Only then are constraints postponed until the switchover.
 pub(super) fn has_schema(record: &ProjectRecord) -> bool {
     let project = record.public.as_ref();
-    project.is_some_and(|p| p.steps.iter().any(|s| s.kind() == StepKind::StructTransfer))
+    project.is_some_and(|project| {
+        project
+            .steps
+            .iter()
+            .any(|step| step.kind() == StepKind::StructTransfer)
+    })
 }
 
 /// Whether foreign keys and checks that waited have been created.
 pub(super) fn constraints_are_created(record: &ProjectRecord) -> bool {
     let is_completed = worker(record, ComponentKind::SchemaMigration)
-        .is_some_and(|c| c.state() == ComponentState::Completed);
+        .is_some_and(|component| component.state() == ComponentState::Completed);
     is_completed || !has_schema(record)
 }
 
 /// Whether the user has done everything that only the user can do. An emergency cut-over lists that, and does not wait.
 pub(super) fn items_are_complete(switchover: &Switchover) -> bool {
-    switchover.emergency || switchover.items.iter().all(|i| i.completed_at_ms != 0)
+    switchover.emergency || switchover.items.iter().all(|item| item.completed_at_ms != 0)
 }
 
 /// Whether counters and programs are still to be brought to the destination.

@@ -47,7 +47,7 @@ pub struct VerificationOrder {
 
 /// The current task of the verification. `None`: nothing, or to compare all rows at rest as in any other verification.
 pub fn verification_order(record: &ProjectRecord) -> Option<VerificationOrder> {
-    let switchover = under_way(record.public.as_ref()?).filter(|s| verifies_changes(s))?;
+    let switchover = under_way(record.public.as_ref()?).filter(|switchover| verifies_changes(switchover))?;
     let step = current_step(switchover)?;
 
     let runs = step.state() == SwitchStepState::Running;
@@ -113,7 +113,8 @@ pub(super) fn tracking_to_continue(record: &ProjectRecord, now: i64) -> Option<u
 /// Repeats the sub-step of a switchover that waits. A running verification is not restarted, so it keeps reading the logs,
 /// and holding a replication slot, while schema changes are applied.
 pub(super) fn repeat(record: &mut ProjectRecord, now: i64) -> CommandResult {
-    let Some(switchover) = under_way_mut(record).filter(|s| s.is_prepared_and_waiting()) else {
+    let Some(switchover) = under_way_mut(record).filter(|switchover| switchover.is_prepared_and_waiting())
+    else {
         return refuse(
             codes::api::WRONG_STATE,
             "only a prepared switchover that waits at writes-stopped can be prepared again",
@@ -151,21 +152,22 @@ pub(super) fn repeat(record: &mut ProjectRecord, now: i64) -> CommandResult {
 /// Whether the verification has yet to open the source's log. It takes a position, and then waits for the transactions that are
 /// open; a slot that advanced meanwhile would pass that position.
 pub fn opens_logs(record: &ProjectRecord) -> bool {
-    let facts = worker(record, ComponentKind::FullVerification).and_then(|c| c.facts.as_ref());
-    verification_order(record).is_some_and(|o| o.work == VerificationWork::Prepare)
-        && !facts.is_some_and(|f| f.caught_up)
+    let facts =
+        worker(record, ComponentKind::FullVerification).and_then(|component| component.facts.as_ref());
+    verification_order(record).is_some_and(|order| order.work == VerificationWork::Prepare)
+        && !facts.is_some_and(|facts| facts.caught_up)
 }
 
 /// Whether a schema migration that works for the project's switchover does so before writes stop.
 pub fn prepares_constraints(record: &ProjectRecord) -> bool {
     let step = record.public.as_ref().and_then(under_way).and_then(current_step);
-    step.is_some_and(|s| s.kind() == SwitchStepKind::Prepared)
+    step.is_some_and(|step| step.kind() == SwitchStepKind::Prepared)
 }
 
 /// Whether the switchover has the sub-step `prepared`, and the user has not skipped it.
 pub(super) fn verifies_changes(switchover: &Switchover) -> bool {
     let mut steps = switchover.steps.iter();
-    steps.any(|s| s.kind() == SwitchStepKind::Prepared && s.state() != SwitchStepState::Skipped)
+    steps.any(|step| step.kind() == SwitchStepKind::Prepared && step.state() != SwitchStepState::Skipped)
 }
 
 /// Whether the source's schema changes are still to be applied. They come before the postponed constraints and the
@@ -189,14 +191,14 @@ pub(super) fn is_following(record: &ProjectRecord) -> bool {
         .is_some_and(verifies_changes);
     verifies
         && worker(record, ComponentKind::FullVerification)
-            .is_some_and(|c| is_live(c) && c.desired() == Desired::Run)
+            .is_some_and(|component| is_live(component) && component.desired() == Desired::Run)
 }
 
 /// Whether the verification has lost its place in a log, and simply begins again.
 pub(super) fn restarts_verification(record: &ProjectRecord, attempt: u32) -> bool {
-    let failed =
-        worker(record, ComponentKind::FullVerification).filter(|c| c.state() == ComponentState::Failed);
-    let error = failed.and_then(|c| c.error.as_ref());
+    let failed = worker(record, ComponentKind::FullVerification)
+        .filter(|component| component.state() == ComponentState::Failed);
+    let error = failed.and_then(|component| component.error.as_ref());
     attempt < MAX_AUTOMATIC_ATTEMPTS
-        && error.is_some_and(|e| e.code == codes::switchover::CHANGES_NOT_TRACKED.as_str())
+        && error.is_some_and(|error| error.code == codes::switchover::CHANGES_NOT_TRACKED.as_str())
 }

@@ -31,27 +31,28 @@ const MAX_ITEMS: usize = 1_000;
 pub const MAX_PROGRAM_ITEMS: usize = 5_000;
 
 impl MetaState {
-    pub(crate) fn report_switchover(&mut self, now: i64, c: &ReportSwitchover) -> CommandResult {
-        let reporter = match c.outcome {
+    pub(crate) fn report_switchover(&mut self, now: i64, command: &ReportSwitchover) -> CommandResult {
+        let reporter = match command.outcome {
             Some(ReportOutcome::ChangeVerification(_) | ReportOutcome::Prepared(_)) => {
                 ComponentKind::FullVerification
             }
             Some(ReportOutcome::Captured(_)) => ComponentKind::Store,
             _ => ComponentKind::Switchover,
         };
-        let record = self.owned_project(&c.project, reporter, c.epoch)?;
+        let record = self.owned_project(&command.project, reporter, command.epoch)?;
 
         // These reports belong to no sub-step's attempt, and check their own conditions.
-        match &c.outcome {
+        match &command.outcome {
             Some(ReportOutcome::Watched(found)) => return super::source_watch::report(record, now, found),
             Some(ReportOutcome::Captured(end)) => return super::emergency::report_captured(record, now, end),
             _ => {}
         }
 
-        let Some(switchover) = under_way_mut(record).filter(|s| s.number == c.number) else {
+        let Some(switchover) = under_way_mut(record).filter(|switchover| switchover.number == command.number)
+        else {
             return refuse(codes::api::CONFLICT, "this switchover is over");
         };
-        let Some(outcome) = &c.outcome else {
+        let Some(outcome) = &command.outcome else {
             return refuse(codes::api::INVALID_ARGUMENT, "the report is empty");
         };
 
@@ -71,25 +72,25 @@ impl MetaState {
             switchover.change_verification = Some(progress.clone());
             let version = bump(record, now);
             if progress.differing_rows > 0 {
-                self.expire_by_differences(now, &c.project, false);
+                self.expire_by_differences(now, &command.project, false);
             }
             return version;
         }
 
-        check_current_attempt(switchover, c)?;
-        match (outcome, c.step()) {
+        check_current_attempt(switchover, command)?;
+        match (outcome, command.step()) {
             (ReportOutcome::Written(error), SwitchStepKind::Drained | SwitchStepKind::ForwardStopped)
                 if !switchover.forward_stopped =>
             {
                 undo_write_stop(record, now, error);
             }
             _ => {
-                record_outcome(switchover, now, c, outcome)?;
+                record_outcome(switchover, now, command, outcome)?;
             }
         }
 
         // Incremental synchronization orders changes by the keys that it read when it began.
-        if c.keys_changed && !record.settle {
+        if command.keys_changed && !record.settle {
             continue_sync(record, now);
         }
         bump(record, now)
@@ -97,10 +98,12 @@ impl MetaState {
 }
 
 /// Refuses a report unless its sub-step is the current one, and runs in the attempt that the report names.
-fn check_current_attempt(switchover: &Switchover, c: &ReportSwitchover) -> CommandResult {
+fn check_current_attempt(switchover: &Switchover, command: &ReportSwitchover) -> CommandResult {
     let is_current = switchover.state() == SwitchoverState::Running
-        && current_step(switchover).is_some_and(|s| {
-            s.kind() == c.step() && s.attempt == c.attempt && s.state() == SwitchStepState::Running
+        && current_step(switchover).is_some_and(|step| {
+            step.kind() == command.step()
+                && step.attempt == command.attempt
+                && step.state() == SwitchStepState::Running
         });
     if !is_current {
         return refuse(codes::api::CONFLICT, "the switchover is not there any more");
@@ -112,10 +115,10 @@ fn check_current_attempt(switchover: &Switchover, c: &ReportSwitchover) -> Comma
 fn record_outcome(
     switchover: &mut Switchover,
     now: i64,
-    c: &ReportSwitchover,
+    command: &ReportSwitchover,
     outcome: &ReportOutcome,
 ) -> CommandResult {
-    match (outcome, c.step()) {
+    match (outcome, command.step()) {
         (ReportOutcome::Failed(error), kind) => record_failure(switchover, now, kind, error),
         (ReportOutcome::Note(message), kind) => {
             let message: String = message.chars().take(4 * MAX_TEXT).collect();
@@ -124,15 +127,15 @@ fn record_outcome(
 
         (ReportOutcome::Done(message), kind @ SwitchStepKind::Precheck) => {
             if switchover.moves_programs {
-                record_items(switchover, now, c);
+                record_items(switchover, now, command);
             } else {
-                add_new_items(switchover, c);
+                add_new_items(switchover, command);
             }
             complete_step(switchover, now, kind, message);
         }
         (ReportOutcome::SchemaApplied(message), SwitchStepKind::Prepared) if switchover.compares_schemas => {
             switchover.schema_applied = true;
-            record_items(switchover, now, c);
+            record_items(switchover, now, command);
             note(switchover, now, format!("prepared: {message}"));
         }
         (ReportOutcome::Done(message), kind @ SwitchStepKind::WayBack)
@@ -168,8 +171,8 @@ fn record_outcome(
             if let Some(step) = current_step_mut(switchover) {
                 step.quiet_until.clone_from(position);
             }
-            if c.step() == SwitchStepKind::Objects {
-                switchover.reverse_from.clone_from(&c.destination_end);
+            if command.step() == SwitchStepKind::Objects {
+                switchover.reverse_from.clone_from(&command.destination_end);
             }
         }
 
@@ -179,7 +182,7 @@ fn record_outcome(
                 return refuse(codes::api::CONFLICT, "routines have been created");
             }
             switchover.programs_created = true;
-            record_items(switchover, now, c);
+            record_items(switchover, now, command);
             note(switchover, now, format!("objects: {message}"));
         }
         (ReportOutcome::ProgramsActivated(message), SwitchStepKind::Objects)
@@ -189,7 +192,7 @@ fn record_outcome(
                 return refuse(codes::api::CONFLICT, "routines have been activated");
             }
             switchover.programs_activated = true;
-            record_items(switchover, now, c);
+            record_items(switchover, now, command);
             note(switchover, now, format!("objects: {message}"));
         }
         // The write can no longer be replicated, so the user must learn of it.
@@ -208,20 +211,20 @@ fn record_outcome(
 }
 
 /// Adds the reported items whose names are new.
-fn add_new_items(switchover: &mut Switchover, c: &ReportSwitchover) {
-    for item in c.items.iter().take(MAX_ITEMS) {
-        if !switchover.items.iter().any(|i| i.name == item.name) {
+fn add_new_items(switchover: &mut Switchover, command: &ReportSwitchover) {
+    for item in command.items.iter().take(MAX_ITEMS) {
+        if !switchover.items.iter().any(|known| known.name == item.name) {
             switchover.items.push(item.clone());
         }
     }
 }
 
 /// Adds the reported items, or replaces those of the same names. What the user has completed stays completed.
-fn record_items(switchover: &mut Switchover, now: i64, c: &ReportSwitchover) {
-    for reported in c.items.iter().take(MAX_PROGRAM_ITEMS) {
+fn record_items(switchover: &mut Switchover, now: i64, command: &ReportSwitchover) {
+    for reported in command.items.iter().take(MAX_PROGRAM_ITEMS) {
         let mut item = reported.clone();
         item.completed_at_ms = if item.automatic { now } else { 0 };
-        match switchover.items.iter_mut().find(|i| i.name == item.name) {
+        match switchover.items.iter_mut().find(|known| known.name == item.name) {
             Some(known) if known.completed_at_ms != 0 && !known.automatic => known.program = item.program,
             // Only the comparison of the schemas knows what became of its items.
             Some(known) if known.schema_difference && !item.schema_difference => {}
@@ -232,8 +235,8 @@ fn record_items(switchover: &mut Switchover, now: i64, c: &ReportSwitchover) {
             None => switchover.items.push(item),
         }
     }
-    if !c.accounts.is_empty() {
-        switchover.accounts = c.accounts.iter().take(MAX_PROGRAM_ITEMS).cloned().collect();
+    if !command.accounts.is_empty() {
+        switchover.accounts = command.accounts.iter().take(MAX_PROGRAM_ITEMS).cloned().collect();
     }
 }
 

@@ -37,16 +37,19 @@ fn last(record: &mut ProjectRecord) -> Option<&mut Switchover> {
 
 /// Begins the watch of a switchover that is done, where its last check of the log has ended. Returns whether it has a watch.
 pub(super) fn begin(record: &mut ProjectRecord, now: i64) -> bool {
-    let Some(switchover) = last(record).filter(|s| s.watches_source) else {
+    let Some(switchover) = last(record).filter(|switchover| switchover.watches_source) else {
         return false;
     };
 
     let done = |kind: SwitchStepKind| {
         let mut steps = switchover.steps.iter();
-        steps.find(|s| s.kind() == kind && s.state() == SwitchStepState::Done)
+        steps.find(|step| step.kind() == kind && step.state() == SwitchStepState::Done)
     };
     let checked = done(SwitchStepKind::WayBack).and(done(SwitchStepKind::Objects));
-    let Some(position) = checked.map(|s| s.quiet_until.clone()).filter(|p| !p.is_empty()) else {
+    let Some(position) = checked
+        .map(|step| step.quiet_until.clone())
+        .filter(|position| !position.is_empty())
+    else {
         return false;
     };
 
@@ -69,7 +72,11 @@ pub(super) fn end(record: &mut ProjectRecord, now: i64, why: &str) {
     let Some(switchover) = last(record) else {
         return;
     };
-    let Some(watch) = switchover.source_watch.as_mut().filter(|w| w.ended.is_empty()) else {
+    let Some(watch) = switchover
+        .source_watch
+        .as_mut()
+        .filter(|watch| watch.ended.is_empty())
+    else {
         return;
     };
     watch.ended = why.chars().take(MAX_TEXT).collect();
@@ -83,8 +90,8 @@ pub(super) fn end(record: &mut ProjectRecord, now: i64, why: &str) {
 /// Adds what the watch has found since its last report. Findings and position are recorded by one command, so a new owner
 /// misses none.
 pub(super) fn report(record: &mut ProjectRecord, now: i64, found: &SourceWatch) -> CommandResult {
-    let watch = last(record).and_then(|s| s.source_watch.as_mut());
-    let Some(watch) = watch.filter(|w| w.ended.is_empty()) else {
+    let watch = last(record).and_then(|switchover| switchover.source_watch.as_mut());
+    let Some(watch) = watch.filter(|watch| watch.ended.is_empty()) else {
         return refuse(codes::api::CONFLICT, "the source is not watched");
     };
 

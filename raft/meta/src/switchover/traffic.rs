@@ -20,7 +20,10 @@ pub(super) fn hold(switchover: &mut Switchover, now: i64) -> u64 {
 
 /// Records that the client has sent the traffic to the database that takes writes. Idempotent.
 pub(super) fn release(record: &mut ProjectRecord, now: i64) -> CommandResult {
-    let last = record.public.as_mut().and_then(|p| p.switchovers.last_mut());
+    let last = record
+        .public
+        .as_mut()
+        .and_then(|project| project.switchovers.last_mut());
     let Some(switchover) = last else {
         return refuse(codes::api::WRONG_STATE, "the project has no switchover");
     };

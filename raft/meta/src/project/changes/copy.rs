@@ -51,7 +51,9 @@ pub(super) fn steps(spec: &ProjectSpec) -> Vec<Step> {
 
 fn names(change: &ObjectChange) -> BTreeSet<(&str, &str)> {
     let objects = change.objects.iter();
-    objects.map(|o| (o.database.as_str(), o.table.as_str())).collect()
+    objects
+        .map(|object| (object.database.as_str(), object.table.as_str()))
+        .collect()
 }
 
 fn name_of(status: &TableStatus) -> QualifiedName {
@@ -68,7 +70,9 @@ fn detached(record: &ProjectRecord) -> Vec<&TableStatus> {
     let is_added = |name: &ObjectName| added.contains(&(name.database.as_str(), name.table.as_str()));
     let states = record.public.iter().flat_map(|project| &project.table_states);
     states
-        .filter(|s| s.state() != TableState::Incomplete && s.table.as_ref().is_some_and(is_added))
+        .filter(|status| {
+            status.state() != TableState::Incomplete && status.table.as_ref().is_some_and(is_added)
+        })
         .collect()
 }
 
@@ -78,7 +82,9 @@ pub(crate) fn copy_state(state: &MetaState, sub: &Project) -> Option<CopyState> 
     copied_addition(parent).filter(|change| change.sub_project == sub.id)?;
 
     let tables = detached(parent);
-    let parked = tables.iter().filter_map(|s| Some((name_of(s), s.error.clone()?)));
+    let parked = tables
+        .iter()
+        .filter_map(|status| Some((name_of(status), status.error.clone()?)));
     // A child that is parked with its parent has this code, and does not name the cause.
     let cause = parked.min_by_key(|(_, error)| error.code == codes::apply::TABLE_NOT_STREAMING.as_str());
     if let Some((name, error)) = cause {
@@ -87,7 +93,7 @@ pub(crate) fn copy_state(state: &MetaState, sub: &Project) -> Option<CopyState> 
     }
 
     let mut requests = parent.table_requests.iter();
-    let lists_all = requests.all(|r| r.number <= parent.taken_table_request)
+    let lists_all = requests.all(|request| request.number <= parent.taken_table_request)
         && parent.public.as_ref()?.unlisted_table_states == 0;
     Some(if tables.is_empty() && lists_all {
         CopyState::Streaming
@@ -119,7 +125,9 @@ fn request(record: &mut ProjectRecord, added: Vec<QualifiedName>, now: i64) {
 
 /// Lets the parked tables of the addition wait for another copy.
 pub(super) fn retry(record: &mut ProjectRecord, now: i64) {
-    let parked = detached(record).into_iter().filter(|s| s.error.is_some());
+    let parked = detached(record)
+        .into_iter()
+        .filter(|status| status.error.is_some());
     let parked = parked.map(name_of).collect();
     request(record, parked, now);
 }
@@ -131,8 +139,8 @@ fn close(record: &mut ProjectRecord) -> String {
         request.added.clear();
     }
     let mut components = record.components.iter_mut();
-    let sync = components.find(|c| c.kind == ComponentKind::IncrSync.as_str());
-    sync.and_then(|c| c.facts.as_mut())
+    let sync = components.find(|component| component.kind == ComponentKind::IncrSync.as_str());
+    sync.and_then(|component| component.facts.as_mut())
         .map(|facts| std::mem::take(&mut facts.settled))
         .unwrap_or_default()
 }
@@ -140,8 +148,12 @@ fn close(record: &mut ProjectRecord) -> String {
 /// Selects the sub-project's objects, and has their changes captured and their rows copied.
 fn begin(record: &mut ProjectRecord, sub: &ProjectRecord, now: i64) {
     join::merge_sub_project(record, sub, "", true);
-    let tables = sub.selection.iter().filter(|o| !o.view);
-    request(record, tables.filter_map(|o| o.source.clone()).collect(), now);
+    let tables = sub.selection.iter().filter(|object| !object.view);
+    request(
+        record,
+        tables.filter_map(|object| object.source.clone()).collect(),
+        now,
+    );
 
     join::continue_sync(record, now);
     for component in &mut record.components {
@@ -151,11 +163,21 @@ fn begin(record: &mut ProjectRecord, sub: &ProjectRecord, now: i64) {
     }
 
     // The skip applied to the verification of the other tables.
-    let is_skipped = |s: &Step| s.kind() == StepKind::FullVerifier && s.state() == StepState::Skipped;
-    if record.public.iter().flat_map(|p| &p.steps).any(is_skipped) {
+    let is_skipped =
+        |step: &Step| step.kind() == StepKind::FullVerifier && step.state() == StepState::Skipped;
+    if record
+        .public
+        .iter()
+        .flat_map(|project| &project.steps)
+        .any(is_skipped)
+    {
         verification::reset(record);
     }
-    if let Some(change) = record.public.as_mut().and_then(|p| p.changes.last_mut()) {
+    if let Some(change) = record
+        .public
+        .as_mut()
+        .and_then(|project| project.changes.last_mut())
+    {
         change.selected = true;
     }
 }
@@ -183,7 +205,7 @@ impl MetaState {
             succeed(record, now);
             self.change_sub_project(now, sub_id, |sub| release(sub, false));
         } else {
-            let spec = record.public.as_ref().and_then(|p| p.spec.as_ref());
+            let spec = record.public.as_ref().and_then(|project| project.spec.as_ref());
             let databases = spec.map(|spec| spec.databases.clone()).unwrap_or_default();
             begin(record, sub, now);
             self.change_sub_project(now, sub_id, |sub| {
@@ -198,7 +220,12 @@ impl MetaState {
 
     /// Takes the objects of the [`copied_addition`] out of the project again, if it has one.
     pub(super) fn abort_copy(&mut self, now: i64, id: &str) {
-        let Some(change) = self.projects.get(id).and_then(|r| copied_addition(r)).cloned() else {
+        let Some(change) = self
+            .projects
+            .get(id)
+            .and_then(|record| copied_addition(record))
+            .cloned()
+        else {
             return;
         };
         let sub = self.projects.get(&change.sub_project);
@@ -214,9 +241,12 @@ impl MetaState {
         close(record);
 
         if let Some(project) = record.public.as_mut() {
-            project
-                .table_states
-                .retain(|s| !s.table.as_ref().is_some_and(|t| is_added(&t.database, &t.table)));
+            project.table_states.retain(|status| {
+                !status
+                    .table
+                    .as_ref()
+                    .is_some_and(|table| is_added(&table.database, &table.table))
+            });
             if let Some((spec, databases)) = project.spec.as_mut().zip(databases) {
                 spec.databases = databases;
                 spec::deselect(spec, &change.objects, &record.selection, true);

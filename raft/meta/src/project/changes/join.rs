@@ -22,13 +22,13 @@ fn incr_sync(record: &ProjectRecord) -> Option<&ComponentRecord> {
     record
         .components
         .iter()
-        .find(|c| c.kind == ComponentKind::IncrSync.as_str())
+        .find(|component| component.kind == ComponentKind::IncrSync.as_str())
 }
 
 /// The position at which incremental synchronization has settled, if it has.
 pub(crate) fn settled(record: &ProjectRecord) -> Option<&String> {
     let facts = incr_sync(record)?.facts.as_ref()?;
-    Some(&facts.settled).filter(|p| record.settle && !p.is_empty())
+    Some(&facts.settled).filter(|position| record.settle && !position.is_empty())
 }
 
 /// Whether the project has finished all work on its rows that precedes pure replication.
@@ -36,13 +36,13 @@ pub(crate) fn has_reached_replication(project: &Project) -> bool {
     project
         .steps
         .iter()
-        .filter(|s| s.kind() != StepKind::FullVerifier)
-        .all(|s| is_passed(s.state()))
+        .filter(|step| step.kind() != StepKind::FullVerifier)
+        .all(|step| is_passed(step.state()))
 }
 
 /// The command that advances an addition of objects, if one is due.
 pub(crate) fn next_join(state: &MetaState, record: &ProjectRecord, project: &Project) -> Option<MetaCommand> {
-    let change = project.changes.last().filter(|c| is_under_way(c))?;
+    let change = project.changes.last().filter(|change| is_under_way(change))?;
     let sub = state.projects.get(&change.sub_project)?;
     let is_due = if sub.copied_by_parent {
         copy::is_due(record, sub)
@@ -94,37 +94,51 @@ pub(crate) fn merge_sub_project(
     let is_added = |database: &str, table: &str| {
         sub.selection
             .iter()
-            .filter_map(|o| o.source.as_ref())
-            .any(|s| s.database == database && s.table == table)
+            .filter_map(|object| object.source.as_ref())
+            .any(|source| source.database == database && source.table == table)
     };
-    let is_of_added_table =
-        |j: &SnapshotPosition| j.table.as_ref().is_some_and(|t| is_added(&t.database, &t.table));
+    let is_of_added_table = |joined: &SnapshotPosition| {
+        joined
+            .table
+            .as_ref()
+            .is_some_and(|table| is_added(&table.database, &table.table))
+    };
 
-    record.joined.retain(|j| !is_of_added_table(j));
+    record.joined.retain(|joined| !is_of_added_table(joined));
     if !position.is_empty() {
-        let tables = sub.selection.iter().filter(|o| !o.view);
-        record.joined.extend(
-            tables
-                .filter_map(|o| o.source.clone())
-                .map(|table| SnapshotPosition {
-                    table: Some(table),
-                    position: position.to_owned(),
-                }),
-        );
+        let tables = sub.selection.iter().filter(|object| !object.view);
+        record
+            .joined
+            .extend(
+                tables
+                    .filter_map(|object| object.source.clone())
+                    .map(|table| SnapshotPosition {
+                        table: Some(table),
+                        position: position.to_owned(),
+                    }),
+            );
     }
 
     record.selection.extend(sub.selection.iter().cloned());
-    record.objects.retain(|o| !is_added(&o.database, &o.table));
     record
         .objects
-        .extend(sub.objects.iter().filter(|o| !o.table.is_empty()).cloned());
+        .retain(|object| !is_added(&object.database, &object.table));
+    record.objects.extend(
+        sub.objects
+            .iter()
+            .filter(|object| !object.table.is_empty())
+            .cloned(),
+    );
     record
         .verified_tables
-        .retain(|t| !is_added(&t.database, &t.table));
+        .retain(|table| !is_added(&table.database, &table.table));
     record.verified_tables.extend(sub.verified_tables.iter().cloned());
 
-    let sub_spec = sub.public.as_ref().and_then(|p| p.spec.as_ref());
-    if let (Some(spec), Some(sub_spec)) = (record.public.as_mut().and_then(|p| p.spec.as_mut()), sub_spec) {
+    let sub_spec = sub.public.as_ref().and_then(|project| project.spec.as_ref());
+    if let (Some(spec), Some(sub_spec)) = (
+        record.public.as_mut().and_then(|project| project.spec.as_mut()),
+        sub_spec,
+    ) {
         spec::add_to(
             spec,
             &sub_spec.databases,
@@ -139,28 +153,38 @@ pub(crate) fn merge_sub_project(
 }
 
 impl MetaState {
-    pub(crate) fn join_objects(&mut self, now: i64, c: &JoinObjects) -> CommandResult {
-        let parent = self.existing_project(&c.project)?.clone();
+    pub(crate) fn join_objects(&mut self, now: i64, command: &JoinObjects) -> CommandResult {
+        let parent = self.existing_project(&command.project)?.clone();
         let project = public(&parent)?;
-        let change = project.changes.last().filter(|k| k.number == c.number);
-        let sub = change.and_then(|k| self.projects.get(&k.sub_project)).cloned();
+        let change = project
+            .changes
+            .last()
+            .filter(|change| change.number == command.number);
+        let sub = change
+            .and_then(|change| self.projects.get(&change.sub_project))
+            .cloned();
 
         let refuse_stale = || refuse(codes::api::CONFLICT, "the project has changed");
-        match sub.as_ref().filter(|_| project.version == c.expected_version) {
+        match sub
+            .as_ref()
+            .filter(|_| project.version == command.expected_version)
+        {
             Some(sub) if sub.copied_by_parent && copy::is_due(&parent, sub) => {
-                self.advance_copy(now, &c.project, sub)
+                self.advance_copy(now, &command.project, sub)
             }
             Some(sub) if !sub.copied_by_parent && has_copied(project, sub) => {
                 let keeps_whole = !self.replays(OldRule::SelectionByName);
                 self.change_sub_project(now, project_id(sub), |sub| release(sub, false));
-                if let Some(record) = self.project_mut(&c.project) {
+                if let Some(record) = self.project_mut(&command.project) {
                     merge_sub_project(record, sub, "", keeps_whole);
                     copy::succeed(record, now);
                 }
-                self.bump_project(now, &c.project)
+                self.bump_project(now, &command.project)
             }
             Some(sub) if !sub.copied_by_parent => due_transition(&parent, sub)
-                .map_or_else(refuse_stale, |next| self.join_sub_project(now, c, sub, next)),
+                .map_or_else(refuse_stale, |next| {
+                    self.join_sub_project(now, command, sub, next)
+                }),
             _ => refuse_stale(),
         }
     }
@@ -173,7 +197,7 @@ fn has_copied(project: &Project, sub: &ProjectRecord) -> bool {
             && sub
                 .steps
                 .iter()
-                .all(|s| is_passed(s.state()) && s.kind() != StepKind::IncrTransfer)
+                .all(|step| is_passed(step.state()) && step.kind() != StepKind::IncrTransfer)
     };
     project.state() == ProjectState::RunningModifying
         && has_reached_replication(project)

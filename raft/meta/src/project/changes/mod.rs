@@ -45,16 +45,16 @@ const MAX_KEPT_CHANGES: usize = 100;
 const MAX_NAMES: usize = 5;
 
 /// Whether the change has begun and not ended.
-pub(crate) fn is_under_way(c: &ObjectChange) -> bool {
+pub(crate) fn is_under_way(change: &ObjectChange) -> bool {
     matches!(
-        c.state(),
+        change.state(),
         ObjectChangeState::Running | ObjectChangeState::Integrating | ObjectChangeState::Failed
     )
 }
 
 /// Whether the change has not ended.
-pub(crate) fn is_open(c: &ObjectChange) -> bool {
-    is_under_way(c) || c.state() == ObjectChangeState::Pending
+pub(crate) fn is_open(change: &ObjectChange) -> bool {
+    is_under_way(change) || change.state() == ObjectChangeState::Pending
 }
 
 /// Records the position from which incremental synchronization continued without the removed objects: its first report
@@ -87,8 +87,8 @@ fn public(record: &ProjectRecord) -> Result<&Project, CommandError> {
 /// Whether the project replicates DDL.
 fn replicates_ddl(project: &Project) -> bool {
     let spec = project.spec.as_ref();
-    spec.and_then(|s| s.incremental)
-        .is_some_and(|i| i.ddl() == DdlSynchronization::Follow)
+    spec.and_then(|spec| spec.incremental)
+        .is_some_and(|incremental| incremental.ddl() == DdlSynchronization::Follow)
 }
 
 /// Refuses to change the objects of a project that has none of its own or, unless `also_by_rules`, does not select by name.
@@ -99,14 +99,14 @@ fn check_takes_changes(project: &Project, allowed: &[ProjectState], also_by_rule
             format!("it moves objects that were added to project {}", project.parent),
         );
     }
-    if !also_by_rules && project.spec.as_ref().is_none_or(|s| s.rules.is_some()) {
+    if !also_by_rules && project.spec.as_ref().is_none_or(|spec| spec.rules.is_some()) {
         return refuse(
             codes::api::WRONG_STATE,
             "the project selects by rules; only objects of projects that select by name can be added and removed",
         );
     }
 
-    if let Some(open) = project.changes.last().filter(|c| is_open(c)) {
+    if let Some(open) = project.changes.last().filter(|change| is_open(change)) {
         return refuse(
             codes::api::WRONG_STATE,
             format!(
@@ -148,14 +148,14 @@ fn changed_objects(record: &ProjectRecord) -> Vec<ChangedObject> {
     record
         .selection
         .iter()
-        .filter_map(|o| {
-            let (source, destination) = (o.source.as_ref()?, o.destination.as_ref()?);
+        .filter_map(|object| {
+            let (source, destination) = (object.source.as_ref()?, object.destination.as_ref()?);
             Some(ChangedObject {
                 database: source.database.clone(),
                 table: source.table.clone(),
                 destination_database: destination.database.clone(),
                 destination_table: destination.table.clone(),
-                view: o.view,
+                view: object.view,
             })
         })
         .collect()
@@ -163,7 +163,11 @@ fn changed_objects(record: &ProjectRecord) -> Vec<ChangedObject> {
 
 /// Appends a change to the project's bounded history.
 fn remember(project: &mut Project, change: ObjectChange) {
-    let number = project.changes.last().map_or(0, |c| c.number).saturating_add(1);
+    let number = project
+        .changes
+        .last()
+        .map_or(0, |change| change.number)
+        .saturating_add(1);
     project.changes.push(ObjectChange { number, ..change });
     let excess = project.changes.len().saturating_sub(MAX_KEPT_CHANGES);
     project.changes.drain(..excess);
@@ -183,21 +187,25 @@ fn forget_objects(
     restarts_store: bool,
     now: i64,
 ) {
-    record.selection.retain(|o| {
-        o.source
+    record.selection.retain(|object| {
+        object
+            .source
             .as_ref()
-            .is_none_or(|s| !is_removed(&s.database, &s.table))
+            .is_none_or(|source| !is_removed(&source.database, &source.table))
     });
     super::stops::forget_blocker(record);
-    record.joined.retain(|j| {
-        j.table
+    record.joined.retain(|joined| {
+        joined
+            .table
             .as_ref()
-            .is_none_or(|t| !is_removed(&t.database, &t.table))
+            .is_none_or(|table| !is_removed(&table.database, &table.table))
     });
-    record.objects.retain(|o| !is_removed(&o.database, &o.table));
+    record
+        .objects
+        .retain(|object| !is_removed(&object.database, &object.table));
     record
         .verified_tables
-        .retain(|t| !is_removed(&t.database, &t.table));
+        .retain(|table| !is_removed(&table.database, &table.table));
 
     for component in &mut record.components {
         if restarts_store || component.kind != ComponentKind::Store.as_str() {
@@ -209,29 +217,32 @@ fn forget_objects(
 impl MetaState {
     /// Whether the project's Store reads only the selected tables. A log holds all.
     fn is_polled(&self, id: &str) -> bool {
-        let source = self.projects.get(id).and_then(|r| self.data_source(&r.source_id));
-        source.is_some_and(|s| capabilities_of(s).net_changes)
+        let source = self
+            .projects
+            .get(id)
+            .and_then(|record| self.data_source(&record.source_id));
+        source.is_some_and(|source| capabilities_of(source).net_changes)
     }
 
     /// Adds objects to a project: at once if it has not started, otherwise through a sub-project.
-    pub(crate) fn add_objects(&mut self, now: i64, c: &AddObjects) -> CommandResult {
-        use ProjectState as S;
+    pub(crate) fn add_objects(&mut self, now: i64, command: &AddObjects) -> CommandResult {
+        use ProjectState as State;
 
-        let parent = self.existing_project(&c.project)?.clone();
+        let parent = self.existing_project(&command.project)?.clone();
         let project = public(&parent)?;
         self.check_not_reversed(project)?;
-        check_takes_changes(project, &[S::Init, S::Running, S::Suspend], false)?;
+        check_takes_changes(project, &[State::Init, State::Running, State::Suspend], false)?;
 
-        let Some((mut sub, id, spec)) = c.sub_project.clone().and_then(|r| {
-            let p = r.public.as_ref()?;
-            let id = p.id.clone();
-            let spec = p.spec.clone()?;
-            Some((r, id, spec))
+        let Some((mut sub, id, spec)) = command.sub_project.clone().and_then(|record| {
+            let sub_project = record.public.as_ref()?;
+            let id = sub_project.id.clone();
+            let spec = sub_project.spec.clone()?;
+            Some((record, id, spec))
         }) else {
             return refuse(codes::api::INVALID_ARGUMENT, "the objects are missing");
         };
         check_addition_is_new(&parent, &sub)?;
-        if replicates_ddl(project) && project.state() != S::Init && !sub.copied_by_parent {
+        if replicates_ddl(project) && project.state() != State::Init && !sub.copied_by_parent {
             self.check_databases_known(&parent, project, &sub)?;
         }
 
@@ -250,8 +261,8 @@ impl MetaState {
             requested_at_ms: now,
             ..Default::default()
         };
-        if project.state() == S::Init {
-            return self.add_before_start(now, &c.project, &sub, change);
+        if project.state() == State::Init {
+            return self.add_before_start(now, &command.project, &sub, change);
         }
 
         if id.is_empty() || self.projects.contains_key(&id) || self.project(&spec.name).is_some() {
@@ -262,16 +273,19 @@ impl MetaState {
         }
         change.sub_project.clone_from(&id);
         change.set_state(ObjectChangeState::Pending);
-        init_sub_project(&mut sub, now, &id, spec, &c.project);
+        init_sub_project(&mut sub, now, &id, spec, &command.project);
         self.projects.insert(id, Arc::new(sub));
-        if let Some(project) = self.project_mut(&c.project).and_then(|r| r.public.as_mut()) {
+        if let Some(project) = self
+            .project_mut(&command.project)
+            .and_then(|record| record.public.as_mut())
+        {
             remember(project, change);
         }
 
-        if project.state() == S::Running {
-            self.begin_pending(now, &c.project);
+        if project.state() == State::Running {
+            self.begin_pending(now, &command.project);
         }
-        self.bump_project(now, &c.project)
+        self.bump_project(now, &command.project)
     }
 
     /// Refuses objects of databases whose schema the project does not know, because it could not replicate their DDL.
@@ -282,17 +296,20 @@ impl MetaState {
         sub: &ProjectRecord,
     ) -> CommandResult {
         let is_known = |name: &String| {
-            let mut known = parent.selection.iter().filter_map(|o| o.source.as_ref());
+            let mut known = parent
+                .selection
+                .iter()
+                .filter_map(|object| object.source.as_ref());
             let mut databases = project.spec.iter().flat_map(|spec| &spec.databases);
             known.any(|source| source.database == *name)
                 || (!self.replays(OldRule::SelectionByName)
-                    && databases.any(|d| d.name == *name && d.is_whole()))
+                    && databases.any(|database| database.name == *name && database.is_whole()))
         };
 
-        let sources = sub.selection.iter().filter_map(|o| o.source.as_ref());
+        let sources = sub.selection.iter().filter_map(|object| object.source.as_ref());
         let others: BTreeSet<String> = sources
-            .map(|s| s.database.clone())
-            .filter(|d| !is_known(d))
+            .map(|source| source.database.clone())
+            .filter(|database| !is_known(database))
             .collect();
         if !others.is_empty() {
             let others: Vec<String> = others.into_iter().collect();
@@ -330,29 +347,29 @@ impl MetaState {
     }
 
     /// Removes objects from a project, and restarts the components that had them.
-    pub(crate) fn remove_objects(&mut self, now: i64, c: &RemoveObjects) -> CommandResult {
-        use ProjectState as S;
+    pub(crate) fn remove_objects(&mut self, now: i64, command: &RemoveObjects) -> CommandResult {
+        use ProjectState as State;
 
         let level = self.feature_level();
-        let restarts_store = !self.replays(OldRule::NoTableStates) && self.is_polled(&c.project);
-        let record = self.existing_project_mut(&c.project)?;
+        let restarts_store = !self.replays(OldRule::NoTableStates) && self.is_polled(&command.project);
+        let record = self.existing_project_mut(&command.project)?;
         check_takes_changes(
             public(record)?,
-            &[S::Init, S::Running, S::Suspend, S::Failed],
+            &[State::Init, State::Running, State::Suspend, State::Failed],
             !OldRule::RemovalOnlyByName.holds_at(level),
         )?;
-        check_removal(record, &c.objects)?;
+        check_removal(record, &command.objects)?;
 
         let removed = ProjectRecord {
             selection: record
                 .selection
                 .iter()
-                .filter(|o| is_among(o, &c.objects))
+                .filter(|object| is_among(object, &command.objects))
                 .cloned()
                 .collect(),
             ..Default::default()
         };
-        let is_removed = |database: &str, table: &str| contains_name(&c.objects, database, table);
+        let is_removed = |database: &str, table: &str| contains_name(&command.objects, database, table);
         forget_objects(record, &is_removed, restarts_store, now);
         super::stale_topics::keep_selected(record);
 
@@ -380,18 +397,22 @@ impl MetaState {
     }
 
     /// Cancels, aborts or retries the project's open change of objects.
-    pub(crate) fn decide_object_change(&mut self, now: i64, c: &DecideObjectChange) -> CommandResult {
-        let Some(project) = self.projects.get(&c.project).and_then(|r| r.public.as_ref()) else {
+    pub(crate) fn decide_object_change(&mut self, now: i64, command: &DecideObjectChange) -> CommandResult {
+        let Some(project) = self
+            .projects
+            .get(&command.project)
+            .and_then(|record| record.public.as_ref())
+        else {
             return refuse(
                 codes::api::NOT_FOUND,
-                format!("project {} does not exist", c.project),
+                format!("project {} does not exist", command.project),
             );
         };
-        let Some(change) = project.changes.last().filter(|c| is_open(c)) else {
+        let Some(change) = project.changes.last().filter(|change| is_open(change)) else {
             return refuse(codes::api::WRONG_STATE, "no change of its objects is under way");
         };
 
-        use ObjectChangeState as S;
+        use ObjectChangeState as State;
         let state = change.state();
         let sub = change.sub_project.clone();
         let is_before_join = change.phase() == JoinPhase::Unspecified;
@@ -400,24 +421,26 @@ impl MetaState {
             ProjectState::RunningModifying | ProjectState::RunningMerging
         );
 
-        let next_state = match c.decision() {
+        let next_state = match command.decision() {
             ObjectChangeDecision::Unspecified => {
                 return refuse(codes::api::INVALID_ARGUMENT, "the decision is not named");
             }
-            ObjectChangeDecision::Cancel if state == S::Pending => {
+            ObjectChangeDecision::Cancel if state == State::Pending => {
                 self.projects.remove(&sub);
-                S::Canceled
+                State::Canceled
             }
-            ObjectChangeDecision::Abort if is_before_join && matches!(state, S::Running | S::Failed) => {
-                self.abort_addition(now, &c.project, &sub)?;
-                S::Aborted
+            ObjectChangeDecision::Abort
+                if is_before_join && matches!(state, State::Running | State::Failed) =>
+            {
+                self.abort_addition(now, &command.project, &sub)?;
+                State::Aborted
             }
-            ObjectChangeDecision::Retry if state == S::Failed && runs => {
-                self.retry_addition(now, &c.project, &sub)?;
+            ObjectChangeDecision::Retry if state == State::Failed && runs => {
+                self.retry_addition(now, &command.project, &sub)?;
                 if is_before_join {
-                    S::Running
+                    State::Running
                 } else {
-                    S::Integrating
+                    State::Integrating
                 }
             }
             ObjectChangeDecision::Cancel | ObjectChangeDecision::Abort | ObjectChangeDecision::Retry => {
@@ -434,9 +457,12 @@ impl MetaState {
             }
         };
 
-        if let Some(project) = self.project_mut(&c.project).and_then(|r| r.public.as_mut()) {
+        if let Some(project) = self
+            .project_mut(&command.project)
+            .and_then(|record| record.public.as_mut())
+        {
             if let Some(change) = project.changes.last_mut() {
-                if matches!(next_state, S::Canceled | S::Aborted) {
+                if matches!(next_state, State::Canceled | State::Aborted) {
                     end(change, next_state, now);
                 } else {
                     change.set_state(next_state);
@@ -447,7 +473,7 @@ impl MetaState {
                 project.set_state(running_state(project));
             }
         }
-        self.bump_project(now, &c.project)
+        self.bump_project(now, &command.project)
     }
 
     /// Takes the added objects out of the project again, and releases their sub-project.
@@ -466,7 +492,10 @@ impl MetaState {
             resume(record);
             bump(record, now)?;
         }
-        if let Some(record) = self.project_mut(id).filter(|r| copied_addition(r).is_some()) {
+        if let Some(record) = self
+            .project_mut(id)
+            .filter(|record| copied_addition(record).is_some())
+        {
             copy::retry(record, now);
         }
         Ok(0)
@@ -474,14 +503,27 @@ impl MetaState {
 
     /// Whether the sub-project has objects that its project still waits for.
     pub(crate) fn adds_objects(&self, parent: &str, sub: &str) -> bool {
-        let project = self.projects.get(parent).and_then(|r| r.public.as_ref());
-        project.is_some_and(|p| p.changes.iter().any(|c| c.sub_project == sub && is_open(c)))
+        let project = self
+            .projects
+            .get(parent)
+            .and_then(|record| record.public.as_ref());
+        project.is_some_and(|project| {
+            project
+                .changes
+                .iter()
+                .any(|change| change.sub_project == sub && is_open(change))
+        })
     }
 
     /// Pauses, resumes or ends a sub-project together with its project.
     pub(crate) fn follow_parent(&mut self, now: i64, id: &str, change: ProjectChange, force: bool) {
-        let open = self.projects.get(id).and_then(|r| {
-            let change = r.public.as_ref()?.changes.last().filter(|c| is_open(c))?;
+        let open = self.projects.get(id).and_then(|record| {
+            let change = record
+                .public
+                .as_ref()?
+                .changes
+                .last()
+                .filter(|change| is_open(change))?;
             Some((change.sub_project.clone(), change.state()))
         });
         if change == ProjectChange::Release && force {
@@ -494,7 +536,7 @@ impl MetaState {
         let sub_state = self
             .projects
             .get(&sub)
-            .and_then(|r| r.public.as_ref())
+            .and_then(|record| record.public.as_ref())
             .map(Project::state);
         let mut ended = None;
         match (change, sub_state) {
@@ -518,7 +560,7 @@ impl MetaState {
 
         let change = self
             .project_mut(id)
-            .and_then(|r| r.public.as_mut()?.changes.last_mut());
+            .and_then(|record| record.public.as_mut()?.changes.last_mut());
         if let (Some(to), Some(change)) = (ended, change) {
             end(change, to, now);
         }
@@ -538,10 +580,9 @@ impl MetaState {
     /// Forces the release of the project's sub-projects that are being released.
     fn force_sub_projects(&mut self, parent: &str) {
         for record in self.projects.values_mut() {
-            let is_releasing_child = record
-                .public
-                .as_ref()
-                .is_some_and(|p| p.parent == parent && p.state() == ProjectState::Releasing);
+            let is_releasing_child = record.public.as_ref().is_some_and(|project| {
+                project.parent == parent && project.state() == ProjectState::Releasing
+            });
             if is_releasing_child {
                 Arc::make_mut(record).release_forced = true;
             }
@@ -550,7 +591,7 @@ impl MetaState {
 
     /// Starts the sub-project of a pending change.
     fn begin_pending(&mut self, now: i64, id: &str) {
-        let Some(project) = self.project_mut(id).and_then(|r| r.public.as_mut()) else {
+        let Some(project) = self.project_mut(id).and_then(|record| record.public.as_mut()) else {
             return;
         };
         let Some(change) = project.changes.last_mut() else {
@@ -560,16 +601,16 @@ impl MetaState {
         let sub = change.sub_project.clone();
         project.set_state(running_state(project));
         self.change_sub_project(now, &sub, |record| {
-            if let Some(p) = record.public.as_mut() {
-                p.set_state(ProjectState::Running);
-                p.started_at_ms = now;
+            if let Some(sub_project) = record.public.as_mut() {
+                sub_project.set_state(ProjectState::Running);
+                sub_project.started_at_ms = now;
             }
         });
     }
 
     /// Copies a sub-project's outcome to its project's change.
     pub(crate) fn note_sub_project(&mut self, now: i64, id: &str) {
-        let Some(sub) = self.projects.get(id).and_then(|r| r.public.as_ref()) else {
+        let Some(sub) = self.projects.get(id).and_then(|record| record.public.as_ref()) else {
             return;
         };
         if sub.parent.is_empty() {
@@ -579,18 +620,27 @@ impl MetaState {
         let state = sub.state();
         let error = sub.error.clone();
         let parent = sub.parent.clone();
-        let Some(project) = self.project_mut(&parent).and_then(|r| r.public.as_mut()) else {
+        let Some(project) = self
+            .project_mut(&parent)
+            .and_then(|record| record.public.as_mut())
+        else {
             return;
         };
-        let Some(change) = project.changes.last_mut().filter(|c| c.sub_project == id) else {
+        let Some(change) = project
+            .changes
+            .last_mut()
+            .filter(|change| change.sub_project == id)
+        else {
             return;
         };
 
-        use ObjectChangeState as S;
+        use ObjectChangeState as State;
         let to = match (state, change.state()) {
-            (ProjectState::Failed, S::Running | S::Integrating) => S::Failed,
-            (ProjectState::Running, S::Failed) if change.phase() == JoinPhase::Unspecified => S::Running,
-            (ProjectState::Running, S::Failed) => S::Integrating,
+            (ProjectState::Failed, State::Running | State::Integrating) => State::Failed,
+            (ProjectState::Running, State::Failed) if change.phase() == JoinPhase::Unspecified => {
+                State::Running
+            }
+            (ProjectState::Running, State::Failed) => State::Integrating,
             _ => return,
         };
         change.set_state(to);
@@ -616,9 +666,14 @@ fn check_addition_is_new(parent: &ProjectRecord, sub: &ProjectRecord) -> Command
     let selected: Vec<String> = sub
         .selection
         .iter()
-        .filter_map(|o| o.source.as_ref())
-        .filter(|s| parent.selection.iter().any(|o| o.source.as_ref() == Some(s)))
-        .map(|s| quoted(&s.database, &s.table))
+        .filter_map(|object| object.source.as_ref())
+        .filter(|source| {
+            parent
+                .selection
+                .iter()
+                .any(|object| object.source.as_ref() == Some(source))
+        })
+        .map(|source| quoted(&source.database, &source.table))
         .collect();
     if !selected.is_empty() {
         return refuse(
@@ -705,8 +760,8 @@ fn check_removal(record: &ProjectRecord, names: &[QualifiedName]) -> CommandResu
         .selection
         .iter()
         .filter(|object| is_removed(object) && shares_destination(object))
-        .filter_map(|o| o.source.as_ref())
-        .map(|s| quoted(&s.database, &s.table))
+        .filter_map(|object| object.source.as_ref())
+        .map(|source| quoted(&source.database, &source.table))
         .collect();
     if !merged.is_empty() {
         return refuse(

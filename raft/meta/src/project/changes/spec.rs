@@ -9,9 +9,9 @@ use oms_proto::{
 fn tables_of<'s>(selection: &'s [SelectedObject], database: &'s str) -> impl Iterator<Item = &'s str> {
     selection
         .iter()
-        .filter_map(|o| o.source.as_ref())
-        .filter(move |s| s.database == database)
-        .map(|s| s.table.as_str())
+        .filter_map(|object| object.source.as_ref())
+        .filter(move |source| source.database == database)
+        .map(|source| source.table.as_str())
 }
 
 /// Adds the selection `added` to the spec. `objects` are the objects that it selects, and `all` the project's with them.
@@ -28,11 +28,15 @@ pub(super) fn add_to(
         let mut tables: Vec<TableSelection> = database.tables.clone();
         if database.is_whole() {
             let unlisted = tables_of(objects, &database.name)
-                .filter(|name| !database.tables.iter().any(|t| t.name == *name));
+                .filter(|name| !database.tables.iter().any(|table| table.name == *name));
             tables.extend(unlisted.map(by_name));
         }
 
-        let Some(present) = spec.databases.iter_mut().find(|d| d.name == database.name) else {
+        let Some(present) = spec
+            .databases
+            .iter_mut()
+            .find(|known| known.name == database.name)
+        else {
             spec.databases.push(if database.all_tables {
                 database.clone()
             } else {
@@ -45,20 +49,22 @@ pub(super) fn add_to(
             continue;
         };
 
-        let only_names = tables.iter().all(|t| *t == by_name(&t.name));
-        present.exclude.retain(|e| !tables.iter().any(|t| t.name == *e));
+        let only_names = tables.iter().all(|table| *table == by_name(&table.name));
+        present
+            .exclude
+            .retain(|excluded| !tables.iter().any(|table| table.name == *excluded));
         if keeps_whole && present.is_whole() {
             present.all_tables |= !only_names;
             present
                 .tables
-                .retain(|old| !tables.iter().any(|t| t.name == old.name));
+                .retain(|old| !tables.iter().any(|table| table.name == old.name));
             present
                 .tables
-                .extend(tables.into_iter().filter(|t| *t != by_name(&t.name)));
+                .extend(tables.into_iter().filter(|table| *table != by_name(&table.name)));
         } else if present.tables.is_empty() && !only_names {
             present.exclude.clear();
             present.tables = tables_of(all, &database.name)
-                .filter(|name| !tables.iter().any(|t| t.name == *name))
+                .filter(|name| !tables.iter().any(|table| table.name == *name))
                 .map(by_name)
                 .collect();
             present.tables.extend(tables);
@@ -69,7 +75,7 @@ pub(super) fn add_to(
                 let excluded = database
                     .exclude
                     .iter()
-                    .filter(|name| !present.tables.iter().any(|t| t.name == **name));
+                    .filter(|name| !present.tables.iter().any(|table| table.name == **name));
                 present.exclude = excluded.cloned().collect();
             }
         }
@@ -88,20 +94,25 @@ pub(super) fn deselect(
         let literal = oms_sql::quote_identifier;
         let names = objects
             .iter()
-            .map(|o| format!("{}.{}", literal(&o.database), literal(&o.table)));
+            .map(|object| format!("{}.{}", literal(&object.database), literal(&object.table)));
         rules.exclude.extend(names);
     }
     // First, because a list of tables that has become empty would mean all of them.
-    spec.databases
-        .retain(|d| (keeps_whole && d.is_whole()) || tables_of(left, &d.name).next().is_some());
+    spec.databases.retain(|database| {
+        (keeps_whole && database.is_whole()) || tables_of(left, &database.name).next().is_some()
+    });
     for object in objects {
-        let Some(present) = spec.databases.iter_mut().find(|d| d.name == object.database) else {
+        let Some(present) = spec
+            .databases
+            .iter_mut()
+            .find(|database| database.name == object.database)
+        else {
             continue;
         };
         if present.is_whole() && !present.exclude.contains(&object.table) {
             present.exclude.push(object.table.clone());
         }
-        present.tables.retain(|t| t.name != object.table);
+        present.tables.retain(|table| table.name != object.table);
     }
 }
 

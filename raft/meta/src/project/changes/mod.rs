@@ -8,13 +8,14 @@
 mod copy;
 mod join;
 mod spec;
+mod sub_project;
 
 use std::{collections::BTreeSet, sync::Arc};
 
 use oms_proto::{
     meta::{
-        AddObjects, ComponentRecord, DecideObjectChange, ProjectChange, ProjectRecord, QualifiedName,
-        RemoveObjects, SelectedObject,
+        AddObjects, ComponentRecord, DecideObjectChange, ProjectRecord, QualifiedName, RemoveObjects,
+        SelectedObject,
     },
     v1::{
         ChangedObject, ComponentState, DdlSynchronization, JoinPhase, ObjectChange, ObjectChangeDecision,
@@ -26,7 +27,7 @@ use oms_types::{ComponentKind, codes};
 use crate::{
     capabilities_of,
     component::is_live,
-    project::{bump, check_state, release, resume, running_state, suspend, touch},
+    project::{bump, check_state, release, resume, running_state},
     replay::OldRule,
     state::{CommandError, CommandResult, MetaState, refuse},
     steps_of,
@@ -149,7 +150,8 @@ fn changed_objects(record: &ProjectRecord) -> Vec<ChangedObject> {
         .selection
         .iter()
         .filter_map(|object| {
-            let (source, destination) = (object.source.as_ref()?, object.destination.as_ref()?);
+            let source = object.source.as_ref()?;
+            let destination = object.destination.as_ref()?;
             Some(ChangedObject {
                 database: source.database.clone(),
                 table: source.table.clone(),
@@ -317,7 +319,7 @@ impl MetaState {
                 codes::api::WRONG_STATE,
                 format!(
                     "the project replicates DDL and does not know the definitions in {}; make \
-                         another project for objects of other databases",
+                     another project for objects of other databases",
                     listed(&others)
                 ),
             );
@@ -513,140 +515,6 @@ impl MetaState {
                 .iter()
                 .any(|change| change.sub_project == sub && is_open(change))
         })
-    }
-
-    /// Pauses, resumes or ends a sub-project together with its project.
-    pub(crate) fn follow_parent(&mut self, now: i64, id: &str, change: ProjectChange, force: bool) {
-        let open = self.projects.get(id).and_then(|record| {
-            let change = record
-                .public
-                .as_ref()?
-                .changes
-                .last()
-                .filter(|change| is_open(change))?;
-            Some((change.sub_project.clone(), change.state()))
-        });
-        if change == ProjectChange::Release && force {
-            self.force_sub_projects(id);
-        }
-        let Some((sub, state)) = open else {
-            return;
-        };
-
-        let sub_state = self
-            .projects
-            .get(&sub)
-            .and_then(|record| record.public.as_ref())
-            .map(Project::state);
-        let mut ended = None;
-        match (change, sub_state) {
-            (ProjectChange::Pause, Some(ProjectState::Running | ProjectState::Finished)) => {
-                self.change_sub_project(now, &sub, suspend);
-            }
-            (ProjectChange::Resume, _) if state == ObjectChangeState::Pending => self.begin_pending(now, id),
-            (ProjectChange::Resume, Some(ProjectState::Suspend)) => {
-                self.change_sub_project(now, &sub, resume)
-            }
-            (ProjectChange::Release, Some(ProjectState::Init)) => {
-                self.projects.remove(&sub);
-                ended = Some(ObjectChangeState::Canceled);
-            }
-            (ProjectChange::Release, _) => {
-                self.change_sub_project(now, &sub, |record| release(record, force));
-                ended = Some(ObjectChangeState::Aborted);
-            }
-            _ => {}
-        }
-
-        let change = self
-            .project_mut(id)
-            .and_then(|record| record.public.as_mut()?.changes.last_mut());
-        if let (Some(to), Some(change)) = (ended, change) {
-            end(change, to, now);
-        }
-    }
-
-    /// Changes a sub-project's record, if it exists, and raises its version.
-    fn change_sub_project(&mut self, now: i64, id: &str, change: impl FnOnce(&mut ProjectRecord)) {
-        if let Some(record) = self.project_mut(id) {
-            change(record);
-            if let Some(project) = record.public.as_mut() {
-                // `touch` never refuses.
-                let _ = touch(project, now);
-            }
-        }
-    }
-
-    /// Forces the release of the project's sub-projects that are being released.
-    fn force_sub_projects(&mut self, parent: &str) {
-        for record in self.projects.values_mut() {
-            let is_releasing_child = record.public.as_ref().is_some_and(|project| {
-                project.parent == parent && project.state() == ProjectState::Releasing
-            });
-            if is_releasing_child {
-                Arc::make_mut(record).release_forced = true;
-            }
-        }
-    }
-
-    /// Starts the sub-project of a pending change.
-    fn begin_pending(&mut self, now: i64, id: &str) {
-        let Some(project) = self.project_mut(id).and_then(|record| record.public.as_mut()) else {
-            return;
-        };
-        let Some(change) = project.changes.last_mut() else {
-            return;
-        };
-        change.set_state(ObjectChangeState::Running);
-        let sub = change.sub_project.clone();
-        project.set_state(running_state(project));
-        self.change_sub_project(now, &sub, |record| {
-            if let Some(sub_project) = record.public.as_mut() {
-                sub_project.set_state(ProjectState::Running);
-                sub_project.started_at_ms = now;
-            }
-        });
-    }
-
-    /// Copies a sub-project's outcome to its project's change.
-    pub(crate) fn note_sub_project(&mut self, now: i64, id: &str) {
-        let Some(sub) = self.projects.get(id).and_then(|record| record.public.as_ref()) else {
-            return;
-        };
-        if sub.parent.is_empty() {
-            return;
-        }
-
-        let state = sub.state();
-        let error = sub.error.clone();
-        let parent = sub.parent.clone();
-        let Some(project) = self
-            .project_mut(&parent)
-            .and_then(|record| record.public.as_mut())
-        else {
-            return;
-        };
-        let Some(change) = project
-            .changes
-            .last_mut()
-            .filter(|change| change.sub_project == id)
-        else {
-            return;
-        };
-
-        use ObjectChangeState as State;
-        let to = match (state, change.state()) {
-            (ProjectState::Failed, State::Running | State::Integrating) => State::Failed,
-            (ProjectState::Running, State::Failed) if change.phase() == JoinPhase::Unspecified => {
-                State::Running
-            }
-            (ProjectState::Running, State::Failed) => State::Integrating,
-            _ => return,
-        };
-        change.set_state(to);
-        change.error = error;
-        // `touch` never refuses.
-        let _ = touch(project, now);
     }
 
     fn bump_project(&mut self, now: i64, id: &str) -> CommandResult {

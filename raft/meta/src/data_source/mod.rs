@@ -22,6 +22,7 @@ impl MetaState {
         else {
             return refuse(codes::api::INVALID_ARGUMENT, "the data source is missing");
         };
+
         let name_ok =
             (1..=32).contains(&public.name.chars().count()) && !public.name.contains(char::is_whitespace);
         if !name_ok {
@@ -39,6 +40,7 @@ impl MetaState {
                 format!("data source {:?} exists", public.name),
             );
         }
+
         let mut record = record.clone();
         if let Some(created) = record.public.as_mut() {
             created.version = 1;
@@ -67,6 +69,7 @@ impl MetaState {
                 format!("data source {} does not exist", public.id),
             );
         };
+
         if command.expected_version != 0 && command.expected_version != old.version {
             return refuse(
                 codes::api::CONFLICT,
@@ -77,6 +80,7 @@ impl MetaState {
             );
         }
         self.check_capture(old, public)?;
+
         let version = old.version.saturating_add(1);
         let mut updated: DataSourceRecord = record.clone();
         if let Some(new) = updated.public.as_mut() {

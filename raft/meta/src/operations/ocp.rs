@@ -39,6 +39,7 @@ impl MetaState {
                 format!("{name:?} is not a name: 1 to 32 characters without white space"),
             );
         }
+
         let exists = ocps.contains_key(&name);
         if exists && !command.replace {
             return refuse(

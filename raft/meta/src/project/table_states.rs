@@ -164,6 +164,7 @@ fn list_requested(record: &mut ProjectRecord, now: i64) {
         .table_requests
         .iter()
         .filter(|request| request.number > record.taken_table_request);
+
     for name in pending
         .flat_map(|request| {
             [

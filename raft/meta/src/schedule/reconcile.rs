@@ -55,6 +55,7 @@ impl SchedulerPass<'_> {
                 .or_else(|| self.after_rewind(record))
                 .or_else(|| verify_failed_project(self, record, project))
                 .or_else(|| copied_by_parent(self.state, project)),
+
             ProjectState::Releasing => record
                 .components
                 .iter()

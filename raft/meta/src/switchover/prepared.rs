@@ -170,8 +170,8 @@ pub(super) fn verifies_changes(switchover: &Switchover) -> bool {
     steps.any(|step| step.kind() == SwitchStepKind::Prepared && step.state() != SwitchStepState::Skipped)
 }
 
-/// Whether the source's schema changes are still to be applied. They come before the postponed constraints and the
-/// verification, which their DDL would disturb.
+/// Whether the source's schema changes are still to be applied. They come before the postponed constraints, and before the
+/// verification, which would give up on tables that their DDL alters.
 pub(super) fn schema_waits(switchover: &Switchover) -> bool {
     switchover.compares_schemas && !switchover.schema_applied
 }

@@ -1,4 +1,12 @@
 //! Turns the events of a dump into records: finds transaction boundaries, tracks positions, verifies checksums. Pure.
+//!
+//! Only the last record of a transaction, and a heartbeat between transactions, carry a position. A GTID is added to the
+//! position only when its transaction has ended. A dump that resumes from any emitted position therefore begins with a
+//! whole transaction, and skips none.
+//!
+//! A transaction that the log shows as rolled back, or that a new file cuts off, ends in `TXN_ABORT` and has no position.
+//! A wrong checksum, an incident, an event out of order, and an unknown event that is not marked as ignorable are errors,
+//! because passing over them could lose rows.
 
 use std::collections::VecDeque;
 
@@ -11,7 +19,7 @@ use super::{
     event::{
         checksum::{self, CHECKSUM_LENGTH},
         error::EventError,
-        event_header::{EventHeader, FLAG_IGNORABLE, HEADER_LENGTH},
+        event_header::{EventHeader, FLAG_IGNORABLE, HEADER_LENGTH, KIND_OFFSET},
         event_kind::{self, EventRole},
         format_description::FormatDescription,
         gtid_event::GtidEvent,
@@ -24,18 +32,19 @@ use super::{
 /// Follows the events of one dump connection and turns them into records.
 ///
 /// A record's payload is the event with its header and without its checksum, which was verified.
-/// The size in the header still counts the checksum. Events that are made up for the connection
+/// The size in the header still counts the checksum. Events that the server generates for the connection
 /// are context or heartbeats and never part of a transaction.
 #[derive(Debug)]
 pub struct LogFollower {
-    place: BinlogPosition,
-    /// The requested start of the dump, if that is a place in this server's files.
-    asked: Option<BinlogPosition>,
-    checksums: bool,
-    described: bool,
-    group: TransactionPhase,
+    position: BinlogPosition,
+    /// The requested start of the dump, if that is a position in this server's files.
+    requested_start: Option<BinlogPosition>,
+    /// The events of the current file end with a checksum.
+    has_checksums: bool,
+    has_format_description: bool,
+    phase: TransactionPhase,
     /// The GTID event of the current transaction.
-    named: Option<GtidEvent>,
+    gtid_event: Option<GtidEvent>,
     sampler: Option<TransactionSampler>,
 }
 
@@ -44,7 +53,7 @@ pub struct LogFollower {
 enum TransactionPhase {
     /// Between two transactions.
     Between,
-    /// In one of which it is not known yet whether it is a single statement.
+    /// In a transaction without BEGIN so far, which may turn out to be a single statement.
     Begun,
     /// After BEGIN.
     Inside,
@@ -54,39 +63,37 @@ impl LogFollower {
     /// Starts after a position, which lies between transactions. Its server is the one followed.
     pub fn new(from: BinlogPosition) -> Self {
         Self {
-            place: from,
-            asked: None,
-            checksums: false,
-            described: false,
-            group: TransactionPhase::Between,
-            named: None,
+            position: from,
+            requested_start: None,
+            has_checksums: false,
+            has_format_description: false,
+            phase: TransactionPhase::Between,
+            gtid_event: None,
             sampler: None,
         }
     }
 
-    /// Notes that the start is a place in the files of the server that is followed.
+    /// Notes that the start is a position in the files of the server that is followed.
     ///
-    /// A dump that is asked for by transactions begins at the head of a file and leaves out what was
-    /// asked to be left out. Some servers (MySQL 5.6) put into heartbeats the place of the last event that
-    /// was sent, which then lies before the start. As long as no further transaction has come, the
-    /// start is what was reached.
+    /// A dump by GTID begins at the head of a file and skips the transactions that the reader has. The heartbeats of some
+    /// servers (MySQL 5.6) report the offset of the last event that was sent, which then lies before the start. Until the
+    /// next transaction arrives, such heartbeats are given the start position.
     pub fn resumed(mut self) -> Self {
-        self.asked = Some(self.place.clone());
+        self.requested_start = Some(self.position.clone());
         self
     }
 
-    /// The place reached: after the last event, while [`BinlogPosition::gtid`] holds the
-    /// transactions that are complete.
+    /// The position after the last event. Its [`BinlogPosition::gtid`] holds only complete transactions.
     pub fn place(&self) -> &BinlogPosition {
-        &self.place
+        &self.position
     }
 
     /// Whether no transaction is open.
     pub fn is_between_transactions(&self) -> bool {
-        self.group == TransactionPhase::Between
+        self.phase == TransactionPhase::Between
     }
 
-    /// Takes the next event of the dump, as sent, and appends what it means to `out`.
+    /// Takes the next event of the dump, as sent, and appends its records to `out`.
     ///
     /// `now_us` is the source's time now, for heartbeats, which carry none.
     ///
@@ -99,12 +106,12 @@ impl LogFollower {
         now_us: i64,
         out: &mut VecDeque<CapturedRecord>,
     ) -> Result<(), Failure> {
-        let kind = event.get(4).copied().unwrap_or_default();
-        self.take(event, now_us, out)
-            .map_err(|e| e.at(format_args!("event of type {kind} after {}", self.place)))
+        let kind = event.get(KIND_OFFSET).copied().unwrap_or_default();
+        self.accept_event(event, now_us, out)
+            .map_err(|e| e.at(format_args!("event of type {kind} after {}", self.position)))
     }
 
-    fn take(
+    fn accept_event(
         &mut self,
         mut event: Bytes,
         now_us: i64,
@@ -118,45 +125,60 @@ impl LogFollower {
                 header.size
             )));
         }
+
         let role = event_kind::role(header.kind);
         self.strip_checksum(&header, role, &mut event)?;
-        if role == EventRole::Unknown {
-            if header.flags & FLAG_IGNORABLE != 0 || header.kind == event_kind::IGNORABLE {
-                self.advance(&header);
-                return Ok(());
-            }
-            return Err(EventError::unknown(format!(
-                "events of type {} are not known",
-                header.kind
-            )));
-        }
-        let mut flags = RecordFlags::default();
-        let mut source_time_us = i64::from(header.timestamp) * 1_000_000;
+
         let body = event.get(HEADER_LENGTH..).unwrap_or_default();
         match role {
+            EventRole::Unknown => self.skip_if_ignorable(&header),
             EventRole::Heartbeat => {
-                self.heartbeat(&header, body)?;
-                if self.group == TransactionPhase::Between {
+                self.advance_by_heartbeat(&header, body)?;
+                if self.phase == TransactionPhase::Between {
                     out.push_back(self.heartbeat_record(now_us));
                 }
-                return Ok(());
+                Ok(())
             }
             EventRole::Context => {
-                self.context(&header, body, out)?;
-                if header.timestamp == 0 {
-                    source_time_us = now_us;
-                }
+                self.apply_context_event(&header, body, out)?;
+                let source_time_us = match header.timestamp {
+                    0 => now_us,
+                    seconds => i64::from(seconds) * 1_000_000,
+                };
                 out.push_back(CapturedRecord {
                     flags: RecordFlags::CONTEXT,
                     source_time_us,
                     position: None,
                     payload: event,
                 });
-                return Ok(());
+                Ok(())
             }
-            _ => {}
+            _ => self.accept_transaction_event(&header, role, event, out),
         }
-        if !self.described {
+    }
+
+    /// Skips an event of an unknown type, if the server allows that.
+    fn skip_if_ignorable(&mut self, header: &EventHeader) -> Result<(), EventError> {
+        if header.flags & FLAG_IGNORABLE != 0 || header.kind == event_kind::IGNORABLE {
+            self.advance(header);
+            return Ok(());
+        }
+        Err(EventError::unknown(format!(
+            "events of type {} are not known",
+            header.kind
+        )))
+    }
+
+    /// Appends the record of an event that is neither context nor a heartbeat.
+    #[inline]
+    fn accept_transaction_event(
+        &mut self,
+        header: &EventHeader,
+        role: EventRole,
+        mut event: Bytes,
+        out: &mut VecDeque<CapturedRecord>,
+    ) -> Result<(), EventError> {
+        if !self.has_format_description {
             return Err(EventError::corrupt("an event came before the format description"));
         }
         if header.is_artificial() {
@@ -165,75 +187,30 @@ impl LogFollower {
                 header.kind
             )));
         }
-        self.advance(&header);
-        match role {
-            EventRole::TransactionName => {
-                if self.group != TransactionPhase::Between {
-                    return Err(EventError::corrupt("a transaction begins inside another"));
-                }
-                let named = GtidEvent::parse(&header, body)?;
-                self.group = if named.begins {
-                    TransactionPhase::Inside
-                } else {
-                    TransactionPhase::Begun
-                };
-                self.named = Some(named);
-                flags = RecordFlags::TXN_FIRST;
-            }
-            EventRole::Statement => {
-                let word = QueryEvent::framing_word(&header, body)?;
-                flags = self.statement(word, header.kind)?;
-            }
-            EventRole::End => {
-                if self.group == TransactionPhase::Between {
-                    return Err(EventError::corrupt("a transaction ends that did not begin"));
-                }
-                flags = RecordFlags::TXN_LAST;
-            }
-            EventRole::WholeTransaction => {
-                if self.group != TransactionPhase::Begun {
-                    return Err(EventError::corrupt(
-                        "a transaction payload without its GTID event",
-                    ));
-                }
-                flags = RecordFlags::TXN_LAST;
-            }
-            EventRole::StatementInput if self.group == TransactionPhase::Between => {
-                self.group = TransactionPhase::Begun;
-                flags = RecordFlags::TXN_FIRST;
-            }
-            EventRole::Body if self.group == TransactionPhase::Between => {
-                // Statement texts for people may stand before BEGIN; nothing else may.
-                if !matches!(
-                    header.kind,
-                    event_kind::ROWS_QUERY | event_kind::MARIADB_ANNOTATE_ROWS
-                ) {
-                    return Err(EventError::corrupt("rows outside of a transaction"));
-                }
-                return Ok(());
-            }
-            EventRole::Incident => {
-                return Err(EventError::with_code(
-                    codes::src::LOG_PURGED,
-                    "the server notes here that events were lost, so the log has a gap",
-                ));
-            }
-            _ => {}
-        }
-        self.sample(&header, flags, &event);
+
+        self.advance(header);
+        let body = event.get(HEADER_LENGTH..).unwrap_or_default();
+        let Some(flags) = self.track_boundaries(header, role, body)? else {
+            return Ok(());
+        };
+
+        // The proof and the GTID are updated before the position is copied, so that it covers its own transaction.
+        self.update_proof(header, flags, &event);
+        let mut source_time_us = i64::from(header.timestamp) * 1_000_000;
         let mut position = None;
         if flags.has(RecordFlags::TXN_LAST) {
-            let committed_us = self.named.as_ref().and_then(|named| named.committed_us);
+            let committed_us = self.gtid_event.as_ref().and_then(|gtid_event| gtid_event.committed_us);
             if let Some(us) = committed_us.filter(|us| *us > 0) {
                 source_time_us = us;
             }
-            self.finish_group();
-            position = Some(self.position());
+            self.finish_transaction();
+            position = Some(self.current_position());
         } else if flags.has(RecordFlags::TXN_ABORT) {
-            self.finish_group();
+            self.finish_transaction();
             event = Bytes::new();
         }
-        // The event itself, not another reference to it: this is done for every event there is.
+
+        // The event is moved, because a clone would update a reference count for every event of the log.
         out.push_back(CapturedRecord {
             flags,
             source_time_us,
@@ -243,32 +220,92 @@ impl LogFollower {
         Ok(())
     }
 
-    /// Makes each transaction the proof of the positions after it.
-    fn sample(&mut self, header: &EventHeader, flags: RecordFlags, event: &[u8]) {
+    /// Finds whether an event begins or ends a transaction, and returns the flags of its record. `None`: it has no record.
+    #[inline]
+    fn track_boundaries(
+        &mut self,
+        header: &EventHeader,
+        role: EventRole,
+        body: &[u8],
+    ) -> Result<Option<RecordFlags>, EventError> {
+        let flags = match role {
+            EventRole::Gtid => {
+                if self.phase != TransactionPhase::Between {
+                    return Err(EventError::corrupt("a transaction begins inside another"));
+                }
+                let gtid_event = GtidEvent::parse(header, body)?;
+                self.phase = if gtid_event.begins {
+                    TransactionPhase::Inside
+                } else {
+                    TransactionPhase::Begun
+                };
+                self.gtid_event = Some(gtid_event);
+                RecordFlags::TXN_FIRST
+            }
+            EventRole::Statement => {
+                let text = QueryEvent::framing_word(header, body)?;
+                self.track_statement(text.unwrap_or_default())?
+            }
+
+            EventRole::End if self.phase == TransactionPhase::Between => {
+                return Err(EventError::corrupt("a transaction ends that did not begin"));
+            }
+            EventRole::WholeTransaction if self.phase != TransactionPhase::Begun => {
+                return Err(EventError::corrupt("a transaction payload without its GTID event"));
+            }
+            EventRole::End | EventRole::WholeTransaction => RecordFlags::TXN_LAST,
+
+            EventRole::StatementInput if self.phase == TransactionPhase::Between => {
+                self.phase = TransactionPhase::Begun;
+                RecordFlags::TXN_FIRST
+            }
+            EventRole::Body if self.phase == TransactionPhase::Between => {
+                // Only the informational copy of a statement's text may come before BEGIN.
+                return match header.kind {
+                    event_kind::ROWS_QUERY | event_kind::MARIADB_ANNOTATE_ROWS => Ok(None),
+                    _ => Err(EventError::corrupt("rows outside of a transaction")),
+                };
+            }
+            EventRole::Incident => {
+                return Err(EventError::with_code(
+                    codes::src::LOG_PURGED,
+                    "the server notes here that events were lost, so the log has a gap",
+                ));
+            }
+            _ => RecordFlags::default(),
+        };
+        Ok(Some(flags))
+    }
+
+    /// Checksums each transaction, which then serves as the continuity proof of the positions after it.
+    fn update_proof(&mut self, header: &EventHeader, flags: RecordFlags, event: &[u8]) {
         if flags.has(RecordFlags::TXN_FIRST) {
-            let file = self.place.file_number().filter(|_| header.end != 0);
+            let file = self.position.file_number().filter(|_| header.end != 0);
             self.sampler =
-                file.map(|file| TransactionSampler::new(file, transaction_start(header, &self.place)));
+                file.map(|file| TransactionSampler::new(file, transaction_start(header, &self.position)));
         }
         if let Some(sampler) = &mut self.sampler {
             sampler.add(event);
         }
         if flags.has(RecordFlags::TXN_LAST) {
-            self.place.proof.0.get_or_insert_default().last =
+            self.position.proof.0.get_or_insert_default().last =
                 self.sampler.take().map(|sampler| sampler.sample);
         }
     }
 
+    /// Moves to an offset in a file. The proof's creation time belongs to the current file, so it is dropped with it.
     fn move_to(&mut self, file: String, offset: u64) {
-        if let Some(proof) = self.place.proof.0.as_mut().filter(|_| file != self.place.file) {
+        if let Some(proof) = self.position.proof.0.as_mut().filter(|_| file != self.position.file) {
             proof.created = None;
         }
-        (self.place.file, self.place.offset) = (file, offset);
+        self.position.file = file;
+        self.position.offset = offset;
     }
 
-    /// Events in the file have a checksum if the format description says so. Events made up for
-    /// this connection have one if the connection asked for it, whatever the file says, so they
-    /// are recognised by the checksum itself.
+    /// Verifies and removes the event's checksum.
+    ///
+    /// Events in the file have one if the format description says so. Events that the server generates have one if the
+    /// connection asked for it, whatever the file says, so theirs is recognised by being correct.
     fn strip_checksum(
         &mut self,
         header: &EventHeader,
@@ -278,8 +315,8 @@ impl LogFollower {
         if header.kind == event_kind::FORMAT_DESCRIPTION {
             let body = event.get(HEADER_LENGTH..).unwrap_or_default();
             let description = FormatDescription::parse(body)?;
-            self.checksums = description.checksums;
-            self.described = true;
+            self.has_checksums = description.checksums;
+            self.has_format_description = true;
             if description.checksums && !header.is_artificial() && !checksum::matches(event) {
                 return Err(EventError::corrupt(
                     "the checksum of the format description is wrong",
@@ -288,16 +325,19 @@ impl LogFollower {
             event.truncate(event.len().saturating_sub(description.trailer));
             return Ok(());
         }
-        // From MariaDB 11.4 on the events inside a transaction have no end position either.
-        let unplaced = header.end == 0 && role == EventRole::Context;
-        let made_up = header.is_artificial() || unplaced || role == EventRole::Heartbeat;
-        if made_up {
+
+        // A missing end position marks only a context event as generated: from MariaDB 11.4 on, the events inside a
+        // transaction have none either.
+        let is_outside_file = header.end == 0 && role == EventRole::Context;
+        let is_generated = header.is_artificial() || is_outside_file || role == EventRole::Heartbeat;
+        if is_generated {
             if checksum::matches(event) {
                 event.truncate(event.len() - CHECKSUM_LENGTH);
             }
             return Ok(());
         }
-        if self.checksums {
+
+        if self.has_checksums {
             checksum::verify_and_strip(event)?;
         }
         Ok(())
@@ -308,10 +348,10 @@ impl LogFollower {
         if header.end == 0 || header.is_artificial() {
             return;
         }
-        self.place.offset = unwrap_offset(self.place.offset, header.end);
+        self.position.offset = unwrap_offset(self.position.offset, header.end);
     }
 
-    /// A heartbeat at the present place, which must be between transactions.
+    /// Builds a heartbeat at the current position, which must be between transactions.
     pub(super) fn heartbeat_record(&self, now_us: i64) -> CapturedRecord {
         CapturedRecord {
             flags: RecordFlags::HEARTBEAT,
@@ -321,55 +361,42 @@ impl LogFollower {
         }
     }
 
-    fn heartbeat(&mut self, header: &EventHeader, body: &[u8]) -> Result<(), EventError> {
+    /// Moves to the position that a heartbeat reports, unless a transaction is open. Within a file it never moves back.
+    fn advance_by_heartbeat(&mut self, header: &EventHeader, body: &[u8]) -> Result<(), EventError> {
         let (file, offset) = if header.kind == event_kind::HEARTBEAT_V2 {
-            let mut r = BytesReader::new(body);
-            let (mut file, mut offset) = (None, None);
-            while !r.is_empty() {
-                let field = r.lenenc()?;
-                if field == 0 {
-                    break;
-                }
-                let value = r.lenenc_bytes()?;
-                match field {
-                    1 => file = Some(value),
-                    2 => offset = Some(BytesReader::new(value).lenenc()?),
-                    _ => {}
-                }
-            }
-            match (file, offset) {
-                (Some(file), Some(offset)) => (file, offset),
-                _ => return Err(EventError::corrupt("heartbeat without position")),
-            }
+            parse_heartbeat_v2(body)?
         } else {
-            let base = if body == self.place.file.as_bytes() {
-                self.place.offset
+            let base = if body == self.position.file.as_bytes() {
+                self.position.offset
             } else {
                 0
             };
             (body, unwrap_offset(base, header.end))
         };
         let file = file_name(file)?;
-        if file == self.place.file {
-            if self.group == TransactionPhase::Between {
-                self.place.offset = self.place.offset.max(offset);
-            }
-        } else if self.group == TransactionPhase::Between && offset != 0 {
+
+        if self.phase != TransactionPhase::Between {
+            return Ok(());
+        }
+        if file == self.position.file {
+            self.position.offset = self.position.offset.max(offset);
+        } else if offset != 0 {
             self.move_to(file, offset);
         }
         Ok(())
     }
 
-    fn context(
+    /// Updates the position for a context event, and aborts a transaction that a new file cuts off.
+    fn apply_context_event(
         &mut self,
         header: &EventHeader,
         body: &[u8],
         out: &mut VecDeque<CapturedRecord>,
     ) -> Result<(), EventError> {
         let starts_file = header.kind == event_kind::FORMAT_DESCRIPTION && header.end != 0;
-        if self.group != TransactionPhase::Between && (starts_file || header.kind == event_kind::ROTATE) {
+        if self.phase != TransactionPhase::Between && (starts_file || header.kind == event_kind::ROTATE) {
             // The server died while it wrote the transaction.
-            self.finish_group();
+            self.finish_transaction();
             out.push_back(CapturedRecord {
                 flags: RecordFlags::TXN_ABORT,
                 source_time_us: i64::from(header.timestamp) * 1_000_000,
@@ -377,20 +404,27 @@ impl LogFollower {
                 payload: Bytes::new(),
             });
         }
+
         if header.kind == event_kind::FORMAT_DESCRIPTION && header.timestamp != 0 {
-            self.place.proof.0.get_or_insert_default().created = Some(header.timestamp);
+            self.position.proof.0.get_or_insert_default().created = Some(header.timestamp);
         }
-        if header.kind != event_kind::ROTATE {
-            // A dump that starts within a file is sent its description: MySQL's has no end, that of OceanBase's Binlog Service
-            // the one that it has in the file.
-            if header.kind != event_kind::FORMAT_DESCRIPTION || u64::from(header.end) > self.place.offset {
-                self.advance(header);
-            }
-            return Ok(());
+        if header.kind == event_kind::ROTATE {
+            return self.rotate(body);
         }
-        let mut r = BytesReader::new(body);
-        let offset = r.u64()?;
-        let file = file_name(r.rest())?;
+
+        // A dump that starts within a file is first sent that file's format description, which must not move the position.
+        // MySQL clears its end offset, but OceanBase's Binlog Service leaves the one that it has in the file.
+        if header.kind != event_kind::FORMAT_DESCRIPTION || u64::from(header.end) > self.position.offset {
+            self.advance(header);
+        }
+        Ok(())
+    }
+
+    /// Moves to the file and offset that a ROTATE event names.
+    fn rotate(&mut self, body: &[u8]) -> Result<(), EventError> {
+        let mut reader = BytesReader::new(body);
+        let offset = reader.u64()?;
+        let file = file_name(reader.rest())?;
         if offset < 4 {
             return Err(EventError::corrupt(format!("rotation to offset {offset}")));
         }
@@ -398,40 +432,39 @@ impl LogFollower {
         Ok(())
     }
 
-    /// The flags of a statement, given its text if that is short enough to matter.
-    fn statement(&mut self, word: Option<&[u8]>, kind: u8) -> Result<RecordFlags, EventError> {
-        let text = word.unwrap_or_default();
+    /// Finds whether a statement begins or ends a transaction, and returns the flags of its record.
+    fn track_statement(&mut self, text: &[u8]) -> Result<RecordFlags, EventError> {
         let begins = is_word(text, "BEGIN") || begins_with(text, "XA START") || begins_with(text, "XA BEGIN");
-        match self.group {
+        match self.phase {
             TransactionPhase::Between if begins => {
-                self.group = TransactionPhase::Inside;
+                self.phase = TransactionPhase::Inside;
                 Ok(RecordFlags::TXN_FIRST)
             }
             TransactionPhase::Between if is_word(text, "COMMIT") || is_word(text, "ROLLBACK") => {
                 Err(EventError::corrupt("a transaction ends that did not begin"))
             }
-            TransactionPhase::Between if kind == event_kind::EXECUTE_LOAD_QUERY => {
-                Ok(RecordFlags::TXN_FIRST.with(RecordFlags::TXN_LAST))
-            }
             TransactionPhase::Between => Ok(RecordFlags::TXN_FIRST.with(RecordFlags::TXN_LAST)),
+
             TransactionPhase::Begun if begins => {
-                self.group = TransactionPhase::Inside;
+                self.phase = TransactionPhase::Inside;
                 Ok(RecordFlags::default())
             }
             TransactionPhase::Begun => Ok(RecordFlags::TXN_LAST),
+
             TransactionPhase::Inside if is_word(text, "COMMIT") => Ok(RecordFlags::TXN_LAST),
             TransactionPhase::Inside if ends_in_rollback(text) => Ok(RecordFlags::TXN_ABORT),
             TransactionPhase::Inside => Ok(RecordFlags::default()),
         }
     }
 
-    /// Counts the transaction as seen and leaves it.
-    fn finish_group(&mut self) {
-        self.group = TransactionPhase::Between;
-        let Some(named) = self.named.take() else { return };
-        match named.gtid {
+    /// Ends the transaction, and adds its GTID to the position.
+    fn finish_transaction(&mut self) {
+        self.phase = TransactionPhase::Between;
+        let Some(gtid_event) = self.gtid_event.take() else { return };
+
+        match gtid_event.gtid {
             Some(Gtid::Mysql { server, tag, number }) => {
-                if let GtidState::Mysql(set) = &mut self.place.gtid {
+                if let GtidState::Mysql(set) = &mut self.position.gtid {
                     set.insert(
                         server.hyphenated().encode_lower(&mut Uuid::encode_buffer()),
                         &tag,
@@ -439,36 +472,36 @@ impl LogFollower {
                     );
                 }
             }
-            // A set that misses transactions must not be used to ask for the rest.
-            None | Some(Gtid::OceanBase { .. }) => self.place.gtid = GtidState::None,
+            // The GTID set cannot record this transaction, so a dump must no longer be requested by that set.
+            None | Some(Gtid::OceanBase { .. }) => self.position.gtid = GtidState::None,
             Some(Gtid::MariaDb {
                 domain,
                 server,
                 sequence,
             }) => {
-                if let GtidState::MariaDb(position) = &mut self.place.gtid {
+                if let GtidState::MariaDb(position) = &mut self.position.gtid {
                     position.set(domain, server, sequence);
                 }
             }
         }
     }
 
-    fn position(&self) -> Position {
-        Position::from(self.place.clone())
+    fn current_position(&self) -> Position {
+        Position::from(self.position.clone())
     }
 
     /// The position between two transactions, which never lies before the start.
     fn boundary_position(&self) -> Position {
-        match &self.asked {
-            Some(asked) if asked.gtid == self.place.gtid && self.place < *asked => {
-                Position::from(asked.clone())
+        match &self.requested_start {
+            Some(start) if start.gtid == self.position.gtid && self.position < *start => {
+                Position::from(start.clone())
             }
-            _ => self.position(),
+            _ => self.current_position(),
         }
     }
 }
 
-/// The offset whose low half is `low` that follows `base`.
+/// The first offset at or after `base` whose low 32 bits are `low`.
 fn unwrap_offset(base: u64, low: u32) -> u64 {
     let same_high = base & !0xffff_ffff | u64::from(low);
     if same_high < base {
@@ -476,6 +509,31 @@ fn unwrap_offset(base: u64, low: u32) -> u64 {
     } else {
         same_high
     }
+}
+
+/// Reads the file name and the offset from the body of a HEARTBEAT_V2 event.
+fn parse_heartbeat_v2(body: &[u8]) -> Result<(&[u8], u64), EventError> {
+    const FIELD_END: u64 = 0;
+    const FIELD_FILE: u64 = 1;
+    const FIELD_OFFSET: u64 = 2;
+
+    let mut reader = BytesReader::new(body);
+    let mut file = None;
+    let mut offset = None;
+    while !reader.is_empty() {
+        let field = reader.lenenc()?;
+        if field == FIELD_END {
+            break;
+        }
+        let value = reader.lenenc_bytes()?;
+        match field {
+            FIELD_FILE => file = Some(value),
+            FIELD_OFFSET => offset = Some(BytesReader::new(value).lenenc()?),
+            _ => {}
+        }
+    }
+
+    file.zip(offset).ok_or_else(|| EventError::corrupt("heartbeat without position"))
 }
 
 fn file_name(bytes: &[u8]) -> Result<String, EventError> {
@@ -531,7 +589,9 @@ mod tests {
             gtid: GtidState::None,
             proof: oms_core::ContinuityProof::default(),
         });
-        (follower.described, follower.checksums, follower.group) = (true, true, TransactionPhase::Inside);
+        follower.has_format_description = true;
+        follower.has_checksums = true;
+        follower.phase = TransactionPhase::Inside;
         let mut out = VecDeque::new();
         follower.accept(intact.into(), 0, &mut out).unwrap();
         assert_eq!(out[0].payload.len(), summed);

@@ -6,7 +6,7 @@ use oms_core::{Capture, CapturedRecord, Failure, Position, RecordFlags, codes};
 
 use super::{
     dump::CaptureOptions,
-    event::{event_header::EventHeader, event_kind},
+    event::{event_header::{EventHeader, KIND_OFFSET}, event_kind},
     log_stream::LogStream,
     statement::inspector::StatementInspector,
     transactions::CommittedStream,
@@ -27,15 +27,15 @@ use crate::connection::Endpoint;
 #[derive(derive_more::Debug)]
 #[debug("BinlogCapture")]
 pub struct BinlogCapture {
-    /// A stream keeps the work under way when a wait for it is dropped.
+    /// The pipeline is not cancel safe. As a stream it keeps its unfinished work when a call of `next` is dropped.
     records: BoxStream<'static, Result<CapturedRecord, Failure>>,
 }
 
 impl BinlogCapture {
     /// Starts after a position.
     ///
-    /// A position that names transactions is looked up by them, also on another server than the
-    /// one it was taken from; one without, by file and offset, on the same server only.
+    /// A position with GTIDs is looked up by them, even on another server than the one it was taken from. A position
+    /// without GTIDs is looked up by file and offset, and only on the same server.
     ///
     /// # Errors
     /// `OMS-SRC-0014` when another server answers and the position cannot be translated,
@@ -46,14 +46,14 @@ impl BinlogCapture {
         options: &CaptureOptions,
         from: &Position,
     ) -> Result<Self, Failure> {
-        let stages = Box::new(CapturePipeline {
+        let pipeline = Box::new(CapturePipeline {
             transactions: CommittedStream::new(LogStream::open(endpoint, options, from).await?),
             inspector: StatementInspector::default(),
-            statement: None,
+            pending_statement: None,
         });
-        let records = futures::stream::try_unfold(stages, |mut stages| async move {
-            let record = stages.next().await?;
-            Ok(Some((record, stages)))
+        let records = futures::stream::try_unfold(pipeline, |mut pipeline| async move {
+            let record = pipeline.next().await?;
+            Ok(Some((record, pipeline)))
         });
         Ok(Self {
             records: records.boxed(),
@@ -61,39 +61,44 @@ impl BinlogCapture {
     }
 }
 
+/// Reads committed transactions, and puts a record of its indirect writes before each DML statement.
 struct CapturePipeline {
     transactions: CommittedStream,
     inspector: StatementInspector,
-    /// The statement whose effects were given last.
-    statement: Option<CapturedRecord>,
+    /// The statement to emit next, after the record of its indirect writes.
+    pending_statement: Option<CapturedRecord>,
 }
 
 impl CapturePipeline {
     async fn next(&mut self) -> Result<CapturedRecord, Failure> {
-        if let Some(statement) = self.statement.take() {
+        if let Some(statement) = self.pending_statement.take() {
             return Ok(statement);
         }
+
         let mut record = self.transactions.next().await?;
-        let kind = record.payload.get(4).copied().unwrap_or_default();
+        let kind = record.payload.get(KIND_OFFSET).copied().unwrap_or_default();
         if event_kind::role(kind) != event_kind::EventRole::Statement {
             return Ok(record);
         }
+
         let log = self.transactions.log();
-        let Some(question) = self.inspector.read(&record, log)? else {
+        let Some(dml) = self.inspector.read(&record, log)? else {
             return Ok(record);
         };
-        let effects = Box::pin(self.inspector.effects(question, log)).await?;
+        let effects = Box::pin(self.inspector.effects(dml, log)).await?;
         let timestamp = EventHeader::parse(&record.payload).map_or(0, |(header, _)| header.timestamp);
+
+        // If the statement began its transaction, the record before it now does.
         let first = RecordFlags(record.flags.0 & RecordFlags::TXN_FIRST.0);
         record.flags = RecordFlags(record.flags.0 & !first.0);
-        let noted = CapturedRecord {
+        let effects_record = CapturedRecord {
             flags: first,
             source_time_us: record.source_time_us,
             position: None,
             payload: effects.event(timestamp),
         };
-        self.statement = Some(record);
-        Ok(noted)
+        self.pending_statement = Some(record);
+        Ok(effects_record)
     }
 }
 
@@ -109,7 +114,7 @@ impl Capture for BinlogCapture {
         self.records.next().await.unwrap_or_else(ended)
     }
 
-    /// The source does not ask: replication is asynchronous.
+    /// Replication is asynchronous, so the source expects no acknowledgement.
     async fn acknowledge(&mut self, _: &Position) -> Result<(), Failure> {
         Ok(())
     }

@@ -30,6 +30,7 @@ pub fn events_of_file(file: Bytes) -> impl Iterator<Item = Result<Bytes, Failure
             }
             bytes.advance(MAGIC.len());
         }
+
         if bytes.is_empty() {
             return None;
         }
@@ -62,7 +63,9 @@ pub fn decode_bytes(
     };
     let mut follower = LogFollower::new(from.clone());
     let mut decoder = BinlogDecoder::new(tables.clone(), Position::from(from));
-    let (mut records, mut events) = (VecDeque::new(), Vec::new());
+
+    let mut records = VecDeque::new();
+    let mut events = Vec::new();
     for event in events_of_file(file) {
         follower.accept(event?, 0, &mut records)?;
         for record in &records {

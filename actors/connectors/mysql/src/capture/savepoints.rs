@@ -4,33 +4,34 @@ use std::{collections::VecDeque, ops::Range};
 
 use super::event::error::EventError;
 
-/// Savepoints that are remembered, and rollbacks. The log does not show when a savepoint is released.
+/// How many savepoints are remembered, and how many rollbacks. The log does not show when a savepoint is released.
 const MAX_SAVEPOINTS: usize = 500_000;
 
 /// The savepoints of one transaction. Records are known by their number in it.
 #[derive(Debug, Default)]
 pub(super) struct Savepoints {
-    /// Oldest first. A name that is used again hides its earlier use.
-    set: VecDeque<(Box<str>, u64)>,
-    /// Ascending, without overlaps.
+    /// Names in lower case with their record numbers, the oldest first. A name that is used again hides its earlier use.
+    active: VecDeque<(Box<str>, u64)>,
+    /// The records that were rolled back: ascending, without overlaps.
     undone: Vec<Range<u64>>,
 }
 
 impl Savepoints {
     pub(super) fn set(&mut self, name: &str, number: u64) {
-        if self.set.len() == MAX_SAVEPOINTS {
-            self.set.pop_front();
+        if self.active.len() == MAX_SAVEPOINTS {
+            self.active.pop_front();
         }
-        self.set.push_back((name.to_lowercase().into(), number));
+        self.active.push_back((name.to_lowercase().into(), number));
     }
 
-    /// The savepoint stays, later ones go.
+    /// Marks the records since a savepoint as rolled back. That savepoint stays, and later ones are removed.
     pub(super) fn roll_back(&mut self, name: &str, number: u64) -> Result<(), EventError> {
         let refuse = |why: &str| EventError::unknown(format!("a rollback to savepoint `{name}`, {why}"));
+
         let wanted = name.to_lowercase();
         let mut candidates =
-            (self.set.iter().enumerate().rev()).filter(|(_, (set, _))| may_be_equal(set, &wanted));
-        let Some((at, (found, from))) = candidates.next() else {
+            (self.active.iter().enumerate().rev()).filter(|(_, (other, _))| may_be_equal(other, &wanted));
+        let Some((index, (found, from))) = candidates.next() else {
             return Err(refuse("which is not among those of the transaction"));
         };
         if **found != *wanted && candidates.any(|(_, (other, _))| other != found) {
@@ -38,8 +39,10 @@ impl Savepoints {
                 "which differs from another one only in letters outside ASCII",
             ));
         }
+
         let from = *from;
-        self.set.truncate(at + 1);
+        self.active.truncate(index + 1);
+        // The new range includes the rollbacks since the savepoint.
         while self.undone.pop_if(|last| last.start >= from).is_some() {}
         if self.undone.len() == MAX_SAVEPOINTS {
             return Err(refuse("after too many others in one transaction"));
@@ -54,14 +57,17 @@ impl Savepoints {
     }
 }
 
-/// Servers compare the names without regard to accents, which only scripts below U+2000 have.
+/// Whether a server may take two lower-case names for the same. Servers ignore accents, which only scripts below U+2000 have.
 fn may_be_equal(a: &str, b: &str) -> bool {
-    let cyrillic = |c: char| ('а'..='я').contains(&c);
-    let alike = |(x, y): (char, char)| {
-        let letters = [x, y].iter().all(|c| c.is_alphabetic() && *c < '\u{2000}');
-        x == y || letters && !(x.is_ascii() && y.is_ascii()) && !(cyrillic(x) && cyrillic(y))
-    };
-    a.chars().count() == b.chars().count() && a.chars().zip(b.chars()).all(alike)
+    a.chars().count() == b.chars().count() && a.chars().zip(b.chars()).all(|(a, b)| may_be_same_letter(a, b))
+}
+
+fn may_be_same_letter(a: char, b: char) -> bool {
+    let both = |test: fn(&char) -> bool| test(&a) && test(&b);
+
+    let may_have_accents = both(|letter| letter.is_alphabetic() && *letter < '\u{2000}');
+    let are_plain_letters = both(char::is_ascii) || both(|letter| ('а'..='я').contains(letter));
+    a == b || may_have_accents && !are_plain_letters
 }
 
 #[cfg(test)]

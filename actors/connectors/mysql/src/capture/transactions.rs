@@ -1,7 +1,11 @@
 //! Emits the rows of XA transactions, and rows after savepoints, at the position of their commit.
 //!
-//! Nothing is written to disk. Rows that do not fit into memory, and transactions that were prepared before the capture
-//! began, are read from the source's log again, on a second connection.
+//! [`OutcomeTracker`] withholds such rows, and this stream emits those that were not rolled back just before the record
+//! that commits them. Only that record has a position, so a capture that stops during the replay reads the commit again.
+//!
+//! Nothing is written to disk, because the source's log still holds whatever a crash loses. Rows that do not fit into
+//! memory, and XA transactions that were prepared before the capture began, are read again on a second connection. If the
+//! log no longer has them the capture fails: it never emits a commit without its rows.
 
 use std::collections::{HashMap, HashSet};
 
@@ -14,16 +18,16 @@ use super::{
     outcome::{OutcomeTracker, RecordAction, WithheldEvents, transaction_start},
 };
 
-/// Bytes in memory of the transaction that is read, and again of all prepared ones together.
+/// The memory for the withheld events of the current transaction. All prepared transactions together get as much again.
 const MEMORY_BUDGET_BYTES: usize = 16 << 20;
-/// Prepared transactions whose place is remembered. Others are searched for.
+/// How many prepared transactions are remembered. Others are searched for in the log when they commit.
 const MAX_REMEMBERED_PREPARES: usize = 50_000;
 
 /// The records of a log without the rows that were not committed.
 pub(super) struct CommittedStream {
     log: LogStream,
     outcomes: OutcomeTracker,
-    /// By XA id.
+    /// The prepared XA transactions, by XA id.
     prepared: HashMap<String, Box<WithheldEvents>>,
     prepared_bytes: usize,
     replay: Option<Box<WithheldReplay>>,
@@ -44,7 +48,7 @@ impl CommittedStream {
         &self.log
     }
 
-    /// The next record; waits for it. Not cancel safe.
+    /// Waits for the next record. Not cancel safe.
     ///
     /// # Errors
     /// Those of the log; `OMS-SRC-0022` for an XA COMMIT whose prepared part is not in it.
@@ -52,9 +56,9 @@ impl CommittedStream {
         loop {
             if let Some(mut replay) = self.replay.take() {
                 let Some(payload) = replay.next().await? else {
-                    return Ok(replay.last);
+                    return Ok(replay.commit_record);
                 };
-                let source_time_us = replay.last.source_time_us;
+                let source_time_us = replay.commit_record.source_time_us;
                 self.replay = Some(replay);
                 return Ok(CapturedRecord {
                     flags: RecordFlags::default(),
@@ -63,9 +67,10 @@ impl CommittedStream {
                     payload,
                 });
             }
+
             let record = self.log.next().await?;
-            let place = self.log.place();
-            match self.outcomes.accept(&record, place).map_err(|e| e.at(place))? {
+            let position = self.log.position();
+            match self.outcomes.accept(&record, position).map_err(|e| e.at(position))? {
                 RecordAction::Pass => return Ok(record),
                 RecordAction::Withhold => {}
                 RecordAction::Release(withheld) => {
@@ -73,20 +78,21 @@ impl CommittedStream {
                         Some(Box::pin(WithheldReplay::open(&self.log, withheld, false, record)).await?);
                 }
                 RecordAction::Prepare(xid, withheld) => {
-                    self.remember(xid, withheld);
+                    self.remember_prepared(xid, withheld);
                     return Ok(record);
                 }
                 RecordAction::Rollback(xid) => {
-                    self.take(&xid);
+                    self.take_prepared(&xid);
                     return Ok(record);
                 }
-                RecordAction::Commit(xid) => Box::pin(self.commit(&xid, record)).await?,
+                RecordAction::Commit(xid) => Box::pin(self.commit_prepared(&xid, record)).await?,
             }
         }
     }
 
-    fn remember(&mut self, xid: String, mut withheld: Box<WithheldEvents>) {
-        self.take(&xid);
+    /// Keeps a prepared transaction until it ends: with its events if they fit into memory, or else only its location.
+    fn remember_prepared(&mut self, xid: String, mut withheld: Box<WithheldEvents>) {
+        self.take_prepared(&xid);
         if self.prepared_bytes + withheld.bytes > MEMORY_BUDGET_BYTES {
             withheld.forget_events();
         }
@@ -96,63 +102,71 @@ impl CommittedStream {
         }
     }
 
-    fn take(&mut self, xid: &str) -> Option<Box<WithheldEvents>> {
+    fn take_prepared(&mut self, xid: &str) -> Option<Box<WithheldEvents>> {
         let withheld = self.prepared.remove(xid)?;
         self.prepared_bytes -= withheld.bytes;
         Some(withheld)
     }
 
-    async fn commit(&mut self, xid: &str, mut last: CapturedRecord) -> Result<(), Failure> {
-        // To a decoder it is a transaction like any other, whether it has rows of the project or not.
-        let timestamp = EventHeader::parse(&last.payload).map_or(0, |(header, _)| header.timestamp);
-        last.payload = EventHeader::synthetic_event(event_kind::XID, timestamp, 0, &[0; 8]);
-        let replay = async {
-            let withheld = match self.take(xid) {
+    /// Starts the replay of a prepared transaction, given the record of its XA COMMIT.
+    async fn commit_prepared(&mut self, xid: &str, mut commit_record: CapturedRecord) -> Result<(), Failure> {
+        // With an XID event a decoder sees an ordinary transaction, whether it has rows of the project or not.
+        let timestamp = EventHeader::parse(&commit_record.payload).map_or(0, |(header, _)| header.timestamp);
+        commit_record.payload = EventHeader::synthetic_event(event_kind::XID, timestamp, 0, &[0; 8]);
+
+        let opening = async {
+            let withheld = match self.take_prepared(xid) {
                 Some(withheld) => withheld,
-                None => self.search(xid).await?,
+                None => self.search_prepared(xid).await?,
             };
-            WithheldReplay::open(&self.log, withheld, true, last).await
+            WithheldReplay::open(&self.log, withheld, true, commit_record).await
         };
-        let replay = replay
-            .await
-            .map_err(|failure| match failure.code() == codes::src::LOG_PURGED {
-                true => Failure::new(
-                    codes::src::XA_PREPARE_MISSING,
-                    format!(
-                        "XA transaction {xid} is committed at {}, but its changes cannot be read: {}",
-                        self.log.place(),
-                        failure.detail()
-                    ),
-                ),
-                false => failure,
-            })?;
+        let replay = opening.await.map_err(|failure| self.explain_missing_prepare(xid, failure))?;
         self.replay = Some(replay);
         Ok(())
     }
 
-    /// Finds the last XA PREPARE of this id before the transaction that is read, file by file backwards. Others that are
-    /// still open are remembered, so that a restart costs one search.
-    async fn search(&mut self, xid: &str) -> Result<Box<WithheldEvents>, Failure> {
+    /// Reports a purged log as a missing XA PREPARE, and leaves other failures as they are.
+    fn explain_missing_prepare(&self, xid: &str, failure: Failure) -> Failure {
+        if failure.code() != codes::src::LOG_PURGED {
+            return failure;
+        }
+        Failure::new(
+            codes::src::XA_PREPARE_MISSING,
+            format!(
+                "XA transaction {xid} is committed at {}, but its changes cannot be read: {}",
+                self.log.position(),
+                failure.detail()
+            ),
+        )
+    }
+
+    /// Finds the last XA PREPARE of this id before the current transaction, file by file backwards. Other prepared
+    /// transactions that are still open are remembered, so that a restart costs one search.
+    async fn search_prepared(&mut self, xid: &str) -> Result<Box<WithheldEvents>, Failure> {
         tracing::info!("searching the source's log for the prepared XA transaction {xid}");
         let files = self.log.files_so_far().await?;
-        let mut end = self.outcomes.offset();
-        // XA transactions that end in a later file than they are prepared in.
-        let mut ended = HashSet::new();
+
+        // The newest file is read up to the current transaction, and older ones to their end.
+        let mut end = self.outcomes.transaction_offset();
+        let mut ended_in_later_files = HashSet::new();
         for (file, _) in &files {
-            let mut read = read_file(&self.log, file, end).await?;
+            let mut crossing = scan_file(&self.log, file, end).await?;
             end = u64::MAX;
-            read.open.retain(|id, _| !ended.contains(id));
-            let found = read.open.remove(xid);
-            for (id, withheld) in read.open {
+
+            crossing.open.retain(|id, _| !ended_in_later_files.contains(id));
+            let found = crossing.open.remove(xid);
+            for (id, withheld) in crossing.open {
                 if !self.prepared.contains_key(&id) {
-                    self.remember(id, withheld);
+                    self.remember_prepared(id, withheld);
                 }
             }
             if let Some(withheld) = found {
                 return Ok(withheld);
             }
-            ended.extend(read.ended);
+            ended_in_later_files.extend(crossing.ended);
         }
+
         let oldest = files.last().map_or("none", |(name, _)| name);
         Err(Failure::new(
             codes::src::LOG_PURGED,
@@ -164,25 +178,28 @@ impl CommittedStream {
 /// The XA transactions that cross the ends of a file.
 #[derive(Default)]
 struct CrossingXaTransactions {
-    /// Prepared in it and not ended.
+    /// Those that are prepared in the file, and do not end in it.
     open: HashMap<String, Box<WithheldEvents>>,
-    /// Ended in it and prepared before.
+    /// Those that end in the file, and were prepared in an earlier one.
     ended: HashSet<String>,
 }
 
-/// Reads a file up to the transaction that begins at `end`.
-async fn read_file(log: &LogStream, file: &str, end: u64) -> Result<CrossingXaTransactions, Failure> {
+/// Scans a file for XA transactions, up to the transaction that begins at the offset `end`.
+async fn scan_file(log: &LogStream, file: &str, end: u64) -> Result<CrossingXaTransactions, Failure> {
     let mut stream = log.open_second(file, FIRST_EVENT).await?;
+    // Without a memory budget the tracker keeps only the locations of transactions.
     let mut outcomes = OutcomeTracker::new(0);
     let mut crossing = CrossingXaTransactions::default();
+
     loop {
         let record = stream.next().await?;
-        let place = stream.place();
-        let step = outcomes.accept(&record, place).map_err(|e| e.at(place))?;
-        if place.file != file || outcomes.offset() >= end {
+        let position = stream.position();
+        let action = outcomes.accept(&record, position).map_err(|e| e.at(position))?;
+        if position.file != file || outcomes.transaction_offset() >= end {
             return Ok(crossing);
         }
-        match step {
+
+        match action {
             RecordAction::Prepare(xid, withheld) => drop(crossing.open.insert(xid, withheld)),
             RecordAction::Commit(xid) | RecordAction::Rollback(xid) => {
                 if crossing.open.remove(&xid).is_none() {
@@ -194,18 +211,19 @@ async fn read_file(log: &LogStream, file: &str, end: u64) -> Result<CrossingXaTr
     }
 }
 
-/// Gives what was withheld of a transaction.
+/// Emits the withheld events of a transaction that has committed.
 struct WithheldReplay {
     withheld: Box<WithheldEvents>,
     events: ReplaySource,
-    statements: bool,
-    /// The record that commits.
-    last: CapturedRecord,
+    /// Statements are emitted too, because the commit is in another transaction than they were.
+    with_statements: bool,
+    /// The record to emit after the events.
+    commit_record: CapturedRecord,
 }
 
 enum ReplaySource {
     Memory(std::vec::IntoIter<(u64, Bytes)>),
-    /// With the number of the record that was read last.
+    /// A second stream, and the number within the transaction of the record that it read last.
     Log(Box<LogStream>, u64),
 }
 
@@ -213,8 +231,8 @@ impl WithheldReplay {
     async fn open(
         log: &LogStream,
         mut withheld: Box<WithheldEvents>,
-        statements: bool,
-        last: CapturedRecord,
+        with_statements: bool,
+        commit_record: CapturedRecord,
     ) -> Result<Box<Self>, Failure> {
         let events = match withheld.events.take() {
             Some(events) => ReplaySource::Memory(events.into_iter()),
@@ -223,11 +241,12 @@ impl WithheldReplay {
         Ok(Box::new(Self {
             withheld,
             events,
-            statements,
-            last,
+            with_statements,
+            commit_record,
         }))
     }
 
+    /// The next event to emit; `None` after the last.
     async fn next(&mut self) -> Result<Option<Bytes>, Failure> {
         loop {
             let next = match &mut self.events {
@@ -235,7 +254,7 @@ impl WithheldReplay {
                 ReplaySource::Log(stream, number) => {
                     let record = stream.next().await?;
                     if record.flags.has(RecordFlags::TXN_ABORT) {
-                        return Err(differs(&self.withheld));
+                        return Err(transaction_gone(&self.withheld));
                     }
                     if record.flags.has(RecordFlags::CONTEXT) {
                         continue;
@@ -244,36 +263,41 @@ impl WithheldReplay {
                     (!record.flags.has(RecordFlags::TXN_LAST)).then_some((*number, record.payload))
                 }
             };
-            match next {
-                Some((number, event)) if !self.withheld.is_emitted(number, &event, self.statements) => {}
-                next => return Ok(next.map(|(_, event)| event)),
+
+            let Some((number, event)) = next else {
+                return Ok(None);
+            };
+            if self.withheld.is_emitted(number, &event, self.with_statements) {
+                return Ok(Some(event));
             }
         }
     }
 }
 
-/// A stream after the first record of a transaction that was read before.
+/// Opens a second stream just after the first record of a withheld transaction. Fails unless that record has the header
+/// that it had when it was first read.
 async fn reopen(log: &LogStream, withheld: &WithheldEvents) -> Result<Box<LogStream>, Failure> {
     let mut stream = Box::new(log.open_second(&withheld.file, withheld.offset).await?);
     loop {
         let record = stream.next().await?;
-        if record.flags.has(RecordFlags::HEARTBEAT) || stream.place().file != withheld.file {
-            return Err(differs(withheld));
+        if record.flags.has(RecordFlags::HEARTBEAT) || stream.position().file != withheld.file {
+            return Err(transaction_gone(withheld));
         }
+
         if record.flags.has(RecordFlags::TXN_FIRST)
             && let Ok((first, _)) = EventHeader::parse(&record.payload)
-            && transaction_start(&first, stream.place()) >= withheld.offset
+            && transaction_start(&first, stream.position()) >= withheld.offset
         {
-            return if first == withheld.first {
+            return if first == withheld.first_header {
                 Ok(stream)
             } else {
-                Err(differs(withheld))
+                Err(transaction_gone(withheld))
             };
         }
     }
 }
 
-fn differs(withheld: &WithheldEvents) -> Failure {
+fn transaction_gone(withheld: &WithheldEvents) -> Failure {
     Failure::new(
         codes::src::LOG_PURGED,
         format!(

@@ -5,7 +5,7 @@ use oms_core::{CapturedRecord, RecordFlags};
 
 use super::event::{
     error::EventError,
-    event_header::{EventHeader, HEADER_LENGTH},
+    event_header::{EventHeader, HEADER_LENGTH, KIND_OFFSET},
     event_kind::{self, EventRole},
     payload::PayloadReader,
     query_event::{QueryEvent, begins_with, ends_in_rollback, is_word},
@@ -15,9 +15,10 @@ use super::event::{
 #[derive(Debug)]
 pub(super) struct UnpackedTransaction {
     reader: PayloadReader,
-    whole: CapturedRecord,
-    /// Read ahead, to know which one is the last.
-    event: Option<Bytes>,
+    /// The record of the whole transaction, whose time and position the events take.
+    compressed: CapturedRecord,
+    /// The event that was read ahead, to know which one is the last.
+    next_event: Option<Bytes>,
 }
 
 impl UnpackedTransaction {
@@ -25,7 +26,7 @@ impl UnpackedTransaction {
     /// damaged one is left to the decoder, which reports it.
     #[inline]
     pub(super) fn if_needed(record: &CapturedRecord, limit: usize) -> Option<Box<Self>> {
-        if record.payload.get(4) != Some(&event_kind::TRANSACTION_PAYLOAD) {
+        if record.payload.get(KIND_OFFSET) != Some(&event_kind::TRANSACTION_PAYLOAD) {
             return None;
         }
         Self::open(record, limit).ok().flatten()
@@ -36,41 +37,44 @@ impl UnpackedTransaction {
         if is_plain(PayloadReader::open(&body, limit)?)? {
             return Ok(None);
         }
+
         let mut reader = PayloadReader::open(&body, limit)?;
-        let event = reader.next()?.map(Bytes::copy_from_slice);
+        let next_event = reader.next()?.map(Bytes::copy_from_slice);
         Ok(Some(Box::new(Self {
             reader,
-            whole: record.clone(),
-            event,
+            compressed: record.clone(),
+            next_event,
         })))
     }
 
     /// The next record; `None` after the last, which ends the transaction.
     pub(super) fn next(&mut self) -> Result<Option<CapturedRecord>, EventError> {
-        let Some(payload) = self.event.take() else {
+        let Some(payload) = self.next_event.take() else {
             return Ok(None);
         };
-        self.event = self.reader.next()?.map(Bytes::copy_from_slice);
+        self.next_event = self.reader.next()?.map(Bytes::copy_from_slice);
+
         let mut record = CapturedRecord {
             flags: RecordFlags::default(),
-            source_time_us: self.whole.source_time_us,
+            source_time_us: self.compressed.source_time_us,
             position: None,
             payload,
         };
-        if self.event.is_none() {
+        if self.next_event.is_none() {
             let (header, body) = EventHeader::parse(&record.payload)?;
             if QueryEvent::framing_word(&header, body)?.is_some_and(ends_in_rollback) {
                 record.flags = RecordFlags::TXN_ABORT;
                 record.payload = Bytes::new();
             } else {
                 record.flags = RecordFlags::TXN_LAST;
-                record.position = self.whole.position.take();
+                record.position = self.compressed.position.take();
             }
         }
         Ok(Some(record))
     }
 }
 
+/// Whether a transaction has no statements other than BEGIN, COMMIT and SAVEPOINT.
 fn is_plain(mut reader: PayloadReader) -> Result<bool, EventError> {
     while let Some(event) = reader.next()? {
         let (header, body) = EventHeader::parse(event)?;

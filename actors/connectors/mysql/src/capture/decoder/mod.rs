@@ -272,7 +272,7 @@ impl BinlogDecoder {
             return result;
         }
         match event_kind::role(header.kind) {
-            EventRole::TransactionName => {
+            EventRole::Gtid => {
                 let named = GtidEvent::parse(header, body)?;
                 if let Some(open) = &mut self.open {
                     open.id = named.gtid;

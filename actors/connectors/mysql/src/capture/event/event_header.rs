@@ -7,10 +7,13 @@ use crate::capture::bytes_reader::{BytesReader, UnexpectedEnd};
 /// Bytes of the header in binary log version 4 (MySQL 5.0 and later, all of MariaDB).
 pub(crate) const HEADER_LENGTH: usize = 19;
 
+/// The offset of the event's type in the header.
+pub(crate) const KIND_OFFSET: usize = 4;
+
 /// The statement used something of its session, such as a temporary table.
 pub(crate) const FLAG_THREAD_SPECIFIC: u16 = 0x4;
 
-/// The server made the event up for this connection; it is not in the file.
+/// The server generated the event for this connection; it is not in the file.
 pub(crate) const FLAG_ARTIFICIAL: u16 = 0x20;
 
 /// A reader that does not know the event's type may skip it.
@@ -34,19 +37,19 @@ pub(crate) struct EventHeader {
 impl EventHeader {
     /// Reads the header off the front of an event.
     pub(crate) fn parse(event: &[u8]) -> Result<(Self, &[u8]), UnexpectedEnd> {
-        let mut r = BytesReader::new(event);
+        let mut reader = BytesReader::new(event);
         let header = Self {
-            timestamp: r.u32()?,
-            kind: r.u8()?,
-            server_id: r.u32()?,
-            size: r.u32()?,
-            end: r.u32()?,
-            flags: r.u16()?,
+            timestamp: reader.u32()?,
+            kind: reader.u8()?,
+            server_id: reader.u32()?,
+            size: reader.u32()?,
+            end: reader.u32()?,
+            flags: reader.u16()?,
         };
-        Ok((header, r.rest()))
+        Ok((header, reader.rest()))
     }
 
-    /// An event that the capture adds to what the server logged.
+    /// Builds an event that the capture adds to what the server logged.
     pub(crate) fn synthetic_event(kind: u8, timestamp: u32, flags: u16, body: &[u8]) -> Bytes {
         let size = u32::try_from(HEADER_LENGTH + body.len()).unwrap_or(u32::MAX);
         let mut event = Vec::with_capacity(HEADER_LENGTH + body.len());

@@ -53,13 +53,13 @@ pub(crate) enum EventRole {
     Context,
     /// The stream is alive.
     Heartbeat,
-    /// Names the transaction that follows.
-    TransactionName,
+    /// Identifies the transaction that follows.
+    Gtid,
     /// A statement as text; may begin or end a transaction.
     Statement,
     /// Ends a transaction.
     End,
-    /// A whole transaction but its name.
+    /// A whole transaction except its GTID event.
     WholeTransaction,
     /// Input of the next statement.
     StatementInput,
@@ -67,14 +67,14 @@ pub(crate) enum EventRole {
     Body,
     /// The server lost changes.
     Incident,
-    /// Nothing this version knows.
+    /// A type that this version does not know.
     Unknown,
 }
 
 /// The role of an event type.
 #[inline]
 pub(crate) fn role(kind: u8) -> EventRole {
-    // Asked for every event, several times.
+    // A lookup table, because this is called several times for every event.
     static ROLES: [EventRole; 256] = {
         let mut roles = [EventRole::Unknown; 256];
         let mut kind = 0;
@@ -97,7 +97,7 @@ const fn role_of(kind: u8) -> EventRole {
         | MARIADB_BINLOG_CHECKPOINT
         | MARIADB_START_ENCRYPTION => EventRole::Context,
         HEARTBEAT | HEARTBEAT_V2 => EventRole::Heartbeat,
-        GTID | ANONYMOUS_GTID | GTID_TAGGED | MARIADB_GTID => EventRole::TransactionName,
+        GTID | ANONYMOUS_GTID | GTID_TAGGED | MARIADB_GTID => EventRole::Gtid,
         QUERY | MARIADB_QUERY_COMPRESSED | EXECUTE_LOAD_QUERY => EventRole::Statement,
         XID | XA_PREPARE => EventRole::End,
         TRANSACTION_PAYLOAD => EventRole::WholeTransaction,

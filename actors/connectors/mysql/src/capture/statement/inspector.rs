@@ -64,7 +64,7 @@ fn logged_statement(record: &CapturedRecord, log: &LogStream) -> Result<Option<L
     if event_kind::role(header.kind) != EventRole::Statement {
         return Ok(None);
     }
-    let event = QueryEvent::parse(&header, body, log.max_event()).map_err(|e| e.at(log.place()))?;
+    let event = QueryEvent::parse(&header, body, log.max_event()).map_err(|e| e.at(log.position()))?;
     if is_framing(event.statement.trim_ascii()) {
         return Ok(None);
     }
@@ -193,7 +193,7 @@ impl StatementInspector {
             }
         }
         self.objects.close();
-        conclude(&question, walk).map_err(|e| e.at(log.place()))
+        conclude(&question, walk).map_err(|e| e.at(log.position()))
     }
 
     async fn write(
@@ -311,10 +311,10 @@ async fn longer_history(log: &LogStream) -> Result<TriggerHistory, Failure> {
             bytes += size;
             bytes <= MAX_HISTORY_BYTES
         });
-        let first = older.last().map_or(&log.place().file, |(name, _)| name);
+        let first = older.last().map_or(&log.position().file, |(name, _)| name);
         let mut stream = log.open_second(first, FIRST_EVENT).await?;
         let mut history = TriggerHistory::default();
-        while stream.place() < log.place() {
+        while stream.position() < log.position() {
             let record = stream.next().await?;
             if let Some(logged) = logged_statement(&record, &stream)? {
                 history.accept(&logged.database, logged.tokens.as_deref());

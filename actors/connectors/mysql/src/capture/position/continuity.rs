@@ -1,5 +1,12 @@
-//! Checks that a server's binary log is still the one that a position was read from. GTIDs and offsets cannot show
-//! this, because a server that was restored or reset reuses them.
+//! Checks that a server's binary log is still the one that a position was read from.
+//!
+//! GTIDs and offsets cannot show this, because a server that was restored or reset reuses them. So a position carries a
+//! proof: the creation time of its file, and a checksum of its last transaction. A server never appends to a file after a
+//! restart, so a restored file is either too short or was created again, and a short dump finds the difference. If the
+//! file is gone, it counts as merely purged only if the position's GTIDs precede the oldest file. Another server, such as
+//! a promoted replica, has other files and is judged by its GTIDs in [`super::place`].
+//!
+//! See `node/docs/design/source-continuity.md`.
 
 use std::{
     collections::VecDeque,
@@ -15,60 +22,61 @@ use oms_core::{
 use super::place::{files, files_text, parse, variable};
 use crate::{
     capture::{
-        BinlogDump, CaptureOptions, DumpPacket, LogFollower, event::event_kind, log_stream::FIRST_EVENT,
+        BinlogDump, CaptureOptions, DumpPacket, LogFollower, event::{event_header::KIND_OFFSET, event_kind}, log_stream::{CANNOT_READ_LOG, FIRST_EVENT},
         login, sampler::TransactionSampler,
     },
     connection::{Conn, Endpoint, Flavor, ServerInfo, Side, failure},
 };
 
-/// `ER_MASTER_FATAL_ERROR_READING_BINLOG`.
-const CANNOT_READ: u16 = 1236;
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
 /// A server notices a closed dump only when it sends.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(100);
 
-fn diverged(at: &BinlogPosition, why: &str) -> Failure {
+fn diverged(position: &BinlogPosition, why: &str) -> Failure {
     Failure::new(
         codes::src::LOG_DIVERGED,
-        format!("the log was read up to {at}, but {why}"),
+        format!("the log was read up to {position}, but {why}"),
     )
 }
 
-/// As [`oms_core::Source::check_continuity`].
+/// Checks that the server's log continues the history of a position; see [`oms_core::Source::check_continuity`].
 pub(crate) async fn check_continuity(
     endpoint: &Endpoint,
     conn: &mut Conn,
     info: &ServerInfo,
-    at: &BinlogPosition,
+    position: &BinlogPosition,
 ) -> Result<(), Failure> {
-    let is_same = at.server == info.server;
+    let is_same_server = position.server == info.server;
     // A MariaDB that is restored under another host name repeats the GTIDs of its server id. No replica has that id.
     let is_clone = info.flavor == Flavor::MariaDb
-        && !at.proof.is_none()
-        && at
+        && !position.proof.is_none()
+        && position
             .server
             .split_once('@')
             .is_some_and(|(id, _)| id.parse() == Ok(info.server_id));
-    if !is_same && !is_clone {
+    if !is_same_server && !is_clone {
         return Ok(());
     }
+
     let files = files(conn).await?;
-    if let Some((_, size)) = files.iter().find(|(name, _)| *name == at.file) {
-        if *size < at.offset {
-            return Err(diverged(at, &format!("that file now ends at {size}")));
+    if let Some((_, size)) = files.iter().find(|(name, _)| *name == position.file) {
+        if *size < position.offset {
+            return Err(diverged(position, &format!("that file now ends at {size}")));
         }
-        return check_proof(endpoint, info.flavor, at).await;
+        return check_proof(endpoint, info.flavor, position).await;
     }
+
+    // The position's file is gone. After a purge it precedes the oldest file; after a reset or restore it may not.
     let Some((oldest, _)) = files.first() else {
         return Ok(());
     };
-    let head = BinlogPosition {
+    let in_oldest_file = BinlogPosition {
         file: oldest.clone(),
-        ..at.clone()
+        ..position.clone()
     };
-    if is_same && head < *at || !starts_after(conn, oldest, &at.gtid).await? {
+    if is_same_server && in_oldest_file < *position || !starts_after(conn, oldest, &position.gtid).await? {
         return Err(diverged(
-            at,
+            position,
             &format!("the server now has {}", files_text(&files)),
         ));
     }
@@ -97,25 +105,28 @@ async fn starts_after(conn: &mut Conn, oldest: &str, read: &GtidState) -> Result
 ///
 /// # Errors
 /// `OMS-SRC-0035` when they differ; those of a dump.
-pub async fn check_proof(endpoint: &Endpoint, flavor: Flavor, at: &BinlogPosition) -> Result<(), Failure> {
-    let Some(proof) = at.proof.0 else { return Ok(()) };
+pub async fn check_proof(endpoint: &Endpoint, flavor: Flavor, position: &BinlogPosition) -> Result<(), Failure> {
+    let Some(proof) = position.proof.0 else { return Ok(()) };
+
     // The protocol reaches only the first 4 GiB of a file.
     let last = proof
         .last
-        .filter(|last| Some(last.file) == at.file_number() && u32::try_from(last.offset).is_ok());
+        .filter(|last| Some(last.file) == position.file_number() && u32::try_from(last.offset).is_ok());
     let offset = last.map_or(FIRST_EVENT, |last| last.offset);
-    let differs = || diverged(at, &format!("that file now has other events at offset {offset}"));
-    let mut probe = Box::pin(ProbeDump::open(endpoint, flavor, at, offset)).await?;
+    let differs = || diverged(position, &format!("that file now has other events at offset {offset}"));
+
+    let mut probe = Box::pin(ProbeDump::open(endpoint, flavor, position, offset)).await?;
     let found = probe.file_proof().await?.ok_or_else(differs)?;
-    // Nothing says that two instances of the Binlog Service date their files alike.
-    if flavor != Flavor::OceanBase && proof.created.zip(found.created).is_some_and(|(a, b)| a != b) {
-        return Err(diverged(at, "that file was created again"));
+    // Two instances of the Binlog Service may give the same file different creation times.
+    if flavor != Flavor::OceanBase && proof.created.zip(found.created).is_some_and(|(before, now)| before != now) {
+        return Err(diverged(position, "that file was created again"));
     }
+
     let Some(last) = last else { return Ok(()) };
     let mut sampler = TransactionSampler::new(last.file, last.offset);
     while sampler.sample.events < last.events {
         let record = probe.next().await?.ok_or_else(differs)?;
-        if probe.follower.place().file != at.file {
+        if probe.follower.place().file != position.file {
             break;
         }
         if !record.flags.has(RecordFlags::CONTEXT)
@@ -133,16 +144,16 @@ pub(crate) async fn with_proof(
     flavor: Flavor,
     mut position: Position,
 ) -> Result<Position, Failure> {
-    if let Position::Binlog(at) = &mut position
-        && at.proof.is_none()
+    if let Position::Binlog(start) = &mut position
+        && start.proof.is_none()
     {
-        let mut probe = Box::pin(ProbeDump::open(endpoint, flavor, at, FIRST_EVENT)).await?;
-        std::sync::Arc::make_mut(at).proof = ContinuityProof(probe.file_proof().await?);
+        let mut probe = Box::pin(ProbeDump::open(endpoint, flavor, start, FIRST_EVENT)).await?;
+        std::sync::Arc::make_mut(start).proof = ContinuityProof(probe.file_proof().await?);
     }
     Ok(position)
 }
 
-/// A short dump from an offset at which no event may begin any more.
+/// A short dump that reads a proof. If the log has diverged, its start offset may lie in the middle of an event.
 struct ProbeDump {
     dump: BinlogDump,
     follower: LogFollower,
@@ -153,17 +164,17 @@ impl ProbeDump {
     async fn open(
         endpoint: &Endpoint,
         flavor: Flavor,
-        at: &BinlogPosition,
+        position: &BinlogPosition,
         offset: u64,
     ) -> Result<Box<Self>, Failure> {
         let from = BinlogPosition {
             offset,
             gtid: GtidState::None,
             proof: ContinuityProof::default(),
-            ..at.clone()
+            ..position.clone()
         };
         let options = CaptureOptions {
-            // A server ends the older of two dumps with one number.
+            // A server ends the older of two dumps with the same server id.
             server_id: RandomState::new().hash_one(()) as u32 | 0x8000_0000,
             heartbeat: HEARTBEAT_INTERVAL,
             ..CaptureOptions::default()
@@ -178,23 +189,19 @@ impl ProbeDump {
     /// Reads up to the format description, which every dump begins with.
     async fn file_proof(&mut self) -> Result<Option<BinlogProof>, Failure> {
         while let Some(record) = self.next().await? {
-            if record.payload.get(4) == Some(&event_kind::FORMAT_DESCRIPTION) {
+            if record.payload.get(KIND_OFFSET) == Some(&event_kind::FORMAT_DESCRIPTION) {
                 return Ok(Some(self.follower.place().proof.0.unwrap_or_default()));
             }
         }
         Ok(None)
     }
 
-    /// The next record that is no heartbeat. `None`: the bytes there are no transaction.
+    /// The next record that is not a heartbeat. `None`: the log has no readable transaction there.
     async fn next(&mut self) -> Result<Option<CapturedRecord>, Failure> {
         let begun = Instant::now();
         while self.ready.is_empty() {
             match self.dump.next(READ_TIMEOUT).await.map_err(login::broken)? {
-                Some(DumpPacket::Event(event))
-                    if event
-                        .get(4)
-                        .is_some_and(|kind| event_kind::role(*kind) == event_kind::EventRole::Heartbeat) =>
-                {
+                Some(DumpPacket::Event(event)) if is_heartbeat(&event) => {
                     if begun.elapsed() > READ_TIMEOUT {
                         return Ok(None);
                     }
@@ -204,15 +211,12 @@ impl ProbeDump {
                         return Ok(None);
                     }
                 }
-                Some(DumpPacket::Error(error)) if error.code == CANNOT_READ => {
-                    // The file was purged since it was listed, or the dump was killed.
-                    let passes = ["not find", "not open", "killed"]
-                        .iter()
-                        .any(|phrase| error.message.contains(phrase));
-                    return match passes {
-                        true => Err(Failure::new(codes::src::TRANSIENT, error.message)),
-                        false => Ok(None),
-                    };
+
+                Some(DumpPacket::Error(error)) if error.code == CANNOT_READ_LOG => {
+                    if is_transient_read_error(&error.message) {
+                        return Err(Failure::new(codes::src::TRANSIENT, error.message));
+                    }
+                    return Ok(None);
                 }
                 Some(DumpPacket::Error(error)) => {
                     return Err(failure(mysql_async::Error::Server(error), Side::Source));
@@ -224,4 +228,13 @@ impl ProbeDump {
         }
         Ok(self.ready.pop_front())
     }
+}
+
+fn is_heartbeat(event: &[u8]) -> bool {
+    event.get(KIND_OFFSET).is_some_and(|kind| event_kind::role(*kind) == event_kind::EventRole::Heartbeat)
+}
+
+/// Whether the file was purged since it was listed, or the dump was killed. Neither shows that the log has diverged.
+fn is_transient_read_error(message: &str) -> bool {
+    ["not find", "not open", "killed"].iter().any(|phrase| message.contains(phrase))
 }

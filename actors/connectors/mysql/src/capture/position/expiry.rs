@@ -23,6 +23,7 @@ pub(crate) async fn expiry(conn: &mut Conn, unmanaged: &AtomicBool) -> Result<Op
     let refused = |error| failure(error, Side::Source);
     let names = [VARIABLES, managed_retention::VARIABLES].concat();
     let settings = variables(conn, &names).await.map_err(refused)?;
+
     if !unmanaged.load(Ordering::Relaxed) {
         match managed_retention::query_retention(conn, &settings)
             .await
@@ -36,6 +37,7 @@ pub(crate) async fn expiry(conn: &mut Conn, unmanaged: &AtomicBool) -> Result<Op
             None => unmanaged.store(true, Ordering::Relaxed),
         }
     }
+
     let setting = |name: &str| settings.get(name).map(String::as_str);
     let seconds = |name: &str, unit: f64| {
         Some(setting(name)?.parse::<f64>().ok()? * unit).filter(|seconds| *seconds > 0.0)

@@ -15,9 +15,10 @@ use crate::{
     connection::{Conn, Endpoint, Flavor, ServerInfo, Side, connect, failure},
 };
 
-/// How soon the server says that its log ends: somebody waits for it.
+/// Short, because a heartbeat shows the end of the log, and a user is waiting for the search.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(100);
 
+/// A search for a start position in the log as it was when the search began.
 pub(super) struct LogSearch<'a> {
     endpoint: &'a Endpoint,
     options: CaptureOptions,
@@ -49,32 +50,7 @@ impl<'a> LogSearch<'a> {
 
     /// The position at the beginning of a file, with the transactions before it.
     pub(super) async fn file_start(&mut self, file: &str) -> Result<Position, Failure> {
-        let at = |e| failure(e, Side::Source);
-        let gtid = match self.info.flavor {
-            Flavor::MariaDb => {
-                let query = "SELECT BINLOG_GTID_POS(?, ?)";
-                let text: Option<Option<String>> = self
-                    .conn
-                    .exec_first(query, (file, FIRST_EVENT))
-                    .await
-                    .map_err(at)?;
-                match text.flatten() {
-                    Some(text) => GtidState::MariaDb(parse(&text)?),
-                    None => GtidState::None,
-                }
-            }
-            _ if gtid_mode(&mut self.conn).await? => {
-                // The name comes from the server, and is quoted all the same.
-                let query = format!("SHOW BINLOG EVENTS IN '{}' LIMIT 3", file.replace('\'', "''"));
-                let rows: Vec<Row> = self.conn.query(query).await.map_err(at)?;
-                let previous = rows
-                    .iter()
-                    .find(|row| row.get::<String, _>(2).as_deref() == Some("Previous_gtids"));
-                let text: String = previous.and_then(|row| row.get(5)).unwrap_or_default();
-                GtidState::Mysql(parse(&text)?)
-            }
-            _ => GtidState::None,
-        };
+        let gtid = self.gtids_before(file).await?;
         Ok(Position::from(BinlogPosition {
             server: self.info.server.clone(),
             file: file.to_owned(),
@@ -84,61 +60,95 @@ impl<'a> LogSearch<'a> {
         }))
     }
 
-    /// Reads from the beginning of a file, whose position it gives, too.
-    pub(crate) async fn read(&mut self, file: &str) -> Result<(TransactionScan, Position), Failure> {
+    /// The GTIDs of all transactions before a file.
+    async fn gtids_before(&mut self, file: &str) -> Result<GtidState, Failure> {
+        let query_failed = |error| failure(error, Side::Source);
+
+        if self.info.flavor == Flavor::MariaDb {
+            let query = "SELECT BINLOG_GTID_POS(?, ?)";
+            let text: Option<Option<String>> = self
+                .conn
+                .exec_first(query, (file, FIRST_EVENT))
+                .await
+                .map_err(query_failed)?;
+            return Ok(match text.flatten() {
+                Some(text) => GtidState::MariaDb(parse(&text)?),
+                None => GtidState::None,
+            });
+        }
+        if !gtid_mode(&mut self.conn).await? {
+            return Ok(GtidState::None);
+        }
+
+        // The name comes from the server, and is quoted all the same.
+        let query = format!("SHOW BINLOG EVENTS IN '{}' LIMIT 3", file.replace('\'', "''"));
+        let rows: Vec<Row> = self.conn.query(query).await.map_err(query_failed)?;
+        let previous = rows
+            .iter()
+            .find(|row| row.get::<String, _>(2).as_deref() == Some("Previous_gtids"));
+        let text: String = previous.and_then(|row| row.get(5)).unwrap_or_default();
+        Ok(GtidState::Mysql(parse(&text)?))
+    }
+
+    /// Starts a scan at the beginning of a file, and returns it with that position.
+    pub(crate) async fn scan_from(&mut self, file: &str) -> Result<(TransactionScan, Position), Failure> {
         let from = self.file_start(file).await?;
-        let capture = LogStream::open(self.endpoint, &self.options, &from).await?;
-        let reading = TransactionScan {
-            capture,
+        let stream = LogStream::open(self.endpoint, &self.options, &from).await?;
+        let scan = TransactionScan {
+            stream,
             end: self.end.clone(),
-            described_us: None,
+            file_created_us: None,
             bytes: 0,
-            began: None,
+            begin_offset: None,
         };
-        Ok((reading, from))
+        Ok((scan, from))
     }
 }
 
 /// Reads transactions up to where the log ended when the search began.
 pub(super) struct TransactionScan {
-    capture: LogStream,
+    stream: LogStream,
     end: Position,
-    /// The date of the last format description.
-    pub(super) described_us: Option<i64>,
+    /// The time of the first format description that has one.
+    pub(super) file_created_us: Option<i64>,
     pub(crate) bytes: usize,
     /// The low 32 bits of the offset at which the last transaction begins.
-    pub(super) began: Option<u32>,
+    pub(super) begin_offset: Option<u32>,
 }
 
 impl TransactionScan {
     /// The last record of the next transaction, and the position after it.
     pub(crate) async fn next(&mut self) -> Result<Option<(CapturedRecord, Position)>, Failure> {
         loop {
-            let record = self.capture.next().await?;
+            let record = self.stream.next().await?;
             self.bytes = self.bytes.saturating_add(record.payload.len());
             if record.flags.has(RecordFlags::TXN_FIRST) {
                 let header = EventHeader::parse(&record.payload).ok();
-                self.began = header.map(|(header, _)| header.end.wrapping_sub(header.size));
+                self.begin_offset = header.map(|(header, _)| header.end.wrapping_sub(header.size));
             }
+
             if let Some(position) = &record.position {
-                let ended = match record.flags.has(RecordFlags::HEARTBEAT) {
-                    true => *position >= self.end,
-                    false => *position > self.end,
+                // A transaction that ends exactly at the end still belongs to the scan.
+                let ended = if record.flags.has(RecordFlags::HEARTBEAT) {
+                    *position >= self.end
+                } else {
+                    *position > self.end
                 };
                 if ended {
                     return Ok(None);
                 }
                 if record.flags.has(RecordFlags::TXN_LAST) {
-                    let behind = position.clone();
-                    return Ok(Some((record, behind)));
+                    let after = position.clone();
+                    return Ok(Some((record, after)));
                 }
             }
+
             if let Ok((header, _)) = EventHeader::parse(&record.payload)
                 && header.kind == event_kind::FORMAT_DESCRIPTION
                 && header.timestamp != 0
-                && self.described_us.is_none()
+                && self.file_created_us.is_none()
             {
-                self.described_us = Some(i64::from(header.timestamp) * 1_000_000);
+                self.file_created_us = Some(i64::from(header.timestamp) * 1_000_000);
             }
         }
     }

@@ -20,7 +20,7 @@ pub(crate) enum ManagedRetention {
     Unknown(&'static str),
 }
 
-/// `None`: nothing shows that the server is managed.
+/// Asks a managed service for its retention. `None`: nothing shows that the server is managed.
 pub(crate) async fn query_retention(
     conn: &mut Conn,
     variables: &BTreeMap<String, String>,
@@ -30,7 +30,8 @@ pub(crate) async fn query_retention(
         Err(error) if is_refusal(&error) => Vec::new(),
         Err(error) => return Err(error),
     };
-    let text = |row: &Row, at: usize| row.get_opt::<Option<String>, _>(at)?.ok()?;
+
+    let text = |row: &Row, index: usize| row.get_opt::<Option<String>, _>(index)?.ok()?;
     let is_setting = |row: &&Row| text(row, 0).is_some_and(|name| name == "binlog retention hours");
     let Some(row) = rows.iter().find(is_setting) else {
         return Ok(service(variables).map(ManagedRetention::Unknown));
@@ -46,11 +47,10 @@ fn service(variables: &BTreeMap<String, String>) -> Option<&'static str> {
         || variables
             .get("basedir")
             .is_some_and(|dir| dir.starts_with("/rdsdbbin/"));
-    match is_amazon {
-        true => Some("Amazon RDS"),
-        false => variables
-            .contains_key("rds_release_date")
-            .then_some("Alibaba Cloud RDS"),
+    if is_amazon {
+        Some("Amazon RDS")
+    } else {
+        variables.contains_key("rds_release_date").then_some("Alibaba Cloud RDS")
     }
 }
 

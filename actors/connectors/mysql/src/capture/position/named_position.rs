@@ -8,16 +8,16 @@ use oms_core::{Failure, GtidState, Position, codes};
 use super::{log_search::LogSearch, place::files_text};
 use crate::{capture::CaptureOptions, connection::Endpoint};
 
-/// Begins a position that may lie inside a transaction.
+/// The prefix of a position that may lie inside a transaction.
 const RESUME_PREFIX: &str = "resume=";
 
 /// Where an offset lies among the transactions of its file.
-struct OffsetPlace {
+struct OffsetLocation {
     /// After the last transaction that ends at the offset or before it.
     before: Position,
     /// After the transaction that follows, if there is one.
     next: Option<Position>,
-    /// Whether that one begins before the offset.
+    /// Whether that transaction begins before the offset, so that the offset lies inside it.
     is_inside: bool,
 }
 
@@ -38,15 +38,15 @@ async fn find_exact_position(search: &mut LogSearch<'_>, text: &str) -> Result<P
     let Some((file, offset)) = file_and_offset(text)? else {
         return after_gtids(search, text).await;
     };
-    match at_offset(search, file, offset).await? {
-        OffsetPlace {
+    match locate_offset(search, file, offset).await? {
+        OffsetLocation {
             before,
             next: Some(after),
             is_inside: true,
         } => Err(invalid(format!(
             "{file}:{offset} lies inside the transaction from {before} to {after}"
         ))),
-        place => Ok(place.before),
+        location => Ok(location.before),
     }
 }
 
@@ -55,27 +55,30 @@ async fn find_exact_position(search: &mut LogSearch<'_>, text: &str) -> Result<P
 /// The offset goes first, because Debezium's set may already hold that transaction. The set shows whether the offset is one of
 /// this server's log, and takes its place after a failover.
 async fn find_resume_position(search: &mut LogSearch<'_>, text: &str) -> Result<Position, Failure> {
-    let (place, gtids) = text
-        .split_once(" gtids=")
-        .map_or((text, None), |(place, gtids)| (place, Some(gtids)));
-    let (file, offset) =
-        file_and_offset(place)?.ok_or_else(|| invalid(format!("{place:?} is not FILE:OFFSET")))?;
-    let found = at_offset(search, file, offset).await;
-    let Some(gtids) = gtids else {
-        return found.map(|place| place.before);
+    let (location, gtids) = match text.split_once(" gtids=") {
+        Some((location, gtids)) => (location, Some(gtids)),
+        None => (text, None),
     };
+    let (file, offset) =
+        file_and_offset(location)?.ok_or_else(|| invalid(format!("{location:?} is not FILE:OFFSET")))?;
+
+    let found = locate_offset(search, file, offset).await;
+    let Some(gtids) = gtids else {
+        return found.map(|location| location.before);
+    };
+
     let wanted = parse_gtids(search, gtids)?;
-    let is_wanted = |position: &Position| compare(position, &wanted) == Some(Ordering::Equal);
+    let is_wanted = |position: &Position| compare_gtids(position, &wanted) == Some(Ordering::Equal);
     match found {
-        Ok(place) if is_wanted(&place.before) || place.next.as_ref().is_some_and(is_wanted) => {
-            Ok(place.before)
+        Ok(location) if is_wanted(&location.before) || location.next.as_ref().is_some_and(is_wanted) => {
+            Ok(location.before)
         }
         Err(failure) if failure.is_transient() => Err(failure),
         _ => after_gtids(search, gtids).await,
     }
 }
 
-/// `None` if the text names no file.
+/// Parses `FILE:OFFSET`. `None`: the text names no file.
 fn file_and_offset(text: &str) -> Result<Option<(&str, u64)>, Failure> {
     // A GTID has no dot.
     let in_file = text
@@ -93,7 +96,8 @@ fn invalid(message: String) -> Failure {
     Failure::new(codes::api::INVALID_ARGUMENT, message)
 }
 
-async fn at_offset(search: &mut LogSearch<'_>, file: &str, offset: u64) -> Result<OffsetPlace, Failure> {
+/// Scans a file up to the transaction that ends after `offset`.
+async fn locate_offset(search: &mut LogSearch<'_>, file: &str, offset: u64) -> Result<OffsetLocation, Failure> {
     let lacking = format!(
         "the log lacks {file}:{offset}; it has {}",
         files_text(&search.files)
@@ -103,17 +107,19 @@ async fn at_offset(search: &mut LogSearch<'_>, file: &str, offset: u64) -> Resul
         Some(_) => return Err(invalid(lacking)),
         None => return Err(Failure::new(codes::src::LOG_PURGED, lacking)),
     }
-    let (mut scan, mut before) = search.read(file).await?;
+
+    let (mut scan, mut before) = search.scan_from(file).await?;
     while let Some((_, after)) = scan.next().await? {
         let end = match &after {
-            Position::Binlog(at) if at.file == file => at.offset,
+            Position::Binlog(position) if position.file == file => position.offset,
             _ => break,
         };
         if end > offset {
+            // Headers hold only the low 32 bits of an offset, so the length is computed modulo 2³².
             let length = scan
-                .began
-                .map(|began| end.wrapping_sub(began.into()) & u64::from(u32::MAX));
-            return Ok(OffsetPlace {
+                .begin_offset
+                .map(|begin| end.wrapping_sub(begin.into()) & u64::from(u32::MAX));
+            return Ok(OffsetLocation {
                 before,
                 next: Some(after),
                 is_inside: length.is_none_or(|length| end.saturating_sub(length) < offset),
@@ -121,19 +127,20 @@ async fn at_offset(search: &mut LogSearch<'_>, file: &str, offset: u64) -> Resul
         }
         before = after;
     }
-    Ok(OffsetPlace {
+
+    Ok(OffsetLocation {
         before,
         next: None,
         is_inside: false,
     })
 }
 
-/// The order of a position's transactions and the wanted ones, as sets.
-fn compare(position: &Position, wanted: &GtidState) -> Option<Ordering> {
-    let Position::Binlog(at) = position else {
+/// Compares a position's GTIDs with the wanted ones, as sets.
+fn compare_gtids(position: &Position, wanted: &GtidState) -> Option<Ordering> {
+    let Position::Binlog(position) = position else {
         return None;
     };
-    match (&at.gtid, wanted) {
+    match (&position.gtid, wanted) {
         (GtidState::Mysql(a), GtidState::Mysql(b)) => a.partial_cmp(b),
         (GtidState::MariaDb(a), GtidState::MariaDb(b)) => a.partial_cmp(b),
         _ => None,
@@ -158,22 +165,25 @@ fn parse_gtids(search: &LogSearch<'_>, text: &str) -> Result<GtidState, Failure>
     wanted.map_err(|e| invalid(format!("{text:?} is neither FILE:OFFSET nor a GTID set: {e}")))
 }
 
+/// Finds the position at which exactly the transactions of a GTID set have been logged.
 async fn after_gtids(search: &mut LogSearch<'_>, text: &str) -> Result<Position, Failure> {
     let compact: String = text.split_whitespace().collect();
     let wanted = parse_gtids(search, text)?;
-    let is_covered = |position: &Position| compare(position, &wanted).is_some_and(Ordering::is_le);
-    if !compare(&search.end, &wanted).is_some_and(Ordering::is_ge) {
+    let is_covered = |position: &Position| compare_gtids(position, &wanted).is_some_and(Ordering::is_le);
+    if !compare_gtids(&search.end, &wanted).is_some_and(Ordering::is_ge) {
         return Err(invalid(format!(
             "the source lacks transactions of {compact}; it is at {}",
             search.end
         )));
     }
+
+    // The position is in the newest file that begins within the wanted set.
     for (file, _) in search.files.clone().iter().rev() {
         if !is_covered(&search.file_start(file).await?) {
             continue;
         }
-        let (mut scan, mut before) = search.read(file).await?;
-        while compare(&before, &wanted) != Some(Ordering::Equal) {
+        let (mut scan, mut before) = search.scan_from(file).await?;
+        while compare_gtids(&before, &wanted) != Some(Ordering::Equal) {
             match scan.next().await? {
                 Some((_, after)) if is_covered(&after) => before = after,
                 _ => {
@@ -186,6 +196,7 @@ async fn after_gtids(search: &mut LogSearch<'_>, text: &str) -> Result<Position,
         }
         return Ok(before);
     }
+
     let message = format!(
         "transactions after {compact} were purged; the log has {}",
         files_text(&search.files)

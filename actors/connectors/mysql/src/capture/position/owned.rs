@@ -2,15 +2,15 @@
 
 use oms_core::{Failure, MysqlGtidSet, codes};
 
-/// `uuid:5#34:6#35,uuid:tag:1#36`: every identifier, with the thread that owns it.
+/// Parses a text such as `uuid:5#34:6#35,uuid:tag:1#36`, in which each GTID is followed by the thread that owns it.
 pub(crate) fn owned(text: &str) -> Result<MysqlGtidSet, Failure> {
     let mut set = MysqlGtidSet::default();
-    for member in text.split(',').map(str::trim).filter(|m| !m.is_empty()) {
-        let mut parts = member.split(':').map(str::trim);
-        let uuid = parts.next().unwrap_or_default().to_ascii_lowercase();
+    for member in text.split(',').map(str::trim).filter(|member| !member.is_empty()) {
+        let mut fields = member.split(':').map(str::trim);
+        let uuid = fields.next().unwrap_or_default().to_ascii_lowercase();
         let mut tag = String::new();
-        for part in parts {
-            let number = part.split('#').next().unwrap_or_default();
+        for field in fields {
+            let number = field.split('#').next().unwrap_or_default();
             if number.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_') {
                 tag = number.to_ascii_lowercase();
                 continue;

@@ -1,4 +1,11 @@
 //! Reads a server's current binary log position, and checks that the log can be read from a given position.
+//!
+//! A file and an offset mean something only at the server that they were taken from, so another server is accepted only by
+//! GTIDs. Before a dump starts, [`start`] checks that the server still has everything after the position, and that it
+//! knows the position's transactions. MariaDB's own GTIDs are left to the dump, which asks for strict mode. Where a check
+//! fails the capture stops; it never moves on to the oldest position that is left.
+//!
+//! A server that was restored or reset can pass these checks. [`super::continuity`] detects that.
 
 use std::time::{Duration, Instant};
 
@@ -66,12 +73,16 @@ const COMMIT_TIMEOUT: Duration = Duration::from_secs(30);
 /// The interval between polls for those commits.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// A position to begin at: [`current_position`], of which the offset and the GTID set of MySQL fit together.
+/// The position for a new capture: [`current_position`], with an offset and a MySQL GTID set that agree.
 ///
-/// MySQL writes a transaction to the log before it counts it as executed. A capture by GTID delivers those that the
-/// set does not name, so none of them may lie before the offset. Therefore: the offset first; then every transaction
-/// that was being committed then (it owns its GTID from before it is written until it is committed) is waited for;
-/// then the set. What was committed meanwhile is in the set, and lies after the offset: it was committed before
+/// MySQL writes a transaction to the log before it counts it as executed. A capture by GTID delivers every transaction that
+/// the set lacks, so none of those may lie before the offset. The steps therefore have this order:
+///
+/// 1. Read the offset.
+/// 2. Wait for the transactions that were being committed then. Each owns its GTID from before it is logged until its commit.
+/// 3. Read the set.
+///
+/// A transaction that commits meanwhile is in the set although it lies after the offset. It was committed before the
 /// capture begins, and is not captured.
 ///
 /// # Errors
@@ -80,21 +91,11 @@ pub async fn start_position(conn: &mut Conn, info: &ServerInfo) -> Result<Positi
     if info.flavor == Flavor::MariaDb || !gtid_mode(conn).await? {
         return current_position(conn, info).await;
     }
+
     let (file, offset, _) = status(conn).await?;
-    let begun = Instant::now();
-    let pending = owned(&variable(conn, "gtid_owned").await?)?;
-    let mut still = pending.clone();
-    while pending.difference(&still) != pending {
-        if begun.elapsed() > COMMIT_TIMEOUT {
-            return Err(Failure::new(
-                codes::src::TRANSIENT,
-                "a transaction that is in the log is not committed for half a minute",
-            ));
-        }
-        sleep(POLL_INTERVAL).await;
-        still = owned(&variable(conn, "gtid_owned").await?)?;
-    }
+    wait_for_pending_commits(conn).await?;
     let executed = variable(conn, "gtid_executed").await?;
+
     Ok(Position::from(BinlogPosition {
         server: info.server.clone(),
         file,
@@ -104,6 +105,26 @@ pub async fn start_position(conn: &mut Conn, info: &ServerInfo) -> Result<Positi
     }))
 }
 
+/// Waits until none of the transactions that own a GTID now owns it any more.
+async fn wait_for_pending_commits(conn: &mut Conn) -> Result<(), Failure> {
+    let begun = Instant::now();
+    let pending = owned(&variable(conn, "gtid_owned").await?)?;
+
+    let mut owned_now = pending.clone();
+    while pending.difference(&owned_now) != pending {
+        if begun.elapsed() > COMMIT_TIMEOUT {
+            return Err(Failure::new(
+                codes::src::TRANSIENT,
+                "a transaction that is in the log is not committed for half a minute",
+            ));
+        }
+        sleep(POLL_INTERVAL).await;
+        owned_now = owned(&variable(conn, "gtid_owned").await?)?;
+    }
+    Ok(())
+}
+
+/// Reads a global variable. NULL gives an empty text.
 pub(crate) async fn variable(conn: &mut Conn, name: &str) -> Result<String, Failure> {
     let text: Option<Option<String>> = conn
         .query_first(format!("SELECT @@global.{name}"))
@@ -112,7 +133,7 @@ pub(crate) async fn variable(conn: &mut Conn, name: &str) -> Result<String, Fail
     Ok(text.flatten().unwrap_or_default())
 }
 
-/// Whether the log can still be read from the position.
+/// Checks that the log can still be read from the position.
 ///
 /// # Errors
 /// `OMS-SRC-0008` names what is missing and what is there; `OMS-SRC-0014` when the position is
@@ -121,20 +142,23 @@ pub async fn check_position(conn: &mut Conn, info: &ServerInfo, position: &Posit
     start(conn, info, position).await.map(drop)
 }
 
-/// As [`oms_core::NamedPositions::shared_position`].
+/// Reduces a position of another server to the transactions that this one has too; see
+/// [`oms_core::NamedPositions::shared_position`].
 pub(crate) async fn shared_position(
     conn: &mut Conn,
     info: &ServerInfo,
     read: &Position,
 ) -> Result<Option<Position>, Failure> {
     let mut shared = match read {
-        Position::Binlog(at) if at.server != info.server => BinlogPosition::clone(at),
+        Position::Binlog(read) if read.server != info.server => BinlogPosition::clone(read),
         _ => return Ok(None),
     };
+
     match &mut shared.gtid {
         GtidState::Mysql(set) if info.flavor == Flavor::Mysql => {
             let executed: MysqlGtidSet = parse(&variable(conn, "gtid_executed").await?)?;
-            *set = set.difference(&set.difference(&executed));
+            let unknown = set.difference(&executed);
+            *set = set.difference(&unknown);
             if set.is_empty() {
                 return Ok(None);
             }
@@ -158,11 +182,12 @@ pub(crate) async fn shared_position(
         }
         _ => return Ok(None),
     }
+
     shared.proof = ContinuityProof::default();
     Ok(Some(shared.into()))
 }
 
-/// Where a dump that continues after `position` starts on this server, after checking that it can.
+/// Checks that this server can continue after `position`, and returns the position to request the dump from.
 pub(crate) async fn start(
     conn: &mut Conn,
     info: &ServerInfo,
@@ -174,6 +199,7 @@ pub(crate) async fn start(
             format!("{position} is not a position in a binary log"),
         ));
     };
+
     let mut from = BinlogPosition::clone(from);
     let same_server = from.server == info.server;
     match &from.gtid {
@@ -183,25 +209,27 @@ pub(crate) async fn start(
                     return Err(other_server(info, &from, "gtid_mode is not ON there"));
                 }
                 from.gtid = GtidState::None;
-                check_files(conn, &from).await?;
+                check_file_and_offset(conn, &from).await?;
                 return Ok(from);
             }
             check_mysql_gtids(conn, info, &from, set).await?;
         }
-        // Whether a MariaDB server can start from here is only known when it is asked.
+        // Only the dump itself shows for certain whether MariaDB can start from these GTIDs.
         GtidState::MariaDb(position) if info.flavor == Flavor::MariaDb => {
             if same_server {
-                check_files_if_listed(conn, &from).await?;
+                check_file_not_purged(conn, &from).await?;
             } else if let Some(why) = check_mariadb_successor(conn, position).await? {
                 return Err(other_server(info, &from, &why));
             }
         }
         _ if same_server => {
             from.gtid = GtidState::None;
-            check_files(conn, &from).await?;
+            check_file_and_offset(conn, &from).await?;
         }
         _ => return Err(other_server(info, &from, "it names no transactions")),
     }
+
+    // The proof describes the files of the former server.
     if !same_server {
         from.proof = ContinuityProof::default();
     }
@@ -219,6 +247,7 @@ fn other_server(info: &ServerInfo, from: &BinlogPosition, why: &str) -> Failure 
     )
 }
 
+/// Checks that the server has purged no transaction outside `set`, and has executed all of those in it.
 async fn check_mysql_gtids(
     conn: &mut Conn,
     info: &ServerInfo,
@@ -232,6 +261,7 @@ async fn check_mysql_gtids(
     let (purged, executed) = row.unwrap_or_default();
     let purged: MysqlGtidSet = parse(&purged)?;
     let executed: MysqlGtidSet = parse(&executed)?;
+
     let missing = purged.difference(set);
     if !missing.is_empty() {
         return Err(Failure::new(
@@ -243,6 +273,7 @@ async fn check_mysql_gtids(
             ),
         ));
     }
+
     let unknown = set.difference(&executed);
     if !unknown.is_empty() {
         return Err(Failure::new(
@@ -256,7 +287,8 @@ async fn check_mysql_gtids(
     Ok(())
 }
 
-async fn check_files(conn: &mut Conn, from: &BinlogPosition) -> Result<(), Failure> {
+/// Checks that the position's file exists and reaches its offset.
+async fn check_file_and_offset(conn: &mut Conn, from: &BinlogPosition) -> Result<(), Failure> {
     let files = files(conn).await?;
     match files.iter().find(|(name, _)| *name == from.file) {
         Some((_, size)) if *size >= from.offset => Ok(()),
@@ -279,11 +311,11 @@ async fn check_files(conn: &mut Conn, from: &BinlogPosition) -> Result<(), Failu
     }
 }
 
-/// Checks the files for a position that is looked up by transactions: only a file that is older than all
-/// that are there is a sign, because an intact log may have gone on to other files.
-async fn check_files_if_listed(conn: &mut Conn, from: &BinlogPosition) -> Result<(), Failure> {
+/// Checks the file of a position that is looked up by GTIDs. Only a file that is older than all listed ones shows a
+/// purge, because an intact log may have gone on to other files.
+async fn check_file_not_purged(conn: &mut Conn, from: &BinlogPosition) -> Result<(), Failure> {
     let files = files(conn).await?;
-    let number = |name: &str| name.rsplit_once('.').and_then(|(_, d)| d.parse::<u64>().ok());
+    let number = |name: &str| name.rsplit_once('.').and_then(|(_, digits)| digits.parse::<u64>().ok());
     let oldest = files.first().and_then(|(name, _)| number(name));
     match (from.file_number(), oldest) {
         (Some(wanted), Some(oldest)) if wanted < oldest => Err(Failure::new(
@@ -313,8 +345,10 @@ pub(crate) async fn files(conn: &mut Conn) -> Result<Vec<(String, u64)>, Failure
         .collect())
 }
 
-/// File, offset and (of MySQL) executed transactions.
+/// Reads the file and offset of the log's end, and MySQL's executed GTIDs.
 async fn status(conn: &mut Conn) -> Result<(String, u64, String), Failure> {
+    const PARSE_ERROR: u16 = 1064;
+
     // MySQL 8.4 dropped the old statement; others do not know the new one.
     let mut statements = ["SHOW BINARY LOG STATUS", "SHOW MASTER STATUS"];
     if conn.flavor() != Flavor::Mysql || conn.server_version() < (8, 4, 0) {
@@ -322,18 +356,20 @@ async fn status(conn: &mut Conn) -> Result<(String, u64, String), Failure> {
     }
     let row: Option<Row> = match conn.query_first(statements[0]).await {
         Ok(row) => row,
-        Err(mysql_async::Error::Server(e)) if e.code == 1064 => conn
+        Err(mysql_async::Error::Server(e)) if e.code == PARSE_ERROR => conn
             .query_first(statements[1])
             .await
             .map_err(|e| failure(e, Side::Source))?,
         Err(e) => return Err(failure(e, Side::Source)),
     };
+
     let Some(row) = row else {
         return Err(Failure::new(
             codes::src::LOG_DISABLED,
             "the server shows no binary log",
         ));
     };
+
     let executed = row
         .get_opt::<String, _>(4)
         .and_then(Result::ok)

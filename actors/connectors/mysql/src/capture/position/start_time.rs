@@ -18,7 +18,7 @@ use crate::{capture::CaptureOptions, connection::Endpoint};
 
 /// The number of transactions that are read to date a file.
 const SAMPLED_TRANSACTIONS: u32 = 16;
-/// Bytes that are read of a file to find them.
+/// How many bytes of a file are read at most to find them.
 const PROBE_BYTES: usize = 64 << 20;
 
 /// The position before the first transaction that the log dates at this time, in microseconds since 1970, or later;
@@ -33,8 +33,10 @@ pub(crate) async fn position_at(
 ) -> Result<Position, Failure> {
     let mut search = LogSearch::open(endpoint, options).await?;
     let names: Vec<String> = search.files.iter().map(|(name, _)| name.clone()).collect();
-    // All files before `low` may be passed over; the file `high` may not be begun with.
-    let (mut low, mut high) = (0, names.len());
+
+    // The scan may skip all files before `low`, and must not start as late as `high`.
+    let mut low = 0;
+    let mut high = names.len();
     while high.saturating_sub(low) > 1 {
         let middle = low.midpoint(high);
         let Some(name) = names.get(middle) else { break };
@@ -44,29 +46,28 @@ pub(crate) async fn position_at(
             high = middle;
         }
     }
+
     let Some(name) = names.get(low) else {
         return Ok(search.end);
     };
     if low == 0 {
-        search.reaches_back(name, time_us).await?;
+        search.check_reaches_back(name, time_us).await?;
     }
-    let found = search.first_in(name, time_us).await?;
-
-    Ok(found)
+    search.scan_to_time(name, time_us).await
 }
 
 impl LogSearch<'_> {
     /// Whether it is certain enough that everything before a file is dated before the wanted time.
     async fn all_before_is_older(&mut self, file: &str, time_us: i64) -> Result<bool, Failure> {
-        let (mut reading, _) = self.read(file).await?;
+        let (mut scan, _) = self.scan_from(file).await?;
         for _ in 0..SAMPLED_TRANSACTIONS {
-            let Some((last, _)) = reading.next().await? else {
+            let Some((last, _)) = scan.next().await? else {
                 return Ok(false);
             };
-            if last.source_time_us >= time_us || reading.bytes > PROBE_BYTES {
+            if last.source_time_us >= time_us || scan.bytes > PROBE_BYTES {
                 return Ok(false);
             }
-            // More than seconds: the time of the commit itself.
+            // A time with microseconds is that of the commit itself, so one transaction is enough.
             if last.source_time_us % 1_000_000 != 0 {
                 return Ok(true);
             }
@@ -74,19 +75,20 @@ impl LogSearch<'_> {
         Ok(true)
     }
 
-    /// Refuses a time from which on the log does not have everything, given its oldest file.
-    async fn reaches_back(&mut self, file: &str, time_us: i64) -> Result<(), Failure> {
-        let (mut reading, from) = self.read(file).await?;
-        let first = match reading.next().await? {
+    /// Checks that the log has all changes since a time, given its oldest file.
+    async fn check_reaches_back(&mut self, file: &str, time_us: i64) -> Result<(), Failure> {
+        let (mut scan, from) = self.scan_from(file).await?;
+        let first = match scan.next().await? {
             Some((last, _)) => Some(last.source_time_us),
             None => None,
         };
-        let begun = reading.described_us.unwrap_or_default();
-        let is_first = matches!(&from, Position::Binlog(p) if p.file_number() == Some(1));
+
+        let created = scan.file_created_us.unwrap_or_default();
+        let is_first_file = matches!(&from, Position::Binlog(from) if from.file_number() == Some(1));
         // A server dates its very first file with its own beginning, later ones with the statement that filled the one before.
         let earliest = match first {
-            Some(first) if !is_first => first.max(begun),
-            _ => begun,
+            Some(first) if !is_first_file => first.max(created),
+            _ => created,
         };
         if earliest <= time_us {
             return Ok(());
@@ -94,13 +96,13 @@ impl LogSearch<'_> {
         Err(time_not_logged(time_us, earliest))
     }
 
-    /// The position before the first transaction of the wanted date, from the beginning of a file on.
-    async fn first_in(&mut self, file: &str, time_us: i64) -> Result<Position, Failure> {
-        let (mut reading, mut before) = self.read(file).await?;
+    /// Scans from the beginning of a file, and returns the position before the first transaction at or after a time.
+    async fn scan_to_time(&mut self, file: &str, time_us: i64) -> Result<Position, Failure> {
+        let (mut scan, mut before) = self.scan_from(file).await?;
         loop {
-            match reading.next().await? {
+            match scan.next().await? {
                 Some((last, _)) if last.source_time_us >= time_us => return Ok(before),
-                Some((_, behind)) => before = behind,
+                Some((_, after)) => before = after,
                 None => return Ok(self.end.clone()),
             }
         }
@@ -111,17 +113,17 @@ impl LogSearch<'_> {
 pub fn time_not_logged(time_us: i64, earliest_us: i64) -> Failure {
     let message = format!(
         "the log does not reach back to {}; the earliest time to start at is {}",
-        text(time_us),
-        text(earliest_us)
+        format_time(time_us),
+        format_time(earliest_us)
     );
     Failure::new(codes::src::LOG_PURGED, message)
 }
 
-/// A time as users write it. Part of a second counts as a whole one: starting there must be possible.
-fn text(time_us: i64) -> String {
+/// Formats a time as users write it. It is rounded up to a second, so that a capture can start at the time shown.
+fn format_time(time_us: i64) -> String {
     let seconds = time_us.saturating_add(999_999).div_euclid(1_000_000);
-    let Some(at) = CivilDateTime::from_epoch_micros(seconds.saturating_mul(1_000_000)) else {
+    let Some(time) = CivilDateTime::from_epoch_micros(seconds.saturating_mul(1_000_000)) else {
         return format!("{seconds} s");
     };
-    format!("{at}Z").replace(' ', "T")
+    format!("{time}Z").replace(' ', "T")
 }

@@ -10,15 +10,16 @@ use crate::capture::event::{
 const COMMIT_TIMES_AT: usize = 1 + 16 + 8 + 1 + 16;
 
 /// Updates the coordinates for the next event of their transaction. Malformed events are left to the decoder.
-pub(crate) fn advance(at: &mut EventCoordinates, header: &EventHeader, body: &[u8]) {
+pub(crate) fn advance(coordinates: &mut EventCoordinates, header: &EventHeader, body: &[u8]) {
     // Events in a compressed transaction have no offset, and keep that of the whole.
     if header.end != 0 {
-        at.offset = header.end.wrapping_sub(header.size).into();
+        coordinates.offset = header.end.wrapping_sub(header.size).into();
     }
-    if !at.has_commit_time {
-        at.time_us = i64::from(header.timestamp) * 1_000_000;
+    if !coordinates.has_commit_time {
+        coordinates.time_us = i64::from(header.timestamp) * 1_000_000;
     }
-    at.server_id = header.server_id;
+    coordinates.server_id = header.server_id;
+
     let begins = match header.kind {
         event_kind::GTID | event_kind::GTID_TAGGED => {
             let committed_us = match header.kind {
@@ -27,8 +28,8 @@ pub(crate) fn advance(at: &mut EventCoordinates, header: &EventHeader, body: &[u
                     .ok()
                     .and_then(|event| event.committed_us),
             };
-            at.time_us = committed_us.filter(|us| *us != 0).unwrap_or(at.time_us);
-            at.has_commit_time = true;
+            coordinates.time_us = committed_us.filter(|us| *us != 0).unwrap_or(coordinates.time_us);
+            coordinates.has_commit_time = true;
             true
         }
         event_kind::ANONYMOUS_GTID | event_kind::MARIADB_GTID => true,
@@ -36,22 +37,24 @@ pub(crate) fn advance(at: &mut EventCoordinates, header: &EventHeader, body: &[u
             let word = QueryEvent::framing_word(header, body).ok().flatten();
             let begins = word.is_some_and(|word| word.eq_ignore_ascii_case(b"BEGIN"));
             if begins {
-                at.thread = body.first_chunk::<4>().map(|bytes| u32::from_le_bytes(*bytes));
+                coordinates.thread = body.first_chunk::<4>().map(|bytes| u32::from_le_bytes(*bytes));
             }
             begins
         }
         _ => false,
     };
+
     if begins {
-        (at.begin_offset, at.begin_time_us) = (at.offset, at.time_us);
+        coordinates.begin_offset = coordinates.offset;
+        coordinates.begin_time_us = coordinates.time_us;
     }
 }
 
 /// The commit time at the server that first ran the transaction. MySQL logs it from 8.0 on.
 fn original_commit_us(body: &[u8]) -> Option<i64> {
     const ORIGINAL_FOLLOWS: i64 = 1 << 55;
-    let time = |at: usize| {
-        let bytes = body.get(at..at + 7)?;
+    let time = |offset: usize| {
+        let bytes = body.get(offset..offset + 7)?;
         Some(
             bytes
                 .iter()

@@ -3,7 +3,7 @@
 
 use crate::capture::{bytes_reader::BytesReader, event::error::EventError};
 
-/// Bytes of so many digits that do not fill a group.
+/// The size of a group in bytes, by its number of digits.
 const PARTIAL_GROUP_BYTES: [usize; 10] = [0, 1, 1, 2, 2, 3, 3, 4, 4, 4];
 
 /// The exclusive upper bound of a group, by its number of digits.
@@ -20,39 +20,41 @@ const GROUP_BOUNDS: [u32; 10] = [
     1_000_000_000,
 ];
 
-fn partial(digits: usize) -> usize {
+fn group_bytes(digits: usize) -> usize {
     PARTIAL_GROUP_BYTES.get(digits).copied().unwrap_or_default()
 }
 
-/// Bytes of a number.
+/// The stored size of a number, in bytes.
 pub(crate) fn stored_length(precision: u8, scale: u8) -> usize {
     let whole = usize::from(precision.saturating_sub(scale));
     let scale = usize::from(scale);
-    whole / 9 * 4 + partial(whole % 9) + scale / 9 * 4 + partial(scale % 9)
+    whole / 9 * 4 + group_bytes(whole % 9) + scale / 9 * 4 + group_bytes(scale % 9)
 }
 
 /// A buffer for the text of any DECIMAL that a server stores: 81 digits, a leading zero, sign and point.
 pub(crate) type DecimalBuffer = [u8; 96];
 
-/// The canonical text of a number, written into `text`.
+/// Reads a number, and writes its canonical text into `text`.
 ///
-/// Groups are written from the last to the first, each with nine digits: what is too much of one lies where the next comes.
+/// Groups are written from the last to the first, each with nine digits. The next group overwrites the excess of a short one.
 pub(crate) fn read<'t>(
-    r: &mut BytesReader<'_>,
+    reader: &mut BytesReader<'_>,
     precision: u8,
     scale: u8,
     text: &'t mut DecimalBuffer,
 ) -> Result<&'t str, EventError> {
-    let stored = r.take(stored_length(precision, scale))?;
+    let stored = reader.take(stored_length(precision, scale))?;
     let Some(first) = stored.first() else {
         return Err(EventError::corrupt("a decimal without digits"));
     };
     let negative = first & 0x80 == 0;
-    let (whole, scale) = (usize::from(precision.saturating_sub(scale)), usize::from(scale));
+    let whole = usize::from(precision.saturating_sub(scale));
+    let scale = usize::from(scale);
+
     let mut digits = DigitDecoder {
         stored,
         flip: if negative { u8::MAX } else { 0 },
-        at: text.len(),
+        start: text.len(),
         text,
     };
     digits.group(scale % 9)?;
@@ -60,24 +62,27 @@ pub(crate) fn read<'t>(
     if scale > 0 {
         digits.put(b'.')?;
     }
-    let point = digits.at;
+
+    let point = digits.start;
     (0..whole / 9).try_for_each(|_| digits.group(9))?;
     digits.group(whole % 9)?;
+
     // Leading zeros are left out, but one digit stays before the point.
-    while digits.at < point && digits.text.get(digits.at) == Some(&b'0') {
-        digits.at += 1;
+    while digits.start < point && digits.text.get(digits.start) == Some(&b'0') {
+        digits.start += 1;
     }
-    if digits.at == point {
+    if digits.start == point {
         digits.put(b'0')?;
     }
     if negative {
         digits.put(b'-')?;
     }
-    let written = digits.text.get(digits.at..).unwrap_or_default();
+
+    let written = digits.text.get(digits.start..).unwrap_or_default();
     std::str::from_utf8(written).map_err(|_| EventError::corrupt("a decimal is no text"))
 }
 
-/// A number on its way from its end to its beginning.
+/// Converts a stored number to text, from its last digit to its first.
 struct DigitDecoder<'s, 't> {
     /// The groups that are not written yet.
     stored: &'s [u8],
@@ -85,39 +90,42 @@ struct DigitDecoder<'s, 't> {
     flip: u8,
     text: &'t mut DecimalBuffer,
     /// Where the text so far begins.
-    at: usize,
+    start: usize,
 }
 
 impl DigitDecoder<'_, '_> {
-    /// Writes the last of the groups, which has so many digits.
+    /// Writes the last of the groups, which has the given number of digits.
     #[inline(always)]
     fn group(&mut self, digits: usize) -> Result<(), EventError> {
         if digits == 0 {
             return Ok(());
         }
-        let length = partial(digits);
+        let length = group_bytes(digits);
         let (front, group) = self.stored.split_at(self.stored.len().saturating_sub(length));
         self.stored = front;
-        let mut n = group
+
+        let mut value = group
             .iter()
-            .fold(0, |n, byte| n << 8 | u32::from(byte ^ self.flip));
+            .fold(0, |value, byte| value << 8 | u32::from(byte ^ self.flip));
+        // The first group holds the sign bit.
         if front.is_empty() {
-            n ^= 1 << (8 * length - 1);
+            value ^= 1 << (8 * length - 1);
         }
-        if GROUP_BOUNDS.get(digits).is_none_or(|bound| n >= *bound) {
+        if GROUP_BOUNDS.get(digits).is_none_or(|bound| value >= *bound) {
             return Err(EventError::corrupt("a decimal has a digit group out of range"));
         }
+
         let [first, rest @ ..] = self.reserve::<9>()?;
-        *first = b'0' + (n / 100_000_000) as u8;
-        *rest = eight_digits(n % 100_000_000);
-        self.at -= digits;
+        *first = b'0' + (value / 100_000_000) as u8;
+        *rest = eight_digits(value % 100_000_000);
+        self.start -= digits;
         Ok(())
     }
 
     #[inline(always)]
     fn put(&mut self, byte: u8) -> Result<(), EventError> {
         *self.reserve()? = [byte];
-        self.at -= 1;
+        self.start -= 1;
         Ok(())
     }
 
@@ -125,13 +133,14 @@ impl DigitDecoder<'_, '_> {
     fn reserve<const N: usize>(&mut self) -> Result<&mut [u8; N], EventError> {
         let room = self
             .text
-            .get_mut(..self.at)
+            .get_mut(..self.start)
             .and_then(|free| free.last_chunk_mut());
         room.ok_or_else(|| EventError::corrupt("a decimal is too long"))
     }
 }
 
-/// The digits of a number below 10⁸. It is halved three times, all parts side by side in one word; the factors divide by 100 and 10.
+/// The digits of a number below 10⁸. They are split into halves three times, with all parts side by side in one word. The
+/// multiplications and shifts divide by 100 and by 10.
 #[inline(always)]
 fn eight_digits(n: u32) -> [u8; 8] {
     let fours = u64::from(n / 10_000) | u64::from(n % 10_000) << 32;

@@ -29,17 +29,17 @@ impl OwnWrites {
         self.0.count(left_out);
     }
 
-    /// Whether changes of tables without transactions, which are logged apart from the marker, are taken for a sink's. The COMMIT
-    /// after them has their session's `sql_mode`.
+    /// Guesses from a session's `sql_mode` whether it is a sink's. Changes of non-transactional tables are logged apart from
+    /// the marker, so the mode of the COMMIT after them is the only sign.
     pub(crate) fn seems_own(&self, sql_mode: u64) -> bool {
         self.0.guesses() && (sql_mode & !STRICT_ALL_TABLES) == SINK_MODE
     }
 
-    /// How rows of the fence table are read, if it is that.
+    /// The decoding plan of the fence table; `None` if the map is of another table.
     ///
     /// # Errors
     /// `OMS-SCHEMA-0005` when it is a table of that name with other columns.
-    pub(crate) fn plan(&self, map: &TableMapEvent<'_>) -> Result<Option<TablePlan>, EventError> {
+    pub(crate) fn markers_plan(&self, map: &TableMapEvent<'_>) -> Result<Option<TablePlan>, EventError> {
         let is = |bytes: &[u8], name: &str| bytes.eq_ignore_ascii_case(name.as_bytes());
         if is(map.database, META_DATABASE) && is(map.table, FENCE_TABLE) {
             TablePlan::new(u32::MAX, &fence_table(), map).map(Some)
@@ -48,7 +48,7 @@ impl OwnWrites {
         }
     }
 
-    /// How rows of the record table are read, if it is that and notes are wanted.
+    /// The decoding plan of the record table; `None` if the map is of another table, or notes are not wanted.
     pub(crate) fn notes_plan(&self, map: &TableMapEvent<'_>) -> Result<Option<TablePlan>, EventError> {
         let is_wanted = self.0.reads_notes()
             && map.database == META_DATABASE.as_bytes()
@@ -60,10 +60,8 @@ impl OwnWrites {
 
     /// The note that a change of the record table publishes, if any.
     pub(crate) fn note(&self, change: &RowChange) -> Option<Bytes> {
-        let (after, site) = (
-            change.after.as_ref()?,
-            site_component(self.0.project()).to_string(),
-        );
+        let after = change.after.as_ref()?;
+        let site = site_component(self.0.project()).to_string();
         let is_of_site = change.before.as_ref().unwrap_or(after).get(0) == Value::Bytes(site.as_bytes());
         match after.get(4) {
             Value::Bytes(content) if is_of_site && !content.is_empty() => {
@@ -73,7 +71,7 @@ impl OwnWrites {
         }
     }
 
-    /// Whether a change of the fence table's row was made by the family. The component is part of the row's key, which every
+    /// Whether a change of the fence table's row was made by this topology. The component is part of the row's key, which every
     /// image has.
     ///
     /// # Errors
@@ -92,11 +90,12 @@ impl OwnWrites {
                 format!("`{META_DATABASE}`.`{FENCE_TABLE}`: the log holds a row without its key"),
             ));
         };
+
         let project = component.split(|b| *b == b'.').next().unwrap_or_default();
         let project = std::str::from_utf8(project).ok();
         // A mark without a valid project id is not ours.
-        let project = project.and_then(|p| p.parse::<ProjectId>().ok());
-        Ok(project.is_some_and(|p| p.family() == self.0.project().family()))
+        let project = project.and_then(|project| project.parse::<ProjectId>().ok());
+        Ok(project.is_some_and(|project| project.family() == self.0.project().family()))
     }
 }
 

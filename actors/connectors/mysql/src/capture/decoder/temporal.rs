@@ -62,97 +62,100 @@ fn span(negative: bool, hours: u64, minute: u64, second: u64, micros: u32) -> Re
 }
 
 /// DATE: 15 bits year, 4 month, 5 day, little endian.
-pub(crate) fn date(r: &mut BytesReader<'_>) -> Result<CivilDate, EventError> {
-    let n = r.uint(3)?;
-    civil(n >> 9, n >> 5 & 15, n & 31)
+pub(crate) fn date(reader: &mut BytesReader<'_>) -> Result<CivilDate, EventError> {
+    let packed = reader.uint(3)?;
+    civil(packed >> 9, packed >> 5 & 15, packed & 31)
 }
 
 /// TIME before MySQL 5.6: the digits HHMMSS as a signed number of three bytes.
-pub(crate) fn old_time(r: &mut BytesReader<'_>) -> Result<Duration, EventError> {
-    let n = (r.uint(3)? << 40) as i64 >> 40;
-    let m = n.unsigned_abs();
-    span(n < 0, m / 10_000, m / 100 % 100, m % 100, 0)
+pub(crate) fn old_time(reader: &mut BytesReader<'_>) -> Result<Duration, EventError> {
+    let packed = (reader.uint(3)? << 40) as i64 >> 40;
+    let magnitude = packed.unsigned_abs();
+    span(packed < 0, magnitude / 10_000, magnitude / 100 % 100, magnitude % 100, 0)
 }
 
 /// TIME: sign, 10 bits hours, 6 minutes, 6 seconds, fraction; as one number with an offset, so
 /// that negative values complement the fraction as well.
-pub(crate) fn time(r: &mut BytesReader<'_>, digits: u8) -> Result<Duration, EventError> {
+pub(crate) fn time(reader: &mut BytesReader<'_>, digits: u8) -> Result<Duration, EventError> {
     let bytes = fraction_bytes(digits);
     let bits = 8 * (3 + bytes) as u32;
-    let n = r.uint_be(3 + bytes)? as i64 - (1i64 << (bits - 1));
-    let m = n.unsigned_abs();
-    let hms = m >> (8 * bytes);
-    let micros = fraction_micros(m & ((1 << (8 * bytes)) - 1), digits)?;
-    span(n < 0, hms >> 12, hms >> 6 & 63, hms & 63, micros)
+    let packed = reader.uint_be(3 + bytes)? as i64 - (1i64 << (bits - 1));
+    let magnitude = packed.unsigned_abs();
+    let hms = magnitude >> (8 * bytes);
+    let micros = fraction_micros(magnitude & ((1 << (8 * bytes)) - 1), digits)?;
+    span(packed < 0, hms >> 12, hms >> 6 & 63, hms & 63, micros)
 }
 
 /// TIME with a fraction in MariaDB's own format: units of the fraction above the smallest time.
-pub(crate) fn mariadb_time(r: &mut BytesReader<'_>, digits: u8) -> Result<Duration, EventError> {
+pub(crate) fn mariadb_time(reader: &mut BytesReader<'_>, digits: u8) -> Result<Duration, EventError> {
     const LENGTH: [usize; 7] = [3, 4, 4, 5, 5, 5, 6];
     const MAX_TIME_SECONDS: i64 = 838 * 3600 + 59 * 60 + 59;
     let length = LENGTH.get(usize::from(digits)).copied().unwrap_or(6);
     let unit = 10i64.pow(6 - u32::from(digits.min(6)));
     let zero = (MAX_TIME_SECONDS + 1) * (1_000_000 / unit);
-    let n = r.uint_be(length)? as i64 - zero;
-    if n.abs() > zero {
+    let packed = reader.uint_be(length)? as i64 - zero;
+    if packed.abs() > zero {
         return Err(EventError::corrupt("a span of time is out of range"));
     }
-    Ok(Duration(n * unit))
+    Ok(Duration(packed * unit))
 }
 
 /// DATETIME before MySQL 5.6: the digits YYYYMMDDHHMMSS as a number.
-pub(crate) fn old_datetime(r: &mut BytesReader<'_>) -> Result<CivilDateTime, EventError> {
-    let n = r.u64()?;
-    let (d, t) = (n / 1_000_000, n % 1_000_000);
-    let date = civil(d / 10_000, d / 100 % 100, d % 100)?;
-    civil_time(date, t / 10_000, t / 100 % 100, t % 100, 0)
+pub(crate) fn old_datetime(reader: &mut BytesReader<'_>) -> Result<CivilDateTime, EventError> {
+    let packed = reader.u64()?;
+    let ymd = packed / 1_000_000;
+    let hms = packed % 1_000_000;
+    let date = civil(ymd / 10_000, ymd / 100 % 100, ymd % 100)?;
+    civil_time(date, hms / 10_000, hms / 100 % 100, hms % 100, 0)
 }
 
 /// DATETIME: sign, 17 bits year and month (13 per year), 5 day, 5 hour, 6 minute, 6 second; then
 /// the fraction.
-pub(crate) fn datetime(r: &mut BytesReader<'_>, digits: u8) -> Result<CivilDateTime, EventError> {
-    let n = r
+pub(crate) fn datetime(reader: &mut BytesReader<'_>, digits: u8) -> Result<CivilDateTime, EventError> {
+    let packed = reader
         .uint_be(5)?
         .checked_sub(0x80_0000_0000)
         .ok_or_else(|| EventError::corrupt("a date is negative"))?;
-    let micros = fraction_micros(r.uint_be(fraction_bytes(digits))?, digits)?;
-    let year_month = n >> 22;
-    let date = civil(year_month / 13, year_month % 13, n >> 17 & 31)?;
-    civil_time(date, n >> 12 & 31, n >> 6 & 63, n & 63, micros)
+    let micros = fraction_micros(reader.uint_be(fraction_bytes(digits))?, digits)?;
+    let year_month = packed >> 22;
+    let date = civil(year_month / 13, year_month % 13, packed >> 17 & 31)?;
+    civil_time(date, packed >> 12 & 31, packed >> 6 & 63, packed & 63, micros)
 }
 
 /// DATETIME with a fraction in MariaDB's own format: mixed radix in units of the fraction.
-pub(crate) fn mariadb_datetime(r: &mut BytesReader<'_>, digits: u8) -> Result<CivilDateTime, EventError> {
+pub(crate) fn mariadb_datetime(reader: &mut BytesReader<'_>, digits: u8) -> Result<CivilDateTime, EventError> {
     const LENGTH: [usize; 7] = [5, 6, 6, 7, 7, 7, 8];
     let length = LENGTH.get(usize::from(digits)).copied().unwrap_or(8);
     let unit = 10u64.pow(6 - u32::from(digits.min(6)));
     let per_second = 1_000_000 / unit;
-    let n = r.uint_be(length)?;
-    let micros = (n % per_second * unit) as u32;
-    let n = n / per_second;
-    let (second, n) = (n % 60, n / 60);
-    let (minute, n) = (n % 60, n / 60);
-    let (hour, n) = (n % 24, n / 24);
-    let (day, n) = (n % 32, n / 32);
-    civil_time(civil(n / 13, n % 13, day)?, hour, minute, second, micros)
+    let packed = reader.uint_be(length)?;
+    let micros = (packed % per_second * unit) as u32;
+
+    let seconds = packed / per_second;
+    let minutes = seconds / 60;
+    let hours = minutes / 60;
+    let days = hours / 24;
+    let months = days / 32;
+    let date = civil(months / 13, months % 13, days % 32)?;
+    civil_time(date, hours % 24, minutes % 60, seconds % 60, micros)
 }
 
 /// TIMESTAMP before MySQL 5.6: seconds, little endian. In microseconds since the epoch.
-pub(crate) fn old_timestamp(r: &mut BytesReader<'_>) -> Result<i64, EventError> {
-    Ok(i64::from(r.u32()?) * 1_000_000)
+pub(crate) fn old_timestamp(reader: &mut BytesReader<'_>) -> Result<i64, EventError> {
+    Ok(i64::from(reader.u32()?) * 1_000_000)
 }
 
 /// TIMESTAMP: seconds, big endian, and the fraction.
-pub(crate) fn timestamp(r: &mut BytesReader<'_>, digits: u8) -> Result<i64, EventError> {
-    let seconds = r.uint_be(4)? as i64;
-    let micros = fraction_micros(r.uint_be(fraction_bytes(digits))?, digits)?;
+pub(crate) fn timestamp(reader: &mut BytesReader<'_>, digits: u8) -> Result<i64, EventError> {
+    let seconds = reader.uint_be(4)? as i64;
+    let micros = fraction_micros(reader.uint_be(fraction_bytes(digits))?, digits)?;
     Ok(seconds * 1_000_000 + i64::from(micros))
 }
 
 /// TIMESTAMP with a fraction in MariaDB's own format: seconds and fraction, big endian.
-pub(crate) fn mariadb_timestamp(r: &mut BytesReader<'_>, digits: u8) -> Result<i64, EventError> {
-    let seconds = r.uint_be(4)? as i64;
-    let stored = r.uint_be(fraction_bytes(digits))?;
+pub(crate) fn mariadb_timestamp(reader: &mut BytesReader<'_>, digits: u8) -> Result<i64, EventError> {
+    let seconds = reader.uint_be(4)? as i64;
+    let stored = reader.uint_be(fraction_bytes(digits))?;
     // The fraction is in units of its last digit, unlike MySQL's.
     let unit = 10u64.pow(6 - u32::from(digits.min(6)));
     let micros = i64::try_from(stored * unit)

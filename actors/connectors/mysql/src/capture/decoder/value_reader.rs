@@ -18,23 +18,25 @@ use crate::capture::{
 const MAX_INFLATED: usize = 1 << 30;
 
 /// Reads one value that is not NULL and appends it to the row. `scratch` is working memory.
-// The kinds that most values are of, without a call.
+// Inlined, so that the most common types cost no call.
 #[inline(always)]
 pub(crate) fn read_value(
     plan: &ColumnPlan,
-    r: &mut BytesReader<'_>,
+    reader: &mut BytesReader<'_>,
     row: &mut RowWriter<'_>,
     scratch: &mut String,
 ) -> Result<(), EventError> {
     match *plan {
-        ColumnPlan::Signed { bytes: 4 } => row.push(Value::Int(i64::from(r.u32()? as i32))),
-        ColumnPlan::Signed { bytes: 8 } => row.push(Value::Int(r.u64()? as i64)),
-        ColumnPlan::Text { prefix } => row.push(Value::Text(read_length_prefixed(r, prefix)?)),
+        ColumnPlan::Signed { bytes: 4 } => row.push(Value::Int(i64::from(reader.u32()? as i32))),
+        ColumnPlan::Signed { bytes: 8 } => row.push(Value::Int(reader.u64()? as i64)),
+        ColumnPlan::Text { prefix } => row.push(Value::Text(read_length_prefixed(reader, prefix)?)),
         _ => {
-            // On copies: what a call may change lies in memory, and so would what the kinds above read and write.
-            let (mut rest, mut values) = (*r, take(row));
+            // The call gets copies. References to the originals would force them out of registers for the types above too.
+            let mut rest = *reader;
+            let mut values = take(row);
             let result = read_other(plan, &mut rest, &mut values, scratch);
-            (*r, *row) = (rest, values);
+            *reader = rest;
+            *row = values;
             return result;
         }
     }
@@ -43,15 +45,15 @@ pub(crate) fn read_value(
 
 /// Reads length-prefixed bytes.
 #[inline]
-fn read_length_prefixed<'a>(r: &mut BytesReader<'a>, prefix: u8) -> Result<&'a [u8], UnexpectedEnd> {
-    let n = r.uint(usize::from(prefix))? as usize;
-    r.take(n)
+fn read_length_prefixed<'a>(reader: &mut BytesReader<'a>, prefix: u8) -> Result<&'a [u8], UnexpectedEnd> {
+    let length = reader.uint(usize::from(prefix))? as usize;
+    reader.take(length)
 }
 
 /// Reads a value of any kind: the general path of [`read_value`].
 fn read_other(
     plan: &ColumnPlan,
-    r: &mut BytesReader<'_>,
+    reader: &mut BytesReader<'_>,
     row: &mut RowWriter<'_>,
     scratch: &mut String,
 ) -> Result<(), EventError> {
@@ -59,81 +61,84 @@ fn read_other(
         ColumnPlan::Signed { bytes } => {
             let unused = 64 - 8 * u32::from(bytes);
             row.push(Value::Int(
-                (r.uint(usize::from(bytes))? << unused) as i64 >> unused,
+                (reader.uint(usize::from(bytes))? << unused) as i64 >> unused,
             ));
         }
-        ColumnPlan::Unsigned { bytes } => row.push(Value::UInt(r.uint(usize::from(bytes))?)),
-        ColumnPlan::Text { prefix } => row.push(Value::Text(read_length_prefixed(r, prefix)?)),
-        ColumnPlan::Bytes { prefix } => row.push(Value::Bytes(read_length_prefixed(r, prefix)?)),
+        ColumnPlan::Unsigned { bytes } => row.push(Value::UInt(reader.uint(usize::from(bytes))?)),
+        ColumnPlan::Text { prefix } => row.push(Value::Text(read_length_prefixed(reader, prefix)?)),
+        ColumnPlan::Bytes { prefix } => row.push(Value::Bytes(read_length_prefixed(reader, prefix)?)),
         ColumnPlan::Decimal { precision, scale } => {
-            row.push(Value::Decimal(decimal::read(r, precision, scale, &mut [0; _])?));
+            row.push(Value::Decimal(decimal::read(reader, precision, scale, &mut [0; _])?));
         }
-        ColumnPlan::Float => row.push(Value::Float(f32::from_bits(r.u32()?))),
-        ColumnPlan::Double => row.push(Value::Double(f64::from_bits(r.u64()?))),
-        ColumnPlan::Bit { bytes } => row.push(Value::Bit(r.uint_be(usize::from(bytes))?)),
+        ColumnPlan::Float => row.push(Value::Float(f32::from_bits(reader.u32()?))),
+        ColumnPlan::Double => row.push(Value::Double(f64::from_bits(reader.u64()?))),
+        ColumnPlan::Bit { bytes } => row.push(Value::Bit(reader.uint_be(usize::from(bytes))?)),
+
         ColumnPlan::Year => {
-            let n = u16::from(r.u8()?);
-            row.push(Value::Year(if n == 0 { 0 } else { 1900 + n }));
+            let year = u16::from(reader.u8()?);
+            row.push(Value::Year(if year == 0 { 0 } else { 1900 + year }));
         }
-        ColumnPlan::Date => row.push(Value::Date(temporal::date(r)?)),
-        ColumnPlan::Time { fraction } => row.push(Value::Time(temporal::time(r, fraction)?)),
-        ColumnPlan::OldTime => row.push(Value::Time(temporal::old_time(r)?)),
-        ColumnPlan::MariaDbTime { fraction } => row.push(Value::Time(temporal::mariadb_time(r, fraction)?)),
-        ColumnPlan::DateTime { fraction } => row.push(Value::DateTime(temporal::datetime(r, fraction)?)),
-        ColumnPlan::OldDateTime => row.push(Value::DateTime(temporal::old_datetime(r)?)),
+        ColumnPlan::Date => row.push(Value::Date(temporal::date(reader)?)),
+        ColumnPlan::Time { fraction } => row.push(Value::Time(temporal::time(reader, fraction)?)),
+        ColumnPlan::OldTime => row.push(Value::Time(temporal::old_time(reader)?)),
+        ColumnPlan::MariaDbTime { fraction } => row.push(Value::Time(temporal::mariadb_time(reader, fraction)?)),
+        ColumnPlan::DateTime { fraction } => row.push(Value::DateTime(temporal::datetime(reader, fraction)?)),
+        ColumnPlan::OldDateTime => row.push(Value::DateTime(temporal::old_datetime(reader)?)),
         ColumnPlan::MariaDbDateTime { fraction } => {
-            row.push(Value::DateTime(temporal::mariadb_datetime(r, fraction)?));
+            row.push(Value::DateTime(temporal::mariadb_datetime(reader, fraction)?));
         }
-        ColumnPlan::Timestamp { fraction } => row.push(Value::Timestamp(temporal::timestamp(r, fraction)?)),
-        ColumnPlan::OldTimestamp => row.push(Value::Timestamp(temporal::old_timestamp(r)?)),
+        ColumnPlan::Timestamp { fraction } => row.push(Value::Timestamp(temporal::timestamp(reader, fraction)?)),
+        ColumnPlan::OldTimestamp => row.push(Value::Timestamp(temporal::old_timestamp(reader)?)),
         ColumnPlan::MariaDbTimestamp { fraction } => {
-            row.push(Value::Timestamp(temporal::mariadb_timestamp(r, fraction)?));
+            row.push(Value::Timestamp(temporal::mariadb_timestamp(reader, fraction)?));
         }
+
         ColumnPlan::Padded { prefix, length } => {
-            let n = r.uint(usize::from(prefix))? as usize;
-            let bytes = r.take(n)?;
+            let bytes = read_length_prefixed(reader, prefix)?;
             let length = usize::from(length);
-            if n == length {
+            if bytes.len() == length {
                 row.push(Value::Bytes(bytes));
             } else {
                 row.push(Value::Bytes(&pad_to_length(bytes, length)?));
             }
         }
-        ColumnPlan::CompressedText { prefix } => row.push(Value::Text(&read_compressed(r, prefix)?)),
-        ColumnPlan::CompressedBytes { prefix } => row.push(Value::Bytes(&read_compressed(r, prefix)?)),
+        ColumnPlan::CompressedText { prefix } => row.push(Value::Text(&read_compressed(reader, prefix)?)),
+        ColumnPlan::CompressedBytes { prefix } => row.push(Value::Bytes(&read_compressed(reader, prefix)?)),
         ColumnPlan::Json => {
             scratch.clear();
-            json::to_text(json_bytes(r)?, scratch)?;
+            json::to_text(json_bytes(reader)?, scratch)?;
             row.push(Value::Json(scratch));
         }
-        ColumnPlan::Geometry { prefix } => row.push(Value::Geometry(read_length_prefixed(r, prefix)?)),
+        ColumnPlan::Geometry { prefix } => row.push(Value::Geometry(read_length_prefixed(reader, prefix)?)),
+
         ColumnPlan::Enum { bytes, members } => {
-            let n = r.uint(usize::from(bytes))? as u16;
-            if n > members {
+            let member = reader.uint(usize::from(bytes))? as u16;
+            if member > members {
                 return Err(EventError::definition(
                     "an ENUM number is above the number of members",
                 ));
             }
-            row.push(Value::Enum(n));
+            row.push(Value::Enum(member));
         }
-        ColumnPlan::Set { bytes } => row.push(Value::Set(r.uint(usize::from(bytes))?)),
+        ColumnPlan::Set { bytes } => row.push(Value::Set(reader.uint(usize::from(bytes))?)),
+
         ColumnPlan::Uuid => {
-            let n = usize::from(r.u8()?);
+            let length = usize::from(reader.u8()?);
             scratch.clear();
-            let uuid = uuid::Uuid::from_bytes(pad_to_array(r.take(n)?)?);
+            let uuid = uuid::Uuid::from_bytes(pad_to_array(reader.take(length)?)?);
             let _ = write!(scratch, "{}", uuid.hyphenated());
             row.push(Value::Text(scratch.as_bytes()));
         }
         ColumnPlan::Inet4 => {
-            let n = usize::from(r.u8()?);
+            let length = usize::from(reader.u8()?);
             scratch.clear();
-            let _ = write!(scratch, "{}", Ipv4Addr::from(pad_to_array::<4>(r.take(n)?)?));
+            let _ = write!(scratch, "{}", Ipv4Addr::from(pad_to_array::<4>(reader.take(length)?)?));
             row.push(Value::Text(scratch.as_bytes()));
         }
         ColumnPlan::Inet6 => {
-            let n = usize::from(r.u8()?);
+            let length = usize::from(reader.u8()?);
             scratch.clear();
-            write_inet6(&pad_to_array(r.take(n)?)?, scratch);
+            write_inet6(&pad_to_array(reader.take(length)?)?, scratch);
             row.push(Value::Text(scratch.as_bytes()));
         }
     }
@@ -141,20 +146,20 @@ fn read_other(
 }
 
 /// Reads past a value.
-pub(crate) fn skip_value(plan: &ColumnPlan, r: &mut BytesReader<'_>) -> Result<(), EventError> {
-    let start = *r;
+pub(crate) fn skip_value(plan: &ColumnPlan, reader: &mut BytesReader<'_>) -> Result<(), EventError> {
+    let start = *reader;
     RowBuilder::new()
         .write(1, |mut row| {
-            *r = start;
-            read_value(plan, r, &mut row, &mut String::new()).map(|()| row)
+            *reader = start;
+            read_value(plan, reader, &mut row, &mut String::new()).map(|()| row)
         })
         .map(drop)
 }
 
 /// The stored bytes of a JSON value.
-pub(crate) fn json_bytes<'a>(r: &mut BytesReader<'a>) -> Result<&'a [u8], EventError> {
-    let n = r.u32()? as usize;
-    Ok(r.take(n)?)
+pub(crate) fn json_bytes<'a>(reader: &mut BytesReader<'a>) -> Result<&'a [u8], EventError> {
+    let length = reader.u32()? as usize;
+    Ok(reader.take(length)?)
 }
 
 /// The log leaves out trailing zeros of fixed-length bytes.
@@ -177,34 +182,35 @@ fn pad_to_length(bytes: &[u8], length: usize) -> Result<Vec<u8>, EventError> {
     Ok(out)
 }
 
-/// A value of a MariaDB column with COMPRESSED: a byte that says how (0: not at all; else the
-/// algorithm in the high half, bit 3 for a raw stream, and the bytes of the length), the length,
-/// big endian, and the stream.
-fn read_compressed(r: &mut BytesReader<'_>, prefix: u8) -> Result<Vec<u8>, EventError> {
-    let n = r.uint(usize::from(prefix))? as usize;
-    let mut stored = BytesReader::new(r.take(n)?);
+/// Reads a value of a MariaDB column with COMPRESSED: a header byte, the length (big endian) and the stream. A header of 0
+/// means no compression. Any other has the algorithm in its high half, bit 3 for a raw stream, and the size of the length.
+fn read_compressed(reader: &mut BytesReader<'_>, prefix: u8) -> Result<Vec<u8>, EventError> {
+    let stored_length = reader.uint(usize::from(prefix))? as usize;
+    let mut stored = BytesReader::new(reader.take(stored_length)?);
     if stored.is_empty() {
         return Ok(Vec::new());
     }
-    let how = stored.u8()?;
-    if how == 0 {
+
+    let header = stored.u8()?;
+    if header == 0 {
         return Ok(stored.rest().to_vec());
     }
-    if how >> 4 != 8 {
-        return Err(EventError::unknown(format!("column compression {how:#04x}")));
+    if header >> 4 != 8 {
+        return Err(EventError::unknown(format!("column compression {header:#04x}")));
     }
-    let length = stored.uint_be(usize::from(how & 7))?;
-    let length = usize::try_from(length).ok().filter(|n| *n <= MAX_INFLATED);
+
+    let length = stored.uint_be(usize::from(header & 7))?;
+    let length = usize::try_from(length).ok().filter(|stored_length| *stored_length <= MAX_INFLATED);
     let length = length.ok_or_else(|| EventError::corrupt("a compressed value announces too many bytes"))?;
-    compressed::inflate_stream(stored.rest(), length, how & 8 == 0)
+    compressed::inflate_stream(stored.rest(), length, header & 8 == 0)
 }
 
 /// MariaDB's text of an IPv6 address: the longest run of zero groups is shortened, addresses that
 /// hold an IPv4 address end in its text.
 fn write_inet6(bytes: &[u8; 16], out: &mut String) {
     let address = Ipv6Addr::from(*bytes);
-    let [.., c, d] = address.segments();
-    let ipv4 = Ipv4Addr::from((u32::from(c)) << 16 | u32::from(d));
+    let [.., high, low] = address.segments();
+    let ipv4 = Ipv4Addr::from(u32::from(high) << 16 | u32::from(low));
     match address.segments() {
         [0, 0, 0, 0, 0, 0xffff, _, _] => {
             let _ = write!(out, "::ffff:{ipv4}");

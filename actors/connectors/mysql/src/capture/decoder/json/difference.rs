@@ -18,16 +18,16 @@ enum PathLeg {
 /// # Errors
 /// Changes that do not fit the value: the two do not belong together.
 pub(crate) fn apply(document: &mut JsonDocument, changes: &[u8]) -> Result<(), EventError> {
-    let mut r = BytesReader::new(changes);
-    while !r.is_empty() {
-        let operation = r.u8()?;
-        let path = parse_path(r.lenenc_bytes()?)?;
+    let mut reader = BytesReader::new(changes);
+    while !reader.is_empty() {
+        let operation = reader.u8()?;
+        let path = parse_path(reader.lenenc_bytes()?)?;
         let value = match operation {
-            REPLACE | INSERT => Some(JsonDocument::from_binary(r.lenenc_bytes()?)?),
+            REPLACE | INSERT => Some(JsonDocument::from_binary(reader.lenenc_bytes()?)?),
             REMOVE => None,
             other => return Err(EventError::unknown(format!("JSON change {other}"))),
         };
-        change(document, operation, &path, value)?;
+        apply_change(document, operation, &path, value)?;
     }
     Ok(())
 }
@@ -36,7 +36,8 @@ fn diff_mismatch() -> EventError {
     EventError::corrupt("a partial JSON update does not fit the value before it")
 }
 
-fn change(
+/// Applies one operation at a path.
+fn apply_change(
     document: &mut JsonDocument,
     operation: u8,
     path: &[PathLeg],
@@ -51,20 +52,8 @@ fn change(
             _ => Err(diff_mismatch()),
         };
     };
-    let mut at = document;
-    for leg in parents {
-        at = match (at, leg) {
-            (JsonDocument::Object(members), PathLeg::Member(key)) => {
-                let i = JsonDocument::key_place(members, key).map_err(|_| diff_mismatch())?;
-                &mut members.get_mut(i).ok_or_else(diff_mismatch)?.1
-            }
-            (JsonDocument::Array(items), PathLeg::Cell(i)) => items.get_mut(*i).ok_or_else(diff_mismatch)?,
-            // A scalar counts as an array of itself.
-            (scalar, PathLeg::Cell(0)) if !matches!(scalar, JsonDocument::Object(_)) => scalar,
-            _ => return Err(diff_mismatch()),
-        };
-    }
-    match (at, last, operation, value) {
+
+    match (descend(document, parents)?, last, operation, value) {
         (JsonDocument::Object(members), PathLeg::Member(key), _, value) => {
             match (JsonDocument::key_place(members, key), operation, value) {
                 (Ok(i), REPLACE, Some(value)) => members.get_mut(i).ok_or_else(diff_mismatch)?.1 = value,
@@ -89,11 +78,29 @@ fn change(
     Ok(())
 }
 
+/// Finds the value at a path.
+fn descend<'d>(mut value: &'d mut JsonDocument, path: &[PathLeg]) -> Result<&'d mut JsonDocument, EventError> {
+    for leg in path {
+        value = match (value, leg) {
+            (JsonDocument::Object(members), PathLeg::Member(key)) => {
+                let i = JsonDocument::key_place(members, key).map_err(|_| diff_mismatch())?;
+                &mut members.get_mut(i).ok_or_else(diff_mismatch)?.1
+            }
+            (JsonDocument::Array(items), PathLeg::Cell(i)) => items.get_mut(*i).ok_or_else(diff_mismatch)?,
+            // A scalar counts as an array of itself.
+            (scalar, PathLeg::Cell(0)) if !matches!(scalar, JsonDocument::Object(_)) => scalar,
+            _ => return Err(diff_mismatch()),
+        };
+    }
+    Ok(value)
+}
+
 /// Parses `$.member."quoted member"[3]`.
 fn parse_path(bytes: &[u8]) -> Result<Vec<PathLeg>, EventError> {
     let bad = || EventError::unknown("a JSON path in a partial update");
     let text = std::str::from_utf8(bytes).map_err(|_| bad())?;
     let mut rest = text.trim_start().strip_prefix('$').ok_or_else(bad)?;
+
     let mut legs = Vec::new();
     while let Some(kind) = rest.chars().next() {
         match kind {
@@ -115,6 +122,7 @@ fn parse_path(bytes: &[u8]) -> Result<Vec<PathLeg>, EventError> {
                     rest = more;
                 }
             }
+
             '[' => {
                 let end = rest.find(']').ok_or_else(bad)?;
                 let number = rest.get(1..end).unwrap_or_default().trim();

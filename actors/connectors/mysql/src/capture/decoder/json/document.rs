@@ -58,6 +58,7 @@ impl JsonDocument {
                 out.push('}');
                 return Ok(());
             }
+
             Self::Null => Scalar::Null,
             Self::Bool(b) => Scalar::Bool(*b),
             Self::Int(n) => Scalar::Int(*n),
@@ -69,12 +70,12 @@ impl JsonDocument {
         write_scalar(&scalar, out)
     }
 
-    /// The place of a key in an object's order.
+    /// Finds the index of a key among an object's members, or else the index at which it belongs.
     pub(crate) fn key_place(members: &[(String, Self)], key: &str) -> Result<usize, usize> {
-        members.binary_search_by(|(k, _)| {
-            k.len()
+        members.binary_search_by(|(member, _)| {
+            member.len()
                 .cmp(&key.len())
-                .then_with(|| k.as_bytes().cmp(key.as_bytes()))
+                .then_with(|| member.as_bytes().cmp(key.as_bytes()))
         })
     }
 }

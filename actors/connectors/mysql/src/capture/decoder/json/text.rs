@@ -71,8 +71,8 @@ pub(crate) fn write_string(text: &str, out: &mut String) {
     out.push('"');
 }
 
-/// The shortest digits that give the number back; with an exponent outside of 10^-15 to 10^15;
-/// recognisable as no integer.
+/// Appends the shortest digits that parse to the same number, with an exponent outside of 10^-15 to 10^15. The text never
+/// looks like an integer.
 fn write_double(n: f64, out: &mut String) -> Result<(), EventError> {
     if !n.is_finite() {
         return Err(EventError::corrupt("a JSON number is not finite"));
@@ -81,6 +81,7 @@ fn write_double(n: f64, out: &mut String) -> Result<(), EventError> {
         out.push_str(if n.is_sign_negative() { "-0.0" } else { "0.0" });
         return Ok(());
     }
+
     let text = format!("{n:e}");
     let (mantissa, exponent) = text.split_once('e').unwrap_or((&text, "0"));
     let exponent: i32 = exponent.parse().unwrap_or_default();
@@ -89,6 +90,7 @@ fn write_double(n: f64, out: &mut String) -> Result<(), EventError> {
         None => ("", mantissa),
     };
     let digits: String = mantissa.chars().filter(char::is_ascii_digit).collect();
+
     out.push_str(sign);
     // Position of the point relative to the first digit.
     let point = exponent + 1;
@@ -117,54 +119,71 @@ fn write_double(n: f64, out: &mut String) -> Result<(), EventError> {
     Ok(())
 }
 
+/// Appends a value of an SQL type.
 fn write_opaque(field_type: u8, bytes: &[u8], out: &mut String) -> Result<(), EventError> {
-    let mut r = BytesReader::new(bytes);
+    let mut reader = BytesReader::new(bytes);
     out.push(TYPE_MARK);
+
     match field_type {
         storage::NEWDECIMAL => {
-            let (precision, scale) = (r.u8()?, r.u8()?);
+            let precision = reader.u8()?;
+            let scale = reader.u8()?;
             if !(1..=65).contains(&precision) || scale > precision || scale > 38 {
                 return Err(EventError::corrupt("a JSON decimal is damaged"));
             }
-            decimal::read(&mut r, precision, scale, &mut [0; _]).map(|text| out.push_str(text))
+            out.push_str(decimal::read(&mut reader, precision, scale, &mut [0; _])?);
         }
-        storage::DATE | storage::DATETIME | storage::TIMESTAMP => {
-            let packed = r.u64()? as i64;
-            let (whole, micros) = (packed >> 24, packed & 0xff_ffff);
-            let (ymd, hms) = (whole >> 17, whole & 0x1_ffff);
-            let (year, month, day) = (ymd / 32 / 13, ymd / 32 % 13, ymd % 32);
-            let _ = write!(out, "\"{year:04}-{month:02}-{day:02}");
-            if field_type != storage::DATE {
-                let (hour, minute, second) = (hms >> 12, hms >> 6 & 63, hms & 63);
-                let _ = write!(out, " {hour:02}:{minute:02}:{second:02}.{micros:06}");
-            }
-            out.push('"');
-            Ok(())
-        }
-        storage::TIME => {
-            let packed = r.u64()? as i64;
-            let size = packed.unsigned_abs();
-            let (hms, micros) = (size >> 24, size & 0xff_ffff);
-            let sign = if packed < 0 { "-" } else { "" };
-            let (hour, minute, second) = (hms >> 12 & 1023, hms >> 6 & 63, hms & 63);
-            let _ = write!(out, "\"{sign}{hour:02}:{minute:02}:{second:02}.{micros:06}\"");
-            Ok(())
-        }
-        _ => {
-            let _ = write!(out, "\"base64:type{field_type}:");
-            // The server's encoder breaks lines, and the breaks are escaped in the text.
-            let encoded = STANDARD.encode(bytes);
-            let mut rest = encoded.as_str();
-            while let Some((line, more)) = rest.split_at_checked(76).filter(|(_, more)| !more.is_empty()) {
-                out.push_str(line);
-                out.push_str("\\n");
-                rest = more;
-            }
-            out.push_str(rest);
-            out.push('"');
-            Ok(())
-        }
+        storage::DATE | storage::DATETIME | storage::TIMESTAMP => write_date(field_type, reader.u64()? as i64, out),
+        storage::TIME => write_time(reader.u64()? as i64, out),
+        _ => write_base64(field_type, bytes, out),
     }
+    Ok(())
+}
+
+/// Appends a packed date, with its time of day unless it is a DATE.
+fn write_date(field_type: u8, packed: i64, out: &mut String) {
+    let ymd = packed >> 41;
+    let year = ymd / 32 / 13;
+    let month = ymd / 32 % 13;
+    let day = ymd % 32;
+    let _ = write!(out, "\"{year:04}-{month:02}-{day:02}");
+
+    if field_type != storage::DATE {
+        out.push(' ');
+        write_clock((packed >> 24 & 0x1_ffff) as u64, (packed & 0xff_ffff) as u64, out);
+    }
+    out.push('"');
+}
+
+/// Appends a packed TIME.
+fn write_time(packed: i64, out: &mut String) {
+    let magnitude = packed.unsigned_abs();
+    out.push_str(if packed < 0 { "\"-" } else { "\"" });
+    write_clock(magnitude >> 24, magnitude & 0xff_ffff, out);
+    out.push('"');
+}
+
+/// Appends `HH:MM:SS.ffffff`. `hms` has 10 bits of hours, 6 of minutes and 6 of seconds.
+fn write_clock(hms: u64, micros: u64, out: &mut String) {
+    let hour = hms >> 12 & 1023;
+    let minute = hms >> 6 & 63;
+    let second = hms & 63;
+    let _ = write!(out, "{hour:02}:{minute:02}:{second:02}.{micros:06}");
+}
+
+fn write_base64(field_type: u8, bytes: &[u8], out: &mut String) {
+    let _ = write!(out, "\"base64:type{field_type}:");
+
+    // The server's encoder breaks lines, and the breaks are escaped in the text.
+    let encoded = STANDARD.encode(bytes);
+    let mut rest = encoded.as_str();
+    while let Some((line, more)) = rest.split_at_checked(76).filter(|(_, more)| !more.is_empty()) {
+        out.push_str(line);
+        out.push_str("\\n");
+        rest = more;
+    }
+    out.push_str(rest);
+    out.push('"');
 }
 
 #[cfg(test)]

@@ -10,17 +10,18 @@ use crate::capture::bytes_reader::BytesReader;
 ///
 /// A length above `limit` is refused; memory is taken as it is filled, not as it is announced.
 pub(crate) fn inflate(bytes: &[u8], limit: usize) -> Result<Vec<u8>, EventError> {
-    let mut r = BytesReader::new(bytes);
-    let head = r.u8()?;
+    let mut reader = BytesReader::new(bytes);
+    let head = reader.u8()?;
     if head & 0xf8 != 0x80 {
         return Err(EventError::unknown(format!("compression algorithm {head:#04x}")));
     }
-    let length = r.uint_be(usize::from(head & 7))?;
+
+    let length = reader.uint_be(usize::from(head & 7))?;
     let length = usize::try_from(length)
         .ok()
         .filter(|n| *n <= limit)
         .ok_or_else(|| EventError::corrupt(format!("{length} bytes are announced in a compressed event")))?;
-    inflate_stream(r.rest(), length, true)
+    inflate_stream(reader.rest(), length, true)
 }
 
 /// Inflates a zlib (or raw deflate) stream to exactly `length` bytes.
@@ -28,6 +29,7 @@ pub(crate) fn inflate_stream(bytes: &[u8], length: usize, zlib: bool) -> Result<
     const INFLATE_STEP_BYTES: usize = 1 << 20;
     let mut stream = Decompress::new(zlib);
     let mut out = Vec::with_capacity(length.min(INFLATE_STEP_BYTES));
+
     loop {
         let consumed = usize::try_from(stream.total_in()).unwrap_or(usize::MAX);
         let input = bytes.get(consumed..).unwrap_or_default();
@@ -35,6 +37,7 @@ pub(crate) fn inflate_stream(bytes: &[u8], length: usize, zlib: bool) -> Result<
         if out.capacity() == out.len() {
             out.reserve((length - out.len()).clamp(1, INFLATE_STEP_BYTES.max(out.len())));
         }
+
         let status = stream
             .decompress_vec(input, &mut out, FlushDecompress::None)
             .map_err(|_| EventError::corrupt("a compressed part cannot be inflated"))?;
@@ -44,11 +47,13 @@ pub(crate) fn inflate_stream(bytes: &[u8], length: usize, zlib: bool) -> Result<
         if status == Status::StreamEnd {
             break;
         }
+
         let stuck = out.len() == before && usize::try_from(stream.total_in()).unwrap_or(0) == consumed;
         if stuck && out.capacity() > out.len() {
             return Err(EventError::corrupt("a compressed part ends too early"));
         }
     }
+
     if out.len() != length {
         return Err(EventError::corrupt("a compressed part is shorter than announced"));
     }

@@ -49,10 +49,10 @@ impl EventError {
         }))
     }
 
-    /// Says where it happened.
+    /// Converts the error to a failure that names its location.
     #[cold]
-    pub(crate) fn at(self, place: impl std::fmt::Display) -> Failure {
-        let failure = Failure::new(self.0.code, self.0.detail).context(place);
+    pub(crate) fn at(self, location: impl std::fmt::Display) -> Failure {
+        let failure = Failure::new(self.0.code, self.0.detail).context(location);
         match &self.0.table {
             Some(table) => failure.about_table(table),
             None => failure,
@@ -66,7 +66,7 @@ impl EventError {
         self
     }
 
-    /// Puts words in front.
+    /// Prefixes the message.
     #[cold]
     pub(crate) fn context(mut self, prefix: impl std::fmt::Display) -> Self {
         self.0.detail = format!("{prefix}: {}", self.0.detail).into();

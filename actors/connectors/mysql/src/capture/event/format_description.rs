@@ -9,7 +9,7 @@ use crate::capture::bytes_reader::BytesReader;
 pub(crate) struct FormatDescription {
     /// Whether the events of the file end with a CRC32.
     pub(crate) checksums: bool,
-    /// Bytes at its own end that are no part of it: room for a checksum, used or not.
+    /// The bytes that the description reserves at its end for a checksum, used or not.
     pub(crate) trailer: usize,
     /// The server's version text.
     pub(crate) server_version: String,
@@ -35,28 +35,31 @@ const RELIED_ON: [(u8, u8); 13] = [
 impl FormatDescription {
     /// Reads the body (everything after the event header). A checksum may follow it or not.
     pub(crate) fn parse(body: &[u8]) -> Result<Self, EventError> {
-        let mut r = BytesReader::new(body);
-        let version = r.u16()?;
+        let mut reader = BytesReader::new(body);
+        let version = reader.u16()?;
         if version != 4 {
             return Err(EventError::unknown(format!("binary log version {version}")));
         }
-        let name = r.take(50)?;
+
+        let name = reader.take(50)?;
         let name = name.split(|b| *b == 0).next().unwrap_or_default();
-        let _created = r.u32()?;
-        let header_length = usize::from(r.u8()?);
+        let _created = reader.u32()?;
+        let header_length = usize::from(reader.u8()?);
         if header_length != HEADER_LENGTH {
             return Err(EventError::unknown(format!(
                 "event headers of {header_length} bytes"
             )));
         }
         let server_version = String::from_utf8_lossy(name).into_owned();
+
         // After the lengths: one byte for the checksum algorithm and four for a checksum, which
         // are there even if the other events have none.
-        let rest = r.rest();
+        let rest = reader.rest();
         let knows_checksums = knows_checksums(&server_version);
-        let lengths_end = match knows_checksums {
-            true => rest.len().checked_sub(1 + CHECKSUM_LENGTH),
-            false => Some(rest.len()),
+        let lengths_end = if knows_checksums {
+            rest.len().checked_sub(1 + CHECKSUM_LENGTH)
+        } else {
+            Some(rest.len())
         };
         let lengths_end = lengths_end
             .ok_or_else(|| EventError::unknown("a format description without checksum algorithm"))?;
@@ -66,6 +69,18 @@ impl FormatDescription {
             Some(1) => true,
             other => return Err(EventError::unknown(format!("checksum algorithm {other:?}"))),
         };
+
+        check_fixed_lengths(lengths)?;
+        Ok(Self {
+            checksums,
+            trailer: if knows_checksums { CHECKSUM_LENGTH } else { 0 },
+            server_version,
+        })
+    }
+}
+
+/// Checks the lengths of the events' fixed parts, which are listed by event type from 1.
+fn check_fixed_lengths(lengths: &[u8]) -> Result<(), EventError> {
         for (kind, expected) in RELIED_ON {
             match lengths.get(usize::from(kind).wrapping_sub(1)) {
                 Some(&length) if length != expected && length != 0 => {
@@ -76,12 +91,7 @@ impl FormatDescription {
                 _ => {}
             }
         }
-        Ok(Self {
-            checksums,
-            trailer: if knows_checksums { CHECKSUM_LENGTH } else { 0 },
-            server_version,
-        })
-    }
+    Ok(())
 }
 
 /// Only the version shows whether a description ends with a checksum algorithm: from MySQL 5.6.1 and MariaDB 5.3 on.

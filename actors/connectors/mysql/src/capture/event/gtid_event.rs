@@ -25,12 +25,20 @@ pub(crate) struct GtidEvent {
 impl GtidEvent {
     /// Reads the body of an event of one of the four types.
     pub(crate) fn parse(header: &EventHeader, body: &[u8]) -> Result<Self, EventError> {
-        let mut r = BytesReader::new(body);
+        let reader = BytesReader::new(body);
         match header.kind {
-            event_kind::GTID | event_kind::ANONYMOUS_GTID => {
-                let _flags = r.u8()?;
-                let server = Uuid::from_bytes(r.array()?);
-                let number = r.u64()?;
+            event_kind::GTID | event_kind::ANONYMOUS_GTID => parse_mysql(header, reader),
+            event_kind::GTID_TAGGED => parse_tagged(reader),
+            event_kind::MARIADB_GTID => parse_mariadb(header, reader),
+            other => Err(EventError::unknown(format!("type {other} names no transaction"))),
+        }
+    }
+}
+
+fn parse_mysql(header: &EventHeader, mut reader: BytesReader<'_>) -> Result<GtidEvent, EventError> {
+                let _flags = reader.u8()?;
+                let server = Uuid::from_bytes(reader.array()?);
+                let number = reader.u64()?;
                 let gtid = if header.kind == event_kind::ANONYMOUS_GTID {
                     None
                 } else {
@@ -38,31 +46,32 @@ impl GtidEvent {
                     let tag = Box::default();
                     Some(Gtid::Mysql { server, tag, number })
                 };
+
                 // From MySQL 5.7: two logical time stamps after a type byte; from 8.0 the time of
                 // the commit. The top bit says that the original server's time follows.
-                let committed_us = match r.u8() {
-                    Ok(2) => r
+                let committed_us = match reader.u8() {
+                    Ok(2) => reader
                         .take(16)
-                        .and_then(|_| r.uint(7))
+                        .and_then(|_| reader.uint(7))
                         .ok()
-                        .map(|t| (t & !(1 << 55)) as i64),
+                        .map(|time| (time & !(1 << 55)) as i64),
                     _ => None,
                 };
-                Ok(Self {
+                Ok(GtidEvent {
                     gtid,
                     begins: false,
                     committed_us,
                 })
-            }
-            event_kind::GTID_TAGGED => parse_tagged(r),
-            event_kind::MARIADB_GTID => {
-                let sequence = r.u64()?;
-                let domain = r.u32()?;
-                let flags = r.u8()?;
+}
+
+fn parse_mariadb(header: &EventHeader, mut reader: BytesReader<'_>) -> Result<GtidEvent, EventError> {
+                let sequence = reader.u64()?;
+                let domain = reader.u32()?;
+                let flags = reader.u8()?;
                 if flags & MARIADB_GROUP_COMMIT_ID != 0 {
-                    r.u64()?;
+                    reader.u64()?;
                 }
-                Ok(Self {
+                Ok(GtidEvent {
                     gtid: Some(Gtid::MariaDb {
                         domain,
                         server: header.server_id,
@@ -71,10 +80,6 @@ impl GtidEvent {
                     begins: flags & MARIADB_STANDALONE == 0,
                     committed_us: None,
                 })
-            }
-            other => Err(EventError::unknown(format!("type {other} names no transaction"))),
-        }
-    }
 }
 
 fn check_number(number: u64) -> Result<(), EventError> {
@@ -87,41 +92,45 @@ fn check_number(number: u64) -> Result<(), EventError> {
 /// The event in the format of MySQL's serialization library: version, size, last field that must
 /// be understood, then pairs of field number and value
 /// (<https://dev.mysql.com/doc/dev/mysql-server/latest/PageLibsMysqlSerialization.html>).
-fn parse_tagged(mut r: BytesReader<'_>) -> Result<GtidEvent, EventError> {
-    let version = r.u8()? >> 1;
+fn parse_tagged(mut reader: BytesReader<'_>) -> Result<GtidEvent, EventError> {
+    const FIELD_UUID: u64 = 1;
+    const FIELD_NUMBER: u64 = 2;
+    const FIELD_TAG: u64 = 3;
+    const FIELD_COMMIT_TIME: u64 = 6;
+
+    let version = reader.u8()? >> 1;
     if version != 1 {
         return Err(EventError::unknown(format!(
             "tagged GTID event of version {version}"
         )));
     }
-    let _size = r.varlen()?;
-    let last_required = r.varlen()?;
-    let (mut server, mut number, mut tag, mut committed_us) = (None, None, "", None);
-    while !r.is_empty() {
-        match r.varlen()? {
-            0 => {
-                r.u8()?;
-            }
-            1 => {
-                let mut bytes = [0u8; 16];
-                for byte in &mut bytes {
-                    let value = r.varlen()?;
-                    *byte = u8::try_from(value).map_err(|_| EventError::corrupt("server UUID"))?;
-                }
-                server = Some(Uuid::from_bytes(bytes));
-            }
-            2 => number = Some(r.varlen_signed()?),
-            3 => {
-                let length = r.varlen()?;
-                let bytes = r.take(usize::try_from(length).unwrap_or(usize::MAX))?;
+    let _size = reader.varlen()?;
+    let last_required = reader.varlen()?;
+
+    let mut server = None;
+    let mut number = None;
+    let mut tag = "";
+    let mut committed_us = None;
+    while !reader.is_empty() {
+        match reader.varlen()? {
+            FIELD_UUID => server = Some(read_tagged_uuid(&mut reader)?),
+            FIELD_NUMBER => number = Some(reader.varlen_signed()?),
+            FIELD_TAG => {
+                let length = reader.varlen()?;
+                let bytes = reader.take(usize::try_from(length).unwrap_or(usize::MAX))?;
                 tag = std::str::from_utf8(bytes).map_err(|_| EventError::corrupt("GTID tag"))?;
             }
-            4 | 5 => {
-                r.varlen_signed()?;
+            FIELD_COMMIT_TIME => committed_us = i64::try_from(reader.varlen()?).ok(),
+
+            // The other known fields are skipped, each by its type.
+            0 => {
+                reader.u8()?;
             }
-            6 => committed_us = i64::try_from(r.varlen()?).ok(),
+            4 | 5 => {
+                reader.varlen_signed()?;
+            }
             7..=11 => {
-                r.varlen()?;
+                reader.varlen()?;
             }
             field if field > last_required => break,
             field => {
@@ -131,6 +140,7 @@ fn parse_tagged(mut r: BytesReader<'_>) -> Result<GtidEvent, EventError> {
             }
         }
     }
+
     let (Some(server), Some(number)) = (server, number) else {
         return Err(EventError::corrupt(
             "tagged GTID event without server UUID or number",
@@ -147,4 +157,14 @@ fn parse_tagged(mut r: BytesReader<'_>) -> Result<GtidEvent, EventError> {
         begins: false,
         committed_us,
     })
+}
+
+/// Reads a UUID of which each byte is a variable-length number.
+fn read_tagged_uuid(reader: &mut BytesReader<'_>) -> Result<Uuid, EventError> {
+    let mut bytes = [0u8; 16];
+    for byte in &mut bytes {
+        let value = reader.varlen()?;
+        *byte = u8::try_from(value).map_err(|_| EventError::corrupt("server UUID"))?;
+    }
+    Ok(Uuid::from_bytes(bytes))
 }

@@ -26,27 +26,33 @@ enum PayloadStream {
 const FIELD_END: u64 = 0;
 const FIELD_SIZE: u64 = 1;
 const FIELD_COMPRESSION: u64 = 2;
-const UNCOMPRESSED_SIZE: u64 = 3;
+const FIELD_UNCOMPRESSED_SIZE: u64 = 3;
 
 const COMPRESSION_ZSTD: u64 = 0;
 const COMPRESSION_NONE: u64 = 255;
 
-impl PayloadReader {
-    /// Opens the body of a TRANSACTION_PAYLOAD event. Events above `limit` bytes are refused.
-    pub(crate) fn open(body: &Bytes, limit: usize) -> Result<Self, EventError> {
-        let mut r = BytesReader::new(body);
-        let (mut size, mut compression, mut uncompressed) = (None, None, None);
+/// The fields before the payload.
+#[derive(Default)]
+struct PayloadHeader {
+    size: Option<u64>,
+    compression: Option<u64>,
+    uncompressed_size: Option<u64>,
+}
+
+impl PayloadHeader {
+    fn parse(reader: &mut BytesReader<'_>) -> Result<Self, EventError> {
+        let mut header = Self::default();
         loop {
-            let field = r.lenenc()?;
+            let field = reader.lenenc()?;
             if field == FIELD_END {
                 break;
             }
-            let value = r.lenenc_bytes()?;
+            let value = reader.lenenc_bytes()?;
             let number = BytesReader::new(value).lenenc()?;
             match field {
-                FIELD_SIZE => size = Some(number),
-                FIELD_COMPRESSION => compression = Some(number),
-                UNCOMPRESSED_SIZE => uncompressed = Some(number),
+                FIELD_SIZE => header.size = Some(number),
+                FIELD_COMPRESSION => header.compression = Some(number),
+                FIELD_UNCOMPRESSED_SIZE => header.uncompressed_size = Some(number),
                 other => {
                     return Err(EventError::unknown(format!(
                         "field {other} of a transaction payload"
@@ -54,16 +60,26 @@ impl PayloadReader {
                 }
             }
         }
-        if size != Some(r.len() as u64) {
+        Ok(header)
+    }
+}
+
+impl PayloadReader {
+    /// Opens the body of a TRANSACTION_PAYLOAD event. Events above `limit` bytes are refused.
+    pub(crate) fn open(body: &Bytes, limit: usize) -> Result<Self, EventError> {
+        let mut reader = BytesReader::new(body);
+        let header = PayloadHeader::parse(&mut reader)?;
+        if header.size != Some(reader.len() as u64) {
             return Err(EventError::corrupt(
                 "a transaction payload has another size than announced",
             ));
         }
-        let payload = body.slice(body.len() - r.len()..);
-        let stream = match compression {
+
+        let payload = body.slice(body.len() - reader.len()..);
+        let stream = match header.compression {
             Some(COMPRESSION_NONE) => PayloadStream::Plain(payload.reader()),
             Some(COMPRESSION_ZSTD) => Decoder::new(payload.reader())
-                .map(|d| PayloadStream::Zstd(Box::new(d)))
+                .map(|decoder| PayloadStream::Zstd(Box::new(decoder)))
                 .map_err(|e| EventError::corrupt(format!("a transaction payload: {e}")))?,
             other => {
                 return Err(EventError::unknown(format!(
@@ -71,9 +87,10 @@ impl PayloadReader {
                 )));
             }
         };
-        let left = match (compression, uncompressed) {
+
+        let left = match (header.compression, header.uncompressed_size) {
             (_, Some(n)) => n,
-            (Some(COMPRESSION_NONE), None) => r.len() as u64,
+            (Some(COMPRESSION_NONE), None) => reader.len() as u64,
             _ => return Err(EventError::corrupt("a transaction payload without its size")),
         };
         Ok(Self {
@@ -95,6 +112,7 @@ impl PayloadReader {
                 )),
             };
         }
+
         let mut head = [0u8; HEADER_LENGTH];
         self.read_exact(&mut head)?;
         let size = BytesReader::new(head.get(9..).unwrap_or_default()).u32()? as usize;
@@ -105,14 +123,15 @@ impl PayloadReader {
             )));
         }
         self.left -= size as u64;
+
         let mut event = std::mem::take(&mut self.event);
         event.clear();
         event.extend(head);
-        // Memory is taken as it is filled: the size is only a claim.
+        // The buffer grows as it is filled, because a damaged event may announce any size.
         while event.len() < size {
-            let at = event.len();
-            event.resize(size.min(at + (1 << 20)), 0);
-            self.read_exact(event.get_mut(at..).unwrap_or_default())?;
+            let filled = event.len();
+            event.resize(size.min(filled + (1 << 20)), 0);
+            self.read_exact(event.get_mut(filled..).unwrap_or_default())?;
         }
         self.event = event;
         Ok(Some(&self.event))
@@ -120,15 +139,15 @@ impl PayloadReader {
 
     fn read(&mut self, out: &mut [u8]) -> Result<usize, EventError> {
         let result = match &mut self.stream {
-            PayloadStream::Plain(s) => s.read(out),
-            PayloadStream::Zstd(s) => s.read(out),
+            PayloadStream::Plain(stream) => stream.read(out),
+            PayloadStream::Zstd(stream) => stream.read(out),
         };
         result.map_err(|e| EventError::corrupt(format!("a transaction payload cannot be inflated: {e}")))
     }
 
     fn read_exact(&mut self, out: &mut [u8]) -> Result<(), EventError> {
         let mut filled = 0;
-        while let Some(rest) = out.get_mut(filled..).filter(|r| !r.is_empty()) {
+        while let Some(rest) = out.get_mut(filled..).filter(|rest| !rest.is_empty()) {
             match self.read(rest)? {
                 0 => return Err(EventError::corrupt("a transaction payload ends too early")),
                 n => filled += n,

@@ -41,25 +41,27 @@ pub(crate) struct SessionState<'a> {
 impl<'a> QueryEvent<'a> {
     /// Reads the body of a QUERY, MariaDB compressed QUERY or EXECUTE_LOAD_QUERY event.
     pub(crate) fn parse(header: &EventHeader, body: &'a [u8], limit: usize) -> Result<Self, EventError> {
-        let mut r = BytesReader::new(body);
-        r.take(8)?;
-        let database_length = usize::from(r.u8()?);
-        r.take(2)?;
-        let status_length = usize::from(r.u16()?);
+        let mut reader = BytesReader::new(body);
+        reader.take(8)?;
+        let database_length = usize::from(reader.u8()?);
+        reader.take(2)?;
+        let status_length = usize::from(reader.u16()?);
         if header.kind == event_kind::EXECUTE_LOAD_QUERY {
-            r.take(13)?;
+            reader.take(13)?;
         }
-        let status = r.take(status_length)?;
-        let database = r.take(database_length)?;
-        if r.u8()? != 0 {
+
+        let status = reader.take(status_length)?;
+        let database = reader.take(database_length)?;
+        if reader.u8()? != 0 {
             return Err(EventError::corrupt(
                 "the database of the statement is not terminated",
             ));
         }
+
         let statement = if header.kind == event_kind::MARIADB_QUERY_COMPRESSED {
-            compressed::inflate(r.rest(), limit)?.into()
+            compressed::inflate(reader.rest(), limit)?.into()
         } else {
-            r.rest().into()
+            reader.rest().into()
         };
         Ok(Self {
             database,
@@ -68,8 +70,8 @@ impl<'a> QueryEvent<'a> {
         })
     }
 
-    /// The statement without surrounding white space, if it is short enough to be one of the
-    /// statements that frame transactions. Those are never compressed.
+    /// The trimmed text of a plain QUERY event; `None` for other events. Statements that frame transactions are always
+    /// logged in that form.
     pub(crate) fn framing_word(header: &EventHeader, body: &'a [u8]) -> Result<Option<&'a [u8]>, EventError> {
         if header.kind != event_kind::QUERY {
             return Ok(None);
@@ -86,70 +88,79 @@ impl<'a> SessionState<'a> {
     /// by the server.
     fn read(status: &'a [u8]) -> Self {
         let mut state = Self::default();
-        let mut r = BytesReader::new(status);
+        let mut reader = BytesReader::new(status);
         // Truncated data yields nothing more.
-        let _ = state.take(&mut r);
+        let _ = state.read_variables(&mut reader);
         state
     }
 
-    fn take(&mut self, r: &mut BytesReader<'a>) -> Result<(), UnexpectedEnd> {
-        while !r.is_empty() {
-            // `Q_*_CODE` of the servers.
-            match r.u8()? {
+    fn read_variables(&mut self, reader: &mut BytesReader<'a>) -> Result<(), UnexpectedEnd> {
+        while !reader.is_empty() {
+            // The numbers are the servers' `Q_*_CODE`.
+            match reader.u8()? {
                 // Bit 24 of the options is MariaDB's `explicit_defaults_for_timestamp`. Whether an unset
                 // bit means "off" depends on the server's version.
-                0 => self.explicit_timestamps = (r.uint(4)? & (1 << 24) != 0).then_some(true),
-                3 => self.auto_increment = Some((r.u16()?, r.u16()?)),
-                1 => self.sql_mode = r.uint(8)?,
-                2 => {
-                    let n = r.u8()?;
-                    r.take(usize::from(n) + 1)?;
-                }
+                0 => self.explicit_timestamps = (reader.uint(4)? & (1 << 24) != 0).then_some(true),
+                1 => self.sql_mode = reader.uint(8)?,
+                3 => self.auto_increment = Some((reader.u16()?, reader.u16()?)),
                 4 => {
-                    self.client_collation = Some(r.u16()?);
-                    self.connection_collation = Some(r.u16()?);
-                    self.server_collation = Some(r.u16()?);
+                    self.client_collation = Some(reader.u16()?);
+                    self.connection_collation = Some(reader.u16()?);
+                    self.server_collation = Some(reader.u16()?);
                 }
-                5 => {
-                    let n = r.u8()?;
-                    self.time_zone = Some(r.take(usize::from(n))?);
-                }
-                6 => {
-                    let n = r.u8()?;
-                    r.take(usize::from(n))?;
-                }
-                7 | 8 | 18 => drop(r.take(2)?),
-                9 | 17 | 129 => drop(r.take(8)?),
-                10 => drop(r.take(4)?),
-                11 => {
-                    for _ in 0..2 {
-                        let n = r.u8()?;
-                        r.take(usize::from(n))?;
-                    }
-                }
-                12 => {
-                    // 254: more than 16 databases, none is named.
-                    let count = r.u8()?;
-                    let names = r.rest();
-                    for _ in 0..if count == 254 { 0 } else { count } {
-                        while r.u8()? != 0 {}
-                    }
-                    self.databases = names.get(..names.len() - r.len()).unwrap_or_default();
-                }
+                5 => self.time_zone = Some(short_string(reader)?),
+                12 => self.databases = database_names(reader)?,
                 // MySQL's and MariaDB's.
-                13 | 128 => self.microseconds = u32::try_from(r.uint(3)?).unwrap_or(0),
-                16 => self.explicit_timestamps = Some(r.u8()? != 0),
-                19 | 20 => drop(r.take(1)?),
+                13 | 128 => self.microseconds = u32::try_from(reader.uint(3)?).unwrap_or(0),
+                16 => self.explicit_timestamps = Some(reader.u8()? != 0),
+
+                // The other known variables are skipped, each by its size.
+                2 => {
+                    let length = reader.u8()?;
+                    reader.take(usize::from(length) + 1)?;
+                }
+                6 => drop(short_string(reader)?),
+                7 | 8 | 18 => drop(reader.take(2)?),
+                9 | 17 | 129 => drop(reader.take(8)?),
+                10 => drop(reader.take(4)?),
+                11 => {
+                    short_string(reader)?;
+                    short_string(reader)?;
+                }
+                19 | 20 => drop(reader.take(1)?),
                 // `character_set_collations` of MariaDB 11, which comes before the character set and the time zone.
                 131 => {
-                    let pairs = r.u8()?;
-                    r.take(usize::from(pairs) * 4)?;
+                    let pairs = reader.u8()?;
+                    reader.take(usize::from(pairs) * 4)?;
                 }
                 _ => return Ok(()),
             }
         }
         Ok(())
     }
+}
+
+/// Reads bytes that follow a one-byte length.
+fn short_string<'a>(reader: &mut BytesReader<'a>) -> Result<&'a [u8], UnexpectedEnd> {
+    let length = reader.u8()?;
+    reader.take(usize::from(length))
+}
+
+/// Reads a count and that many names, each ended by a zero.
+fn database_names<'a>(reader: &mut BytesReader<'a>) -> Result<&'a [u8], UnexpectedEnd> {
+    /// The count for more than 16 databases, of which none is named.
+    const TOO_MANY: u8 = 254;
+
+    let count = reader.u8()?;
+    if count == TOO_MANY {
+        return Ok(&[]);
+    }
+
+    let names = reader.rest();
+    for _ in 0..count {
+        while reader.u8()? != 0 {}
+    }
+    Ok(names.get(..names.len() - reader.len()).unwrap_or_default())
 }
 
 /// Whether the last statement of a logged transaction says that it was rolled back. Servers log such a transaction if it

@@ -21,18 +21,20 @@ pub(crate) struct ColumnBits<'a> {
 }
 
 impl<'a> ColumnBits<'a> {
-    /// Bits of so many columns.
+    /// Wraps the bitmap of a table with this number of columns.
     #[inline]
     pub(crate) fn new(bytes: &'a [u8], columns: usize) -> Self {
-        // Bits after the last column are not set by all servers alike.
-        let (whole, rest) = (columns / 8, columns % 8);
-        let (whole, last) = bytes.split_at_checked(whole).unwrap_or((bytes, &[]));
-        let last = last.first().map_or(0, |b| b & ((1u8 << rest) - 1));
-        // Nearly all events carry all columns, and that is seen without counting.
-        let all = last == (1u8 << rest) - 1 && whole.iter().all(|b| *b == u8::MAX);
-        let count = match all {
-            true => columns,
-            false => whole.iter().chain([&last]).map(|b| b.count_ones() as usize).sum(),
+        // Servers differ in how they set the bits after the last column.
+        let last_mask = (1u8 << (columns % 8)) - 1;
+        let (whole, last) = bytes.split_at_checked(columns / 8).unwrap_or((bytes, &[]));
+        let last = last.first().map_or(0, |byte| byte & last_mask);
+
+        // Nearly all events carry all columns, which needs no counting.
+        let has_all = last == last_mask && whole.iter().all(|byte| *byte == u8::MAX);
+        let count = if has_all {
+            columns
+        } else {
+            whole.iter().chain([&last]).map(|byte| byte.count_ones() as usize).sum()
         };
         Self { bytes, count }
     }
@@ -70,12 +72,11 @@ pub(crate) struct RowsEvent<'a> {
     pub(crate) rows: Cow<'a, [u8]>,
 }
 
-/// Number and flags of an event of rows with nothing in it, which only ends a statement.
+/// The table id of an empty rows event, which only ends a statement.
 const NO_TABLE: u64 = 0xff_ffff;
 
 impl<'a> RowsEvent<'a> {
-    /// The number of the table, which is enough to pass events of other tables over. `None`: the
-    /// event concerns no table.
+    /// Reads only the table id, which is enough to skip the events of other tables. `None`: the event concerns no table.
     pub(crate) fn table_id(body: &[u8]) -> Result<Option<u64>, EventError> {
         let id = BytesReader::new(body).uint(6)?;
         Ok((id != NO_TABLE).then_some(id))
@@ -85,7 +86,7 @@ impl<'a> RowsEvent<'a> {
     /// inflate to.
     #[inline]
     pub(crate) fn parse(kind: u8, body: &'a [u8], limit: usize) -> Result<Self, EventError> {
-        let (rows_kind, extended, packed) = match kind {
+        let (rows_kind, has_extra_data, is_compressed) = match kind {
             WRITE_ROWS_V1 => (RowsKind::Write, false, false),
             UPDATE_ROWS_V1 => (RowsKind::Update, false, false),
             DELETE_ROWS_V1 => (RowsKind::Delete, false, false),
@@ -100,31 +101,35 @@ impl<'a> RowsEvent<'a> {
             MARIADB_DELETE_ROWS_COMPRESSED => (RowsKind::Delete, true, true),
             other => return Err(EventError::unknown(format!("row events of type {other}"))),
         };
-        let mut r = BytesReader::new(body);
-        r.take(6)?;
-        let flags = r.u16()?;
+
+        let mut reader = BytesReader::new(body);
+        reader.take(6)?;
+        let flags = reader.u16()?;
         if flags & !KNOWN_FLAGS != 0 {
             return Err(EventError::unknown(format!("flags {flags:#06x} of a row event")));
         }
-        if extended {
-            // Where a row's partition is, or what a storage engine adds: the length counts itself.
-            let length = usize::from(r.u16()?);
-            r.take(
+        if has_extra_data {
+            // The partition, or data of a storage engine. Its length includes the two bytes of the length.
+            let length = usize::from(reader.u16()?);
+            reader.take(
                 length
                     .checked_sub(2)
                     .ok_or_else(|| EventError::corrupt("extra row information"))?,
             )?;
         }
-        let columns = usize::try_from(r.lenenc()?).unwrap_or(usize::MAX);
+
+        let columns = usize::try_from(reader.lenenc()?).unwrap_or(usize::MAX);
         let bitmap = columns.div_ceil(8);
-        let present = ColumnBits::new(r.take(bitmap)?, columns);
+        let present = ColumnBits::new(reader.take(bitmap)?, columns);
         let present_after = match rows_kind {
-            RowsKind::Update => ColumnBits::new(r.take(bitmap)?, columns),
+            RowsKind::Update => ColumnBits::new(reader.take(bitmap)?, columns),
             _ => present,
         };
-        let rows = match packed {
-            true => compressed::inflate(r.rest(), limit)?.into(),
-            false => r.rest().into(),
+
+        let rows = if is_compressed {
+            compressed::inflate(reader.rest(), limit)?.into()
+        } else {
+            reader.rest().into()
         };
         Ok(Self {
             kind: rows_kind,

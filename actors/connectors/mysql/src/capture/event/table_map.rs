@@ -23,31 +23,33 @@ pub(crate) struct StorageType {
 }
 
 impl<'a> TableMapEvent<'a> {
-    /// Reads the table's number and leaves the rest, which is equal for equal tables.
+    /// Splits the body into the table id and the description of the table, which is equal for equal tables.
     pub(crate) fn split(body: &'a [u8]) -> Result<(u64, &'a [u8]), EventError> {
-        let mut r = BytesReader::new(body);
-        let table_id = r.uint(6)?;
-        r.u16()?;
-        Ok((table_id, r.rest()))
+        let mut reader = BytesReader::new(body);
+        let table_id = reader.uint(6)?;
+        reader.u16()?;
+        Ok((table_id, reader.rest()))
     }
 
     /// Reads the body.
     pub(crate) fn parse(body: &'a [u8]) -> Result<Self, EventError> {
         let (table_id, rest) = Self::split(body)?;
-        let mut r = BytesReader::new(rest);
-        let mut name = || -> Result<&'a [u8], EventError> {
-            let name = r.lenenc_bytes()?;
-            match r.u8()? {
+        let mut reader = BytesReader::new(rest);
+        let mut read_name = || -> Result<&'a [u8], EventError> {
+            let name = reader.lenenc_bytes()?;
+            match reader.u8()? {
                 0 => Ok(name),
                 _ => Err(EventError::corrupt("a name in the table map is not terminated")),
             }
         };
-        let (database, table) = (name()?, name()?);
-        let columns = usize::try_from(r.lenenc()?).unwrap_or(usize::MAX);
-        let types = r.take(columns)?;
-        let metadata = r.lenenc_bytes()?;
+        let database = read_name()?;
+        let table = read_name()?;
+
+        let columns = usize::try_from(reader.lenenc()?).unwrap_or(usize::MAX);
+        let types = reader.take(columns)?;
+        let metadata = reader.lenenc_bytes()?;
         // The bits for nullable columns must be there; the optional metadata after them may not.
-        r.take(columns.div_ceil(8))?;
+        reader.take(columns.div_ceil(8))?;
         Ok(Self {
             table_id,
             database,
@@ -59,15 +61,15 @@ impl<'a> TableMapEvent<'a> {
 
     /// The storage types of all columns, in order.
     pub(crate) fn storage_types(&self) -> Result<Vec<StorageType>, EventError> {
-        let mut r = BytesReader::new(self.metadata);
+        let mut reader = BytesReader::new(self.metadata);
         let mut out = Vec::with_capacity(self.types.len());
         for &number in self.types {
             let bytes = metadata_bytes(number)
                 .ok_or_else(|| EventError::unknown(format!("column type {number} in the table map")))?;
-            let metadata = r.uint(bytes)? as u16;
+            let metadata = reader.uint(bytes)? as u16;
             out.push(StorageType { number, metadata });
         }
-        if !r.is_empty() {
+        if !reader.is_empty() {
             return Err(EventError::corrupt(
                 "the table map has more column metadata than columns",
             ));

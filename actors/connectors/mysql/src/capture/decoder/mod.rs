@@ -101,7 +101,7 @@ impl BinlogDecoder {
     /// their numbers, and has no rows.
     pub fn leaving_out(mut self, own: Option<OwnWrites>) -> Self {
         if own.is_some() {
-            self.names = self.names.with_marks(META_DATABASE);
+            self.names = self.names.with_marker_database(META_DATABASE);
         }
         self.own_writes = own;
         self

@@ -1,4 +1,8 @@
 //! Extracts from SQL text the tables that it writes and reads and the routines that it calls. Pure.
+//!
+//! This is a scan of tokens, not a parser, and it may list too much but never too little. The verbs that write are reserved
+//! words, so each is found wherever it stands. If the targets of a multi-table statement cannot be told apart, all its
+//! tables count as written. If no target can be found, the result is marked as not understood.
 
 use std::collections::BTreeSet;
 
@@ -137,6 +141,7 @@ impl ObjectAccess {
             Token::Word(word) if Self::is_verb(&word.to_ascii_uppercase()) => tokens,
             _ => return None,
         };
+
         let access = Self::of_body(database, body);
         let is_empty = access.writes.is_empty() && access.reads.is_empty() && access.calls.is_empty();
         (!is_empty || !access.understood).then_some(access)
@@ -150,8 +155,8 @@ impl ObjectAccess {
         }
     }
 
-    /// Analyzes any number of statements. The verbs that write are reserved words, so each is found wherever it stands.
-    /// Triggers and functions, and the procedures that they call, can run neither dynamic SQL nor DDL.
+    /// Analyzes any number of statements. Triggers and functions, and the procedures that they call, can run neither dynamic
+    /// SQL nor DDL, so their text shows all that they write.
     pub(crate) fn of_body(database: &str, tokens: &[Token]) -> Self {
         let mut access = Self {
             writes: BTreeSet::new(),
@@ -159,38 +164,33 @@ impl ObjectAccess {
             calls: BTreeSet::new(),
             understood: true,
         };
-        // Where the name after a verb ends: a parenthesis there holds columns or arguments.
+
+        // The end of the name after the last verb. A parenthesis after that name does not make it a function call.
         let mut name_end = 0;
-        for (at, token) in tokens.iter().enumerate() {
-            let rest = tokens.get(at + 1..).unwrap_or_default();
-            let before = at.checked_sub(1).and_then(|at| tokens.get(at));
+        for (index, token) in tokens.iter().enumerate() {
+            let rest = tokens.get(index + 1..).unwrap_or_default();
+            let before = index.checked_sub(1).and_then(|index| tokens.get(index));
             if token.name().is_none() || before == Some(&Token::Symbol('.')) {
                 continue;
             }
+
             let follows = |words: &[&str]| before.is_some_and(|t| t.is_any(words));
             let is_called = rest.first() == Some(&Token::Symbol('('));
-            let statement = || {
-                rest.split(|t| *t == Token::Symbol(';'))
-                    .next()
-                    .unwrap_or_default()
-            };
+
             if token.is_any(&["INSERT", "REPLACE"]) && !is_called && !follows(&["OR"]) {
-                let changes = match token.is("INSERT") {
-                    true => ChangeKinds(ChangeKinds::INSERT.0 | ChangeKinds::from_keywords(statement()).0),
-                    false => ChangeKinds::ALL,
-                };
+                let changes = insert_changes(token, rest);
                 name_end = tokens.len() - access.write_first(database, rest, changes).len();
             } else if token.is("LOAD") && rest.first().is_some_and(|t| t.is_any(&["DATA", "XML"])) {
                 let into = rest
                     .iter()
                     .position(|t| t.is("INTO"))
-                    .and_then(|at| rest.get(at..));
+                    .and_then(|index| rest.get(index..));
                 let after = access.write_first(database, into.unwrap_or_default(), ChangeKinds::ALL);
                 name_end = tokens.len() - after.len();
             } else if token.is("UPDATE") && !follows(&["FOR", "KEY", "ON"]) {
-                access.update(database, statement());
+                access.update(database, to_statement_end(rest));
             } else if token.is("DELETE") && !follows(&["ON"]) {
-                access.delete(database, statement());
+                access.delete(database, to_statement_end(rest));
             } else if token.is_any(&["FROM", "TABLE"]) {
                 access
                     .reads
@@ -200,9 +200,9 @@ impl ObjectAccess {
                     name_end = tokens.len() - after.len();
                     access.call(name, true, true);
                 }
-            } else if at >= name_end
+            } else if index >= name_end
                 && let Some((name, [Token::Symbol('('), ..])) =
-                    tokens.get(at..).and_then(|t| qualified(t, database))
+                    tokens.get(index..).and_then(|t| qualified(t, database))
                 && !follows(&["TABLE", "VIEW", "EXISTS", "REFERENCES", "FUNCTION", "PROCEDURE"])
                 && (!is_called || !matches!(token, Token::Word(word) if is_built_in(word)))
             {
@@ -251,15 +251,17 @@ impl ObjectAccess {
         self.write_among(listed, &targets, changes_of(tokens, ChangeKinds::UPDATE));
     }
 
-    /// `FROM t`, `a, b FROM tables` or `FROM a, b USING tables`.
+    /// Analyzes what follows DELETE: `FROM t`, `a, b FROM tables` or `FROM a, b USING tables`.
     fn delete(&mut self, database: &str, tokens: &[Token]) {
         let mut tokens = after_any(tokens, &MODIFIERS);
         let mut separator = "FROM";
         if let [first, rest @ ..] = tokens
             && first.is("FROM")
         {
-            (tokens, separator) = (rest, "USING");
+            tokens = rest;
+            separator = "USING";
         }
+
         let end = tokens
             .iter()
             .position(|t| t.is(separator) || t.is_any(&CLAUSES) || t.is_any(&JOINS));
@@ -277,13 +279,14 @@ impl ObjectAccess {
 
     /// Notes the tables with these names or aliases as written; all of them unless each target is found.
     fn write_among(&mut self, listed: Vec<AliasedTable<'_>>, targets: &[Option<&str>], changes: ChangeKinds) {
-        let is = |(name, alias): &AliasedTable<'_>, target: &Option<&str>| {
+        let is_named = |(name, alias): &AliasedTable<'_>, target: &Option<&str>| {
             target.is_some_and(|target| target.to_lowercase() == alias.unwrap_or(&name.table).to_lowercase())
         };
-        let all = targets.is_empty() || !targets.iter().all(|target| listed.iter().any(|l| is(l, target)));
+        let writes_all = targets.is_empty() || !targets.iter().all(|target| listed.iter().any(|table| is_named(table, target)));
         self.understood &= !listed.is_empty();
+
         for table in listed {
-            if all || targets.iter().any(|target| is(&table, target)) {
+            if writes_all || targets.iter().any(|target| is_named(&table, target)) {
                 self.writes.insert(TableWrite {
                     table: table.0,
                     changes,
@@ -295,11 +298,26 @@ impl ObjectAccess {
     }
 }
 
-/// MariaDB's FOR PORTION OF also inserts.
+/// The tokens before the next semicolon.
+fn to_statement_end(tokens: &[Token]) -> &[Token] {
+    tokens.split(|token| *token == Token::Symbol(';')).next().unwrap_or_default()
+}
+
+/// The changes of an INSERT, which may also update, or of a REPLACE. `rest` follows the verb.
+fn insert_changes(verb: &Token, rest: &[Token]) -> ChangeKinds {
+    if verb.is("INSERT") {
+        ChangeKinds(ChangeKinds::INSERT.0 | ChangeKinds::from_keywords(to_statement_end(rest)).0)
+    } else {
+        ChangeKinds::ALL
+    }
+}
+
+/// The changes of an UPDATE or DELETE: the `usual` ones, or all with MariaDB's FOR PORTION OF, which also inserts.
 fn changes_of(statement: &[Token], usual: ChangeKinds) -> ChangeKinds {
-    match statement.iter().any(|t| t.is("PORTION")) {
-        true => ChangeKinds::ALL,
-        false => usual,
+    if statement.iter().any(|t| t.is("PORTION")) {
+        ChangeKinds::ALL
+    } else {
+        usual
     }
 }
 
@@ -308,18 +326,21 @@ type AliasedTable<'t> = (TableName, Option<&'t str>);
 
 /// The tables of a list with commas and joins, and the tokens after the list. Subqueries are left out.
 fn tables<'t>(database: &str, mut tokens: &'t [Token]) -> (Vec<AliasedTable<'t>>, &'t [Token]) {
-    let (mut listed, mut expected, mut depth) = (Vec::new(), true, 0usize);
+    let mut listed = Vec::new();
+    let mut expects_table = true;
+    let mut depth = 0usize;
+
     while let [token, rest @ ..] = tokens {
         let is_query = rest
             .first()
             .is_some_and(|t| t.is_any(&["SELECT", "WITH", "VALUES", "TABLE"]));
         tokens = match token {
-            Token::Symbol('(') if expected && !is_query => {
+            Token::Symbol('(') if expects_table && !is_query => {
                 depth += 1;
                 rest
             }
             Token::Symbol('(') => {
-                expected = false;
+                expects_table = false;
                 after_parenthesis(rest)
             }
             Token::Symbol(')') if depth > 0 => {
@@ -327,16 +348,17 @@ fn tables<'t>(database: &str, mut tokens: &'t [Token]) -> (Vec<AliasedTable<'t>>
                 rest
             }
             Token::Symbol(')' | ';') => break,
+
             // A column may be named like a keyword; an index hint may be FOR JOIN or FOR ORDER BY.
             _ if *token == Token::Symbol('.') || token.is("FOR") => rest.get(1..).unwrap_or_default(),
             _ if token.is_any(&CLAUSES) && depth == 0 => break,
             _ if *token == Token::Symbol(',') || token.is_any(&["JOIN", "STRAIGHT_JOIN"]) => {
-                expected = true;
+                expects_table = true;
                 rest
             }
-            _ => match qualified(tokens, database).filter(|_| expected && !token.is("OJ")) {
+            _ => match qualified(tokens, database).filter(|_| expects_table && !token.is("OJ")) {
                 Some((name, after)) => {
-                    expected = false;
+                    expects_table = false;
                     let alias = after_any(after, &["AS"]).first();
                     let alias = alias.filter(|t| !t.is_any(&CLAUSES) && !t.is_any(&JOINS));
                     listed.push((name, alias.and_then(Token::name)));
@@ -352,7 +374,7 @@ fn tables<'t>(database: &str, mut tokens: &'t [Token]) -> (Vec<AliasedTable<'t>>
 /// The tokens after the parenthesis that closes one which is open.
 fn after_parenthesis(mut tokens: &[Token]) -> &[Token] {
     let mut depth = 1usize;
-    while let ([token, rest @ ..], 1..) = (tokens, depth) {
+    while depth > 0 && let [token, rest @ ..] = tokens {
         match token {
             Token::Symbol('(') => depth += 1,
             Token::Symbol(')') => depth -= 1,

@@ -65,6 +65,7 @@ pub(crate) fn decode(bytes: &[u8], session: &SessionState<'_>) -> (String, bool)
     let Some((charset, decoder)) = client.and_then(|name| Some((name, Decoder::find(name)?))) else {
         return (String::from_utf8_lossy(bytes).into_owned(), false);
     };
+
     let mut text = Transcoder {
         rest: bytes,
         charset,
@@ -74,9 +75,9 @@ pub(crate) fn decode(bytes: &[u8], session: &SessionState<'_>) -> (String, bool)
         out: String::with_capacity(bytes.len()),
         exact: true,
         words: Default::default(),
-        word_at: 0,
+        word_start: 0,
         depth: 0,
-        binary_at: None,
+        binary_depth: None,
     };
     text.run();
     (text.out, text.exact)
@@ -94,10 +95,10 @@ struct Transcoder<'a> {
     /// The last three words in lower case, the newest first; empty for other tokens.
     words: [String; 3],
     /// Where the newest word begins in `out`.
-    word_at: usize,
+    word_start: usize,
     depth: usize,
     /// The depth of parentheses at which a binary column is being defined.
-    binary_at: Option<usize>,
+    binary_depth: Option<usize>,
 }
 
 impl<'a> Transcoder<'a> {
@@ -159,7 +160,7 @@ impl<'a> Transcoder<'a> {
     }
 
     fn word(&mut self) {
-        self.word_at = self.out.len();
+        self.word_start = self.out.len();
         while self.rest.first().copied().is_some_and(is_name)
             && let Some((c, _)) = self.character()
         {
@@ -167,9 +168,10 @@ impl<'a> Transcoder<'a> {
         }
         let word = self
             .out
-            .get(self.word_at..)
+            .get(self.word_start..)
             .unwrap_or_default()
             .to_ascii_lowercase();
+
         let is_binary = match word.as_str() {
             "varbinary" | "tinyblob" | "blob" | "mediumblob" | "longblob" => true,
             // After a type of text, BINARY only chooses a collation.
@@ -180,7 +182,7 @@ impl<'a> Transcoder<'a> {
             _ => false,
         };
         if is_binary {
-            self.binary_at = Some(self.depth);
+            self.binary_depth = Some(self.depth);
         }
         self.token(word);
     }
@@ -195,8 +197,8 @@ impl<'a> Transcoder<'a> {
             b')' => self.depth = self.depth.saturating_sub(1),
             _ => {}
         }
-        let ends = |at: &mut usize| self.depth < *at || byte == b',' && self.depth == *at;
-        self.binary_at.take_if(ends);
+        let ends = |depth: &mut usize| self.depth < *depth || byte == b',' && self.depth == *depth;
+        self.binary_depth.take_if(ends);
         if !byte.is_ascii_whitespace() {
             self.token(String::new());
         }
@@ -205,7 +207,9 @@ impl<'a> Transcoder<'a> {
     /// Reads what follows an opening quote.
     fn quoted(&mut self, quote: u8) {
         let escapes = dialect(self.sql_mode).escapes_in(char::from(quote)) != EscapeMode::None;
-        let (start, was_exact) = (self.out.len(), self.exact);
+        let start = self.out.len();
+        let was_exact = self.exact;
+
         let mut value = Vec::new();
         self.out.push(char::from(quote));
         while let Some((c, bytes)) = self.character() {
@@ -227,6 +231,7 @@ impl<'a> Transcoder<'a> {
             }
             value.extend_from_slice(bytes);
         }
+
         if dialect(self.sql_mode).begins_string(char::from(quote))
             && !value.is_ascii()
             && let Some((from, text)) = self.rewritten(start, &value)
@@ -239,18 +244,20 @@ impl<'a> Transcoder<'a> {
         }
     }
 
-    /// The replacement of `out` from an offset on, if the string that begins there at `start` is not text of the client.
+    /// Rewrites the string at `start` of `out` if its bytes are not text in the client's character set. Returns the offset
+    /// from which `out` is to be replaced, and the replacement.
     fn rewritten(&mut self, start: usize, value: &[u8]) -> Option<(usize, String)> {
         let hex = || format!(" X'{}' ", hex::encode_upper(value));
         let [word, before, earlier] = self.words.each_ref().map(String::as_str);
-        let is_national = word == "n" && self.word_at + 1 == start;
+        let is_national = word == "n" && self.word_start + 1 == start;
         let introducer = match word.strip_prefix('_') {
             _ if is_national => Some("utf8"),
             name => name.filter(|name| *name == "binary" || Decoder::find(name).is_some()),
         };
+
         let Some(charset) = introducer else {
             let is_unchanged = self.connection == Some(self.charset);
-            if word == "default" && self.binary_at.is_some() && is_unchanged {
+            if word == "default" && self.binary_depth.is_some() && is_unchanged {
                 let is_utf8 = self.charset == UTF8 && std::str::from_utf8(value).is_ok();
                 return (!is_utf8).then(|| (start, hex()));
             }
@@ -258,23 +265,25 @@ impl<'a> Transcoder<'a> {
             self.exact &= is_unchanged || self.connection == Some(UTF8);
             return None;
         };
+
         let text = Decoder::find(charset).and_then(|decoder| decoder.decode(value).ok());
         let is_utf8 = charset.starts_with("utf8") && text.is_some();
         let is_default = before == "default" && earlier != "set";
         Some(match text {
             Some(_) if is_utf8 && self.charset == UTF8 => return None,
             Some(text) if is_utf8 => (start, self.literal(&text)),
-            _ if is_default && self.binary_at.is_some() => (self.word_at, hex()),
-            Some(text) if is_default => (self.word_at, self.literal(&text)),
-            _ => (self.word_at, format!("_{charset}{}", hex())),
+            _ if is_default && self.binary_depth.is_some() => (self.word_start, hex()),
+            Some(text) if is_default => (self.word_start, self.literal(&text)),
+            _ => (self.word_start, format!("_{charset}{}", hex())),
         })
     }
 
     fn literal(&self, text: &str) -> String {
         let text = text.replace('\'', "''");
-        match dialect(self.sql_mode).escapes_in('\'') != EscapeMode::None {
-            true => format!("'{}'", text.replace('\\', "\\\\")),
-            false => format!("'{text}'"),
+        if dialect(self.sql_mode).escapes_in('\'') == EscapeMode::None {
+            format!("'{text}'")
+        } else {
+            format!("'{}'", text.replace('\\', "\\\\"))
         }
     }
 }

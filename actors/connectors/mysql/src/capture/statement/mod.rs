@@ -1,4 +1,9 @@
 //! Classifies a statement that was logged as text, and determines what it may have changed.
+//!
+//! Such a statement has no row images, so it may be skipped only if it cannot have changed the project. Every doubt
+//! therefore counts against it. A statement that is not known to be harmless is DDL of the project, names match regardless
+//! of case, and a name that could not be decoded matches every table. Without the capture's record of its indirect writes,
+//! a statement may have written the project through any table or routine in one of the project's databases.
 
 pub(super) mod access;
 mod built_in;
@@ -30,8 +35,8 @@ pub(crate) struct ProjectNames {
     tables: Arc<TableMap>,
     /// Built when a name is not found as it is written.
     folded: OnceLock<FoldedNames>,
-    /// A database of which rows are followed, while definitions in it mean nothing.
-    marks: Option<&'static str>,
+    /// The database of the loop-prevention markers. Its rows matter, but its DDL does not.
+    marker_database: Option<&'static str>,
 }
 
 /// The project's names in lower case.
@@ -77,9 +82,8 @@ const WITHOUT_ROWS: [&str; 18] = [
     "SYNONYM",
 ];
 
-/// The tokens from the kind of object on, given those after CREATE, ALTER or DROP.
-pub(crate) fn from_object_kind(mut tokens: &[Token]) -> &[Token] {
-    let attributes = [
+/// Words that may stand between CREATE, ALTER or DROP and the kind of object.
+const OBJECT_MODIFIERS: [&str; 18] = [
         "OR",
         "REPLACE",
         "ONLINE",
@@ -99,8 +103,11 @@ pub(crate) fn from_object_kind(mut tokens: &[Token]) -> &[Token] {
         "RELATIONAL",
         "DUALITY",
     ];
+
+/// Skips to the kind of object, given the tokens after CREATE, ALTER or DROP.
+pub(crate) fn from_object_kind(mut tokens: &[Token]) -> &[Token] {
     loop {
-        tokens = match after_any(tokens, &attributes) {
+        tokens = match after_any(tokens, &OBJECT_MODIFIERS) {
             [word, Token::Symbol('='), _, rest @ ..] if word.is("ALGORITHM") => rest,
             [word, Token::Symbol('='), _, rest @ ..] if word.is("DEFINER") => match rest {
                 [Token::Symbol('('), Token::Symbol(')'), rest @ ..] => rest,
@@ -125,7 +132,7 @@ impl ProjectNames {
         Self {
             tables,
             folded: OnceLock::new(),
-            marks: None,
+            marker_database: None,
         }
     }
 
@@ -143,14 +150,14 @@ impl ProjectNames {
     }
 
     /// Also watches the rows of this database: a change of them that is logged as text cannot be read.
-    pub(crate) fn with_marks(mut self, database: &'static str) -> Self {
-        self.marks = Some(database);
+    pub(crate) fn with_marker_database(mut self, database: &'static str) -> Self {
+        self.marker_database = Some(database);
         self
     }
 
     /// Whether rows in a database of this name matter.
     fn has_rows_in(&self, name: &str) -> bool {
-        self.has_database(name) || self.marks.is_some_and(|marks| marks.eq_ignore_ascii_case(name))
+        self.has_database(name) || self.marker_database.is_some_and(|marker_database| marker_database.eq_ignore_ascii_case(name))
     }
 
     fn has_database(&self, name: &str) -> bool {
@@ -172,13 +179,13 @@ impl ProjectNames {
     fn has_rows_of(&self, name: &TableName) -> bool {
         self.has_table(&name.database, &name.table)
             || self
-                .marks
-                .is_some_and(|marks| marks.eq_ignore_ascii_case(&name.database))
+                .marker_database
+                .is_some_and(|marker_database| marker_database.eq_ignore_ascii_case(&name.database))
     }
 
     /// Describes what a statement that was logged as text may have written in the project; `None` if nothing.
     ///
-    /// `effects` is what the capture found out about it. Without that, every table and function in a database of the
+    /// `effects` are its indirect writes, as the capture recorded them. Without them, every table and function in a database of the
     /// project counts, since it may be a view or have triggers.
     pub(crate) fn describe_writes(
         &self,
@@ -191,14 +198,16 @@ impl ProjectNames {
         if !access.understood {
             return Some("is not understood".to_owned());
         }
+
         let Some(effects) = effects else {
             let tables = access.writes.iter().map(|write| &write.table);
             let mut names = tables.chain(access.calls.iter().map(|call| &call.name));
             let name = names.find(|name| self.has_rows_in(&name.database))?;
             return Some(format!("uses {name}, which may write tables of the project"));
         };
-        if let Some((table, way)) = effects.tables.iter().find(|(table, _)| self.has_rows_of(table)) {
-            return Some(format!("may write {table} through {way}"));
+
+        if let Some((table, object)) = effects.tables.iter().find(|(table, _)| self.has_rows_of(table)) {
+            return Some(format!("may write {table} through {object}"));
         }
         if let Some((database, why)) = effects.databases.iter().find(|(name, _)| self.has_rows_in(name)) {
             return Some(format!("may write tables of `{database}`: {why}"));
@@ -224,6 +233,7 @@ impl ProjectNames {
         if !verbs.iter().any(|verb| first.is(verb)) {
             return false;
         }
+
         let objects = [
             "TABLE",
             "TABLES",
@@ -249,7 +259,7 @@ impl ProjectNames {
             && !tokens.iter().take(4).any(|t| t.is("TEMPORARY"))
     }
 
-    /// Judges a statement executed with a default database. What is not known to be harmless counts as a
+    /// Classifies a statement executed with a default database. What is not known to be harmless counts as a
     /// change of a definition.
     pub(crate) fn classify(&self, database: &str, tokens: &[Token]) -> StatementClass {
         if is_lookup_index(tokens) {
@@ -270,13 +280,13 @@ fn is_lookup_index(tokens: &[Token]) -> bool {
         if verb.is_any(&["CREATE", "DROP"]) && index.is("INDEX") && name.name() == Some(crate::sink::LOOKUP_INDEX))
 }
 
-/// MariaDB logs a long ALTER as two statements, which begin with what they are.
+/// Removes the prefix that names the phase of an ALTER which MariaDB logs in two phases.
 fn without_phase(tokens: &[Token]) -> &[Token] {
     match tokens {
-        [a, b, Token::Word(n), rest @ ..]
-            if a.is_any(&["START", "COMMIT", "ROLLBACK"])
-                && b.is("ALTER")
-                && n.bytes().all(|d| d.is_ascii_digit()) =>
+        [phase, verb, Token::Word(id), rest @ ..]
+            if phase.is_any(&["START", "COMMIT", "ROLLBACK"])
+                && verb.is("ALTER")
+                && id.bytes().all(|byte| byte.is_ascii_digit()) =>
         {
             rest
         }
@@ -300,6 +310,7 @@ impl StatementClassifier<'_> {
         };
         let verb = verb.to_ascii_uppercase();
         self.skip(1);
+
         match verb.as_str() {
             "BEGIN" | "COMMIT" | "ROLLBACK" if self.tokens.is_empty() => StatementClass::Framing,
             "SAVEPOINT" | "RELEASE" | "XA" => StatementClass::Framing,
@@ -354,7 +365,7 @@ impl StatementClassifier<'_> {
         Some((name.database, name.table))
     }
 
-    /// Judges a list of at most `limit` tables.
+    /// Classifies a list of at most `limit` tables.
     fn tables(&mut self, limit: usize) -> StatementClass {
         for _ in 0..limit {
             match self.qualified() {
@@ -369,7 +380,7 @@ impl StatementClassifier<'_> {
         StatementClass::Other
     }
 
-    /// Whether any name in the rest could be a table of the project.
+    /// Classifies the remaining tokens as DDL of the project if any name among them could be one of its tables.
     fn any_table(&mut self) -> StatementClass {
         while !self.tokens.is_empty() {
             let before = self.tokens.len();
@@ -385,18 +396,20 @@ impl StatementClassifier<'_> {
         StatementClass::Other
     }
 
-    /// Judges the rest of a CREATE, ALTER or DROP.
+    /// Classifies the rest of a CREATE, ALTER or DROP.
     fn object(&mut self, verb: &str) -> StatementClass {
         let Some((kind, rest)) = from_object_kind(self.tokens).split_first() else {
             return StatementClass::Definition;
         };
         let attributes = self.tokens.get(..self.tokens.len() - rest.len());
         let has = |word| attributes.unwrap_or_default().iter().any(|t| t.is(word));
-        let (temporary, replaces) = (has("TEMPORARY"), has("REPLACE"));
+        let temporary = has("TEMPORARY");
+        let replaces = has("REPLACE");
         self.tokens = rest;
         if temporary {
             return StatementClass::Other;
         }
+
         // MariaDB's sequences are tables: one can replace a table.
         if kind.is_any(&["TABLE", "TABLES"]) || kind.is("SEQUENCE") && replaces {
             self.skip_if_exists();
@@ -406,22 +419,25 @@ impl StatementClassifier<'_> {
                 _ => self.tables(1),
             };
         }
+
         if kind.is_any(&["DATABASE", "SCHEMA"]) {
-            return match verb == "CREATE" && !replaces {
-                true => StatementClass::Other,
-                false => self.database_statement(),
-            };
+            if verb == "CREATE" && !replaces {
+                return StatementClass::Other;
+            }
+            return self.database_statement();
         }
         if kind.is("INDEX") {
-            let Some(at) = self.tokens.iter().position(|t| t.is("ON")) else {
+            let Some(on) = self.tokens.iter().position(|t| t.is("ON")) else {
                 return StatementClass::Definition;
             };
-            self.skip(at + 1);
+            self.skip(on + 1);
             return self.tables(1);
         }
-        match kind.is_any(&WITHOUT_ROWS) {
-            true => StatementClass::Other,
-            false => StatementClass::Definition,
+
+        if kind.is_any(&WITHOUT_ROWS) {
+            StatementClass::Other
+        } else {
+            StatementClass::Definition
         }
     }
 
@@ -448,23 +464,14 @@ impl StatementClassifier<'_> {
     }
 
     fn database_statement(&mut self) -> StatementClass {
+        const OPTIONS: [&str; 7] = ["DEFAULT", "CHARACTER", "CHARSET", "COLLATE", "ENCRYPTION", "READ", "COMMENT"];
+
         self.skip_if_exists();
+        let name = self.tokens.first().and_then(Token::name);
         // ALTER DATABASE without a name means the default one: its options follow at once.
-        let named = self.tokens.first().and_then(Token::name);
-        let concerns = named.is_none_or(|name| self.names.has_database(name))
-            || self.names.has_database(self.database) && {
-                let option = [
-                    "DEFAULT",
-                    "CHARACTER",
-                    "CHARSET",
-                    "COLLATE",
-                    "ENCRYPTION",
-                    "READ",
-                    "COMMENT",
-                ];
-                option.iter().any(|o| self.next_is(o))
-            };
-        if concerns {
+        let may_mean_default = OPTIONS.iter().any(|option| self.next_is(option));
+
+        if name.is_none_or(|name| self.names.has_database(name)) || may_mean_default && self.names.has_database(self.database) {
             StatementClass::Definition
         } else {
             StatementClass::Other

@@ -26,20 +26,23 @@ pub(crate) struct StatementText {
 }
 
 impl StatementText {
-    /// `last`: the statement ends its group of events.
+    /// Decodes the statement of an event. `last`: the statement ends its transaction.
     pub(crate) fn from_event(header: &EventHeader, event: &QueryEvent<'_>, last: bool) -> Self {
-        let (bytes, mut session) = (&*event.statement, event.session);
+        let bytes = &*event.statement;
+        let mut session = event.session;
         if is_generated(header, bytes, last) && std::str::from_utf8(bytes).is_ok() {
-            (session.client_collation, session.connection_collation) = (None, None);
+            session.client_collation = None;
+            session.connection_collation = None;
         }
+
         let (text, exact) = client_charset::decode(bytes, &session);
-        let mut read = Self {
+        let mut statement = Self {
             text,
             exact,
             sql_mode: session.sql_mode,
         };
-        while read.unwrap_once().is_some() {}
-        read
+        while statement.unwrap_once().is_some() {}
+        statement
     }
 
     /// `None` when something is not closed.
@@ -53,7 +56,9 @@ impl StatementText {
         if !(lexer.next()?.is("SET") && lexer.next()?.is("STATEMENT")) {
             return None;
         }
-        let (mut depth, mut sets_mode) = (0usize, false);
+
+        let mut depth = 0usize;
+        let mut sets_mode = false;
         loop {
             match lexer.next()? {
                 Token::Symbol('(') => depth += 1,
@@ -62,6 +67,7 @@ impl StatementText {
                 token => sets_mode |= token.name().is_some_and(|n| n.eq_ignore_ascii_case("sql_mode")),
             }
         }
+
         let rest = lexer.0.rest().trim_start();
         let text = match rest.strip_prefix("*/") {
             _ if !lexer.0.in_versioned_comment() => rest.to_owned(),

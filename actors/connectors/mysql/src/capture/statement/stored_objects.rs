@@ -15,7 +15,7 @@ use crate::{
     precheck::Grants,
 };
 
-/// Answers that are kept, of each kind.
+/// How many lookups of each kind are cached.
 const MAX_CACHED: usize = 10_000;
 
 /// The result of looking up a table name in the current catalog.
@@ -62,7 +62,7 @@ impl StoredObjects {
         self.routines.clear();
     }
 
-    /// Statements as text are rare, and a connection that waits for the next may not live that long.
+    /// Releases the connection. Statements as text are rare, and an idle connection may not survive until the next.
     pub(crate) fn close(&mut self) {
         self.session = None;
     }
@@ -115,11 +115,11 @@ impl StoredObjects {
 
 async fn await_answer<T>(
     endpoint: &Endpoint,
-    question: impl Future<Output = Result<T, Error>>,
+    query: impl Future<Output = Result<T, Error>>,
 ) -> Result<T, Failure> {
     let answer = async {
         let context = "looking up what a statement that was logged as text writes";
-        question
+        query
             .await
             .map_err(|e| failure(e, Side::Source).context(context))
     };
@@ -137,6 +137,7 @@ async fn relation(conn: &mut Conn, grants: &Grants, name: &TableName) -> Result<
             sees_triggers,
         });
     };
+
     if text(&row, 0).is_some_and(|kind| kind == "VIEW") {
         let shown = show(conn, "VIEW", name).await?;
         let definition = shown.and_then(|row| text(&row, 1));
@@ -144,6 +145,7 @@ async fn relation(conn: &mut Conn, grants: &Grants, name: &TableName) -> Result<
             definition.map(|text| body(&name.database, tokenize(&text, 0))),
         ));
     }
+
     let query =
         "SELECT LOWER(column_name) FROM information_schema.columns WHERE table_schema = ? AND table_name = ?";
     let columns: Vec<Row> = conn.exec(query, key).await?;
@@ -168,7 +170,7 @@ async fn triggers(conn: &mut Conn, table: &TableName) -> Result<Option<Vec<Trigg
     for name in names.iter().filter_map(|row| text(row, 0)) {
         // The bodies in information_schema have lost their escapes.
         let name = TableName::new(&table.database, name);
-        let tokens = show(conn, "TRIGGER", &name).await?.and_then(|row| program(&row));
+        let tokens = show(conn, "TRIGGER", &name).await?.and_then(|row| program_tokens(&row));
         match tokens
             .flatten()
             .and_then(|tokens| Trigger::parse(&table.database, &tokens))
@@ -185,7 +187,7 @@ async fn routine(conn: &mut Conn, grants: &Grants, call: &RoutineCall) -> Result
     let sees_all =
         grants.has_global("SHOW_ROUTINE") || grants.has_on_table("SELECT", &TableName::new("mysql", "proc"));
     Ok(
-        match show(conn, kind, &call.name).await?.map(|row| program(&row)) {
+        match show(conn, kind, &call.name).await?.map(|row| program_tokens(&row)) {
             Some(Some(tokens)) => RoutineLookup::Found(body(&call.name.database, tokens)),
             None if sees_all => RoutineLookup::Missing,
             Some(None) | None => RoutineLookup::Hidden,
@@ -205,7 +207,7 @@ async fn show(conn: &mut Conn, kind: &str, name: &TableName) -> Result<Option<Ro
 }
 
 /// The tokens of a trigger or routine in its own `sql_mode`, if the row shows its text.
-fn program(row: &Row) -> Option<Option<Vec<Token>>> {
+fn program_tokens(row: &Row) -> Option<Option<Vec<Token>>> {
     let modes = text(row, 1).unwrap_or_default();
     let bit = |name: &str, bit: u64| {
         if modes.split(',').any(|mode| mode == name) {

@@ -183,7 +183,7 @@ fn what_the_capture_found_decides_about_other_tables() {
 
 #[test]
 fn marks_that_are_logged_as_text_are_rows_and_their_definitions_are_not() {
-    let names = ProjectNames::new(TableMap::default().into()).with_marks("omsnode_meta");
+    let names = ProjectNames::new(TableMap::default().into()).with_marker_database("omsnode_meta");
     for (database, statement) in [
         ("x", "UPDATE `omsnode_meta`.`fence_v1` SET turn=2 WHERE lane=0"),
         ("omsnode_meta", "UPDATE fence_v1 SET a = 1"),

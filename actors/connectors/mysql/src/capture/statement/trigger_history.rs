@@ -12,7 +12,7 @@ use super::{
     tokens::{Token, after_any, qualified},
 };
 
-/// Tables, databases and triggers that are remembered, of each.
+/// How many tables, databases and triggers are remembered, each.
 const MAX_ENTRIES: usize = 20_000;
 const IF_EXISTS: [&str; 3] = ["IF", "NOT", "EXISTS"];
 
@@ -44,7 +44,8 @@ impl Trigger {
 /// The triggers that were created in a range of the log, and the tables that are known to have no others.
 #[derive(Debug, Default)]
 pub(super) struct TriggerHistory {
-    /// Created in the stretch. Names are exact here and compared without case for triggers: both err towards a stop.
+    /// The tables that were created in the range. Their names must match exactly, while those of triggers' tables match in
+    /// any case: both choices err towards stopping the capture.
     tables: HashSet<TableName>,
     databases: HashSet<String>,
     triggers: Vec<Trigger>,
@@ -78,7 +79,7 @@ impl TriggerHistory {
         }
     }
 
-    /// `None`: it may have created a trigger that is not noted.
+    /// Tracks one statement. `None`: it may have created a trigger that is not noted.
     fn apply_ddl(&mut self, database: &str, tokens: &[Token]) -> Option<()> {
         let [verb, after @ ..] = tokens else {
             return Some(());
@@ -86,9 +87,12 @@ impl TriggerHistory {
         let [kind, rest @ ..] = from_object_kind(after) else {
             return Some(());
         };
+
         let is_temporary = after.iter().take(3).any(|t| t.is("TEMPORARY"));
+        // With IF NOT EXISTS, the object may be older than the range.
         let is_certain = !rest.first().is_some_and(|t| t.is("IF"));
         let name = qualified(after_any(rest, &IF_EXISTS), database).map(|(name, _)| name);
+
         if verb.is("CREATE") && kind.is("TRIGGER") {
             (self.triggers.len() < MAX_ENTRIES).then_some(())?;
             self.triggers.push(Trigger::parse(database, tokens)?);
@@ -123,6 +127,7 @@ impl TriggerHistory {
         }
         self.tables
             .retain(|table| !names.iter().any(|name| equal_ignoring_case(name, table)));
+
         let moved: Vec<Trigger> = names
             .iter()
             .flat_map(|name| self.triggers_on(name))

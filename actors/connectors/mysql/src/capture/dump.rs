@@ -140,7 +140,11 @@ impl BinlogDump {
         };
 
         // The Binlog Service is only known to take the settings one by one.
-        let per_statement = if flavor == Flavor::OceanBase { 1 } else { usize::MAX };
+        let per_statement = if flavor == Flavor::OceanBase {
+            1
+        } else {
+            usize::MAX
+        };
         for together in settings.chunks(per_statement) {
             self.query(&format!("SET {}", together.join(", "))).await?;
         }
@@ -261,7 +265,10 @@ fn dump_by_gtid(server_id: u32, set: &MysqlGtidSet) -> Result<Vec<u8>, Failure> 
     let mut sids = Vec::new();
     for (uuid, tag, intervals) in set.iter() {
         let uuid = uuid::Uuid::parse_str(uuid).map_err(|_| bad("server UUID"))?;
-        let intervals: Vec<_> = intervals.iter().map(|&(start, end)| GnoInterval::new(start, end)).collect();
+        let intervals: Vec<_> = intervals
+            .iter()
+            .map(|&(start, end)| GnoInterval::new(start, end))
+            .collect();
         let mut sid = Sid::new(uuid.into_bytes()).with_intervals(intervals);
         if !tag.is_empty() {
             sid = sid.with_tag(Tag::new(tag.to_owned()).map_err(|_| bad("tag"))?);

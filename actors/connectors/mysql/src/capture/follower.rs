@@ -199,7 +199,10 @@ impl LogFollower {
         let mut source_time_us = i64::from(header.timestamp) * 1_000_000;
         let mut position = None;
         if flags.has(RecordFlags::TXN_LAST) {
-            let committed_us = self.gtid_event.as_ref().and_then(|gtid_event| gtid_event.committed_us);
+            let committed_us = self
+                .gtid_event
+                .as_ref()
+                .and_then(|gtid_event| gtid_event.committed_us);
             if let Some(us) = committed_us.filter(|us| *us > 0) {
                 source_time_us = us;
             }
@@ -251,7 +254,9 @@ impl LogFollower {
                 return Err(EventError::corrupt("a transaction ends that did not begin"));
             }
             EventRole::WholeTransaction if self.phase != TransactionPhase::Begun => {
-                return Err(EventError::corrupt("a transaction payload without its GTID event"));
+                return Err(EventError::corrupt(
+                    "a transaction payload without its GTID event",
+                ));
             }
             EventRole::End | EventRole::WholeTransaction => RecordFlags::TXN_LAST,
 
@@ -295,7 +300,13 @@ impl LogFollower {
 
     /// Moves to an offset in a file. The proof's creation time belongs to the current file, so it is dropped with it.
     fn move_to(&mut self, file: String, offset: u64) {
-        if let Some(proof) = self.position.proof.0.as_mut().filter(|_| file != self.position.file) {
+        if let Some(proof) = self
+            .position
+            .proof
+            .0
+            .as_mut()
+            .filter(|_| file != self.position.file)
+        {
             proof.created = None;
         }
         self.position.file = file;
@@ -460,7 +471,9 @@ impl LogFollower {
     /// Ends the transaction, and adds its GTID to the position.
     fn finish_transaction(&mut self) {
         self.phase = TransactionPhase::Between;
-        let Some(gtid_event) = self.gtid_event.take() else { return };
+        let Some(gtid_event) = self.gtid_event.take() else {
+            return;
+        };
 
         match gtid_event.gtid {
             Some(Gtid::Mysql { server, tag, number }) => {
@@ -533,7 +546,8 @@ fn parse_heartbeat_v2(body: &[u8]) -> Result<(&[u8], u64), EventError> {
         }
     }
 
-    file.zip(offset).ok_or_else(|| EventError::corrupt("heartbeat without position"))
+    file.zip(offset)
+        .ok_or_else(|| EventError::corrupt("heartbeat without position"))
 }
 
 fn file_name(bytes: &[u8]) -> Result<String, EventError> {

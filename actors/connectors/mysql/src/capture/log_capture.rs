@@ -6,7 +6,10 @@ use oms_core::{Capture, CapturedRecord, Failure, Position, RecordFlags, codes};
 
 use super::{
     dump::CaptureOptions,
-    event::{event_header::{EventHeader, KIND_OFFSET}, event_kind},
+    event::{
+        event_header::{EventHeader, KIND_OFFSET},
+        event_kind,
+    },
     log_stream::LogStream,
     statement::inspector::StatementInspector,
     transactions::CommittedStream,

@@ -15,7 +15,10 @@ use std::{
 
 use bytes::Bytes;
 use mysql_async::ServerError;
-use oms_core::{BinlogPosition, CapturedRecord, ContinuityProof, ErrorCode, Failure, GtidState, Position, RecordFlags, codes};
+use oms_core::{
+    BinlogPosition, CapturedRecord, ContinuityProof, ErrorCode, Failure, GtidState, Position, RecordFlags,
+    codes,
+};
 use oms_session::limit::SilenceLimit;
 use tokio::time::Instant;
 
@@ -130,7 +133,8 @@ impl LogStream {
             );
             Ok((info, start, clock_difference_us, is_at_log_end))
         };
-        let (info, start, clock_difference_us, is_at_log_end) = unless_lost(endpoint, Side::Source, queries).await?;
+        let (info, start, clock_difference_us, is_at_log_end) =
+            unless_lost(endpoint, Side::Source, queries).await?;
 
         let dump = BinlogDump::start(endpoint, info.flavor, options, &start).await?;
         let identity = conn.facts().identity.clone();
@@ -352,7 +356,10 @@ impl LogStream {
 
         let is_format_description = event.get(KIND_OFFSET) == Some(&event_kind::FORMAT_DESCRIPTION);
         self.follower.accept(event, now_us, &mut self.ready)?;
-        self.has_found_start |= self.ready.back().is_some_and(|record| !record.flags.has(RecordFlags::CONTEXT));
+        self.has_found_start |= self
+            .ready
+            .back()
+            .is_some_and(|record| !record.flags.has(RecordFlags::CONTEXT));
 
         // The format description shows that the server has accepted the start position.
         if is_format_description && std::mem::take(&mut self.is_heartbeat_due) {
@@ -364,7 +371,11 @@ impl LogStream {
 
 /// Chooses the error code for the message of a [`CANNOT_READ_LOG`].
 fn classify_read_error(message: &str) -> ErrorCode {
-    const UNKNOWN_GTIDS: &[&str] = &["more gtids than", "not in the master's binlog", "not in the primary's binlog"];
+    const UNKNOWN_GTIDS: &[&str] = &[
+        "more gtids than",
+        "not in the master's binlog",
+        "not in the primary's binlog",
+    ];
     const PURGED: &[&str] = &[
         "purged",
         "could not find first log",
@@ -373,7 +384,13 @@ fn classify_read_error(message: &str) -> ErrorCode {
         "missing",
         "binlog truncated",
     ];
-    const CORRUPT: &[&str] = &["corrupt", "bogus", "checksum", "event read", "impossible position"];
+    const CORRUPT: &[&str] = &[
+        "corrupt",
+        "bogus",
+        "checksum",
+        "event read",
+        "impossible position",
+    ];
     const REPLACED_OR_KILLED: &[&str] = &["uuid/server_id", "same server", "killed", "same uuid"];
 
     // Servers append to every reason which events they read last. That text does not indicate damage.

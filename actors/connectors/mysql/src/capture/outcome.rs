@@ -78,7 +78,9 @@ impl WithheldEvents {
 
     fn is_undone(&self, number: u64) -> bool {
         let index = self.undone.partition_point(|range| range.end <= number);
-        self.undone.get(index).is_some_and(|range| range.contains(&number))
+        self.undone
+            .get(index)
+            .is_some_and(|range| range.contains(&number))
     }
 }
 
@@ -207,7 +209,11 @@ impl OutcomeTracker {
     }
 
     /// Tracks savepoint and XA statements. `None`: the record needs no special action.
-    fn track_statement(&mut self, text: &[u8], position: &BinlogPosition) -> Result<Option<RecordAction>, EventError> {
+    fn track_statement(
+        &mut self,
+        text: &[u8],
+        position: &BinlogPosition,
+    ) -> Result<Option<RecordAction>, EventError> {
         let text_after = |words: &str| {
             let rest = text.get(words.len()..).filter(|_| begins_with(text, words))?;
             Some(String::from_utf8_lossy(rest.trim_ascii()))
@@ -287,11 +293,17 @@ impl OutcomeTracker {
 /// Whether this is a GTID event with which MariaDB begins an XA transaction. It logs no XA START.
 fn is_mariadb_xa_start(header: &EventHeader, body: &[u8]) -> bool {
     header.kind == event_kind::MARIADB_GTID
-        && body.get(MARIADB_FLAGS_OFFSET).is_some_and(|flags| flags & MARIADB_PREPARED_XA != 0)
+        && body
+            .get(MARIADB_FLAGS_OFFSET)
+            .is_some_and(|flags| flags & MARIADB_PREPARED_XA != 0)
 }
 
 /// Removes the quotes from a savepoint's name. Servers log it in UTF-8, whatever the client's character set.
 fn unquoted(text: &str) -> String {
     let token = Tokens::new(text, ANSI_QUOTES).last();
-    token.as_ref().and_then(|token| token.name()).unwrap_or(text).to_owned()
+    token
+        .as_ref()
+        .and_then(|token| token.name())
+        .unwrap_or(text)
+        .to_owned()
 }

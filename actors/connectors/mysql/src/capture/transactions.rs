@@ -70,7 +70,11 @@ impl CommittedStream {
 
             let record = self.log.next().await?;
             let position = self.log.position();
-            match self.outcomes.accept(&record, position).map_err(|e| e.at(position))? {
+            match self
+                .outcomes
+                .accept(&record, position)
+                .map_err(|e| e.at(position))?
+            {
                 RecordAction::Pass => return Ok(record),
                 RecordAction::Withhold => {}
                 RecordAction::Release(withheld) => {
@@ -121,7 +125,9 @@ impl CommittedStream {
             };
             WithheldReplay::open(&self.log, withheld, true, commit_record).await
         };
-        let replay = opening.await.map_err(|failure| self.explain_missing_prepare(xid, failure))?;
+        let replay = opening
+            .await
+            .map_err(|failure| self.explain_missing_prepare(xid, failure))?;
         self.replay = Some(replay);
         Ok(())
     }

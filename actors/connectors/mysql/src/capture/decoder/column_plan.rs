@@ -120,7 +120,9 @@ impl ColumnPlan {
             ColumnType::Bit { bits } if number == storage::BIT => {
                 let stored_bits = u32::from(high) * 8 + u32::from(low);
                 let is_valid = stored_bits == u32::from(*bits) && (1..=64).contains(bits);
-                is_valid.then(|| Self::Bit { bytes: bits.div_ceil(8) })
+                is_valid.then(|| Self::Bit {
+                    bytes: bits.div_ceil(8),
+                })
             }
 
             ColumnType::Year
@@ -128,8 +130,12 @@ impl ColumnPlan {
             | ColumnType::Time { .. }
             | ColumnType::DateTime { .. }
             | ColumnType::Timestamp { .. } => Self::for_temporal(ty, stored),
-            ColumnType::Char { .. } | ColumnType::VarChar { .. } | ColumnType::Text { .. } => Self::for_text(ty, stored),
-            ColumnType::Binary { .. } | ColumnType::VarBinary { .. } | ColumnType::Blob { .. } => Self::for_binary(ty, stored),
+            ColumnType::Char { .. } | ColumnType::VarChar { .. } | ColumnType::Text { .. } => {
+                Self::for_text(ty, stored)
+            }
+            ColumnType::Binary { .. } | ColumnType::VarBinary { .. } | ColumnType::Blob { .. } => {
+                Self::for_binary(ty, stored)
+            }
             ColumnType::Enum { members, .. } => Self::for_enum(members.len(), stored),
             ColumnType::Set { members, .. } => Self::for_set(members.len(), stored),
 
@@ -157,7 +163,11 @@ impl ColumnPlan {
             return None;
         }
 
-        Some(if unsigned { Self::Unsigned { bytes } } else { Self::Signed { bytes } })
+        Some(if unsigned {
+            Self::Unsigned { bytes }
+        } else {
+            Self::Signed { bytes }
+        })
     }
 
     fn for_temporal(ty: &ColumnType, stored: StorageType) -> Option<Self> {
@@ -198,21 +208,29 @@ impl ColumnPlan {
             ColumnType::Char { length, charset, .. } => {
                 let bytes = fixed_length(stored)?;
                 fits(*length, charset, bytes)?;
-                Self::Text { prefix: prefix_bytes(bytes) }
+                Self::Text {
+                    prefix: prefix_bytes(bytes),
+                }
             }
             ColumnType::VarChar { length, charset, .. } => match stored.number {
                 storage::VARCHAR | storage::VAR_STRING => {
                     fits(*length, charset, max_length)?;
-                    Self::Text { prefix: prefix_bytes(max_length) }
+                    Self::Text {
+                        prefix: prefix_bytes(max_length),
+                    }
                 }
-                storage::VARCHAR_COMPRESSED => Self::CompressedText { prefix: prefix_bytes(max_length) },
+                storage::VARCHAR_COMPRESSED => Self::CompressedText {
+                    prefix: prefix_bytes(max_length),
+                },
                 _ => return None,
             },
-            ColumnType::Text { tier, .. } if prefix == *tier && (1..=4).contains(&prefix) => match stored.number {
-                storage::BLOB => Self::Text { prefix },
-                storage::BLOB_COMPRESSED => Self::CompressedText { prefix },
-                _ => return None,
-            },
+            ColumnType::Text { tier, .. } if prefix == *tier && (1..=4).contains(&prefix) => {
+                match stored.number {
+                    storage::BLOB => Self::Text { prefix },
+                    storage::BLOB_COMPRESSED => Self::CompressedText { prefix },
+                    _ => return None,
+                }
+            }
             _ => return None,
         })
     }
@@ -234,15 +252,21 @@ impl ColumnPlan {
                 }
             }
             ColumnType::VarBinary { length } => match stored.number {
-                storage::VARCHAR | storage::VAR_STRING if max_length == *length => Self::Bytes { prefix: prefix_bytes(max_length) },
-                storage::VARCHAR_COMPRESSED => Self::CompressedBytes { prefix: prefix_bytes(max_length) },
+                storage::VARCHAR | storage::VAR_STRING if max_length == *length => Self::Bytes {
+                    prefix: prefix_bytes(max_length),
+                },
+                storage::VARCHAR_COMPRESSED => Self::CompressedBytes {
+                    prefix: prefix_bytes(max_length),
+                },
                 _ => return None,
             },
-            ColumnType::Blob { tier } if prefix == *tier && (1..=4).contains(&prefix) => match stored.number {
-                storage::BLOB => Self::Bytes { prefix },
-                storage::BLOB_COMPRESSED => Self::CompressedBytes { prefix },
-                _ => return None,
-            },
+            ColumnType::Blob { tier } if prefix == *tier && (1..=4).contains(&prefix) => {
+                match stored.number {
+                    storage::BLOB => Self::Bytes { prefix },
+                    storage::BLOB_COMPRESSED => Self::CompressedBytes { prefix },
+                    _ => return None,
+                }
+            }
             _ => return None,
         })
     }

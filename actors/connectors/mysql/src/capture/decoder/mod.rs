@@ -97,8 +97,8 @@ impl BinlogDecoder {
         }
     }
 
-    /// Leaves the changes of these transactions out. Such a transaction begins and commits like others, so that transactions keep
-    /// their numbers, and has no rows.
+    /// Leaves out the changes of these transactions. Such a transaction has no rows, but begins and commits like any
+    /// other, so that transactions keep their numbers.
     pub fn leaving_out(mut self, own: Option<OwnWrites>) -> Self {
         if own.is_some() {
             self.names = self.names.with_marker_database(META_DATABASE);
@@ -120,7 +120,10 @@ impl BinlogDecoder {
     }
 
     fn describe_event(&self, kind: u8, end: u32) -> String {
-        format!("event of type {kind} ending at {end}, after {}", self.last_position)
+        format!(
+            "event of type {kind} ending at {end}, after {}",
+            self.last_position
+        )
     }
 
     /// The fast path: decodes a table map or rows in the middle of a transaction, as nearly all records are.
@@ -160,7 +163,10 @@ impl BinlogDecoder {
     ) -> Result<DecodeProgress, Failure> {
         let flags = record.flags;
         if flags.has(RecordFlags::HEARTBEAT) {
-            let position = record.position.clone().ok_or_else(|| no_position(&self.last_position))?;
+            let position = record
+                .position
+                .clone()
+                .ok_or_else(|| no_position(&self.last_position))?;
             self.last_position.clone_from(&position);
             out.push(LogEvent::Heartbeat {
                 position,
@@ -179,7 +185,8 @@ impl BinlogDecoder {
             return Ok(DecodeProgress::Done);
         }
 
-        let (header, _) = EventHeader::parse(&record.payload).map_err(|e| self.failure_at(record, e.into()))?;
+        let (header, _) =
+            EventHeader::parse(&record.payload).map_err(|e| self.failure_at(record, e.into()))?;
         let result = self.decode_record(record, &header, out, max_bytes);
         let progress = result.map_err(|e| self.failure_at(record, e))?;
         if progress == DecodeProgress::Done && flags.has(RecordFlags::TXN_LAST) {
@@ -275,7 +282,12 @@ impl BinlogDecoder {
     /// Decodes a table map or an uncompressed rows event, and skips their statement's text. `None`: it is another event.
     // Inlined, so that an event costs a single call.
     #[inline(always)]
-    fn decode_row_content(&mut self, kind: u8, body: &[u8], out: &mut Vec<LogEvent>) -> Option<Result<(), EventError>> {
+    fn decode_row_content(
+        &mut self,
+        kind: u8,
+        body: &[u8],
+        out: &mut Vec<LogEvent>,
+    ) -> Option<Result<(), EventError>> {
         match kind {
             event_kind::TABLE_MAP => Some(self.decode_table_map(body)),
             event_kind::MARIADB_ANNOTATE_ROWS | event_kind::ROWS_QUERY => Some(Ok(())),

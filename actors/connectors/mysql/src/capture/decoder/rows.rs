@@ -8,7 +8,13 @@ use std::iter::once_with;
 
 use oms_core::{LogEvent, RowChange, codes};
 
-use super::{BinlogDecoder, own_writes::OwnWrites, table_maps::TableRole, table_plan::{RowScratch, TablePlan}, transaction::OpenTransaction};
+use super::{
+    BinlogDecoder,
+    own_writes::OwnWrites,
+    table_maps::TableRole,
+    table_plan::{RowScratch, TablePlan},
+    transaction::OpenTransaction,
+};
 use crate::capture::{
     bytes_reader::BytesReader,
     event::{error::EventError, rows_event::RowsEvent},
@@ -17,7 +23,12 @@ use crate::capture::{
 impl BinlogDecoder {
     /// Decodes a rows event according to the role of its table.
     #[inline(never)]
-    pub(super) fn decode_rows(&mut self, kind: u8, body: &[u8], out: &mut Vec<LogEvent>) -> Result<(), EventError> {
+    pub(super) fn decode_rows(
+        &mut self,
+        kind: u8,
+        body: &[u8],
+        out: &mut Vec<LogEvent>,
+    ) -> Result<(), EventError> {
         let Some(id) = RowsEvent::table_id(body)? else {
             return Ok(());
         };
@@ -72,7 +83,8 @@ impl BinlogDecoder {
         body: &[u8],
         out: &mut Vec<LogEvent>,
     ) -> Result<(), EventError> {
-        let (Some(own), Some(open)) = (&self.own_writes, self.open.as_mut().filter(|open| open.is_own)) else {
+        let (Some(own), Some(open)) = (&self.own_writes, self.open.as_mut().filter(|open| open.is_own))
+        else {
             return Ok(());
         };
         let event = RowsEvent::parse(kind, body, self.max_event)?;

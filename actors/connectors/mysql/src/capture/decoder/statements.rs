@@ -65,7 +65,9 @@ impl BinlogDecoder {
             StatementClass::PartialRollback if has_rows => Err(EventError::unknown(
                 "a transaction that was rolled back to a savepoint was captured by an older version",
             )),
-            StatementClass::Definition | StatementClass::Other if statement.may_precede_rows && !is_last && !has_rows => {
+            StatementClass::Definition | StatementClass::Other
+                if statement.may_precede_rows && !is_last && !has_rows =>
+            {
                 context.in_transaction = true;
                 out.push(LogEvent::Ddl(Box::new(LoggedDdl {
                     database,
@@ -154,7 +156,12 @@ impl BinlogDecoder {
     }
 
     /// Collects the settings of the session that ran a statement.
-    fn ddl_context(&self, header: &EventHeader, event: &QueryEvent<'_>, statement: &ClassifiedStatement) -> DdlContext {
+    fn ddl_context(
+        &self,
+        header: &EventHeader,
+        event: &QueryEvent<'_>,
+        statement: &ClassifiedStatement,
+    ) -> DdlContext {
         let session = &event.session;
         let coordinates = self.coordinates.as_ref().map(|current| {
             let id = self.open.as_ref().and_then(|open| open.id.as_ref());
@@ -170,7 +177,9 @@ impl BinlogDecoder {
             server_collation: session.server_collation,
             explicit_timestamps: session.explicit_timestamps,
             auto_increment: session.auto_increment,
-            time_zone: session.time_zone.map(|name| String::from_utf8_lossy(name).into_owned()),
+            time_zone: session
+                .time_zone
+                .map(|name| String::from_utf8_lossy(name).into_owned()),
             now_us: i64::from(header.timestamp) * 1_000_000 + i64::from(session.microseconds),
             exact: statement.source.exact,
             in_transaction: false,

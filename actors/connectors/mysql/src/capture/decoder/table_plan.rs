@@ -65,7 +65,8 @@ impl TablePlan {
             });
         }
 
-        let optional = (0..stored.len()).map(|index| defined_column(index).is_none_or(|column| column.generated.is_some()));
+        let optional = (0..stored.len())
+            .map(|index| defined_column(index).is_none_or(|column| column.generated.is_some()));
         let column_count = u16::try_from(defined)
             .map_err(|_| EventError::definition(format!("{} has too many columns", table.name)))?;
         Ok(Self {
@@ -137,8 +138,9 @@ impl TablePlan {
             json_before,
         } = scratch;
         let nulls = reader.take(present.count().div_ceil(8))?;
-        let is_full_image =
-            base.is_none() && present.count() == self.columns.len() && self.defined_columns == self.columns.len();
+        let is_full_image = base.is_none()
+            && present.count() == self.columns.len()
+            && self.defined_columns == self.columns.len();
 
         let start = *reader;
         let row: Result<Row, EventError> = builder.write(self.column_count, |mut row| {
@@ -253,7 +255,8 @@ impl TablePlan {
                         let before = before
                             .and_then(|&(_, start, end)| rows.get(start..end))
                             .ok_or_else(|| self.missing_json_before(i))?;
-                        let mut document = JsonDocument::from_binary(before).map_err(|e| self.at_column(i, e))?;
+                        let mut document =
+                            JsonDocument::from_binary(before).map_err(|e| self.at_column(i, e))?;
                         json::apply(&mut document, changes).map_err(|e| self.at_column(i, e))?;
                         text.clear();
                         document.write(text)?;
@@ -293,7 +296,11 @@ impl TablePlan {
 
     #[cold]
     fn at_column(&self, index: usize, error: EventError) -> EventError {
-        error.context(format_args!("{} column {}", self.name, index + 1 - self.first_defined))
+        error.context(format_args!(
+            "{} column {}",
+            self.name,
+            index + 1 - self.first_defined
+        ))
     }
 }
 
@@ -309,7 +316,9 @@ fn first_defined_column(table: &TableSchema, stored: &[StorageType]) -> Result<u
 
     match stored.len().checked_sub(defined) {
         Some(0) => Ok(0),
-        Some(extra) if extra <= long_unique_keys(table) && stored.iter().rev().take(extra).all(is_bigint) => Ok(0),
+        Some(extra) if extra <= long_unique_keys(table) && stored.iter().rev().take(extra).all(is_bigint) => {
+            Ok(0)
+        }
         Some(1) if lacks_primary_key && stored.iter().all(is_bigint) => Err(EventError::definition(format!(
             "the log has one more BIGINT column than {}, and it cannot be told which one the server hides. \
              Give the table a primary key, or in MySQL 8 set show_gipk_in_create_table_and_information_schema=ON",

@@ -71,7 +71,13 @@ pub(crate) fn date(reader: &mut BytesReader<'_>) -> Result<CivilDate, EventError
 pub(crate) fn old_time(reader: &mut BytesReader<'_>) -> Result<Duration, EventError> {
     let packed = (reader.uint(3)? << 40) as i64 >> 40;
     let magnitude = packed.unsigned_abs();
-    span(packed < 0, magnitude / 10_000, magnitude / 100 % 100, magnitude % 100, 0)
+    span(
+        packed < 0,
+        magnitude / 10_000,
+        magnitude / 100 % 100,
+        magnitude % 100,
+        0,
+    )
 }
 
 /// TIME: sign, 10 bits hours, 6 minutes, 6 seconds, fraction; as one number with an offset, so
@@ -123,7 +129,10 @@ pub(crate) fn datetime(reader: &mut BytesReader<'_>, digits: u8) -> Result<Civil
 }
 
 /// DATETIME with a fraction in MariaDB's own format: mixed radix in units of the fraction.
-pub(crate) fn mariadb_datetime(reader: &mut BytesReader<'_>, digits: u8) -> Result<CivilDateTime, EventError> {
+pub(crate) fn mariadb_datetime(
+    reader: &mut BytesReader<'_>,
+    digits: u8,
+) -> Result<CivilDateTime, EventError> {
     const LENGTH: [usize; 7] = [5, 6, 6, 7, 7, 7, 8];
     let length = LENGTH.get(usize::from(digits)).copied().unwrap_or(8);
     let unit = 10u64.pow(6 - u32::from(digits.min(6)));

@@ -92,8 +92,15 @@ impl BinlogDecoder {
     }
 
     /// Emits the end of the open transaction, with the position of its last record.
-    pub(super) fn finish_transaction(&mut self, record: &CapturedRecord, out: &mut Vec<LogEvent>) -> Result<(), Failure> {
-        let position = record.position.clone().ok_or_else(|| no_position(&self.last_position))?;
+    pub(super) fn finish_transaction(
+        &mut self,
+        record: &CapturedRecord,
+        out: &mut Vec<LogEvent>,
+    ) -> Result<(), Failure> {
+        let position = record
+            .position
+            .clone()
+            .ok_or_else(|| no_position(&self.last_position))?;
         let source_time_us = record.source_time_us;
         self.last_position.clone_from(&position);
 

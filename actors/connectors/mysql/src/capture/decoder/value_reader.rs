@@ -68,7 +68,12 @@ fn read_other(
         ColumnPlan::Text { prefix } => row.push(Value::Text(read_length_prefixed(reader, prefix)?)),
         ColumnPlan::Bytes { prefix } => row.push(Value::Bytes(read_length_prefixed(reader, prefix)?)),
         ColumnPlan::Decimal { precision, scale } => {
-            row.push(Value::Decimal(decimal::read(reader, precision, scale, &mut [0; _])?));
+            row.push(Value::Decimal(decimal::read(
+                reader,
+                precision,
+                scale,
+                &mut [0; _],
+            )?));
         }
         ColumnPlan::Float => row.push(Value::Float(f32::from_bits(reader.u32()?))),
         ColumnPlan::Double => row.push(Value::Double(f64::from_bits(reader.u64()?))),
@@ -81,13 +86,17 @@ fn read_other(
         ColumnPlan::Date => row.push(Value::Date(temporal::date(reader)?)),
         ColumnPlan::Time { fraction } => row.push(Value::Time(temporal::time(reader, fraction)?)),
         ColumnPlan::OldTime => row.push(Value::Time(temporal::old_time(reader)?)),
-        ColumnPlan::MariaDbTime { fraction } => row.push(Value::Time(temporal::mariadb_time(reader, fraction)?)),
+        ColumnPlan::MariaDbTime { fraction } => {
+            row.push(Value::Time(temporal::mariadb_time(reader, fraction)?))
+        }
         ColumnPlan::DateTime { fraction } => row.push(Value::DateTime(temporal::datetime(reader, fraction)?)),
         ColumnPlan::OldDateTime => row.push(Value::DateTime(temporal::old_datetime(reader)?)),
         ColumnPlan::MariaDbDateTime { fraction } => {
             row.push(Value::DateTime(temporal::mariadb_datetime(reader, fraction)?));
         }
-        ColumnPlan::Timestamp { fraction } => row.push(Value::Timestamp(temporal::timestamp(reader, fraction)?)),
+        ColumnPlan::Timestamp { fraction } => {
+            row.push(Value::Timestamp(temporal::timestamp(reader, fraction)?))
+        }
         ColumnPlan::OldTimestamp => row.push(Value::Timestamp(temporal::old_timestamp(reader)?)),
         ColumnPlan::MariaDbTimestamp { fraction } => {
             row.push(Value::Timestamp(temporal::mariadb_timestamp(reader, fraction)?));
@@ -132,7 +141,11 @@ fn read_other(
         ColumnPlan::Inet4 => {
             let length = usize::from(reader.u8()?);
             scratch.clear();
-            let _ = write!(scratch, "{}", Ipv4Addr::from(pad_to_array::<4>(reader.take(length)?)?));
+            let _ = write!(
+                scratch,
+                "{}",
+                Ipv4Addr::from(pad_to_array::<4>(reader.take(length)?)?)
+            );
             row.push(Value::Text(scratch.as_bytes()));
         }
         ColumnPlan::Inet6 => {
@@ -200,7 +213,9 @@ fn read_compressed(reader: &mut BytesReader<'_>, prefix: u8) -> Result<Vec<u8>, 
     }
 
     let length = stored.uint_be(usize::from(header & 7))?;
-    let length = usize::try_from(length).ok().filter(|stored_length| *stored_length <= MAX_INFLATED);
+    let length = usize::try_from(length)
+        .ok()
+        .filter(|stored_length| *stored_length <= MAX_INFLATED);
     let length = length.ok_or_else(|| EventError::corrupt("a compressed value announces too many bytes"))?;
     compressed::inflate_stream(stored.rest(), length, header & 8 == 0)
 }

@@ -81,16 +81,16 @@ impl FormatDescription {
 
 /// Checks the lengths of the events' fixed parts, which are listed by event type from 1.
 fn check_fixed_lengths(lengths: &[u8]) -> Result<(), EventError> {
-        for (kind, expected) in RELIED_ON {
-            match lengths.get(usize::from(kind).wrapping_sub(1)) {
-                Some(&length) if length != expected && length != 0 => {
-                    return Err(EventError::unknown(format!(
-                        "fixed part of {length} bytes in events of type {kind}, expected {expected}"
-                    )));
-                }
-                _ => {}
+    for (kind, expected) in RELIED_ON {
+        match lengths.get(usize::from(kind).wrapping_sub(1)) {
+            Some(&length) if length != expected && length != 0 => {
+                return Err(EventError::unknown(format!(
+                    "fixed part of {length} bytes in events of type {kind}, expected {expected}"
+                )));
             }
+            _ => {}
         }
+    }
     Ok(())
 }
 

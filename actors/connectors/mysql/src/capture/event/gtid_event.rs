@@ -36,50 +36,50 @@ impl GtidEvent {
 }
 
 fn parse_mysql(header: &EventHeader, mut reader: BytesReader<'_>) -> Result<GtidEvent, EventError> {
-                let _flags = reader.u8()?;
-                let server = Uuid::from_bytes(reader.array()?);
-                let number = reader.u64()?;
-                let gtid = if header.kind == event_kind::ANONYMOUS_GTID {
-                    None
-                } else {
-                    check_number(number)?;
-                    let tag = Box::default();
-                    Some(Gtid::Mysql { server, tag, number })
-                };
+    let _flags = reader.u8()?;
+    let server = Uuid::from_bytes(reader.array()?);
+    let number = reader.u64()?;
+    let gtid = if header.kind == event_kind::ANONYMOUS_GTID {
+        None
+    } else {
+        check_number(number)?;
+        let tag = Box::default();
+        Some(Gtid::Mysql { server, tag, number })
+    };
 
-                // From MySQL 5.7: two logical time stamps after a type byte; from 8.0 the time of
-                // the commit. The top bit says that the original server's time follows.
-                let committed_us = match reader.u8() {
-                    Ok(2) => reader
-                        .take(16)
-                        .and_then(|_| reader.uint(7))
-                        .ok()
-                        .map(|time| (time & !(1 << 55)) as i64),
-                    _ => None,
-                };
-                Ok(GtidEvent {
-                    gtid,
-                    begins: false,
-                    committed_us,
-                })
+    // From MySQL 5.7: two logical time stamps after a type byte; from 8.0 the time of
+    // the commit. The top bit says that the original server's time follows.
+    let committed_us = match reader.u8() {
+        Ok(2) => reader
+            .take(16)
+            .and_then(|_| reader.uint(7))
+            .ok()
+            .map(|time| (time & !(1 << 55)) as i64),
+        _ => None,
+    };
+    Ok(GtidEvent {
+        gtid,
+        begins: false,
+        committed_us,
+    })
 }
 
 fn parse_mariadb(header: &EventHeader, mut reader: BytesReader<'_>) -> Result<GtidEvent, EventError> {
-                let sequence = reader.u64()?;
-                let domain = reader.u32()?;
-                let flags = reader.u8()?;
-                if flags & MARIADB_GROUP_COMMIT_ID != 0 {
-                    reader.u64()?;
-                }
-                Ok(GtidEvent {
-                    gtid: Some(Gtid::MariaDb {
-                        domain,
-                        server: header.server_id,
-                        sequence,
-                    }),
-                    begins: flags & MARIADB_STANDALONE == 0,
-                    committed_us: None,
-                })
+    let sequence = reader.u64()?;
+    let domain = reader.u32()?;
+    let flags = reader.u8()?;
+    if flags & MARIADB_GROUP_COMMIT_ID != 0 {
+        reader.u64()?;
+    }
+    Ok(GtidEvent {
+        gtid: Some(Gtid::MariaDb {
+            domain,
+            server: header.server_id,
+            sequence,
+        }),
+        begins: flags & MARIADB_STANDALONE == 0,
+        committed_us: None,
+    })
 }
 
 fn check_number(number: u64) -> Result<(), EventError> {

@@ -34,7 +34,11 @@ impl<'a> ColumnBits<'a> {
         let count = if has_all {
             columns
         } else {
-            whole.iter().chain([&last]).map(|byte| byte.count_ones() as usize).sum()
+            whole
+                .iter()
+                .chain([&last])
+                .map(|byte| byte.count_ones() as usize)
+                .sum()
         };
         Self { bytes, count }
     }

@@ -22,8 +22,11 @@ use oms_core::{
 use super::place::{files, files_text, parse, variable};
 use crate::{
     capture::{
-        BinlogDump, CaptureOptions, DumpPacket, LogFollower, event::{event_header::KIND_OFFSET, event_kind}, log_stream::{CANNOT_READ_LOG, FIRST_EVENT},
-        login, sampler::TransactionSampler,
+        BinlogDump, CaptureOptions, DumpPacket, LogFollower,
+        event::{event_header::KIND_OFFSET, event_kind},
+        log_stream::{CANNOT_READ_LOG, FIRST_EVENT},
+        login,
+        sampler::TransactionSampler,
     },
     connection::{Conn, Endpoint, Flavor, ServerInfo, Side, failure},
 };
@@ -105,20 +108,36 @@ async fn starts_after(conn: &mut Conn, oldest: &str, read: &GtidState) -> Result
 ///
 /// # Errors
 /// `OMS-SRC-0035` when they differ; those of a dump.
-pub async fn check_proof(endpoint: &Endpoint, flavor: Flavor, position: &BinlogPosition) -> Result<(), Failure> {
-    let Some(proof) = position.proof.0 else { return Ok(()) };
+pub async fn check_proof(
+    endpoint: &Endpoint,
+    flavor: Flavor,
+    position: &BinlogPosition,
+) -> Result<(), Failure> {
+    let Some(proof) = position.proof.0 else {
+        return Ok(());
+    };
 
     // The protocol reaches only the first 4 GiB of a file.
     let last = proof
         .last
         .filter(|last| Some(last.file) == position.file_number() && u32::try_from(last.offset).is_ok());
     let offset = last.map_or(FIRST_EVENT, |last| last.offset);
-    let differs = || diverged(position, &format!("that file now has other events at offset {offset}"));
+    let differs = || {
+        diverged(
+            position,
+            &format!("that file now has other events at offset {offset}"),
+        )
+    };
 
     let mut probe = Box::pin(ProbeDump::open(endpoint, flavor, position, offset)).await?;
     let found = probe.file_proof().await?.ok_or_else(differs)?;
     // Two instances of the Binlog Service may give the same file different creation times.
-    if flavor != Flavor::OceanBase && proof.created.zip(found.created).is_some_and(|(before, now)| before != now) {
+    if flavor != Flavor::OceanBase
+        && proof
+            .created
+            .zip(found.created)
+            .is_some_and(|(before, now)| before != now)
+    {
         return Err(diverged(position, "that file was created again"));
     }
 
@@ -231,10 +250,14 @@ impl ProbeDump {
 }
 
 fn is_heartbeat(event: &[u8]) -> bool {
-    event.get(KIND_OFFSET).is_some_and(|kind| event_kind::role(*kind) == event_kind::EventRole::Heartbeat)
+    event
+        .get(KIND_OFFSET)
+        .is_some_and(|kind| event_kind::role(*kind) == event_kind::EventRole::Heartbeat)
 }
 
 /// Whether the file was purged since it was listed, or the dump was killed. Neither shows that the log has diverged.
 fn is_transient_read_error(message: &str) -> bool {
-    ["not find", "not open", "killed"].iter().any(|phrase| message.contains(phrase))
+    ["not find", "not open", "killed"]
+        .iter()
+        .any(|phrase| message.contains(phrase))
 }

@@ -50,7 +50,9 @@ fn service(variables: &BTreeMap<String, String>) -> Option<&'static str> {
     if is_amazon {
         Some("Amazon RDS")
     } else {
-        variables.contains_key("rds_release_date").then_some("Alibaba Cloud RDS")
+        variables
+            .contains_key("rds_release_date")
+            .then_some("Alibaba Cloud RDS")
     }
 }
 

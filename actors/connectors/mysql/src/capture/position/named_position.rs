@@ -1,5 +1,5 @@
-//! Finds the binary log position that a backup names: a file and an offset, or a GTID set. The log is read up to there, because a
-//! position needs both forms, and one inside a transaction would lose a part of it.
+//! Finds the binary log position that a backup names: a file and an offset, or a GTID set. The log is read up to there,
+//! because a position needs both forms, and one inside a transaction would lose a part of it.
 
 use std::cmp::Ordering;
 
@@ -97,7 +97,11 @@ fn invalid(message: String) -> Failure {
 }
 
 /// Scans a file up to the transaction that ends after `offset`.
-async fn locate_offset(search: &mut LogSearch<'_>, file: &str, offset: u64) -> Result<OffsetLocation, Failure> {
+async fn locate_offset(
+    search: &mut LogSearch<'_>,
+    file: &str,
+    offset: u64,
+) -> Result<OffsetLocation, Failure> {
     let lacking = format!(
         "the log lacks {file}:{offset}; it has {}",
         files_text(&search.files)

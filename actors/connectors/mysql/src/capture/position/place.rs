@@ -315,7 +315,10 @@ async fn check_file_and_offset(conn: &mut Conn, from: &BinlogPosition) -> Result
 /// purge, because an intact log may have gone on to other files.
 async fn check_file_not_purged(conn: &mut Conn, from: &BinlogPosition) -> Result<(), Failure> {
     let files = files(conn).await?;
-    let number = |name: &str| name.rsplit_once('.').and_then(|(_, digits)| digits.parse::<u64>().ok());
+    let number = |name: &str| {
+        name.rsplit_once('.')
+            .and_then(|(_, digits)| digits.parse::<u64>().ok())
+    };
     let oldest = files.first().and_then(|(name, _)| number(name));
     match (from.file_number(), oldest) {
         (Some(wanted), Some(oldest)) if wanted < oldest => Err(Failure::new(

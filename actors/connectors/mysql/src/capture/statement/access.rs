@@ -1,6 +1,6 @@
 //! Extracts from SQL text the tables that it writes and reads and the routines that it calls. Pure.
 //!
-//! This is a scan of tokens, not a parser, and it may list too much but never too little. The verbs that write are reserved
+//! This is a scan of tokens, not a parser, and when in doubt it lists too much. The verbs that write are reserved
 //! words, so each is found wherever it stands. If the targets of a multi-table statement cannot be told apart, all its
 //! tables count as written. If no target can be found, the result is marked as not understood.
 
@@ -282,7 +282,10 @@ impl ObjectAccess {
         let is_named = |(name, alias): &AliasedTable<'_>, target: &Option<&str>| {
             target.is_some_and(|target| target.to_lowercase() == alias.unwrap_or(&name.table).to_lowercase())
         };
-        let writes_all = targets.is_empty() || !targets.iter().all(|target| listed.iter().any(|table| is_named(table, target)));
+        let writes_all = targets.is_empty()
+            || !targets
+                .iter()
+                .all(|target| listed.iter().any(|table| is_named(table, target)));
         self.understood &= !listed.is_empty();
 
         for table in listed {
@@ -300,7 +303,10 @@ impl ObjectAccess {
 
 /// The tokens before the next semicolon.
 fn to_statement_end(tokens: &[Token]) -> &[Token] {
-    tokens.split(|token| *token == Token::Symbol(';')).next().unwrap_or_default()
+    tokens
+        .split(|token| *token == Token::Symbol(';'))
+        .next()
+        .unwrap_or_default()
 }
 
 /// The changes of an INSERT, which may also update, or of a REPLACE. `rest` follows the verb.
@@ -374,7 +380,9 @@ fn tables<'t>(database: &str, mut tokens: &'t [Token]) -> (Vec<AliasedTable<'t>>
 /// The tokens after the parenthesis that closes one which is open.
 fn after_parenthesis(mut tokens: &[Token]) -> &[Token] {
     let mut depth = 1usize;
-    while depth > 0 && let [token, rest @ ..] = tokens {
+    while depth > 0
+        && let [token, rest @ ..] = tokens
+    {
         match token {
             Token::Symbol('(') => depth += 1,
             Token::Symbol(')') => depth -= 1,

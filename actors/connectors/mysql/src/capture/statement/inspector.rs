@@ -122,7 +122,9 @@ impl DependencyWalk {
     }
 
     fn add_all(&mut self, access: &ObjectAccess, by: Option<&str>) {
-        if !access.understood && let Some(by) = by {
+        if !access.understood
+            && let Some(by) = by
+        {
             self.effects.anything = Some(format!("{by} is not understood"));
         }
         let writes = access.writes.iter().cloned().map(ObjectUse::Write);
@@ -205,7 +207,12 @@ impl StatementInspector {
     }
 
     /// Adds what a called routine uses to the walk.
-    async fn follow_call(&mut self, call: &RoutineCall, log: &LogStream, walk: &mut DependencyWalk) -> Result<(), Failure> {
+    async fn follow_call(
+        &mut self,
+        call: &RoutineCall,
+        log: &LogStream,
+        walk: &mut DependencyWalk,
+    ) -> Result<(), Failure> {
         let kind = if call.procedure { "procedure" } else { "function" };
         let what = format!("{kind} {}", call.name);
 
@@ -236,15 +243,24 @@ impl StatementInspector {
                 add_view_uses(table, view.as_deref(), Some(write), walk);
                 return Ok(());
             }
-            RelationLookup::Table { in_memory: true, .. } if statement.may_empty_memory_table => return Ok(()),
-            RelationLookup::Table { triggers, holds_checksums, .. } => CatalogTable {
+            RelationLookup::Table { in_memory: true, .. } if statement.may_empty_memory_table => {
+                return Ok(());
+            }
+            RelationLookup::Table {
+                triggers,
+                holds_checksums,
+                ..
+            } => CatalogTable {
                 exists: true,
                 sees_triggers: triggers.is_some(),
                 triggers: triggers.unwrap_or_default(),
                 holds_checksums,
             },
             // The table is temporary, or has been dropped since.
-            RelationLookup::Missing { may_read, sees_triggers } => CatalogTable {
+            RelationLookup::Missing {
+                may_read,
+                sees_triggers,
+            } => CatalogTable {
                 exists: false,
                 sees_triggers: sees_triggers || may_read && statement.uses_temporary,
                 triggers: Vec::new(),
@@ -253,12 +269,17 @@ impl StatementInspector {
         };
 
         // Servers allow no triggers in their own database, where managed services write heartbeats.
-        let is_known = catalog.sees_triggers || table.database == "mysql" || self.since_start.knows(table, catalog.exists);
+        let is_known = catalog.sees_triggers
+            || table.database == "mysql"
+            || self.since_start.knows(table, catalog.exists);
         if !is_known && self.longer_history.is_none() {
             self.longer_history = Some(Box::pin(read_longer_history(log)).await?);
         }
         let longer = self.longer_history.as_ref();
-        if !is_known && !catalog.holds_checksums && !longer.is_some_and(|history| history.knows(table, catalog.exists)) {
+        if !is_known
+            && !catalog.holds_checksums
+            && !longer.is_some_and(|history| history.knows(table, catalog.exists))
+        {
             walk.note_hidden(
                 format!("the triggers of {table}"),
                 "SELECT, TRIGGER",
@@ -270,7 +291,10 @@ impl StatementInspector {
         let mut triggers = catalog.triggers;
         let histories = [Some(&self.since_start), longer].into_iter().flatten();
         triggers.extend(histories.flat_map(|history| history.triggers_on(table)).cloned());
-        for trigger in triggers.iter().filter(|trigger| trigger.fired_by.overlaps(write.changes)) {
+        for trigger in triggers
+            .iter()
+            .filter(|trigger| trigger.fired_by.overlaps(write.changes))
+        {
             walk.add_all(&trigger.access, Some(&format!("trigger {}", trigger.name)));
         }
         Ok(())

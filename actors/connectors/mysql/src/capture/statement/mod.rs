@@ -84,25 +84,25 @@ const WITHOUT_ROWS: [&str; 18] = [
 
 /// Words that may stand between CREATE, ALTER or DROP and the kind of object.
 const OBJECT_MODIFIERS: [&str; 18] = [
-        "OR",
-        "REPLACE",
-        "ONLINE",
-        "OFFLINE",
-        "IGNORE",
-        "TEMPORARY",
-        "UNIQUE",
-        "FULLTEXT",
-        "SPATIAL",
-        "VECTOR",
-        "AGGREGATE",
-        "UNDO",
-        "SQL",
-        "SECURITY",
-        "INVOKER",
-        "JSON",
-        "RELATIONAL",
-        "DUALITY",
-    ];
+    "OR",
+    "REPLACE",
+    "ONLINE",
+    "OFFLINE",
+    "IGNORE",
+    "TEMPORARY",
+    "UNIQUE",
+    "FULLTEXT",
+    "SPATIAL",
+    "VECTOR",
+    "AGGREGATE",
+    "UNDO",
+    "SQL",
+    "SECURITY",
+    "INVOKER",
+    "JSON",
+    "RELATIONAL",
+    "DUALITY",
+];
 
 /// Skips to the kind of object, given the tokens after CREATE, ALTER or DROP.
 pub(crate) fn from_object_kind(mut tokens: &[Token]) -> &[Token] {
@@ -157,7 +157,10 @@ impl ProjectNames {
 
     /// Whether rows in a database of this name matter.
     fn has_rows_in(&self, name: &str) -> bool {
-        self.has_database(name) || self.marker_database.is_some_and(|marker_database| marker_database.eq_ignore_ascii_case(name))
+        self.has_database(name)
+            || self
+                .marker_database
+                .is_some_and(|marker_database| marker_database.eq_ignore_ascii_case(name))
     }
 
     fn has_database(&self, name: &str) -> bool {
@@ -185,8 +188,8 @@ impl ProjectNames {
 
     /// Describes what a statement that was logged as text may have written in the project; `None` if nothing.
     ///
-    /// `effects` are its indirect writes, as the capture recorded them. Without them, every table and function in a database of the
-    /// project counts, since it may be a view or have triggers.
+    /// `effects` are its indirect writes, as the capture recorded them. Without them, every table and function in a
+    /// database of the project counts, since it may be a view or have triggers.
     pub(crate) fn describe_writes(
         &self,
         access: &ObjectAccess,
@@ -464,14 +467,24 @@ impl StatementClassifier<'_> {
     }
 
     fn database_statement(&mut self) -> StatementClass {
-        const OPTIONS: [&str; 7] = ["DEFAULT", "CHARACTER", "CHARSET", "COLLATE", "ENCRYPTION", "READ", "COMMENT"];
+        const OPTIONS: [&str; 7] = [
+            "DEFAULT",
+            "CHARACTER",
+            "CHARSET",
+            "COLLATE",
+            "ENCRYPTION",
+            "READ",
+            "COMMENT",
+        ];
 
         self.skip_if_exists();
         let name = self.tokens.first().and_then(Token::name);
         // ALTER DATABASE without a name means the default one: its options follow at once.
         let may_mean_default = OPTIONS.iter().any(|option| self.next_is(option));
 
-        if name.is_none_or(|name| self.names.has_database(name)) || may_mean_default && self.names.has_database(self.database) {
+        if name.is_none_or(|name| self.names.has_database(name))
+            || may_mean_default && self.names.has_database(self.database)
+        {
             StatementClass::Definition
         } else {
             StatementClass::Other

@@ -119,9 +119,7 @@ async fn await_answer<T>(
 ) -> Result<T, Failure> {
     let answer = async {
         let context = "looking up what a statement that was logged as text writes";
-        query
-            .await
-            .map_err(|e| failure(e, Side::Source).context(context))
+        query.await.map_err(|e| failure(e, Side::Source).context(context))
     };
     Box::pin(unless_lost(endpoint, Side::Source, answer)).await
 }
@@ -170,7 +168,9 @@ async fn triggers(conn: &mut Conn, table: &TableName) -> Result<Option<Vec<Trigg
     for name in names.iter().filter_map(|row| text(row, 0)) {
         // The bodies in information_schema have lost their escapes.
         let name = TableName::new(&table.database, name);
-        let tokens = show(conn, "TRIGGER", &name).await?.and_then(|row| program_tokens(&row));
+        let tokens = show(conn, "TRIGGER", &name)
+            .await?
+            .and_then(|row| program_tokens(&row));
         match tokens
             .flatten()
             .and_then(|tokens| Trigger::parse(&table.database, &tokens))
@@ -187,7 +187,10 @@ async fn routine(conn: &mut Conn, grants: &Grants, call: &RoutineCall) -> Result
     let sees_all =
         grants.has_global("SHOW_ROUTINE") || grants.has_on_table("SELECT", &TableName::new("mysql", "proc"));
     Ok(
-        match show(conn, kind, &call.name).await?.map(|row| program_tokens(&row)) {
+        match show(conn, kind, &call.name)
+            .await?
+            .map(|row| program_tokens(&row))
+        {
             Some(Some(tokens)) => RoutineLookup::Found(body(&call.name.database, tokens)),
             None if sees_all => RoutineLookup::Missing,
             Some(None) | None => RoutineLookup::Hidden,

@@ -79,7 +79,10 @@ fn apply_change(
 }
 
 /// Finds the value at a path.
-fn descend<'d>(mut value: &'d mut JsonDocument, path: &[PathLeg]) -> Result<&'d mut JsonDocument, EventError> {
+fn descend<'d>(
+    mut value: &'d mut JsonDocument,
+    path: &[PathLeg],
+) -> Result<&'d mut JsonDocument, EventError> {
     for leg in path {
         value = match (value, leg) {
             (JsonDocument::Object(members), PathLeg::Member(key)) => {

@@ -73,7 +73,8 @@ impl JsonDocument {
     /// Finds the index of a key among an object's members, or else the index at which it belongs.
     pub(crate) fn key_place(members: &[(String, Self)], key: &str) -> Result<usize, usize> {
         members.binary_search_by(|(member, _)| {
-            member.len()
+            member
+                .len()
                 .cmp(&key.len())
                 .then_with(|| member.as_bytes().cmp(key.as_bytes()))
         })

@@ -133,7 +133,9 @@ fn write_opaque(field_type: u8, bytes: &[u8], out: &mut String) -> Result<(), Ev
             }
             out.push_str(decimal::read(&mut reader, precision, scale, &mut [0; _])?);
         }
-        storage::DATE | storage::DATETIME | storage::TIMESTAMP => write_date(field_type, reader.u64()? as i64, out),
+        storage::DATE | storage::DATETIME | storage::TIMESTAMP => {
+            write_date(field_type, reader.u64()? as i64, out)
+        }
         storage::TIME => write_time(reader.u64()? as i64, out),
         _ => write_base64(field_type, bytes, out),
     }

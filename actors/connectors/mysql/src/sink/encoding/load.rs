@@ -15,28 +15,30 @@ use super::{
 };
 use crate::sink::session::StatementOutcome;
 
-/// The savepoint to which a text is undone.
+/// Sets the savepoint that precedes a LOAD DATA or a bulk INSERT.
 pub(crate) const SAVEPOINT: &[u8] = b"SAVEPOINT omsnode_load";
-/// Undoes a text.
+/// Rolls back to [`SAVEPOINT`].
 pub(crate) const UNDO: &[u8] = b"ROLLBACK TO SAVEPOINT omsnode_load";
-/// Larger rows go as statements, whose ways with large values are known.
+/// The size in bytes above which a row goes as a statement, since only statements handle large values.
 pub(crate) const LARGEST_ROW: usize = 1 << 20;
 
 /// The statement that loads rows of a table, unless one of its columns is better written by statements.
 pub(crate) fn statement(pair: &TablePair, target: &[u8], columns: &[ColumnPlan]) -> Option<Vec<u8>> {
-    for (at, plan) in pair.columns.iter().zip(columns) {
-        let from = pair.source.columns.get(at.source)?;
-        let to = pair.destination.columns.get(at.destination)?;
-        if !is_plain(from, to, &plan.text) {
+    for (mapping, plan) in pair.columns.iter().zip(columns) {
+        let from = pair.source.columns.get(mapping.source)?;
+        let to = pair.destination.columns.get(mapping.destination)?;
+        if !has_unambiguous_text(from, to, &plan.text) {
             return None;
         }
     }
+
     let mut sql = b"LOAD DATA LOCAL INFILE 'omsnode' INTO TABLE ".to_vec();
     sql.extend_from_slice(target);
-    // Binary: the bytes are neither converted nor searched for characters of several bytes.
+    // With the binary character set, the server neither converts the bytes nor parses multi-byte characters.
     sql.extend_from_slice(
         b" CHARACTER SET binary FIELDS TERMINATED BY '\\t' ENCLOSED BY '' ESCAPED BY '\\\\' LINES STARTING BY '' TERMINATED BY '\\n' (",
     );
+
     for (i, column) in columns.iter().enumerate() {
         if i > 0 {
             sql.push(b',');
@@ -47,12 +49,13 @@ pub(crate) fn statement(pair: &TablePair, target: &[u8], columns: &[ColumnPlan])
     (!columns.is_empty()).then_some(sql)
 }
 
-/// Whether every value of the column has a text that this destination column reads as the same value.
-fn is_plain(from: &Column, to: &Column, text: &TextPath) -> bool {
+/// Whether every value of the source column has a text form that the destination column reads as the same value.
+fn has_unambiguous_text(from: &Column, to: &Column, text: &TextPath) -> bool {
     if from.nullable && !to.nullable {
-        // Some types have a value of their own instead of NULL.
+        // For NULL, some types would store a default value.
         return false;
     }
+
     match &to.ty {
         // Text and binary forms of these types can be confused; a JSON column does not take bytes.
         ColumnType::Uuid | ColumnType::Inet4 | ColumnType::Inet6 => false,
@@ -74,27 +77,27 @@ fn is_plain(from: &Column, to: &Column, text: &TextPath) -> bool {
     }
 }
 
-/// The text of rows; `None` when one of them has to go by a statement (also to be refused there, with a reason).
+/// Encodes rows as a payload. `None`: one of them must go as a statement, which also reports why a value is refused.
 ///
 /// # Errors
-/// A row that is not of the table's shape.
+/// A row does not match the table's columns.
 pub(crate) fn text(plan: &TablePlan, rows: &[Row]) -> Result<Option<Bytes>, Failure> {
     let size: usize = rows.iter().map(Row::size).sum();
     let mut out = Vec::with_capacity(size + size / 8 + rows.len());
+
     for row in rows {
         plan.rules.check_shape(row)?;
         if row.size() > LARGEST_ROW {
             return Ok(None);
         }
+
         for (i, column) in plan.columns.iter().enumerate() {
             if i > 0 {
                 out.push(b'\t');
             }
-            // `true`: the value needs a session without strictness.
-            if !matches!(
-                value::write_as::<LoadDataFormat>(&mut out, column, row.get(column.source)),
-                Ok(false)
-            ) {
+            // `Ok(true)` means that the value needs the relaxed SQL mode.
+            let written = value::write_as::<LoadDataFormat>(&mut out, column, row.get(column.source));
+            if !matches!(written, Ok(false)) {
                 return Ok(None);
             }
         }
@@ -103,12 +106,13 @@ pub(crate) fn text(plan: &TablePlan, rows: &[Row]) -> Result<Option<Bytes>, Fail
     Ok(Some(out.into()))
 }
 
-/// Whether the server has stored that many rows as they were sent.
+/// Whether the server has stored exactly this many rows, without skipping, replacing or altering any.
 pub(crate) fn clean(outcome: &StatementOutcome, rows: usize) -> bool {
     let count = |name: &str| -> Option<u64> {
         let (_, rest) = outcome.info.split_once(name)?;
         rest.split_whitespace().next()?.parse().ok()
     };
+
     outcome.affected == rows as u64
         && outcome.warnings == 0
         && count("Records:") == Some(rows as u64)

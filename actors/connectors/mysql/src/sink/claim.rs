@@ -1,12 +1,19 @@
 //! Claims the right to write for a component, fencing former owners, and provides the writers that use the claim.
+//!
+//! A claim is one transaction: it locks the component row, refuses if that shows a higher epoch, and writes its epoch and the
+//! next claim number into all of the component's fence rows. Every writer's transaction locks its own fence row first, and
+//! requires its claim there. So a transaction of an earlier claim either ends before the new claim commits, or matches no
+//! row and writes nothing; the checkpoint that is read after claiming is therefore final. A frozen owner would hold its lock
+//! indefinitely, so after a short wait the claim kills the component's sessions of its own or a lower epoch, and retries.
+//! A claim whose outcome is unknown is simply taken again. See `node/docs/design/fencing-and-exactly-once.md`.
 
 use std::{collections::BTreeSet, sync::Arc};
 
 use async_trait::async_trait;
 use oms_core::{
-    Applier, ApplyCheckpoint, ChunkReceipt, ChunkWriter, Claim, ClaimNumber, ClaimToken, DdlExecutor,
-    Failure, LaneId, LaneState, RecordWriter, Row, RowOp, SinkOptions, SiteWriter, TableName, TablePair,
-    WriterDelegation, WriterSlot, codes, site_component,
+    Applier, ApplyCheckpoint, ChunkReceipt, ChunkWriter, Claim, ClaimNumber, ClaimToken, ComponentId,
+    DdlExecutor, Failure, LaneId, LaneState, RecordWriter, Row, RowOp, SinkOptions, SiteWriter, TableName,
+    TablePair, WriterDelegation, WriterSlot, codes, site_component,
 };
 use parking_lot::Mutex;
 
@@ -30,17 +37,19 @@ use super::{
 };
 use crate::connection::{Flavor, ServerInfo};
 
-/// Seconds that a claim waits for a transaction of an earlier one before it ends that session: the least that servers
-/// know. Transactions that are about to end do so within it; waiting for the others helps nobody.
+/// Seconds that a claim waits for a transaction of an earlier claim before it kills that session. It is the minimum that
+/// servers accept, and enough for a transaction that is about to commit.
 pub(super) const LOCK_WAIT_SECONDS: u32 = 1;
 
-/// Seconds that a session waits for a row again once it has claimed, as a new one does.
+/// The lock wait timeout, in seconds, that is restored after claiming. New sessions have the same.
 const SESSION_LOCK_WAIT_SECONDS: u32 = 30;
-/// Lock waits of a claim before it gives up for now.
+/// The number of lock timeouts after which a claim fails.
 pub(super) const MAX_LOCK_WAITS: usize = 10;
 
 /// Rows that one transaction of `clear_table` deletes at most.
 const CLEAR_ROWS: u64 = 5_000;
+
+const FENCE_COLUMNS: &str = "component, lane, epoch, claim, turn, connection, state";
 
 /// The right to write to a server, taken by [`take`].
 #[derive(Clone, Debug)]
@@ -51,7 +60,7 @@ pub(crate) struct MysqlClaim {
     options: SinkOptions,
     plans: Arc<TablePlans>,
     writers: Arc<WriterRows>,
-    /// On another node than the owner's: the row that its chunk writer uses.
+    /// Set on a shard: the slot whose fence row its chunk writer uses.
     slot: Option<WriterSlot>,
 }
 
@@ -68,25 +77,10 @@ pub(crate) async fn take(
     }
 
     let component = fence::component_literal(&token.component);
-    let locker = LockAnnouncement::new(session, &component, token.epoch).await?;
-    let mut attempt = 1;
-    let claim = loop {
-        match raise(session, &locker, &component, &token, options.lanes).await {
-            Ok(claim) => break claim,
-            Err(ClaimError::Blocked(error)) if is_lock_wait(&error) && attempt < MAX_LOCK_WAITS => {
-                attempt += 1;
-                session.run(b"ROLLBACK").await?;
-                // Who holds the own row may be about to claim under a higher epoch; it is left alone then.
-                in_order(locker.committed_epoch(session).await?, &token)?;
-                locker.end_others(session, token.epoch).await?;
-            }
-            Err(ClaimError::Blocked(error)) => {
-                return Err(error.failure.context(format!("{}: claiming", token.component)));
-            }
-            Err(ClaimError::Failed(failure)) => return Err(failure),
-        }
-    };
+    let announcement = LockAnnouncement::new(session, &component, token.epoch).await?;
+    let claim = advance_claim_with_retries(session, &announcement, &component, &token, options.lanes).await?;
     session.set_pinned(false);
+
     let holder = ClaimHolder {
         component: token.component,
         epoch: token.epoch,
@@ -103,6 +97,35 @@ pub(crate) async fn take(
         writers: Arc::default(),
         slot: None,
     })
+}
+
+/// Runs [`advance_claim`], and kills the sessions of former owners whenever it times out on a lock.
+async fn advance_claim_with_retries(
+    session: &mut Session,
+    announcement: &LockAnnouncement,
+    component: &str,
+    token: &ClaimToken,
+    lanes: u32,
+) -> Result<u64, Failure> {
+    let mut attempt = 1;
+    loop {
+        match advance_claim(session, announcement, component, token, lanes).await {
+            Ok(claim) => return Ok(claim),
+            Err(ClaimError::Statement(error)) if is_lock_wait(&error) && attempt < MAX_LOCK_WAITS => {
+                attempt += 1;
+                session.run(b"ROLLBACK").await?;
+
+                // The epoch is checked first, so that an owner that has been superseded kills nobody. A session that is
+                // still claiming under a higher epoch is spared by `kill_others`.
+                check_epoch(announcement.committed_epoch(session).await?, token)?;
+                announcement.kill_others(session, token.epoch).await?;
+            }
+            Err(ClaimError::Statement(error)) => {
+                return Err(error.failure.context(format!("{}: claiming", token.component)));
+            }
+            Err(ClaimError::Failed(failure)) => return Err(failure),
+        }
+    }
 }
 
 /// Plans the tables that differ from those of the last claim. Every DDL statement needs a new claim.
@@ -122,7 +145,7 @@ fn plan_tables(
     Ok(plans)
 }
 
-/// A claim that was taken on another node. Writes nothing.
+/// Adopts a claim that was taken on another node. Writes nothing.
 pub(crate) fn adopt(
     session: &Session,
     shared: &Arc<SinkContext>,
@@ -148,19 +171,19 @@ pub(crate) fn adopt(
 }
 
 enum ClaimError {
-    /// A statement failed: perhaps somebody holds a row's lock.
-    Blocked(SqlError),
+    /// A statement failed, perhaps because another session holds a row's lock.
+    Statement(SqlError),
     Failed(Failure),
 }
 
 impl From<SqlError> for ClaimError {
     fn from(error: SqlError) -> Self {
-        Self::Blocked(error)
+        Self::Statement(error)
     }
 }
 
-/// Refuses to claim where a higher epoch has claimed.
-fn in_order(epoch: u64, token: &ClaimToken) -> Result<(), Failure> {
+/// Refuses to claim if the stored `epoch` is higher than the token's.
+fn check_epoch(epoch: u64, token: &ClaimToken) -> Result<(), Failure> {
     if epoch <= token.epoch.0 {
         return Ok(());
     }
@@ -173,53 +196,41 @@ fn in_order(epoch: u64, token: &ClaimToken) -> Result<(), Failure> {
     ))
 }
 
+/// Whether an error is a lock wait timeout, or one of OceanBase's equivalents.
 pub(super) fn is_lock_wait(error: &SqlError) -> bool {
     matches!(error.number, Some(1205 | 4012 | 6004))
 }
 
-/// Raises epoch and claim on all rows. Waits for transactions that hold one.
-async fn raise(
+/// Writes the epoch and the next claim number into all of the component's fence rows, and returns that number. Waits for
+/// the transactions that hold one of the rows.
+async fn advance_claim(
     session: &mut Session,
-    locker: &LockAnnouncement,
+    announcement: &LockAnnouncement,
     component: &str,
     token: &ClaimToken,
     lanes: u32,
 ) -> Result<u64, ClaimError> {
-    let table = session.meta().fence().to_owned();
-    let columns = "component, lane, epoch, claim, turn, connection, state";
-    let own = format!(
-        "INSERT INTO {table} ({columns}) VALUES ({component}, {COMPONENT_ROW}, 0, 0, 0, 0, NULL) \
-         ON DUPLICATE KEY UPDATE lane = lane;BEGIN"
-    );
-    let (short_wait, registration) = (
-        session.dialect().lock_wait_statement(LOCK_WAIT_SECONDS),
-        locker.registration(),
-    );
-    let now: Vec<(u64, u64)> = session
-        .rows(format!(
-            "{short_wait};{registration};{own};\
-             SELECT epoch, claim FROM {table} WHERE component={component} AND lane={COMPONENT_ROW} FOR UPDATE"
-        ))
-        .await?;
-    let (epoch, claim) = *now
-        .first()
-        .ok_or_else(|| ClaimError::Failed(impossible("the fence row is gone")))?;
-    if let Err(fenced) = in_order(epoch, token) {
+    let (epoch, claim) = lock_component_row(session, announcement, component).await?;
+    if let Err(fenced) = check_epoch(epoch, token) {
         session.run(b"ROLLBACK").await?;
         return Err(ClaimError::Failed(fenced));
     }
+
+    // Missing lane rows are inserted before the UPDATE, so that they get the claim too.
+    let table = session.meta().fence();
     let next = claim + 1;
     let mut statements = Vec::new();
     if lanes > 0 {
         let rows: Vec<String> = (0..lanes)
-            .map(|l| format!("({component},{l},0,0,0,0,NULL)"))
+            .map(|lane| format!("({component},{lane},0,0,0,0,NULL)"))
             .collect();
         let insert = format!(
-            "INSERT INTO {table} ({columns}) VALUES {} ON DUPLICATE KEY UPDATE lane = lane",
+            "INSERT INTO {table} ({FENCE_COLUMNS}) VALUES {} ON DUPLICATE KEY UPDATE lane = lane",
             rows.join(",")
         );
         statements.push(insert);
     }
+
     let update = format!(
         "UPDATE {table} SET epoch={}, claim={next} WHERE component={component}",
         token.epoch
@@ -227,18 +238,45 @@ async fn raise(
     statements.extend([
         update,
         "COMMIT".to_owned(),
-        locker.withdrawal(),
+        announcement.withdrawal(),
         session.dialect().lock_wait_statement(SESSION_LOCK_WAIT_SECONDS),
     ]);
     statements.extend(session.dialect().transaction_timeout_statement(false));
-    statements.push(locker.listing());
-    // A connection that breaks here leaves the claim taken or not; the caller claims again either way.
+    statements.push(announcement.listing());
+
+    // If the connection breaks here, the claim may or may not be taken. The caller claims again either way.
     let registered = session.rows(statements.join(";")).await?;
-    locker
+    announcement
         .remove_ended(session, &registered)
         .await
         .map_err(ClaimError::Failed)?;
     Ok(next)
+}
+
+/// Begins a transaction that locks the component row, which is created if it is missing. Returns its epoch and claim number.
+async fn lock_component_row(
+    session: &mut Session,
+    announcement: &LockAnnouncement,
+    component: &str,
+) -> Result<(u64, u64), ClaimError> {
+    let table = session.meta().fence();
+    let set_short_wait = session.dialect().lock_wait_statement(LOCK_WAIT_SECONDS);
+    let registration = announcement.registration();
+    let create_row = format!(
+        "INSERT INTO {table} ({FENCE_COLUMNS}) VALUES ({component}, {COMPONENT_ROW}, 0, 0, 0, 0, NULL) \
+         ON DUPLICATE KEY UPDATE lane = lane"
+    );
+
+    // The registration commits before BEGIN, so that a successor can find this session if it freezes with the lock.
+    let sql = format!(
+        "{set_short_wait};{registration};{create_row};BEGIN;\
+         SELECT epoch, claim FROM {table} WHERE component={component} AND lane={COMPONENT_ROW} FOR UPDATE"
+    );
+    let stored: Vec<(u64, u64)> = session.rows(sql).await?;
+    stored
+        .first()
+        .copied()
+        .ok_or_else(|| ClaimError::Failed(impossible("the fence row is gone")))
 }
 
 impl MysqlClaim {
@@ -253,7 +291,14 @@ impl MysqlClaim {
         pair.ok_or_else(|| impossible(format!("table number {table} was not announced")))
     }
 
-    /// A fence row of its own for a concurrent writer.
+    /// A journal under this component's name, if the sink keeps journals.
+    fn journal(&self, component: &ComponentId) -> Option<Journal> {
+        self.shared
+            .journals
+            .then(|| Journal::new(&self.shared.meta, component))
+    }
+
+    /// Reserves and opens a separate fence row for a concurrent writer.
     async fn writer_row(&self, session: &mut Session) -> Result<(Fence, WriterRow), Failure> {
         let row = WriterRows::take(&self.writers);
         let lane = self.slot.map_or(row.lane(), delegation::lane);
@@ -261,7 +306,7 @@ impl MysqlClaim {
         Ok((fence, row))
     }
 
-    /// `None` where the component has no staging tables.
+    /// The direct loader; `None` if the component cannot have staging tables.
     pub(super) fn loader(&self) -> Option<MysqlDirectLoader> {
         direct_load::applies(&self.server, &self.holder.component).then(|| MysqlDirectLoader {
             shared: self.shared.clone(),
@@ -273,7 +318,8 @@ impl MysqlClaim {
         })
     }
 
-    /// The states of all rows, after checking that the claim is the latest.
+    /// Reads the stored states of the lanes and of the component row, and checks that the claim is the latest. `lock` is
+    /// appended to the query.
     async fn states(&self, session: &mut Session, lock: &str) -> Result<Vec<LaneState>, Failure> {
         let stored: Vec<(i64, u64, u64, Option<Vec<u8>>)> = session
             .rows(format!(
@@ -282,15 +328,17 @@ impl MysqlClaim {
                 self.holder.component_literal()
             ))
             .await?;
-        let mine = |row: &&(i64, u64, u64, Option<Vec<u8>>)| {
-            row.0 == COMPONENT_ROW && row.1 == self.holder.epoch.0 && row.2 == self.holder.claim.0
-        };
-        if !stored.iter().any(|row| mine(&row)) {
+
+        let is_latest = stored.iter().any(|&(lane, epoch, claim, _)| {
+            lane == COMPONENT_ROW && epoch == self.holder.epoch.0 && claim == self.holder.claim.0
+        });
+        if !is_latest {
             return Err(self.holder.fenced());
         }
+
         stored
             .iter()
-            .filter_map(|row| row.3.as_deref())
+            .filter_map(|(.., state)| state.as_deref())
             .map(fence::decode_state)
             .collect()
     }
@@ -299,10 +347,11 @@ impl MysqlClaim {
 #[async_trait]
 impl WriterDelegation for MysqlClaim {
     async fn grant(&self, slot: WriterSlot) -> Result<(), Failure> {
-        // The owner makes the row, so that a frozen shard never holds the component's own.
+        // The owner creates the row, so that a frozen shard never holds the lock of the component row.
         let mut session = self.session().await?;
         let lane = delegation::lane(slot);
-        fence::make_row(&mut session, &self.holder, lane).await?;
+        fence::create_row(&mut session, &self.holder, lane).await?;
+
         // The next writer's turns would hide that the destination has lost commits of the slot's former writer.
         self.holder.read_turn(&mut session, lane).await.map(drop)
     }
@@ -343,19 +392,22 @@ impl Claim for MysqlClaim {
     async fn initialize(&self, state: &LaneState) -> Result<(), Failure> {
         let mut session = self.session().await?;
         let component = self.holder.component_literal();
-        let locker = LockAnnouncement::new(&mut session, &component, self.holder.epoch).await?;
+        let announcement = LockAnnouncement::new(&mut session, &component, self.holder.epoch).await?;
         session
-            .run_each(&[locker.registration(), "BEGIN".to_owned()])
+            .run_each(&[announcement.registration(), "BEGIN".to_owned()])
             .await?;
+
+        // The rows stay locked from this check until the commit, so no claim or checkpoint can come in between.
         if !self.states(&mut session, " FOR UPDATE").await?.is_empty() {
             session
-                .run_each(&["ROLLBACK".to_owned(), locker.withdrawal()])
+                .run_each(&["ROLLBACK".to_owned(), announcement.withdrawal()])
                 .await?;
             return Err(impossible(format!(
                 "{} has a checkpoint already",
                 self.holder.component
             )));
         }
+
         let mut sql = format!("UPDATE {} SET state=", session.meta().fence()).into_bytes();
         super::encoding::literal::text(&mut sql, &fence::encode_state(state)?);
         let row = format!(
@@ -364,8 +416,9 @@ impl Claim for MysqlClaim {
         );
         sql.extend_from_slice(row.as_bytes());
         session.run(&sql).await?;
+
         session
-            .run_each(&["COMMIT".to_owned(), locker.withdrawal()])
+            .run_each(&["COMMIT".to_owned(), announcement.withdrawal()])
             .await
             .map_err(|error| {
                 Failure::new(
@@ -387,17 +440,19 @@ impl Claim for MysqlClaim {
                 lane.0, self.options.lanes
             )));
         }
+
         let mut session = self.session().await?;
         session.set_pinned(true);
         let fence = Fence::open(&mut session, &self.holder, i64::from(lane.0)).await?;
-        let keeps = || Journal::new(&self.shared.meta, &self.holder.component);
-        let journal = self.shared.journals.then(keeps);
+        let journal = self.journal(&self.holder.component);
+
         let mut non_transactional = None;
         if self.plans.iter().any(|plan| !plan.transactional) {
             let mut session = self.session().await?;
             let (fence, row) = self.writer_row(&mut session).await?;
             non_transactional = Some(NonTransactionalWriter::new(session, fence, row));
         }
+
         Ok(Box::new(MysqlApplier::new(
             session,
             fence,
@@ -411,6 +466,7 @@ impl Claim for MysqlClaim {
     async fn site_writer(&self, tables: Arc<Vec<TablePair>>) -> Result<Box<dyn SiteWriter>, Failure> {
         let mut plans = TablePlans::new(&tables, &self.server, self.shared.dialect.as_ref())?;
         redefined::allow_absent(&mut plans);
+
         let mut session = self.session().await?;
         session.set_pinned(true);
         let fence = Fence::open(&mut session, &self.holder, 0).await?;
@@ -419,22 +475,16 @@ impl Claim for MysqlClaim {
             // detect that deadlock, so the link must give way.
             session.run(b"SET SESSION lock_wait_timeout = 2").await?;
         }
-        let (own, site) = (
-            &self.holder.component,
-            site_component(self.holder.component.project()),
-        );
-        let journal = |component| {
-            self.shared
-                .journals
-                .then(|| Journal::new(&self.shared.meta, component))
-        };
+
+        let site = site_component(self.holder.component.project());
+        let journal = self.journal(&self.holder.component);
         let indexer = LookupIndexer::new(&self.shared, &self.server);
         Ok(Box::new(MysqlSiteWriter {
-            applier: MysqlApplier::new(session, fence, Arc::new(plans), journal(own), indexer, None),
+            applier: MysqlApplier::new(session, fence, Arc::new(plans), journal, indexer, None),
             tables,
             conflicts: ConflictLog::new(self.holder.clone(), LaneId(0)),
             component: fence::component_literal(&site),
-            journal: journal(&site),
+            journal: self.journal(&site),
             deferred: Vec::new(),
             is_at_savepoint: false,
         }))
@@ -489,9 +539,12 @@ impl Claim for MysqlClaim {
     }
 
     async fn clear_table(&self, table: u32) -> Result<(), Failure> {
-        let (pair, plan) = (self.pair(table)?, self.plans.get(table)?);
+        let pair = self.pair(table)?;
+        let plan = self.plans.get(table)?;
         let mut session = self.session().await?;
         let (mut fence, _row) = self.writer_row(&mut session).await?;
+
+        // TRUNCATE commits implicitly, so the fence could not stop a former owner from running it.
         let mut delete = b"DELETE FROM ".to_vec();
         delete.extend_from_slice(&plan.target);
         delete.extend_from_slice(format!(" LIMIT {CLEAR_ROWS}").as_bytes());
@@ -506,8 +559,8 @@ impl Claim for MysqlClaim {
                 break;
             }
         }
-        // Receipts last: they show the next owner that the remaining rows are its own, when this
-        // one ends in between.
+
+        // The chunk checkpoints go last: after an interruption, they show the next owner that the remaining rows are its own.
         fence.begin(&mut session).await?;
         let mut sql = format!("DELETE FROM {} WHERE ", session.meta().receipt()).into_bytes();
         sql.extend_from_slice(&receipt::of_table(&self.holder, &pair.source.name));
@@ -523,10 +576,13 @@ impl Claim for MysqlClaim {
             .iter()
             .map(|row| RowOp::strict_delete(0, row.clone()))
             .collect();
+
+        // Indexes are added before the transaction begins, because their DDL would wait for it.
         let mut indexer = LookupIndexer::new(&self.shared, &self.server);
         for plan in indexer.wanted(&plans, &ops).await? {
             indexer.add(plan).await?;
         }
+
         let mut session = self.session().await?;
         let (mut fence, _row) = self.writer_row(&mut session).await?;
         fence.begin_for(&mut session, plans.get(0)?).await?;
@@ -535,7 +591,7 @@ impl Claim for MysqlClaim {
     }
 }
 
-/// The fence rows that this claim's chunk writers use now.
+/// The numbers of the fence rows that this claim's concurrent writers have reserved.
 #[derive(Debug, Default)]
 struct WriterRows(Mutex<BTreeSet<u32>>);
 

@@ -53,6 +53,7 @@ impl MysqlDefiner {
                 other => drop(other?),
             }
         }
+
         let lock = lock_name(&holder.component_literal());
         if session.server.flavor != Flavor::OceanBase {
             take(&mut session, &lock, holder).await?;
@@ -68,7 +69,7 @@ impl MysqlDefiner {
     /// Finds DDL that OceanBase is still running: a statement of the component, or a task about a table in these databases. Not every task
     /// shows its statement.
     async fn find_running_ddl(&mut self, databases: &[&str]) -> Result<Option<Failure>, Failure> {
-        // Sessions first: one that has gone by then has left its task.
+        // Sessions are read first: one that has ended by then has already created its task.
         let executing = format!(
             "SELECT id, state FROM information_schema.processlist WHERE id<>CONNECTION_ID() AND command<>'Sleep' \
              AND INSTR(info,'/* {} */')=1",
@@ -84,16 +85,17 @@ impl MysqlDefiner {
                 _ => still_executed().context(format!("session {id}")),
             }));
         }
+
         let tables: Vec<(String, String)> = self.session.rows(TABLES_UNDER_TASKS).await.map_err(|e| {
             e.failure
                 .context("asking whether the server still works on it, which needs SELECT ON oceanbase.*")
         })?;
-        let own = |database: &str| {
+        let is_listed = |database: &str| {
             databases
                 .iter()
-                .any(|d| d.to_lowercase() == database.to_lowercase())
+                .any(|listed| listed.to_lowercase() == database.to_lowercase())
         };
-        let found = tables.iter().find(|(database, _)| own(database));
+        let found = tables.iter().find(|(database, _)| is_listed(database));
         Ok(found
             .map(|(database, table)| still_executed().context(format!("a task about {database}.{table}"))))
     }
@@ -105,7 +107,7 @@ fn lock_name(component: &str) -> String {
     let digest = ring::digest::digest(&ring::digest::SHA256, component.as_bytes());
     let mut name = DDL_MARKER.to_owned();
     for byte in digest.as_ref().iter().take(16) {
-        // Writing to a text does not fail.
+        // Writing to a String does not fail.
         let _ = write!(name, "{byte:02x}");
     }
     name
@@ -122,6 +124,7 @@ async fn take(session: &mut Session, lock: &str, holder: &ClaimHolder) -> Result
         if got.first().is_some_and(|row| row.0 == Some(1)) {
             return Ok(());
         }
+
         let idle = idle_holder(session, lock)
             .await
             .map_err(|e| e.failure.context("looking for who holds the lock"))?;
@@ -161,21 +164,24 @@ impl DdlExecutor for MysqlDefiner {
         let word = statement.split_whitespace().next().unwrap_or_default();
         let changes_rows = ["UPDATE", "DELETE", "INSERT", "REPLACE"]
             .iter()
-            .any(|w| word.eq_ignore_ascii_case(w));
-        if changes_rows && let Some(bound) = self.session.dialect().transaction_timeout_statement(true) {
-            self.session.run(bound.as_bytes()).await?;
+            .any(|verb| word.eq_ignore_ascii_case(verb));
+        if changes_rows && let Some(set_timeout) = self.session.dialect().transaction_timeout_statement(true)
+        {
+            self.session.run(set_timeout.as_bytes()).await?;
         }
-        let opening = self.fence.opening(&mut self.session).await?;
-        let mut packet = opening.sql().to_vec();
+
+        let prelude = self.fence.prelude(&mut self.session).await?;
+        let mut packet = prelude.sql().to_vec();
         packet.extend_from_slice(format!("/* {} */ ", self.lock).as_bytes());
         packet.extend_from_slice(statement.as_bytes());
+
         match self
             .session
             .run_all(&packet, TransactionPrelude::STATEMENTS + 1)
             .await
         {
             Ok(outcomes) => {
-                opening.verify(&outcomes)?;
+                prelude.verify(&outcomes)?;
                 // DDL has committed by itself; other statements leave the fence's transaction open.
                 self.session.run(b"COMMIT").await?;
                 Ok(())
@@ -185,24 +191,24 @@ impl DdlExecutor for MysqlDefiner {
                     // The statement may have been refused before it ended the transaction.
                     self.session.run(b"ROLLBACK").await?;
                 }
-                Err(opening.refusal(&error).unwrap_or(error.failure))
+                Err(prelude.refusal(&error).unwrap_or(error.failure))
             }
         }
     }
 
     async fn settle(&mut self, databases: &[&str]) -> Result<(), Failure> {
-        // Elsewhere the lock was waited for.
+        // At other servers, taking the lock has waited for the statement.
         if self.session.server.flavor != Flavor::OceanBase {
             return Ok(());
         }
-        let mut looks = 0;
+        let mut polls = 0;
         while let Some(work) = self.find_running_ddl(databases).await? {
-            match looks {
+            match polls {
                 0 => tracing::info!("waiting for the destination to end an interrupted statement"),
                 MAX_POLLS => return Err(work),
                 _ => {}
             }
-            looks += 1;
+            polls += 1;
             tokio::time::sleep(POLL_INTERVAL).await;
         }
         Ok(())

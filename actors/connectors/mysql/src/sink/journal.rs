@@ -27,6 +27,7 @@ pub const RETENTION: Duration = Duration::from_secs(2 * 3_600);
 pub const MAX_COMMIT_DELAY: Duration = Duration::from_secs(3_600);
 
 const VERSION: u8 = 1;
+/// The tags in an entry: a table, which holds for the keys after it, and a key with its [`RowFate`].
 const TABLE: u8 = 1;
 const CAME: u8 = 2;
 const WENT: u8 = 3;
@@ -34,8 +35,8 @@ const STAYED: u8 = 4;
 /// Bytes of keys in one row of the journal.
 const ROW_BYTES: usize = 64 << 10;
 /// Old entries are removed after every so many new ones, and at most this many rows at a time.
-const REMOVED_EVERY: u64 = 256;
-const REMOVED_ROWS: u64 = 1_000;
+const PRUNE_INTERVAL: u64 = 256;
+const PRUNE_ROWS: u64 = 1_000;
 
 /// The effect of a write on a row's existence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -79,45 +80,27 @@ impl Journal {
         }
     }
 
-    /// Builds the SQL that journals these changes in their transaction: at least one row, also where no key came or went.
+    /// Builds the SQL that journals these changes in their transaction: at least one row, even if it lists no key.
     ///
     /// # Errors
     /// `OMS-APPLY-0007` for a key that an image lacks.
-    pub(crate) fn note(
+    pub(crate) fn statements_for(
         &mut self,
         plans: &TablePlans,
         ops: &[RowOp],
     ) -> Result<Vec<(Statement, ExpectedOutcome, StatementOrigin)>, Failure> {
-        let mut all = Vec::new();
+        let mut statements = Vec::new();
         let mut keys = KeyEncoder::default();
         for op in ops {
-            let plan = plans.get(op.table)?;
-            let moved = match (&op.before, &op.after) {
-                (Some(before), Some(after)) => plan.rules.changes_key(before, after),
-                _ => true,
-            };
-            match &op.before {
-                Some(before) if moved => keys.add(op.table, plan, before, WENT)?,
-                Some(before) if op.mode != ApplyMode::Safe => {
-                    keys.add(op.table, plan, before, STAYED)?;
-                }
-                _ => {}
-            }
-            // A write that replaces a row may have found none.
-            if let Some(after) = op.after.as_ref().filter(|_| moved || op.mode == ApplyMode::Safe) {
-                let whole = match &op.before {
-                    Some(before) => plan.rules.overlay(before, after)?,
-                    None => after.clone(),
-                };
-                keys.add(op.table, plan, &whole, CAME)?;
-            }
+            keys.add_change(plans.get(op.table)?, op)?;
             if keys.bytes.len() >= ROW_BYTES {
-                all.extend(self.insert(&std::mem::take(&mut keys)));
+                statements.extend(self.insert(&std::mem::take(&mut keys)));
             }
         }
-        if !keys.bytes.is_empty() || all.is_empty() {
-            all.extend(self.insert(&keys));
+        if !keys.bytes.is_empty() || statements.is_empty() {
+            statements.extend(self.insert(&keys));
         }
+
         let queued = |sql| {
             (
                 Statement::plain(sql),
@@ -125,7 +108,7 @@ impl Journal {
                 origin("noting what is written"),
             )
         };
-        Ok(all.into_iter().map(queued).collect())
+        Ok(statements.into_iter().map(queued).collect())
     }
 
     fn insert(&mut self, keys: &KeyEncoder) -> Vec<Vec<u8>> {
@@ -145,12 +128,13 @@ impl Journal {
         ).into_bytes();
         literal::hexadecimal(&mut sql, entry);
         sql.push(b')');
-        let mut all = vec![sql];
-        if item.is_multiple_of(REMOVED_EVERY) {
+
+        let mut statements = vec![sql];
+        if item.is_multiple_of(PRUNE_INTERVAL) {
             let age = (RETENTION + MAX_COMMIT_DELAY).as_secs();
-            all.push(format!("DELETE FROM {table} WHERE component={component} AND made < UNIX_TIMESTAMP() - {age} LIMIT {REMOVED_ROWS}").into_bytes());
+            statements.push(format!("DELETE FROM {table} WHERE component={component} AND made < UNIX_TIMESTAMP() - {age} LIMIT {PRUNE_ROWS}").into_bytes());
         }
-        all
+        statements
     }
 }
 
@@ -165,17 +149,45 @@ struct KeyEncoder {
 }
 
 impl KeyEncoder {
+    /// Adds the keys that a change removes, keeps or creates.
+    fn add_change(&mut self, plan: &TablePlan, op: &RowOp) -> Result<(), Failure> {
+        let changes_key = match (&op.before, &op.after) {
+            (Some(before), Some(after)) => plan.rules.changes_key(before, after),
+            _ => true,
+        };
+        match &op.before {
+            Some(before) if changes_key => self.add(op.table, plan, before, WENT)?,
+            Some(before) if op.mode != ApplyMode::Safe => self.add(op.table, plan, before, STAYED)?,
+            _ => {}
+        }
+
+        // In safe mode the row may not have existed, even if its key stays.
+        if let Some(after) = op
+            .after
+            .as_ref()
+            .filter(|_| changes_key || op.mode == ApplyMode::Safe)
+        {
+            let whole = match &op.before {
+                Some(before) => plan.rules.overlay(before, after)?,
+                None => after.clone(),
+            };
+            self.add(op.table, plan, &whole, CAME)?;
+        }
+        Ok(())
+    }
+
     fn add(&mut self, number: u32, plan: &TablePlan, row: &Row, fate: u8) -> Result<(), Failure> {
         if self.table != Some(number) {
             self.table = Some(number);
             self.bytes.put_u8(TABLE);
-            put(&mut self.bytes, plan.name.database.as_bytes());
-            put(&mut self.bytes, plan.name.table.as_bytes());
+            put_field(&mut self.bytes, plan.name.database.as_bytes());
+            put_field(&mut self.bytes, plan.name.table.as_bytes());
             self.bytes.put_u32_le(plan.key_plans().count() as u32);
             for column in plan.key_plans() {
-                put(&mut self.bytes, column.label.as_bytes());
+                put_field(&mut self.bytes, column.label.as_bytes());
             }
         }
+
         let mut builder = RowBuilder::new();
         builder.begin(u16::try_from(plan.key_plans().count()).unwrap_or(u16::MAX));
         for column in plan.key_plans() {
@@ -188,13 +200,14 @@ impl KeyEncoder {
         let key = builder.finish().map_err(|e| {
             Failure::new(codes::apply::INTERNAL, format!("{}: a key", plan.name)).with_source(e)
         })?;
+
         self.bytes.put_u8(fate);
-        put(&mut self.bytes, key.as_bytes());
+        put_field(&mut self.bytes, key.as_bytes());
         Ok(())
     }
 }
 
-fn put(bytes: &mut BytesMut, part: &[u8]) {
+fn put_field(bytes: &mut BytesMut, part: &[u8]) {
     // Neither names nor keys have 4 GiB.
     bytes.put_u32_le(u32::try_from(part.len()).unwrap_or(u32::MAX));
     bytes.put_slice(part);
@@ -203,7 +216,7 @@ fn put(bytes: &mut BytesMut, part: &[u8]) {
 /// Reads what one row of the journal lists, in the order in which it was written. Pure.
 ///
 /// # Errors
-/// `OMS-SRC-0010` for what no sink has written.
+/// `OMS-SRC-0010` if the bytes are not a journal entry.
 pub fn written_keys(mut bytes: Bytes) -> Result<Vec<WrittenKey>, Failure> {
     read(&mut bytes)
         .ok_or_else(|| Failure::new(codes::src::CORRUPT_EVENT, "a row of the journal of written rows"))
@@ -213,22 +226,23 @@ fn read(bytes: &mut Bytes) -> Option<Vec<WrittenKey>> {
     if bytes.try_get_u8().ok()? != VERSION {
         return None;
     }
-    let mut all = Vec::new();
+
+    let mut keys = Vec::new();
     let mut table: Option<(TableName, Vec<String>)> = None;
     while !bytes.is_empty() {
         match bytes.get_u8() {
             TABLE => {
-                let name = TableName::new(text(bytes)?, text(bytes)?);
+                let name = TableName::new(read_string(bytes)?, read_string(bytes)?);
                 let count = bytes.try_get_u32_le().ok()?;
-                let columns: Option<Vec<String>> = (0..count).map(|_| text(bytes)).collect();
+                let columns: Option<Vec<String>> = (0..count).map(|_| read_string(bytes)).collect();
                 table = Some((name, columns?));
             }
             fate @ (CAME | WENT | STAYED) => {
                 let (table, columns) = table.clone()?;
-                all.push(WrittenKey {
+                keys.push(WrittenKey {
                     table,
                     columns,
-                    key: Row::from_bytes(part(bytes)?).ok()?,
+                    key: Row::from_bytes(read_field(bytes)?).ok()?,
                     fate: match fate {
                         CAME => RowFate::Came,
                         WENT => RowFate::Went,
@@ -239,16 +253,16 @@ fn read(bytes: &mut Bytes) -> Option<Vec<WrittenKey>> {
             _ => return None,
         }
     }
-    Some(all)
+    Some(keys)
 }
 
-fn part(bytes: &mut Bytes) -> Option<Bytes> {
+fn read_field(bytes: &mut Bytes) -> Option<Bytes> {
     let length = bytes.try_get_u32_le().ok()? as usize;
     (length <= bytes.len()).then(|| bytes.split_to(length))
 }
 
-fn text(bytes: &mut Bytes) -> Option<String> {
-    String::from_utf8(part(bytes)?.to_vec()).ok()
+fn read_string(bytes: &mut Bytes) -> Option<String> {
+    String::from_utf8(read_field(bytes)?.to_vec()).ok()
 }
 
 /// Refuses tables whose rows could not be identified by their keys.
@@ -271,6 +285,7 @@ pub(crate) fn check(plans: &TablePlans) -> Result<(), Failure> {
             plan.name, unfit.label
         ))
     };
+
     let problems: Vec<String> = plans.iter().filter_map(problem).collect();
     if problems.is_empty() {
         return Ok(());

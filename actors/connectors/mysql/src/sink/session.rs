@@ -1,4 +1,9 @@
 //! A session at the destination: executes statements, and refuses values that the server altered.
+//!
+//! A server may store another value than it was sent, and only warn. Sessions therefore run in strict SQL mode, and warnings
+//! about altered values become errors ([`Session::check_warnings`]). A statement with the empty ENUM value is sent alone in
+//! a relaxed mode, where only warning 1265 is tolerated. An error says whether the server refused a statement, and which one
+//! of the packet, or whether no answer came ([`SqlError`]); the fence needs that to tell a failed commit from an unknown one.
 
 use std::{
     sync::Arc,
@@ -32,24 +37,25 @@ pub(crate) struct SinkContext {
     pub(crate) endpoint: Endpoint,
     pub(crate) dialect: Arc<dyn Dialect>,
     pub(crate) meta: MetaTables,
-    /// Whether lanes note what they write.
+    /// Whether apply workers journal their writes.
     pub(crate) journals: bool,
     /// Whether safe mode must not delete a row with another key, as REPLACE does.
     pub(crate) protects_other_rows: bool,
-    /// The tables for which that holds anyway.
+    /// The tables whose other rows are protected even without `protects_other_rows`.
     pub(crate) with_kept_rows: Arc<TableSet>,
-    /// `Some`: lanes add indexes to tables without a key.
+    /// `Some`: apply workers add indexes to tables without a key.
     pub(crate) lookup_indexes: Option<IndexRetryTimes>,
     /// The source's collations.
     pub(crate) collator: Option<Arc<dyn Collator>>,
-    /// They hold for later claims, too.
+    /// The statements that the server has refused. They are remembered across claims.
     pub(crate) refusals: Arc<Refusals>,
     /// The plans of the last claim, while it is in use.
     pub(crate) last_plans: Arc<parking_lot::Mutex<std::sync::Weak<TablePlans>>>,
 }
 
 impl SinkContext {
-    /// For DDL. A pooled session may be registered in another component's fence, whose next owner would end it.
+    /// The context for DDL sessions. A pooled session may be registered in another component's fence, whose next owner
+    /// would kill it.
     pub(crate) fn unpooled(&self) -> Arc<Self> {
         Arc::new(Self {
             endpoint: self.endpoint.unpooled(),
@@ -69,8 +75,11 @@ const ALTERED_VALUE_CONDITIONS: [u16; 12] = [
     1048, 1264, 1265, 1292, 1300, 1364, 1366, 1406, 1411, 1441, 1690, 3638,
 ];
 
-/// Length of the packets of a text.
+/// The length of the packets of a LOAD DATA payload.
 const PACKET_BYTES: usize = 128 << 10;
+
+/// The bytes of a packet that are reserved for the protocol.
+const PACKET_OVERHEAD: usize = 64;
 
 /// Largest `max_allowed_packet` that servers accept.
 const LARGEST_PACKET: usize = 1 << 30;
@@ -79,10 +88,17 @@ const LARGEST_PACKET: usize = 1 << 30;
 #[derive(Debug)]
 pub(crate) struct SqlError {
     /// The index of the statement in its packet.
-    pub(crate) at: usize,
-    /// The server's number; `None` when the connection failed.
+    pub(crate) statement_index: usize,
+    /// The server's error number; `None` when the connection failed.
     pub(crate) number: Option<u16>,
     pub(crate) failure: Failure,
+}
+
+impl SqlError {
+    /// Whether a table or its database does not exist: `ER_NO_SUCH_TABLE` or `ER_BAD_DB_ERROR`.
+    pub(crate) fn is_missing_table(&self) -> bool {
+        matches!(self.number, Some(1146 | 1049))
+    }
 }
 
 impl From<SqlError> for Failure {
@@ -91,7 +107,7 @@ impl From<SqlError> for Failure {
     }
 }
 
-/// A shorter round trip is little beside the work of a full batch.
+/// From this round trip time on, a server counts as distant. A shorter one is negligible beside the work of a full batch.
 const DISTANT_ROUND_TRIP: Duration = Duration::from_millis(1);
 
 /// A connection with its settings.
@@ -107,7 +123,7 @@ pub(crate) struct Session {
     transaction_began: tokio::time::Instant,
     /// See [`Dialect::write_deadline`]. Sessions for DDL have none.
     pub(crate) deadline: Option<Duration>,
-    /// Each statement alone, so that its warnings can be read.
+    /// Each statement is sent alone, so that its warnings can be read.
     pub(crate) one_by_one: bool,
     pub(crate) has_savepoints: bool,
     pub(crate) fallback: Fallback,
@@ -170,39 +186,52 @@ impl Session {
             loads: false,
             in_bulk: false,
         };
-        let log: Vec<(String, String)> = session
+
+        session.configure().await?;
+        Ok(session)
+    }
+
+    /// Reads the server's settings, derives from them how this session may write, and applies the dialect's settings.
+    async fn configure(&mut self) -> Result<(), Failure> {
+        let variables: Vec<(String, String)> = self
             .rows_once(
                 "SHOW SESSION VARIABLES WHERE Variable_name IN \
                  ('max_allowed_packet', 'log_bin', 'binlog_format', 'local_infile', 'tidb_constraint_check_in_place_pessimistic')",
             )
             .await?;
-        let value = |name: &str| {
-            log.iter()
-                .find(|v| v.0.eq_ignore_ascii_case(name))
-                .map(|v| v.1.as_str())
+        let variable = |wanted: &str| {
+            variables
+                .iter()
+                .find(|(name, _)| name.eq_ignore_ascii_case(wanted))
+                .map(|(_, value)| value.as_str())
         };
-        session.max_packet = match value("max_allowed_packet").and_then(|text| text.parse().ok()) {
+
+        self.max_packet = match variable("max_allowed_packet").and_then(|text| text.parse().ok()) {
             Some(limit) => limit,
             None => {
-                let limit: Vec<(usize,)> = session.rows_once("SELECT @@max_allowed_packet").await?;
+                let limit: Vec<(usize,)> = self.rows_once("SELECT @@max_allowed_packet").await?;
                 limit.first().map_or(1 << 20, |row| row.0)
             }
         };
+
+        let has_log = variable("log_bin") == Some("ON");
         let facts = SessionFacts {
-            has_log: value("log_bin") == Some("ON"),
-            defers_unique_checks: value("tidb_constraint_check_in_place_pessimistic") == Some("OFF"),
-            statement_log: value("log_bin") == Some("ON") && value("binlog_format") == Some("STATEMENT"),
+            has_log,
+            defers_unique_checks: variable("tidb_constraint_check_in_place_pessimistic") == Some("OFF"),
+            statement_log: has_log && variable("binlog_format") == Some("STATEMENT"),
         };
-        session.has_savepoints = shared.dialect.has_savepoints(&session.server, &facts);
-        session.one_by_one = facts.statement_log || !session.has_savepoints;
-        // A log of statements would carry the text as a file, which not every reader of the log follows.
-        let logged_by_row = value("log_bin") != Some("ON") || value("binlog_format") == Some("ROW");
-        session.loads = shared.dialect.loads_text() && value("local_infile") == Some("ON") && logged_by_row;
-        session.in_bulk = session.conn.inserts_in_bulk() && logged_by_row;
-        for statement in shared.dialect.session_statements(&facts) {
-            session.rows_once::<mysql_async::Row>(&statement).await?;
+        self.has_savepoints = self.dialect().has_savepoints(&self.server, &facts);
+        self.one_by_one = facts.statement_log || !self.has_savepoints;
+
+        // A statement-based binary log would carry the payload as a file, which not every reader of the log supports.
+        let logged_by_row = !has_log || variable("binlog_format") == Some("ROW");
+        self.loads = self.dialect().loads_text() && variable("local_infile") == Some("ON") && logged_by_row;
+        self.in_bulk = self.conn.inserts_in_bulk() && logged_by_row;
+
+        for statement in self.shared.dialect.session_statements(&facts) {
+            self.rows_once::<mysql_async::Row>(&statement).await?;
         }
-        Ok(session)
+        Ok(())
     }
 
     /// Gives its statements the deadline of ordinary writes.
@@ -264,13 +293,14 @@ impl Session {
         (self.round_trip >= DISTANT_ROUND_TRIP).then_some(self.round_trip)
     }
 
-    /// Marks the connection as one of a writer, and gives its number.
+    /// Marks the connection as a writer's by selecting the hidden database, and returns its id. A claim kills only marked
+    /// connections.
     pub(crate) async fn mark(&mut self) -> Result<u64, Failure> {
         let sql = format!("USE {}", oms_sql::quote_identifier(self.shared.meta.database()));
         self.rows_once::<mysql_async::Row>(&sql).await?;
         let id: Vec<(u64,)> = self.rows_once("SELECT CONNECTION_ID()").await?;
         id.first()
-            .map(|r| r.0)
+            .map(|row| row.0)
             .ok_or_else(|| impossible("CONNECTION_ID() gave no row"))
     }
 
@@ -280,7 +310,7 @@ impl Session {
         Ok(outcomes.pop().unwrap_or_default())
     }
 
-    /// Executes statements in one round trip. They end at the first that fails.
+    /// Executes statements in one round trip. The server stops at the first that fails.
     pub(crate) async fn run_each(
         &mut self,
         statements: &[String],
@@ -289,19 +319,19 @@ impl Session {
             .await
     }
 
-    /// Executes `count` statements sent together, one of which loads this text.
+    /// Executes `count` statements sent together, one of which loads this LOAD DATA payload.
     pub(crate) async fn run_with_text(
         &mut self,
         sql: &[u8],
         count: usize,
-        text: Bytes,
+        payload: Bytes,
     ) -> Result<Vec<StatementOutcome>, SqlError> {
-        // A packet must not be longer than what the server accepts of one.
-        let piece = PACKET_BYTES.min(self.max_packet / 2).max(1);
-        self.run_with(sql, count, Some((text, piece))).await
+        // The payload's packets must stay below `max_allowed_packet`.
+        let packet_bytes = PACKET_BYTES.min(self.max_packet / 2).max(1);
+        self.run_with(sql, count, Some((payload, packet_bytes))).await
     }
 
-    /// Executes `count` statements sent together. They end at the first that fails.
+    /// Executes `count` statements sent together. The server stops at the first that fails.
     pub(crate) async fn run_all(
         &mut self,
         sql: &[u8],
@@ -316,13 +346,14 @@ impl Session {
         count: usize,
         file: Option<(Bytes, usize)>,
     ) -> Result<Vec<StatementOutcome>, SqlError> {
-        if sql.len() + 64 > self.max_packet {
-            return Err(self.too_long(sql.len()).await);
+        if sql.len() + PACKET_OVERHEAD > self.max_packet {
+            return Err(self.raise_packet_limit(sql.len()).await);
         }
+
         let mut outcomes = Vec::with_capacity(count);
         let sent = Instant::now();
         let work_began = self.work_began();
-        // After a loss the connection is in the middle of an answer: like any broken one it is not used again.
+        // If the wait is abandoned, the connection is in the middle of an answer. Like any broken one, it is not used again.
         let answer = unless_lost(
             &self.shared.endpoint,
             self.deadline,
@@ -331,9 +362,10 @@ impl Session {
         )
         .await;
         let result = answer.map_err(|error| SqlError {
-            at: outcomes.len(),
+            statement_index: outcomes.len(),
             ..error
         })?;
+
         self.round_trip = self.round_trip.min(sent.elapsed());
         match result {
             Ok(()) => Ok(outcomes),
@@ -355,7 +387,7 @@ impl Session {
         self.max_packet
     }
 
-    /// Executes one statement for all of these rows, which a packet holds, if [`Session::in_bulk`].
+    /// Executes one prepared statement for all of these rows, which must fit in a packet. Requires [`Session::in_bulk`].
     pub(crate) async fn run_for(
         &mut self,
         sql: &[u8],
@@ -375,8 +407,8 @@ impl Session {
     /// Executes one statement with its long values. They go in pieces of 16 MiB at most; the server puts them together.
     async fn run_with_values(&mut self, sql: &[u8], values: &[Bytes]) -> Result<StatementOutcome, SqlError> {
         let length = sql.len() + values.iter().map(Bytes::len).sum::<usize>();
-        if length + 64 > self.max_packet {
-            return Err(self.too_long(length).await);
+        if length + PACKET_OVERHEAD > self.max_packet {
+            return Err(self.raise_packet_limit(length).await);
         }
         let work_began = self.work_began();
         let result = unless_lost(
@@ -405,6 +437,7 @@ impl Session {
             self.check_warnings(&outcome).await?;
             outcome
         };
+
         for piece in &statement.tail {
             let appended = self.run(piece).await?;
             self.check_warnings(&appended).await?;
@@ -412,7 +445,7 @@ impl Session {
                 let failure =
                     impossible("the rest of a long value found another number of rows than its beginning");
                 return Err(SqlError {
-                    at: 0,
+                    statement_index: 0,
                     number: None,
                     failure,
                 });
@@ -426,13 +459,14 @@ impl Session {
     async fn run_relaxed(&mut self, statement: &Statement) -> Result<StatementOutcome, SqlError> {
         self.run(SET_RELAXED_MODE.as_bytes()).await?;
         let outcome = self.run_statement(statement).await;
-        // A session stays usable after a duplicate key.
+        // The session is used again after a duplicate key, so it must return to strict mode.
         if outcome
             .as_ref()
             .is_err_and(|e| e.failure.code() == codes::apply::ROW_EXISTS)
         {
             self.run(SET_STRICT_MODE.as_bytes()).await?;
         }
+
         let outcome = outcome?;
         if outcome.warnings > 0 {
             for (_, number, _) in self.warnings().await? {
@@ -483,7 +517,7 @@ impl Session {
         )
         .await?;
         self.round_trip = self.round_trip.min(sent.elapsed());
-        self.converted(rows)
+        self.convert_rows(rows)
     }
 
     /// See [`connection::Conn::query_once`].
@@ -496,7 +530,7 @@ impl Session {
             self.conn.rows_once(sql),
         )
         .await?;
-        self.converted(rows)
+        self.convert_rows(rows)
     }
 
     /// See [`Connection::set_pinned`].
@@ -504,13 +538,16 @@ impl Session {
         self.conn.set_pinned(is_pinned);
     }
 
-    fn converted<R: FromRow>(&self, rows: Result<Vec<mysql_async::Row>, Error>) -> Result<Vec<R>, SqlError> {
+    fn convert_rows<R: FromRow>(
+        &self,
+        rows: Result<Vec<mysql_async::Row>, Error>,
+    ) -> Result<Vec<R>, SqlError> {
         let rows = rows.map_err(|e| self.error(e, 0))?;
         rows.into_iter()
             .map(R::from_row_opt)
             .collect::<Result<_, FromRowError>>()
             .map_err(|_| SqlError {
-                at: 0,
+                statement_index: 0,
                 number: None,
                 failure: impossible("a row of an unexpected form"),
             })
@@ -538,7 +575,7 @@ impl Session {
         self.rows(Process::query(self.server.flavor)).await
     }
 
-    /// When the work began that is repeated if the next request fails.
+    /// The start of the work that must be repeated if the next request fails: that of the open transaction, or now.
     fn work_began(&mut self) -> tokio::time::Instant {
         if !self.conn.is_in_transaction() {
             self.transaction_began = tokio::time::Instant::now();
@@ -546,14 +583,16 @@ impl Session {
         self.transaction_began
     }
 
-    fn error(&self, error: Error, at: usize) -> SqlError {
+    /// Maps a driver's error to a failure with a public code.
+    fn error(&self, error: Error, statement_index: usize) -> SqlError {
         let Error::Server(server) = &error else {
             return SqlError {
-                at,
+                statement_index,
                 number: None,
                 failure: connection::failure(error, Side::Destination),
             };
         };
+
         let number = server.code;
         let state = server.state.clone();
         let override_code = self.shared.dialect.error_code(number, &server.message);
@@ -583,23 +622,26 @@ impl Session {
             },
             (None, _) => connection::failure(error, Side::Destination),
         };
+
         SqlError {
-            at,
+            statement_index,
             number: Some(number),
             failure,
         }
     }
 
-    /// A statement beyond `max_allowed_packet`: raises the server's limit for later connections.
-    async fn too_long(&mut self, length: usize) -> SqlError {
+    /// Handles a statement beyond `max_allowed_packet`: tries to raise the server's limit, and returns the error for this
+    /// attempt. The new limit holds only for later connections.
+    async fn raise_packet_limit(&mut self, length: usize) -> SqlError {
         // The number that the server would have answered with.
         let fail = |code: ErrorCode, text: String| SqlError {
-            at: 0,
+            statement_index: 0,
             number: Some(1153),
             failure: Failure::new(code, text),
         };
+
         let wanted = length.saturating_mul(2).next_power_of_two().min(LARGEST_PACKET);
-        if length + 64 > wanted {
+        if length + PACKET_OVERHEAD > wanted {
             return fail(
                 codes::dst::VALUE_NOT_REPRESENTABLE,
                 format!(
@@ -607,9 +649,11 @@ impl Session {
                 ),
             );
         }
+
         let raise = format!("SET GLOBAL max_allowed_packet = {wanted}");
         let raised = self.conn.run(raise.as_bytes(), 1, None, &mut Vec::new()).await;
         self.shared.endpoint.pool.refresh();
+
         match raised {
             Ok(()) => fail(
                 codes::dst::TRANSIENT,
@@ -638,7 +682,7 @@ async fn unless_lost<T>(
     endpoint: &Endpoint,
     deadline: Option<Duration>,
     work_began: tokio::time::Instant,
-    asked: impl Future<Output = Result<T, Error>>,
+    request: impl Future<Output = Result<T, Error>>,
 ) -> Result<Result<T, Error>, SqlError> {
     let deadline = deadline.unwrap_or(Duration::MAX);
     let given_up = async {
@@ -656,14 +700,14 @@ async fn unless_lost<T>(
     };
     tokio::select! {
         biased;
-        answer = asked => Ok(answer),
-        failure = given_up => Err(SqlError { at: 0, number: None, failure }),
+        answer = request => Ok(answer),
+        failure = given_up => Err(SqlError { statement_index: 0, number: None, failure }),
     }
 }
 
 fn altered(number: u16, object: &str) -> SqlError {
     SqlError {
-        at: 0,
+        statement_index: 0,
         number: Some(number),
         failure: Failure::new(
             codes::dst::VALUE_NOT_REPRESENTABLE,

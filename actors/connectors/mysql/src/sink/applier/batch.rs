@@ -1,4 +1,9 @@
 //! Writes a batch of changes in a transaction: plans it, encodes its steps and executes them.
+//!
+//! `oms_batch` reduces the batch to its net effect, in an order that gives the same result as the log's. In strict mode each
+//! statement must find exactly its number of rows, which checks the destination's state before the batch. If a join or a
+//! reordered update fails, the batch returns to its savepoint, and is written again without that optimization for that table.
+//! Each retry turns off one more optimization, so the retries end. See `node/docs/design/batches.md`.
 
 use std::time::Instant;
 
@@ -16,7 +21,7 @@ use crate::sink::{
     session::Session,
 };
 
-/// The usual ways out, a repair or a skipped transaction, are refused in bidirectional replication of net changes.
+/// Replaces the usual remedies, a repair or a skipped transaction, which bidirectional replication of net changes refuses.
 const TWO_WRITERS_HINT: &str =
     "if both ends wrote the row, see \"A row was written at both ends\" in guide/troubleshoot.md";
 
@@ -28,12 +33,12 @@ pub(super) fn has_actions(ops: &[RowOp]) -> bool {
     ops.iter().any(|op| op.cascades)
 }
 
-/// Writes changes with the result that they have in order; with an opening their transaction begins with them.
+/// Writes changes with the result that they have in order. With a prelude, they begin their transaction.
 pub(crate) async fn execute(
     session: &mut Session,
     plans: &TablePlans,
     ops: &[RowOp],
-    mut opening: Option<TransactionPrelude>,
+    mut prelude: Option<TransactionPrelude>,
 ) -> Result<(), Failure> {
     // With GTIDs, MySQL refuses a savepoint beside a table without transactions.
     let is_transactional = |op: &RowOp| plans.get(op.table).is_ok_and(|plan| plan.transactional);
@@ -44,7 +49,7 @@ pub(crate) async fn execute(
     session.fallback = Fallback::default();
 
     loop {
-        let mut packet = StatementPacket::new(session, opening.take());
+        let mut packet = StatementPacket::new(session, prelude.take());
         if may_fall_back {
             let savepoint = Statement::plain(b"SAVEPOINT omsnode_batch".to_vec());
             let origin = StatementOrigin::new("savepoint", "the batch".to_owned());
@@ -118,7 +123,7 @@ pub(crate) async fn add_all(
             op.after.as_ref(),
         )
         .await?;
-        cascade::note(plans, op);
+        cascade::note_written_keys(plans, op);
     }
 
     let syntax = session.row_list_syntax().await?;

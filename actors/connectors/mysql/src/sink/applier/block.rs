@@ -8,7 +8,7 @@ use crate::sink::{encoding::statement::Statement, session::Session};
 /// The server keeps every statement of a block parsed until the block ends.
 const MAX_STATEMENTS: usize = 512;
 
-/// The bytes of rows beyond which the round trip that a block saves is little beside its work.
+/// The size of rows beyond which a block is not worthwhile: the round trip that it saves is then small beside its work.
 pub(crate) fn max_block_bytes(is_distant: bool) -> usize {
     if is_distant { 2 << 20 } else { 32 << 10 }
 }
@@ -28,7 +28,7 @@ impl CompoundStatement {
     pub(crate) fn new(fence: &[u8]) -> Self {
         let mut sql = Vec::with_capacity(1 << 10);
         sql.extend_from_slice(b"BEGIN NOT ATOMIC START TRANSACTION;");
-        checked(&mut sql, fence, ExpectedOutcome::Rows(1));
+        append_checked(&mut sql, fence, ExpectedOutcome::Rows(1));
         Self {
             sql: Some(sql),
             statements: 0,
@@ -43,7 +43,8 @@ impl CompoundStatement {
     }
 }
 
-fn checked(sql: &mut Vec<u8>, statement: &[u8], expect: ExpectedOutcome) {
+/// Appends a statement, and a check that leaves the block after a warning or an unexpected row count.
+fn append_checked(sql: &mut Vec<u8>, statement: &[u8], expect: ExpectedOutcome) {
     sql.extend_from_slice(statement);
     sql.extend_from_slice(b";IF ");
     let rows = match expect {
@@ -68,7 +69,7 @@ impl StatementQueue for CompoundStatement {
         self.statements += 1;
         let fits = !statement.is_alone() && self.statements <= MAX_STATEMENTS;
         match &mut self.sql {
-            Some(sql) if fits => checked(sql, &statement.sql, expect),
+            Some(sql) if fits => append_checked(sql, &statement.sql, expect),
             _ => self.sql = None,
         }
         Ok(())

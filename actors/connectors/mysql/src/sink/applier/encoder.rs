@@ -36,8 +36,8 @@ pub(super) enum Command {
     Match(MatchQuery),
 }
 
-/// Changes of a table without a key, which wait for the number of equal rows. A join changes all of them, so it is right
-/// only where the batch does.
+/// Changes of a table without a key, which wait for the number of equal rows. A join changes all equal rows, so it is
+/// used only for rows of which the batch changes every copy.
 pub(super) struct MatchQuery {
     pub(super) sql: Vec<u8>,
     pub(super) origin: StatementOrigin,
@@ -92,7 +92,7 @@ impl<'p> StepEncoder<'p> {
     pub(super) fn encode(&self, step: BatchStep) -> Result<Vec<Command>, Failure> {
         let (guards_before, guards_after) = collision::around(self.plan, &step)?;
         let mut commands = Vec::new();
-        self.guard(&mut commands, guards_before);
+        self.push_guards(&mut commands, guards_before);
 
         match step {
             BatchStep::Insert(rows) => self.insert(&mut commands, InsertKind::Insert, &rows)?,
@@ -112,7 +112,7 @@ impl<'p> StepEncoder<'p> {
             } => self.update(&mut commands, rows, presence, is_reordered)?,
         }
 
-        self.guard(&mut commands, guards_after);
+        self.push_guards(&mut commands, guards_after);
         Ok(commands)
     }
 
@@ -161,7 +161,7 @@ impl<'p> StepEncoder<'p> {
         Ok(commands)
     }
 
-    fn guard(&self, commands: &mut Vec<Command>, guards: CollisionGuards<'_>) {
+    fn push_guards(&self, commands: &mut Vec<Command>, guards: CollisionGuards<'_>) {
         for (guard, key) in guards {
             let table = format!("{}: {}", self.plan.name, key.description);
             let origin = StatementOrigin::new("looking for colliding keys", table);
@@ -203,7 +203,7 @@ impl<'p> StepEncoder<'p> {
         rows: &[BatchRow],
         presence: Presence,
     ) -> Result<(), Failure> {
-        // The other forms are given up after a failure, as joins are.
+        // After a failure, the forced and joined forms are turned off together with joins.
         let may_force =
             self.max_joined_rows > 1 && rows.len() > 1 && rows.iter().all(|old| self.join.can_find(&old.row));
         let form = if may_force {

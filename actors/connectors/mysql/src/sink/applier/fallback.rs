@@ -1,6 +1,6 @@
 //! Decides how a batch is written again after an optimized statement has failed. Pure.
 //!
-//! Statements of single rows in the log's order have the last word, so an optimization never stops a project.
+//! The last resort is one statement for each row, in the log's order, so an optimization never stops a project.
 
 use std::collections::BTreeSet;
 

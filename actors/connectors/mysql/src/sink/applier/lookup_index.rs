@@ -33,7 +33,7 @@ pub const LOOKUP_INDEX: &str = "omsnode_row_lookup";
 
 /// Tables with fewer rows are scanned.
 const MIN_ROWS: u64 = 1_000;
-/// A table is looked at again after so many changes while it has no index, and after this time in any case.
+/// A table is checked again after so many changes while it has no index, and after this time in any case.
 const RECHECK_AFTER_CHANGES: u64 = 200;
 const RECHECK_INTERVAL: Duration = Duration::from_secs(60);
 /// How long a refusal is remembered.
@@ -63,8 +63,14 @@ pub(crate) struct LookupIndex {
     exists: AtomicBool,
     /// The table was last seen large and without any index.
     was_unindexed: AtomicBool,
-    /// When the table was last looked at, and its changes since.
-    looked: Mutex<(Option<Instant>, u64)>,
+    last_check: Mutex<LastCheck>,
+}
+
+/// The last check of whether a table has or needs the index.
+#[derive(Debug, Default)]
+struct LastCheck {
+    time: Option<Instant>,
+    changes_since: u64,
 }
 
 impl LookupIndex {
@@ -77,22 +83,24 @@ impl LookupIndex {
         !self.exists() && self.was_unindexed.load(Ordering::Relaxed)
     }
 
-    /// Whether the table was looked at. A later claim must look again: the index may have been dropped.
+    /// Whether the table was checked. A later claim must check again: the index may have been dropped.
     pub(crate) fn is_known(&self) -> bool {
-        self.looked.lock().0.is_some()
+        self.last_check.lock().time.is_some()
     }
 
-    /// Counts changes; whether the table is to be looked at before them.
+    /// Counts changes, and returns whether the table must be checked before them.
     fn is_due(&self, changes: &TableChanges, may_add: bool) -> bool {
-        let mut looked = self.looked.lock();
-        looked.1 += changes.all;
-        let is_old = looked.0.is_none_or(|at| at.elapsed() > RECHECK_INTERVAL);
-        let due =
-            changes.finds_rows && (is_old || may_add && !self.exists() && looked.1 >= RECHECK_AFTER_CHANGES);
-        if due {
-            *looked = (Some(Instant::now()), 0);
+        let mut last = self.last_check.lock();
+        last.changes_since += changes.all;
+
+        let is_old = last.time.is_none_or(|time| time.elapsed() > RECHECK_INTERVAL);
+        let is_due = changes.finds_rows
+            && (is_old || may_add && !self.exists() && last.changes_since >= RECHECK_AFTER_CHANGES);
+        if is_due {
+            last.time = Some(Instant::now());
+            last.changes_since = 0;
         }
-        due
+        is_due
     }
 }
 
@@ -140,6 +148,7 @@ impl LookupIndexer {
                 *self.inserted.entry(op.table).or_default() += u64::from(op.before.is_none());
             }
         }
+
         let mut wanted = Vec::new();
         for (table, changes) in keyless {
             let plan = plans.get(table)?;
@@ -147,11 +156,12 @@ impl LookupIndexer {
             if !plan.lookup.is_due(&changes, may_add) {
                 continue;
             }
+
             let mut session = Session::open_known(&self.shared, &self.server).await?;
-            let unseen = self.inserted.get(&table).copied().unwrap_or_default();
-            match lacks_index(&mut session, plan, unseen).await {
+            let uncommitted_rows = self.inserted.get(&table).copied().unwrap_or_default();
+            match lacks_index(&mut session, plan, uncommitted_rows).await {
                 Ok(lacks) => wanted.extend((lacks && may_add).then_some(plan)),
-                Err(error) => self.refuse(plan, error)?,
+                Err(error) => self.handle_error(plan, error)?,
             }
         }
         Ok(wanted)
@@ -166,10 +176,10 @@ impl LookupIndexer {
                 tracing::info!(table = %plan.name, "the table has no key: it has the index {LOOKUP_INDEX} until the switchover");
             }
             Ok(false) => {
-                self.remember(plan, REFUSAL_LIFETIME);
+                self.postpone(plan, REFUSAL_LIFETIME);
                 tracing::warn!(table = %plan.name, "the table has no key and no column for an index: changes may scan it");
             }
-            Err(error) => self.refuse(plan, error)?,
+            Err(error) => self.handle_error(plan, error)?,
         }
         Ok(())
     }
@@ -179,18 +189,18 @@ impl LookupIndexer {
         refusals.is_some_and(|all| all.lock().get(table).is_none_or(|until| *until <= Instant::now()))
     }
 
-    fn remember(&self, plan: &TablePlan, time: Duration) {
+    fn postpone(&self, plan: &TablePlan, time: Duration) {
         if let Some(refusals) = &self.shared.lookup_indexes {
             refusals.lock().insert(plan.name.clone(), Instant::now() + time);
         }
     }
 
     /// Handles an error: a refusal costs time only; a lost connection is an error.
-    fn refuse(&self, plan: &TablePlan, error: SqlError) -> Result<(), Failure> {
+    fn handle_error(&self, plan: &TablePlan, error: SqlError) -> Result<(), Failure> {
         if error.number.is_none() {
             return Err(error.failure);
         }
-        self.remember(
+        self.postpone(
             plan,
             if error.failure.is_transient() {
                 RECHECK_INTERVAL
@@ -198,13 +208,20 @@ impl LookupIndexer {
                 REFUSAL_LIFETIME
             },
         );
-        let (table, why) = (&plan.name, error.failure);
+
+        let table = &plan.name;
+        let why = error.failure;
         tracing::warn!(%table, "the table has no key and gets no index, which needs the INDEX privilege; changes scan it: {why}");
         Ok(())
     }
 }
 
-async fn lacks_index(session: &mut Session, plan: &TablePlan, unseen: u64) -> Result<bool, SqlError> {
+/// Whether a table is large and has no lookup index. Records in the plan what it finds.
+async fn lacks_index(
+    session: &mut Session,
+    plan: &TablePlan,
+    uncommitted_rows: u64,
+) -> Result<bool, SqlError> {
     let table = String::from_utf8_lossy(&plan.target);
     let parts: Vec<ServerRow> = session.rows(format!("SHOW INDEX FROM {table}")).await?;
     let is_ours = |part: &ServerRow| {
@@ -216,9 +233,14 @@ async fn lacks_index(session: &mut Session, plan: &TablePlan, unseen: u64) -> Re
     if exists {
         return Ok(false);
     }
+
     let count = format!("SELECT COUNT(*) FROM (SELECT 1 FROM {table} LIMIT {MIN_ROWS}) AS s");
     let rows: Vec<(u64,)> = session.rows(count).await?;
-    let is_large = rows.first().map_or(0, |row| row.0).saturating_add(unseen) >= MIN_ROWS;
+    let is_large = rows
+        .first()
+        .map_or(0, |row| row.0)
+        .saturating_add(uncommitted_rows)
+        >= MIN_ROWS;
     plan.lookup
         .was_unindexed
         .store(is_large && parts.is_empty(), Ordering::Relaxed);
@@ -236,7 +258,7 @@ enum IndexPart {
     },
 }
 
-fn part(column: &ColumnPlan, flavor: Flavor) -> Option<IndexPart> {
+fn index_part(column: &ColumnPlan, flavor: Flavor) -> Option<IndexPart> {
     let (length, width) = match &*column.to {
         ColumnType::Char { length, .. } | ColumnType::VarChar { length, .. } => (*length, 4),
         ColumnType::Binary { length } | ColumnType::VarBinary { length } => (*length, 1),
@@ -258,7 +280,7 @@ fn part(column: &ColumnPlan, flavor: Flavor) -> Option<IndexPart> {
 }
 
 /// The columns of the index, those with the most distinct values first.
-async fn columns<'p>(
+async fn choose_columns<'p>(
     session: &mut Session,
     plan: &'p TablePlan,
 ) -> Result<Vec<(&'p ColumnPlan, IndexPart)>, SqlError> {
@@ -266,13 +288,40 @@ async fn columns<'p>(
     let usable: Vec<_> = plan
         .columns
         .iter()
-        .filter_map(|c| Some((c, part(c, flavor)?)))
+        .filter_map(|column| Some((column, index_part(column, flavor)?)))
         .collect();
     if usable.is_empty() {
         return Ok(usable);
     }
-    let (mut counts, mut values) = (Vec::new(), Vec::new());
-    for (number, (column, part)) in usable.iter().enumerate() {
+
+    let mut ranked = rank_by_distinct_values(session, plan, usable).await?;
+
+    // A foreign key would adopt an index that begins with its column, and InnoDB would drop the one it made for that key.
+    let referring = referring_columns(session, &plan.name).await?;
+    let is_free = |(column, _): &(&ColumnPlan, IndexPart)| {
+        !referring
+            .iter()
+            .any(|(name,)| name.to_lowercase() == column.label.to_lowercase())
+    };
+    let Some(first) = ranked.iter().position(is_free) else {
+        return Ok(Vec::new());
+    };
+
+    let first = ranked.remove(first);
+    ranked.insert(0, first);
+    ranked.truncate(MAX_COLUMNS);
+    Ok(ranked)
+}
+
+/// Sorts columns by their number of distinct values in a sample of the table, the highest first.
+async fn rank_by_distinct_values<'p>(
+    session: &mut Session,
+    plan: &TablePlan,
+    columns: Vec<(&'p ColumnPlan, IndexPart)>,
+) -> Result<Vec<(&'p ColumnPlan, IndexPart)>, SqlError> {
+    let mut counts = Vec::new();
+    let mut values = Vec::new();
+    for (number, (column, part)) in columns.iter().enumerate() {
         let name = String::from_utf8_lossy(&column.name);
         counts.push(format!("COUNT(DISTINCT c{number})"));
         values.push(match part {
@@ -280,35 +329,17 @@ async fn columns<'p>(
             IndexPart::String { .. } => format!("CRC32(LEFT({name}, 120)) AS c{number}"),
         });
     }
-    let (counts, values, table) = (
-        counts.join(","),
-        values.join(","),
-        String::from_utf8_lossy(&plan.target),
-    );
+
+    let counts = counts.join(",");
+    let values = values.join(",");
+    let table = String::from_utf8_lossy(&plan.target);
     let sample = format!("SELECT {counts} FROM (SELECT {values} FROM {table} LIMIT {SAMPLE_ROWS}) AS s");
-    let distinct: Vec<ServerRow> = session.rows(sample).await?;
-    let distinct = |number: usize| {
-        distinct
-            .first()
-            .and_then(|row| row.get_opt::<u64, _>(number)?.ok())
-    };
-    let mut ranked: Vec<_> = usable.into_iter().enumerate().collect();
+    let rows: Vec<ServerRow> = session.rows(sample).await?;
+
+    let distinct = |number: usize| rows.first().and_then(|row| row.get_opt::<u64, _>(number)?.ok());
+    let mut ranked: Vec<_> = columns.into_iter().enumerate().collect();
     ranked.sort_by_key(|(number, _)| std::cmp::Reverse(distinct(*number)));
-    let mut ranked: Vec<_> = ranked.into_iter().map(|(_, column)| column).collect();
-    // A foreign key would adopt an index that begins with its column, and InnoDB would drop the one it made for that key.
-    let referring = referring_columns(session, &plan.name).await?;
-    let is_free = |(column, _): &(&ColumnPlan, IndexPart)| {
-        !referring
-            .iter()
-            .any(|(c,)| c.to_lowercase() == column.label.to_lowercase())
-    };
-    let Some(first) = ranked.iter().position(is_free) else {
-        return Ok(Vec::new());
-    };
-    let first = ranked.remove(first);
-    ranked.insert(0, first);
-    ranked.truncate(MAX_COLUMNS);
-    Ok(ranked)
+    Ok(ranked.into_iter().map(|(_, column)| column).collect())
 }
 
 async fn referring_columns(session: &mut Session, table: &TableName) -> Result<Vec<(String,)>, SqlError> {
@@ -319,9 +350,9 @@ async fn referring_columns(session: &mut Session, table: &TableName) -> Result<V
     session.rows(sql).await
 }
 
-/// `false`: no column can be indexed.
+/// Creates the index, with shorter prefixes if the server finds its key too long. `false`: no column can be indexed.
 async fn create(session: &mut Session, plan: &TablePlan) -> Result<bool, SqlError> {
-    let columns = columns(session, plan).await?;
+    let columns = choose_columns(session, plan).await?;
     if columns.is_empty() {
         return Ok(false);
     }
@@ -329,33 +360,13 @@ async fn create(session: &mut Session, plan: &TablePlan) -> Result<bool, SqlErro
         // Readers of the table queue behind DDL that waits.
         session.run(b"SET SESSION lock_wait_timeout = 5").await?;
     }
-    let strings = columns
-        .iter()
-        .filter(|(_, part)| matches!(part, IndexPart::String { .. }))
-        .count();
+
+    let table = String::from_utf8_lossy(&plan.target);
     let mut created = Ok(true);
     for key_bytes in KEY_BYTES {
-        // 32 bytes hold a value of any other type.
-        let shared =
-            key_bytes.saturating_sub(32 * u32::try_from(columns.len() - strings).unwrap_or_default());
-        let bytes = (shared / u32::try_from(strings.max(1)).unwrap_or(1)).min(COLUMN_BYTES);
-        let listed = columns.iter().map(|(column, part)| {
-            let name = String::from_utf8_lossy(&column.name);
-            match *part {
-                IndexPart::String { length, width } if length > bytes / width => {
-                    format!("{name}({})", bytes / width)
-                }
-                _ => name.into_owned(),
-            }
-        });
-        let (table, listed) = (
-            String::from_utf8_lossy(&plan.target),
-            listed.collect::<Vec<_>>().join(","),
-        );
-        created = match session
-            .run(format!("CREATE INDEX {LOOKUP_INDEX} ON {table} ({listed})").as_bytes())
-            .await
-        {
+        let listed = column_list(&columns, key_bytes);
+        let sql = format!("CREATE INDEX {LOOKUP_INDEX} ON {table} ({listed})");
+        created = match session.run(sql.as_bytes()).await {
             Err(error) if error.number != Some(DUPLICATE_NAME) => Err(error),
             _ => Ok(true),
         };
@@ -369,40 +380,38 @@ async fn create(session: &mut Session, plan: &TablePlan) -> Result<bool, SqlErro
     created
 }
 
+/// The column list of the index, with prefixes of strings that keep the key within `key_bytes`.
+fn column_list(columns: &[(&ColumnPlan, IndexPart)], key_bytes: u32) -> String {
+    let strings = columns
+        .iter()
+        .filter(|(_, part)| matches!(part, IndexPart::String { .. }))
+        .count();
+    // 32 bytes hold a value of any other type.
+    let shared = key_bytes.saturating_sub(32 * u32::try_from(columns.len() - strings).unwrap_or_default());
+    let bytes = (shared / u32::try_from(strings.max(1)).unwrap_or(1)).min(COLUMN_BYTES);
+
+    let listed = columns.iter().map(|(column, part)| {
+        let name = String::from_utf8_lossy(&column.name);
+        match *part {
+            IndexPart::String { length, width } if length > bytes / width => {
+                format!("{name}({})", bytes / width)
+            }
+            _ => name.into_owned(),
+        }
+    });
+    listed.collect::<Vec<_>>().join(",")
+}
+
 /// Drops the index of those tables that have one, and returns how many did.
 pub(crate) async fn drop_all(session: &mut Session, tables: &[TableName]) -> Result<usize, Failure> {
     let mut by_database: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for table in tables {
         by_database.entry(&table.database).or_default().push(&table.table);
     }
+
     let mut dropped = 0;
     for (database, names) in by_database {
-        let mut sql = format!("SELECT DISTINCT table_name FROM information_schema.statistics WHERE index_name='{LOOKUP_INDEX}' AND table_schema=").into_bytes();
-        let folds = session.server.lower_case_table_names != 0;
-        let stored = |name: &str| {
-            if folds {
-                name.to_lowercase()
-            } else {
-                name.to_owned()
-            }
-        };
-        literal::text(&mut sql, database.as_bytes());
-        if names.len() <= TABLES_PER_QUERY {
-            for (number, name) in names.iter().enumerate() {
-                sql.extend_from_slice(if number == 0 {
-                    b" AND table_name IN ("
-                } else {
-                    b","
-                });
-                literal::text(&mut sql, name.as_bytes());
-            }
-            sql.push(b')');
-        }
-        let indexed: Vec<(String,)> = session.rows(sql).await?;
-        for (name,) in indexed
-            .iter()
-            .filter(|(found,)| names.iter().any(|name| stored(name) == stored(found)))
-        {
+        for name in &indexed_tables(session, database, &names).await? {
             let mut sql = format!("DROP INDEX {LOOKUP_INDEX} ON ").into_bytes();
             literal::identifier(&mut sql, database);
             sql.push(b'.');
@@ -420,4 +429,40 @@ pub(crate) async fn drop_all(session: &mut Session, tables: &[TableName]) -> Res
         }
     }
     Ok(dropped)
+}
+
+/// Those of a database's tables that have the index, under the names that the server stores.
+async fn indexed_tables(
+    session: &mut Session,
+    database: &str,
+    names: &[&str],
+) -> Result<Vec<String>, SqlError> {
+    let mut sql = format!("SELECT DISTINCT table_name FROM information_schema.statistics WHERE index_name='{LOOKUP_INDEX}' AND table_schema=").into_bytes();
+    literal::text(&mut sql, database.as_bytes());
+    if names.len() <= TABLES_PER_QUERY {
+        for (number, name) in names.iter().enumerate() {
+            sql.extend_from_slice(if number == 0 {
+                b" AND table_name IN ("
+            } else {
+                b","
+            });
+            literal::text(&mut sql, name.as_bytes());
+        }
+        sql.push(b')');
+    }
+    let indexed: Vec<(String,)> = session.rows(sql).await?;
+
+    let ignores_case = session.server.lower_case_table_names != 0;
+    let stored = |name: &str| {
+        if ignores_case {
+            name.to_lowercase()
+        } else {
+            name.to_owned()
+        }
+    };
+    Ok(indexed
+        .into_iter()
+        .map(|(found,)| found)
+        .filter(|found| names.iter().any(|name| stored(name) == stored(found)))
+        .collect())
 }

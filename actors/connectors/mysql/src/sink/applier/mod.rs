@@ -1,4 +1,10 @@
 //! Applies the transactions of one apply worker (a "lane" in the code).
+//!
+//! Every transaction first locks the worker's fence row, and commits the worker's checkpoint together with its changes, so
+//! after a crash or an unknown commit the checkpoint shows exactly what was applied. Each call marks the transaction void
+//! until it has succeeded, so after an error or a cancelled call nothing half-written can be committed. On MariaDB a small
+//! transaction is first tried as one [`block`]; it is repeated step by step only after the fence row has shown that the
+//! block did not commit. Tables without transactions are the exception to exactly-once: see [`non_transactional`].
 
 mod batch;
 pub(super) mod block;
@@ -32,7 +38,7 @@ use super::{
 };
 use crate::connection::DESTINATION_LOCK_WAITS;
 
-/// A block that waited could commit long after its owner has stopped.
+/// Turns lock waits off for blocks. A block that waited could commit long after its owner has stopped.
 const NO_LOCK_WAITS: &str = "SET SESSION innodb_lock_wait_timeout = 0, lock_wait_timeout = 0";
 /// Precedes the changes that may be refused.
 pub(super) const TRY_SAVEPOINT: &[u8] = b"SAVEPOINT omsnode_try";
@@ -53,13 +59,13 @@ pub(crate) struct MysqlApplier {
     pub(super) session: Session,
     fence: Fence,
     pub(super) plans: Arc<TablePlans>,
-    stage: TransactionState,
-    /// The session has the time bound of streamed transactions.
-    streamed: bool,
+    transaction: TransactionState,
+    /// The session has the timeout of streamed transactions.
+    has_streamed_timeout: bool,
     /// Small transactions are tried as one statement.
-    blocks: bool,
+    tries_blocks: bool,
     /// The session waits for locks.
-    waits: bool,
+    waits_for_locks: bool,
     /// Journals the written rows.
     journal: Option<Journal>,
     /// Adds indexes to tables without a key.
@@ -79,15 +85,15 @@ impl MysqlApplier {
         indexer: LookupIndexer,
         non_transactional: Option<NonTransactionalWriter>,
     ) -> Self {
-        let blocks = session.dialect().executes_blocks(&session.server);
+        let has_blocks = session.dialect().executes_blocks(&session.server);
         Self {
-            blocks: blocks && journal.is_none(),
-            waits: true,
+            tries_blocks: has_blocks && journal.is_none(),
+            waits_for_locks: true,
             session,
             fence,
             plans,
-            stage: TransactionState::Idle,
-            streamed: false,
+            transaction: TransactionState::Idle,
+            has_streamed_timeout: false,
             journal,
             indexer,
             non_transactional,
@@ -102,26 +108,29 @@ impl MysqlApplier {
                 .any(|op| NonTransactionalWriter::takes(&self.plans, op))
     }
 
-    /// Ensures that these changes find their rows by an index. `begins`: they are the first of their transaction.
-    async fn index_for(&mut self, ops: &[RowOp], begins: bool) -> Result<(), Failure> {
+    /// Ensures that these changes find their rows by an index. `is_first`: they are the first of their transaction.
+    /// If they are not and an index is missing, the transaction is rolled back, and fails with a transient error.
+    async fn ensure_lookup_indexes(&mut self, ops: &[RowOp], is_first: bool) -> Result<(), Failure> {
         let indexer = &mut self.indexer;
-        if begins {
+        if is_first {
             indexer.begin();
         }
         let wanted = indexer.wanted(&self.plans, ops).await?;
         let Some(first) = wanted.first() else {
             return Ok(());
         };
-        if !begins {
+
+        if !is_first {
             // The DDL would wait for this transaction.
             self.session.run(b"ROLLBACK").await?;
         }
         for plan in &wanted {
             indexer.add(plan).await?;
         }
-        if begins {
+        if is_first {
             return Ok(());
         }
+
         let message = format!(
             "{} has no key and needed an index; its transaction is applied again",
             first.name
@@ -131,9 +140,11 @@ impl MysqlApplier {
 
     async fn begin_with(&mut self, streamed: bool) -> Result<(), Failure> {
         self.leave_state(TransactionState::Idle)?;
-        self.bound(streamed).await?;
+        self.set_timeouts(streamed).await?;
         self.fence.begin(&mut self.session).await?;
-        (self.stage, self.has_written) = (TransactionState::Open, false);
+
+        self.transaction = TransactionState::Open;
+        self.has_written = false;
         Ok(())
     }
 
@@ -144,10 +155,10 @@ impl MysqlApplier {
         reads: Vec<Vec<u8>>,
     ) -> Result<Vec<Vec<mysql_async::Row>>, Failure> {
         self.leave_state(TransactionState::Idle)?;
-        self.bound(streamed).await?;
+        self.set_timeouts(streamed).await?;
         let results = self.fence.begin_reading(&mut self.session, reads).await?;
 
-        self.stage = TransactionState::Open;
+        self.transaction = TransactionState::Open;
         self.has_written = false;
         Ok(results)
     }
@@ -160,13 +171,13 @@ impl MysqlApplier {
         is_refusal: fn(oms_core::ErrorCode) -> bool,
     ) -> Result<Option<Failure>, Failure> {
         self.leave_state(TransactionState::Open)?;
-        let begins = !std::mem::replace(&mut self.has_written, true);
-        self.index_for(ops, begins).await?;
+        let is_first = !std::mem::replace(&mut self.has_written, true);
+        self.ensure_lookup_indexes(ops, is_first).await?;
         if !is_at_savepoint {
             self.session.run(TRY_SAVEPOINT).await?;
         }
 
-        let refusal = match self.write_within(ops).await {
+        let refusal = match self.write_changes(ops).await {
             Err(failure) if is_refusal(failure.code()) => {
                 self.session
                     .run(&[b"ROLLBACK TO ", TRY_SAVEPOINT].concat())
@@ -175,7 +186,7 @@ impl MysqlApplier {
             }
             written => written.map(|()| None)?,
         };
-        self.stage = TransactionState::Open;
+        self.transaction = TransactionState::Open;
         Ok(refusal)
     }
 
@@ -189,30 +200,30 @@ impl MysqlApplier {
         self.fence
             .commit(&mut self.session, Some(state), statements)
             .await?;
-        self.stage = TransactionState::Idle;
+        self.transaction = TransactionState::Idle;
         Ok(())
     }
 
-    /// Sets the time bounds of the next transaction that is sent in steps.
-    async fn bound(&mut self, streamed: bool) -> Result<(), Failure> {
-        if !std::mem::replace(&mut self.waits, true) {
+    /// Sets the lock wait and the timeouts for the next transaction that is not sent as a block.
+    async fn set_timeouts(&mut self, streamed: bool) -> Result<(), Failure> {
+        if !std::mem::replace(&mut self.waits_for_locks, true) {
             self.session.run(DESTINATION_LOCK_WAITS.as_bytes()).await?;
         }
-        if self.streamed != streamed
-            && let Some(bound) = self.session.dialect().transaction_timeout_statement(streamed)
+        if self.has_streamed_timeout != streamed
+            && let Some(statement) = self.session.dialect().transaction_timeout_statement(streamed)
         {
-            self.session.run(bound.as_bytes()).await?;
+            self.session.run(statement.as_bytes()).await?;
         }
-        self.streamed = streamed;
+        self.has_streamed_timeout = streamed;
         self.session.deadline = self.session.dialect().write_deadline(streamed);
         Ok(())
     }
 
-    /// The statement that is the whole transaction, if there can be one.
-    async fn block(&mut self, ops: &[RowOp], state: &LaneState) -> Result<Option<Vec<u8>>, Failure> {
+    /// Encodes the whole transaction as one compound statement, if that is possible and worthwhile.
+    async fn encode_block(&mut self, ops: &[RowOp], state: &LaneState) -> Result<Option<Vec<u8>>, Failure> {
         let rows = ops.iter().flat_map(|op| [&op.before, &op.after]).flatten();
         let is_distant = self.session.network_delay().is_some();
-        if !self.blocks
+        if !self.tries_blocks
             || self.session.one_by_one
             || (!is_distant && has_actions(ops))
             || self.has_non_transactional(ops)
@@ -220,45 +231,50 @@ impl MysqlApplier {
         {
             return Ok(None);
         }
+
         self.session.fallback = Default::default();
         let mut block = self.fence.block(&mut self.session, state).await?;
-        let (session, plans) = (&mut self.session, &*self.plans);
+        let session = &mut self.session;
+        let plans = &*self.plans;
         if !has_actions(ops) {
             add_all(session, &mut block, plans, ops).await?;
         } else if !Box::pin(cascade::add_without_reads(session, &mut block, plans, ops)).await? {
             return Ok(None);
         }
+
         Ok(block
             .finish()
             .filter(|sql| sql.len() < self.session.max_packet() / 2))
     }
 
-    /// Whether the block was committed; otherwise nothing of it is left.
+    /// Executes a block, and returns whether it committed. If not, nothing of it is left.
     async fn run_block(&mut self, sql: &[u8]) -> Result<bool, Failure> {
-        if self.waits {
+        if self.waits_for_locks {
             let set = match self.session.run(NO_LOCK_WAITS.as_bytes()).await {
                 Err(error) if error.number.is_none() => return Err(error.into()),
                 set => set.ok(),
             };
-            self.waits = set.is_none();
-            // Where the least is a second, a warning says so.
-            self.blocks = set.is_some_and(|set| set.warnings == 0);
-            if !self.blocks {
+            self.waits_for_locks = set.is_none();
+            // A server whose minimum lock wait is one second answers with a warning.
+            self.tries_blocks = set.is_some_and(|set| set.warnings == 0);
+            if !self.tries_blocks {
                 return Ok(false);
             }
         }
+
         let Err(error) = self.session.run(sql).await else {
             return Ok(true);
         };
-        // Anything else either stops the lane when it is done in steps, or would happen to the next block, too.
-        self.blocks = error.number.is_some_and(|number| LOCK_ERRORS.contains(&number));
+        // Only lock errors leave blocks on. Any other error either stops the lane when the transaction is repeated in steps,
+        // or would fail the next block too.
+        self.tries_blocks = error.number.is_some_and(|number| LOCK_ERRORS.contains(&number));
         self.fence.roll_back_block(&mut self.session, error).await?;
         Ok(false)
     }
 
     /// Checks the state and marks the transaction void until the caller has succeeded, so that a dropped future leaves it void too.
     fn leave_state(&mut self, wanted: TransactionState) -> Result<(), Failure> {
-        if std::mem::replace(&mut self.stage, TransactionState::Void) == wanted {
+        if std::mem::replace(&mut self.transaction, TransactionState::Void) == wanted {
             Ok(())
         } else {
             Err(impossible(
@@ -267,26 +283,29 @@ impl MysqlApplier {
         }
     }
 
-    async fn write_within(&mut self, ops: &[RowOp]) -> Result<(), Failure> {
+    /// Writes changes in the open transaction, and those of tables without transactions on the second connection.
+    async fn write_changes(&mut self, ops: &[RowOp]) -> Result<(), Failure> {
         if !self.has_non_transactional(ops) {
             return self.write_transactional(ops).await;
         }
-        let (apart, within): (Vec<RowOp>, Vec<RowOp>) = ops
+        let (non_transactional, transactional): (Vec<RowOp>, Vec<RowOp>) = ops
             .iter()
             .cloned()
             .partition(|op| NonTransactionalWriter::takes(&self.plans, op));
-        // First what can be undone if a value is refused.
-        self.write_transactional(&within).await?;
+
+        // Transactional tables come first, because their changes can be undone if a value is refused.
+        self.write_transactional(&transactional).await?;
         match &mut self.non_transactional {
-            Some(writer) => writer.write(&self.plans, apart).await,
+            Some(writer) => writer.write(&self.plans, non_transactional).await,
             None => Ok(()),
         }
     }
 
     async fn write_transactional(&mut self, ops: &[RowOp]) -> Result<(), Failure> {
         if self.journal.is_none() || !has_actions(ops) {
-            return self.write_and_note(ops).await;
+            return self.write_and_journal(ops).await;
         }
+
         // The journal lists rows in the order of their changes, so each action goes alone.
         let runs: Vec<&[RowOp]> = ops.chunk_by(|a, b| !a.cascades && !b.cascades).collect();
         for run in runs {
@@ -301,24 +320,24 @@ impl MysqlApplier {
                 ))
                 .await?;
             } else {
-                self.write_and_note(run).await?;
+                self.write_and_journal(run).await?;
             }
         }
         Ok(())
     }
 
-    async fn write_and_note(&mut self, ops: &[RowOp]) -> Result<(), Failure> {
+    async fn write_and_journal(&mut self, ops: &[RowOp]) -> Result<(), Failure> {
         execute(&mut self.session, &self.plans, ops, None).await?;
-        self.note(ops).await
+        self.write_journal(ops).await
     }
 
-    /// Notes what was written, in the same transaction.
-    async fn note(&mut self, ops: &[RowOp]) -> Result<(), Failure> {
+    /// Journals the written rows in the same transaction, if the sink keeps a journal.
+    async fn write_journal(&mut self, ops: &[RowOp]) -> Result<(), Failure> {
         let Some(journal) = self.journal.as_mut().filter(|_| !ops.is_empty()) else {
             return Ok(());
         };
         let mut packet = StatementPacket::new(&self.session, None);
-        for (statement, expect, origin) in journal.note(&self.plans, ops)? {
+        for (statement, expect, origin) in journal.statements_for(&self.plans, ops)? {
             packet.add(&mut self.session, statement, expect, origin).await?;
         }
         packet.send(&mut self.session).await
@@ -337,19 +356,21 @@ impl Applier for MysqlApplier {
 
     async fn begin_writing(&mut self, ops: &[RowOp]) -> Result<(), Failure> {
         let scans_long = has_actions(ops) && self.plans.cascades.may_scan_long;
-        let notes_actions = has_actions(ops) && self.journal.is_some();
-        if scans_long || notes_actions || self.has_non_transactional(ops) {
+        let journals_actions = has_actions(ops) && self.journal.is_some();
+        if scans_long || journals_actions || self.has_non_transactional(ops) {
             self.begin_with(scans_long).await?;
             return self.write(ops).await;
         }
+
         self.leave_state(TransactionState::Idle)?;
-        self.index_for(ops, true).await?;
+        self.ensure_lookup_indexes(ops, true).await?;
         self.has_written = true;
-        self.bound(false).await?;
-        let opening = self.fence.opening(&mut self.session).await?;
-        execute(&mut self.session, &self.plans, ops, Some(opening)).await?;
-        self.note(ops).await?;
-        self.stage = TransactionState::Open;
+        self.set_timeouts(false).await?;
+
+        let prelude = self.fence.prelude(&mut self.session).await?;
+        execute(&mut self.session, &self.plans, ops, Some(prelude)).await?;
+        self.write_journal(ops).await?;
+        self.transaction = TransactionState::Open;
         Ok(())
     }
 
@@ -364,24 +385,24 @@ impl Applier for MysqlApplier {
 
     async fn try_at_once(&mut self, ops: &[RowOp], state: &LaneState) -> Result<bool, Failure> {
         self.leave_state(TransactionState::Idle)?;
-        self.index_for(ops, true).await?;
-        let committed = match self.block(ops, state).await? {
+        self.ensure_lookup_indexes(ops, true).await?;
+        let committed = match self.encode_block(ops, state).await? {
             Some(sql) => self.run_block(&sql).await?,
             None => false,
         };
         if committed {
             self.fence.note_commit();
         }
-        self.stage = TransactionState::Idle;
+        self.transaction = TransactionState::Idle;
         Ok(committed)
     }
 
     async fn write(&mut self, ops: &[RowOp]) -> Result<(), Failure> {
         self.leave_state(TransactionState::Open)?;
-        let begins = !std::mem::replace(&mut self.has_written, true);
-        self.index_for(ops, begins).await?;
-        self.write_within(ops).await?;
-        self.stage = TransactionState::Open;
+        let is_first = !std::mem::replace(&mut self.has_written, true);
+        self.ensure_lookup_indexes(ops, is_first).await?;
+        self.write_changes(ops).await?;
+        self.transaction = TransactionState::Open;
         Ok(())
     }
 
@@ -400,7 +421,7 @@ impl Applier for MysqlApplier {
     async fn rollback(&mut self) -> Result<(), Failure> {
         self.leave_state(TransactionState::Open)?;
         self.session.run(b"ROLLBACK").await?;
-        self.stage = TransactionState::Idle;
+        self.transaction = TransactionState::Idle;
         Ok(())
     }
 }

@@ -14,7 +14,7 @@ use crate::sink::{claim::WriterRow, encoding::plan::TablePlans, meta::fence::Fen
 pub(crate) struct NonTransactionalWriter {
     session: Session,
     fence: Fence,
-    /// Kept until the connection is gone.
+    /// Reserves the fence row until the connection is gone.
     _row: WriterRow,
 }
 
@@ -35,7 +35,7 @@ impl NonTransactionalWriter {
         !op.cascades && plans.get(op.table).is_ok_and(|plan| !plan.transactional)
     }
 
-    /// Writes the changes for good, in safe mode where a key and whole rows allow it. After an error some may be written.
+    /// Writes the changes irrevocably, in safe mode where a key and whole rows allow it. After an error some may be written.
     pub(crate) async fn write(&mut self, plans: &TablePlans, mut ops: Vec<RowOp>) -> Result<(), Failure> {
         for op in &mut ops {
             let plan = plans.get(op.table)?;
@@ -43,8 +43,10 @@ impl NonTransactionalWriter {
                 op.mode = ApplyMode::Safe;
             }
         }
+
         self.fence.lock(&mut self.session).await?;
         let written = Box::pin(execute(&mut self.session, plans, &ops, None)).await;
+
         // COMMIT only releases the lock. After a refused value the worker may continue; after a transient error it
         // claims again.
         if !written.as_ref().is_err_and(|failure| failure.is_transient()) {

@@ -1,4 +1,8 @@
 //! Sends several statements in one packet and checks each one's expected outcome.
+//!
+//! The server stops a packet at an error, but not at a wrong row count or a warning, so every outcome is checked before the
+//! transaction may commit. Only the last statement's warnings can be read. A packet therefore begins with a savepoint: if any
+//! statement warns, all are rolled back and executed one by one, so that no altered value goes unnoticed.
 
 use oms_core::{Failure, codes};
 
@@ -73,7 +77,7 @@ pub(crate) trait StatementQueue {
     async fn flush(&mut self, session: &mut Session) -> Result<bool, Failure>;
 }
 
-/// Before every packet of several statements, which may have to be sent again one by one.
+/// Precedes every packet of several statements, which may have to be sent again one by one.
 const SAVEPOINT: &[u8] = b"SAVEPOINT omsnode_packet;";
 
 #[derive(Debug)]
@@ -88,73 +92,38 @@ struct QueuedStatement {
 #[derive(Debug)]
 pub(crate) struct StatementPacket {
     /// Sent ahead of the first statement.
-    opening: Option<TransactionPrelude>,
+    prelude: Option<TransactionPrelude>,
     sql: Vec<u8>,
     items: Vec<QueuedStatement>,
-    most_bytes: usize,
-    most_statements: usize,
+    max_bytes: usize,
+    max_statements: usize,
 }
 
 impl StatementPacket {
-    /// A packet; with an opening its transaction has not begun yet.
-    pub(crate) fn new(session: &Session, opening: Option<TransactionPrelude>) -> Self {
+    /// Creates an empty packet. With a prelude, its transaction has not begun yet.
+    pub(crate) fn new(session: &Session, prelude: Option<TransactionPrelude>) -> Self {
         Self {
-            opening,
+            prelude,
             sql: SAVEPOINT.to_vec(),
             items: Vec::new(),
-            most_bytes: session.dialect().bytes_per_insert(),
-            most_statements: session.dialect().statements_per_packet(),
+            max_bytes: session.dialect().bytes_per_insert(),
+            max_statements: session.dialect().statements_per_packet(),
         }
     }
 
     /// Sends what was collected and checks every outcome. After it the transaction has begun.
     pub(crate) async fn send(&mut self, session: &mut Session) -> Result<(), Failure> {
         let items = std::mem::take(&mut self.items);
-        let mut sql = std::mem::replace(&mut self.sql, SAVEPOINT.to_vec());
-        let Some(opening) = self.opening.take() else {
-            return match items.len() {
-                0 => Ok(()),
-                1 => one_by_one(session, &sql, &items).await,
-                _ => {
-                    let outcomes = session.run_all(&sql, items.len() + 1).await;
-                    let outcomes = match outcomes {
-                        Ok(outcomes) => outcomes,
-                        Err(error) => return Err(explain_one(session, error, &sql, &items, 1).await),
-                    };
-                    check_outcomes(session, outcomes.get(1..).unwrap_or_default(), &sql, &items).await
-                }
-            };
-        };
-        // The savepoint comes after the opening, and only where there is something to go back to.
-        let begin = if items.is_empty() { SAVEPOINT.len() } else { 0 };
-        let mut whole = opening.sql().to_vec();
-        whole.extend_from_slice(sql.get(begin..).unwrap_or_default());
-        if items.is_empty() {
-            whole.pop();
-            sql.clear();
-        }
-        let ahead = TransactionPrelude::STATEMENTS + usize::from(!items.is_empty());
-        match session.run_all(&whole, ahead + items.len()).await {
-            Ok(outcomes) => {
-                if let Err(fenced) = opening.verify(&outcomes) {
-                    session.run(b"ROLLBACK").await?;
-                    return Err(fenced);
-                }
-                check_outcomes(session, outcomes.get(ahead..).unwrap_or_default(), &sql, &items).await
-            }
-            Err(error) => {
-                if let Some(fenced) = opening.refusal(&error) {
-                    session.run(b"ROLLBACK").await?;
-                    return Err(fenced);
-                }
-                Err(explain_one(session, error, &sql, &items, ahead).await)
-            }
+        let sql = std::mem::replace(&mut self.sql, SAVEPOINT.to_vec());
+        match self.prelude.take() {
+            Some(prelude) => send_with_prelude(session, &prelude, &sql, &items).await,
+            None => send_in_transaction(session, &sql, &items).await,
         }
     }
 }
 
 impl StatementQueue for StatementPacket {
-    /// Sends what was collected when that is enough.
+    /// Queues the statement, and sends the packet when it is full.
     async fn add(
         &mut self,
         session: &mut Session,
@@ -162,7 +131,7 @@ impl StatementQueue for StatementPacket {
         expect: ExpectedOutcome,
         origin: StatementOrigin,
     ) -> Result<(), Failure> {
-        if statement.is_alone() || session.one_by_one && self.opening.is_some() {
+        if statement.is_alone() || session.one_by_one && self.prelude.is_some() {
             self.send(session).await?;
         }
         if statement.is_alone() {
@@ -172,7 +141,8 @@ impl StatementQueue for StatementPacket {
                 .map_err(|e| explain(session, e, &origin))?;
             return verify(session, outcome.affected, expect, &origin);
         }
-        if !self.items.is_empty() && self.sql.len() + statement.sql.len() > self.most_bytes {
+
+        if !self.items.is_empty() && self.sql.len() + statement.sql.len() > self.max_bytes {
             self.send(session).await?;
         }
         if !self.items.is_empty() {
@@ -184,7 +154,8 @@ impl StatementQueue for StatementPacket {
             expect,
             origin,
         });
-        if self.items.len() >= self.most_statements || session.one_by_one {
+
+        if self.items.len() >= self.max_statements || session.one_by_one {
             self.send(session).await?;
         }
         Ok(())
@@ -195,28 +166,82 @@ impl StatementQueue for StatementPacket {
     }
 }
 
-/// Explains the error of a packet in which so many statements are ahead of the items.
+/// Sends statements in a transaction that has begun. `sql` starts with the savepoint.
+async fn send_in_transaction(
+    session: &mut Session,
+    sql: &[u8],
+    items: &[QueuedStatement],
+) -> Result<(), Failure> {
+    match items.len() {
+        0 => Ok(()),
+        1 => one_by_one(session, sql, items).await,
+        count => match session.run_all(sql, count + 1).await {
+            Ok(outcomes) => check_outcomes(session, outcomes.get(1..).unwrap_or_default(), sql, items).await,
+            Err(error) => Err(explain_packet_error(session, error, sql, items, 1).await),
+        },
+    }
+}
+
+/// Sends the prelude that begins the transaction, together with its first statements. `sql` starts with the savepoint.
+async fn send_with_prelude(
+    session: &mut Session,
+    prelude: &TransactionPrelude,
+    sql: &[u8],
+    items: &[QueuedStatement],
+) -> Result<(), Failure> {
+    let mut packet = prelude.sql().to_vec();
+    let mut leading = TransactionPrelude::STATEMENTS;
+    if items.is_empty() {
+        // Nothing follows, so the prelude's last semicolon goes, and no savepoint is needed.
+        packet.pop();
+    } else {
+        packet.extend_from_slice(sql);
+        leading += 1;
+    }
+
+    // The fence is checked first: a former owner must report that it is fenced, whatever its statements found.
+    match session.run_all(&packet, leading + items.len()).await {
+        Ok(outcomes) => {
+            if let Err(fenced) = prelude.verify(&outcomes) {
+                session.run(b"ROLLBACK").await?;
+                return Err(fenced);
+            }
+            check_outcomes(session, outcomes.get(leading..).unwrap_or_default(), sql, items).await
+        }
+        Err(error) => {
+            if let Some(fenced) = prelude.refusal(&error) {
+                session.run(b"ROLLBACK").await?;
+                return Err(fenced);
+            }
+            Err(explain_packet_error(session, error, sql, items, leading).await)
+        }
+    }
+}
+
+/// Explains the error of a packet in which `leading` statements precede the items.
 ///
-/// The outcomes of the statements before the failed one are not known then, but a row that is there too many may follow
-/// from one that was missing before. One by one shows which was first.
-async fn explain_one(
+/// The outcomes before the failed statement are not known, and a duplicate key may be the result of an earlier statement
+/// that missed its row. Executing them again one by one shows the first fault.
+async fn explain_packet_error(
     session: &mut Session,
     error: SqlError,
     sql: &[u8],
     items: &[QueuedStatement],
-    ahead: usize,
+    leading: usize,
 ) -> Failure {
-    let Some(at) = error.at.checked_sub(ahead) else {
+    let Some(index) = error.statement_index.checked_sub(leading) else {
         return error.into();
     };
+
     if error.number == Some(1062)
-        && at > 0
+        && index > 0
         && session.run(b"ROLLBACK TO SAVEPOINT omsnode_packet").await.is_ok()
         && let Err(first) = one_by_one(session, sql, items).await
     {
         return first;
     }
-    match items.get(at) {
+
+    match items.get(index) {
         Some(item) => explain(session, error, &item.origin),
         None => error.into(),
     }
@@ -231,11 +256,12 @@ async fn check_outcomes(
 ) -> Result<(), Failure> {
     // Only the last statement's warnings can be read. If another warns, all are executed again
     // one by one, and so is everything that follows on this connection.
-    if outcomes.iter().any(|o| o.warnings > 0) {
+    if outcomes.iter().any(|outcome| outcome.warnings > 0) {
         session.one_by_one = true;
         session.run(b"ROLLBACK TO SAVEPOINT omsnode_packet").await?;
         return one_by_one(session, sql, items).await;
     }
+
     for (outcome, item) in outcomes.iter().zip(items) {
         verify(session, outcome.affected, item.expect, &item.origin)?;
     }

@@ -1,4 +1,10 @@
 //! Writes a sequence of changes that includes referential actions of foreign keys.
+//!
+//! The source logs only the parent's change, so each action is reproduced by statements in the same transaction, and commits
+//! or rolls back with the checkpoint. `oms_batch::stages` moves an action ahead of changes only where they touch different
+//! rows. An action that triggers further ones either deletes the descendants by joins, deepest first, or reads the keys of
+//! its rows for the next level before it changes them. Queued statements are sent before every such read, and the read locks
+//! its rows, so it sees the state that the action would have met at the source. See `node/docs/design/foreign-keys.md`.
 
 use std::borrow::Cow;
 
@@ -22,7 +28,7 @@ use crate::sink::{
 /// Most rows that are read at once. They are the keys of the next statement.
 const PAGE_ROWS: usize = MAX_KEYS;
 
-/// InnoDB refuses actions that are nested more than 15 deep; rows that lead much deeper are not the source's.
+/// InnoDB refuses actions that are nested more than 15 deep, so rows that nest much deeper cannot have come from the source.
 const MAX_DEPTH: usize = 64;
 
 /// Writes changes and actions with the result that they have in order. They follow what the packet holds.
@@ -56,7 +62,8 @@ pub(crate) async fn write(
     Err(refusal)
 }
 
-/// As [`write()`], into a queue that cannot be interrupted by a read. `false`: an action needs one, and the queue is of no use.
+/// As [`write()`], into a queue that cannot be interrupted by a read. `false`: an action needs one, and the queue must
+/// be discarded.
 pub(crate) async fn add_without_reads(
     session: &mut Session,
     queue: &mut impl StatementQueue,
@@ -86,16 +93,18 @@ async fn add_action(
     sql: Vec<u8>,
 ) -> Result<(), Failure> {
     let statement = Statement::plain(sql);
-    let what = match plans.cascades.rules.graph.is_empty() {
-        false => "the action of a foreign key",
-        true => "range delete",
+    let what = if plans.cascades.rules.graph.is_empty() {
+        "range delete"
+    } else {
+        "the action of a foreign key"
     };
     let origin = StatementOrigin::new(what, plans.get(action.table)?.name.to_string());
     queue.add(session, statement, ExpectedOutcome::Any, origin).await
 }
 
-/// Must be called for every change before it is written, so that later actions find its row.
-pub(crate) fn note(plans: &TablePlans, op: &RowOp) {
+/// Records the foreign key values that a change writes. Must be called for every change before it is written, so that later
+/// actions find its row.
+pub(crate) fn note_written_keys(plans: &TablePlans, op: &RowOp) {
     for variants in plans.cascades.variants(op.table) {
         variants.note(plans, op);
     }
@@ -115,12 +124,12 @@ impl CascadeWriter<'_> {
             for action in &merged(&stage.actions, self.plans)? {
                 self.execute_action(action, 1).await?;
             }
-            self.changes(&stage.changes).await?;
+            self.add_changes(&stage.changes).await?;
         }
         self.packet.send(self.session).await
     }
 
-    async fn changes(&mut self, ops: &[RowOp]) -> Result<(), Failure> {
+    async fn add_changes(&mut self, ops: &[RowOp]) -> Result<(), Failure> {
         if ops.is_empty() {
             return Ok(());
         }
@@ -140,16 +149,22 @@ impl CascadeWriter<'_> {
             }
             return Ok(());
         }
+
+        // Children may spell their key in a way that equals the parent's only under the source's collation.
         let of_table = plans.cascades.variants(action.table);
-        let variants = of_table.iter().find(|v| v.edge.columns == action.columns);
+        let variants = of_table
+            .iter()
+            .find(|variants| variants.edge.columns == action.columns);
         let mut action = Cow::Borrowed(action);
-        if let Some(variants) = variants.filter(|v| !v.are_ruled_out(plans, &action)) {
+        if let Some(variants) = variants.filter(|variants| !variants.are_ruled_out(plans, &action)) {
             self.packet.send(self.session).await?;
             let name = &plans.get(action.table)?.name;
             let keys = Box::pin(variants.keys(self.session, plans, &action)).await;
             action.to_mut().keys =
                 keys.map_err(|e| e.context(format!("{name}: the children of a foreign key")))?;
         }
+
+        // The journal comes first, while the rows can still be found by their old values.
         self.journal_rows(&action).await?;
         self.act_on_keys(&action, depth).await?;
         for variants in of_table {
@@ -158,12 +173,13 @@ impl CascadeWriter<'_> {
         Ok(())
     }
 
-    /// Notes the rows that an action is about to change, if there is a journal.
+    /// Journals the rows that an action is about to change, if there is a journal.
     async fn journal_rows(&mut self, action: &ReferentialAction) -> Result<(), Failure> {
         let Some(journal) = self.journal.as_deref_mut() else {
             return Ok(());
         };
         let plan = self.plans.get(action.table)?;
+
         let mut offset = 0;
         loop {
             self.packet.send(self.session).await?;
@@ -175,13 +191,15 @@ impl CascadeWriter<'_> {
             if rows.is_empty() {
                 return Ok(());
             }
+
             let mut changes = Vec::with_capacity(rows.len());
             for row in &rows {
                 changes.push(children::change(plan, action, row)?);
             }
-            for (statement, expect, origin) in journal.note(self.plans, &changes)? {
+            for (statement, expect, origin) in journal.statements_for(self.plans, &changes)? {
                 self.packet.add(self.session, statement, expect, origin).await?;
             }
+
             if rows.len() < children::PAGE_ROWS {
                 return Ok(());
             }
@@ -189,13 +207,14 @@ impl CascadeWriter<'_> {
         }
     }
 
-    /// As [`CascadeWriter::execute_action`], of an action whose keys have all spellings.
+    /// Executes an action whose keys include all variant spellings, and the actions that it triggers, page by page.
     async fn act_on_keys(&mut self, action: &ReferentialAction, depth: usize) -> Result<(), Failure> {
         let plans = self.plans;
         let triggered = action.triggered(&plans.cascades);
         if triggered.is_empty() {
             return self.add(action, action.statement(plans)?).await;
         }
+
         let name = &plans.get(action.table)?.name;
         if depth > MAX_DEPTH {
             let message = format!(
@@ -203,66 +222,91 @@ impl CascadeWriter<'_> {
             );
             return Err(Failure::new(codes::dst::CASCADE_NOT_REPRODUCIBLE, message));
         }
-        let mut read: Vec<usize> = triggered
+
+        let mut referenced: Vec<usize> = triggered
             .iter()
-            .flat_map(|t| t.0.parent_columns.clone())
+            .flat_map(|(edge, _)| edge.parent_columns.clone())
             .collect();
-        read.sort_unstable();
-        read.dedup();
-        let order: Vec<String> = (1..=read.len()).map(|n| n.to_string()).collect();
-        let deletes = action.set.is_none();
+        referenced.sort_unstable();
+        referenced.dedup();
+        let order: Vec<String> = (1..=referenced.len())
+            .map(|position| position.to_string())
+            .collect();
+
+        // Rows are deleted before their children, so that a cycle of references ends. Updated rows may still match
+        // afterwards (a key that changes only in case), so they are updated only after all pages were read.
+        let is_delete = action.set.is_none();
         let mut offset = 0;
         loop {
-            // Deleted rows go before their children, so that rows which refer to each other come to an end. Updated ones may
-            // still be found afterwards (a key that changes in case), so they stay as they are until all are read.
-            let page = match deletes {
-                true => format!(" LIMIT {PAGE_ROWS}"),
-                false => format!(" ORDER BY {} LIMIT {PAGE_ROWS} OFFSET {offset}", order.join(",")),
+            let page = if is_delete {
+                format!(" LIMIT {PAGE_ROWS}")
+            } else {
+                format!(" ORDER BY {} LIMIT {PAGE_ROWS} OFFSET {offset}", order.join(","))
             };
-            let rows = self.read(action, &read, &page).await?;
+            let rows = self.read_page(action, &referenced, &page).await?;
+
             let is_last = rows.len() < PAGE_ROWS;
-            if deletes && !is_last {
-                let these = condition(plans, action.table, &read, &rows)?;
-                let sql = [action.statement(plans)?, b" AND ".to_vec(), these].concat();
-                let deleted = self
-                    .session
-                    .run(&sql)
-                    .await
-                    .map_err(|e| e.failure.context(name))?;
-                if deleted.affected < PAGE_ROWS as u64 {
-                    return Err(impossible(format!(
-                        "{name}: rows are not found by the values that they show"
-                    )));
-                }
-            } else if deletes && !rows.is_empty() {
+            if is_delete && !is_last {
+                self.delete_page(action, &referenced, &rows).await?;
+            } else if is_delete && !rows.is_empty() {
                 self.add(action, action.statement(plans)?).await?;
             }
-            for next in triggered.iter().filter_map(|t| action.next(*t, &read, &rows)) {
+            for next in triggered
+                .iter()
+                .filter_map(|key| action.next(*key, &referenced, &rows))
+            {
                 Box::pin(self.execute_action(&next, depth + 1)).await?;
             }
+
             offset += rows.len();
             if is_last {
                 break;
             }
         }
-        if !deletes && offset > 0 {
+
+        if !is_delete && offset > 0 {
             self.add(action, action.statement(plans)?).await?;
         }
         Ok(())
     }
 
-    /// Columns of a page of the rows that an action changes, after everything before it.
-    async fn read(
+    /// Deletes the rows of a full page, by the values that were read from their `columns`.
+    async fn delete_page(
         &mut self,
         action: &ReferentialAction,
-        read: &[usize],
+        columns: &[usize],
+        rows: &[KeyLiterals],
+    ) -> Result<(), Failure> {
+        let name = &self.plans.get(action.table)?.name;
+        let in_page = condition(self.plans, action.table, columns, rows)?;
+        let sql = [action.statement(self.plans)?, b" AND ".to_vec(), in_page].concat();
+        let deleted = self
+            .session
+            .run(&sql)
+            .await
+            .map_err(|e| e.failure.context(name))?;
+
+        // Rows that stayed would be read again and again.
+        if deleted.affected < PAGE_ROWS as u64 {
+            return Err(impossible(format!(
+                "{name}: rows are not found by the values that they show"
+            )));
+        }
+        Ok(())
+    }
+
+    /// Sends the queued statements, then locks a page of the rows that an action changes, and reads these columns.
+    async fn read_page(
+        &mut self,
+        action: &ReferentialAction,
+        columns: &[usize],
         page: &str,
     ) -> Result<Vec<KeyLiterals>, Failure> {
         self.packet.send(self.session).await?;
         let name = &self.plans.get(action.table)?.name;
         // A locking read sees what is committed now, whenever the transaction first read.
         let sql = [
-            action.query(self.plans, read)?.as_slice(),
+            action.query(self.plans, columns)?.as_slice(),
             page.as_bytes(),
             b" FOR UPDATE",
         ]
@@ -272,7 +316,8 @@ impl CascadeWriter<'_> {
             .rows(sql)
             .await
             .map_err(|e| e.failure.context(name))?;
-        let literals = |row| values(self.plans, action.table, read, row);
+
+        let literals = |row| values(self.plans, action.table, columns, row);
         rows.into_iter().map(literals).collect()
     }
 

@@ -13,5 +13,5 @@ mod ranges;
 pub(super) mod tests;
 mod variants;
 
-pub(super) use execute::{add_without_reads, note, write};
+pub(super) use execute::{add_without_reads, note_written_keys, write};
 pub(super) use plan::CascadePlan;

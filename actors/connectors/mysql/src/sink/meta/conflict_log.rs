@@ -17,8 +17,9 @@ use crate::sink::{
     session::{Session, impossible},
 };
 
-/// Decisions that are kept of a component, and after how many of a lane older ones are removed.
-const RETAINED_DECISIONS: u64 = 100_000;
+/// The number of records that a component keeps.
+const RETAINED_RECORDS: u64 = 100_000;
+/// A lane removes old records after it has written this many.
 const PRUNE_INTERVAL: u64 = 1_000;
 /// Longest value of a row that is kept with a decision, and longest record, in bytes.
 const MAX_VALUE_BYTES: usize = 1 << 20;
@@ -46,7 +47,9 @@ pub(crate) fn now_us() -> u64 {
 pub(crate) fn describe(plan: &TablePlan, row: &LostRow) -> RowConflict {
     let image = |row: &Row| {
         cells(
-            plan.columns.iter().filter(|c| !row.get(c.source).is_absent()),
+            plan.columns
+                .iter()
+                .filter(|column| !row.get(column.source).is_absent()),
             row,
         )
     };
@@ -56,6 +59,7 @@ pub(crate) fn describe(plan: &TablePlan, row: &LostRow) -> RowConflict {
         None if row.source_won && row.lost.is_some() => Vec::new(),
         None => [image(&row.key), vec![no_single_row("the table has no key")]].concat(),
     };
+
     RowConflict {
         at_us: now_us(),
         table: plan.name.clone(),
@@ -92,7 +96,7 @@ impl ConflictLog {
         }
     }
 
-    /// Keeps decisions, as a part of the transaction.
+    /// Writes conflict records in the open transaction, and now and then removes old ones.
     pub(crate) async fn record_all(
         &mut self,
         session: &mut Session,
@@ -102,12 +106,14 @@ impl ConflictLog {
         let component = self.holder.component_literal();
         let head = format!("INSERT INTO {table} (component, list_name, item, epoch, content) VALUES ");
         let mut sql = Vec::new();
+
         for conflict in conflicts {
             // Escaping may double the length.
             let content = encoded(conflict, MAX_RECORD_BYTES.min(session.max_packet() / 3))?;
             if !sql.is_empty() && sql.len() + content.len() > MAX_STATEMENT_BYTES {
                 session.run(&std::mem::take(&mut sql)).await?;
             }
+
             self.last = conflict.number(self.lane, self.last);
             let start = if sql.is_empty() { head.as_str() } else { "," };
             let row = format!(
@@ -121,20 +127,27 @@ impl ConflictLog {
         if !sql.is_empty() {
             session.run(&sql).await?;
         }
+
         self.recorded += conflicts.len() as u64;
         if self.recorded < PRUNE_INTERVAL {
             return Ok(());
         }
-        let most_removed = 2 * std::mem::take(&mut self.recorded);
+        self.prune(session, &table, &component).await
+    }
+
+    /// Removes the oldest records beyond [`RETAINED_RECORDS`], at most twice as many as were written since the last call.
+    async fn prune(&mut self, session: &mut Session, table: &str, component: &str) -> Result<(), Failure> {
+        let max_removed = 2 * std::mem::take(&mut self.recorded);
         let list = format!("component={component} AND list_name='{CONFLICTS}'");
         let newest_removed: Vec<(u64,)> = session
             .rows(format!(
-                "SELECT item FROM {table} WHERE {list} ORDER BY item DESC LIMIT 1 OFFSET {RETAINED_DECISIONS}"
+                "SELECT item FROM {table} WHERE {list} ORDER BY item DESC LIMIT 1 OFFSET {RETAINED_RECORDS}"
             ))
             .await?;
+
         if let Some((item,)) = newest_removed.first() {
             let sql = format!(
-                "DELETE FROM {table} WHERE {list} AND item<={item} ORDER BY item LIMIT {most_removed}"
+                "DELETE FROM {table} WHERE {list} AND item<={item} ORDER BY item LIMIT {max_removed}"
             );
             session.run(sql.as_bytes()).await?;
         }
@@ -142,25 +155,25 @@ impl ConflictLog {
     }
 }
 
-/// A record's content. While it is longer than `most` bytes its longest values are omitted, those of the kept row first.
-fn encoded(conflict: &RowConflict, most: usize) -> Result<Vec<u8>, Failure> {
+/// Encodes a record. While it is longer than `max_bytes`, its longest values are omitted, those of the kept row first.
+fn encoded(conflict: &RowConflict, max_bytes: usize) -> Result<Vec<u8>, Failure> {
     let mut conflict = conflict.clone();
     loop {
         let content = serde_json::to_vec(&conflict)
             .map_err(|e| impossible("a decision about a conflict cannot be encoded").with_source(e))?;
-        // Without a key of its table, a record's key is a whole row.
+        // If the table has no key, a record's key is a whole row.
         let rows = [
             conflict.kept.as_mut(),
             conflict.lost.as_mut(),
             Some(&mut conflict.key),
         ];
-        if content.len() <= most || !rows.into_iter().flatten().any(|row| omit_longest(row)) {
+        if content.len() <= max_bytes || !rows.into_iter().flatten().any(|row| omit_longest(row)) {
             return Ok(content);
         }
     }
 }
 
-/// Whether a value was long enough to be omitted.
+/// Omits a row's longest value. `false`: none is long enough.
 fn omit_longest(row: &mut [(String, String)]) -> bool {
     let longest = row.iter_mut().max_by_key(|cell| cell.1.len());
     let Some(cell) = longest.filter(|cell| cell.1.len() > SHORT_VALUE_BYTES) else {
@@ -175,9 +188,10 @@ pub(crate) fn cells<'p>(columns: impl Iterator<Item = &'p ColumnPlan>, row: &Row
     columns
         .map(|column| {
             let size = row.cell(column.source).len();
-            let text = match size > MAX_VALUE_BYTES {
-                true => None,
-                false => literal_of(column, row.get(column.source)),
+            let text = if size > MAX_VALUE_BYTES {
+                None
+            } else {
+                literal_of(column, row.get(column.source))
             };
             (
                 column.label.clone(),
@@ -189,8 +203,8 @@ pub(crate) fn cells<'p>(columns: impl Iterator<Item = &'p ColumnPlan>, row: &Row
 
 /// The cells at these indexes of a row, in their order; `None` if one of the columns is not written, or its value is omitted.
 pub(crate) fn cells_at(plan: &TablePlan, columns: &[usize], row: &Row) -> Option<Vec<(String, String)>> {
-    let cell = |at: &usize| {
-        let column = plan.columns.iter().filter(|column| column.source == *at);
+    let cell = |index: &usize| {
+        let column = plan.columns.iter().filter(|column| column.source == *index);
         cells(column, row)
             .pop()
             .filter(|(_, value)| !RowConflict::is_omitted(value))
@@ -199,16 +213,16 @@ pub(crate) fn cells_at(plan: &TablePlan, columns: &[usize], row: &Row) -> Option
 }
 
 /// A value as one literal in UTF-8; `None` if its column cannot hold it.
-fn literal_of(column: &ColumnPlan, held: Value<'_>) -> Option<String> {
+fn literal_of(column: &ColumnPlan, cell: Value<'_>) -> Option<String> {
     let mut text = Vec::new();
-    match held {
+    match cell {
         Value::Bytes(bytes) | Value::Geometry(bytes) if std::str::from_utf8(bytes).is_err() => {
             literal::hexadecimal(&mut text, bytes);
         }
         // A document may otherwise be written as an expression.
         Value::Json(document) => literal::text(&mut text, json::unmarked(document).as_bytes()),
         _ => {
-            value::write(&mut text, column, held).ok()?;
+            value::write(&mut text, column, cell).ok()?;
         }
     }
     String::from_utf8(text).ok()

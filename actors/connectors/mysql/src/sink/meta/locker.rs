@@ -1,17 +1,19 @@
-//! Registers the sessions that lock the component's own fence row, so that they can be killed if they stall.
+//! Registers the sessions that lock the component row of the fence table, so that they can be killed if they stall.
 //!
-//! A session that waits for a lock cannot see who holds it. So before locking that row, a session announces its
-//! connection id and epoch in an autocommitted statement.
+//! A session that waits for a lock cannot see who holds it. So before locking that row, a session announces its connection
+//! id and epoch in an autocommitted statement. Killing a session is always safe: the server rolls it back, and a live owner
+//! claims again. A former owner never kills its successor, because only sessions of the same or a lower epoch are selected.
+//! A restarted server reuses connection ids, so only sessions whose current database is the hidden one are killed.
 
 use oms_core::{Epoch, Failure};
 
 use super::fence::COMPONENT_ROW;
 use crate::sink::session::{Session, SqlError};
 
-/// The list of records in which sessions say that they will lock the component's own row.
+/// The name of the record list that holds the announcements, as a literal.
 const LIST: &str = "'lockers'";
 
-/// A session's announcement that it will lock the component's own fence row.
+/// A session's announcement that it will lock the component row.
 #[derive(Debug)]
 pub(crate) struct LockAnnouncement {
     component: String,
@@ -22,7 +24,7 @@ pub(crate) struct LockAnnouncement {
 }
 
 impl LockAnnouncement {
-    /// For the own row of this component (a literal). Writes nothing yet.
+    /// Prepares an announcement for this component, given as a literal. Writes nothing yet.
     pub(crate) async fn new(session: &mut Session, component: &str, epoch: Epoch) -> Result<Self, Failure> {
         Ok(Self {
             component: component.to_owned(),
@@ -67,6 +69,7 @@ impl LockAnnouncement {
         if registered.is_empty() {
             return Ok(());
         }
+
         let alive = session.processes().await?;
         let ended: Vec<u64> = registered
             .iter()
@@ -89,7 +92,7 @@ impl LockAnnouncement {
         )
     }
 
-    /// The highest epoch that has claimed, as far as it is committed. Waits for nobody.
+    /// Reads the epoch of the latest committed claim, without waiting for a lock.
     pub(crate) async fn committed_epoch(&self, session: &mut Session) -> Result<u64, SqlError> {
         let rows: Vec<(u64,)> = session
             .rows(format!(
@@ -101,16 +104,18 @@ impl LockAnnouncement {
         Ok(rows.first().map_or(0, |row| row.0))
     }
 
-    /// Ends the sessions of the component that work under this epoch or a lower one: writers, and those that
-    /// said that they would lock the own row.
-    pub(crate) async fn end_others(&self, session: &mut Session, epoch: Epoch) -> Result<(), Failure> {
-        let (fence, record) = (session.meta().fence(), session.meta().record());
-        let (component, own) = (&self.component, self.connection);
+    /// Kills the component's other sessions of this epoch or a lower one: writers, and those that have announced a lock.
+    pub(crate) async fn kill_others(&self, session: &mut Session, epoch: Epoch) -> Result<(), Failure> {
+        let fence = session.meta().fence();
+        let record = session.meta().record();
+        let component = &self.component;
+        let own = self.connection;
+
         let sql = format!(
             "SELECT connection FROM {fence} WHERE component={component} AND epoch<={epoch} AND connection NOT IN (0,{own}) \
              UNION SELECT item FROM {record} WHERE component={component} AND list_name={LIST} AND epoch<={epoch} AND item<>{own}"
         );
-        end_sessions(session, &sql).await
+        kill_sessions(session, &sql).await
     }
 }
 
@@ -119,12 +124,12 @@ async fn live_sessions(session: &mut Session, sql: &str) -> Result<Vec<u64>, Sql
     let ids: Vec<(u64,)> = session.rows(sql).await?;
     let database = session.meta().database().to_lowercase();
     let mut processes = session.processes().await?;
-    processes.retain(|p| ids.contains(&(p.id,)) && p.database.to_lowercase() == database);
-    Ok(processes.iter().map(|p| p.id).collect())
+    processes.retain(|process| ids.contains(&(process.id,)) && process.database.to_lowercase() == database);
+    Ok(processes.iter().map(|process| process.id).collect())
 }
 
 /// Kills the [`live_sessions`] of a query.
-pub(crate) async fn end_sessions(session: &mut Session, sql: &str) -> Result<(), Failure> {
+pub(crate) async fn kill_sessions(session: &mut Session, sql: &str) -> Result<(), Failure> {
     for connection in live_sessions(session, sql).await? {
         tracing::info!(
             connection,

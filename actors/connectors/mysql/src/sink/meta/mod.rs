@@ -67,8 +67,8 @@ impl MetaTables {
         name.database.eq_ignore_ascii_case(&self.database)
     }
 
-    /// The hidden table that a server's message names, quoted with its database: servers name tables alone when a
-    /// privilege is missing.
+    /// The hidden table that a server's message names, quoted and with its database. A message about a missing privilege
+    /// names only the table.
     pub(crate) fn named_in(&self, message: &str) -> Option<&str> {
         let named = |table: &&String| {
             let name = table
@@ -102,7 +102,7 @@ impl MetaTables {
         &self.journal
     }
 
-    /// Creates the journal if it is missing.
+    /// The statement that creates the journal if it is missing.
     pub(crate) fn create_journal(&self) -> String {
         format!(
             "CREATE TABLE IF NOT EXISTS {} (\
@@ -116,7 +116,7 @@ impl MetaTables {
         )
     }
 
-    /// Fails when a table is missing.
+    /// A query that fails if one of the tables is missing.
     pub(crate) fn probe(&self) -> String {
         format!(
             "SELECT 1 FROM {}, {}, {} LIMIT 0",
@@ -128,6 +128,7 @@ impl MetaTables {
     pub(crate) fn create(&self) -> [String; 4] {
         let mut database = b"CREATE DATABASE IF NOT EXISTS ".to_vec();
         literal::identifier(&mut database, &self.database);
+
         // All names are bytes: no collation may equate two components or tables. The receipt's key
         // stays below the 767 bytes that MySQL 5.6 allows.
         [

@@ -33,6 +33,7 @@ pub(crate) fn write(session: &Session, holder: &ClaimHolder, receipt: &ChunkRece
         holder.component_literal()
     )
     .into_bytes();
+
     sql.extend_from_slice(&text_literal(&receipt.table.database));
     sql.push(b',');
     sql.extend_from_slice(&text_literal(&receipt.table.table));
@@ -44,6 +45,7 @@ pub(crate) fn write(session: &Session, holder: &ClaimHolder, receipt: &ChunkRece
             None => sql.extend_from_slice(b"NULL"),
         }
     }
+
     sql.extend_from_slice(format!(",{},{},", receipt.rows, receipt.bytes).as_bytes());
     match &receipt.snapshot {
         Some(position) => sql.extend_from_slice(&text_literal(&position.encode())),
@@ -85,6 +87,7 @@ fn decode(table: &TableName, stored: ReceiptRow) -> Result<ChunkReceipt, Failure
             .map_err(|e| damaged().with_source(e)),
         None => Ok(None),
     };
+
     let snapshot = match snapshot {
         Some(bytes) => {
             let text = String::from_utf8(bytes).map_err(|_| damaged())?;
@@ -92,6 +95,7 @@ fn decode(table: &TableName, stored: ReceiptRow) -> Result<ChunkReceipt, Failure
         }
         None => None,
     };
+
     Ok(ChunkReceipt {
         table: table.clone(),
         number,

@@ -13,11 +13,11 @@ use crate::{
     sink::{
         claim::WriterRow,
         encoding::literal,
-        session::{Session, SinkContext},
+        session::{Session, SinkContext, StatementOutcome},
     },
 };
 
-/// A connection that rested longer is not trusted to be alive: something between may have cut it off.
+/// A connection that was idle for longer is replaced, since a proxy or firewall may have closed it.
 const MAX_IDLE_TIME: Duration = Duration::from_secs(20);
 
 /// Length in bytes at which a statement takes no further record.
@@ -26,7 +26,7 @@ const STATEMENT_BYTES: usize = 256 << 10;
 /// Records that one transaction removes at most.
 const REMOVE_ROWS: u64 = 500;
 
-fn text(value: &str) -> String {
+fn name_literal(value: &str) -> String {
     let mut out = Vec::new();
     literal::bytes(&mut out, value.as_bytes());
     // Names of lists and components are ASCII, so this never replaces anything.
@@ -40,14 +40,14 @@ pub(crate) async fn read_of_ended(session: &mut Session, list: &str) -> Result<V
          WHERE f.lane={COMPONENT_ROW} AND f.epoch={}",
         session.meta().fence(),
         session.meta().record(),
-        text(list),
+        name_literal(list),
         Epoch::ENDED,
     );
 
     match session.rows::<(Vec<u8>,)>(sql).await {
         Ok(found) => Ok(found.into_iter().map(|(content,)| Bytes::from(content)).collect()),
         // Nothing was ever written here.
-        Err(error) if matches!(error.number, Some(1146 | 1049)) => Ok(Vec::new()),
+        Err(error) if error.is_missing_table() => Ok(Vec::new()),
         Err(error) => Err(error.failure.context("reading records")),
     }
 }
@@ -74,12 +74,12 @@ impl RecordReader for MysqlRecordReader {
              LIMIT {limit}",
             session.meta().record(),
             component_literal(&self.component),
-            text(list),
+            name_literal(list),
         );
         let found: Vec<(u64, Vec<u8>)> = match session.rows(sql).await {
             Ok(found) => found,
             // Nothing was ever written here.
-            Err(error) if matches!(error.number, Some(1146 | 1049)) => Vec::new(),
+            Err(error) if error.is_missing_table() => Vec::new(),
             Err(error) => return Err(error.failure.context("reading records")),
         };
 
@@ -137,29 +137,21 @@ impl MysqlRecordWriter {
         })
     }
 
-    /// Executes the statements in one fenced transaction. Returns what the last of them affected.
+    /// Executes the statements in one fenced transaction. Returns the number of rows that the last one affected.
     async fn transact(&self, statements: &[Vec<u8>]) -> Result<u64, Failure> {
         let mut slot = self.open.lock().await;
-        // Taken out while it is used: an error or a dropped call leaves none, and the server rolls back.
+        // The session is taken out while in use, so an error or a cancelled call drops it, and the server rolls back.
         let mut open = match slot.take().filter(|open| open.used.elapsed() < MAX_IDLE_TIME) {
             Some(open) => open,
             None => self.connect().await?,
         };
+
         let FencedSession { session, fence, .. } = &mut open;
-        let mut prelude = Some(fence.opening(session).await?);
+        let mut prelude = Some(fence.prelude(session).await?);
         let mut affected = 0;
         for statement in statements {
             let outcomes = match prelude.take() {
-                Some(prelude) => {
-                    let sent = session
-                        .run_all(
-                            &[prelude.sql(), statement].concat(),
-                            TransactionPrelude::STATEMENTS + 1,
-                        )
-                        .await;
-                    sent.map_err(|e| prelude.refusal(&e).unwrap_or(e.failure))
-                        .and_then(|outcomes| prelude.verify(&outcomes).map(|()| outcomes))
-                }
+                Some(prelude) => run_after_prelude(session, &prelude, statement).await,
                 None => session.run_all(statement, 1).await.map_err(Failure::from),
             };
             affected = outcomes
@@ -167,6 +159,7 @@ impl MysqlRecordWriter {
                 .last()
                 .map_or(0, |last| last.affected);
         }
+
         fence.commit(session, None, &[]).await?;
         open.used = Instant::now();
         *slot = Some(open);
@@ -185,13 +178,26 @@ impl MysqlRecordWriter {
     }
 }
 
+/// Executes the first statement of a transaction in one packet with its prelude, and checks the fence.
+async fn run_after_prelude(
+    session: &mut Session,
+    prelude: &TransactionPrelude,
+    statement: &[u8],
+) -> Result<Vec<StatementOutcome>, Failure> {
+    let packet = [prelude.sql(), statement].concat();
+    let result = session.run_all(&packet, TransactionPrelude::STATEMENTS + 1).await;
+    let outcomes = result.map_err(|error| prelude.refusal(&error).unwrap_or(error.failure))?;
+    prelude.verify(&outcomes)?;
+    Ok(outcomes)
+}
+
 #[async_trait]
 impl RecordWriter for MysqlRecordWriter {
     async fn put(&self, records: &[Record]) -> Result<(), Failure> {
         let component = self.holder.component_literal();
         let mut statements: Vec<Vec<u8>> = Vec::new();
         for record in records {
-            let next = match statements.last_mut() {
+            let sql = match statements.last_mut() {
                 Some(last) if last.len() + record.content.len() < STATEMENT_BYTES => {
                     last.push(b',');
                     last
@@ -206,16 +212,18 @@ impl RecordWriter for MysqlRecordWriter {
                     new
                 }
             };
+
             let start = format!(
                 "({component},{},{},{},",
-                text(&record.list),
+                name_literal(&record.list),
                 record.number,
                 self.holder.epoch
             );
-            next.extend_from_slice(start.as_bytes());
-            literal::bytes(next, &record.content);
-            next.push(b')');
+            sql.extend_from_slice(start.as_bytes());
+            literal::bytes(sql, &record.content);
+            sql.push(b')');
         }
+
         if !statements.is_empty() {
             self.transact(&statements).await?;
         }
@@ -225,7 +233,7 @@ impl RecordWriter for MysqlRecordWriter {
     async fn remove_range(&self, list: &str, numbers: Range<u64>) -> Result<(), Failure> {
         self.remove(&format!(
             "list_name={} AND item>={} AND item<{}",
-            text(list),
+            name_literal(list),
             numbers.start,
             numbers.end
         ))
@@ -234,11 +242,12 @@ impl RecordWriter for MysqlRecordWriter {
 
     async fn remove_lists(&self, group: &str) -> Result<(), Failure> {
         // All names that begin with `<group>/`: '0' is the byte after '/'.
-        let (first, beyond) = (format!("{group}/"), format!("{group}0"));
+        let first = format!("{group}/");
+        let beyond = format!("{group}0");
         self.remove(&format!(
             "list_name>={} AND list_name<{}",
-            text(&first),
-            text(&beyond)
+            name_literal(&first),
+            name_literal(&beyond)
         ))
         .await
     }

@@ -1,10 +1,13 @@
 //! Detects key collisions: keys that differ at the source but are equal under the destination's collation.
 //!
-//! An INSERT of such a key fails, but a REPLACE or DELETE would silently affect the other row. So where a unique key
-//! has a text column whose collations are not known to be equivalent, a guard statement looks for such rows.
+//! An INSERT of such a key fails, but a REPLACE or DELETE would silently affect the other row. So where a unique key has a
+//! text column whose collations are not known to be equivalent, a guard statement looks for such rows before a write that
+//! checks no row count. After a REPLACE of several rows it runs again, since they may have replaced each other. A guard runs
+//! in the same transaction and fails it if it finds a row. A key on an expression, or on a column that the source lacks,
+//! has no guard ([`is_unguarded`]).
 
 use oms_batch::{BatchStep, Presence};
-use oms_core::{ColumnType, Failure, Key, Row, TablePair, codes};
+use oms_core::{Column, ColumnType, Failure, Key, Row, TablePair, codes};
 
 use super::encoding::{
     plan::{ColumnPlan, TablePlan},
@@ -41,7 +44,9 @@ struct CoarseKeyPart {
 fn may_collide(from: &str, to: &str, flavor: Flavor) -> bool {
     // The collations of utf8mb3 and utf8mb4 of one name order the characters of utf8mb3 alike.
     let wide = |name: &str| name.replace("utf8mb3_", "utf8mb4_").replace("utf8_", "utf8mb4_");
-    let (from, to) = (wide(from), wide(to));
+    let from = wide(from);
+    let to = wide(to);
+
     if from == to && (flavor != Flavor::OceanBase || ALIKE_AT_OCEANBASE.contains(&to.as_str())) {
         return false;
     }
@@ -50,7 +55,8 @@ fn may_collide(from: &str, to: &str, flavor: Flavor) -> bool {
 
 /// The source's collation of a text column, if other strings are equal under it than under the destination's.
 pub(super) fn differing_collation(column: &ColumnPlan, flavor: Flavor) -> Option<&str> {
-    let (from, to) = (&*column.from, &*column.to);
+    let from = &*column.from;
+    let to = &*column.to;
     collations(from, to, flavor)
         .or_else(|| collations(to, from, flavor))
         .and(from.collation())
@@ -97,43 +103,23 @@ pub(crate) fn coarse_keys(
     server: &ServerInfo,
     row_key: impl Fn(&Key) -> bool,
 ) -> Result<Vec<CoarseKey>, Failure> {
-    let (source, destination) = (&pair.source, &pair.destination);
-    let paired = |at: usize| {
-        let to = destination.columns.get(at)?;
-        let written = pair
-            .columns
-            .iter()
-            .find(|c| c.destination == at)
-            .map(|c| c.source);
-        let index = written.or_else(|| source.column_index(&to.name))?;
-        Some((index, source.columns.get(index)?, to))
-    };
-    let describe_column = |at: usize| {
-        let (_, from, to) = paired(at)?;
-        let (before, after) = collations(&from.ty, &to.ty, server.flavor)?;
-        Some(match before == after {
-            true => format!(
-                "column `{}` has collation {after}, which OceanBase may apply otherwise than the source",
-                to.name
-            ),
-            false => format!(
-                "column `{}` has collation {after} at the destination and {before} at the source",
-                to.name
-            ),
-        })
-    };
+    let destination = &pair.destination;
     let mut keys = Vec::new();
     for key in &destination.keys {
         // Which columns an expression reads is not known here.
         let read: Option<Vec<usize>> = key.parts.iter().map(|part| part.column).collect();
         let read = read.unwrap_or_else(|| (0..destination.columns.len()).collect());
-        let columns: Vec<String> = read.into_iter().filter_map(describe_column).collect();
+        let columns: Vec<String> = read
+            .into_iter()
+            .filter_map(|index| describe_collations(pair, index, server.flavor))
+            .collect();
         if columns.is_empty() {
             continue;
         }
+
         let mut parts = Vec::new();
         for part in &key.parts {
-            let Some((index, from, to)) = part.column.and_then(paired) else {
+            let Some((index, from, to)) = part.column.and_then(|index| paired_column(pair, index)) else {
                 break;
             };
             parts.push(CoarseKeyPart {
@@ -142,6 +128,7 @@ pub(crate) fn coarse_keys(
                 finer: collations(&from.ty, &to.ty, server.flavor).map(|(finer, _)| finer.to_owned()),
             });
         }
+
         keys.push(CoarseKey {
             name: key.name.clone(),
             description: format!("key `{}`: {}", key.name, columns.join(", ")),
@@ -150,6 +137,35 @@ pub(crate) fn coarse_keys(
         });
     }
     Ok(keys)
+}
+
+/// The source column of a destination column, by the pair's mapping or else by name: its index, and both definitions.
+fn paired_column(pair: &TablePair, destination_index: usize) -> Option<(usize, &Column, &Column)> {
+    let to = pair.destination.columns.get(destination_index)?;
+    let written = pair
+        .columns
+        .iter()
+        .find(|column| column.destination == destination_index)
+        .map(|column| column.source);
+    let index = written.or_else(|| pair.source.column_index(&to.name))?;
+    Some((index, pair.source.columns.get(index)?, to))
+}
+
+/// Describes a destination column's collations for messages. `None` if its values cannot collide.
+fn describe_collations(pair: &TablePair, destination_index: usize, flavor: Flavor) -> Option<String> {
+    let (_, from, to) = paired_column(pair, destination_index)?;
+    let (at_source, at_destination) = collations(&from.ty, &to.ty, flavor)?;
+    Some(if at_source == at_destination {
+        format!(
+            "column `{}` has collation {at_destination}, which OceanBase may apply otherwise than the source",
+            to.name
+        )
+    } else {
+        format!(
+            "column `{}` has collation {at_destination} at the destination and {at_source} at the source",
+            to.name
+        )
+    })
 }
 
 impl CoarseKey {
@@ -185,10 +201,10 @@ impl CoarseKeyPart {
         Ok(())
     }
 
-    /// Appends the condition that the destination takes the column for the row's value.
+    /// Appends the condition that the column equals the row's value under the destination's collation.
     fn equal(&self, sql: &mut Vec<u8>, row: &Row) -> Result<(), UnfitValue> {
         if let (Some(length), Some(_)) = (self.prefix, self.column.to.collation()) {
-            // The index finds values by their beginning, and not by a function of them.
+            // LIKE can use the index for a prefix, whereas LEFT() cannot.
             sql.extend_from_slice(&self.column.name);
             sql.extend_from_slice(b" LIKE CONCAT(REPLACE(REPLACE(REPLACE(RTRIM(LEFT(");
             value::key_literal(sql, &self.column, row.get(self.column.source))?;
@@ -214,7 +230,7 @@ pub(super) fn same_value(
 ) -> Result<Option<Vec<u8>>, Failure> {
     let mut sql = Vec::new();
     for part in &key.parts {
-        let to = part.column.and_then(|at| pair.destination.columns.get(at));
+        let to = part.column.and_then(|index| pair.destination.columns.get(index));
         let paired = to.and_then(|to| {
             let index = pair.source.column_index(&to.name)?;
             Some((index, pair.source.columns.get(index)?, to))
@@ -225,6 +241,7 @@ pub(super) fn same_value(
         if row.get(index).is_null() {
             return Ok(Some(b"FALSE".to_vec()));
         }
+
         if !sql.is_empty() {
             sql.extend_from_slice(b" AND ");
         }
@@ -239,12 +256,13 @@ pub(super) fn same_value(
     Ok(Some(sql))
 }
 
-/// Appends the condition for rows that the destination takes for this one and the source does not.
+/// Appends the condition for rows whose key equals this row's at the destination, but not at the source.
 fn colliding(sql: &mut Vec<u8>, parts: &[CoarseKeyPart], row: &Row) -> Result<(), UnfitValue> {
     for part in parts {
         part.equal(sql, row)?;
         sql.extend_from_slice(b" AND ");
     }
+
     let finer = parts
         .iter()
         .filter_map(|part| Some((part, part.finer.as_deref()?)));
@@ -286,43 +304,48 @@ pub(crate) fn guards<'p, 'r>(
         .iter()
         .filter(|key| by == LookupKeys::AnyKey || key.is_row_key)
     {
-        let (Some(parts), Some(any)) = (&key.parts, plan.columns.first()) else {
+        let (Some(parts), Some(any_column)) = (&key.parts, plan.columns.first()) else {
             continue;
         };
+
         let has_key = |row: &&Row| {
             let mut values = parts.iter().map(|part| row.get(part.column.source));
             values.all(|value| !value.is_null() && !value.is_absent())
         };
         let rows: Vec<&Row> = rows.clone().filter(has_key).collect();
         for rows in rows.chunks(ROWS_PER_GUARD) {
-            let mut sql = [
-                b"UPDATE ".as_slice(),
-                &plan.target,
-                b" SET ",
-                &any.name,
-                b"=",
-                &any.name,
-            ]
-            .concat();
-            for (n, row) in rows.iter().enumerate() {
-                sql.extend_from_slice(if n == 0 { b" WHERE (" } else { b" OR (" });
-                colliding(&mut sql, parts, row).map_err(|why| {
-                    let message = format!("{}: key `{}`: {}", plan.name, key.name, why.0);
-                    Failure::new(codes::dst::VALUE_NOT_REPRESENTABLE, message)
-                })?;
-                if !key.is_row_key && plan.key.is_some() {
-                    // An earlier or later value of the row itself is no collision.
-                    sql.extend_from_slice(b" AND NOT(");
-                    statement::condition(&mut sql, plan, row)?;
-                    sql.push(b')');
-                }
-                sql.push(b')');
-            }
-            let guard = Statement::plain(sql);
-            all.push((guard, key));
+            all.push((guard(plan, key, parts, any_column, rows)?, key));
         }
     }
     Ok(all)
+}
+
+/// An UPDATE that assigns a column to itself in the rows that collide with these under one key, and so counts them.
+fn guard(
+    plan: &TablePlan,
+    key: &CoarseKey,
+    parts: &[CoarseKeyPart],
+    any_column: &ColumnPlan,
+    rows: &[&Row],
+) -> Result<Statement, Failure> {
+    let name = &any_column.name;
+    let mut sql = [b"UPDATE ".as_slice(), &plan.target, b" SET ", name, b"=", name].concat();
+
+    for (index, row) in rows.iter().enumerate() {
+        sql.extend_from_slice(if index == 0 { b" WHERE (" } else { b" OR (" });
+        colliding(&mut sql, parts, row).map_err(|why| {
+            let message = format!("{}: key `{}`: {}", plan.name, key.name, why.0);
+            Failure::new(codes::dst::VALUE_NOT_REPRESENTABLE, message)
+        })?;
+        if !key.is_row_key && plan.key.is_some() {
+            // An earlier or later value of the row itself is no collision.
+            sql.extend_from_slice(b" AND NOT(");
+            statement::condition(&mut sql, plan, row)?;
+            sql.push(b')');
+        }
+        sql.push(b')');
+    }
+    Ok(Statement::plain(sql))
 }
 
 /// The guards before and after a step. Strict steps need none: there a collision is a duplicate that the server refuses.
@@ -335,18 +358,18 @@ pub(crate) fn around<'p>(
 ) -> Result<(CollisionGuards<'p>, CollisionGuards<'p>), Failure> {
     let before = match step {
         BatchStep::Replace(rows) => {
-            let all = || guards(plan, rows.iter().map(|r| &r.row), LookupKeys::AnyKey);
+            let all = || guards(plan, rows.iter().map(|image| &image.row), LookupKeys::AnyKey);
             return Ok((all()?, if rows.len() > 1 { all()? } else { Vec::new() }));
         }
         BatchStep::Delete {
             rows,
             presence: Presence::Unknown,
-        } => guards(plan, rows.iter().map(|r| &r.row), LookupKeys::RowKey)?,
+        } => guards(plan, rows.iter().map(|image| &image.row), LookupKeys::RowKey)?,
         BatchStep::Update {
             rows,
             presence: Presence::Unknown,
             ..
-        } => guards(plan, rows.iter().map(|r| &r.before), LookupKeys::RowKey)?,
+        } => guards(plan, rows.iter().map(|image| &image.before), LookupKeys::RowKey)?,
         _ => Vec::new(),
     };
     Ok((before, Vec::new()))
@@ -373,6 +396,7 @@ pub(crate) fn explained(plan: &TablePlan, failure: Failure) -> Failure {
     let Some(key) = plan.coarse_keys.iter().find(is_ours) else {
         return failure;
     };
+
     let message = format!(
         "{}; {}, so values that differ at the source may be equal here: give the column a collation that keeps them apart, such as \
          utf8mb4_bin (which still ignores trailing spaces), or change one of the values at the source",

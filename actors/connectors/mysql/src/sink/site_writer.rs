@@ -1,4 +1,9 @@
 //! Locks and reads rows, and keeps a site's state, for links that resolve conflicts.
+//!
+//! A link's transaction is an ordinary fenced one ([`MysqlApplier`]). [`SiteWriter::begin_locking`] locks the site's state
+//! before any row, so links into one site take turns. Rows are read with `FOR UPDATE`, so they cannot change between a
+//! decision and its write. The new state, the notes and the conflict records are written in the same transaction as the
+//! rows and the checkpoint, so after a crash either all of them are there or none. See `node/docs/design/conflicts.md`.
 
 use std::sync::Arc;
 
@@ -36,7 +41,7 @@ pub(super) struct MysqlSiteWriter {
     pub(super) conflicts: ConflictLog,
     /// [`oms_core::site_component`], as a literal.
     pub(super) component: String,
-    /// Takes the notes at a polled site.
+    /// Receives the notes at a polled site.
     pub(super) journal: Option<Journal>,
     /// The statements that write notes and the state, and are not sent yet.
     pub(super) deferred: Vec<Vec<u8>>,
@@ -50,8 +55,8 @@ impl MysqlSiteWriter {
         pair.ok_or_else(|| impossible(format!("table number {table} was not announced")))
     }
 
-    /// The applier, for a further statement.
-    fn advance(&mut self) -> &mut MysqlApplier {
+    /// The applier, for a statement after which the transaction is no longer at its savepoint.
+    fn leave_savepoint(&mut self) -> &mut MysqlApplier {
         self.is_at_savepoint = false;
         &mut self.applier
     }
@@ -65,11 +70,12 @@ impl MysqlSiteWriter {
         sql
     }
 
+    /// Queues statements for the packet of the commit, and sends them earlier if they grow too large.
     async fn defer(&mut self, statements: Vec<Vec<u8>>) -> Result<(), Failure> {
         self.deferred.extend(statements);
         if self.deferred.iter().map(Vec::len).sum::<usize>() > MAX_DEFERRED_BYTES {
             let deferred = std::mem::take(&mut self.deferred);
-            self.advance()
+            self.leave_savepoint()
                 .session
                 .run_all(&deferred.join(&b';'), deferred.len())
                 .await?;
@@ -89,7 +95,7 @@ impl MysqlSiteWriter {
     async fn create_state(&mut self) -> Result<Vec<u8>, Failure> {
         let insert = self.record_statement(SITE_STATE, b"", "epoch=epoch");
         let query = self.state_query();
-        let session = &mut self.advance().session;
+        let session = &mut self.leave_savepoint().session;
 
         session.run(&insert).await?;
         let state = session.rows::<Vec<u8>>(query).await?.pop();
@@ -103,7 +109,7 @@ impl MysqlSiteWriter {
         let columns: Vec<&ColumnPlan> = plan
             .columns
             .iter()
-            .filter(|c| columns.contains(&c.source))
+            .filter(|column| columns.contains(&column.source))
             .collect();
         let images = padded(images, dialect.padded_key_count(images.len()));
 
@@ -147,7 +153,7 @@ impl MysqlSiteWriter {
                         reference,
                         referenced: referenced
                             .iter()
-                            .map(|at| schema.columns[*at].name.clone())
+                            .map(|index| schema.columns[*index].name.clone())
                             .collect(),
                         winner: winner.iter().flat_map(keys_of).collect(),
                     });
@@ -157,9 +163,9 @@ impl MysqlSiteWriter {
                 let written = columns
                     .iter()
                     .enumerate()
-                    .filter(|(at, _)| !values.get(*at).is_absent());
-                let plans =
-                    written.map(|(at, column)| ColumnPlan::new(&plan.name, at, column, column, server, true));
+                    .filter(|(index, _)| !values.get(*index).is_absent());
+                let plans = written
+                    .map(|(index, column)| ColumnPlan::new(&plan.name, index, column, column, server, true));
                 let plans: Vec<ColumnPlan> = plans.collect::<Result<_, _>>()?;
 
                 conflict.lost = Some(conflict_log::cells(plans.iter(), values));
@@ -177,7 +183,7 @@ impl MysqlSiteWriter {
         limit: usize,
     ) -> Result<Vec<Row>, Failure> {
         let found = self
-            .advance()
+            .leave_savepoint()
             .session
             .rows(locking_query(pair, condition, limit))
             .await;
@@ -274,7 +280,10 @@ impl SiteWriter for MysqlSiteWriter {
     }
 
     async fn lock_duplicate(&mut self, table: u32, row: &Row) -> Result<Option<Row>, Failure> {
-        let (pair, plans) = (self.pair(table)?, self.applier.plans.clone());
+        let pair = self.pair(table)?;
+        let plans = self.applier.plans.clone();
+
+        // A key that cannot be searched is an error only if no other key finds a duplicate.
         let mut result = Ok(None);
         for key in &pair.destination.keys {
             let Ok(Some(condition)) =
@@ -314,7 +323,7 @@ impl Applier for MysqlSiteWriter {
     }
 
     async fn write(&mut self, ops: &[RowOp]) -> Result<(), Failure> {
-        self.advance().write(ops).await
+        self.leave_savepoint().write(ops).await
     }
 
     async fn try_write(
@@ -323,18 +332,18 @@ impl Applier for MysqlSiteWriter {
         is_refusal: fn(ErrorCode) -> bool,
     ) -> Result<Option<Failure>, Failure> {
         let is_at_savepoint = self.is_at_savepoint;
-        self.advance()
+        self.leave_savepoint()
             .try_write_from(is_at_savepoint, ops, is_refusal)
             .await
     }
 
     async fn commit(&mut self, state: &LaneState) -> Result<(), Failure> {
         let deferred = std::mem::take(&mut self.deferred);
-        self.advance().commit_after(&deferred, state).await
+        self.leave_savepoint().commit_after(&deferred, state).await
     }
 
     async fn rollback(&mut self) -> Result<(), Failure> {
         self.deferred.clear();
-        self.advance().rollback().await
+        self.leave_savepoint().rollback().await
     }
 }

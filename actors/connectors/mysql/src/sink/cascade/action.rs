@@ -45,18 +45,20 @@ impl ReferentialAction {
         let table = plans.get(op.table)?;
         let literals = |row: &Row, to_store: bool| -> Result<Vec<(usize, SqlLiteral)>, Failure> {
             let mut all = Vec::new();
-            for (index, held) in row.iter().enumerate().filter(|(_, held)| !held.is_absent()) {
+            for (index, cell) in row.iter().enumerate().filter(|(_, cell)| !cell.is_absent()) {
                 let column = column_of(plans, op.table, index)?;
                 let mut text = Vec::new();
-                let written = match to_store {
-                    true => value::write(&mut text, column, held).map(drop),
-                    false => value::key_literal(&mut text, column, held),
+                let written = if to_store {
+                    value::write(&mut text, column, cell).map(drop)
+                } else {
+                    value::key_literal(&mut text, column, cell)
                 };
                 written.map_err(|reason| unfit(table, column, reason))?;
                 all.push((index, text));
             }
             Ok(all)
         };
+
         let before = op.before.as_ref();
         let before = before.ok_or_else(|| impossible("a foreign key's action without values"))?;
         let (columns, key): (Vec<usize>, Vec<SqlLiteral>) = literals(before, false)?.into_iter().unzip();
@@ -78,9 +80,12 @@ impl ReferentialAction {
         (self.table, &self.columns, &self.set) == (other.table, &other.columns, &other.set)
     }
 
-    /// The keys that this makes act in turn.
+    /// The foreign keys whose actions this action triggers.
     pub(super) fn triggered<'p>(&self, plan: &'p CascadePlan) -> Vec<(&'p CascadeEdge, CascadeAction)> {
-        let changed: Option<Vec<usize>> = self.set.as_ref().map(|set| set.iter().map(|s| s.0).collect());
+        let changed: Option<Vec<usize>> = self
+            .set
+            .as_ref()
+            .map(|set| set.iter().map(|(column, _)| *column).collect());
         let change = changed
             .as_deref()
             .map_or(ParentChange::Delete, ParentChange::Update);
@@ -90,7 +95,8 @@ impl ReferentialAction {
             .collect()
     }
 
-    /// The action of a triggered key for rows that this changes, of which `read` columns are known. `None`: nothing refers to them.
+    /// The action that a triggered key takes for these rows, which hold the values of the columns `read`. `None`: nothing
+    /// can refer to them.
     pub(super) fn next(
         &self,
         (edge, action): (&CascadeEdge, CascadeAction),
@@ -99,16 +105,26 @@ impl ReferentialAction {
     ) -> Option<Self> {
         let edge = in_table_order(edge);
         let key = |row: &KeyLiterals| -> Option<KeyLiterals> {
-            let held = |column| row.get(read.iter().position(|c| c == column)?)?.clone().map(Some);
-            edge.parent_columns.iter().map(held).collect()
+            let value_of = |column| {
+                row.get(read.iter().position(|other| other == column)?)?
+                    .clone()
+                    .map(Some)
+            };
+            edge.parent_columns.iter().map(value_of).collect()
         };
         let keys: Vec<KeyLiterals> = rows.iter().filter_map(key).collect();
+
         let set = match action {
-            CascadeAction::SetNull => Some(edge.columns.iter().map(|c| (*c, b"NULL".to_vec())).collect()),
+            CascadeAction::SetNull => Some(
+                edge.columns
+                    .iter()
+                    .map(|column| (*column, b"NULL".to_vec()))
+                    .collect(),
+            ),
             CascadeAction::Cascade => self.set.as_ref().map(|set| {
                 let pairs = edge.columns.iter().zip(&edge.parent_columns);
                 let new = |(own, referred): (&usize, &usize)| {
-                    Some((*own, set.iter().find(|s| s.0 == *referred)?.1.clone()))
+                    Some((*own, set.iter().find(|(column, _)| column == referred)?.1.clone()))
                 };
                 pairs.filter_map(new).collect()
             }),
@@ -144,6 +160,7 @@ impl ReferentialAction {
                 [b"UPDATE ", target, b" SET ", &assigned.join(&b',')].concat()
             }
         };
+
         sql.extend_from_slice(b" WHERE ");
         sql.extend(condition(plans, self.table, &self.columns, &self.keys)?);
         Ok(sql)
@@ -162,6 +179,7 @@ impl ReferentialAction {
                 .concat(),
             );
         }
+
         let found = condition(plans, self.table, &self.columns, &self.keys)?;
         let target = plans.get(self.table)?.target.as_slice();
         Ok([
@@ -176,7 +194,8 @@ impl ReferentialAction {
     }
 }
 
-/// The condition that the columns hold one of these lists of values. Strings that only the destination takes for equal do not match.
+/// The condition that the columns hold one of these lists of values. Strings that are equal only at the destination do
+/// not match.
 pub(super) fn condition(
     plans: &TablePlans,
     table: u32,
@@ -188,47 +207,49 @@ pub(super) fn condition(
         Ok((name, plans.cascades.source_collation(table, column)))
     };
     let names: Vec<(&[u8], Option<&str>)> = columns.iter().map(named).collect::<Result<_, Failure>>()?;
-    let listed: Option<Vec<&[u8]>> = keys.iter().map(|key| key.first()?.as_deref()).collect();
-    if let ([(name, collation)], Some(listed)) = (names.as_slice(), listed) {
-        let mut sql = [*name, b" IN(", &listed.join(&b','), b")"].concat();
-        if let Some(collation) = collation {
-            let listed: Vec<Vec<u8>> = listed.iter().map(|held| folded(held, collation)).collect();
-            sql.extend(
-                [
-                    b" AND ",
-                    folded(name, collation).as_slice(),
-                    b" IN(",
-                    &listed.join(&b','),
-                    b")",
-                ]
-                .concat(),
-            );
-        }
-        return Ok(sql);
+
+    let first_values: Option<Vec<&[u8]>> = keys.iter().map(|key| key.first()?.as_deref()).collect();
+    if let ([(name, collation)], Some(listed)) = (names.as_slice(), first_values) {
+        return Ok(in_list(name, *collation, &listed));
     }
-    // Without foreign keys they are range deletes.
+
+    // Without foreign keys, the actions are range deletes.
     if plans.cascades.rules.graph.edges().next().is_none()
         && let [(first, None), (second, None)] = names.as_slice()
         && let Some(sql) = ranges::condition([*first, *second], keys)
     {
         return Ok(sql);
     }
-    let one = |key: &KeyLiterals| {
-        let parts = names
-            .iter()
-            .zip(key)
-            .map(|((name, collation), held)| match (held, collation) {
-                (Some(held), Some(collation)) => {
-                    let exact = [folded(name, collation), folded(held, collation)].join(&b'=');
-                    [*name, b"=", held, b" AND ", &exact].concat()
-                }
-                (Some(held), None) => [*name, b"=", held].concat(),
-                (None, _) => [*name, b" IS NULL"].concat(),
-            });
-        parts.collect::<Vec<_>>().join(b" AND ".as_slice())
-    };
-    let any = keys.iter().map(one).collect::<Vec<_>>().join(b" OR ".as_slice());
-    Ok([b"(", any.as_slice(), b")"].concat())
+
+    let terms: Vec<Vec<u8>> = keys.iter().map(|key| equals_key(&names, key)).collect();
+    Ok([b"(", terms.join(b" OR ".as_slice()).as_slice(), b")"].concat())
+}
+
+/// The condition that one column holds one of these values. `collation` is the source's, if the destination's differs.
+fn in_list(name: &[u8], collation: Option<&str>, listed: &[&[u8]]) -> Vec<u8> {
+    let mut sql = [name, b" IN(", &listed.join(&b','), b")"].concat();
+    if let Some(collation) = collation {
+        let listed: Vec<Vec<u8>> = listed.iter().map(|value| folded(value, collation)).collect();
+        let name = folded(name, collation);
+        sql.extend([b" AND ", name.as_slice(), b" IN(", &listed.join(&b','), b")"].concat());
+    }
+    sql
+}
+
+/// The condition that columns hold one key. Each has its name, and the source's collation if the destination's differs.
+fn equals_key(columns: &[(&[u8], Option<&str>)], key: &KeyLiterals) -> Vec<u8> {
+    let comparisons = columns
+        .iter()
+        .zip(key)
+        .map(|((name, collation), value)| match (value, collation) {
+            (Some(value), Some(collation)) => {
+                let exact = [folded(name, collation), folded(value, collation)].join(&b'=');
+                [*name, b"=", value, b" AND ", &exact].concat()
+            }
+            (Some(value), None) => [*name, b"=", value].concat(),
+            (None, _) => [*name, b" IS NULL"].concat(),
+        });
+    comparisons.collect::<Vec<_>>().join(b" AND ".as_slice())
 }
 
 /// A row of [`ReferentialAction::query`] as literals that compare equal to its values.
@@ -238,23 +259,23 @@ pub(super) fn values(
     read: &[usize],
     row: mysql_async::Row,
 ) -> Result<KeyLiterals, Failure> {
-    let mut all = Vec::with_capacity(read.len());
-    for (at, column) in read.iter().enumerate() {
-        let shown = KeyValueFormat::for_column(column_of(plans, table, *column)?);
-        all.push(match row.as_ref(at) {
+    let mut literals = Vec::with_capacity(read.len());
+    for (index, column) in read.iter().enumerate() {
+        let format = KeyValueFormat::for_column(column_of(plans, table, *column)?);
+        literals.push(match row.as_ref(index) {
             Some(mysql_async::Value::NULL) => None,
-            Some(mysql_async::Value::Bytes(text)) => Some(shown.literal(text)?),
+            Some(mysql_async::Value::Bytes(text)) => Some(format.literal(text)?),
             _ => return Err(impossible("a row of an unexpected form")),
         });
     }
-    Ok(all)
+    Ok(literals)
 }
 
 /// How a value of a key is read from the destination.
 #[derive(Clone, Copy)]
 enum KeyValueFormat {
     Number,
-    /// As it is printed a FLOAT has fewer digits than it holds.
+    /// Read as a DOUBLE, because a FLOAT is printed with fewer digits than it holds.
     Double,
     Bytes,
     Text,
@@ -309,7 +330,7 @@ pub(super) fn merged(ops: &[&RowOp], plans: &TablePlans) -> Result<Vec<Referenti
     let mut merged: Vec<ReferentialAction> = Vec::new();
     for op in ops {
         let action = ReferentialAction::from_op(op, plans)?;
-        match merged.iter_mut().rev().find(|a| a.is_like(&action)) {
+        match merged.iter_mut().rev().find(|earlier| earlier.is_like(&action)) {
             Some(like) if like.keys.len() < MAX_KEYS => like.keys.extend(action.keys),
             _ => merged.push(action),
         }

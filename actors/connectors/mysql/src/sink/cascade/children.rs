@@ -26,6 +26,7 @@ pub(super) fn query(
         let assigned = action.set.iter().flatten().find(|set| set.0 == column.source);
         listed.push(assigned.map_or(&column.name, |set| &set.1));
     }
+
     let order: Vec<String> = (1..=before.len()).map(|n| n.to_string()).collect();
     let page = format!(
         " ORDER BY {} LIMIT {PAGE_ROWS} OFFSET {offset} FOR UPDATE",
@@ -66,9 +67,9 @@ pub(super) fn change(
 fn image(plan: &TablePlan, row: &mysql_async::Row, first: usize) -> Result<Row, Failure> {
     let unexpected = || impossible(format!("{}: a key of an unexpected form", plan.name));
     let mut values = vec![Value::Absent; plan.rules.source_columns];
-    for (at, column) in plan.key_plans().enumerate() {
+    for (index, column) in plan.key_plans().enumerate() {
         let (Some(mysql_async::Value::Bytes(text)), Some(place)) =
-            (row.as_ref(first + at), values.get_mut(column.source))
+            (row.as_ref(first + index), values.get_mut(column.source))
         else {
             return Err(unexpected());
         };

@@ -40,25 +40,26 @@ pub(super) fn statements(
     if !plans.cascades.variants(action.table).is_empty() {
         return Ok(None);
     }
+
     let mut action = action.clone();
-    if let (Some(length), Some(last)) = (
-        dialect.padded_key_count(action.keys.len()),
-        action.keys.last().cloned(),
-    ) {
+    if let Some(length) = dialect.padded_key_count(action.keys.len())
+        && let Some(last) = action.keys.last().cloned()
+    {
         action.keys.resize(length.max(action.keys.len()), last);
     }
-    let mut all = Vec::new();
+
+    let mut statements = Vec::new();
     if !action.triggered(&plans.cascades).is_empty() {
         let Some(condition) = delete_condition(plans, &action).filter(|_| may_join) else {
             return Ok(None);
         };
         let from = &plans.get(action.table)?.target;
-        if delete_descendants(plans, dialect, &[action.table], from, &condition, &mut all).is_none() {
+        if delete_descendants(plans, dialect, &[action.table], from, &condition, &mut statements).is_none() {
             return Ok(None);
         }
     }
-    all.push(action.statement(plans)?);
-    Ok(Some(all))
+    statements.push(action.statement(plans)?);
+    Ok(Some(statements))
 }
 
 /// A column with its table, if it is an integer at both ends. A join compares only those as the source does.
@@ -86,12 +87,12 @@ fn delete_descendants(
     path: &[u32],
     from: &[u8],
     condition: &[u8],
-    all: &mut Vec<Vec<u8>>,
+    statements: &mut Vec<Vec<u8>>,
 ) -> Option<()> {
     let edges = plans.cascades.rules.graph.to(*path.last()?);
     for edge in edges.iter().filter(|edge| edge.on_delete.is_some()) {
         let child = plans.get(edge.child).ok()?;
-        // A cycle, or a name that a server may find ambiguous.
+        // A table name that is joined already means a cycle, or may be ambiguous to the server.
         let is_joined = |table: &u32| {
             plans
                 .get(*table)
@@ -100,10 +101,11 @@ fn delete_descendants(
         if edge.on_delete != Some(CascadeAction::Cascade)
             || !child.transactional
             || path.iter().any(is_joined)
-            || path.len() + all.len() > MAX_PATHS
+            || path.len() + statements.len() > MAX_PATHS
         {
             return None;
         }
+
         let mut equal = Vec::new();
         for (own, referred) in edge.columns.iter().zip(&edge.parent_columns) {
             let sides = [
@@ -112,17 +114,18 @@ fn delete_descendants(
             ];
             equal.push(sides.join(&b'='));
         }
+
         // The order is fixed, because stale statistics could make the server scan the child.
         let equal = equal.join(b" AND ".as_slice());
         let join = dialect.ordered_join().as_bytes();
         let from = [from, join, &child.target, b" ON ", &equal].concat();
         let path = [path, &[edge.child]].concat();
-        delete_descendants(plans, dialect, &path, &from, condition, all)?;
+        delete_descendants(plans, dialect, &path, &from, condition, statements)?;
 
         let joined = path.iter().skip(1).filter_map(|table| plans.get(*table).ok());
         let names = joined.map(|plan| quote_identifier(&plan.name.table));
         let hint = dialect.index_join_hint(&Vec::from_iter(names.filter(|name| fits_in_hint(name))));
-        all.push(
+        statements.push(
             [
                 b"DELETE ",
                 hint.as_bytes(),

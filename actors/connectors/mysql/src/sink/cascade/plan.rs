@@ -45,9 +45,9 @@ pub(crate) struct KeyColumns {
 #[derive(Debug)]
 struct KeyColumn {
     plan: ColumnPlan,
-    /// The source's collation, where the destination's compares otherwise.
+    /// The source's collation, if the destination's compares differently.
     collation: Option<String>,
-    /// In its text a byte below 128 is that ASCII character.
+    /// Its character set is ASCII-compatible.
     is_ascii: bool,
 }
 
@@ -100,8 +100,8 @@ impl CascadePlan {
         let graph = CascadeGraph::of(tables);
         for edge in graph.edges() {
             for (table, indexes) in [(edge.child, &edge.columns), (edge.parent, &edge.parent_columns)] {
-                let pair = tables.get(table as usize).ok_or_else(outside)?;
-                let known = key_columns.get_mut(table as usize).ok_or_else(outside)?;
+                let pair = tables.get(table as usize).ok_or_else(unknown_column)?;
+                let known = key_columns.get_mut(table as usize).ok_or_else(unknown_column)?;
                 KeyColumns::complete(known, pair, indexes, server)?;
             }
         }
@@ -112,6 +112,7 @@ impl CascadePlan {
             tables: key_columns,
             variants: BTreeMap::new(),
         };
+
         let mut variants: BTreeMap<u32, Vec<KeyVariants>> = BTreeMap::new();
         for edge in plan
             .rules
@@ -129,6 +130,7 @@ impl CascadePlan {
                 None => of_table.push(KeyVariants::new(edge.clone(), plan.has_one_parent(edge, tables))),
             }
         }
+
         let mut children = variants.keys().filter_map(|table| tables.get(*table as usize));
         plan.may_scan_long = children
             .any(|pair| pair.source.estimated_rows.max(pair.destination.estimated_rows) > LARGE_TABLE_ROWS);
@@ -175,7 +177,7 @@ impl CascadePlan {
         self.column(table, column)?.plan.to.collation()
     }
 
-    /// The source's collation of a key's column, if the destination's compares otherwise.
+    /// The source's collation of a key's column, if the destination's compares differently.
     pub(super) fn source_collation(&self, table: u32, column: usize) -> Option<&str> {
         self.column(table, column)?.collation.as_deref()
     }
@@ -200,9 +202,13 @@ impl CascadePlan {
 
 /// A column that an action names: that of a foreign key, or for a range delete one that is written.
 pub(super) fn column_of(plans: &TablePlans, table: u32, column: usize) -> Result<&ColumnPlan, Failure> {
-    let written = plans.get(table)?.columns.iter().find(|c| c.source == column);
+    let written = plans
+        .get(table)?
+        .columns
+        .iter()
+        .find(|plan| plan.source == column);
     let of_key = plans.cascades.column(table, column).map(|column| &column.plan);
-    of_key.or(written).ok_or_else(outside)
+    of_key.or(written).ok_or_else(unknown_column)
 }
 
 /// A key with its columns in the order of the child table, which is that of every action.
@@ -223,12 +229,12 @@ pub(super) fn is_ascii_compatible(ty: &ColumnType) -> bool {
         .is_none_or(|name| Decoder::find(name).is_some_and(|decoder| decoder.is_ascii_compatible()))
 }
 
-fn outside() -> Failure {
+fn unknown_column() -> Failure {
     impossible("a foreign key's action names a column that no key has")
 }
 
 fn column(pair: &TablePair, index: usize, server: &ServerInfo) -> Result<ColumnPlan, Failure> {
-    let from = pair.source.columns.get(index).ok_or_else(outside)?;
+    let from = pair.source.columns.get(index).ok_or_else(unknown_column)?;
     let destination = &pair.destination;
     let to = destination
         .column_index(&from.name)

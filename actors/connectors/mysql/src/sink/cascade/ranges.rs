@@ -22,6 +22,7 @@ pub(super) fn condition([first, second]: [&[u8]; 2], keys: &[KeyLiterals]) -> Op
             seconds.push(other.as_slice());
         }
     }
+
     let mut firsts_of: BTreeMap<Vec<&[u8]>, Vec<&[u8]>> = BTreeMap::new();
     for (one, seconds) in seconds_of {
         firsts_of.entry(seconds).or_default().push(one);
@@ -29,6 +30,7 @@ pub(super) fn condition([first, second]: [&[u8]; 2], keys: &[KeyLiterals]) -> Op
     if keys.len() < firsts_of.len().max(1) * KEYS_PER_TERM {
         return None;
     }
+
     let mut terms: Vec<Vec<u8>> = Vec::new();
     for (seconds, firsts) in &firsts_of {
         terms.push([among(first, firsts), among(second, seconds)].join(b" AND ".as_slice()));

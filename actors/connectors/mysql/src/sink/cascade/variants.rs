@@ -34,7 +34,8 @@ const KEYS_PER_QUERY: usize = 256;
 enum VariantCoverage {
     #[default]
     None,
-    /// Enough for parents in printable ASCII, and free of cost for tables that hold nothing else.
+    /// Strings that are not all printable ASCII. That is enough for parents in printable ASCII, and costs nothing for
+    /// tables that hold only such strings.
     NonAscii,
     All,
 }
@@ -79,16 +80,18 @@ impl KeyVariants {
 
     /// Notes the key that a change of the child table writes.
     pub(super) fn note(&self, plans: &TablePlans, op: &RowOp) {
-        let (Some(after), mut cache) = (&op.after, self.cache()) else {
+        let mut cache = self.cache();
+        let Some(after) = &op.after else {
             return;
         };
         let columns = || self.edge.columns.iter().copied();
         if cache.coverage == VariantCoverage::None
-            || columns().any(|c| after.get(c).is_null())
-            || columns().all(|c| after.get(c).is_absent())
+            || columns().any(|column| after.get(column).is_null())
+            || columns().all(|column| after.get(column).is_absent())
         {
             return;
         }
+
         let literal = |column| {
             let mut text = Vec::new();
             value::key_literal(
@@ -123,68 +126,73 @@ impl KeyVariants {
     /// Whether the keys of an action are known to find all children as they are.
     pub(super) fn are_ruled_out(&self, plans: &TablePlans, action: &ReferentialAction) -> bool {
         let cache = self.cache();
-        cache.coverage >= self.needed(plans, action) && cache.written.is_empty() && cache.variants.is_empty()
+        cache.coverage >= self.needed_coverage(plans, action)
+            && cache.written.is_empty()
+            && cache.variants.is_empty()
     }
 
-    fn needed(&self, plans: &TablePlans, action: &ReferentialAction) -> VariantCoverage {
+    fn needed_coverage(&self, plans: &TablePlans, action: &ReferentialAction) -> VariantCoverage {
         let is_alike = self
-            .strings(plans)
+            .collated_columns(plans)
             .all(|(_, column, collation)| compares_ascii_alike(collation, column));
-        match is_alike && action.keys.iter().all(is_ascii) {
-            true => VariantCoverage::NonAscii,
-            false => VariantCoverage::All,
+        if is_alike && action.keys.iter().all(is_ascii) {
+            VariantCoverage::NonAscii
+        } else {
+            VariantCoverage::All
         }
     }
 
-    /// The columns with another collation at the source: place in the key, plan, and that collation.
-    fn strings<'p>(&self, plans: &'p TablePlans) -> impl Iterator<Item = (usize, &'p ColumnPlan, &'p str)> {
+    /// The columns with another collation at the source: position in the key, plan, and that collation.
+    fn collated_columns<'p>(
+        &self,
+        plans: &'p TablePlans,
+    ) -> impl Iterator<Item = (usize, &'p ColumnPlan, &'p str)> {
         let table = self.edge.child;
         self.edge
             .columns
             .iter()
             .enumerate()
-            .filter_map(move |(at, &column)| {
+            .filter_map(move |(position, &column)| {
                 Some((
-                    at,
+                    position,
                     column_of(plans, table, column).ok()?,
                     plans.cascades.source_collation(table, column)?,
                 ))
             })
     }
 
-    /// The keys of an action in every spelling that children have. Everything before the action must have been sent.
+    /// Returns an action's keys in every spelling that children have. All statements before the action must have been sent.
     pub(super) async fn keys(
         &self,
         session: &mut Session,
         plans: &TablePlans,
         action: &ReferentialAction,
     ) -> Result<Vec<KeyLiterals>, Failure> {
-        // After an error nothing counts as covered.
-        let (covered, written) = {
-            let mut cache = self.cache();
-            (
-                std::mem::take(&mut cache.coverage),
-                Vec::from_iter(std::mem::take(&mut cache.written)),
-            )
-        };
-        let coverage = covered.max(self.needed(plans, action));
+        // The coverage is restored only at the end, so that after an error the table is scanned again.
+        let (covered, written) = self.cache().take_coverage();
+        let coverage = covered.max(self.needed_coverage(plans, action));
+
+        // Search the whole table if the cache covers too little, and otherwise only the keys written since.
         let orphans = self.orphans(plans, action)?;
         let mut scopes = Vec::new();
         if covered < coverage {
             scopes.push(orphans);
         } else {
-            for batch in written.chunks(KEYS_PER_QUERY) {
-                let among = condition(plans, action.table, &action.columns, batch)?;
+            for keys in written.chunks(KEYS_PER_QUERY) {
+                let among = condition(plans, action.table, &action.columns, keys)?;
                 scopes.push([orphans.as_slice(), b" AND ", &among].concat());
             }
         }
+
         let mut is_complete = true;
         let mut spelled: Vec<Vec<KeyLiterals>> = action.keys.iter().map(|key| vec![key.clone()]).collect();
-        for (at, column, collation) in Vec::from_iter(self.strings(plans)) {
-            let mut wanted = Vec::new();
+        for (position, column, collation) in Vec::from_iter(self.collated_columns(plans)) {
+            // The parents' sort keys need the source, so they are computed only once at_destination is a variant.
+            let mut parents = Vec::new();
             if !self.cache().variants.is_empty() {
-                wanted = parent_sort_keys(session, action, at, collation).await?;
+                parents = parent_sort_keys(session, action, position, collation).await?;
             }
+
             for scope in &scopes {
                 for offset in (0..).step_by(CACHE_CAPACITY) {
                     let found: Vec<String> = session
@@ -193,23 +201,27 @@ impl KeyVariants {
                     if found.is_empty() {
                         break;
                     }
-                    if wanted.is_empty() {
-                        wanted = parent_sort_keys(session, action, at, collation).await?;
+
+                    if parents.is_empty() {
+                        parents = parent_sort_keys(session, action, position, collation).await?;
                     }
                     let keys = sort_keys(session, collation, &found).await?;
-                    is_complete &= self.cache().insert(at, found.iter().zip(keys), &wanted);
+                    is_complete &= self.cache().insert(position, found.iter().zip(keys), &parents);
                     if found.len() < CACHE_CAPACITY {
                         break;
                     }
                 }
             }
-            for (keys, sort_key) in spelled.iter_mut().zip(wanted) {
-                self.cache().respell(keys, at, sort_key);
+
+            for (keys, sort_key) in spelled.iter_mut().zip(parents) {
+                self.cache().add_spellings(keys, position, sort_key);
             }
         }
-        match is_complete {
-            true => self.cache().coverage = coverage,
-            false => self.cache().variants.retain(|_, spellings| spellings.used),
+
+        if is_complete {
+            self.cache().coverage = coverage;
+        } else {
+            self.cache().variants.retain(|_, spellings| spellings.used);
         }
         Ok(spelled.concat())
     }
@@ -226,7 +238,9 @@ impl KeyVariants {
             b")",
         ]
         .concat();
-        let (mut joined, mut is_updated) = (Vec::new(), Vec::new());
+
+        let mut joined = Vec::new();
+        let mut is_updated = Vec::new();
         for (&own, &referred) in edge.columns.iter().zip(&edge.parent_columns) {
             let child = [b"c.", column_of(plans, edge.child, own)?.name.as_slice()].concat();
             let parent = [b"p.", column_of(plans, edge.parent, referred)?.name.as_slice()].concat();
@@ -238,15 +252,15 @@ impl KeyVariants {
             let new = action.assigned().find(|(column, _)| *column == own);
             is_updated.extend(new.map(|(_, new)| [parent.as_slice(), new].join(&b'=')));
         }
+
         // The parent has its new key already, which may be the spelling of a child.
         if !is_updated.is_empty() {
             joined.push([b"NOT(", is_updated.join(b" AND ".as_slice()).as_slice(), b")"].concat());
         }
+
         if self.has_one_parent {
-            let (parent, joined) = (
-                plans.get(edge.parent)?.target.as_slice(),
-                joined.join(b" AND ".as_slice()),
-            );
+            let parent = plans.get(edge.parent)?.target.as_slice();
+            let joined = joined.join(b" AND ".as_slice());
             sql.extend(
                 [
                     b" AND NOT EXISTS(SELECT 1 FROM ",
@@ -263,10 +277,17 @@ impl KeyVariants {
 }
 
 impl VariantCache {
-    /// Keeps strings with their sort keys, the `wanted` ones in any case. Returns whether there was room for all.
+    /// Takes the coverage and the written keys out, which leaves nothing covered.
+    fn take_coverage(&mut self) -> (VariantCoverage, Vec<KeyLiterals>) {
+        let coverage = std::mem::take(&mut self.coverage);
+        let written = Vec::from_iter(std::mem::take(&mut self.written));
+        (coverage, written)
+    }
+
+    /// Keeps strings with their sort keys, the `wanted` ones in any case. Returns whether at_destination was room for all.
     fn insert<'s>(
         &mut self,
-        at: usize,
+        position: usize,
         found: impl Iterator<Item = (&'s String, Vec<u8>)>,
         wanted: &[Vec<u8>],
     ) -> bool {
@@ -279,7 +300,7 @@ impl VariantCache {
             let mut text = Vec::new();
             literal::text(&mut text, string.as_bytes());
             self.variants
-                .entry((at, sort_key))
+                .entry((position, sort_key))
                 .or_default()
                 .literals
                 .insert(text);
@@ -287,15 +308,15 @@ impl VariantCache {
         is_complete
     }
 
-    /// Adds copies of the keys with each variant of their part `at`.
-    fn respell(&mut self, keys: &mut Vec<KeyLiterals>, at: usize, sort_key: Vec<u8>) {
-        let Some(spellings) = self.variants.get_mut(&(at, sort_key)) else {
+    /// Adds copies of the keys with each variant of their column at `position`.
+    fn add_spellings(&mut self, keys: &mut Vec<KeyLiterals>, position: usize, sort_key: Vec<u8>) {
+        let Some(spellings) = self.variants.get_mut(&(position, sort_key)) else {
             return;
         };
         spellings.used = true;
         for mut key in keys.clone() {
             for spelling in &spellings.literals {
-                if let Some(part) = key.get_mut(at) {
+                if let Some(part) = key.get_mut(position) {
                     *part = Some(spelling.clone());
                 }
                 keys.push(key.clone());
@@ -322,21 +343,22 @@ fn strings_query(column: &ColumnPlan, scope: &[u8], coverage: VariantCoverage, o
     .concat()
 }
 
-/// The sort keys of part `at` of an action's keys. The destination turns its literals back into strings.
+/// The sort keys of the column at `position` in an action's keys. The destination turns its literals back into strings.
 async fn parent_sort_keys(
     session: &mut Session,
     action: &ReferentialAction,
-    at: usize,
+    position: usize,
     collation: &str,
 ) -> Result<Vec<Vec<u8>>, Failure> {
     let literals: Vec<&[u8]> = action
         .keys
         .iter()
-        .filter_map(|key| key.get(at)?.as_deref())
+        .filter_map(|key| key.get(position)?.as_deref())
         .collect();
     let mut rows: Vec<mysql_async::Row> = session
         .rows([b"SELECT ".to_vec(), literals.join(&b',')].concat())
         .await?;
+
     let strings: Option<Vec<String>> = (0..action.keys.len())
         .map(|n| rows.first_mut()?.take_opt(n)?.ok())
         .collect();
@@ -382,8 +404,8 @@ fn compares_ascii_alike(collation: &str, column: &ColumnPlan) -> bool {
         "korean",
     ];
     let (_, rules) = collation.split_once('_').unwrap_or_default();
-    let there = column.to.collation().unwrap_or_default();
+    let at_destination = column.to.collation().unwrap_or_default();
     UNTAILORED_COLLATIONS.iter().any(|name| rules.starts_with(name))
-        && (!ignores_case(collation) || ignores_case(there))
-        && (is_no_pad(collation) || !is_no_pad(there))
+        && (!ignores_case(collation) || ignores_case(at_destination))
+        && (is_no_pad(collation) || !is_no_pad(at_destination))
 }

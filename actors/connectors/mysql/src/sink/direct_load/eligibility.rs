@@ -16,6 +16,7 @@ pub(in crate::sink) async fn server_obstacle(session: &mut Session) -> Result<Op
     if session.server.flavor != Flavor::OceanBase {
         return Ok(Some("only OceanBase has direct load".to_owned()));
     }
+
     // Releases of seekdb that lack it accept the hint. OceanBase itself had it before this parameter.
     let version: Vec<(String, u8)> = session.rows("SELECT VERSION(), @@local_infile").await?;
     let Some((version, local_infile)) = version.first() else {
@@ -24,6 +25,7 @@ pub(in crate::sink) async fn server_obstacle(session: &mut Session) -> Result<Op
     if *local_infile == 0 {
         return Ok(Some("the server has local_infile=OFF".to_owned()));
     }
+
     if !version.contains("seekdb") {
         return Ok(None);
     }
@@ -35,7 +37,7 @@ pub(in crate::sink) async fn server_obstacle(session: &mut Session) -> Result<Op
         .then(|| format!("this server ({version}) has no direct load")))
 }
 
-/// The server's number of a table. A direct load gives the table a new one, and an ordinary load does not.
+/// The object ID of a table. A direct load gives the table a new one, and an ordinary load does not.
 pub(super) async fn table_id(session: &mut Session, table: &TableName) -> Result<u64, Failure> {
     let mut sql =
         b"SELECT object_id FROM oceanbase.DBA_OBJECTS WHERE object_type='TABLE' AND owner=".to_vec();
@@ -71,7 +73,7 @@ pub(super) async fn definition(session: &mut Session, table: &TableName) -> Resu
     Ok(lines)
 }
 
-/// The definition of a table that loses nothing when a copy of that definition takes its name.
+/// Checks that a table loses nothing when a `CREATE TABLE … LIKE` copy replaces it, and returns its definition.
 ///
 /// # Errors
 /// `OMS-IMPORT-0008` for any other table.
@@ -79,7 +81,9 @@ pub(super) async fn replaceable(session: &mut Session, table: &TableName) -> Res
     if has_rows(session, table).await? {
         return Err(unavailable("the destination table holds rows"));
     }
-    // These stay with the renamed table. `information_schema` would hide those that the account has no privilege for.
+
+    // Foreign keys and triggers stay with the renamed table. `information_schema` would hide those that the account has no
+    // privilege for.
     let id = table_id(session, table).await?;
     for (dependents, reason) in [
         (
@@ -97,6 +101,7 @@ pub(super) async fn replaceable(session: &mut Session, table: &TableName) -> Res
             return Err(unavailable(reason));
         }
     }
+
     let lines = definition(session, table).await?;
     let has = |prefix: &str| lines.iter().any(|line| line.starts_with(prefix));
     if has("CONSTRAINT ") {

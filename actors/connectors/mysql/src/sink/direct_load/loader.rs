@@ -76,10 +76,12 @@ impl DirectLoader for MysqlDirectLoader {
         if self.plans.get(table)?.load.is_none() {
             return Err(unavailable("a column's values have no exact form in LOAD DATA"));
         }
+
         let mut session = self.session().await?;
         if let Some(reason) = eligibility::server_obstacle(&mut session).await? {
             return Err(unavailable(reason));
         }
+
         let name = LoadName {
             component: component_digest(&self.holder.component),
             owner: self.owner(),

@@ -1,4 +1,10 @@
 //! Ends loads: drops their staging tables, and completes those that were swapped in.
+//!
+//! The server orders the DROP of a staging table and the RENAME that swaps it in, and no staging name is used twice. So after
+//! the DROP, the swap has either happened or never will, and the replaced table exists exactly if it has. A fenced
+//! transaction then turns the pending checkpoints into the table's own, or deletes them. The replaced table is dropped last,
+//! so an interrupted recovery reaches the same decision again; it is kept if another writer has put rows into it. See
+//! `node/docs/design/direct-load.md`.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -35,9 +41,10 @@ async fn loads(session: &mut Session, digest: &str) -> Result<BTreeSet<LoadName>
         pending_receipts(digest)
     );
     let pending: Vec<(String,)> = match session.rows(sql).await {
-        Err(error) if matches!(error.number, Some(1146 | 1049)) => Vec::new(),
+        Err(error) if error.is_missing_table() => Vec::new(),
         other => other?,
     };
+
     let mut names = tables(session, digest).await?;
     names.extend(pending.into_iter().map(|(name,)| name));
     let loads = names.iter().filter_map(|name| LoadName::parse(name));
@@ -60,6 +67,7 @@ async fn drop_staging(session: &mut Session, load: &LoadName) -> Result<(), Fail
             }
         }
     }
+
     let staging = TableName::new(session.meta().database(), load.staging());
     let sql = format!("DROP TABLE IF EXISTS {staging}");
     let dropped = tokio::time::timeout(TABLE_LOCK_TIMEOUT, session.run(sql.as_bytes())).await;
@@ -107,19 +115,23 @@ pub(super) async fn recover(
         if load.owner > loader.owner() {
             continue;
         }
+
+        // The DROP comes first: until then, a former owner could still swap the table in.
         drop_staging(session, &load).await?;
         let swapped = was_swapped(session, &load).await?;
-        let statement = match swapped {
-            true => format!(
+        let statement = if swapped {
+            format!(
                 "UPDATE {} SET component={} WHERE component='{}'",
                 session.meta().receipt(),
                 loader.holder.component_literal(),
                 load.staging()
-            ),
-            false => discard_receipts(session, &load),
+            )
+        } else {
+            discard_receipts(session, &load)
         };
         loader.fenced(session, &[statement.into_bytes()]).await?;
-        // Last, because it is the evidence of the swap.
+
+        // The replaced table goes last, because it is the evidence of the swap.
         if swapped {
             kept.extend(drop_replaced(session, &load).await?);
         }

@@ -1,4 +1,9 @@
 //! Streams a table's rows into its staging table with one LOAD DATA statement, checks the result, and swaps the tables.
+//!
+//! The load commits by itself, but only into the staging table; nothing but the final RENAME changes the user's table. A load
+//! counts only if the server took the direct path and stored as many rows as were sent, without a warning. Before the
+//! RENAME, a fenced transaction stores the checkpoints as pending. So a former owner either fails there, or leaves checkpoints
+//! by which the next claim finds its staging table and drops it, or completes the swap ([`super::recovery`]).
 
 use std::time::Duration;
 
@@ -25,17 +30,17 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// A staging table whose load runs.
 pub(super) struct MysqlStagingTable {
-    /// The statement. Dropped before `pieces`, whose end would complete the load.
+    /// The running LOAD DATA. Dropped before `pieces`, whose end would complete the load.
     statement: JoinSet<Result<StatementOutcome, Failure>>,
     pieces: Option<mpsc::Sender<Bytes>>,
-    /// Answers questions about values while the other connection loads.
+    /// Checks values with the server while the other connection loads.
     session: Session,
     loader: MysqlDirectLoader,
     name: LoadName,
     source: TableName,
     /// The destination table's definition at the beginning.
     definition: Vec<String>,
-    /// The staging table's number before the load.
+    /// The staging table's object ID before the load.
     table_id: u64,
     rows: u64,
 }
@@ -67,12 +72,14 @@ impl MysqlStagingTable {
         // The rows are not sorted, and no error is tolerated.
         let mut sql = format!("LOAD DATA /*+ direct(true,0) parallel({}) */ ", threads.max(1)).into_bytes();
         sql.extend_from_slice(rest);
+
         let mut loading = loader.session().await?;
         loading.run(TIMEOUTS).await?;
         let (pieces, file) = mpsc::channel(MAX_QUEUED_PACKETS);
         loading.stream_file(file).await?;
         let mut statement = JoinSet::new();
         statement.spawn(async move { loading.run(&sql).await.map_err(Failure::from) });
+
         Ok(Self {
             statement,
             pieces: Some(pieces),
@@ -103,6 +110,7 @@ impl MysqlStagingTable {
         if eligibility::table_id(&mut self.session, staging).await? == self.table_id {
             return Err(unavailable("the server did not take the direct path"));
         }
+
         let count = format!("SELECT COUNT(*) FROM {staging}");
         let stored: Vec<(u64,)> = self.session.rows(count).await?;
         let stored = stored.first().map_or(0, |row| row.0);
@@ -125,13 +133,14 @@ impl StagingTable for MysqlStagingTable {
         for row in rows {
             invalid_dates::check(&mut self.session, plan, None, Some(row)).await?;
         }
-        let Some(mut text) = load::text(plan, rows)? else {
+        let Some(mut payload) = load::text(plan, rows)? else {
             return Err(unavailable(
                 "a row is larger than 1 MiB, or one of its values has no exact form in LOAD DATA",
             ));
         };
-        while !text.is_empty() {
-            let piece = text.split_to(PACKET_BYTES.min(text.len()));
+
+        while !payload.is_empty() {
+            let piece = payload.split_to(PACKET_BYTES.min(payload.len()));
             let Some(pieces) = &self.pieces else {
                 return Err(impossible("a direct load was used after an error"));
             };
@@ -152,15 +161,17 @@ impl StagingTable for MysqlStagingTable {
         let hidden = loader.shared.meta.database();
         let staging = TableName::new(hidden, self.name.staging());
         let replaced = TableName::new(hidden, self.name.replaced());
+
         Box::pin(self.finish(&staging)).await?;
         let mut session = loader.session().await?;
         if Box::pin(eligibility::replaceable(&mut session, target)).await? != self.definition {
             return Err(unavailable("the destination table was altered during the load"));
         }
+
         // The checkpoints stay pending, under the staging table's name, until the swap is known to have happened.
         let mut statements: Vec<Vec<u8>> = receipts
             .iter()
-            .map(|one| receipt::write(&session, &loader.holder, one))
+            .map(|chunk| receipt::write(&session, &loader.holder, chunk))
             .collect();
         let mut pending = format!(
             "UPDATE {} SET component='{}' WHERE ",
@@ -171,6 +182,7 @@ impl StagingTable for MysqlStagingTable {
         pending.extend_from_slice(&receipt::of_table(&loader.holder, &self.source));
         statements.push(pending);
         loader.fenced(&mut session, &statements).await?;
+
         // A later claim finds these checkpoints and drops the staging table, and then this statement fails as a whole.
         let swap = format!("RENAME TABLE {target} TO {replaced}, {staging} TO {target}");
         session.run(swap.as_bytes()).await?;

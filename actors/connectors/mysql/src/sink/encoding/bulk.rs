@@ -27,7 +27,7 @@ pub(crate) struct BulkInsert {
     kinds: Vec<ParameterType>,
 }
 
-/// How the values of a column are given: all in the same way.
+/// The parameter type of all values of a column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum ParameterType {
     Signed,
@@ -58,13 +58,14 @@ impl ParameterType {
 }
 
 impl BulkInsert {
-    /// For a table whose rows may also go as a text; `None` where values mean something else as parameters.
+    /// Prepares the INSERT of a table that LOAD DATA can write too. `None` if parameters cannot carry its rows exactly.
     pub(crate) fn new(target: &[u8], columns: &[ColumnPlan]) -> Option<Self> {
         // Parameters are UTF-8, and characters of another set would be converted.
         let converted = |column: &ColumnPlan| matches!(column.text, TextPath::Introducer(..));
         if columns.is_empty() || columns.len() > MAX_COLUMNS || columns.iter().any(converted) {
             return None;
         }
+
         let mut sql = b"INSERT INTO ".to_vec();
         sql.extend_from_slice(target);
         for (i, column) in columns.iter().enumerate() {
@@ -83,24 +84,28 @@ impl BulkInsert {
     /// The rows, in parts that a packet of `max_packet` bytes holds; `None` when one of them has to go by a statement.
     ///
     /// # Errors
-    /// A row that is not of the table's shape.
+    /// A row does not match the table's columns.
     pub(crate) fn parts(
         &self,
         plan: &TablePlan,
         rows: &[Row],
         max_packet: usize,
     ) -> Result<Option<Vec<BulkParameters>>, Failure> {
-        let most = LARGEST_PART.min(max_packet / 4);
-        let (mut parts, mut part, mut text) = (Vec::new(), self.part(rows, most), Vec::new());
-        for (at, row) in rows.iter().enumerate() {
+        let max_bytes = LARGEST_PART.min(max_packet / 4);
+        let mut parts = Vec::new();
+        let mut part = self.empty_part(rows, max_bytes);
+        let mut text = Vec::new();
+
+        for (index, row) in rows.iter().enumerate() {
             plan.rules.check_shape(row)?;
-            if row.size() > LARGEST_ROW.min(most) {
+            if row.size() > LARGEST_ROW.min(max_bytes) {
                 return Ok(None);
             }
-            if part.rows.len() + row.size() > most && part.count > 0 {
-                let next = self.part(rows.get(at..).unwrap_or_default(), most);
+            if part.rows.len() + row.size() > max_bytes && part.count > 0 {
+                let next = self.empty_part(rows.get(index..).unwrap_or_default(), max_bytes);
                 parts.push(std::mem::replace(&mut part, next));
             }
+
             for (column, kind) in plan.columns.iter().zip(&self.kinds) {
                 if !write(&mut part.rows, *kind, column, row.get(column.source), &mut text) {
                     return Ok(None);
@@ -112,18 +117,18 @@ impl BulkInsert {
         Ok(Some(parts))
     }
 
-    /// An empty part, with room for what of these rows goes into it.
-    fn part(&self, rows: &[Row], most: usize) -> BulkParameters {
+    /// An empty part, with capacity for as many of these rows as it can take.
+    fn empty_part(&self, rows: &[Row], max_bytes: usize) -> BulkParameters {
         let size: usize = rows.iter().map(Row::size).sum();
         BulkParameters {
             types: self.kinds.iter().map(|kind| kind.code()).collect(),
-            rows: Vec::with_capacity(size.min(most) + 1024),
+            rows: Vec::with_capacity(size.min(max_bytes) + 1024),
             count: 0,
         }
     }
 }
 
-/// Appends a value after its indicator. `false`: it has no such form.
+/// Appends a value after its indicator. `false`: it cannot be sent as this type of parameter.
 fn write(
     out: &mut Vec<u8>,
     kind: ParameterType,
@@ -137,6 +142,7 @@ fn write(
         out.push(INDICATOR_NULL);
         return true;
     }
+
     out.push(INDICATOR_VALUE);
     match (kind, value) {
         // An out-of-range value is an error in strict mode.
@@ -153,7 +159,7 @@ fn write(
         }
         (ParameterType::Text, value) => {
             text.clear();
-            // `Ok(true)`: the value needs a session without strictness.
+            // `Ok(true)`: the value needs the relaxed SQL mode.
             if value::write_as::<ParameterFormat>(text, column, value) != Ok(false) {
                 return false;
             }
@@ -165,19 +171,19 @@ fn write(
     true
 }
 
-fn date_time(out: &mut Vec<u8>, v: CivilDateTime) {
-    let [low, high] = v.date.year.to_le_bytes();
+fn date_time(out: &mut Vec<u8>, value: CivilDateTime) {
+    let [low, high] = value.date.year.to_le_bytes();
     out.extend_from_slice(&[
         11,
         low,
         high,
-        v.date.month,
-        v.date.day,
-        v.hour,
-        v.minute,
-        v.second,
+        value.date.month,
+        value.date.day,
+        value.hour,
+        value.minute,
+        value.second,
     ]);
-    out.extend_from_slice(&v.micros.to_le_bytes());
+    out.extend_from_slice(&value.micros.to_le_bytes());
 }
 
 /// Appends a length as the protocol encodes it.

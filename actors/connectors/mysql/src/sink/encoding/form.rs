@@ -89,7 +89,7 @@ impl ValueFormat for LoadDataFormat {
         Self::text(out, value);
     }
 
-    /// BIT takes the bytes of a number; digits would be taken for such.
+    /// A BIT column reads its field as the bytes of a number, so decimal digits would be misread.
     fn bits(out: &mut Vec<u8>, value: u64) {
         let mut bytes = Vec::with_capacity(8);
         ParameterFormat::bits(&mut bytes, value);
@@ -132,7 +132,7 @@ impl ValueFormat for ParameterFormat {
         out.extend_from_slice(bytes.get(zeros..).unwrap_or(&bytes));
     }
 
-    /// Numbers are understood, except 0.
+    /// The server accepts a SET as a number, except 0, which is sent as the empty string.
     fn set(out: &mut Vec<u8>, value: u64) {
         if value != 0 {
             literal::unsigned(out, value);

@@ -30,7 +30,7 @@ impl DateColumns {
             flavor == Flavor::OceanBase
                 && matches!(*column.to, ColumnType::Date | ColumnType::DateTime { .. })
         });
-        Self(dates.map(|(at, _)| (at, AtomicBool::new(false))).collect())
+        Self(dates.map(|(index, _)| (index, AtomicBool::new(false))).collect())
     }
 }
 
@@ -44,11 +44,15 @@ pub(crate) async fn check(
     before: Option<&Row>,
     after: Option<&Row>,
 ) -> Result<(), Failure> {
-    for (at, is_kept) in &plan.dates.0 {
-        let Some(column) = plan.columns.get(*at).filter(|_| !is_kept.load(Ordering::Relaxed)) else {
+    for (index, has_new_format) in &plan.dates.0 {
+        let Some(column) = plan
+            .columns
+            .get(*index)
+            .filter(|_| !has_new_format.load(Ordering::Relaxed))
+        else {
             continue;
         };
-        let before = before.filter(|_| plan.key.as_ref().is_none_or(|key| key.contains(at)));
+        let before = before.filter(|_| plan.key.as_ref().is_none_or(|key| key.contains(index)));
         let Some(row) = after
             .into_iter()
             .chain(before)
@@ -56,15 +60,16 @@ pub(crate) async fn check(
         else {
             continue;
         };
+
         if !Box::pin(keeps_invalid_dates(session, plan, column)).await? {
             return Err(unfit_in(plan, row, column, OLD_FORMAT));
         }
-        is_kept.store(true, Ordering::Relaxed);
+        has_new_format.store(true, Ordering::Relaxed);
     }
     Ok(())
 }
 
-/// Both formats hold the zero date.
+/// Whether a value is a date that does not exist. The zero date does not count, since both formats hold it.
 pub(crate) fn is_invalid(value: Value<'_>) -> bool {
     let date = match value {
         Value::Date(date) => date,

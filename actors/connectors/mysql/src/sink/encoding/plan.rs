@@ -36,11 +36,11 @@ pub(crate) struct TablePlan {
     pub(crate) rules: TableRules,
     /// Unique keys under which values may be equal that differ at the source.
     pub(crate) coarse_keys: Vec<CoarseKey>,
-    /// Longest value of one statement.
+    /// The longest value that one statement may carry. Longer ones are written in pieces.
     pub(crate) max_literal_bytes: Option<usize>,
-    /// The statement that loads a text of rows, where that is exact.
+    /// The LOAD DATA statement, if that writes every column exactly.
     pub(crate) load: Option<Vec<u8>>,
-    /// How many rows are inserted at once, where that is exact.
+    /// The bulk INSERT, if that writes every column exactly.
     pub(crate) bulk: Option<BulkInsert>,
     /// Finds rows in a table without a key.
     pub(crate) lookup: LookupIndex,
@@ -50,6 +50,7 @@ pub(crate) struct TablePlan {
 /// A written column.
 #[derive(Clone, Debug)]
 pub(crate) struct ColumnPlan {
+    /// The column's index in the source's rows.
     pub(crate) source: usize,
     /// The column's name at the destination, for messages.
     pub(crate) label: String,
@@ -58,12 +59,13 @@ pub(crate) struct ColumnPlan {
     pub(crate) from: Interned<ColumnType>,
     pub(crate) to: Interned<ColumnType>,
     pub(crate) text: TextPath,
-    /// ENUM and SET to the same: for each source member the number of the destination's member.
+    /// Between two ENUMs or two SETs: for each source member, the number of the destination's member.
     pub(crate) members: Option<Vec<Option<u32>>>,
     /// A key of ENUM or SET is looked up by its number: seekdb 1.4 answers a label with error 1210 where an index applies.
     pub(crate) key_by_number: bool,
     /// A key is looked up as a FLOAT: OceanBase uses no index to compare a FLOAT(M,D) with a DOUBLE.
     pub(crate) key_as_float: bool,
+    /// The destination keeps the sign of zero.
     pub(crate) negative_zero: bool,
     /// The server parses every double of a JSON text exactly.
     pub(crate) exact_json_doubles: bool,
@@ -109,9 +111,9 @@ impl Internable for ColumnPlan {
 pub(crate) enum TextPath {
     /// The bytes are UTF-8.
     Utf8,
-    /// The destination column has their set: by introducer. The flag: bytes below 128 are ASCII.
+    /// The bytes are sent unchanged, after the introducer of this character set. The flag says whether it is ASCII-compatible.
     Introducer(String, bool),
-    /// Converted here.
+    /// The bytes are converted to UTF-8 here.
     Decode(Decoder),
 }
 
@@ -126,20 +128,25 @@ impl TablePlan {
         literal::identifier(&mut target, &name.database);
         target.push(b'.');
         literal::identifier(&mut target, &name.table);
-        let lost = || {
+
+        let out_of_range = || {
             Failure::new(
                 codes::apply::INTERNAL,
                 format!("{name}: a column pair points outside"),
             )
         };
         let mut columns = Vec::with_capacity(pair.columns.len());
-        for at in &pair.columns {
-            let from = pair.source.columns.get(at.source).ok_or_else(lost)?;
-            let to = pair.destination.columns.get(at.destination).ok_or_else(lost)?;
+        for mapping in &pair.columns {
+            let from = pair.source.columns.get(mapping.source).ok_or_else(out_of_range)?;
+            let to = pair
+                .destination
+                .columns
+                .get(mapping.destination)
+                .ok_or_else(out_of_range)?;
             let negative_zero = dialect.keeps_negative_zero(server);
             columns.push(ColumnPlan::new(
                 &name,
-                at.source,
+                mapping.source,
                 from,
                 to,
                 server,
@@ -149,11 +156,13 @@ impl TablePlan {
         for column in columns.iter_mut().filter(|_| pair.is_redefinable) {
             column.is_redefinable = true;
         }
+
         if let Some(key) = &pair.key
             && (key.is_empty() || key.iter().any(|i| *i >= columns.len()))
         {
-            return Err(lost());
+            return Err(out_of_range());
         }
+
         let is_the_key = |key: &Key| TableRules::is_row_key(pair, key);
         let row_key = pair.destination.keys.iter().find(|key| is_the_key(key));
         let load = load::statement(pair, &target, &columns).filter(|_| !pair.is_redefinable);
@@ -239,9 +248,10 @@ fn text_path(from: &ColumnType, to: &ColumnType, server: &ServerInfo) -> Option<
     if matches!(charset.as_str(), "utf8" | "utf8mb3" | "utf8mb4" | "ascii") {
         return Some(TextPath::Utf8);
     }
+
     let decoder = Decoder::find(&charset);
-    // In its own set a value keeps its bytes, where a way over UTF-8 would join characters that the
-    // set has twice. Unicode sets have none twice, and newer servers warn of their names.
+    // In its own character set a value keeps its bytes, since a round trip through UTF-8 would merge characters that the set
+    // has twice. Unicode sets have no such duplicates, and newer servers warn about their names.
     let same = to.charset().is_some_and(|c| c.eq_ignore_ascii_case(&charset));
     let unicode = matches!(charset.as_str(), "ucs2" | "utf16" | "utf16le" | "utf32");
     if let Some(decoder) = &decoder
@@ -249,6 +259,7 @@ fn text_path(from: &ColumnType, to: &ColumnType, server: &ServerInfo) -> Option<
     {
         return Some(TextPath::Decode(decoder.clone()));
     }
+
     let plain_name = charset.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'_');
     if server.has_charset(&charset) && plain_name {
         let ascii = decoder.is_some_and(|d| d.is_ascii_compatible());
@@ -258,17 +269,28 @@ fn text_path(from: &ColumnType, to: &ColumnType, server: &ServerInfo) -> Option<
 }
 
 fn member_numbers(from: &ColumnType, to: &ColumnType) -> Option<Vec<Option<u32>>> {
-    let ((ColumnType::Enum { members: a, .. }, ColumnType::Enum { members: b, .. })
-    | (ColumnType::Set { members: a, .. }, ColumnType::Set { members: b, .. })) = (from, to)
+    let ((
+        ColumnType::Enum { members: source, .. },
+        ColumnType::Enum {
+            members: destination, ..
+        },
+    )
+    | (
+        ColumnType::Set { members: source, .. },
+        ColumnType::Set {
+            members: destination, ..
+        },
+    )) = (from, to)
     else {
         return None;
     };
-    let number = |m: &String| {
-        b.iter()
-            .position(|n| n == m)
+    let number = |label: &String| {
+        destination
+            .iter()
+            .position(|other| other == label)
             .and_then(|i| u32::try_from(i + 1).ok())
     };
-    Some(a.iter().map(number).collect())
+    Some(source.iter().map(number).collect())
 }
 
 /// The plans of a claim, by number of the table.

@@ -12,11 +12,11 @@ use super::{
 /// The way an INSERT treats existing rows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum InsertKind {
-    /// Refused.
+    /// They fail the statement.
     Insert,
-    /// Replaced.
+    /// They are replaced.
     Replace,
-    /// Left as they are. Only for tables with a key.
+    /// They are left as they are. Only for tables with a key.
     Keep,
 }
 
@@ -46,7 +46,7 @@ impl Statement {
         }
     }
 
-    /// The statement for one row of a table without a key, for so many equal rows.
+    /// Raises the `LIMIT 1` of a statement for a table without a key to this many equal rows.
     pub(crate) fn for_rows(mut self, count: u64) -> Self {
         if count > 1 && self.sql.ends_with(ONE_ROW) {
             self.sql.pop();
@@ -61,6 +61,7 @@ impl Statement {
     }
 }
 
+/// The failure for a value that cannot be written to its column.
 pub(crate) fn unfit(plan: &TablePlan, column: &ColumnPlan, reason: UnfitValue) -> Failure {
     let code = if reason.0.starts_with("absent") {
         codes::apply::PARTIAL_IMAGE
@@ -91,14 +92,12 @@ pub(crate) fn key_parts(plan: &TablePlan, row: &Row) -> Vec<String> {
 pub(crate) fn unfit_in(plan: &TablePlan, row: &Row, column: &ColumnPlan, reason: UnfitValue) -> Failure {
     let failure = unfit(plan, column, reason);
     let key = key_parts(plan, row);
-    match key.is_empty() {
-        true => failure,
-        false => Failure::new(
-            failure.code(),
-            format!("{} (key {})", failure.detail(), key.join(", ")),
-        )
-        .with_fields_of(&failure),
+    if key.is_empty() {
+        return failure;
     }
+
+    let detail = format!("{} (key {})", failure.detail(), key.join(", "));
+    Failure::new(failure.code(), detail).with_fields_of(&failure)
 }
 
 /// Rows of an INSERT or REPLACE, collected until the statement is large enough.
@@ -147,6 +146,7 @@ impl RowsStatement {
         let start = self.sql.len();
         self.sql
             .extend_from_slice(if self.rows == 0 { b"(" } else { b",(" });
+
         let mut relaxed = false;
         let mut appends = Vec::new();
         let mut values = Vec::new();
@@ -160,22 +160,27 @@ impl RowsStatement {
                 continue;
             }
             if plan.max_literal_bytes.is_none()
-                && let Some(long) = value::long(column, value).map_err(|e| unfit_in(plan, row, column, e))?
+                && let Some(long) =
+                    value::long_parameter(column, value).map_err(|e| unfit_in(plan, row, column, e))?
             {
                 self.sql.push(b'?');
                 values.push(row.as_bytes().slice_ref(long));
                 continue;
             }
-            let (lax, pieces) = value::write_beginning(&mut self.sql, column, value, plan.max_literal_bytes)
-                .map_err(|e| unfit_in(plan, row, column, e))?;
-            relaxed |= lax;
+
+            let (needs_relaxed, pieces) =
+                value::write_first_piece(&mut self.sql, column, value, plan.max_literal_bytes)
+                    .map_err(|e| unfit_in(plan, row, column, e))?;
+            relaxed |= needs_relaxed;
             appends.extend(pieces.into_iter().map(|piece| (column, piece)));
         }
         self.sql.push(b')');
+
         if self.rows > 0 && (relaxed || !appends.is_empty() || !values.is_empty()) {
             self.sql.truncate(start);
             return Ok(false);
         }
+
         self.rows += 1;
         self.relaxed = relaxed;
         self.values = values;
@@ -214,19 +219,19 @@ pub(crate) fn insert_rows<'r>(
     plan: &TablePlan,
     kind: InsertKind,
     rows: impl Iterator<Item = &'r Row>,
-    most_rows: usize,
-    most_bytes: usize,
+    max_rows: usize,
+    max_bytes: usize,
 ) -> Result<(Statement, usize), Failure> {
     let mut statement = RowsStatement::new(plan, kind);
     for row in rows {
         // A large row goes alone: together with others it could exceed the server's limit.
-        if statement.rows > 0 && row.size() > most_bytes / 2 {
+        if statement.rows > 0 && row.size() > max_bytes / 2 {
             break;
         }
         if !statement.push(plan, row)? {
             break;
         }
-        if statement.is_closed() || statement.rows >= most_rows || statement.sql.len() >= most_bytes {
+        if statement.is_closed() || statement.rows >= max_rows || statement.sql.len() >= max_bytes {
             break;
         }
     }
@@ -241,7 +246,8 @@ fn tail(plan: &TablePlan, appends: Vec<(&ColumnPlan, Vec<u8>)>, row: &Row) -> Re
         let mut sql = b"UPDATE ".to_vec();
         sql.extend_from_slice(&plan.target);
         sql.extend_from_slice(b" SET ");
-        for time in plan.columns.iter().filter(|c| c.is_time()) {
+        // Assigning a time column to itself keeps ON UPDATE CURRENT_TIMESTAMP from firing.
+        for time in plan.columns.iter().filter(|column| column.is_time()) {
             sql.extend_from_slice(&time.name);
             sql.push(b'=');
             sql.extend_from_slice(&time.name);
@@ -267,6 +273,7 @@ pub(crate) fn condition(sql: &mut Vec<u8>, plan: &TablePlan, before: &Row) -> Re
             sql.extend_from_slice(b" AND ");
         }
     };
+
     if plan.key.is_some() {
         for column in plan.key_plans() {
             and(sql);
@@ -278,7 +285,7 @@ pub(crate) fn condition(sql: &mut Vec<u8>, plan: &TablePlan, before: &Row) -> Re
             if value.is_absent() && column.default.is_some() {
                 continue;
             }
-            // Texts are compared by their bytes, which no index finds.
+            // `identical` compares strings as bytes, which cannot use the index, so an ordinary comparison is added.
             if plan.lookup.exists() && is_short_text(column, value) {
                 and(sql);
                 value::equals(sql, column, value).map_err(|e| unfit(plan, column, e))?;
@@ -290,7 +297,7 @@ pub(crate) fn condition(sql: &mut Vec<u8>, plan: &TablePlan, before: &Row) -> Re
     Ok(())
 }
 
-/// Whether the value is a text that is worth being sent twice.
+/// Whether the value is a string that is short enough to be sent twice.
 fn is_short_text(column: &ColumnPlan, value: Value<'_>) -> bool {
     const MAX_BYTES: usize = 16 << 10;
     let is_text = matches!(
@@ -319,56 +326,75 @@ pub(crate) fn any_of<'r>(
     rows: impl Iterator<Item = &'r Row>,
     row_constructors: bool,
 ) -> Result<(), Failure> {
-    let list = columns.len() == 1 || row_constructors;
-    if list {
-        let open = columns.len() > 1;
-        if open {
+    if columns.len() == 1 || row_constructors {
+        in_list(sql, plan, columns, rows)
+    } else {
+        or_list(sql, plan, columns, rows)
+    }
+}
+
+/// Appends `a IN(1,2)`, or `(a,b) IN((1,2),(3,4))`.
+fn in_list<'r>(
+    sql: &mut Vec<u8>,
+    plan: &TablePlan,
+    columns: &[&ColumnPlan],
+    rows: impl Iterator<Item = &'r Row>,
+) -> Result<(), Failure> {
+    let is_tuple = columns.len() > 1;
+    if is_tuple {
+        sql.push(b'(');
+    }
+    for (i, column) in columns.iter().enumerate() {
+        if i > 0 {
+            sql.push(b',');
+        }
+        sql.extend_from_slice(&column.name);
+    }
+    if is_tuple {
+        sql.push(b')');
+    }
+
+    sql.extend_from_slice(b" IN(");
+    for (row_index, row) in rows.enumerate() {
+        if row_index > 0 {
+            sql.push(b',');
+        }
+        if is_tuple {
             sql.push(b'(');
         }
         for (i, column) in columns.iter().enumerate() {
             if i > 0 {
                 sql.push(b',');
             }
-            sql.extend_from_slice(&column.name);
+            value::key_literal(sql, column, row.get(column.source)).map_err(|e| unfit(plan, column, e))?;
         }
-        if open {
+        if is_tuple {
             sql.push(b')');
         }
-        sql.extend_from_slice(b" IN(");
-        for (n, row) in rows.enumerate() {
-            if n > 0 {
-                sql.push(b',');
-            }
-            if open {
-                sql.push(b'(');
-            }
-            for (i, column) in columns.iter().enumerate() {
-                if i > 0 {
-                    sql.push(b',');
-                }
-                value::key_literal(sql, column, row.get(column.source))
-                    .map_err(|e| unfit(plan, column, e))?;
-            }
-            if open {
-                sql.push(b')');
-            }
+    }
+    sql.push(b')');
+    Ok(())
+}
+
+/// Appends `((a=1 AND b=2) OR (a=3 AND b=4))`. The outer parentheses let callers append further conditions.
+fn or_list<'r>(
+    sql: &mut Vec<u8>,
+    plan: &TablePlan,
+    columns: &[&ColumnPlan],
+    rows: impl Iterator<Item = &'r Row>,
+) -> Result<(), Failure> {
+    sql.push(b'(');
+    for (row_index, row) in rows.enumerate() {
+        if row_index > 0 {
+            sql.extend_from_slice(b" OR ");
         }
-        sql.push(b')');
-    } else {
-        // In parentheses, because callers append further conditions.
-        sql.push(b'(');
-        for (n, row) in rows.enumerate() {
-            if n > 0 {
-                sql.extend_from_slice(b" OR ");
-            }
-            for (i, column) in columns.iter().enumerate() {
-                sql.extend_from_slice(if i == 0 { b"(" } else { b" AND " });
-                value::equals(sql, column, row.get(column.source)).map_err(|e| unfit(plan, column, e))?;
-            }
-            sql.push(b')');
+        for (i, column) in columns.iter().enumerate() {
+            sql.extend_from_slice(if i == 0 { b"(" } else { b" AND " });
+            value::equals(sql, column, row.get(column.source)).map_err(|e| unfit(plan, column, e))?;
         }
         sql.push(b')');
     }
+    sql.push(b')');
     Ok(())
 }
 
@@ -401,32 +427,36 @@ pub(crate) fn update(plan: &TablePlan, before: &Row, after: &Row) -> Result<Stat
     let mut sql = b"UPDATE ".to_vec();
     sql.extend_from_slice(&plan.target);
     sql.extend_from_slice(b" SET ");
+
     let mut relaxed = false;
     let mut appends = Vec::new();
-    let mut set = 0usize;
+    let mut assignments = 0usize;
     for column in &plan.columns {
         let new = after.get(column.source);
         let changed = !new.is_absent() && before.cell(column.source) != after.cell(column.source);
         if !changed && !column.is_time() {
             continue;
         }
-        if set > 0 {
+
+        if assignments > 0 {
             sql.push(b',');
         }
-        set += 1;
+        assignments += 1;
         sql.extend_from_slice(&column.name);
         sql.push(b'=');
         if changed {
-            let (lax, pieces) = value::write_beginning(&mut sql, column, new, plan.max_literal_bytes)
-                .map_err(|e| unfit_in(plan, before, column, e))?;
-            relaxed |= lax;
+            let (needs_relaxed, pieces) =
+                value::write_first_piece(&mut sql, column, new, plan.max_literal_bytes)
+                    .map_err(|e| unfit_in(plan, before, column, e))?;
+            relaxed |= needs_relaxed;
             appends.extend(pieces.into_iter().map(|piece| (column, piece)));
         } else {
             sql.extend_from_slice(&column.name);
         }
     }
-    if set == 0 {
-        // Nothing of the row is written here; that it exists is still checked.
+
+    if assignments == 0 {
+        // No written column changes, but the statement must still check that the row exists.
         let Some(column) = plan.columns.first() else {
             return Err(Failure::new(
                 codes::apply::INTERNAL,
@@ -437,11 +467,13 @@ pub(crate) fn update(plan: &TablePlan, before: &Row, after: &Row) -> Result<Stat
         sql.push(b'=');
         sql.extend_from_slice(&column.name);
     }
+
     sql.extend_from_slice(b" WHERE ");
     condition(&mut sql, plan, before)?;
     if plan.key.is_none() {
         sql.extend_from_slice(ONE_ROW);
     }
+
     let tail = if appends.is_empty() {
         Vec::new()
     } else {

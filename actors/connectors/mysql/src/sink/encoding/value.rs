@@ -1,4 +1,8 @@
 //! Encodes a value for a destination column, and refuses it if the column cannot hold it exactly.
+//!
+//! Servers round, pad and trim some values without an error, even in strict mode, so those cases are checked here. A pair of
+//! value and column type without a known exact form is refused. Faults that strict mode does report, such as most text that
+//! is too long, are left to it.
 
 use std::borrow::Cow;
 
@@ -40,7 +44,7 @@ pub(crate) fn write(out: &mut Vec<u8>, column: &ColumnPlan, value: Value<'_>) ->
     write_as::<LiteralFormat>(out, column, value)
 }
 
-/// Appends a value in either form. As [`write`] otherwise; after an error something may have been appended.
+/// As [`write`], in any format. After an error, a part of the value may have been appended.
 pub(crate) fn write_as<F: ValueFormat>(
     out: &mut Vec<u8>,
     column: &ColumnPlan,
@@ -49,6 +53,7 @@ pub(crate) fn write_as<F: ValueFormat>(
     match (value, &*column.to) {
         (Value::Null, _) => F::null(out),
         (Value::Absent, _) => return Err(UnfitValue("absent in the row image")),
+
         (Value::Int(v), to) => integer::<F>(out, i128::from(v), to)?,
         (Value::UInt(v), to) => integer::<F>(out, i128::from(v), to)?,
         (Value::Bit(v), to @ (ColumnType::Bit { .. } | ColumnType::Integer { .. })) => {
@@ -71,6 +76,7 @@ pub(crate) fn write_as<F: ValueFormat>(
         ) => {
             decimal(out, v, *precision, *scale, *unsigned)?;
         }
+
         (Value::Date(v), ColumnType::Date) => {
             let date = checked_date(v)?;
             F::temporal(out, |out| time_text::date(date, out));
@@ -80,25 +86,17 @@ pub(crate) fn write_as<F: ValueFormat>(
                 date: checked_date(v)?,
                 ..CivilDateTime::default()
             };
-            F::temporal(out, |out| {
-                time_text::date_time(midnight, b' ', FractionStyle::Digits(*fraction), out)
-            });
+            date_time::<F>(out, midnight, *fraction);
         }
         (Value::DateTime(v), ColumnType::DateTime { fraction }) => {
-            let v = checked_date_time(v, *fraction)?;
-            F::temporal(out, |out| {
-                time_text::date_time(v, b' ', FractionStyle::Digits(*fraction), out)
-            });
+            date_time::<F>(out, checked_date_time(v, *fraction)?, *fraction);
         }
         (Value::Timestamp(v), ColumnType::Timestamp { fraction }) => {
             let civil = match v {
                 0 => CivilDateTime::default(),
                 other => CivilDateTime::from_epoch_micros(other).ok_or(OUT_OF_RANGE)?,
             };
-            let civil = checked_date_time(civil, *fraction)?;
-            F::temporal(out, |out| {
-                time_text::date_time(civil, b' ', FractionStyle::Digits(*fraction), out)
-            });
+            date_time::<F>(out, checked_date_time(civil, *fraction)?, *fraction);
         }
         (Value::Time(v), ColumnType::Time { fraction }) => {
             let micros = (v.0.unsigned_abs() % 1_000_000) as u32;
@@ -109,8 +107,9 @@ pub(crate) fn write_as<F: ValueFormat>(
                 time_text::time(v, FractionStyle::Digits(*fraction), out)
             });
         }
+
         (Value::Text(v), ColumnType::Json) => document::<F>(out, column, &as_utf8(column, v)?, true),
-        // How a source gives what the type of its column has no value for.
+        // A source delivers as text a value that these types cannot represent, such as NaN.
         (
             Value::Text(_),
             ColumnType::Decimal { .. }
@@ -120,6 +119,7 @@ pub(crate) fn write_as<F: ValueFormat>(
         ) if column.from.charset().is_none() => return Err(UNREPRESENTABLE),
         (Value::Text(v), _) => text::<F>(out, column, v)?,
         (Value::Bytes(v), to) => binary::<F>(out, v, to)?,
+
         (Value::Json(v), ColumnType::Json) if json::has_long_number(v) => return Err(JSON_DIGITS),
         (Value::Json(v), ColumnType::Json) => document::<F>(out, column, v, false),
         (Value::Json(v), ColumnType::Text { tier, .. }) => {
@@ -127,8 +127,9 @@ pub(crate) fn write_as<F: ValueFormat>(
             fits_tier(v.len(), *tier)?;
             F::text(out, v.as_bytes());
         }
-        (Value::Enum(v), _) => return member::<F>(out, column, v),
-        (Value::Set(v), _) => members::<F>(out, column, v)?,
+
+        (Value::Enum(v), _) => return enum_member::<F>(out, column, v),
+        (Value::Set(v), _) => set_members::<F>(out, column, v)?,
         (Value::Geometry(v), ColumnType::Geometry { .. }) => F::bytes(out, v),
         _ => return Err(WRONG_KIND),
     }
@@ -141,8 +142,8 @@ pub(crate) fn parses_doubles_exactly(server: &ServerInfo) -> bool {
     server.flavor == Flavor::Mysql && (numbers.next(), numbers.next()) >= (Some(9), Some(7))
 }
 
-/// Appends a document for a JSON column: its text, or an expression where the server would lose digits or types of that. Tables with
-/// JSON columns are written by statements only.
+/// Appends a document for a JSON column: its text, or an expression if parsing the text would lose digits or types. Tables
+/// with JSON columns are written by statements only.
 fn document<F: ValueFormat>(out: &mut Vec<u8>, column: &ColumnPlan, text: &str, plain_text: bool) {
     let parsing = json::JsonParseContext {
         plain_text,
@@ -172,12 +173,15 @@ pub(super) fn needs_expression(column: &ColumnPlan, value: Value<'_>) -> bool {
         && is_expression(column, &written)
 }
 
-/// Longer values go beside their statement: as they are, without a literal of twice their length.
+/// From this length on, a value is sent as a parameter, which avoids a literal of up to twice its length.
 const LONG_VALUE_BYTES: usize = 1 << 20;
 
-/// The bytes of a long value that can be given beside the statement and mean there what their literal would mean;
-/// characters are UTF-8. `None`: it is not long, or has another form.
-pub(crate) fn long<'v>(column: &ColumnPlan, value: Value<'v>) -> Result<Option<&'v [u8]>, UnfitValue> {
+/// The bytes of a long value, if they mean the same as a parameter as they would in a literal; text is UTF-8. `None`: the
+/// value is short, or needs a literal.
+pub(crate) fn long_parameter<'v>(
+    column: &ColumnPlan,
+    value: Value<'v>,
+) -> Result<Option<&'v [u8]>, UnfitValue> {
     match (value, &*column.to) {
         (Value::Bytes(v), ColumnType::Blob { tier }) if v.len() >= LONG_VALUE_BYTES => {
             fits_tier(v.len(), *tier)?;
@@ -186,7 +190,7 @@ pub(crate) fn long<'v>(column: &ColumnPlan, value: Value<'v>) -> Result<Option<&
         (Value::Text(v), ColumnType::Text { .. })
             if v.len() >= LONG_VALUE_BYTES && matches!(column.text, TextPath::Utf8) =>
         {
-            check_length(column, v)?;
+            check_trailing_spaces(column, v)?;
             std::str::from_utf8(v).map_err(|_| INVALID_CHARACTER)?;
             Ok(Some(v))
         }
@@ -194,13 +198,13 @@ pub(crate) fn long<'v>(column: &ColumnPlan, value: Value<'v>) -> Result<Option<&
     }
 }
 
-/// Appends the literal of a value's beginning, and gives the literals of what has to be appended to
-/// it, if the value is longer than `longest`. As [`write`] otherwise.
-pub(crate) fn write_beginning(
+/// As [`write`], but splits a TEXT or BLOB value that is longer than `max_bytes`: appends the literal of its first piece, and
+/// returns those of the others, which further statements must append.
+pub(crate) fn write_first_piece(
     out: &mut Vec<u8>,
     column: &ColumnPlan,
     value: Value<'_>,
-    longest: Option<usize>,
+    max_bytes: Option<usize>,
 ) -> Result<(bool, Vec<Vec<u8>>), UnfitValue> {
     if column.is_redefinable
         && column.members.is_some()
@@ -211,13 +215,14 @@ pub(crate) fn write_beginning(
         literal::text(out, labels.as_bytes());
         return Ok((false, Vec::new()));
     }
-    let bytes: Cow<'_, [u8]> = match (value, &*column.to, longest) {
-        (Value::Bytes(v), ColumnType::Blob { tier }, Some(most)) if v.len() > most => {
+
+    let bytes: Cow<'_, [u8]> = match (value, &*column.to, max_bytes) {
+        (Value::Bytes(v), ColumnType::Blob { tier }, Some(limit)) if v.len() > limit => {
             fits_tier(v.len(), *tier)?;
             Cow::Borrowed(v)
         }
-        (Value::Text(v), ColumnType::Text { tier, charset, .. }, Some(most))
-            if v.len() > most && is_utf8(charset) =>
+        (Value::Text(v), ColumnType::Text { tier, charset, .. }, Some(limit))
+            if v.len() > limit && is_utf8(charset) =>
         {
             let text = as_utf8(column, v)?.into_bytes();
             fits_tier(text.len(), *tier)?;
@@ -225,28 +230,35 @@ pub(crate) fn write_beginning(
         }
         _ => return write(out, column, value).map(|relaxed| (relaxed, Vec::new())),
     };
+
     let is_text = matches!(value, Value::Text(_));
-    let most = longest.unwrap_or(usize::MAX).max(16);
+    let mut pieces = piece_literals(&bytes, is_text, max_bytes.unwrap_or(usize::MAX).max(16));
+    out.extend_from_slice(&pieces.remove(0));
+    Ok((false, pieces))
+}
+
+/// Splits a value into pieces of at most `max_bytes`, and returns their literals.
+fn piece_literals(bytes: &[u8], is_text: bool, max_bytes: usize) -> Vec<Vec<u8>> {
     let mut pieces = Vec::new();
-    let mut rest: &[u8] = &bytes;
+    let mut rest = bytes;
     while !rest.is_empty() {
-        let mut end = most.min(rest.len());
-        // A piece of text ends between characters.
-        while is_text && rest.get(end).is_some_and(|b| b & 0xC0 == 0x80) {
+        let mut end = max_bytes.min(rest.len());
+        // A piece of text must not end before a UTF-8 continuation byte.
+        while is_text && rest.get(end).is_some_and(|byte| byte & 0xC0 == 0x80) {
             end -= 1;
         }
         let (piece, later) = rest.split_at(end);
-        let mut made = Vec::new();
+
+        let mut encoded = Vec::new();
         if is_text {
-            literal::text(&mut made, piece)
+            literal::text(&mut encoded, piece)
         } else {
-            literal::bytes(&mut made, piece)
+            literal::bytes(&mut encoded, piece)
         }
-        pieces.push(made);
+        pieces.push(encoded);
         rest = later;
     }
-    out.extend_from_slice(&pieces.remove(0));
-    Ok((false, pieces))
+    pieces
 }
 
 fn integer<F: ValueFormat>(out: &mut Vec<u8>, value: i128, to: &ColumnType) -> Result<(), UnfitValue> {
@@ -272,9 +284,11 @@ fn integer<F: ValueFormat>(out: &mut Vec<u8>, value: i128, to: &ColumnType) -> R
         ColumnType::Double => (-(1i128 << 53), 1i128 << 53),
         _ => return Err(WRONG_KIND),
     };
+
     if !(low..=high).contains(&value) {
         return Err(OUT_OF_RANGE);
     }
+
     let magnitude = u64::try_from(value.unsigned_abs()).map_err(|_| OUT_OF_RANGE)?;
     if matches!(to, ColumnType::Bit { .. }) {
         F::bits(out, magnitude);
@@ -297,6 +311,7 @@ fn float(out: &mut Vec<u8>, value: f64, to: &ColumnType, negative_zero: bool) ->
         ColumnType::Float => return Err(TOO_MANY_DIGITS),
         _ => return Err(WRONG_KIND),
     }
+
     if value == 0.0 && value.is_sign_negative() && !negative_zero {
         return Err(UnfitValue(
             "the destination does not keep the sign of negative zero",
@@ -322,6 +337,7 @@ fn decimal(
     if whole.is_empty() || !numeric(whole) || !numeric(decimals) {
         return Err(UnfitValue("not a decimal number"));
     }
+
     let significant = whole.trim_start_matches('0');
     if significant.len() > usize::from(precision.saturating_sub(scale)) {
         return Err(OUT_OF_RANGE);
@@ -345,7 +361,7 @@ fn checked_date(date: CivilDate) -> Result<CivilDate, UnfitValue> {
     }
 }
 
-/// A date with a time of day that a column with so many digits of a second holds.
+/// Checks that a column with this many digits of a second holds a date and time.
 pub(crate) fn checked_date_time(value: CivilDateTime, digits: u8) -> Result<CivilDateTime, UnfitValue> {
     checked_date(value.date)?;
     if value.hour > 23 || value.minute > 59 || value.second > 59 {
@@ -357,9 +373,17 @@ pub(crate) fn checked_date_time(value: CivilDateTime, digits: u8) -> Result<Civi
     Ok(value)
 }
 
+/// Appends a date and time that was checked, with this many digits of a second.
+fn date_time<F: ValueFormat>(out: &mut Vec<u8>, value: CivilDateTime, digits: u8) {
+    F::temporal(out, |out| {
+        time_text::date_time(value, b' ', FractionStyle::Digits(digits), out)
+    });
+}
+
+/// Checks a length in bytes against a TEXT or BLOB type, whose tier is the number of its length bytes.
 pub(crate) fn fits_tier(length: usize, tier: u8) -> Result<(), UnfitValue> {
-    let most = (1u64 << (u32::from(tier).clamp(1, 4) * 8)) - 1;
-    if length as u64 <= most {
+    let max_bytes = (1u64 << (u32::from(tier).clamp(1, 4) * 8)) - 1;
+    if length as u64 <= max_bytes {
         Ok(())
     } else {
         Err(TOO_LONG)
@@ -375,7 +399,7 @@ fn text<F: ValueFormat>(out: &mut Vec<u8>, column: &ColumnPlan, value: &[u8]) ->
         ColumnType::Char { .. } | ColumnType::VarChar { .. } | ColumnType::Text { .. } => {}
         ColumnType::Uuid | ColumnType::Inet4 | ColumnType::Inet6 => {}
         ColumnType::Enum { members, .. } => {
-            // The number of the member: a label would be compared by collation.
+            // A member is written by its number, because a label would be compared by collation.
             let label = as_utf8(column, value)?;
             let number = members.iter().position(|m| *m == label).ok_or(UNKNOWN_MEMBER)?;
             literal::unsigned(out, number as u64 + 1);
@@ -383,7 +407,8 @@ fn text<F: ValueFormat>(out: &mut Vec<u8>, column: &ColumnPlan, value: &[u8]) ->
         }
         _ => return Err(WRONG_KIND),
     }
-    check_length(column, value)?;
+
+    check_trailing_spaces(column, value)?;
     match &column.text {
         TextPath::Utf8 => {
             let text = std::str::from_utf8(value).map_err(|_| INVALID_CHARACTER)?;
@@ -424,17 +449,18 @@ fn as_utf8(column: &ColumnPlan, value: &[u8]) -> Result<String, UnfitValue> {
 
 /// Strict mode refuses text that is too long, except where only spaces would be cut, which it cuts
 /// silently. So only trailing spaces need care here.
-fn check_length(column: &ColumnPlan, value: &[u8]) -> Result<(), UnfitValue> {
-    let wide = matches!(&column.text, TextPath::Introducer(name, _) if matches!(name.as_str(), "ucs2" | "utf16" | "utf16le" | "utf32"))
-        || matches!(&column.text, TextPath::Decode(d) if !d.is_ascii_compatible());
-    let spaces_at_end = if wide {
+fn check_trailing_spaces(column: &ColumnPlan, value: &[u8]) -> Result<(), UnfitValue> {
+    let is_wide = matches!(&column.text, TextPath::Introducer(name, _) if matches!(name.as_str(), "ucs2" | "utf16" | "utf16le" | "utf32"))
+        || matches!(&column.text, TextPath::Decode(decoder) if !decoder.is_ascii_compatible());
+    let ends_with_space = if is_wide {
         value.ends_with(b" ") || value.ends_with(b" \0")
     } else {
         value.ends_with(b" ")
     };
-    if !spaces_at_end {
+    if !ends_with_space {
         return Ok(());
     }
+
     match &*column.to {
         ColumnType::Char { .. } => Err(PADDING),
         ColumnType::VarChar { length, .. } => {
@@ -453,12 +479,12 @@ fn check_length(column: &ColumnPlan, value: &[u8]) -> Result<(), UnfitValue> {
                 fits_tier(as_utf8(column, value)?.len(), *tier)
             } else {
                 // No character set of these servers needs more than four bytes for a character.
-                let most = as_utf8(column, value)?
+                let max_bytes = as_utf8(column, value)?
                     .chars()
                     .count()
                     .saturating_mul(4)
                     .max(value.len());
-                fits_tier(most, *tier)
+                fits_tier(max_bytes, *tier)
             }
         }
         _ => Ok(()),
@@ -484,7 +510,12 @@ fn binary<F: ValueFormat>(out: &mut Vec<u8>, value: &[u8], to: &ColumnType) -> R
     Ok(())
 }
 
-fn member<F: ValueFormat>(out: &mut Vec<u8>, column: &ColumnPlan, value: u16) -> Result<bool, UnfitValue> {
+/// Appends an ENUM value. Returns whether it is the empty value, which needs the relaxed SQL mode.
+fn enum_member<F: ValueFormat>(
+    out: &mut Vec<u8>,
+    column: &ColumnPlan,
+    value: u16,
+) -> Result<bool, UnfitValue> {
     if let Some(numbers) = &column.members {
         if value == 0 {
             out.push(b'0');
@@ -498,6 +529,7 @@ fn member<F: ValueFormat>(out: &mut Vec<u8>, column: &ColumnPlan, value: u16) ->
         literal::unsigned(out, u64::from(number));
         return Ok(false);
     }
+
     let label = enum_label(column, value)?;
     match &*column.to {
         ColumnType::Char { .. } | ColumnType::VarChar { .. } | ColumnType::Text { .. } => {
@@ -519,7 +551,7 @@ fn enum_label(column: &ColumnPlan, value: u16) -> Result<&str, UnfitValue> {
     }
 }
 
-fn members<F: ValueFormat>(out: &mut Vec<u8>, column: &ColumnPlan, value: u64) -> Result<(), UnfitValue> {
+fn set_members<F: ValueFormat>(out: &mut Vec<u8>, column: &ColumnPlan, value: u64) -> Result<(), UnfitValue> {
     let chosen = (0..64u32).filter(|bit| value >> bit & 1 == 1);
     if let Some(numbers) = &column.members {
         let mut bits = 0u64;
@@ -535,6 +567,7 @@ fn members<F: ValueFormat>(out: &mut Vec<u8>, column: &ColumnPlan, value: u64) -
         F::set(out, bits);
         return Ok(());
     }
+
     let ColumnType::Set { members, .. } = &*column.from else {
         return Err(WRONG_KIND);
     };
@@ -558,8 +591,8 @@ pub(crate) fn equals(out: &mut Vec<u8>, column: &ColumnPlan, value: Value<'_>) -
     key_literal(out, column, value)
 }
 
-/// Appends a value as key columns are compared with it. ENUM and SET by label: by number MySQL
-/// would not use the index.
+/// Appends a value as key columns are compared with it. ENUM and SET are compared by label, because MySQL
+/// would not use the index for a number.
 pub(crate) fn key_literal(
     out: &mut Vec<u8>,
     column: &ColumnPlan,
@@ -579,6 +612,7 @@ pub(crate) fn key_literal(
         },
         _ => None,
     };
+
     match labels {
         Some(labels) => literal::text(out, labels.as_bytes()),
         None if column.key_as_float => {
@@ -615,6 +649,7 @@ pub(crate) fn identical(out: &mut Vec<u8>, column: &ColumnPlan, value: Value<'_>
         out.extend_from_slice(b"<=>NULL");
         return Ok(());
     }
+
     match &*column.to {
         ColumnType::Char { charset, .. }
         | ColumnType::VarChar { charset, .. }
@@ -628,43 +663,16 @@ pub(crate) fn identical(out: &mut Vec<u8>, column: &ColumnPlan, value: Value<'_>
             out.extend_from_slice(if plain { charset.as_bytes() } else { b"utf8mb4" });
             out.extend_from_slice(b") AS BINARY)");
         }
-        ColumnType::Json => {
-            out.extend_from_slice(b"CAST(CAST(");
-            out.extend_from_slice(name);
-            out.extend_from_slice(b" AS CHAR) AS BINARY) IN(CAST(CAST(CAST(");
-            let start = out.len();
-            write(out, column, value)?;
-            if let Value::Json(text) = value
-                && out.get(start) != Some(&b'\'')
-            {
-                // Earlier releases wrote the text, which the server may print otherwise.
-                out.extend_from_slice(b" AS JSON) AS CHAR) AS BINARY),CAST(CAST(CAST(");
-                literal::text(out, text.as_bytes());
-            }
-            out.extend_from_slice(b" AS JSON) AS CHAR) AS BINARY)) IS TRUE");
-        }
+
+        ColumnType::Json => identical_json(out, column, value)?,
         ColumnType::Geometry { .. } => {
             out.extend_from_slice(b"CAST(");
             out.extend_from_slice(name);
             out.extend_from_slice(b" AS BINARY)<=>");
             write(out, column, value)?;
         }
-        ColumnType::Float | ColumnType::Double => {
-            out.extend_from_slice(name);
-            out.extend_from_slice(b"<=>");
-            compared(out, column, value)?;
-            let zero = match value {
-                Value::Float(v) if v == 0.0 => Some(v.is_sign_negative()),
-                Value::Double(v) if v == 0.0 => Some(v.is_sign_negative()),
-                _ => None,
-            };
-            if let (Some(negative), true) = (zero, column.negative_zero) {
-                // The angle of (-1, ±0) is ±π.
-                out.extend_from_slice(b" AND ATAN2(");
-                out.extend_from_slice(name);
-                out.extend_from_slice(if negative { b",-1)<0" } else { b",-1)>0" });
-            }
-        }
+        ColumnType::Float | ColumnType::Double => identical_float(out, column, value)?,
+
         // With `+0` they would be a DOUBLE, which does not hold 64 members.
         ColumnType::Enum { .. } | ColumnType::Set { .. } => {
             out.extend_from_slice(b"CAST(");
@@ -682,6 +690,46 @@ pub(crate) fn identical(out: &mut Vec<u8>, column: &ColumnPlan, value: Value<'_>
             out.extend_from_slice(b"<=>");
             write(out, column, value)?;
         }
+    }
+    Ok(())
+}
+
+/// Compares documents by the text that the server prints for them.
+fn identical_json(out: &mut Vec<u8>, column: &ColumnPlan, value: Value<'_>) -> Result<(), UnfitValue> {
+    out.extend_from_slice(b"CAST(CAST(");
+    out.extend_from_slice(&column.name);
+    out.extend_from_slice(b" AS CHAR) AS BINARY) IN(CAST(CAST(CAST(");
+    let start = out.len();
+    write(out, column, value)?;
+    if let Value::Json(text) = value
+        && out.get(start) != Some(&b'\'')
+    {
+        // Earlier releases wrote the text, which the server may print differently.
+        out.extend_from_slice(b" AS JSON) AS CHAR) AS BINARY),CAST(CAST(CAST(");
+        literal::text(out, text.as_bytes());
+    }
+    out.extend_from_slice(b" AS JSON) AS CHAR) AS BINARY)) IS TRUE");
+    Ok(())
+}
+
+/// Compares numbers, and also the sign of zero if the destination keeps it.
+fn identical_float(out: &mut Vec<u8>, column: &ColumnPlan, value: Value<'_>) -> Result<(), UnfitValue> {
+    out.extend_from_slice(&column.name);
+    out.extend_from_slice(b"<=>");
+    compared(out, column, value)?;
+
+    let zero_is_negative = match value {
+        Value::Float(v) if v == 0.0 => Some(v.is_sign_negative()),
+        Value::Double(v) if v == 0.0 => Some(v.is_sign_negative()),
+        _ => None,
+    };
+    if let Some(negative) = zero_is_negative
+        && column.negative_zero
+    {
+        // The angle of (-1, ±0) is ±π.
+        out.extend_from_slice(b" AND ATAN2(");
+        out.extend_from_slice(&column.name);
+        out.extend_from_slice(if negative { b",-1)<0" } else { b",-1)>0" });
     }
     Ok(())
 }

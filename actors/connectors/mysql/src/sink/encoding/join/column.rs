@@ -211,9 +211,10 @@ pub(super) fn identical(column: &ColumnPlan, stored: &str, listed: &str, has_nul
         }
         _ => equal,
     };
-    match has_nulls {
+    if has_nulls {
         // A failed conversion gives NULL, too.
-        true => format!("{condition} AND ({stored}<=>NULL)=({listed}<=>NULL)"),
-        false => condition,
+        format!("{condition} AND ({stored}<=>NULL)=({listed}<=>NULL)")
+    } else {
+        condition
     }
 }

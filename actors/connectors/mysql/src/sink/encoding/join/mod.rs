@@ -197,10 +197,11 @@ impl<'p> TableJoin<'p> {
         }
 
         let nulls = rows.iter().filter(|row| row.get(part.source).is_null()).count();
-        match nulls == rows.len() {
+        if nulls == rows.len() {
             // A list's column of NULLs has no usable type.
-            true => format!("{stored}<=>NULL"),
-            false => column::identical(part, &stored, listed, nulls > 0),
+            format!("{stored}<=>NULL")
+        } else {
+            column::identical(part, &stored, listed, nulls > 0)
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Builds one UPDATE for rows that each change other columns.
+//! Builds one UPDATE for rows that each change different columns.
 
 use std::collections::BTreeMap;
 
@@ -72,14 +72,13 @@ impl<'p> TableJoin<'p> {
 
     /// About the length of an update's row in a list.
     pub(crate) fn update_bytes(&self, update: &RowUpdate) -> usize {
-        let cells = self
-            .plan
-            .columns
-            .iter()
-            .map(|column| match update.changes(column.source) {
-                true => update.after.cell(column.source).len(),
-                false => "NULL".len(),
-            });
+        let cells = self.plan.columns.iter().map(|column| {
+            if update.changes(column.source) {
+                update.after.cell(column.source).len()
+            } else {
+                "NULL".len()
+            }
+        });
         self.identity_bytes(&update.before) + cells.sum::<usize>()
     }
 
@@ -95,9 +94,10 @@ impl<'p> TableJoin<'p> {
             has_values: false,
             expressions: Vec::new(),
         }));
-        let mask_count = match assignments.iter().any(|assignment| assignment.is_conditional) {
-            true => changed.len().div_ceil(MASK_BITS),
-            false => 0,
+        let mask_count = if assignments.iter().any(|assignment| assignment.is_conditional) {
+            changed.len().div_ceil(MASK_BITS)
+        } else {
+            0
         };
         let has_json = changed.iter().any(|column| *column.to == ColumnType::Json);
 
@@ -134,9 +134,10 @@ impl<'p> TableJoin<'p> {
         index: u64,
     ) -> Result<(), Failure> {
         let target = assignment.column;
-        let value = match update.changes(target.source) {
-            true => update.after.get(target.source),
-            false => Value::Null,
+        let value = if update.changes(target.source) {
+            update.after.get(target.source)
+        } else {
+            Value::Null
         };
         let start = sql.len();
         column::write(sql, target, value, self.lists_in_hex())
@@ -160,20 +161,21 @@ impl<'p> TableJoin<'p> {
         let row_index = list_column(first_mask + mask_count);
 
         let mut clauses = Vec::new();
-        for (place, assignment) in assignments.iter().enumerate() {
+        for (position, assignment) in assignments.iter().enumerate() {
             let stored = self.stored(assignment.column);
             // A list's column of NULLs has no usable type.
-            let mut value = match assignment.has_values {
-                true => column::assigned(assignment.column, &list_column(first_value + place)),
-                false => "NULL".to_owned(),
+            let mut value = if assignment.has_values {
+                column::assigned(assignment.column, &list_column(first_value + position))
+            } else {
+                "NULL".to_owned()
             };
             if !assignment.expressions.is_empty() {
                 let expressions = String::from_utf8_lossy(&assignment.expressions);
                 value = format!("CASE {row_index}{expressions} ELSE CAST({value} AS JSON) END");
             }
             if assignment.is_conditional {
-                let mask = list_column(first_mask + place / MASK_BITS);
-                let flag = 1u64 << (place % MASK_BITS);
+                let mask = list_column(first_mask + position / MASK_BITS);
+                let flag = 1u64 << (position % MASK_BITS);
                 value = format!(
                     "IF({mask}&{flag},{value},{})",
                     column::kept(assignment.column, &stored)

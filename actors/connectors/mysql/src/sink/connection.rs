@@ -25,7 +25,7 @@ pub(super) enum Connection {
 }
 
 impl Connection {
-    /// The driver's.
+    /// Opens a connection with the driver.
     ///
     /// # Errors
     /// As [`connection::connect`].

@@ -42,7 +42,7 @@ impl MysqlGauge {
     }
 
     /// The rows of the first statement that the server knows. Without statements there are none, and no connection.
-    async fn ask<R: FromRow + Send + 'static>(
+    async fn query<R: FromRow + Send + 'static>(
         &mut self,
         address: ReplicaAddress,
         statements: &[&str],
@@ -94,12 +94,12 @@ fn column<T: FromValue>(row: &Row, name: &str) -> Option<T> {
 
 /// The lag of the channel that is furthest behind; `None` unless all of them run.
 fn lag(channels: &[Row]) -> Option<Duration> {
-    let of = |channel: &Row| {
+    let channel_lag = |channel: &Row| {
         let behind: u64 =
             column(channel, "Seconds_Behind_Source").or_else(|| column(channel, "Seconds_Behind_Master"))?;
         Some(behind.saturating_sub(column(channel, "SQL_Delay").unwrap_or(0)))
     };
-    let seconds: Vec<u64> = channels.iter().map(of).collect::<Option<_>>()?;
+    let seconds: Vec<u64> = channels.iter().map(channel_lag).collect::<Option<_>>()?;
     seconds.into_iter().max().map(Duration::from_secs)
 }
 
@@ -107,7 +107,7 @@ fn lag(channels: &[Row]) -> Option<Duration> {
 impl PressureGauge for MysqlGauge {
     async fn memstores(&mut self) -> Result<Vec<Memstore>, Failure> {
         let dialect = self.shared.dialect.clone();
-        let rows = self.ask(self.destination(), dialect.memstore_queries()).await?;
+        let rows = self.query(self.destination(), dialect.memstore_queries()).await?;
         let memstore = |(used, flush_at, limit)| Memstore {
             used,
             flush_at,
@@ -117,8 +117,9 @@ impl PressureGauge for MysqlGauge {
     }
 
     async fn replicas(&mut self) -> Result<Vec<ReplicaLag>, Failure> {
-        let (dialect, destination) = (self.shared.dialect.clone(), self.destination());
-        let rows: Vec<Row> = self.ask(destination.clone(), dialect.replica_lists()).await?;
+        let dialect = self.shared.dialect.clone();
+        let destination = self.destination();
+        let rows: Vec<Row> = self.query(destination.clone(), dialect.replica_lists()).await?;
         let listed: Vec<ReplicaAddress> = rows
             .iter()
             .map(|row| {
@@ -127,11 +128,13 @@ impl PressureGauge for MysqlGauge {
                     column(row, "Port").unwrap_or(0),
                 )
             })
-            // Readers of the log that are no servers, such as a Store, have no port.
+            // Readers of the log that are not servers, such as a Store, have no port.
             .filter(|(_, port)| *port != 0)
             .collect();
+
         self.sessions
             .retain(|address, _| *address == destination || listed.contains(address));
+
         let mut replicas = Vec::new();
         for (host, port) in listed {
             if host.is_empty() {
@@ -140,7 +143,7 @@ impl PressureGauge for MysqlGauge {
             }
             let address = format!("{host}:{port}");
             let channels: Vec<Row> = self
-                .ask((host, port), &CHANNELS)
+                .query((host, port), &CHANNELS)
                 .await
                 .map_err(|failure| failure.context(&address))?;
             replicas.push(ReplicaLag {

@@ -119,6 +119,7 @@ impl MysqlSink {
             Err(error) if matches!(error.number, Some(1146 | 1049 | 1142 | 1044)) => true,
             Err(error) => return Err(error.failure.context("the hidden tables")),
         };
+
         let mut create = if missing {
             self.shared.meta.create().to_vec()
         } else {
@@ -133,6 +134,7 @@ impl MysqlSink {
                 .await
                 .map_err(|e| e.failure.context("creating the hidden tables"))?;
         }
+
         if missing {
             self.await_tables(session).await?;
         }
@@ -145,7 +147,7 @@ impl MysqlSink {
         let deadline = tokio::time::Instant::now() + std::time::Duration::from_secs(30);
         let probe = self.shared.meta.probe();
         while let Err(error) = session.run(probe.as_bytes()).await {
-            if !matches!(error.number, Some(1146 | 1049)) {
+            if !error.is_missing_table() {
                 // A missing privilege is reported by the statement that needs it.
                 break;
             }
@@ -165,8 +167,10 @@ async fn forget(shared: &Arc<SinkContext>, component: &ComponentId, records: &st
     if direct_load::applies(&session.server, component) {
         Box::pin(direct_load::forget(&mut session, component)).await?;
     }
+
     // The site's state goes with the last writer of its topology. Ids have only letters, digits and `_`.
-    let (table, family) = (shared.meta.fence(), component.project().family());
+    let table = shared.meta.fence();
+    let family = component.project().family();
     let writers = format!(
         "SELECT 1 FROM {table} WHERE component>'{family}' AND component<'{family}~' AND lane=0 LIMIT 1"
     );
@@ -174,7 +178,7 @@ async fn forget(shared: &Arc<SinkContext>, component: &ComponentId, records: &st
         Ok(writers) if writers.is_empty() => {
             delete_hidden_rows(&mut session, &site_component(component.project()), "").await
         }
-        Err(error) if !matches!(error.number, Some(1146 | 1049)) => Err(error.into()),
+        Err(error) if !error.is_missing_table() => Err(error.into()),
         _ => Ok(()),
     }
 }
@@ -184,13 +188,15 @@ async fn delete_hidden_rows(
     component: &ComponentId,
     records: &str,
 ) -> Result<(), Failure> {
-    let (component, meta) = (fence::component_literal(component), session.meta().clone());
-    // The fences first: what is removed after them stays removed.
+    let component = fence::component_literal(component);
+    let meta = session.meta().clone();
+
+    // The fence rows go first, so that no writer can bring back what is removed after them.
     let unless_ended = format!(" AND (lane<>{} OR epoch<>{})", fence::COMPONENT_ROW, Epoch::ENDED);
     for (table, condition) in [
         (meta.fence(), unless_ended.as_str()),
         (meta.receipt(), ""),
-        // Often missing, and a session whose last write has failed is not pooled.
+        // The journal is not last: it is often missing, and a session whose last write has failed is not pooled.
         (meta.journal(), ""),
         (meta.record(), records),
     ] {
@@ -198,7 +204,7 @@ async fn delete_hidden_rows(
         loop {
             match session.run(sql.as_bytes()).await {
                 // Nothing was ever written here.
-                Err(error) if matches!(error.number, Some(1146 | 1049)) => break,
+                Err(error) if error.is_missing_table() => break,
                 Err(error) => return Err(error.into()),
                 Ok(outcome) if outcome.affected < FORGET_ROWS => break,
                 Ok(_) => {}
@@ -216,14 +222,14 @@ impl Sink for MysqlSink {
             return Ok(Vec::new());
         }
         let mut conn = connection::connect(&self.shared.endpoint, Side::Destination).await?;
-        let asked = async {
+        let request = async {
             let server = ServerInfo::probe(&mut conn, Side::Destination).await?;
             self.shared.dialect.check_flavor(&server)?;
             Catalog::new(&mut conn, server.flavor, Side::Destination)
                 .find_tables(names)
                 .await
         };
-        connection::unless_lost(&self.shared.endpoint, Side::Destination, asked).await
+        connection::unless_lost(&self.shared.endpoint, Side::Destination, request).await
     }
 
     async fn load_foreign_keys(&self, tables: &mut [TableSchema]) -> Result<(), Failure> {
@@ -231,13 +237,13 @@ impl Sink for MysqlSink {
             return Ok(());
         }
         let mut conn = connection::connect(&self.shared.endpoint, Side::Destination).await?;
-        let asked = async {
+        let request = async {
             let server = ServerInfo::probe(&mut conn, Side::Destination).await?;
             Catalog::new(&mut conn, server.flavor, Side::Destination)
                 .load_foreign_keys(tables)
                 .await
         };
-        connection::unless_lost(&self.shared.endpoint, Side::Destination, asked).await
+        connection::unless_lost(&self.shared.endpoint, Side::Destination, request).await
     }
 
     async fn has_rows(&self, name: &TableName) -> Result<bool, Failure> {
@@ -264,7 +270,8 @@ impl Sink for MysqlSink {
         let session = &mut Session::open(&self.shared).await?.with_deadline();
         self.prepare(session).await?;
         let claim = claim::take(session, &self.shared, token, options).await?;
-        // Under every claim, also after direct load was turned off: a former owner's swap must not follow what this one writes.
+
+        // Every claim ends earlier loads, even if direct load is now off: a former owner's swap must not follow this one's writes.
         if let Some(loader) = claim.loader() {
             loader.recover().await?;
         }

@@ -18,7 +18,8 @@ fn refused(parent: &MissingParent, why: &str) -> Failure {
     Failure::new(codes::apply::NOT_RESTORABLE, format!("{}: {why}", parent.child))
 }
 
-/// `None` if a value is no literal. The record comes from a table of the destination, and must not become more than values.
+/// The condition that columns equal these values. `None` if one is not a literal: the record comes from a table of the
+/// destination, so anything else could inject SQL.
 fn condition<'c>(cells: impl IntoIterator<Item = (&'c String, &'c String)>) -> Option<String> {
     let equals = |(column, value): (&String, &String)| {
         is_literal(value).then(|| format!("{}={value}", quote_identifier(column)))

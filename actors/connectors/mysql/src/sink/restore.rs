@@ -8,7 +8,7 @@ use super::{
     session::{Session, SqlError},
 };
 
-/// Undoes what sets a sink's session apart. Links replicate the transaction, because it changes no fence row.
+/// Makes a sink's session behave as an application's. Links replicate the transaction, because it changes no fence row.
 pub(super) const AS_APPLICATION: &[u8] = b"SET foreign_key_checks = 1, @omsnode_writes = NULL";
 
 /// The start of a binary value in the records of feature levels 6 and 7, which hold the digits of its literal instead of its own.
@@ -38,6 +38,7 @@ pub(super) async fn write(
         _ => refused(error.failure.detail()),
     };
     let statements = restoration(conflict, counters).map_err(|why| refused(&why))?;
+
     session.run(AS_APPLICATION).await?;
     session.run(b"BEGIN").await?;
     let mut outcome = session
@@ -48,6 +49,7 @@ pub(super) async fn write(
         outcome = session.run(insert.as_bytes()).await.map_err(explained)?;
     }
     session.check_warnings(&outcome).await.map_err(explained)?;
+
     if outcome.affected > 1 {
         session.run(b"ROLLBACK").await?;
         return Err(refused("the recorded key finds several rows"));
@@ -62,7 +64,8 @@ pub(super) async fn write(
     Ok(())
 }
 
-fn restoration(conflict: &RowConflict, counters: &[String]) -> Result<Restoration, String> {
+/// Checks that a record has all of its values, each as a single literal.
+fn check_values(conflict: &RowConflict) -> Result<(), String> {
     for (column, value) in conflict.key.iter().chain(conflict.lost.iter().flatten()) {
         if column == NO_SINGLE_ROW && RowConflict::is_omitted(value) {
             return Err(format!("the record identifies no single row {value}"));
@@ -70,17 +73,25 @@ fn restoration(conflict: &RowConflict, counters: &[String]) -> Result<Restoratio
         if RowConflict::is_omitted(value) {
             return Err(format!("the value of column {column} was not recorded"));
         }
-        // The record comes from a table of the destination, and must not become more than values.
+        // The record comes from a table of the destination, so anything but a literal could inject SQL.
         if !is_literal(value) || conflict.kept.is_none() && value.starts_with(ENCODED_TWICE) {
             return Err(format!("the recorded value of column {column} cannot be written"));
         }
     }
+    Ok(())
+}
+
+fn restoration(conflict: &RowConflict, counters: &[String]) -> Result<Restoration, String> {
+    check_values(conflict)?;
+
     let equals = |(column, value): &(String, String)| format!("{}={value}", quote_identifier(column));
     let key: Vec<String> = conflict.key.iter().map(equals).collect();
     if key.is_empty() && conflict.lost.is_none() {
         return Err("the record has no key".to_owned());
     }
-    let (table, key) = (&conflict.table, key.join(" AND "));
+
+    let table = &conflict.table;
+    let key = key.join(" AND ");
     let Some(lost) = &conflict.lost else {
         return Ok(Restoration {
             change: format!("DELETE FROM {table} WHERE {key}"),
@@ -88,15 +99,25 @@ fn restoration(conflict: &RowConflict, counters: &[String]) -> Result<Restoratio
             needs_row: false,
         });
     };
-    let is_counter = |column: &str| counters.iter().any(|c| c.eq_ignore_ascii_case(column));
-    let assigned: Vec<String> = lost.iter().filter(|c| !is_counter(&c.0)).map(equals).collect();
-    let columns: Vec<String> = lost.iter().map(|c| quote_identifier(&c.0)).collect();
-    let values: Vec<&str> = lost.iter().map(|c| c.1.as_str()).collect();
+
+    let is_counter = |column: &str| {
+        counters
+            .iter()
+            .any(|counter| counter.eq_ignore_ascii_case(column))
+    };
+    let assigned: Vec<String> = lost
+        .iter()
+        .filter(|(column, _)| !is_counter(column))
+        .map(equals)
+        .collect();
+    let columns: Vec<String> = lost.iter().map(|(column, _)| quote_identifier(column)).collect();
+    let values: Vec<&str> = lost.iter().map(|(_, value)| value.as_str()).collect();
     let insert = format!(
         "INSERT INTO {table}({})VALUES({})",
         columns.join(","),
         values.join(",")
     );
+
     // A conflict or repair removed a copy of a row without a key.
     if key.is_empty() {
         return Ok(Restoration {
@@ -105,6 +126,7 @@ fn restoration(conflict: &RowConflict, counters: &[String]) -> Result<Restoratio
             needs_row: false,
         });
     }
+
     let has_key = conflict
         .key
         .iter()
@@ -128,6 +150,7 @@ pub(super) fn is_literal(text: &str) -> bool {
         let digits = rest.strip_suffix('\'');
         return digits.is_some_and(|digits| digits.bytes().all(|b| b.is_ascii_hexdigit()));
     }
+
     let mut bytes = rest.bytes();
     while let Some(byte) = bytes.next() {
         match byte {

@@ -30,11 +30,11 @@ pub(super) fn select_list(columns: &[Column]) -> String {
 pub(super) fn decode(columns: &[Column], rows: Vec<mysql_async::Row>) -> Result<Vec<Row>, Failure> {
     let mut builder = RowBuilder::new();
     let decoded = |mut row: mysql_async::Row| {
-        for (at, column) in columns.iter().enumerate() {
-            if let Some(Wire::Bytes(text)) = row.as_ref(at)
+        for (index, column) in columns.iter().enumerate() {
+            if let Some(Wire::Bytes(text)) = row.as_ref(index)
                 && let Some(value) = binary_value(&column.ty, text)
             {
-                row.place(at, value);
+                row.place(index, value);
             }
         }
         image(&mut builder, columns, &row, 0, Side::Destination)
@@ -56,6 +56,7 @@ fn binary_value(ty: &ColumnType, text: &[u8]) -> Option<Wire> {
         }
         T::Float => Wire::Float(text()?.parse::<f64>().ok()? as f32),
         T::Double => Wire::Double(text()?.parse().ok()?),
+
         T::Date | T::DateTime { .. } | T::Timestamp { .. } => {
             let text = text()?;
             let (date, time) = text.split_once(' ').unwrap_or((text, "0:0:0"));

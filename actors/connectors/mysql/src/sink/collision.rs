@@ -10,9 +10,10 @@ use oms_batch::{BatchStep, Presence};
 use oms_core::{Column, ColumnType, Failure, Key, Row, TablePair, codes};
 
 use super::encoding::{
+    comparison,
     plan::{ColumnPlan, TablePlan},
     statement::{self, Statement},
-    value::{self, UnfitValue},
+    value::UnfitValue,
 };
 use crate::connection::{Flavor, ServerInfo};
 
@@ -183,7 +184,7 @@ impl CoarseKeyPart {
             sql.extend_from_slice(b"LEFT(");
         }
         match row {
-            Some(row) => value::key_literal(sql, &self.column, row.get(self.column.source))?,
+            Some(row) => comparison::key_literal(sql, &self.column, row.get(self.column.source))?,
             None => sql.extend_from_slice(&self.column.name),
         }
         if let Some(length) = self.prefix {
@@ -207,7 +208,7 @@ impl CoarseKeyPart {
             // LIKE can use the index for a prefix, whereas LEFT() cannot.
             sql.extend_from_slice(&self.column.name);
             sql.extend_from_slice(b" LIKE CONCAT(REPLACE(REPLACE(REPLACE(RTRIM(LEFT(");
-            value::key_literal(sql, &self.column, row.get(self.column.source))?;
+            comparison::key_literal(sql, &self.column, row.get(self.column.source))?;
             let rest = format!(",{length})),'|','||'),'%','|%'),'_','|_'),'%') ESCAPE '|' AND ");
             sql.extend_from_slice(rest.as_bytes());
         }

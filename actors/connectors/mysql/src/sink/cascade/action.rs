@@ -10,7 +10,7 @@ use super::{
 use crate::sink::{
     collision::folded,
     encoding::{
-        literal,
+        comparison, literal,
         plan::{ColumnPlan, TablePlans},
         statement::unfit,
         value,
@@ -51,7 +51,7 @@ impl ReferentialAction {
                 let written = if to_store {
                     value::write(&mut text, column, cell).map(drop)
                 } else {
-                    value::key_literal(&mut text, column, cell)
+                    comparison::key_literal(&mut text, column, cell)
                 };
                 written.map_err(|reason| unfit(table, column, reason))?;
                 all.push((index, text));

@@ -17,9 +17,8 @@ use super::{
 use crate::sink::{
     collision::{folded, ignores_case, is_no_pad},
     encoding::{
-        literal,
+        comparison, literal,
         plan::{ColumnPlan, TablePlans},
-        value,
     },
     session::{Session, impossible},
 };
@@ -94,7 +93,7 @@ impl KeyVariants {
 
         let literal = |column| {
             let mut text = Vec::new();
-            value::key_literal(
+            comparison::key_literal(
                 &mut text,
                 column_of(plans, op.table, column).ok()?,
                 after.get(column),

@@ -1,6 +1,7 @@
 //! Encodes rows as statements and bulk payloads.
 
 mod bulk;
+pub(super) mod comparison;
 mod form;
 pub(super) mod invalid_dates;
 pub(super) mod join;

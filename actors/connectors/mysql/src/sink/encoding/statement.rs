@@ -4,7 +4,7 @@ use bytes::Bytes;
 use oms_core::{ColumnType, Failure, Row, Value, codes};
 
 use super::{
-    literal,
+    comparison, literal,
     plan::{ColumnPlan, TablePlan},
     value::{self, UnfitValue},
 };
@@ -277,7 +277,7 @@ pub(crate) fn condition(sql: &mut Vec<u8>, plan: &TablePlan, before: &Row) -> Re
     if plan.key.is_some() {
         for column in plan.key_plans() {
             and(sql);
-            value::equals(sql, column, before.get(column.source)).map_err(|e| unfit(plan, column, e))?;
+            comparison::equals(sql, column, before.get(column.source)).map_err(|e| unfit(plan, column, e))?;
         }
     } else {
         for column in &plan.columns {
@@ -288,10 +288,10 @@ pub(crate) fn condition(sql: &mut Vec<u8>, plan: &TablePlan, before: &Row) -> Re
             // `identical` compares strings as bytes, which cannot use the index, so an ordinary comparison is added.
             if plan.lookup.exists() && is_short_text(column, value) {
                 and(sql);
-                value::equals(sql, column, value).map_err(|e| unfit(plan, column, e))?;
+                comparison::equals(sql, column, value).map_err(|e| unfit(plan, column, e))?;
             }
             and(sql);
-            value::identical(sql, column, value).map_err(|e| unfit(plan, column, e))?;
+            comparison::identical(sql, column, value).map_err(|e| unfit(plan, column, e))?;
         }
     }
     Ok(())
@@ -366,7 +366,8 @@ fn in_list<'r>(
             if i > 0 {
                 sql.push(b',');
             }
-            value::key_literal(sql, column, row.get(column.source)).map_err(|e| unfit(plan, column, e))?;
+            comparison::key_literal(sql, column, row.get(column.source))
+                .map_err(|e| unfit(plan, column, e))?;
         }
         if is_tuple {
             sql.push(b')');
@@ -390,7 +391,7 @@ fn or_list<'r>(
         }
         for (i, column) in columns.iter().enumerate() {
             sql.extend_from_slice(if i == 0 { b"(" } else { b" AND " });
-            value::equals(sql, column, row.get(column.source)).map_err(|e| unfit(plan, column, e))?;
+            comparison::equals(sql, column, row.get(column.source)).map_err(|e| unfit(plan, column, e))?;
         }
         sql.push(b')');
     }

@@ -7,7 +7,7 @@ use oms_charset::is_utf8_family;
 use oms_core::{ColumnType as T, Row, Value};
 
 use crate::sink::encoding::{
-    invalid_dates, literal,
+    comparison, invalid_dates, literal,
     plan::{ColumnPlan, TextPath},
     value::{self, UnfitValue},
 };
@@ -146,7 +146,7 @@ pub(super) fn write_matched(
     in_hex: bool,
 ) -> Result<(), UnfitValue> {
     match *column.to {
-        T::Float => value::compared(sql, column, value),
+        T::Float => comparison::compared(sql, column, value),
         _ => write(sql, column, value, in_hex),
     }
 }
@@ -188,7 +188,7 @@ pub(super) fn matched(column: &ColumnPlan, listed: &str) -> String {
     }
 }
 
-/// The condition of [`value::identical`] for a listed value.
+/// The condition of [`comparison::identical`] for a listed value.
 pub(super) fn identical(column: &ColumnPlan, stored: &str, listed: &str, has_nulls: bool) -> String {
     let wanted = matched(column, listed);
     let equals = if has_nulls { "<=>" } else { "=" };

@@ -11,10 +11,10 @@ use tokio::{task::JoinSet, time::Instant};
 
 use super::{
     cycle::logged_images,
-    own_writes::ReplicatedWrites,
+    replicated_writes::ReplicatedWrites,
     probe::PolledScope,
-    round::{PollAbort, PollConnections, ScopeDiff},
-    statement::{DiffMethod, ScnInterval},
+    snapshot_diff::{PollAbort, PollConnections, ScopeDiff},
+    queries::{DiffMethod, ScnInterval},
 };
 use crate::capture::redo::TenantLog;
 

@@ -13,10 +13,10 @@ use oms_core::{Failure, Row, SnapshotReader as _, TableSchema};
 use oms_mysql::snapshot::MysqlSnapshotReader;
 
 use super::{
-    batch::DiffChange,
-    own_writes::{LastWrite, ReplicatedTableWrites, canonical, key_only},
+    row_payload::DiffChange,
+    replicated_writes::{LastWrite, ReplicatedTableWrites, canonical, key_only},
     scn,
-    statement::ScnInterval,
+    queries::ScnInterval,
 };
 
 /// Keys that one statement looks for.

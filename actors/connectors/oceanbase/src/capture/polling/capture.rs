@@ -16,8 +16,8 @@ use tokio::{
 use super::{
     OceanBaseSource,
     record_encoder::RecordEncoder,
-    round::PollAbort,
-    rounds::{PollOutcome, SnapshotPoller},
+    snapshot_diff::PollAbort,
+    poller::{PollOutcome, SnapshotPoller},
 };
 
 /// Records that may wait to be taken; each has about 256 KiB.

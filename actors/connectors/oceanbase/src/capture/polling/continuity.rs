@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use oms_core::{CapturedTables, Failure, ScnPosition, ScnProof, TableName, codes};
 use oms_mysql::connection::{Conn, Side, failure};
 
-use super::{scn, selection::SelectionHistory, shape, statement::count_by_scn};
+use super::{scn, selection::SelectionHistory, layout, queries::count_by_scn};
 
 /// The age in nanoseconds at which the snapshot of a proof is replaced: far below what a tenant keeps.
 pub(super) const PROOF_RENEWAL_NS: u64 = 60_000_000_000;
@@ -95,7 +95,7 @@ async fn difference(
     if matches!(tables, CapturedTables::These(names) if names.is_empty()) {
         return Ok(None);
     }
-    let now = shape::read(conn, tables).await?;
+    let now = layout::read(conn, tables).await?;
     let Some(counted) = history.layout_at(conn, tables, &now, at).await? else {
         return Ok(None);
     };
@@ -114,7 +114,7 @@ async fn difference(
     }
     if found.is_some() {
         // A partition that was dropped meanwhile takes its rows from the past, too.
-        let now = shape::read(conn, tables).await?;
+        let now = layout::read(conn, tables).await?;
         if history.layout_at(conn, tables, &now, at).await?.is_none() {
             return Ok(None);
         }

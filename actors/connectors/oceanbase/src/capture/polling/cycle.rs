@@ -8,13 +8,13 @@ use std::collections::BTreeSet;
 use oms_core::{ChangeDetection, TableName};
 
 use super::{
-    crossing::DdlCrossing,
+    ddl_crossing::DdlCrossing,
     key_lookup::ScopePlan,
-    own_writes::ReplicatedWrites,
+    replicated_writes::ReplicatedWrites,
     probe::{self, PolledScope},
     record_encoder::RecordEncoder,
-    round::{DiffTotals, PollAbort, PollConnections, ScopeDiff},
-    statement::{DiffScope, ScnInterval},
+    snapshot_diff::{DiffTotals, PollAbort, PollConnections, ScopeDiff},
+    queries::{DiffScope, ScnInterval},
 };
 use crate::capture::redo::{LoggedChanges, ScanReason, TenantLog};
 

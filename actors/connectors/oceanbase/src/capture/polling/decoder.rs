@@ -8,8 +8,8 @@ use oms_core::{
 };
 
 use super::{
-    batch::{BatchDecodeError, BatchReader, DiffChange, columns_digest},
-    definition::DdlPayload,
+    row_payload::{BatchDecodeError, BatchReader, DiffChange, columns_digest},
+    ddl_payload::DdlPayload,
     record_encoder::{NOTE, TRANSACTION_ID},
 };
 
@@ -139,7 +139,7 @@ fn unreadable(why: BatchDecodeError) -> Failure {
 mod tests {
     use oms_core::{Position, Row, ScnPosition, TableName, TableSchema, testing::TableShape};
 
-    use super::super::batch::{BatchWriter, end};
+    use super::super::row_payload::{BatchWriter, end};
     use super::*;
 
     fn record(flags: RecordFlags, payload: bytes::Bytes) -> CapturedRecord {

@@ -2,10 +2,10 @@
 
 use super::{
     baselines::{KEYS_PER_QUERY, PeerBaselines},
-    batch::DiffChange,
+    row_payload::DiffChange,
     record_encoder::{ReceiverGone, RecordEncoder},
-    round::PollAbort,
-    statement::{DiffScope, ScnInterval},
+    snapshot_diff::PollAbort,
+    queries::{DiffScope, ScnInterval},
 };
 
 /// Bytes of changes that wait until what the other end has of their rows is asked for.

@@ -15,10 +15,10 @@ use oms_mysql::{
 use oms_redo::{ColumnValue, RowOperation, TabletId};
 
 use super::{
-    own_writes::canonical,
-    round::count,
-    shape::{self, TableStorage},
-    statement::{DiffScope, ScnInterval},
+    replicated_writes::canonical,
+    snapshot_diff::count,
+    layout::{self, TableStorage},
+    queries::{DiffScope, ScnInterval},
 };
 use crate::{
     capture::redo::{LoggedChanges, LoggedKey, ScanReason},
@@ -57,13 +57,13 @@ struct KeyHistory {
 impl ScopeStorage {
     pub(super) fn of(scope: &DiffScope, storage: Option<&TableStorage>) -> Self {
         let Some((storage, table_id)) =
-            storage.and_then(|storage| Some((storage, shape::table_id(storage)?)))
+            storage.and_then(|storage| Some((storage, layout::table_id(storage)?)))
         else {
             return Self::default();
         };
         Self {
             table_id,
-            tablets: shape::tablets(storage, scope.partition_name.as_deref()),
+            tablets: layout::tablets(storage, scope.partition_name.as_deref()),
             row_key: None,
         }
     }
@@ -75,7 +75,7 @@ impl ScopeStorage {
     /// Whether the scope is still stored like this.
     pub(super) async fn is_current(&self, conn: &mut Conn, scope: &DiffScope) -> Result<bool, Failure> {
         let name = &scope.table.name;
-        let stored = shape::storage(conn, &CapturedTables::these(vec![name.clone()]), None).await?;
+        let stored = layout::storage(conn, &CapturedTables::these(vec![name.clone()]), None).await?;
         Ok(Self::of(scope, stored.get(name)).tablets == self.tablets)
     }
 

@@ -7,8 +7,8 @@ use oms_schema::DdlStatement;
 
 use super::{
     OceanBaseSource,
-    operations::{self, DdlOperation},
-    shape::{self, CapturedLayout},
+    ddl_history::{self, DdlOperation},
+    layout::{self, CapturedLayout},
 };
 use crate::capture::redo::TenantLog;
 
@@ -23,8 +23,8 @@ impl OceanBaseSource {
             |reason: &str| Failure::new(refusal.code(), format!("{}, and {reason}", refusal.detail()));
 
         let (mut conn, info) = self.open().await?;
-        let layout = shape::read(&mut conn, &self.tables).await?;
-        let since = operations::read(&mut conn, from.scn, info.lower_case_table_names == 1).await?;
+        let layout = layout::read(&mut conn, &self.tables).await?;
+        let since = ddl_history::read(&mut conn, from.scn, info.lower_case_table_names == 1).await?;
         if !layout.matches_position(from) || !leaves_tables_alone(&since, &self.tables, &layout) {
             return Err(because(
                 "the redo log cannot be decoded, because the tables have changed since",

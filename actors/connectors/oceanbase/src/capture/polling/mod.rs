@@ -3,30 +3,30 @@
 
 mod audit;
 mod baselines;
-mod batch;
+mod row_payload;
 mod capture;
 mod continuity;
-mod crossing;
+mod ddl_crossing;
 mod cycle;
 mod decoder;
-mod definition;
+mod ddl_payload;
 mod dictionary;
 mod emitter;
 mod key_lookup;
 mod log_start;
-mod operations;
-mod own_writes;
-mod past;
+mod ddl_history;
+mod replicated_writes;
+mod retained_rows;
 mod probe;
 mod record_encoder;
 mod redefinition;
 mod rewind;
-mod round;
-mod rounds;
+mod snapshot_diff;
+mod poller;
 mod selection;
-mod shape;
+mod layout;
 mod shared_cycles;
-mod statement;
+mod queries;
 mod transactions;
 mod trial;
 
@@ -47,11 +47,11 @@ use oms_mysql::{
     connection::{Conn, Endpoint, ServerInfo, Side},
     snapshot::MysqlSnapshotReader,
 };
-pub(crate) use operations::redefined_by_others;
+pub(crate) use ddl_history::redefined_by_others;
 pub(crate) use redefinition::{Redefinition, redefinitions_since};
 use selection::SelectionHistory;
-pub(crate) use shape::tablets_by_table;
-pub(crate) use statement::{FULL_SCAN_WITH_HIDDEN_KEY, count_by_scn, quoted};
+pub(crate) use layout::tablets_by_table;
+pub(crate) use queries::{FULL_SCAN_WITH_HIDDEN_KEY, count_by_scn, quoted};
 pub(crate) use trial::{PollingTrial, RefusedTable};
 
 use crate::{
@@ -192,10 +192,10 @@ impl OceanBaseSource {
         let (mut conn, info) = self.open().await?;
         scn::check_same_server(from, &info)?;
         continuity::await_scn(&mut conn, from.scn).await?;
-        let shape = shape::read(&mut conn, &self.tables).await?;
+        let shape = layout::read(&mut conn, &self.tables).await?;
         if self.tables.has_ddl() {
             // Later changes are found while polling. This query shows for all tables whether their earlier rows are retained.
-            shape::storage(&mut conn, &self.tables, Some(from.scn)).await?;
+            layout::storage(&mut conn, &self.tables, Some(from.scn)).await?;
         } else {
             let added = self.history.resume(&mut conn, &self.tables, &shape, from).await?;
             for table in shape.names() {
@@ -211,7 +211,7 @@ impl OceanBaseSource {
 impl OceanBaseSource {
     /// Refuses an SCN whose rows cannot be read with the current schemas.
     async fn check_readable_as_of(&self, conn: &mut Conn, as_of: &ScnPosition) -> Result<(), Failure> {
-        let shape = shape::read(conn, &self.tables).await?;
+        let shape = layout::read(conn, &self.tables).await?;
         self.history
             .check_readable(conn, &self.tables, &shape, as_of)
             .await
@@ -266,7 +266,7 @@ impl Source for OceanBaseSource {
         let (mut conn, info) = self.open().await?;
         // Read the SCN first, so that the table layout is not older than it.
         let scn = scn::current(&mut conn).await?;
-        let shape = shape::read(&mut conn, &self.tables).await?;
+        let shape = layout::read(&mut conn, &self.tables).await?;
         if let Some(began) = &self.as_of {
             // What was read as of then was read of these tables.
             self.check_readable_as_of(&mut conn, began).await?;
@@ -287,7 +287,7 @@ impl Source for OceanBaseSource {
     async fn start_position(&self) -> Result<Position, Failure> {
         let mut start = scn::from_position(&self.current_position().await?)?.clone();
         let (mut conn, _) = self.open().await?;
-        let names: Vec<TableName> = shape::read(&mut conn, &self.tables)
+        let names: Vec<TableName> = layout::read(&mut conn, &self.tables)
             .await?
             .names()
             .cloned()
@@ -399,10 +399,10 @@ impl OceanBaseSource {
         let (mut conn, _) = self.open().await?;
         let mut layouts = Vec::new();
         for at in [scn, now] {
-            let storage = shape::storage(&mut conn, &self.tables, Some(at)).await?;
-            let mut columns = shape::DictionaryColumns::new();
+            let storage = layout::storage(&mut conn, &self.tables, Some(at)).await?;
+            let mut columns = layout::DictionaryColumns::new();
             if self.tables.has_ddl() {
-                columns = shape::columns(&mut conn, &self.tables, at).await?;
+                columns = layout::columns(&mut conn, &self.tables, at).await?;
                 columns
                     .values_mut()
                     .for_each(|list| list.sort_by(|a, b| a.name.cmp(&b.name)));

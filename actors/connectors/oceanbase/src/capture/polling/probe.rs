@@ -8,7 +8,7 @@ use oms_mysql::connection::{Conn, Side, failure};
 
 use super::{
     key_lookup::ScopeStorage,
-    statement::{DiffMethod, DiffScope, ProbeFact, ScnInterval},
+    queries::{DiffMethod, DiffScope, ProbeFact, ScnInterval},
 };
 
 /// Scopes that one statement probes at most.
@@ -77,7 +77,7 @@ pub(super) type IdleScopes = BTreeMap<usize, Option<u64>>;
 /// The values of a probe, by scope and [`ProbeFact`].
 type ProbeResults = BTreeMap<(usize, u8), u64>;
 
-/// Finds the scopes that have the same rows at both SCNs. `counts` is as for [`super::round::ScopeDiff`].
+/// Finds the scopes that have the same rows at both SCNs. `counts` is as for [`super::snapshot_diff::ScopeDiff`].
 ///
 /// If the server refuses the statement, none is found: the comparison of each scope then names the table that fails.
 pub(super) async fn idle_scopes(
@@ -133,7 +133,7 @@ fn evaluate_probes(probed: &ProbedScopes<'_>, answers: &ProbeResults, counts: bo
 mod tests {
     use oms_core::{TableName, testing::TableShape};
 
-    use super::super::statement::scopes;
+    use super::super::queries::scopes;
     use super::*;
 
     const B: ScnInterval = ScnInterval { from: 3, to: 9 };

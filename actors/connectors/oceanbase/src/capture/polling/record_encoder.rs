@@ -9,8 +9,8 @@ use oms_core::{
 use tokio::sync::mpsc;
 
 use super::{
-    batch::{BatchWriter, DiffChange, end},
-    definition::DdlPayload,
+    row_payload::{BatchWriter, DiffChange, end},
+    ddl_payload::DdlPayload,
 };
 
 /// A batch is closed when it has so many bytes.

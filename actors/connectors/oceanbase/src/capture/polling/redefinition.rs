@@ -6,7 +6,7 @@ use oms_schema::{AlterClause, DdlStatement, IndexKind};
 use oms_sql::{CommentSyntax, Dialect, Lexer};
 use serde::{Deserialize, Serialize};
 
-use super::operations::{self, DdlOperation};
+use super::ddl_history::{self, DdlOperation};
 
 /// How many characters of a statement are kept for messages.
 const MAX_SHOWN_CHARS: usize = 200;
@@ -72,7 +72,7 @@ pub(crate) async fn redefinitions_since(
     scn: u64,
     lower_case: bool,
 ) -> Result<(Vec<Redefinition>, u64), Failure> {
-    let mut all = operations::read(conn, scn, lower_case).await?;
+    let mut all = ddl_history::read(conn, scn, lower_case).await?;
     let newest = all.last().map_or(scn, |operation| operation.at.scn);
     all.retain(|operation| !operation.text.is_empty());
     all.dedup_by(|a, b| a.at.scn == b.at.scn && a.text == b.text);

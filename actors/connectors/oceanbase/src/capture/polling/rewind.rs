@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use oms_core::TableSchema;
 
-use super::shape::{DictionaryColumn, DictionaryColumns};
+use super::layout::{DictionaryColumn, DictionaryColumns};
 
 /// The definitions that tables had at an SCN, made of their present ones. `None`: rows of that SCN cannot be read by them,
 /// because a table or column is gone or has another type.

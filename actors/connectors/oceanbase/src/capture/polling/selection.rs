@@ -14,7 +14,7 @@ use oms_mysql::connection::Conn;
 
 use super::{
     scn,
-    shape::{self, CapturedLayout},
+    layout::{self, CapturedLayout},
 };
 
 const SEPARATOR: char = '@';
@@ -89,12 +89,12 @@ impl SelectionHistory {
     ) -> Result<Option<CapturedLayout>, Failure> {
         let wider = with_tables(tables, self.tables_since(at, false));
         let mut all = match self.has_removed_since(at) {
-            true => shape::read(conn, &wider).await?,
+            true => layout::read(conn, &wider).await?,
             false => now.clone(),
         };
         if tables.has_ddl() {
             // Tables that were created since are not the position's.
-            let then = shape::storage(conn, &wider, Some(at.scn)).await?;
+            let then = layout::storage(conn, &wider, Some(at.scn)).await?;
             all = all.restricted_to(|name| then.contains_key(name));
         }
         Ok(self.layout_matching(&all, tables, at))
@@ -228,7 +228,7 @@ pub(super) async fn unchanged_layout(
     then: u64,
 ) -> Result<CapturedLayout, Failure> {
     // First, so that the layout lies between the two SCNs that are compared.
-    let layout = shape::read(conn, &with_tables(tables, BTreeSet::new())).await?;
+    let layout = layout::read(conn, &with_tables(tables, BTreeSet::new())).await?;
 
     let now = scn::current(conn).await?;
     let before = definitions(conn, tables, then).await?;
@@ -238,15 +238,15 @@ pub(super) async fn unchanged_layout(
 }
 
 /// A table's storage, and its columns in the order of their names.
-type StoredDefinition = (shape::TableStorage, Vec<shape::DictionaryColumn>);
+type StoredDefinition = (layout::TableStorage, Vec<layout::DictionaryColumn>);
 
 async fn definitions(
     conn: &mut Conn,
     tables: &CapturedTables,
     scn: u64,
 ) -> Result<BTreeMap<TableName, StoredDefinition>, Failure> {
-    let stored = shape::storage(conn, tables, Some(scn)).await?;
-    let mut all_columns = shape::columns(conn, tables, scn).await?;
+    let stored = layout::storage(conn, tables, Some(scn)).await?;
+    let mut all_columns = layout::columns(conn, tables, scn).await?;
     let mut found = BTreeMap::new();
     for (name, storage) in stored {
         let mut columns = all_columns.remove(&name).unwrap_or_default();

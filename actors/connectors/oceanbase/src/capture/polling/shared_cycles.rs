@@ -11,7 +11,7 @@ use oms_mysql::{
     },
 };
 
-use super::{record_encoder::RecordEncoder, round::PollAbort, statement::ScnInterval};
+use super::{record_encoder::RecordEncoder, snapshot_diff::PollAbort, queries::ScnInterval};
 
 /// The ends of cycles that one reader knows.
 pub(super) struct SharedCycles {

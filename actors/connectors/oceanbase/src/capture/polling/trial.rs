@@ -10,9 +10,9 @@ use oms_mysql::{
 
 use super::{
     continuity,
-    operations::{self, DdlWatermark},
-    scn, shape,
-    statement::{DiffMethod, DiffScope, ScnInterval, scopes},
+    ddl_history::{self, DdlWatermark},
+    scn, layout,
+    queries::{DiffMethod, DiffScope, ScnInterval, scopes},
 };
 
 /// Tables up to this size are scanned in a trial.
@@ -50,15 +50,15 @@ impl PollingTrial {
 
     /// Reads the tables' storage, by which polling notices DDL.
     pub(crate) async fn try_storage(&self, conn: &mut Conn) -> Result<(), Failure> {
-        shape::storage(conn, &self.captured, None).await.map(drop)
+        layout::storage(conn, &self.captured, None).await.map(drop)
     }
 
     /// Reads the DDL history, and the dictionary as of an SCN.
     pub(crate) async fn try_ddl_history(&self, conn: &mut Conn, scn: u64) -> Result<(), Failure> {
         DdlWatermark::take(conn, scn).await?;
-        operations::read(conn, scn, false).await?;
-        shape::storage(conn, &self.captured, Some(scn)).await?;
-        shape::columns(conn, &self.captured, scn).await.map(drop)
+        ddl_history::read(conn, scn, false).await?;
+        layout::storage(conn, &self.captured, Some(scn)).await?;
+        layout::columns(conn, &self.captured, scn).await.map(drop)
     }
 
     /// Runs a cycle's queries over the empty interval at an SCN, for the smallest table of each form. Tables with a key come first.
@@ -66,12 +66,12 @@ impl PollingTrial {
     /// # Errors
     /// Transient ones, and those of the dictionary.
     pub(crate) async fn try_cycle(&self, conn: &mut Conn, scn: u64) -> Result<Option<RefusedTable>, Failure> {
-        let storage = shape::storage(conn, &self.captured, None).await?;
+        let storage = layout::storage(conn, &self.captured, None).await?;
         let mut all = Vec::new();
         for table in &self.tables {
             let partitions = storage
                 .get(&table.name)
-                .map(shape::partitions)
+                .map(layout::partitions)
                 .unwrap_or_default();
             all.extend(
                 scopes(table, &partitions, DiffMethod::Difference)?

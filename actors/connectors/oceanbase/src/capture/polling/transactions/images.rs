@@ -19,7 +19,7 @@ use tokio::time::Instant;
 use super::{TabletScope, TransactionError};
 use crate::{
     capture::{
-        polling::{batch::DiffChange, key_lookup::value_of, probe::PolledScope, statement::DiffScope},
+        polling::{row_payload::DiffChange, key_lookup::value_of, probe::PolledScope, queries::DiffScope},
         redo::ScanReason,
     },
     row_identity::hidden_key_column,

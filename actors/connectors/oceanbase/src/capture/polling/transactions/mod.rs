@@ -20,10 +20,10 @@ use oms_redo::{Changes, RedoError, RedoReader, RowChange, RowOperation, TabletId
 use tokio::time::Instant;
 
 use super::{
-    batch::DiffChange,
+    row_payload::DiffChange,
     probe::PolledScope,
     record_encoder::{ReceiverGone, RecordEncoder},
-    round::PollAbort,
+    snapshot_diff::PollAbort,
 };
 use crate::capture::redo::{ScanReason, TenantLog};
 use images::{DecodedChange, ImageDecoder, SnapshotView};

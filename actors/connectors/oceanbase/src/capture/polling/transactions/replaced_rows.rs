@@ -4,7 +4,7 @@
 
 use std::collections::HashMap;
 
-use crate::capture::polling::{batch::DiffChange, own_writes::canonical, statement::DiffScope};
+use crate::capture::polling::{row_payload::DiffChange, replicated_writes::canonical, queries::DiffScope};
 
 /// A change, with the place of its scope and that scope.
 type ScopeChange<'s> = (usize, &'s DiffScope, DiffChange);

@@ -9,7 +9,7 @@ use std::{
 
 use oms_core::{Key, Row, Value};
 
-use crate::capture::polling::{batch::DiffChange, statement::DiffScope};
+use crate::capture::polling::{row_payload::DiffChange, queries::DiffScope};
 
 /// About 40 MiB.
 const MAX_VALUES: usize = 1 << 20;

@@ -26,22 +26,22 @@ use super::{
     audit::LogAudit,
     capture::CaptureReport,
     continuity,
-    crossing::DdlCrossing,
+    ddl_crossing::DdlCrossing,
     cycle::PollingCycle,
-    definition::DdlPayload,
+    ddl_payload::DdlPayload,
     key_lookup::ScopeStorage,
-    operations::{self, DdlOperation, DdlWatermark},
-    own_writes::ReplicatedWrites,
-    past::{RetainedRows, retained_rows},
+    ddl_history::{self, DdlOperation, DdlWatermark},
+    replicated_writes::ReplicatedWrites,
+    retained_rows::{RetainedRows, retained_rows},
     probe::PolledScope,
     record_encoder::RecordEncoder,
     rewind::rewound,
-    round::{PollAbort, PollConnections},
+    snapshot_diff::{PollAbort, PollConnections},
     scn,
     selection::{self, SelectionHistory},
-    shape::{self, CapturedLayout, DictionaryColumns},
+    layout::{self, CapturedLayout, DictionaryColumns},
     shared_cycles::SharedCycles,
-    statement::{DiffMethod, DiffScope, ScnInterval, delta_probe, scopes, scopes_after_ddl},
+    queries::{DiffMethod, DiffScope, ScnInterval, delta_probe, scopes, scopes_after_ddl},
     transactions::TransactionStream,
 };
 use crate::capture::redo::TenantLog;
@@ -120,7 +120,7 @@ impl<'s> SnapshotPoller<'s> {
 
         let mut connections = PollConnections::open(endpoint, own.is_some()).await?;
         let info = ServerInfo::probe(&mut connections.other, Side::Source).await?;
-        let shape = shape::read(&mut connections.other, tables).await?;
+        let shape = layout::read(&mut connections.other, tables).await?;
         let added = history
             .resume(&mut connections.other, tables, &shape, &from)
             .await?;
@@ -177,7 +177,7 @@ impl<'s> SnapshotPoller<'s> {
         let mark = DdlWatermark::take(conn, scn)
             .await?
             .filter(|mark| mark.is_settled(scn));
-        let shape = shape::read(conn, self.tables).await?;
+        let shape = layout::read(conn, self.tables).await?;
         self.looked = mark.map(|mark| (mark, shape.clone()));
         Ok(shape)
     }
@@ -273,7 +273,7 @@ impl<'s> SnapshotPoller<'s> {
                 let mut least = self.from.scn;
                 // Rows are read with the present layout, so a cycle cannot end before a statement.
                 if self.tables.has_ddl()
-                    && let Some(last) = operations::read(conn, least, self.lower_case).await?.last()
+                    && let Some(last) = ddl_history::read(conn, least, self.lower_case).await?.last()
                 {
                     least = last.at.scn;
                     shared.expect_changes();
@@ -292,14 +292,14 @@ impl<'s> SnapshotPoller<'s> {
         if !self.tables.has_ddl() {
             return self.run_cycle(to, &now, None).await;
         }
-        let all = operations::read(&mut self.connections.other, self.from.scn, self.lower_case).await?;
+        let all = ddl_history::read(&mut self.connections.other, self.from.scn, self.lower_case).await?;
         if all.last().is_some_and(|last| last.at.scn > to) {
             // The layout may be newer than the cycle's end.
             return Ok(PollOutcome::Nothing);
         }
         self.seen = to;
         // A shared end does not move, so a statement would never grow old by it.
-        let Some(statements) = operations::lasting_statements(&all, self.from.defined, present) else {
+        let Some(statements) = ddl_history::lasting_statements(&all, self.from.defined, present) else {
             return Ok(PollOutcome::Nothing);
         };
         let same = self.known.as_ref().is_some_and(|(known, _)| *known == now);
@@ -332,7 +332,7 @@ impl<'s> SnapshotPoller<'s> {
             return Ok(true);
         }
         let conn = &mut self.connections.other;
-        let since = operations::read(conn, self.seen, self.lower_case).await?;
+        let since = ddl_history::read(conn, self.seen, self.lower_case).await?;
         Ok(!since.is_empty())
     }
 
@@ -526,7 +526,7 @@ impl<'s> SnapshotPoller<'s> {
             return Ok(PollOutcome::Nothing);
         }
         // A server applies a statement shortly after it took effect.
-        let mut there = shape::columns(&mut self.connections.other, self.tables, to).await?;
+        let mut there = layout::columns(&mut self.connections.other, self.tables, to).await?;
         there.retain(|name, _| now.storage(name).is_some());
         if !is_up_to_date(&schemas, &there) {
             return Ok(PollOutcome::Nothing);
@@ -539,7 +539,7 @@ impl<'s> SnapshotPoller<'s> {
             None => (to, schemas.clone()),
         };
         let conn = &mut self.connections.other;
-        let then = shape::storage(conn, self.tables, Some(self.from.scn)).await?;
+        let then = layout::storage(conn, self.tables, Some(self.from.scn)).await?;
         let since = |o: &&DdlOperation| (self.from.scn + 1..=to).contains(&o.at.scn);
         let since: Vec<DdlOperation> = all.iter().filter(since).cloned().collect();
         let mut pasts: BTreeMap<TableName, RetainedRows> = BTreeMap::new();
@@ -612,12 +612,12 @@ impl<'s> SnapshotPoller<'s> {
             if before <= self.from.scn || self.from.defined.is_some_and(|last| last.scn > before) {
                 continue;
             }
-            let mut storage = shape::storage(conn, self.tables, Some(before)).await?;
+            let mut storage = layout::storage(conn, self.tables, Some(before)).await?;
             storage.retain(|name, _| !self.added.contains(name));
             if !storage.iter().all(|(name, then)| now.storage(name) == Some(then)) {
                 continue;
             }
-            let mut then = shape::columns(conn, self.tables, before).await?;
+            let mut then = layout::columns(conn, self.tables, before).await?;
             // The dictionary has more than tables.
             then.retain(|name, _| storage.contains_key(name));
             if let Some(tables) = rewound(schemas, present, &then) {

@@ -14,13 +14,13 @@ use super::{PollOutcome, SnapshotPoller, ddl_steps::Present};
 use crate::capture::{
     polling::{
         continuity::PROOF_RENEWAL_NS,
-        crossing::DdlCrossing,
-        log_start, operations,
+        ddl_crossing::DdlCrossing,
+        log_start, ddl_history,
         probe::PolledScope,
         record_encoder::RecordEncoder,
-        round::PollAbort,
-        shape::CapturedLayout,
-        statement::ScnInterval,
+        snapshot_diff::PollAbort,
+        layout::CapturedLayout,
+        queries::ScnInterval,
         transactions::{CommitContext, CommitTotals, TabletScope, TransactionError},
     },
     redo::ScanReason,
@@ -114,7 +114,7 @@ impl SnapshotPoller<'_> {
         let layout = self.current_layout().await?;
         let mut since = Vec::new();
         if self.tables.has_ddl() {
-            since = operations::read(&mut self.connections.other, self.from.scn, self.lower_case).await?;
+            since = ddl_history::read(&mut self.connections.other, self.from.scn, self.lower_case).await?;
         } else if let Some((known, _)) = &self.known {
             layout.must_equal(known)?;
         }

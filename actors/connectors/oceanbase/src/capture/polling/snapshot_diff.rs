@@ -10,12 +10,12 @@ use oms_mysql::{
 
 use super::{
     baselines::PeerBaselines,
-    batch::DiffChange,
+    row_payload::DiffChange,
     emitter::ChangeEmitter,
-    own_writes::{ReplicatedWrites, canonical},
+    replicated_writes::{ReplicatedWrites, canonical},
     record_encoder::{ReceiverGone, RecordEncoder},
     scn,
-    statement::{CONDITIONS, DiffMethod, DiffScope, ScnInterval},
+    queries::{CONDITIONS, DiffMethod, DiffScope, ScnInterval},
 };
 use crate::row_identity::RowIdentity;
 

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use oms_core::TableName;
 
 use super::{
-    operations::DdlOperation,
-    shape::{TableStorage, partitions, table_id},
+    ddl_history::DdlOperation,
+    layout::{TableStorage, partitions, table_id},
 };
 
 /// The rows of a table that a destination retains if it was current at an earlier SCN and has executed the DDL since.

@@ -15,7 +15,7 @@ pub(super) struct DdlPayload {
 }
 
 impl DdlPayload {
-    pub(super) fn of(operation: &super::operations::DdlOperation) -> Self {
+    pub(super) fn of(operation: &super::ddl_history::DdlOperation) -> Self {
         Self {
             database: operation.database.clone(),
             statement: operation.text.clone(),

@@ -12,7 +12,7 @@ use oms_mysql::{
     },
 };
 
-use super::{crossing::DdlCrossing, statement::ScnInterval};
+use super::{ddl_crossing::DdlCrossing, queries::ScnInterval};
 
 /// The writes that the project's replication topology made to this database between two SCNs.
 #[derive(Debug, Default)]

@@ -10,10 +10,10 @@ use oms_mysql::{connection::Conn, sink::journal::WrittenKey};
 use oms_schema::{AlterClause, DdlStatement};
 
 use super::{
-    operations::DdlOperation,
-    past::RetainedRows,
-    shape::{self, CapturedLayout, TableStorage},
-    statement::ScnInterval,
+    ddl_history::DdlOperation,
+    retained_rows::RetainedRows,
+    layout::{self, CapturedLayout, TableStorage},
+    queries::ScnInterval,
 };
 
 /// The storage of the captured tables at one SCN.
@@ -81,7 +81,7 @@ impl DdlCrossing {
             if open.is_empty() {
                 break;
             }
-            let stored = shape::storage(conn, captured, Some(scn)).await?;
+            let stored = layout::storage(conn, captured, Some(scn)).await?;
             for name in std::mem::take(&mut open) {
                 if stored.get(&name) == now.storage(&name) && self.last_rename(&name) <= Some(scn) {
                     self.start(&name, scn, pasts);

@@ -12,13 +12,13 @@ use super::{
     transaction_mode::{CycleNeed, StepResult},
 };
 use crate::capture::polling::{
-    definition::DdlPayload,
+    ddl_payload::DdlPayload,
     dictionary,
-    operations::{self, DdlOperation},
-    past::{self, RetainedRows},
+    ddl_history::{self, DdlOperation},
+    retained_rows::{self, RetainedRows},
     record_encoder::RecordEncoder,
-    round::PollAbort,
-    shape::{self, CapturedLayout, TableStorage},
+    snapshot_diff::PollAbort,
+    layout::{self, CapturedLayout, TableStorage},
 };
 
 /// The present, as a step sees it.
@@ -66,7 +66,7 @@ impl SnapshotPoller<'_> {
             return Ok(Err(present.cycle("a polling cycle across DDL was interrupted")));
         }
 
-        let lasting = operations::lasting_statements(operations, defined, present.scn);
+        let lasting = ddl_history::lasting_statements(operations, defined, present.scn);
         let next = match &lasting {
             Some(statements) => statements.first().copied(),
             None => operations.iter().find(|operation| !operation.text.is_empty()),
@@ -98,7 +98,7 @@ impl SnapshotPoller<'_> {
 
         // Steps without a text prepare or finish a statement, but a direct load replaces a table's storage by them alone.
         if let Some(first) = present.operations.first().filter(|first| first.at.scn <= end) {
-            let storage = shape::storage(&mut self.connections.other, self.tables, Some(end)).await?;
+            let storage = layout::storage(&mut self.connections.other, self.tables, Some(end)).await?;
             if !self
                 .known
                 .as_ref()
@@ -130,7 +130,7 @@ impl SnapshotPoller<'_> {
             EarlierTables::Unknown => return Ok(Err(present.cycle(UNKNOWN_COLUMNS))),
         };
 
-        let before = shape::storage(&mut self.connections.other, self.tables, Some(self.from.scn)).await?;
+        let before = layout::storage(&mut self.connections.other, self.tables, Some(self.from.scn)).await?;
         let operations: Vec<DdlOperation> = present
             .operations
             .iter()
@@ -178,8 +178,8 @@ impl SnapshotPoller<'_> {
         // No link copies a table again. Values that each site computes for an added column are left to verification.
         let is_left_to_link = self.own.is_some() && operations.iter().any(|operation| operation.names(name));
         is_left_to_link
-            || past::retained_rows(name, before.get(name), storage, operations) != RetainedRows::Lost
-            || past::is_rebuilt_or_renamed(name, before, storage, operations)
+            || retained_rows::retained_rows(name, before.get(name), storage, operations) != RetainedRows::Lost
+            || retained_rows::is_rebuilt_or_renamed(name, before, storage, operations)
     }
 
     async fn tables_at(&mut self, scn: u64, present: Present<'_>) -> Result<EarlierTables, Failure> {
@@ -193,7 +193,7 @@ impl SnapshotPoller<'_> {
             schemas.iter().map(|schema| (&schema.name, schema)).collect();
 
         let conn = &mut self.connections.other;
-        let storage = shape::storage(conn, self.tables, Some(scn)).await?;
+        let storage = layout::storage(conn, self.tables, Some(scn)).await?;
         let mut layout = present
             .layout
             .clone()
@@ -202,7 +202,7 @@ impl SnapshotPoller<'_> {
         let mut changed = Vec::new();
 
         for (name, then) in storage {
-            let table_id = shape::table_id(&then).unwrap_or_default();
+            let table_id = layout::table_id(&then).unwrap_or_default();
             let is_later = |operation: &DdlOperation| {
                 operation.at.scn > scn && (operation.table == table_id || operation.names(&name))
             };
@@ -226,7 +226,7 @@ impl SnapshotPoller<'_> {
         }
 
         // A server applies a statement shortly after it took effect.
-        let mut columns = shape::columns(conn, self.tables, scn).await?;
+        let mut columns = layout::columns(conn, self.tables, scn).await?;
         let unchanged_names: std::collections::BTreeSet<&TableName> =
             unchanged.iter().map(|schema| &schema.name).collect();
         columns.retain(|name, _| unchanged_names.contains(name));

@@ -10,7 +10,7 @@ use oms_core::{Column, ColumnType, Failure, Key, TableName, TableSchema};
 use oms_mysql::snapshot::image_list;
 pub(crate) use oms_sql::quote_identifier as quoted;
 
-use super::past::RetainedRows;
+use super::retained_rows::RetainedRows;
 use crate::row_identity::{Comparison, HIDDEN_KEY, RowIdentity, comparable};
 
 /// The tables themselves are read. By itself the server may take any index, and one that was made after an SCN is

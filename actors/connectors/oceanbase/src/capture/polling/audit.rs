@@ -10,21 +10,23 @@ use oms_mysql::connection::Endpoint;
 use tokio::{task::JoinSet, time::Instant};
 
 use super::{
+    abort::PollAbort,
+    connections::PollConnections,
     cycle::logged_images,
-    replicated_writes::ReplicatedWrites,
     probe::PolledScope,
-    snapshot_diff::{PollAbort, PollConnections, ScopeDiff},
     queries::{DiffMethod, ScnInterval},
+    replicated_writes::ReplicatedWrites,
+    snapshot_diff::ScopeDiff,
 };
 use crate::capture::redo::TenantLog;
 
 /// The changes that an audit compares, in nanoseconds.
 const AUDITED_NS: u64 = 10_000_000_000;
-/// A pause takes so many times as long as the audit before it: audits take 1 % of one connection's time.
+/// The ratio of a pause to the audit before it: audits take 1 % of one connection's time.
 const PAUSE_FACTOR: u32 = 100;
 /// The pause before the first audit. Readers that live for one cycle, as in a write stop, start none.
 pub(super) const FIRST_PAUSE: Duration = Duration::from_secs(60);
-/// The pause after the last scope, in first pauses.
+/// The pause after the last scope, as a multiple of the first pause.
 const PAUSES_PER_PASS: u32 = 10;
 
 /// The audits of one poller.
@@ -33,11 +35,11 @@ pub(super) struct LogAudit {
     log: TenantLog,
     first_pause: Duration,
     due: Instant,
-    /// The place of the scope that is audited now or next.
-    place: usize,
+    /// The scope that is audited now or next.
+    scope_index: usize,
     /// The SCN since which the scopes have their storage.
     since: u64,
-    /// At most one audit. It gives the scope's number of rows if it succeeds, and its duration.
+    /// At most one audit. It returns the scope's number of rows if it succeeds, and its duration.
     running: JoinSet<(Option<u64>, Duration)>,
 }
 
@@ -48,13 +50,13 @@ impl LogAudit {
             log,
             first_pause,
             due: Instant::now() + first_pause,
-            place: 0,
+            scope_index: 0,
             since,
             running: JoinSet::new(),
         }
     }
 
-    /// Ends a running audit, because the scopes are others from this SCN on.
+    /// Cancels a running audit, because the scopes have changed at this SCN.
     pub(super) fn restart(&mut self, since: u64) {
         self.running = JoinSet::new();
         self.since = since;
@@ -64,25 +66,25 @@ impl LogAudit {
     pub(super) fn advance(&mut self, scopes: &mut [PolledScope], scn: u64) {
         if let Some(ended) = self.running.try_join_next() {
             let (counted, took) = ended.unwrap_or_default();
-            if let Some(polled) = scopes.get_mut(self.place) {
+            if let Some(polled) = scopes.get_mut(self.scope_index) {
                 let rows = counted.zip(polled.growth.take());
                 polled.rows = polled
                     .rows
                     .or(rows.and_then(|(rows, growth)| rows.checked_add_signed(growth)));
             }
 
-            self.place += 1;
+            self.scope_index += 1;
             self.due = Instant::now() + took * PAUSE_FACTOR;
         }
-        if self.place >= scopes.len() {
-            self.place = 0;
+        if self.scope_index >= scopes.len() {
+            self.scope_index = 0;
             self.due = self.due.max(Instant::now() + self.first_pause * PAUSES_PER_PASS);
         }
 
         if self.running.is_empty()
             && Instant::now() >= self.due
             && self.log.is_trusted()
-            && let Some(polled) = scopes.get_mut(self.place)
+            && let Some(polled) = scopes.get_mut(self.scope_index)
         {
             polled.growth = Some(0);
             let from = scn.saturating_sub(AUDITED_NS).max(self.since);
@@ -90,13 +92,13 @@ impl LogAudit {
         }
     }
 
-    fn start(&mut self, polled: PolledScope, between: ScnInterval) {
+    fn start(&mut self, polled: PolledScope, interval: ScnInterval) {
         let endpoint = self.endpoint.clone();
         let log = self.log.clone();
 
         self.running.spawn(UnknownErrors::inherit(async move {
             let began = Instant::now();
-            let audited = Box::pin(audit(&endpoint, &log, polled, between)).await;
+            let audited = Box::pin(audit(&endpoint, &log, polled, interval)).await;
             // The cycles report what is wrong with a table or the server.
             if let Err(PollAbort::Failed(failure)) = &audited {
                 tracing::debug!(code = %failure.code(), "an audit of the redo log has failed");
@@ -111,22 +113,22 @@ async fn audit(
     endpoint: &Endpoint,
     log: &TenantLog,
     mut polled: PolledScope,
-    between: ScnInterval,
+    interval: ScnInterval,
 ) -> Result<Option<u64>, PollAbort> {
     polled.scope.leave_out(&"".into());
-    polled.scope.read_by(DiffMethod::Difference);
+    polled.scope.set_diff_method(DiffMethod::Difference);
     let mut connections = PollConnections::open(endpoint, false).await?;
 
     // The keys come first, because they are forgotten while a large table is scanned.
     let logged = match log
-        .changes(polled.storage.tablets.clone(), between.from, between.to)
+        .changes(polled.storage.tablets.clone(), interval.from, interval.to)
         .await
     {
-        Ok(changes) => logged_images(&mut connections, &mut polled, &changes, between).await?,
+        Ok(changes) => logged_images(&mut connections, &mut polled, &changes, interval).await?,
         Err(reason) => Err(reason),
     };
-    let no_echoes = ReplicatedWrites::default();
-    let scanned = ScopeDiff::new(&polled.scope, between, &no_echoes)
+    let none_replicated = ReplicatedWrites::default();
+    let scanned = ScopeDiff::new(&polled.scope, interval, &none_replicated)
         .totals(&mut connections)
         .await?;
 
@@ -136,7 +138,7 @@ async fn audit(
         // A dropped partition takes its rows from the past, too.
         if !polled
             .storage
-            .is_current(&mut connections.other, &polled.scope)
+            .is_current(&mut connections.general, &polled.scope)
             .await?
         {
             return Ok(None);

@@ -13,58 +13,59 @@ use oms_core::{Failure, Row, SnapshotReader as _, TableSchema};
 use oms_mysql::snapshot::MysqlSnapshotReader;
 
 use super::{
-    row_payload::DiffChange,
-    replicated_writes::{LastWrite, ReplicatedTableWrites, canonical, key_only},
-    scn,
     queries::ScnInterval,
+    replicated_writes::{LastWrite, ReplicatedTableWrites, canonical_key, key_only},
+    row_payload::DiffChange,
+    scn,
 };
 
-/// Keys that one statement looks for.
+/// The most keys that one query looks up.
 pub(super) const KEYS_PER_QUERY: usize = 500;
 
 /// Bytes of rows that are read at a time.
-const BATCH_BYTES: usize = 8 << 20;
+const READ_BYTES: usize = 8 << 20;
 
 /// Looks up the peer's versions of one table's rows in one polling cycle.
 #[derive(Debug)]
 pub(super) struct PeerBaselines<'r> {
     reader: &'r mut MysqlSnapshotReader,
-    echoes: ReplicatedTableWrites<'r>,
+    replicated: ReplicatedTableWrites<'r>,
     table: Arc<TableSchema>,
-    /// Where the columns of the key are.
-    places: Vec<usize>,
+    /// The indexes of the key's columns in the table.
+    key_indexes: Vec<usize>,
 }
 
 impl<'r> PeerBaselines<'r> {
     pub(super) fn new(
         reader: &'r mut MysqlSnapshotReader,
-        echoes: ReplicatedTableWrites<'r>,
+        replicated: ReplicatedTableWrites<'r>,
         table: &Arc<TableSchema>,
     ) -> Result<Self, Failure> {
         Ok(Self {
-            places: echoes.places(table)?,
+            key_indexes: replicated.key_indexes(table)?,
             reader,
-            echoes,
+            replicated,
             table: table.clone(),
         })
     }
 
-    fn canonical(&self, row: &Row) -> Vec<u8> {
-        canonical(self.places.iter().map(|place| row.get(*place)))
+    fn key_of(&self, row: &Row) -> Vec<u8> {
+        canonical_key(self.key_indexes.iter().map(|index| row.get(*index)))
     }
 
-    /// Rows with these keys at an SCN, by key.
+    /// Reads the rows with these keys at an SCN, by key.
     async fn rows_at(&mut self, scn: u64, keys: &[Row]) -> Result<HashMap<Vec<u8>, Row>, Failure> {
         let name = self.table.name.clone();
-        let explained = |failed: Failure| scn::explain_refusal(failed.context(&name), scn);
+        let explain = |failed: Failure| scn::explain_refusal(failed.context(&name), scn);
         let mut found = HashMap::new();
+
         self.reader.read_as_of(Some(scn));
-        for some in keys.chunks(KEYS_PER_QUERY) {
-            let started = self.reader.read_keys(self.table.clone(), some).await;
-            started.map_err(explained)?;
-            while let Some(batch) = self.reader.next_batch(BATCH_BYTES).await.map_err(explained)? {
+        for chunk in keys.chunks(KEYS_PER_QUERY) {
+            let started = self.reader.read_keys(self.table.clone(), chunk).await;
+            started.map_err(explain)?;
+            while let Some(batch) = self.reader.next_batch(READ_BYTES).await.map_err(explain)? {
                 for row in batch.rows {
-                    found.insert(self.canonical(&row), row);
+                    found.insert(self.key_of(&row), row);
                 }
             }
         }
@@ -77,10 +78,11 @@ impl<'r> PeerBaselines<'r> {
         rows: impl Iterator<Item = &'r LastWrite>,
     ) -> Result<HashMap<Vec<u8>, Row>, Failure> {
         let mut by_commit: BTreeMap<u64, Vec<Row>> = BTreeMap::new();
-        for last in rows.filter(|last| last.there) {
-            let key = self.echoes.key(&self.table, last)?;
+        for last in rows.filter(|last| last.row_exists) {
+            let key = self.replicated.key(&self.table, last)?;
             by_commit.entry(last.scn).or_default().push(key);
         }
+
         let mut all = HashMap::new();
         for (scn, keys) in by_commit {
             all.extend(self.rows_at(scn, &keys).await?);
@@ -88,19 +90,20 @@ impl<'r> PeerBaselines<'r> {
         Ok(all)
     }
 
-    /// Parts changes: of rows that the other direction did not write, and of those that both wrote.
+    /// Splits changes into those of rows that the opposite direction did not write, and those of rows that both sides wrote.
     pub(super) fn split_by_writer(
         &self,
         changes: Vec<(DiffChange, bool)>,
     ) -> (Vec<(DiffChange, bool)>, Vec<DiffChange>) {
-        let (mut same, mut of_both) = (Vec::new(), Vec::new());
+        let mut local_only = Vec::new();
+        let mut written_by_both = Vec::new();
         for (change, moved) in changes {
-            match self.echoes.last_write(&self.canonical(change.row())) {
-                None => same.push((change, moved)),
-                Some(_) => of_both.push(change),
+            match self.replicated.last_write(&self.key_of(change.row())) {
+                None => local_only.push((change, moved)),
+                Some(_) => written_by_both.push(change),
             }
         }
-        (same, of_both)
+        (local_only, written_by_both)
     }
 
     /// Expresses changes against the peer's versions of the rows. Changes that the peer has already are left out.
@@ -108,46 +111,48 @@ impl<'r> PeerBaselines<'r> {
         &mut self,
         changes: Vec<DiffChange>,
     ) -> Result<Vec<DiffChange>, Failure> {
-        let lasts: Vec<Option<(Vec<u8>, &LastWrite)>> = changes
+        let last_writes: Vec<Option<(Vec<u8>, &LastWrite)>> = changes
             .iter()
             .map(|change| {
-                let key = self.canonical(change.row());
-                let last = self.echoes.last_write(&key)?;
+                let key = self.key_of(change.row());
+                let last = self.replicated.last_write(&key)?;
                 Some((key, last))
             })
             .collect();
-        if lasts.iter().all(Option::is_none) {
+        if last_writes.iter().all(Option::is_none) {
             return Ok(changes);
         }
-        let mut left = self
-            .peer_versions(lasts.iter().flatten().map(|(_, last)| *last))
+
+        let mut peer_rows = self
+            .peer_versions(last_writes.iter().flatten().map(|(_, last)| *last))
             .await?;
         let mut all = Vec::with_capacity(changes.len());
-        for (change, last) in changes.into_iter().zip(lasts) {
+        for (change, last) in changes.into_iter().zip(last_writes) {
             match last {
                 None => all.push(change),
-                Some((key, _)) => all.extend(change.rebase_on(left.remove(&key))),
+                Some((key, _)) => all.extend(change.rebase_on(peer_rows.remove(&key))),
             }
         }
         Ok(all)
     }
 
-    /// Keys of rows that the other direction left in the table and that are not there at the end: somebody else has deleted them. They may have
-    /// been inserted and deleted between the two SCNs, so that no comparison shows it.
+    /// Finds the keys of rows that the opposite direction inserted and another client deleted within the interval. Such a
+    /// row is in neither snapshot, so no comparison shows it.
     pub(super) async fn transient_keys(
         &mut self,
-        between: ScnInterval,
+        interval: ScnInterval,
     ) -> Result<Vec<(Row, &'r LastWrite)>, Failure> {
         let mut missing: BTreeMap<Vec<u8>, (Row, &LastWrite)> = BTreeMap::new();
-        for last in self.echoes.possible_inserts() {
-            let key = self.echoes.key(&self.table, last)?;
-            missing.insert(self.canonical(&key_only(&self.table, &key)?), (key, last));
+        for last in self.replicated.possible_inserts() {
+            let key = self.replicated.key(&self.table, last)?;
+            missing.insert(self.key_of(&key_only(&self.table, &key)?), (key, last));
         }
+
         let keys: Vec<Row> = missing.values().map(|(key, _)| key.clone()).collect();
-        for scn in [between.to, between.from] {
-            for some in keys.chunks(KEYS_PER_QUERY) {
-                for there in self.rows_at(scn, some).await?.keys() {
-                    missing.remove(there);
+        for scn in [interval.to, interval.from] {
+            for chunk in keys.chunks(KEYS_PER_QUERY) {
+                for found in self.rows_at(scn, chunk).await?.keys() {
+                    missing.remove(found);
                 }
             }
         }
@@ -159,13 +164,13 @@ impl<'r> PeerBaselines<'r> {
         &mut self,
         keys: &[(Row, &'r LastWrite)],
     ) -> Result<Vec<DiffChange>, Failure> {
-        let mut left = self.peer_versions(keys.iter().map(|(_, last)| *last)).await?;
-        let each = keys.iter().map(|(key, _)| {
+        let mut peer_rows = self.peer_versions(keys.iter().map(|(_, last)| *last)).await?;
+        let deletes = keys.iter().map(|(key, _)| {
             let key = key_only(&self.table, key)?;
-            let row = left.remove(&self.canonical(&key));
-            // Where the server itself deleted it at once nothing else is known of it.
+            let row = peer_rows.remove(&self.key_of(&key));
+            // If the server itself deleted the row at once, only its key is known.
             Ok(DiffChange::Delete(row.unwrap_or(key)))
         });
-        each.collect()
+        deletes.collect()
     }
 }

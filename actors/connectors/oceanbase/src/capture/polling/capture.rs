@@ -15,9 +15,9 @@ use tokio::{
 
 use super::{
     OceanBaseSource,
-    record_encoder::RecordEncoder,
-    snapshot_diff::PollAbort,
+    abort::PollAbort,
     poller::{PollOutcome, SnapshotPoller},
+    record_encoder::RecordEncoder,
 };
 
 /// Records that may wait to be taken; each has about 256 KiB.
@@ -26,14 +26,14 @@ const CHANNEL_CAPACITY: usize = 8;
 const MIN_PAUSE: Duration = Duration::from_millis(500);
 /// The pause after a cycle that has read changes by the log's keys.
 const LOG_PAUSE: Duration = Duration::from_millis(150);
-/// The longest: far below what any tenant keeps of the past.
+/// The longest pause, far below any tenant's undo retention.
 const MAX_PAUSE: Duration = Duration::from_secs(60);
 /// How long polling cycles may be postponed because tables are redefined.
 const MAX_POSTPONEMENT: Duration = Duration::from_secs(600);
-/// A pause takes so many times as long as the cycle before it: polling takes at most a third of one connection's time.
+/// The ratio of a pause to the cycle before it: polling takes at most a third of one connection's time.
 const PAUSE_FACTOR: u32 = 2;
 
-/// What a poller tells users.
+/// The poller's part of the project's status.
 #[derive(Debug, Default)]
 pub(super) struct CaptureReport {
     /// As [`Capture::change_detection`].
@@ -51,7 +51,7 @@ pub(super) struct PollingCapture {
 }
 
 impl PollingCapture {
-    /// Begins after a position that was checked.
+    /// Starts polling at a position that the caller has checked.
     pub(super) fn start(source: OceanBaseSource, from: ScnPosition) -> Self {
         let (sender, records) = mpsc::channel(CHANNEL_CAPACITY);
         let (reporter, report) = watch::channel(CaptureReport::default());
@@ -85,7 +85,7 @@ impl Capture for PollingCapture {
         }
     }
 
-    /// Nothing is kept at the source for us.
+    /// Polling keeps no state at the source.
     async fn acknowledge(&mut self, _: &Position) -> Result<(), Failure> {
         Ok(())
     }
@@ -105,32 +105,35 @@ async fn poll_forever(
     records: &mpsc::Sender<Result<CapturedRecord, Failure>>,
     report: &watch::Sender<CaptureReport>,
 ) -> Result<Infallible, PollAbort> {
-    let mut rounds = SnapshotPoller::open(source, from.clone(), records, report).await?;
-    // A new reverse project then knows its lag, and writes need not stay stopped for its first cycle.
+    let mut poller = SnapshotPoller::open(source, from.clone(), records, report).await?;
+
+    // With a first heartbeat a new reverse project knows its lag, and writes need not stay stopped for its first cycle.
     if from.proof.is_none() && from.defined.is_none() {
         RecordEncoder::new(records, from.scn).finish(from).await?;
     }
-    let mut last = Instant::now();
+
+    let mut last_advance = Instant::now();
     loop {
         let begun = Instant::now();
-        let pause = match rounds.next().await? {
-            PollOutcome::Round => {
-                last = Instant::now();
-                if rounds.is_behind() {
+        let pause = match poller.next().await? {
+            PollOutcome::Advanced => {
+                last_advance = Instant::now();
+                if poller.is_behind() {
                     continue;
                 }
-                match rounds.is_following_log() {
-                    // Its cost follows the changes, so a longer pause would save the source nothing.
-                    true => LOG_PAUSE,
-                    false => (begun.elapsed() * PAUSE_FACTOR).clamp(MIN_PAUSE, MAX_PAUSE),
+                if poller.is_following_log() {
+                    // Such a cycle's cost is proportional to the changes, so a longer pause would save the source nothing.
+                    LOG_PAUSE
+                } else {
+                    (begun.elapsed() * PAUSE_FACTOR).clamp(MIN_PAUSE, MAX_PAUSE)
                 }
             }
-            PollOutcome::Nothing if last.elapsed() > MAX_POSTPONEMENT => {
+            PollOutcome::Postponed if last_advance.elapsed() > MAX_POSTPONEMENT => {
                 let message = "no polling cycle was finished for ten minutes: tables are redefined all the time, or the server's dictionary \
                              and its definitions differ";
                 return Err(Failure::new(codes::src::TRANSIENT, message).into());
             }
-            PollOutcome::Nothing => MIN_PAUSE,
+            PollOutcome::Postponed => MIN_PAUSE,
         };
         sleep(pause).await;
     }

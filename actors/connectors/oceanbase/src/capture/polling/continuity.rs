@@ -1,12 +1,16 @@
-//! Checks that a tenant's history is still the one that was polled. SCNs are timestamps, so a restored tenant answers
-//! queries at the SCNs that it has lost, with older rows.
+//! Checks that a tenant's history is still the one that was polled.
+//!
+//! SCNs are timestamps, so a restored tenant answers queries at the SCNs that it has lost, with older rows. A position
+//! therefore carries a proof: the number of rows, and the number of those that were recently written. Both are counted again
+//! as of the position, and a mismatch stops the project. No mismatch is reported if the snapshot has expired or DDL has
+//! changed the tables, since the counts then show nothing. The design is in `node/docs/design/source-continuity.md`.
 
 use std::time::{Duration, Instant};
 
 use oms_core::{CapturedTables, Failure, ScnPosition, ScnProof, TableName, codes};
 use oms_mysql::connection::{Conn, Side, failure};
 
-use super::{scn, selection::SelectionHistory, layout, queries::count_by_scn};
+use super::{layout, queries::count_by_scn, scn, selection::SelectionHistory};
 
 /// The age in nanoseconds at which the snapshot of a proof is replaced: far below what a tenant keeps.
 pub(super) const PROOF_RENEWAL_NS: u64 = 60_000_000_000;
@@ -38,7 +42,7 @@ fn has_reached(current: u64, wanted: u64, waited: Duration) -> Result<bool, Fail
     Ok(current >= wanted)
 }
 
-/// A proof by the newest row that was written up to an SCN and has not changed since. Scans the tables.
+/// Builds a proof from the newest row that was written up to an SCN and has not changed since. Scans the tables.
 pub(super) async fn newest_row(conn: &mut Conn, tables: &[TableName], scn: u64) -> Result<ScnProof, Failure> {
     let mut newest = None;
     for table in tables {
@@ -53,6 +57,7 @@ pub(super) async fn newest_row(conn: &mut Conn, tables: &[TableName], scn: u64) 
             Err(error) => return Err(failure(error, Side::Source).context(table)),
         }
     }
+
     let since = newest.and_then(|scn| scn.checked_sub(1));
     Ok(ScnProof {
         rows: None,
@@ -67,59 +72,70 @@ pub(super) async fn check(
     conn: &mut Conn,
     tables: &CapturedTables,
     history: &SelectionHistory,
-    at: &ScnPosition,
+    position: &ScnPosition,
 ) -> Result<(), Failure> {
     use codes::src::{LOG_PURGED, REDEFINED, TABLE_MISSING};
-    await_scn(conn, at.scn).await?;
-    match difference(conn, tables, history, at).await {
+    await_scn(conn, position.scn).await?;
+
+    match find_mismatch(conn, tables, history, position).await {
         Ok(None) => Ok(()),
         Ok(Some(mismatch)) => Err(Failure::new(
             codes::src::LOG_DIVERGED,
-            format!("at {at} the captured tables had {mismatch}"),
+            format!("at {position} the captured tables had {mismatch}"),
         )),
         // The past cannot be read, which polling deals with.
         Err(failure) if [LOG_PURGED, REDEFINED, TABLE_MISSING].contains(&failure.code()) => Ok(()),
         // The proof counts the rows of a removed table, which need not be readable any more.
-        Err(failure) if !failure.is_transient() && history.has_removed_since(at) => Ok(()),
+        Err(failure) if !failure.is_transient() && history.has_removed_since(position) => Ok(()),
         Err(failure) => Err(failure),
     }
 }
 
-async fn difference(
+/// Counts the rows of a position's proof again, and describes the difference if there is one.
+async fn find_mismatch(
     conn: &mut Conn,
     tables: &CapturedTables,
     history: &SelectionHistory,
-    at: &ScnPosition,
+    position: &ScnPosition,
 ) -> Result<Option<String>, Failure> {
-    let Some(proof) = at.proof.0 else { return Ok(None) };
+    let Some(proof) = position.proof.0 else {
+        return Ok(None);
+    };
     if matches!(tables, CapturedTables::These(names) if names.is_empty()) {
         return Ok(None);
     }
-    let now = layout::read(conn, tables).await?;
-    let Some(counted) = history.layout_at(conn, tables, &now, at).await? else {
+
+    let present_layout = layout::read(conn, tables).await?;
+    let Some(counted) = history.layout_at(conn, tables, &present_layout, position).await? else {
         return Ok(None);
     };
     let names: Vec<TableName> = counted.names().cloned().collect();
-    let mut found = None;
+
+    let mut mismatch = None;
     if let Some(rows) = proof.rows {
-        let shown = count(conn, &names, at.scn, None).await?;
-        found =
+        let shown = count(conn, &names, position.scn, None).await?;
+        mismatch =
             (shown != rows).then(|| format!("{rows} rows, and the source now shows {shown} for that SCN"));
     }
-    if found.is_none() && proof.written > 0 {
+    if mismatch.is_none() && proof.written > 0 {
         let ScnProof { written, since, .. } = proof;
         let shown = count(conn, &names, proof.as_of, Some(since)).await?;
-        found = (shown < written)
+        mismatch = (shown < written)
             .then(|| format!("{written} rows newer than SCN {since}, and the source now shows {shown}"));
     }
-    if found.is_some() {
+
+    if mismatch.is_some() {
         // A partition that was dropped meanwhile takes its rows from the past, too.
-        let now = layout::read(conn, tables).await?;
-        if history.layout_at(conn, tables, &now, at).await?.is_none() {
+        let present_layout = layout::read(conn, tables).await?;
+        if history
+            .layout_at(conn, tables, &present_layout, position)
+            .await?
+            .is_none()
+        {
             return Ok(None);
         }
     }
-    Ok(found)
+    Ok(mismatch)
 }
 
 /// The query for a table's number of rows at an SCN, or of those that were written after `since`.
@@ -136,7 +152,7 @@ async fn count(conn: &mut Conn, tables: &[TableName], scn: u64, since: Option<u6
         let query = count_query(table, scn, since);
         let counted = conn.query_first::<u64, _>(query).await;
         sum += counted
-            .map_err(|e| scn::explain_refusal(failure(e, Side::Source).context(table), scn))?
+            .map_err(|error| scn::explain_refusal(failure(error, Side::Source).context(table), scn))?
             .unwrap_or_default();
     }
     Ok(sum)

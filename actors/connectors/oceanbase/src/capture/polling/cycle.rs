@@ -1,34 +1,39 @@
 //! Finds the changes of all scopes in one polling cycle: by the keys that the redo log names, or else by scans.
 //!
-//! Until the log is trusted, a cycle scans, and then reads by the log's keys as well. What the keys find is a part of what the scan
-//! finds, so equal totals mean that the log has named every changed row.
+//! A row that differs between the two SCNs was written between them, so reading only the logged keys gives the result of a
+//! scan. That holds only if the log is complete and is this tenant's. So until the log is trusted, a cycle scans, and then
+//! reads by the log's keys as well. What the keys find is a subset of what the scan finds, so equal totals mean that the log
+//! has named every changed row. A scope is scanned whenever the log cannot account for it, as after DDL that has replaced
+//! its storage.
 
 use std::collections::BTreeSet;
 
 use oms_core::{ChangeDetection, TableName};
 
 use super::{
+    abort::PollAbort,
+    connections::PollConnections,
     ddl_crossing::DdlCrossing,
     key_lookup::ScopePlan,
-    replicated_writes::ReplicatedWrites,
     probe::{self, PolledScope},
-    record_encoder::RecordEncoder,
-    snapshot_diff::{DiffTotals, PollAbort, PollConnections, ScopeDiff},
     queries::{DiffScope, ScnInterval},
+    record_encoder::RecordEncoder,
+    replicated_writes::ReplicatedWrites,
+    snapshot_diff::{DiffTotals, ScopeDiff},
 };
 use crate::capture::redo::{LoggedChanges, ScanReason, TenantLog};
 
-/// What one polling cycle works with.
+/// The inputs of one polling cycle.
 pub(super) struct PollingCycle<'c> {
     pub(super) connections: &'c mut PollConnections,
     pub(super) log: &'c TenantLog,
-    pub(super) between: ScnInterval,
+    pub(super) interval: ScnInterval,
     pub(super) crossing: &'c DdlCrossing,
-    pub(super) echoes: &'c ReplicatedWrites,
+    pub(super) replicated: &'c ReplicatedWrites,
     /// Tables that are left out, because they were added to the project after the cycle's start.
-    pub(super) added: &'c BTreeSet<TableName>,
-    /// As [`ScopeDiff::counts`].
-    pub(super) counts: bool,
+    pub(super) added_tables: &'c BTreeSet<TableName>,
+    /// As [`ScopeDiff::counts_rows`].
+    pub(super) counts_rows: bool,
 }
 
 impl PollingCycle<'_> {
@@ -38,7 +43,7 @@ impl PollingCycle<'_> {
         scopes: &mut [PolledScope],
         record_encoder: &mut RecordEncoder<'_>,
     ) -> Result<ChangeDetection, PollAbort> {
-        let commits = self.echoes.commits().into();
+        let commits = self.replicated.commits().into();
         for polled in scopes.iter_mut() {
             polled.scope.leave_out(&commits);
         }
@@ -46,7 +51,7 @@ impl PollingCycle<'_> {
         let tablets = scopes.iter().flat_map(|polled| &polled.storage.tablets).copied();
         let logged = self
             .log
-            .changes(tablets.collect(), self.between.from, self.between.to)
+            .changes(tablets.collect(), self.interval.from, self.interval.to)
             .await;
         let trusted = logged.as_ref().ok().filter(|_| self.log.is_trusted());
 
@@ -75,7 +80,9 @@ impl PollingCycle<'_> {
     /// Whether the scope has the same storage throughout the cycle, so that all of its changes are rows in the log.
     fn is_logged(&self, scope: &DiffScope) -> bool {
         let name = &scope.table.name;
-        scope.can_be_probed() && self.crossing.readable_from(name).is_none() && !self.added.contains(name)
+        scope.can_be_probed()
+            && self.crossing.readable_from(name).is_none()
+            && !self.added_tables.contains(name)
     }
 
     /// The plan of each scope; `None` where the log is not asked.
@@ -89,7 +96,7 @@ impl PollingCycle<'_> {
             plans.push(match changes.filter(|_| self.is_logged(scope)) {
                 Some(changes) => Some(
                     storage
-                        .plan(&mut self.connections.other, scope, changes, self.between)
+                        .plan(&mut self.connections.general, scope, changes, self.interval)
                         .await?,
                 ),
                 None => None,
@@ -105,29 +112,34 @@ impl PollingCycle<'_> {
         plans: &[Option<ScopePlan>],
         record_encoder: &mut RecordEncoder<'_>,
     ) -> Result<Vec<u64>, PollAbort> {
-        let is_scanned = |number: usize| matches!(plans.get(number), Some(None | Some(ScopePlan::Scan(_))));
+        let is_scanned = |index: usize| matches!(plans.get(index), Some(None | Some(ScopePlan::Scan(_))));
         let probed: Vec<(usize, &PolledScope)> = group
             .iter()
             .enumerate()
-            .filter(|(number, polled)| is_scanned(*number) && self.is_probed(polled))
+            .filter(|(index, polled)| is_scanned(*index) && self.is_probed(polled))
             .collect();
-        let idle =
-            probe::idle_scopes(&mut self.connections.other, &probed, self.between, self.counts).await?;
+        let idle = probe::idle_scopes(
+            &mut self.connections.general,
+            &probed,
+            self.interval,
+            self.counts_rows,
+        )
+        .await?;
 
         let mut images = Vec::new();
-        for (number, (polled, plan)) in group.iter_mut().zip(plans).enumerate() {
+        for (index, (polled, plan)) in group.iter_mut().zip(plans).enumerate() {
             let unchanged = |rows| DiffTotals {
                 rows,
                 growth: Some(0),
                 images: 0,
             };
             let changes_before = record_encoder.changes;
-            let totals = match (idle.get(&number), plan) {
+            let totals = match (idle.get(&index), plan) {
                 (Some(rows), _) => unchanged(*rows),
                 (None, Some(ScopePlan::Idle)) => unchanged(polled.rows),
-                _ if self.added.contains(&polled.scope.table.name) => DiffTotals::default(),
-                (None, Some(ScopePlan::Keys(parts))) => {
-                    self.emit_scope(polled, parts, record_encoder).await?
+                _ if self.added_tables.contains(&polled.scope.table.name) => DiffTotals::default(),
+                (None, Some(ScopePlan::Keys(subscopes))) => {
+                    self.emit_scope(polled, subscopes, record_encoder).await?
                 }
                 (None, _) => {
                     let whole = std::slice::from_ref(&polled.scope);
@@ -144,29 +156,29 @@ impl PollingCycle<'_> {
         Ok(images)
     }
 
-    /// Whether a probe may spare a scope its comparison. Not where the other direction wrote: a row that it inserted and
-    /// somebody deleted is at neither SCN, and needs a delete.
+    /// Whether a probe may spare a scope its comparison. Not where the opposite direction wrote: a row that it inserted and
+    /// another client deleted is at neither SCN, and still needs a delete.
     fn is_probed(&self, polled: &PolledScope) -> bool {
         !polled.is_busy
             && self.is_logged(&polled.scope)
-            && self.echoes.for_table(&polled.scope.table.name).is_none()
+            && self.replicated.for_table(&polled.scope.table.name).is_none()
     }
 
     async fn emit_scope(
         &mut self,
         polled: &PolledScope,
-        parts: &[DiffScope],
+        subscopes: &[DiffScope],
         record_encoder: &mut RecordEncoder<'_>,
     ) -> Result<DiffTotals, PollAbort> {
         let name = &polled.scope.table.name;
         let diff = ScopeDiff {
             scope: &polled.scope,
-            parts,
-            between: self.crossing.interval(name, self.between),
+            subscopes,
+            interval: self.crossing.interval(name, self.interval),
             readable_from: self.crossing.readable_from(name),
             known_rows: polled.rows,
-            counts: self.counts,
-            echoes: self.echoes,
+            counts_rows: self.counts_rows,
+            replicated: self.replicated,
         };
         Box::pin(diff.emit(self.connections, record_encoder)).await
     }
@@ -183,7 +195,7 @@ impl PollingCycle<'_> {
             if *scanned == 0 || !self.is_logged(&polled.scope) {
                 continue;
             }
-            match logged_images(self.connections, polled, changes, self.between).await? {
+            match logged_images(self.connections, polled, changes, self.interval).await? {
                 Ok(logged) if logged < *scanned => {
                     return Ok(Some(self.log.distrust(&polled.scope.table.name)));
                 }
@@ -199,26 +211,26 @@ impl PollingCycle<'_> {
     }
 }
 
-/// [`DiffTotals::images`] of a scope at the keys that the log names, or why these cannot be read.
+/// Counts a scope's [`DiffTotals::images`] at the keys that the log names, or returns why these cannot be read.
 pub(super) async fn logged_images(
     connections: &mut PollConnections,
     polled: &mut PolledScope,
     changes: &LoggedChanges,
-    between: ScnInterval,
+    interval: ScnInterval,
 ) -> Result<Result<u64, ScanReason>, PollAbort> {
     let plan = polled
         .storage
-        .plan(&mut connections.other, &polled.scope, changes, between);
-    let parts = match plan.await? {
+        .plan(&mut connections.general, &polled.scope, changes, interval);
+    let subscopes = match plan.await? {
         ScopePlan::Idle => return Ok(Ok(0)),
         ScopePlan::Scan(reason) => return Ok(Err(reason)),
-        ScopePlan::Keys(parts) => parts,
+        ScopePlan::Keys(subscopes) => subscopes,
     };
 
-    let no_echoes = ReplicatedWrites::default();
+    let none_replicated = ReplicatedWrites::default();
     let diff = ScopeDiff {
-        parts: &parts,
-        ..ScopeDiff::new(&polled.scope, between, &no_echoes)
+        subscopes: &subscopes,
+        ..ScopeDiff::new(&polled.scope, interval, &none_replicated)
     };
     Ok(Ok(diff.totals(connections).await?.images))
 }

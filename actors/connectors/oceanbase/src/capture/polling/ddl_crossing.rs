@@ -1,7 +1,9 @@
 //! Plans the polling cycle after DDL at a site of a replication group.
 //!
-//! A one-way project empties the destination's table and copies it again. Here that would destroy the other sites' rows, so a table
-//! is compared from the first SCN at which it can be read. See `node/docs/design/group-ddl.md`.
+//! Where a table's earlier rows cannot be read, a one-way project empties the destination's table and copies it again. Here
+//! that would destroy the other sites' rows, so the table is compared from the first SCN at which it can be read. Writes
+//! before that SCN are in no cycle, so such a table is reported as having unseen writes, unless it was empty then or kept
+//! its other partitions. See `node/docs/design/group-ddl.md`.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -11,9 +13,9 @@ use oms_schema::{AlterClause, DdlStatement};
 
 use super::{
     ddl_history::DdlOperation,
-    retained_rows::RetainedRows,
     layout::{self, CapturedLayout, TableStorage},
     queries::ScnInterval,
+    retained_rows::RetainedRows,
 };
 
 /// The storage of the captured tables at one SCN.
@@ -45,7 +47,7 @@ impl DdlCrossing {
         Self {
             statements: operations
                 .iter()
-                .filter(|o| !o.text.is_empty())
+                .filter(|operation| !operation.text.is_empty())
                 .cloned()
                 .collect(),
             tables: tables.to_vec(),
@@ -53,7 +55,7 @@ impl DdlCrossing {
         }
     }
 
-    /// Finds the SCN from which each table is compared, and changes `pasts` to match: none stays lost or empty.
+    /// Finds the SCN from which each table is compared, and changes `retained` to match: none stays lost or empty.
     ///
     /// # Errors
     /// Those of reading the dictionary.
@@ -61,48 +63,51 @@ impl DdlCrossing {
         &mut self,
         conn: &mut Conn,
         captured: &CapturedTables,
-        then: &StoredTables,
-        now: &CapturedLayout,
+        earlier_storage: &StoredTables,
+        layout: &CapturedLayout,
         to: u64,
-        pasts: &mut BTreeMap<TableName, RetainedRows>,
+        retained: &mut BTreeMap<TableName, RetainedRows>,
     ) -> Result<(), Failure> {
-        let mut open = Vec::new();
-        for (name, past) in pasts.iter_mut() {
+        let mut unresolved = Vec::new();
+        for (name, rows) in retained.iter_mut() {
             // Values that each site computes for an added column are left to the scan.
-            if then.get(name) == now.storage(name) && self.last_rename(name).is_none() {
-                *past = RetainedRows::Whole;
+            if earlier_storage.get(name) == layout.storage(name) && self.last_rename(name).is_none() {
+                *rows = RetainedRows::Whole;
             } else {
-                open.push(name.clone());
+                unresolved.push(name.clone());
             }
         }
-        let mut scns: Vec<u64> = self.statements.iter().map(|o| o.at.scn).collect();
+
+        let mut scns: Vec<u64> = self.statements.iter().map(|operation| operation.at.scn).collect();
         scns.dedup();
         for scn in scns {
-            if open.is_empty() {
+            if unresolved.is_empty() {
                 break;
             }
             let stored = layout::storage(conn, captured, Some(scn)).await?;
-            for name in std::mem::take(&mut open) {
-                if stored.get(&name) == now.storage(&name) && self.last_rename(&name) <= Some(scn) {
-                    self.start(&name, scn, pasts);
+            for name in std::mem::take(&mut unresolved) {
+                if stored.get(&name) == layout.storage(&name) && self.last_rename(&name) <= Some(scn) {
+                    self.set_start(&name, scn, retained);
                 } else {
-                    open.push(name);
+                    unresolved.push(name);
                 }
             }
         }
-        // The server changed their storage by itself.
-        for name in open {
-            self.start(&name, to, pasts);
+
+        // No statement explains the storage of the remaining tables: the server has changed it by itself.
+        for name in unresolved {
+            self.set_start(&name, to, retained);
         }
         Ok(())
     }
 
-    fn start(&mut self, name: &TableName, scn: u64, pasts: &mut BTreeMap<TableName, RetainedRows>) {
-        let keeps_partitions = matches!(pasts.get(name), Some(RetainedRows::Partitions(_)));
-        let is_empty = self
-            .statements
-            .iter()
-            .any(|o| o.at.scn == scn && o.names(name) && (o.creates_table() || o.truncates()));
+    fn set_start(&mut self, name: &TableName, scn: u64, retained: &mut BTreeMap<TableName, RetainedRows>) {
+        let keeps_partitions = matches!(retained.get(name), Some(RetainedRows::Partitions(_)));
+        let is_empty = self.statements.iter().any(|operation| {
+            operation.at.scn == scn
+                && operation.names(name)
+                && (operation.creates_table() || operation.truncates())
+        });
         let start = TableStart {
             scn,
             keeps_partitions,
@@ -110,19 +115,26 @@ impl DdlCrossing {
         };
         self.starts.insert(name.clone(), start);
         if !keeps_partitions {
-            pasts.insert(name.clone(), RetainedRows::Whole);
+            retained.insert(name.clone(), RetainedRows::Whole);
         }
     }
 
-    /// The server refuses to read a table as of an SCN before it got its name.
+    /// The SCN of a table's last rename. The server refuses to read it as of an earlier one.
     fn last_rename(&self, table: &TableName) -> Option<u64> {
-        let renames = |o: &&DdlOperation| o.renames() && o.names(table);
-        self.statements.iter().rfind(renames).map(|o| o.at.scn)
+        let renames = |operation: &&DdlOperation| operation.renames() && operation.names(table);
+        self.statements
+            .iter()
+            .rfind(renames)
+            .map(|operation| operation.at.scn)
     }
 
     /// Whether the cycle is like one without DDL.
     pub(super) fn is_plain(&self) -> bool {
-        let is_named = |table: &Arc<TableSchema>| self.statements.iter().any(|o| o.names(&table.name));
+        let is_named = |table: &Arc<TableSchema>| {
+            self.statements
+                .iter()
+                .any(|operation| operation.names(&table.name))
+        };
         self.starts.is_empty() && !self.tables.iter().any(is_named)
     }
 
@@ -148,21 +160,23 @@ impl DdlCrossing {
         }
     }
 
-    /// A journal entry of the commit `scn`, with its key's present column names. `None` if its row can no longer be looked up.
+    /// Translates a journal entry of the commit `scn` to its key's present column names. `None` if its row can no longer be
+    /// looked up.
     pub(super) fn translate(&self, scn: u64, mut written: WrittenKey) -> Option<WrittenKey> {
         let folded = |name: &TableName| (name.database.to_lowercase(), name.table.to_lowercase());
         let exact = self.tables.iter().find(|table| table.name == written.table);
-        let alike = || {
+        let ignoring_case = || {
             let name = folded(&written.table);
             self.tables.iter().find(|table| folded(&table.name) == name)
         };
-        let Some(table) = exact.or_else(alike) else {
+        let Some(table) = exact.or_else(ignoring_case) else {
             return Some(written);
         };
         if self.readable_from(&table.name).is_some_and(|start| scn <= start) {
             return None;
         }
-        for operation in self.statements.iter().filter(|o| o.at.scn > scn) {
+
+        for operation in self.statements.iter().filter(|operation| operation.at.scn > scn) {
             if let Some(DdlStatement::AlterTable(alter)) = operation.statement()
                 && alter.table == table.name
             {
@@ -173,6 +187,7 @@ impl DdlCrossing {
                 }
             }
         }
+
         let key = table.row_key_columns()?;
         let is_in_key = |name: &String| table.column_index(name).is_some_and(|index| key.contains(&index));
         let has_same_key = key.len() == written.columns.len() && written.columns.iter().all(is_in_key);
@@ -242,7 +257,7 @@ mod tests {
         ] {
             let mut crossing = crossing(kind, text);
             let mut pasts = BTreeMap::from([(name(), past)]);
-            crossing.start(&name(), 20, &mut pasts);
+            crossing.set_start(&name(), 20, &mut pasts);
             assert_eq!(crossing.interval(&name(), CYCLE).from, from, "{text}");
             assert_eq!(crossing.with_unseen_writes() == [name()], is_unseen, "{text}");
             assert_eq!(pasts[&name()] == RetainedRows::Whole, from == 20, "{text}");

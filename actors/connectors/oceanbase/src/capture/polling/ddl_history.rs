@@ -1,19 +1,25 @@
 //! Reads the server's DDL history: the statements, and the operations that each of them performed.
+//!
+//! The history has every statement with the SCN at which it took effect, so all readers see the same ones in the same order.
+//! But the server records a new index or check before it validates the rows, and reverts it by another statement if they
+//! violate it. Such pairs are left out, and nothing is released while a validation may still be running, for a limited time.
+//! A statement that cannot be parsed is kept with its text, and never counts as one that keeps rows comparable.
 
 use oms_core::{DDL_MARKER, Failure, ScnStatement, TableName};
 use oms_mysql::{
     connection::{Conn, Side, failure, is_refusal},
     sink::LOOKUP_INDEX,
 };
-use oms_schema::{AlterClause, DdlStatement, Flavor, StatementContext};
+use oms_schema::{AlterClause, DataType, DdlStatement, DefaultValue, Flavor, StatementContext};
 
 const HOUR_US: u64 = 3_600_000_000;
+/// The age from which a statement is taken to be visible in the catalog.
 const SETTLED_US: u64 = 60_000_000;
 /// The MySQL version with which OceanBase reads versioned comments.
 const COMMENT_VERSION: u32 = 50_725;
 /// Stands for the default database of a statement where that is not known. No database has such a name.
 const UNKNOWN_DATABASE: &str = "\u{1}";
-/// Kinds of operations: a table is made; an index is made, can be used, is gone.
+/// Values of `operation_type`.
 const CREATE_TABLE: i64 = 4;
 const CREATE_INDEX: i64 = 20;
 const ENABLE_INDEX: i64 = 13;
@@ -23,25 +29,27 @@ const DROP_INDEX: i64 = 18;
 const VALIDATION_WAIT_NS: u64 = 60_000_000_000;
 const UNREPORTED_VALIDATION_WAIT_NS: u64 = 2_000_000_000;
 
-/// One step of a DDL statement. One step of each statement has its text.
+/// One operation of a DDL statement. One operation of each statement has its text.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct DdlOperation {
-    /// When the operation took effect, and its place among the steps of one commit.
+    /// When the operation took effect, and its place among those of one commit.
     pub(super) at: ScnStatement,
-    /// The default database under which the text means what it meant; empty: none is needed, or it is not known.
+    /// The default database that the text needs. Empty if it needs none, or that is not known.
     pub(super) database: String,
-    /// The number of the table, as in what the table is stored as.
+    /// The id of the table, as in its [storage](super::layout::TableStorage).
     pub(super) table: u64,
     kind: i64,
-    /// Empty: the text is that of another step.
+    /// Empty if another operation has the statement's text.
     pub(super) text: String,
     /// The parsed statement, if it can be parsed.
     pub(super) statement: Option<DdlStatement>,
 }
 
-/// The query for the DDL operations after an SCN. The versions are microseconds of the same clock, given a little before the commit: they
-/// only narrow down what is looked at, by an hour to spare. Definitions of accounts belong to no database, and may hold passwords. Of a
-/// database that is gone (no name) only that counts.
+/// The query for the DDL operations after an SCN.
+///
+/// Schema versions are microseconds of the same clock, assigned shortly before the commit; they only narrow the scan, with
+/// an hour to spare. Statements about accounts belong to no database and are left out, since they may hold passwords. Of a
+/// dropped database, which has no name any more, only the drop is returned.
 fn operations_after(scn: u64) -> String {
     let version = (scn / 1_000).saturating_sub(HOUR_US);
 
@@ -61,13 +69,14 @@ fn operations_after(scn: u64) -> String {
 /// `OMS-SRC-0005` when the account may not read it.
 pub(super) async fn read(
     conn: &mut Conn,
-    behind: u64,
+    after: u64,
     lower_case: bool,
 ) -> Result<Vec<DdlOperation>, Failure> {
     let rows: Vec<(u64, u64, String, u64, i64, String)> = conn
-        .query(operations_after(behind))
+        .query(operations_after(after))
         .await
-        .map_err(|e| failure(e, Side::Source).context("DDL statements"))?;
+        .map_err(|error| failure(error, Side::Source).context("DDL statements"))?;
+
     let mut all: Vec<DdlOperation> = rows
         .into_iter()
         .map(|(scn, place, database, table, kind, text)| {
@@ -85,8 +94,8 @@ pub(super) async fn read(
     Ok(all)
 }
 
-/// The tables that DDL of others than omsnode names after one SCN, up to another. The server records the statements that drop
-/// and rename tables without their comments, so these do not count.
+/// Finds the tables that DDL of clients other than omsnode names after `from`, up to `to`. The server records DROP and
+/// RENAME TABLE without their comments, so these do not count.
 ///
 /// # Errors
 /// As [`read`].
@@ -98,70 +107,86 @@ pub(crate) async fn redefined_by_others(
     tables: &[TableName],
 ) -> Result<Vec<TableName>, Failure> {
     let mut operations = read(conn, from, lower_case).await?;
-    operations.retain(|o| {
+    operations.retain(|operation| {
         let is_reprinted = matches!(
-            o.statement,
+            operation.statement,
             Some(DdlStatement::DropTable { .. } | DdlStatement::RenameTable { .. })
         );
-        o.at.scn <= to && !is_reprinted && !o.text.contains(DDL_MARKER) && !o.text.contains(LOOKUP_INDEX)
+        operation.at.scn <= to
+            && !is_reprinted
+            && !operation.text.contains(DDL_MARKER)
+            && !operation.text.contains(LOOKUP_INDEX)
     });
+
     let is_named = |table: &&TableName| {
-        let stored = match lower_case {
-            true => TableName::new(table.database.to_lowercase(), table.table.to_lowercase()),
-            false => (*table).clone(),
+        let stored = if lower_case {
+            TableName::new(table.database.to_lowercase(), table.table.to_lowercase())
+        } else {
+            (*table).clone()
         };
-        operations.iter().any(|o| o.names(&stored))
+        operations.iter().any(|operation| operation.names(&stored))
     };
     Ok(tables.iter().filter(is_named).cloned().collect())
 }
 
-/// The statements after a place, without those that the server took back. `None`: of one of them that is not known yet, as of an
-/// SCN.
+/// The statements after `after`, without those that the server has reverted. `None` if it may still revert one at the SCN
+/// `now`.
 pub(super) fn lasting_statements(
     operations: &[DdlOperation],
-    behind: Option<ScnStatement>,
+    after: Option<ScnStatement>,
     now: u64,
 ) -> Option<Vec<&DdlOperation>> {
-    let mut all: Vec<&DdlOperation> = Vec::new();
     let statements = operations
         .iter()
-        .filter(|o| !o.text.is_empty() && Some(o.at) > behind);
+        .filter(|operation| !operation.text.is_empty() && Some(operation.at) > after);
+
+    let mut lasting: Vec<&DdlOperation> = Vec::new();
     for statement in statements {
-        let before = all.iter().rposition(|o| o.has_same_table(statement));
-        match before.and_then(|i| Some((i, all.get(i)?.added_constraint()?))) {
-            Some((i, clause)) if statement.undoes(clause) => {
-                all.remove(i);
+        let previous = lasting
+            .iter()
+            .rposition(|earlier| earlier.has_same_table(statement));
+        match previous.and_then(|index| Some((index, lasting.get(index)?.added_constraint()?))) {
+            Some((index, clause)) if statement.undoes(clause) => {
+                lasting.remove(index);
             }
-            _ => all.push(statement),
+            _ => lasting.push(statement),
         }
     }
-    let is_open = |statement: &&DdlOperation| {
-        let age = now.saturating_sub(statement.at.scn);
-        let made = |o: &&DdlOperation| o.kind == CREATE_INDEX && o.at.scn == statement.at.scn;
-        let ended = |index: &DdlOperation| {
-            let is_end =
-                |o: &DdlOperation| o.table == index.table && [ENABLE_INDEX, DROP_INDEX].contains(&o.kind);
-            operations.iter().any(is_end)
-        };
-        let looks = operations.iter().filter(made).any(|index| !ended(index));
-        statement.added_constraint().is_some()
-            && age
-                < if looks {
-                    VALIDATION_WAIT_NS
-                } else {
-                    UNREPORTED_VALIDATION_WAIT_NS
-                }
+
+    let is_undecided = lasting
+        .iter()
+        .any(|statement| may_be_reverted(statement, operations, now));
+    (!is_undecided).then_some(lasting)
+}
+
+/// Whether a statement adds a constraint that the server may still be validating at the SCN `now`.
+fn may_be_reverted(statement: &DdlOperation, operations: &[DdlOperation], now: u64) -> bool {
+    let is_building_index = operations
+        .iter()
+        .filter(|operation| operation.kind == CREATE_INDEX && operation.at.scn == statement.at.scn)
+        .any(|index| !has_index_build_ended(index, operations));
+    let wait = if is_building_index {
+        VALIDATION_WAIT_NS
+    } else {
+        UNREPORTED_VALIDATION_WAIT_NS
     };
-    (!all.iter().any(is_open)).then_some(all)
+
+    statement.added_constraint().is_some() && now.saturating_sub(statement.at.scn) < wait
+}
+
+fn has_index_build_ended(index: &DdlOperation, operations: &[DdlOperation]) -> bool {
+    operations.iter().any(|operation| {
+        operation.table == index.table && [ENABLE_INDEX, DROP_INDEX].contains(&operation.kind)
+    })
 }
 
 /// Detects whether any DDL ran since it was taken, by counting the DDL operations since an hour before that. A table
 /// cannot be altered without an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct DdlWatermark {
-    /// Steps with later versions are counted: versions are given in order, and may be committed out of it.
+    /// Operations with later schema versions are counted: versions are assigned in order, but may commit out of order.
     since: u64,
-    steps: u64,
+    operations: u64,
     newest: u64,
 }
 
@@ -176,13 +201,17 @@ impl DdlWatermark {
             "SELECT COUNT(*), IFNULL(MAX(schema_version), 0) FROM oceanbase.__all_ddl_operation WHERE schema_version > {since}"
         );
         match conn.query_first::<(u64, u64), _>(query).await {
-            Ok(found) => Ok(found.map(|(steps, newest)| Self { since, steps, newest })),
+            Ok(found) => Ok(found.map(|(operations, newest)| Self {
+                since,
+                operations,
+                newest,
+            })),
             Err(error) if is_refusal(&error) => Ok(None),
-            Err(e) => Err(failure(e, Side::Source).context("DDL statements")),
+            Err(error) => Err(failure(error, Side::Source).context("DDL statements")),
         }
     }
 
-    /// Whether all statements were long in force at this SCN. The server applies a statement a little after it took effect.
+    /// Whether the newest statement is old enough at this SCN for the catalog to show it.
     pub(super) fn is_settled(&self, scn: u64) -> bool {
         self.newest + SETTLED_US < scn / 1_000
     }
@@ -205,11 +234,12 @@ impl DdlOperation {
         let (database, statement) = if text.is_empty() {
             (database, None)
         } else {
-            understood(&text, database, lower_case)
+            parse_statement(&text, database, lower_case)
         };
-        let text = match statement.is_none() && drops_not_null_check(&text) {
-            true => String::new(),
-            false => text,
+        let text = if statement.is_none() && drops_not_null_check(&text) {
+            String::new()
+        } else {
+            text
         };
 
         Self {
@@ -222,14 +252,13 @@ impl DdlOperation {
         }
     }
 
-    /// Whether the operation is the step that made a table which a statement creates. One that is made to take the
-    /// place of another is not.
+    /// Whether this operation is the one by which a statement creates a table. The copy that a rebuild makes does not count.
     pub(super) fn creates_table(&self) -> bool {
         self.kind == CREATE_TABLE && !self.text.is_empty()
     }
 
-    /// Constraints that it adds and does nothing else. The server notes the statement before it looks whether the rows fulfil them,
-    /// and takes it back by another one if they do not.
+    /// The index or check that the statement adds, if that is all it does. The server records it before it validates the
+    /// rows, and reverts it by another statement if they violate it.
     fn added_constraint(&self) -> Option<&AlterClause> {
         let Some(DdlStatement::AlterTable(alter)) = &self.statement else {
             return None;
@@ -240,10 +269,10 @@ impl DdlOperation {
         }
     }
 
-    /// Whether the operation can be refused because of rows that are there.
+    /// Whether existing rows can make the statement fail.
     pub(super) fn validates_rows(&self) -> bool {
         use oms_schema::IndexKind::{Primary, Unique};
-        let demands = |clause: &AlterClause| match clause {
+        let validates = |clause: &AlterClause| match clause {
             AlterClause::AddIndex { index, .. } => matches!(index.kind, Primary | Unique),
             AlterClause::AddCheck { .. } | AlterClause::AddForeignKey { .. } => true,
             AlterClause::ModifyColumn { spec, .. } | AlterClause::ChangeColumn { spec, .. } => {
@@ -252,7 +281,7 @@ impl DdlOperation {
             _ => false,
         };
         match &self.statement {
-            Some(DdlStatement::AlterTable(alter)) => alter.clauses.iter().any(demands),
+            Some(DdlStatement::AlterTable(alter)) => alter.clauses.iter().any(validates),
             Some(DdlStatement::CreateIndex { index, .. }) => index.kind == Unique,
             _ => false,
         }
@@ -264,7 +293,7 @@ impl DdlOperation {
             (AlterClause::AddIndex { index, .. }, Some(DdlStatement::DropIndex { name, .. })) => {
                 index.name.is_empty() || index.name.eq_ignore_ascii_case(name)
             }
-            // The server's own words, which it does not read itself. It gives a name to a check that has none.
+            // The server writes this statement in a syntax that does not parse. It names a check that has no name.
             (AlterClause::AddCheck { check, .. }, None) => match &check.name {
                 Some(name) => self.text.ends_with(&format!(" DROP CHECK (`{name}`)")),
                 None => self.text.contains(" DROP CHECK (`") && self.text.contains("_OBCHECK_"),
@@ -273,7 +302,7 @@ impl DdlOperation {
         }
     }
 
-    /// Whether both are about one table. A step that is about an index has that one's number.
+    /// Whether both are about one table. An operation on an index has the index's id, so names are compared too.
     fn has_same_table(&self, other: &Self) -> bool {
         let named = other.statement.iter().flat_map(DdlStatement::objects);
         self.table == other.table || named.into_iter().any(|name| self.names(name))
@@ -312,7 +341,7 @@ impl DdlOperation {
         matches!(self.statement, Some(DdlStatement::TruncateTable { .. }))
     }
 
-    /// Partitions that it adds, empties or drops.
+    /// The partitions that the statement adds, truncates or drops.
     pub(super) fn partitions(&self) -> Vec<&str> {
         let Some(DdlStatement::AlterTable(alter)) = &self.statement else {
             return Vec::new();
@@ -321,7 +350,7 @@ impl DdlOperation {
         for clause in &alter.clauses {
             match clause {
                 AlterClause::AddPartitions { definitions, .. } => {
-                    all.extend(definitions.iter().map(|d| d.name.as_str()));
+                    all.extend(definitions.iter().map(|definition| definition.name.as_str()));
                 }
                 AlterClause::DropPartitions { names, .. } => all.extend(names.iter().map(String::as_str)),
                 AlterClause::TruncatePartitions(oms_schema::PartitionNames::Named(names)) => {
@@ -333,11 +362,11 @@ impl DdlOperation {
         all
     }
 
-    /// Whether another server that executes it makes of the rows what this one shows of them from then on. Not where a value
-    /// is made that depends on more than the row, and where the statement is not understood.
-    pub(super) fn keeps_rows_alike(&self) -> bool {
+    /// Whether another server that executes the statement gets the rows that this one shows afterwards. Not if a new value
+    /// depends on more than its row, or if the statement is unknown.
+    pub(super) fn keeps_rows_comparable(&self) -> bool {
         match &self.statement {
-            Some(DdlStatement::AlterTable(alter)) => alter.clauses.iter().all(keeps_rows_comparable),
+            Some(DdlStatement::AlterTable(alter)) => alter.clauses.iter().all(clause_keeps_rows_comparable),
             Some(
                 DdlStatement::TruncateTable { .. }
                 | DdlStatement::CreateIndex { .. }
@@ -359,48 +388,58 @@ fn drops_not_null_check(text: &str) -> bool {
     name.is_some_and(|name| name.contains("_OBNOTNULL_") && name.ends_with("`)"))
 }
 
-/// The default database of a statement, as far as it needs one, and what it says. The server notes the database of the table instead.
-fn understood(text: &str, database: String, lower_case: bool) -> (String, Option<DdlStatement>) {
+/// Parses a statement, and returns it with the default database that it needs. The server records the table's database, not
+/// the session's.
+fn parse_statement(text: &str, database: String, lower_case: bool) -> (String, Option<DdlStatement>) {
     let parse = |default: &str| {
         let mut context = StatementContext::new(Flavor::OceanBase, COMMENT_VERSION).in_database(default);
         context.lower_case_names = lower_case;
         DdlStatement::parse(text, &context).ok()
     };
-    let Some(read) = parse(UNKNOWN_DATABASE) else {
+    let Some(parsed) = parse(UNKNOWN_DATABASE) else {
         return (database, None);
     };
-    let names = read.objects();
-    let incomplete = names
+
+    let names = parsed.objects();
+    let unqualified = names
         .iter()
         .filter(|name| name.database == UNKNOWN_DATABASE)
         .count();
-    if incomplete == 0 {
-        (String::new(), Some(read))
-    } else if incomplete == names.len() {
-        let read = parse(&database);
-        (database, read)
+    if unqualified == 0 {
+        (String::new(), Some(parsed))
+    } else if unqualified == names.len() {
+        let parsed = parse(&database);
+        (database, parsed)
     } else {
         // The other tables' database is unknown, so the statement is not parsed and stops replication.
         (String::new(), None)
     }
 }
 
-fn keeps_rows_comparable(clause: &AlterClause) -> bool {
-    use oms_schema::{DataType as T, DefaultValue as D};
+fn clause_keeps_rows_comparable(clause: &AlterClause) -> bool {
     match clause {
         AlterClause::AddColumn { spec, .. } => {
             let column = &spec.column;
-            let known = match &column.default {
-                Some(D::Null | D::Text(_) | D::Number(_) | D::Bits(_)) => true,
-                Some(D::Now(_) | D::Expression(_)) => false,
-                // Zero or nothing; what other types have instead of NULL is not the same everywhere.
+            let has_fixed_default = match &column.default {
+                Some(
+                    DefaultValue::Null
+                    | DefaultValue::Text(_)
+                    | DefaultValue::Number(_)
+                    | DefaultValue::Bits(_),
+                ) => true,
+                Some(DefaultValue::Now(_) | DefaultValue::Expression(_)) => false,
+                // NULL, zero or the empty string. The implicit defaults of other types differ between servers.
                 None => {
                     column.nullable
-                        || matches!(column.ty, T::Integer { .. } | T::Decimal { .. } | T::VarChar(_))
+                        || matches!(
+                            column.ty,
+                            DataType::Integer { .. } | DataType::Decimal { .. } | DataType::VarChar(_)
+                        )
                 }
             };
-            known && !column.auto_increment
+            has_fixed_default && !column.auto_increment
         }
+
         AlterClause::DropColumn { .. }
         | AlterClause::ModifyColumn { .. }
         | AlterClause::ChangeColumn { .. }
@@ -455,7 +494,10 @@ mod tests {
         assert!(of("DROP TABLE `e`.`t`").names(&TableName::new("e", "t")));
         // Which table it is like depends on the database it was sent from.
         let mixed = of("ALTER TABLE d.t RENAME TO u");
-        assert_eq!((mixed.database.as_str(), mixed.keeps_rows_alike()), ("", false));
+        assert_eq!(
+            (mixed.database.as_str(), mixed.keeps_rows_comparable()),
+            ("", false)
+        );
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-/// The first byte of such a record, where batches of changes have their version.
+/// The first byte of such a record, where row payloads have their version.
 const STATEMENT: u8 = 2;
 
 /// A DDL statement as the change log stores it.
@@ -24,12 +24,12 @@ impl DdlPayload {
 
     pub(super) fn encode(&self) -> Bytes {
         let mut bytes = vec![STATEMENT];
-        // Plain texts cannot fail.
+        // Serializing strings cannot fail.
         bytes.extend(serde_json::to_vec(self).unwrap_or_default());
         bytes.into()
     }
 
-    /// `None`: it is something else. Otherwise why it cannot be read.
+    /// Decodes a payload. `None` if it is of another kind.
     pub(super) fn decode(bytes: &[u8]) -> Option<Result<Self, serde_json::Error>> {
         let (&first, rest) = bytes.split_first()?;
         (first == STATEMENT).then(|| serde_json::from_slice(rest))

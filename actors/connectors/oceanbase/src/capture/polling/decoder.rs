@@ -1,48 +1,42 @@
-//! Decodes the batches of polling cycles into log events.
+//! Decodes the records of polling cycles into log events.
 
 use std::sync::Arc;
 
 use bytes::Buf as _;
 use oms_core::{
-    CapturedRecord, Failure, Gtid, LogDecoder, LogEvent, LoggedDdl, RecordFlags, RowChange, TableMap, codes,
+    CapturedRecord, Failure, Gtid, LogDecoder, LogEvent, LoggedDdl, Position, RecordFlags, RowChange,
+    TableMap, codes,
 };
 
 use super::{
-    row_payload::{BatchDecodeError, BatchReader, DiffChange, columns_digest},
     ddl_payload::DdlPayload,
     record_encoder::{NOTE, TRANSACTION_ID},
+    row_payload::{DiffChange, PayloadDecodeError, RowPayloadReader, columns_checksum},
 };
 
 /// Decodes the records of polling cycles; each cycle is one transaction.
 #[derive(Debug)]
 pub(super) struct PollingDecoder {
     tables: Arc<TableMap>,
-    digests: Vec<u64>,
+    checksums: Vec<u64>,
 }
 
 impl PollingDecoder {
     pub(super) fn new(tables: Arc<TableMap>) -> Self {
-        let digests = tables.iter().map(|t| columns_digest(t)).collect();
-        Self { tables, digests }
+        let checksums = tables.iter().map(|table| columns_checksum(table)).collect();
+        Self { tables, checksums }
     }
 }
 
 impl LogDecoder for PollingDecoder {
     fn decode(&mut self, record: &CapturedRecord, out: &mut Vec<LogEvent>) -> Result<(), Failure> {
         let flags = record.flags;
-        let position = || {
-            let detail = "the end of a polling cycle without a position";
-            record
-                .position
-                .clone()
-                .ok_or_else(|| Failure::new(codes::src::CORRUPT_EVENT, detail))
-        };
         if flags.has(RecordFlags::CONTEXT) {
             return Ok(());
         }
         if flags.has(RecordFlags::HEARTBEAT) {
             out.push(LogEvent::Heartbeat {
-                position: position()?,
+                position: position_of(record)?,
                 source_time_us: record.source_time_us,
             });
             return Ok(());
@@ -51,17 +45,9 @@ impl LogDecoder for PollingDecoder {
             out.push(LogEvent::Abort);
             return Ok(());
         }
-        if let Some(definition) = DdlPayload::decode(&record.payload) {
-            let detail = |e: serde_json::Error| format!("a DDL statement: {e}");
-            let DdlPayload { database, statement } =
-                definition.map_err(|e| Failure::new(codes::src::CORRUPT_EVENT, detail(e)))?;
-            out.push(LogEvent::Ddl(Box::new(LoggedDdl {
-                database,
-                statement,
-                position: position()?,
-                source_time_us: record.source_time_us,
-                context: oms_core::DdlContext::of_unknown_session(),
-            })));
+
+        if let Some(ddl) = DdlPayload::decode(&record.payload) {
+            out.push(ddl_event(ddl, record)?);
             return Ok(());
         }
         if let Some((&TRANSACTION_ID, id)) = record.payload.split_first() {
@@ -70,16 +56,17 @@ impl LogDecoder for PollingDecoder {
             out.push(LogEvent::Begin { id: Some(id) });
             return Ok(());
         }
+
         if flags.has(RecordFlags::TXN_FIRST) {
             out.push(LogEvent::Begin { id: None });
         }
         match record.payload.first() {
             Some(&NOTE) => out.push(LogEvent::Note(record.payload.slice(1..))),
-            _ => self.rows(record, out)?,
+            _ => self.decode_rows(record, out)?,
         }
         if flags.has(RecordFlags::TXN_LAST) {
             out.push(LogEvent::Commit {
-                position: position()?,
+                position: position_of(record)?,
                 source_time_us: record.source_time_us,
             });
         }
@@ -88,20 +75,21 @@ impl LogDecoder for PollingDecoder {
 }
 
 impl PollingDecoder {
-    fn rows(&self, record: &CapturedRecord, out: &mut Vec<LogEvent>) -> Result<(), Failure> {
-        let mut batch = BatchReader::new(record.payload.clone()).map_err(unreadable)?;
-        let Some((name, digest)) = batch.table.take() else {
+    fn decode_rows(&self, record: &CapturedRecord, out: &mut Vec<LogEvent>) -> Result<(), Failure> {
+        let mut payload = RowPayloadReader::new(record.payload.clone()).map_err(unreadable)?;
+        let Some((name, checksum)) = payload.table.take() else {
             return Ok(());
         };
-        // A table that is followed at the source and does not, or not any more, belong to the project.
+        // The capture may have tables that do not belong to the project, or not any more.
         let Some(table) = self.tables.find(&name) else {
             return Ok(());
         };
-        if self.digests.get(table as usize) != Some(&digest) {
+        if self.checksums.get(table as usize) != Some(&checksum) {
             let message = format!("{name}: its columns are not those with which its changes were captured");
             return Err(Failure::new(codes::schema::DEFINITION_DIFFERS, message).about_table(&name));
         }
-        while let Some(change) = batch.next().map_err(unreadable)? {
+
+        while let Some(change) = payload.next().map_err(unreadable)? {
             let (before, after) = match change {
                 DiffChange::Insert(after) => (None, Some(after)),
                 DiffChange::Update { before, after } => (Some(before), Some(after)),
@@ -118,6 +106,28 @@ impl PollingDecoder {
     }
 }
 
+fn position_of(record: &CapturedRecord) -> Result<Position, Failure> {
+    let detail = "the end of a polling cycle without a position";
+    let position = record.position.clone();
+    position.ok_or_else(|| Failure::new(codes::src::CORRUPT_EVENT, detail))
+}
+
+fn ddl_event(
+    ddl: Result<DdlPayload, serde_json::Error>,
+    record: &CapturedRecord,
+) -> Result<LogEvent, Failure> {
+    let DdlPayload { database, statement } =
+        ddl.map_err(|error| Failure::new(codes::src::CORRUPT_EVENT, format!("a DDL statement: {error}")))?;
+
+    Ok(LogEvent::Ddl(Box::new(LoggedDdl {
+        database,
+        statement,
+        position: position_of(record)?,
+        source_time_us: record.source_time_us,
+        context: oms_core::DdlContext::of_unknown_session(),
+    })))
+}
+
 fn transaction_id(mut bytes: &[u8]) -> Option<Gtid> {
     Some(Gtid::OceanBase {
         tenant: bytes.try_get_u64_le().ok()?,
@@ -125,21 +135,21 @@ fn transaction_id(mut bytes: &[u8]) -> Option<Gtid> {
     })
 }
 
-fn unreadable(why: BatchDecodeError) -> Failure {
-    match why {
-        BatchDecodeError::Version(version) => Failure::new(
+fn unreadable(error: PayloadDecodeError) -> Failure {
+    match error {
+        PayloadDecodeError::Version(version) => Failure::new(
             codes::src::UNKNOWN_EVENT,
             format!("a batch of changes of version {version}"),
         ),
-        BatchDecodeError::Malformed => Failure::new(codes::src::CORRUPT_EVENT, "a batch of changes"),
+        PayloadDecodeError::Malformed => Failure::new(codes::src::CORRUPT_EVENT, "a batch of changes"),
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use oms_core::{Position, Row, ScnPosition, TableName, TableSchema, testing::TableShape};
+    use oms_core::{Row, ScnPosition, TableName, TableSchema, testing::TableShape};
 
-    use super::super::row_payload::{BatchWriter, end};
+    use super::super::row_payload::{RowPayloadWriter, end};
     use super::*;
 
     fn record(flags: RecordFlags, payload: bytes::Bytes) -> CapturedRecord {
@@ -165,7 +175,7 @@ mod tests {
 
     fn inserted(table: &TableSchema) -> (Row, bytes::Bytes) {
         let row = TableShape::row(1, None, Some("x"));
-        let mut writer = BatchWriter::new(table);
+        let mut writer = RowPayloadWriter::new(table);
         writer.push(&DiffChange::Insert(row.clone()));
         (row, writer.finish())
     }

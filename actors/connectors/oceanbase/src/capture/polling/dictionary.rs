@@ -92,8 +92,8 @@ fn schema_of(name: &TableName, stored: &[StoredColumn]) -> Option<TableSchema> {
         shown.iter().map(|column| column.key_position).zip(0..).collect();
     key_columns.retain(|(position, _)| *position > 0);
     key_columns.sort_unstable();
-    let parts = key_columns.iter().map(|(_, place)| KeyPart {
-        column: Some(*place),
+    let parts = key_columns.iter().map(|(_, index)| KeyPart {
+        column: Some(*index),
         prefix: None,
     });
     let primary = Key {
@@ -122,7 +122,7 @@ fn schema_of(name: &TableName, stored: &[StoredColumn]) -> Option<TableSchema> {
 
 impl StoredColumn {
     fn of(row: &mysql_async::Row, collations: &[(i64, String, String)]) -> Option<Self> {
-        let number = |place: usize| row.get_opt::<i64, _>(place)?.ok();
+        let number = |index: usize| row.get_opt::<i64, _>(index)?.ok();
         let collation_id = number(11)?;
         let names = collations.iter().find(|(id, ..)| *id == collation_id);
         let (_, charset, collation) = names.cloned().unwrap_or_default();

@@ -1,14 +1,14 @@
 //! Emits one table's changes in a polling cycle, each expressed against the peer's version of the row.
 
 use super::{
+    abort::PollAbort,
     baselines::{KEYS_PER_QUERY, PeerBaselines},
-    row_payload::DiffChange,
-    record_encoder::{ReceiverGone, RecordEncoder},
-    snapshot_diff::PollAbort,
     queries::{DiffScope, ScnInterval},
+    record_encoder::{ReceiverGone, RecordEncoder},
+    row_payload::DiffChange,
 };
 
-/// Bytes of changes that wait until what the other end has of their rows is asked for.
+/// The bytes of changes that are buffered before the peer's versions of their rows are looked up.
 const WAITING_BYTES: usize = 4 << 20;
 
 /// Emits row changes. Some are buffered briefly, but only where the opposite direction also writes.
@@ -16,7 +16,7 @@ const WAITING_BYTES: usize = 4 << 20;
 pub(super) struct ChangeEmitter<'g, 's> {
     scope: &'g DiffScope,
     record_encoder: &'g mut RecordEncoder<'s>,
-    /// `None`: the other end has what the rows were at the beginning.
+    /// `None`: the peer has the rows as they were at the start of the cycle.
     baselines: Option<PeerBaselines<'g>>,
     waiting: Vec<DiffChange>,
     waiting_bytes: usize,
@@ -42,24 +42,24 @@ impl<'g, 's> ChangeEmitter<'g, 's> {
     }
 
     /// Emits deletes for rows that the opposite direction inserted and another writer deleted between the two SCNs.
-    pub(super) async fn emit_transient_deletes(&mut self, between: ScnInterval) -> Result<(), PollAbort> {
+    pub(super) async fn emit_transient_deletes(&mut self, interval: ScnInterval) -> Result<(), PollAbort> {
         let Some(baselines) = &mut self.baselines else {
             return Ok(());
         };
-        let keys = baselines.transient_keys(between).await?;
-        for some in keys.chunks(KEYS_PER_QUERY) {
-            for change in baselines.build_deletes(some).await? {
+        let keys = baselines.transient_keys(interval).await?;
+        for chunk in keys.chunks(KEYS_PER_QUERY) {
+            for change in baselines.build_deletes(chunk).await? {
                 self.record_encoder.push(&self.scope.table, &change).await?;
             }
         }
         Ok(())
     }
 
-    /// Gives a change, when [`ChangeEmitter::flush`] is called at the latest. `moved`: the row was given as deleted
-    /// before, so it comes as a new one.
-    pub(super) async fn emit(&mut self, change: DiffChange, moved: bool) -> Result<(), PollAbort> {
+    /// Emits a change, at the latest when [`ChangeEmitter::flush`] is called. `is_moved`: the row's delete was emitted
+    /// before, so the update becomes an insert.
+    pub(super) async fn emit(&mut self, change: DiffChange, is_moved: bool) -> Result<(), PollAbort> {
         let change = match change {
-            DiffChange::Update { after, .. } if moved => {
+            DiffChange::Update { after, .. } if is_moved => {
                 self.push(&DiffChange::Insert(after)).await?;
                 return Ok(());
             }
@@ -69,6 +69,7 @@ impl<'g, 's> ChangeEmitter<'g, 's> {
             self.push(&change).await?;
             return Ok(());
         }
+
         self.waiting_bytes += change.size();
         self.waiting.push(change);
         if self.waiting.len() >= KEYS_PER_QUERY || self.waiting_bytes >= WAITING_BYTES {
@@ -77,7 +78,7 @@ impl<'g, 's> ChangeEmitter<'g, 's> {
         Ok(())
     }
 
-    /// Gives what waits.
+    /// Emits the buffered changes.
     pub(super) async fn flush(&mut self) -> Result<(), PollAbort> {
         let waiting = std::mem::take(&mut self.waiting);
         self.waiting_bytes = 0;
@@ -90,25 +91,26 @@ impl<'g, 's> ChangeEmitter<'g, 's> {
         Ok(())
     }
 
-    /// Gives all changes of rows that are there at the end: first what frees values of unique keys, then the rest.
-    pub(super) async fn emit_all(&mut self, changes: Vec<(DiffChange, bool)>) -> Result<(), PollAbort> {
-        let mut changes = changes;
+    /// Emits all inserts and updates. The deletes of moved rows come first, so that their unique values are free.
+    pub(super) async fn emit_all(&mut self, mut changes: Vec<(DiffChange, bool)>) -> Result<(), PollAbort> {
         if let Some(baselines) = &mut self.baselines {
-            let (same, of_both) = baselines.split_by_writer(changes);
-            changes = same;
-            let told = baselines.rebase_on_peer(of_both).await?;
-            // Whether values of unique keys pass on was decided from the rows at the beginning.
-            let moves = self.scope.has_moves();
-            changes.extend(told.into_iter().map(|change| (change, moves)));
+            let (local_only, written_by_both) = baselines.split_by_writer(changes);
+            changes = local_only;
+            let rebased = baselines.rebase_on_peer(written_by_both).await?;
+            // The flags were computed from the rows at the start, not from the peer's, so any rebased row may be moved.
+            let has_moves = self.scope.has_moves();
+            changes.extend(rebased.into_iter().map(|change| (change, has_moves)));
         }
-        for (change, _) in changes.iter().filter(|(_, moved)| *moved) {
+
+        for (change, _) in changes.iter().filter(|(_, is_moved)| *is_moved) {
             if let DiffChange::Update { before, .. } = change {
                 self.push(&DiffChange::Delete(before.clone())).await?;
             }
         }
-        for (change, moved) in changes {
+
+        for (change, is_moved) in changes {
             let change = match change {
-                DiffChange::Update { after, .. } if moved => DiffChange::Insert(after),
+                DiffChange::Update { after, .. } if is_moved => DiffChange::Insert(after),
                 other => other,
             };
             self.push(&change).await?;

@@ -1,7 +1,8 @@
-//! Turns the keys that the redo log names into the parts of a scope that a cycle reads.
+//! Turns the keys that the redo log names into the subscopes that a cycle reads.
 //!
-//! A key that is decoded wrongly would find no row, and its change would be lost. So the rows that the log says exist are
-//! counted first, and the scope is scanned if one is missing.
+//! A key that is decoded wrongly would find no row, and its change would be lost. So the rows that the log says exist at the
+//! start or at the end are counted first. If one is missing, or a key does not fit the table's row key, the scope is scanned
+//! instead.
 
 use std::collections::BTreeMap;
 
@@ -15,10 +16,10 @@ use oms_mysql::{
 use oms_redo::{ColumnValue, RowOperation, TabletId};
 
 use super::{
-    replicated_writes::canonical,
-    snapshot_diff::count,
     layout::{self, TableStorage},
     queries::{DiffScope, ScnInterval},
+    replicated_writes::canonical_key,
+    snapshot_diff::count,
 };
 use crate::{
     capture::redo::{LoggedChanges, LoggedKey, ScanReason},
@@ -29,7 +30,7 @@ use crate::{
 #[derive(Clone, Debug, Default)]
 pub(super) struct ScopeStorage {
     table_id: u64,
-    /// None: the log cannot tell whether the scope has changed.
+    /// Empty if the log cannot tell whether the scope has changed.
     pub(super) tablets: Vec<TabletId>,
     /// The columns by which the rows are stored, once they are needed. A heap table's are not those of its primary key.
     row_key: Option<Vec<Column>>,
@@ -40,7 +41,7 @@ pub(super) struct ScopeStorage {
 pub(super) enum ScopePlan {
     /// The log names no key.
     Idle,
-    /// These parts have all changes.
+    /// These subscopes have all changes.
     Keys(Vec<DiffScope>),
     Scan(ScanReason),
 }
@@ -52,6 +53,18 @@ struct KeyHistory {
     /// Inserts less deletes.
     balance: i64,
     is_only_updated: bool,
+}
+
+impl KeyHistory {
+    /// Whether the log shows that the row exists at the end of the cycle.
+    fn exists_at_end(&self) -> bool {
+        self.balance > 0 || self.is_only_updated
+    }
+
+    /// Whether the log shows that the row existed at the start of the cycle, and was deleted.
+    fn is_deleted(&self) -> bool {
+        self.balance < 0
+    }
 }
 
 impl ScopeStorage {
@@ -88,7 +101,7 @@ impl ScopeStorage {
         conn: &mut Conn,
         scope: &DiffScope,
         changes: &LoggedChanges,
-        between: ScnInterval,
+        interval: ScnInterval,
     ) -> Result<ScopePlan, Failure> {
         let not_found = || ScopePlan::Scan(ScanReason::KeysNotFound(scope.table.name.clone()));
         if self.tablets.is_empty() {
@@ -116,8 +129,8 @@ impl ScopeStorage {
             return Ok(not_found());
         };
 
-        match find_rows(conn, scope, columns, &histories, between).await {
-            Ok(Some(parts)) => Ok(ScopePlan::Keys(parts)),
+        match find_rows(conn, scope, columns, &histories, interval).await {
+            Ok(Some(subscopes)) => Ok(ScopePlan::Keys(subscopes)),
             Ok(None) => Ok(not_found()),
             Err(failure) if failure.is_transient() => Err(failure),
             Err(failure) => {
@@ -129,7 +142,7 @@ impl ScopeStorage {
     }
 }
 
-/// `None`: the dictionary is refused, or names a column that the scope lacks.
+/// Reads the columns by which the rows are stored. `None` if the query is refused, or names a column that the scope lacks.
 async fn read_row_key(
     conn: &mut Conn,
     scope: &DiffScope,
@@ -166,7 +179,7 @@ fn histories(columns: &[Column], keys: &[&LoggedKey]) -> Option<Vec<KeyHistory>>
         let values: Vec<Value<'_>> = values.collect::<Option<_>>()?;
 
         let history = found
-            .entry(canonical(values.iter().copied()))
+            .entry(canonical_key(values.iter().copied()))
             .or_insert(KeyHistory {
                 key: RowBuilder::build(values.into_iter()).ok()?,
                 balance: 0,
@@ -182,6 +195,7 @@ fn histories(columns: &[Column], keys: &[&LoggedKey]) -> Option<Vec<KeyHistory>>
     Some(found.into_values().collect())
 }
 
+/// Converts a value of the redo log. `None` for NULL, and for an ENUM number that is out of range.
 pub(super) fn value_of<'v>(column: &Column, value: &'v ColumnValue) -> Option<Value<'v>> {
     Some(match *value {
         ColumnValue::Null => return None,
@@ -222,38 +236,46 @@ pub(super) fn value_of<'v>(column: &Column, value: &'v ColumnValue) -> Option<Va
     })
 }
 
-/// The parts that read these keys. `None` if a row is missing that must be there at one of the SCNs.
+/// The subscopes that read these keys. `None` if a row is missing that must be there at one of the SCNs.
 async fn find_rows(
     conn: &mut Conn,
     scope: &DiffScope,
     columns: &[Column],
     histories: &[KeyHistory],
-    between: ScnInterval,
+    interval: ScnInterval,
 ) -> Result<Option<Vec<DiffScope>>, Failure> {
     let columns: Vec<&Column> = columns.iter().collect();
-    let parts_for = |is_wanted: fn(&KeyHistory) -> bool| {
-        let wanted = histories.iter().filter(|history| is_wanted(history));
-        let keys: Vec<Row> = wanted.map(|history| history.key.clone()).collect();
-        let conditions = key_conditions(&columns, &keys, Flavor::OceanBase)?;
+    let at_end = subscopes_for(scope, &columns, histories, KeyHistory::exists_at_end)?;
+    let at_start = subscopes_for(scope, &columns, histories, KeyHistory::is_deleted)?;
 
-        let parts: Vec<DiffScope> = conditions.iter().map(|keys| scope.restricted_to(keys)).collect();
-        Ok::<_, Failure>((parts, keys.len() as u64))
-    };
-
-    let at_end = parts_for(|history| history.balance > 0 || history.is_only_updated)?;
-    let at_start = parts_for(|history| history.balance < 0)?;
-    for ((parts, expected), scn) in [(at_end, between.to), (at_start, between.from)] {
+    for ((subscopes, expected), scn) in [(at_end, interval.to), (at_start, interval.from)] {
         let mut found = 0;
-        for part in &parts {
-            found += count(conn, part, part.count_after(scn), scn).await?;
+        for subscope in &subscopes {
+            found += count(conn, subscope, subscope.count_after(scn), scn).await?;
         }
-        // A hidden key may have a row in each partition.
+        // More may be found, because a hidden key may have a row in each partition.
         if found < expected {
             return Ok(None);
         }
     }
 
-    Ok(Some(parts_for(|_| true)?.0))
+    let (subscopes, _) = subscopes_for(scope, &columns, histories, |_| true)?;
+    Ok(Some(subscopes))
+}
+
+/// The subscopes that read the wanted keys, and the number of those keys.
+fn subscopes_for(
+    scope: &DiffScope,
+    columns: &[&Column],
+    histories: &[KeyHistory],
+    is_wanted: fn(&KeyHistory) -> bool,
+) -> Result<(Vec<DiffScope>, u64), Failure> {
+    let wanted = histories.iter().filter(|history| is_wanted(history));
+    let keys: Vec<Row> = wanted.map(|history| history.key.clone()).collect();
+    let conditions = key_conditions(columns, &keys, Flavor::OceanBase)?;
+
+    let subscopes = conditions.iter().map(|keys| scope.restricted_to(keys)).collect();
+    Ok((subscopes, keys.len() as u64))
 }
 
 #[cfg(test)]

@@ -1,4 +1,9 @@
-//! Reads the storage and columns of the captured tables, to decide whether their rows at two SCNs are comparable.
+//! Reads the layout of the captured tables, their storage and columns, to decide whether two snapshots are comparable.
+//!
+//! A snapshot query shows old rows under the present schema, and without the partitions that were dropped since. A
+//! comparison across such DDL would be silently wrong. The server changes the storage ids whenever it truncates, rebuilds,
+//! adds or drops a table or partition, so equal ids and columns mean that the snapshots are comparable. Positions store the
+//! layout's checksum, so the check also holds across a restart, and the checksum must be the same in every release.
 
 use std::collections::BTreeMap;
 
@@ -11,8 +16,8 @@ use oms_redo::TabletId;
 
 use super::{scn, selection};
 
-/// Storage of tables and of their partitions. A table that is truncated, rebuilt or made again under its name, and a
-/// partition that comes, goes or is truncated, has other numbers here.
+/// The storage of tables and partitions. A table that is truncated, rebuilt or recreated, and a partition that is added,
+/// dropped or truncated, has other ids here.
 const STORAGE_QUERY: &str = "SELECT OWNER, OBJECT_NAME, IFNULL(SUBOBJECT_NAME, ''), OBJECT_TYPE, \
     CONCAT(OBJECT_ID, '/', IFNULL(DATA_OBJECT_ID, 0)) FROM oceanbase.DBA_OBJECTS";
 const STORAGE_OF: &str =
@@ -24,42 +29,44 @@ const COLUMNS_IN_ORDER: &str = " ORDER BY table_schema, table_name, ordinal_posi
 /// The storage and columns of the captured tables at the time they were read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct CapturedLayout {
-    digest: String,
-    tables: BTreeMap<TableName, TableShape>,
+    checksum: String,
+    tables: BTreeMap<TableName, TableLayout>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct TableShape {
+struct TableLayout {
     storage: TableStorage,
     columns: Vec<[String; 5]>,
 }
 
-/// Name (empty: the table itself) and kind of each part of a table, and the numbers of its storage.
+/// The ids (`OBJECT_ID/DATA_OBJECT_ID`) of a table and its partitions, by name and kind. The table itself has an empty name.
 pub(super) type TableStorage = BTreeMap<(String, String), String>;
 
-/// Looks at the tables.
+/// Reads the present layout.
 ///
 /// # Errors
 /// `OMS-SRC-0011` names those of a fixed list that are not there; `OMS-SRC-0005` when the dictionary may not be read.
 pub(super) async fn read(conn: &mut Conn, tables: &CapturedTables) -> Result<CapturedLayout, Failure> {
-    let mut found: BTreeMap<TableName, TableShape> = BTreeMap::new();
+    let mut found: BTreeMap<TableName, TableLayout> = BTreeMap::new();
     for (name, storage) in storage(conn, tables, None).await? {
         let columns = Vec::new();
-        found.insert(name, TableShape { storage, columns });
+        found.insert(name, TableLayout { storage, columns });
     }
-    if let Some(list) = databases(tables) {
+
+    if let Some(predicate) = database_predicate(tables) {
         let columns: Vec<(String, String, String, String, String, String, String)> = conn
-            .query(format!("{COLUMNS_QUERY}{list}{COLUMNS_IN_ORDER}"))
+            .query(format!("{COLUMNS_QUERY}{predicate}{COLUMNS_IN_ORDER}"))
             .await
             .map_err(at_source)?;
         for (database, table, name, ty, nullable, collation, extra) in columns {
-            if let Some(shape) = found.get_mut(&TableName::new(database, table)) {
-                shape.columns.push([name, ty, nullable, collation, extra]);
+            if let Some(table_layout) = found.get_mut(&TableName::new(database, table)) {
+                table_layout.columns.push([name, ty, nullable, collation, extra]);
             }
         }
     }
+
     // A table created or dropped between the two queries counts as absent.
-    found.retain(|_, shape| !shape.columns.is_empty());
+    found.retain(|_, table_layout| !table_layout.columns.is_empty());
     if let CapturedTables::These(wanted) = tables {
         let missing = wanted.iter().filter(|name| !found.contains_key(name));
         let missing: Vec<String> = missing.map(TableName::to_string).collect();
@@ -80,20 +87,22 @@ pub(super) async fn storage(
     as_of: Option<u64>,
 ) -> Result<BTreeMap<TableName, TableStorage>, Failure> {
     let mut found: BTreeMap<TableName, TableStorage> = BTreeMap::new();
-    let Some(list) = databases(tables) else {
+    let Some(predicate) = database_predicate(tables) else {
         return Ok(found);
     };
-    let moment = as_of.map_or_else(String::new, |scn| format!(" AS OF SNAPSHOT {scn}"));
-    let query = format!("{STORAGE_QUERY}{moment}{STORAGE_OF}{list}");
+
+    let snapshot_clause = as_of.map_or_else(String::new, |scn| format!(" AS OF SNAPSHOT {scn}"));
+    let query = format!("{STORAGE_QUERY}{snapshot_clause}{STORAGE_OF}{predicate}");
     let all: Vec<(String, String, String, String, String)> =
-        conn.query(query).await.map_err(|e| match as_of {
-            Some(scn) => scn::explain_refusal(at_source(e), scn),
-            None => at_source(e),
+        conn.query(query).await.map_err(|error| match as_of {
+            Some(scn) => scn::explain_refusal(at_source(error), scn),
+            None => at_source(error),
         })?;
-    for (database, table, part, kind, numbers) in all {
+
+    for (database, table, part, kind, ids) in all {
         let name = TableName::new(database, table);
         if tables.has(&name) {
-            found.entry(name).or_default().insert((part, kind), numbers);
+            found.entry(name).or_default().insert((part, kind), ids);
         }
     }
     Ok(found)
@@ -104,7 +113,7 @@ pub(super) async fn storage(
 pub(super) struct DictionaryColumn {
     pub(super) name: String,
     pub(super) nullable: bool,
-    /// Everything else that decides what its values look like.
+    /// The type, and all else that decides how its values are represented.
     pub(super) ty: String,
 }
 
@@ -121,7 +130,7 @@ pub(super) async fn columns(
     scn: u64,
 ) -> Result<DictionaryColumns, Failure> {
     let mut found = DictionaryColumns::new();
-    let Some(list) = databases(tables) else {
+    let Some(predicate) = database_predicate(tables) else {
         return Ok(found);
     };
     let query = format!(
@@ -130,12 +139,13 @@ pub(super) async fn columns(
          FROM oceanbase.__all_column AS OF SNAPSHOT {scn} c \
          JOIN oceanbase.__all_table AS OF SNAPSHOT {scn} t ON t.table_id = c.table_id \
          JOIN oceanbase.__all_database AS OF SNAPSHOT {scn} d ON d.database_id = t.database_id \
-         WHERE c.is_hidden = 0 AND d.database_name {list}"
+         WHERE c.is_hidden = 0 AND d.database_name {predicate}"
     );
     let all: Vec<(String, String, String, i64, String)> = conn
         .query(query)
         .await
-        .map_err(|e| scn::explain_refusal(at_source(e), scn))?;
+        .map_err(|error| scn::explain_refusal(at_source(error), scn))?;
+
     for (database, table, name, nullable, ty) in all {
         let table = TableName::new(database, table);
         if tables.has(&table) {
@@ -149,40 +159,40 @@ pub(super) async fn columns(
     Ok(found)
 }
 
-fn at_source(e: mysql_async::Error) -> Failure {
-    catalog_failure(e, Side::Source).context("what the tables are like")
+fn at_source(error: mysql_async::Error) -> Failure {
+    catalog_failure(error, Side::Source).context("what the tables are like")
 }
 
-/// The predicate of SQL for the names of the databases; `None` if there is none.
-fn databases(tables: &CapturedTables) -> Option<String> {
+/// The SQL predicate for the names of the captured databases; `None` if there is none.
+fn database_predicate(tables: &CapturedTables) -> Option<String> {
     if tables.has_other_databases() {
-        let own: Vec<String> = SYSTEM_DATABASES
+        let system: Vec<String> = SYSTEM_DATABASES
             .iter()
             .copied()
             .chain(["__recyclebin", "__public"])
             .map(literal)
             .collect();
-        return Some(format!("NOT IN ({})", own.join(", ")));
+        return Some(format!("NOT IN ({})", system.join(", ")));
     }
     let all: Vec<String> = tables.databases().into_iter().map(literal).collect();
     (!all.is_empty()).then(|| format!("IN ({})", all.join(", ")))
 }
 
 impl CapturedLayout {
-    fn from_tables(tables: BTreeMap<TableName, TableShape>) -> Self {
-        let mut digest = Fnv128::default();
-        for (name, shape) in &tables {
-            digest.add(&name.database);
-            digest.add(&name.table);
-            for ((part, kind), numbers) in &shape.storage {
-                [part, kind, numbers].into_iter().for_each(|t| digest.add(t));
+    fn from_tables(tables: BTreeMap<TableName, TableLayout>) -> Self {
+        let mut checksum = Fnv128::default();
+        for (name, table_layout) in &tables {
+            checksum.add(&name.database);
+            checksum.add(&name.table);
+            for ((part, kind), ids) in &table_layout.storage {
+                [part, kind, ids].into_iter().for_each(|text| checksum.add(text));
             }
-            for column in &shape.columns {
-                column.iter().for_each(|t| digest.add(t));
+            for column in &table_layout.columns {
+                column.iter().for_each(|text| checksum.add(text));
             }
         }
         Self {
-            digest: digest.text(),
+            checksum: checksum.text(),
             tables,
         }
     }
@@ -193,14 +203,14 @@ impl CapturedLayout {
         Self::from_tables(
             names
                 .into_iter()
-                .map(|name| (name, TableShape::default()))
+                .map(|name| (name, TableLayout::default()))
                 .collect(),
         )
     }
 
-    /// Stands for all of it in positions.
-    pub(super) fn digest(&self) -> &str {
-        &self.digest
+    /// The checksum that represents the layout in positions.
+    pub(super) fn checksum(&self) -> &str {
+        &self.checksum
     }
 
     /// Keeps only the wanted tables.
@@ -216,24 +226,25 @@ impl CapturedLayout {
 
     /// A table's storage; `None`: it is not captured.
     pub(super) fn storage(&self, table: &TableName) -> Option<&TableStorage> {
-        self.tables.get(table).map(|shape| &shape.storage)
+        self.tables.get(table).map(|table_layout| &table_layout.storage)
     }
 
     /// Whether these are exactly its tables, with their storage.
     pub(super) fn has_storage(&self, storage: &BTreeMap<TableName, TableStorage>) -> bool {
-        storage
+        storage.iter().eq(self
+            .tables
             .iter()
-            .eq(self.tables.iter().map(|(name, shape)| (name, &shape.storage)))
+            .map(|(name, table_layout)| (name, &table_layout.storage)))
     }
 
     pub(super) fn has_table_id(&self, id: u64) -> bool {
         self.tables
             .values()
-            .any(|shape| table_id(&shape.storage) == Some(id))
+            .any(|table_layout| table_id(&table_layout.storage) == Some(id))
     }
 
-    /// Replaces a table by an earlier version. A column that the present schema lacks is described by its name alone, so the digest may
-    /// differ from that of the time. [`Self::with_digest`] must follow.
+    /// Replaces a table by an earlier version. A column that the present schema lacks is described by its name alone, so the checksum may
+    /// differ from that of the time. [`Self::with_checksum`] must follow.
     pub(super) fn set_earlier_table(
         &mut self,
         earlier: &TableSchema,
@@ -255,10 +266,10 @@ impl CapturedLayout {
         });
         let columns = columns.collect();
         self.tables
-            .insert(earlier.name.clone(), TableShape { storage, columns });
+            .insert(earlier.name.clone(), TableLayout { storage, columns });
     }
 
-    pub(super) fn with_digest(self) -> Self {
+    pub(super) fn with_checksum(self) -> Self {
         Self::from_tables(self.tables)
     }
 
@@ -277,10 +288,10 @@ impl CapturedLayout {
 
     /// Whether a position was taken with exactly these tables and definitions.
     pub(super) fn matches_position(&self, then: &ScnPosition) -> bool {
-        self.digest == selection::digest_of(then)
+        self.checksum == selection::checksum_of(then)
     }
 
-    /// The refusal of a position at which the tables were otherwise: `OMS-SRC-0019`.
+    /// The refusal of a position that has another layout: `OMS-SRC-0019`.
     pub(super) fn redefined_since(&self, then: &ScnPosition) -> Failure {
         let names: Vec<String> = self.tables.keys().take(20).map(TableName::to_string).collect();
         let message = format!(
@@ -290,18 +301,18 @@ impl CapturedLayout {
         Failure::new(codes::src::REDEFINED, message)
     }
 
-    /// Refuses what lies between two looks at the tables unless nothing changed.
+    /// Fails unless this layout equals an earlier one.
     ///
     /// # Errors
     /// `OMS-SRC-0019` names the tables.
     pub(super) fn must_equal(&self, then: &Self) -> Result<(), Failure> {
-        if self.digest == then.digest {
+        if self.checksum == then.checksum {
             return Ok(());
         }
         let names: Vec<String> = self
             .tables
             .iter()
-            .filter(|(name, shape)| then.tables.get(*name) != Some(*shape))
+            .filter(|(name, table_layout)| then.tables.get(*name) != Some(*table_layout))
             .map(|(name, _)| name.to_string())
             .collect();
         Err(Failure::new(codes::src::REDEFINED, names.join(", ")))
@@ -310,22 +321,22 @@ impl CapturedLayout {
 
 /// The smallest partitions of a table, by name; none: it is not partitioned.
 pub(super) fn partitions(storage: &TableStorage) -> Vec<String> {
-    let of = |wanted: &str| -> Vec<String> {
+    let of_kind = |wanted: &str| -> Vec<String> {
         let all = storage.keys().filter(|(_, kind)| kind == wanted);
         all.map(|(name, _)| name.clone()).collect()
     };
-    let small = of("TABLE SUBPARTITION");
-    if small.is_empty() {
-        of("TABLE PARTITION")
+    let subpartitions = of_kind("TABLE SUBPARTITION");
+    if subpartitions.is_empty() {
+        of_kind("TABLE PARTITION")
     } else {
-        small
+        subpartitions
     }
 }
 
 /// The id of a table.
 pub(super) fn table_id(storage: &TableStorage) -> Option<u64> {
-    let numbers = storage.get(&(String::new(), "TABLE".to_owned()))?;
-    numbers.split('/').next()?.parse().ok()
+    let ids = storage.get(&(String::new(), "TABLE".to_owned()))?;
+    ids.split('/').next()?.parse().ok()
 }
 
 /// The tablets of a table, or of one of its smallest partitions.
@@ -333,7 +344,7 @@ pub(super) fn tablets(storage: &TableStorage, partition: Option<&str>) -> Vec<Ta
     let parts = storage
         .iter()
         .filter(|((name, _), _)| partition.is_none_or(|wanted| wanted == name));
-    let ids = parts.filter_map(|(_, numbers)| numbers.split_once('/')?.1.parse().ok());
+    let ids = parts.filter_map(|(_, ids)| ids.split_once('/')?.1.parse().ok());
     ids.filter(|id| *id != 0).map(TabletId).collect()
 }
 
@@ -363,7 +374,7 @@ impl Default for Fnv128 {
 }
 
 impl Fnv128 {
-    /// Adds a text and its end, which no text holds.
+    /// Adds a string, and a terminator that no string contains.
     fn add(&mut self, text: &str) {
         for byte in text.bytes().chain([0xff]) {
             self.0 = (self.0 ^ u128::from(byte)).wrapping_mul(0x0000_0000_0100_0000_0000_0000_0000_013b);
@@ -380,7 +391,7 @@ mod tests {
     use super::*;
 
     fn shape(parts: &[(&str, &str, &str)], columns: &[&str]) -> CapturedLayout {
-        let one = TableShape {
+        let one = TableLayout {
             storage: parts
                 .iter()
                 .map(|(part, kind, numbers)| (((*part).into(), (*kind).into()), (*numbers).into()))
@@ -397,7 +408,7 @@ mod tests {
     fn whatever_makes_rows_incomparable_shows() {
         let plain = shape(&[("", "TABLE", "5/200")], &["a", "b"]);
         let same = shape(&[("", "TABLE", "5/200")], &["a", "b"]);
-        assert_eq!(plain.digest(), same.digest());
+        assert_eq!(plain.checksum(), same.checksum());
         same.must_equal(&plain).unwrap();
         for other in [
             shape(&[("", "TABLE", "5/201")], &["a", "b"]),
@@ -415,7 +426,7 @@ mod tests {
             let then = ScnPosition {
                 server: "s".into(),
                 scn: 1,
-                shape: plain.digest().to_owned(),
+                shape: plain.checksum().to_owned(),
                 defined: None,
                 proof: oms_core::ContinuityProof::default(),
             };

@@ -19,27 +19,27 @@ impl OceanBaseSource {
         let Some(spill_dir) = self.transaction_spill_dir.as_ref().filter(|_| is_expired) else {
             return Err(refusal);
         };
-        let because =
+        let refusal_because =
             |reason: &str| Failure::new(refusal.code(), format!("{}, and {reason}", refusal.detail()));
 
         let (mut conn, info) = self.open().await?;
         let layout = layout::read(&mut conn, &self.tables).await?;
         let since = ddl_history::read(&mut conn, from.scn, info.lower_case_table_names == 1).await?;
         if !layout.matches_position(from) || !leaves_tables_alone(&since, &self.tables, &layout) {
-            return Err(because(
+            return Err(refusal_because(
                 "the redo log cannot be decoded, because the tables have changed since",
             ));
         }
 
         let log = TenantLog::of(&self.endpoint, &info, &self.redo_log);
         if log.is_dead_end(from.scn) {
-            return Err(because(
+            return Err(refusal_because(
                 "the redo log lacks rows or values of the next transaction",
             ));
         }
         match log.open_with_images(spill_dir.clone(), from.scn).await {
             Ok(_) => Ok(()),
-            Err(reason) => Err(because(&reason.to_string())),
+            Err(reason) => Err(refusal_because(&reason.to_string())),
         }
     }
 }

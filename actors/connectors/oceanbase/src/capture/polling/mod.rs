@@ -1,32 +1,48 @@
-//! OceanBase as a polled source: each polling cycle (a "round" in the code) compares the snapshots at two SCNs. The
-//! design is in `node/docs/design/oceanbase-source.md`.
+//! OceanBase as a polled source: each polling cycle compares the snapshots at two SCNs, and emits the difference as one
+//! transaction. The design is in `node/docs/design/oceanbase-source.md`.
+//!
+//! A snapshot shows exactly the transactions that committed up to its SCN, and each cycle starts where the last one ended.
+//! So the destination always holds a state that the source had, and a capture needs no state but its position. This file
+//! implements the source, and refuses a position from which neither a cycle nor the redo log can continue.
+//!
+//! | Job | Modules |
+//! |---|---|
+//! | Polling, from the outside in | [`capture`], [`poller`], [`cycle`], [`snapshot_diff`], [`queries`] |
+//! | Avoiding scans | [`key_lookup`], [`probe`], [`audit`] |
+//! | Transactions from the redo log | [`transactions`], [`log_start`], [`dictionary`] |
+//! | DDL | [`layout`], [`ddl_history`], [`retained_rows`], [`rewind`], [`redefinition`] |
+//! | Bidirectional links | [`replicated_writes`], [`baselines`], [`emitter`], [`shared_cycles`], [`ddl_crossing`] |
+//! | Checks of a position | [`continuity`], [`selection`] |
+//! | Change-log records | [`record_encoder`], [`row_payload`], [`ddl_payload`], [`decoder`] |
 
+mod abort;
 mod audit;
 mod baselines;
-mod row_payload;
 mod capture;
+mod connections;
 mod continuity;
-mod ddl_crossing;
 mod cycle;
-mod decoder;
+mod ddl_crossing;
+mod ddl_history;
 mod ddl_payload;
+mod decoder;
 mod dictionary;
 mod emitter;
 mod key_lookup;
+mod layout;
 mod log_start;
-mod ddl_history;
-mod replicated_writes;
-mod retained_rows;
+mod poller;
 mod probe;
+mod queries;
 mod record_encoder;
 mod redefinition;
+mod replicated_writes;
+mod retained_rows;
 mod rewind;
-mod snapshot_diff;
-mod poller;
+mod row_payload;
 mod selection;
-mod layout;
 mod shared_cycles;
-mod queries;
+mod snapshot_diff;
 mod transactions;
 mod trial;
 
@@ -34,7 +50,9 @@ use std::{collections::BTreeSet, path::PathBuf, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use capture::PollingCapture;
+pub(crate) use ddl_history::redefined_by_others;
 use decoder::PollingDecoder;
+pub(crate) use layout::tablets_by_table;
 use oms_connector::SelectionChange;
 use oms_core::{
     BackfillValues, Capture, CapturedTables, ContinuityProof, Failure, LayoutHistory, LogDecoder,
@@ -47,11 +65,9 @@ use oms_mysql::{
     connection::{Conn, Endpoint, ServerInfo, Side},
     snapshot::MysqlSnapshotReader,
 };
-pub(crate) use ddl_history::redefined_by_others;
+pub(crate) use queries::{FULL_SCAN_WITH_HIDDEN_KEY, count_by_scn, quoted};
 pub(crate) use redefinition::{Redefinition, redefinitions_since};
 use selection::SelectionHistory;
-pub(crate) use layout::tablets_by_table;
-pub(crate) use queries::{FULL_SCAN_WITH_HIDDEN_KEY, count_by_scn, quoted};
 pub(crate) use trial::{PollingTrial, RefusedTable};
 
 use crate::{
@@ -66,15 +82,15 @@ use crate::{
 /// The log of this source is produced by polling: each of its transactions is one polling cycle, the net difference of
 /// the captured tables between two system change numbers (SCNs). Positions compare by SCN; they also hold a checksum of
 /// the tables' structure, and where that differs nothing is read (`OMS-SRC-0019`). With [`CapturedTables::Selected`]
-/// capture continues instead and the log also has the DDL statements, each after the rows that it found and before
-/// those that it left.
+/// capture continues instead and the log also has the DDL statements, each before the rows under its new
+/// schema.
 #[derive(Clone, Debug)]
 pub struct OceanBaseSource {
     endpoint: Endpoint,
     tables: CapturedTables,
     history: SelectionHistory,
     as_of: Option<ScnPosition>,
-    own: Option<ProjectId>,
+    loop_project: Option<ProjectId>,
     for_messages: bool,
     names_lost_rows: bool,
     redo_log: RedoLogAccess,
@@ -85,14 +101,14 @@ pub struct OceanBaseSource {
 }
 
 impl OceanBaseSource {
-    /// A source at this address that follows these tables. Nothing is opened yet.
+    /// A source at this address that captures these tables. Nothing is opened yet.
     pub fn new(endpoint: Endpoint, tables: CapturedTables) -> Self {
         Self {
             endpoint,
             tables,
             history: SelectionHistory::default(),
             as_of: None,
-            own: None,
+            loop_project: None,
             for_messages: false,
             names_lost_rows: false,
             redo_log: RedoLogAccess::Off,
@@ -110,7 +126,7 @@ impl OceanBaseSource {
         self
     }
 
-    /// Makes readers see all rows as they were at a position: what follows it is exactly what they
+    /// Makes readers see all rows as they were at a position, so that the log after it has exactly the changes that they
     /// lack.
     ///
     /// # Errors
@@ -120,12 +136,13 @@ impl OceanBaseSource {
         Ok(self)
     }
 
-    /// Leaves out of the log what the projects of this replication topology write, as far as their sinks note it
-    /// ([`oms_mysql::sink::MysqlSink::journaling`]). A row that both they and others have written since the last cycle is given as it is; so changes
-    /// are to be applied whatever the destination has of their rows ([`oms_core::ApplyMode::Safe`]).
+    /// Leaves out of the log what the projects of this replication topology write, as far as their sinks record it
+    /// ([`oms_mysql::sink::MysqlSink::journaling`]). A row that both they and others have written since the last cycle is
+    /// emitted in its final state, so changes must be applied whatever the destination has of their rows
+    /// ([`oms_core::ApplyMode::Safe`]).
     #[must_use]
     pub fn leaving_out(mut self, project: &ProjectId) -> Self {
-        self.own = Some(project.clone());
+        self.loop_project = Some(project.clone());
         self
     }
 
@@ -160,7 +177,7 @@ impl OceanBaseSource {
         }
     }
 
-    /// Sets whether a capture of transactions fails while the log cannot be reached, instead of giving net changes.
+    /// Sets whether a capture of transactions fails while the log cannot be reached, instead of emitting net changes.
     #[must_use]
     pub fn needing_transactions(self, needs_transactions: bool) -> Self {
         Self {
@@ -192,13 +209,17 @@ impl OceanBaseSource {
         let (mut conn, info) = self.open().await?;
         scn::check_same_server(from, &info)?;
         continuity::await_scn(&mut conn, from.scn).await?;
-        let shape = layout::read(&mut conn, &self.tables).await?;
+
+        let layout = layout::read(&mut conn, &self.tables).await?;
         if self.tables.has_ddl() {
             // Later changes are found while polling. This query shows for all tables whether their earlier rows are retained.
             layout::storage(&mut conn, &self.tables, Some(from.scn)).await?;
         } else {
-            let added = self.history.resume(&mut conn, &self.tables, &shape, from).await?;
-            for table in shape.names() {
+            let added = self
+                .history
+                .resume(&mut conn, &self.tables, &layout, from)
+                .await?;
+            for table in layout.names() {
                 if !added.contains(table) {
                     scn::check_retained(&mut conn, table, from.scn).await?;
                 }
@@ -206,22 +227,20 @@ impl OceanBaseSource {
         }
         Ok(())
     }
-}
 
-impl OceanBaseSource {
     /// Refuses an SCN whose rows cannot be read with the current schemas.
     async fn check_readable_as_of(&self, conn: &mut Conn, as_of: &ScnPosition) -> Result<(), Failure> {
-        let shape = layout::read(conn, &self.tables).await?;
+        let layout = layout::read(conn, &self.tables).await?;
         self.history
-            .check_readable(conn, &self.tables, &shape, as_of)
+            .check_readable(conn, &self.tables, &layout, as_of)
             .await
     }
 }
 
 #[async_trait]
 impl SnapshotProvider for OceanBaseSource {
-    /// Only for an import that no capture follows: another reads as of the start of capture. So it also serves a release or an
-    /// account that cannot poll.
+    /// Only for an import that no capture follows; any other reads as of the start of capture. So it also serves a release
+    /// or an account that cannot poll.
     async fn take(&self) -> Result<(Position, Option<u64>), Failure> {
         use codes::src::{LOG_DISABLED, PRIVILEGE_MISSING, TABLE_MISSING};
         match self.current_position().await {
@@ -266,15 +285,16 @@ impl Source for OceanBaseSource {
         let (mut conn, info) = self.open().await?;
         // Read the SCN first, so that the table layout is not older than it.
         let scn = scn::current(&mut conn).await?;
-        let shape = layout::read(&mut conn, &self.tables).await?;
+        let layout = layout::read(&mut conn, &self.tables).await?;
         if let Some(began) = &self.as_of {
-            // What was read as of then was read of these tables.
+            // Rows that were read as of that position must have had the present schemas.
             self.check_readable_as_of(&mut conn, began).await?;
         }
+
         Ok(Position::from(ScnPosition {
             server: info.server,
             scn,
-            shape: self.history.shape(shape.digest()),
+            shape: self.history.shape(layout.checksum()),
             defined: None,
             proof: ContinuityProof::default(),
         }))
@@ -298,10 +318,10 @@ impl Source for OceanBaseSource {
 
     async fn check_continuity(&self, position: &Position) -> Result<(), Failure> {
         let (mut conn, info) = self.open().await?;
-        if let Position::Scn(at) = position
-            && at.server == info.server
+        if let Position::Scn(scn_position) = position
+            && scn_position.server == info.server
         {
-            let checked = continuity::check(&mut conn, &self.tables, &self.history, at).await;
+            let checked = continuity::check(&mut conn, &self.tables, &self.history, scn_position).await;
             checked.inspect_err(|_| TenantLog::of(&self.endpoint, &info, &self.redo_log).forget_keys())?;
         }
         Ok(())
@@ -324,7 +344,10 @@ impl Source for OceanBaseSource {
             self.check_readable_as_of(&mut conn, as_of).await?;
         }
         let inner = MysqlSnapshotReader::open(self.endpoint.clone(), Side::Source, None).await?;
-        let added = self.as_of.as_ref().map(|at| self.history.added_since(at));
+        let added = self
+            .as_of
+            .as_ref()
+            .map(|scn_position| self.history.added_since(scn_position));
         Ok(Box::new(OceanBaseReader::new(
             inner,
             Box::new(self.clone()),
@@ -386,7 +409,7 @@ impl TimeSearch for OceanBaseSource {
 impl OceanBaseSource {
     /// The position of an SCN of the past, if a capture can begin there.
     async fn position_of(&self, scn: u64, now: ScnPosition) -> Result<Position, Failure> {
-        // The position gets the present checksum of the tables, so that must be the one of then.
+        // The position gets the present checksum, so the layout must have been the same at its SCN.
         let position = ScnPosition { scn, ..now };
         match self.check_same_layout(scn, now.scn).await {
             Ok(()) => self.check_resumable(&position).await?,
@@ -398,17 +421,18 @@ impl OceanBaseSource {
     async fn check_same_layout(&self, scn: u64, now: u64) -> Result<(), Failure> {
         let (mut conn, _) = self.open().await?;
         let mut layouts = Vec::new();
-        for at in [scn, now] {
-            let storage = layout::storage(&mut conn, &self.tables, Some(at)).await?;
+        for as_of in [scn, now] {
+            let storage = layout::storage(&mut conn, &self.tables, Some(as_of)).await?;
             let mut columns = layout::DictionaryColumns::new();
             if self.tables.has_ddl() {
-                columns = layout::columns(&mut conn, &self.tables, at).await?;
+                columns = layout::columns(&mut conn, &self.tables, as_of).await?;
                 columns
                     .values_mut()
-                    .for_each(|list| list.sort_by(|a, b| a.name.cmp(&b.name)));
+                    .for_each(|list| list.sort_by(|left, right| left.name.cmp(&right.name)));
             }
             layouts.push((storage, columns));
         }
+
         if layouts.first() != layouts.last() {
             let message = format!("a table was created, truncated or redefined after SCN {scn}");
             return Err(Failure::new(codes::src::REDEFINED, message));
@@ -420,22 +444,22 @@ impl OceanBaseSource {
 #[async_trait]
 impl LayoutHistory for OceanBaseSource {
     async fn unchanged_since(&self, position: &Position) -> Result<(BTreeSet<TableName>, Position), Failure> {
-        let at = scn::from_position(position)?;
+        let scn_position = scn::from_position(position)?;
         let (mut conn, info) = self.open().await?;
-        scn::check_same_server(at, &info)?;
+        scn::check_same_server(scn_position, &info)?;
 
-        let layout = selection::unchanged_layout(&mut conn, &self.tables, at.scn).await?;
+        let layout = selection::unchanged_layout(&mut conn, &self.tables, scn_position.scn).await?;
         // The dictionary does not show a statement that a later one has undone.
         let (statements, _) =
-            redefinitions_since(&mut conn, at.scn, info.lower_case_table_names == 1).await?;
+            redefinitions_since(&mut conn, scn_position.scn, info.lower_case_table_names == 1).await?;
         let layout =
             layout.restricted_to(|name| !statements.iter().any(|statement| statement.concerns(name)));
 
         let restricted = ScnPosition {
-            shape: self.history.shape(layout.digest()),
+            shape: self.history.shape(layout.checksum()),
             defined: None,
             proof: ContinuityProof::default(),
-            ..at.clone()
+            ..scn_position.clone()
         };
         Ok((layout.names().cloned().collect(), restricted.into()))
     }

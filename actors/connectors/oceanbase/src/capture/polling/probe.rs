@@ -43,21 +43,21 @@ impl From<DiffScope> for PolledScope {
 }
 
 impl PolledScope {
-    /// Forgets what a cycle has found that is not emitted.
+    /// Forgets what an aborted cycle has found.
     pub(super) fn reset(&mut self) {
         self.rows = None;
         self.is_busy = false;
         self.growth = None;
     }
 
-    /// Without a delta scan, only the counts show that a row is gone.
-    fn is_counted(&self, counts: bool) -> bool {
-        counts || self.scope.diff_method() == DiffMethod::Difference
+    /// Whether the probe counts rows. Without a delta scan, only the counts show that a row is gone.
+    fn is_counted(&self, counts_rows: bool) -> bool {
+        counts_rows || self.scope.diff_method() == DiffMethod::Difference
     }
 
     /// The facts that its probe queries.
-    fn facts(&self, counts: bool) -> Vec<ProbeFact> {
-        let is_counted = self.is_counted(counts);
+    fn facts(&self, counts_rows: bool) -> Vec<ProbeFact> {
+        let is_counted = self.is_counted(counts_rows);
         let all = [
             (ProbeFact::Changed, true),
             (ProbeFact::Retained, self.scope.diff_method() == DiffMethod::Delta),
@@ -77,19 +77,19 @@ pub(super) type IdleScopes = BTreeMap<usize, Option<u64>>;
 /// The values of a probe, by scope and [`ProbeFact`].
 type ProbeResults = BTreeMap<(usize, u8), u64>;
 
-/// Finds the scopes that have the same rows at both SCNs. `counts` is as for [`super::snapshot_diff::ScopeDiff`].
+/// Finds the scopes that have the same rows at both SCNs. `counts_rows` is as for [`super::snapshot_diff::ScopeDiff`].
 ///
 /// If the server refuses the statement, none is found: the comparison of each scope then names the table that fails.
 pub(super) async fn idle_scopes(
     conn: &mut Conn,
     probed: &ProbedScopes<'_>,
-    between: ScnInterval,
-    counts: bool,
+    interval: ScnInterval,
+    counts_rows: bool,
 ) -> Result<IdleScopes, Failure> {
     if probed.is_empty() {
         return Ok(IdleScopes::new());
     }
-    let sql = statement(probed, between, counts);
+    let sql = statement(probed, interval, counts_rows);
     let rows: Vec<(usize, u8, u64, Value)> = match conn.query(sql).await {
         Ok(rows) => rows,
         Err(mysql_async::Error::Server(error)) => {
@@ -98,31 +98,32 @@ pub(super) async fn idle_scopes(
         }
         Err(error) => return Err(failure(error, Side::Source).context("which tables have changed")),
     };
-    let answers: ProbeResults = rows
+    let results: ProbeResults = rows
         .into_iter()
         .map(|(number, fact, value, _)| ((number, fact), value))
         .collect();
-    Ok(evaluate_probes(probed, &answers, counts))
+    Ok(evaluate_probes(probed, &results, counts_rows))
 }
 
-fn statement(probed: &ProbedScopes<'_>, between: ScnInterval, counts: bool) -> String {
+fn statement(probed: &ProbedScopes<'_>, interval: ScnInterval, counts_rows: bool) -> String {
     let mut queries = Vec::new();
     for (number, polled) in probed {
-        for fact in polled.facts(counts) {
-            queries.push(polled.scope.probe(*number, fact, between));
+        for fact in polled.facts(counts_rows) {
+            queries.push(polled.scope.probe(*number, fact, interval));
         }
     }
     queries.join(" UNION ALL ")
 }
 
-/// Without a newer row, every row of the end was there at the start. So equal counts mean that none is gone.
-fn evaluate_probes(probed: &ProbedScopes<'_>, answers: &ProbeResults, counts: bool) -> IdleScopes {
+/// Selects the idle scopes. Without a newer row, every row of the end was there at the start, so equal counts mean that none
+/// is gone.
+fn evaluate_probes(probed: &ProbedScopes<'_>, results: &ProbeResults, counts_rows: bool) -> IdleScopes {
     let mut idle = IdleScopes::new();
     for (number, polled) in probed {
-        let answer = |fact: ProbeFact| answers.get(&(*number, fact as u8)).copied();
+        let answer = |fact: ProbeFact| results.get(&(*number, fact as u8)).copied();
         let before = polled.rows.or(answer(ProbeFact::RowsBefore));
-        let adds_up = before.is_some() && before == answer(ProbeFact::RowsAfter);
-        if answer(ProbeFact::Changed).is_none() && (adds_up || !polled.is_counted(counts)) {
+        let has_same_count = before.is_some() && before == answer(ProbeFact::RowsAfter);
+        if answer(ProbeFact::Changed).is_none() && (has_same_count || !polled.is_counted(counts_rows)) {
             idle.insert(*number, before);
         }
     }
@@ -138,20 +139,20 @@ mod tests {
 
     const B: ScnInterval = ScnInterval { from: 3, to: 9 };
 
-    fn polled(reading: DiffMethod, rows: Option<u64>) -> PolledScope {
+    fn polled(diff_method: DiffMethod, rows: Option<u64>) -> PolledScope {
         let table = TableShape::Keyless.schema(TableName::new("d", "t"));
         PolledScope {
             rows,
-            ..PolledScope::from(scopes(&table, &[], reading).unwrap().remove(0))
+            ..PolledScope::from(scopes(&table, &[], diff_method).unwrap().remove(0))
         }
     }
 
     /// The number of rows of an idle scope, or `None` if it must be compared.
-    fn verdict(scope: &PolledScope, counts: bool, found: &[(ProbeFact, u64)]) -> Option<Option<u64>> {
+    fn verdict(scope: &PolledScope, counts_rows: bool, found: &[(ProbeFact, u64)]) -> Option<Option<u64>> {
         let mut answers: ProbeResults = found.iter().map(|(fact, n)| ((4, *fact as u8), *n)).collect();
         // An answer for another scope.
         answers.insert((5, ProbeFact::Changed as u8), 1);
-        evaluate_probes(&[(4, scope)], &answers, counts).remove(&4)
+        evaluate_probes(&[(4, scope)], &answers, counts_rows).remove(&4)
     }
 
     #[test]

@@ -13,20 +13,25 @@ pub(crate) use oms_sql::quote_identifier as quoted;
 use super::retained_rows::RetainedRows;
 use crate::row_identity::{Comparison, HIDDEN_KEY, RowIdentity, comparable};
 
-/// The tables themselves are read. By itself the server may take any index, and one that was made after an SCN is
-/// refused when it is asked for that SCN, with the error of a table that was redefined.
+/// Makes the server read the table itself. Otherwise it may choose an index that is newer than the SCN, and refuse the query
+/// as if the table were redefined.
 const FULL_SCAN_HINT: &str = "/*+ FULL(n) FULL(o) */ ";
 /// Also shows the key that OceanBase gives to the rows of tables without one.
 pub(crate) const FULL_SCAN_WITH_HIDDEN_KEY: &str =
     "/*+ FULL(n) FULL(o) opt_param('hidden_column_visible', 'true') */ ";
-const WHOLE_BY_DELTA: &str = "/*+ FULL(d) FULL(n) FULL(o) opt_param('hidden_column_visible', 'true') */ ";
-/// The column that makes a read at one SCN with a condition on `ora_rowscn` a delta scan: only when it is selected does the kernel
-/// read the changes alone, and rows that are gone with them. `N`: the row is there; `O`: it is gone.
+const DELTA_SCAN_HINT: &str = "/*+ FULL(d) FULL(n) FULL(o) opt_param('hidden_column_visible', 'true') */ ";
+/// The pseudo column that makes a snapshot query with a condition on `ora_rowscn` a delta scan: if it is selected, the
+/// kernel reads only the changes, including deleted rows. `N`: the row exists; `O`: it is gone.
 const DELTA_SCAN_COLUMN: &str = "d.OLD_NEW$$";
 
-/// The values with which a row of [`DiffScope::changed_rows`] begins: whether it is new, whether it is moved, and whether the collated
-/// parts of its two keys agree.
+/// The number of boolean columns with which a row of [`DiffScope::changed_rows`] begins. Their indexes follow.
 pub(super) const CONDITIONS: usize = 3;
+/// The row has no before image.
+pub(super) const IS_NEW: usize = 0;
+/// The row is moved: it may have changed its value of another unique key.
+pub(super) const IS_MOVED: usize = 1;
+/// The collated parts of the keys of both images are equal.
+pub(super) const COLLATED_KEYS_AGREE: usize = 2;
 
 /// How changed rows are found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,10 +42,10 @@ pub(super) enum DiffMethod {
     Delta,
 }
 
-/// Asks for the changes of a table since an SCN until that same SCN: an answer means that the server has a delta scan.
+/// A delta scan of an empty interval. It succeeds only if the server has delta scans.
 pub(super) fn delta_probe(table: &TableName, scn: u64) -> String {
     format!(
-        "SELECT {WHOLE_BY_DELTA}{DELTA_SCAN_COLUMN} FROM {table} AS OF SNAPSHOT {scn} d WHERE d.ora_rowscn > {scn} LIMIT 1"
+        "SELECT {DELTA_SCAN_HINT}{DELTA_SCAN_COLUMN} FROM {table} AS OF SNAPSHOT {scn} d WHERE d.ora_rowscn > {scn} LIMIT 1"
     )
 }
 
@@ -55,35 +60,37 @@ pub(crate) fn count_by_scn(table: &str, scn: u64, condition: &str) -> String {
 /// The fact about a scope that one query of a change probe returns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ProbeFact {
-    /// Gives a row if one was written since the beginning; with a delta scan, also if one was deleted.
+    /// Returns a row if one was written since the start; with a delta scan, also if one was deleted.
     Changed = 0,
-    /// The number of rows at the beginning.
+    /// The number of rows at the start.
     RowsBefore = 1,
     /// The number of rows at the end.
     RowsAfter = 2,
-    /// Fails if the beginning is no longer retained, so that a delta scan might lack deleted rows.
+    /// Fails if the start is no longer retained, so that a delta scan might lack deleted rows.
     Retained = 3,
 }
 
-/// A table, or one partition of a table without a key: its hidden key identifies rows only within a partition.
+/// The unit that is compared: a table, or one partition of a table without a key, whose hidden key is unique only within a
+/// partition.
 #[derive(Clone, Debug)]
 pub(super) struct DiffScope {
     pub(super) table: Arc<TableSchema>,
-    /// Empty: the whole table.
+    /// The PARTITION clause. Empty for the whole table.
     partition: String,
     /// The name of that partition.
     pub(super) partition_name: Option<String>,
     /// The condition for the only rows that are read, at both SCNs. `None`: all are.
     keys: Option<Arc<str>>,
     pub(super) identity: RowIdentity,
-    /// Whether a row that stays changes a value of another unique key; none: it has no such keys.
-    moves: Option<String>,
-    /// Whether the two images of a row have to be asked for apart.
-    apart: bool,
-    reading: DiffMethod,
-    earlier: BaselineRows,
-    /// Numbers of commits whose rows are left out, as a list of SQL; empty: none.
-    left_out: Arc<str>,
+    /// The condition that an update changes the value of another unique key, which makes it a move. `None` without such
+    /// keys.
+    move_condition: Option<String>,
+    /// The before and after images of a row must be read by separate queries.
+    splits_images: bool,
+    diff_method: DiffMethod,
+    baseline: BaselineRows,
+    /// The SCNs of the commits whose rows are left out, as an SQL list. Empty if there is none.
+    left_out_commits: Arc<str>,
 }
 
 /// The features of a scope that decide which SQL its queries use.
@@ -92,7 +99,7 @@ pub(super) struct ScopeForm {
     comparisons: BTreeSet<Comparison>,
     is_partition: bool,
     has_moves: bool,
-    apart: bool,
+    splits_images: bool,
 }
 
 /// The rows at the first SCN that are compared with those at the second.
@@ -114,8 +121,8 @@ pub(super) struct ScnInterval {
     pub(super) to: u64,
 }
 
-/// Whether values of this column may be stored beside their row. A statement that gives such a value of both SCNs
-/// ends with error 4016 as soon as it was updated in between.
+/// Whether values of this column may be stored outside their row. A query that returns such a value at both SCNs fails with
+/// error 4016 if it was updated in between.
 fn may_be_out_of_row(column: &Column) -> bool {
     matches!(
         column.ty,
@@ -130,9 +137,9 @@ fn may_be_out_of_row(column: &Column) -> bool {
 pub(super) fn scopes(
     table: &Arc<TableSchema>,
     partitions: &[String],
-    reading: DiffMethod,
+    diff_method: DiffMethod,
 ) -> Result<Vec<DiffScope>, Failure> {
-    scopes_by(table.row_key(), table, partitions, reading)
+    scopes_by(table.row_key(), table, partitions, diff_method)
 }
 
 /// The scopes of a table, with rows identified by this key of the table, or by the hidden one.
@@ -140,7 +147,7 @@ fn scopes_by(
     key: Option<&Key>,
     table: &Arc<TableSchema>,
     partitions: &[String],
-    reading: DiffMethod,
+    diff_method: DiffMethod,
 ) -> Result<Vec<DiffScope>, Failure> {
     let scope = DiffScope {
         table: table.clone(),
@@ -148,21 +155,21 @@ fn scopes_by(
         partition_name: None,
         keys: None,
         identity: RowIdentity::new(table, key)?,
-        moves: changes_a_key(table, table.keys.iter().filter(|other| Some(*other) != key)),
-        apart: table.columns.iter().any(may_be_out_of_row),
-        reading,
-        earlier: BaselineRows::All,
-        left_out: Arc::default(),
+        move_condition: changes_a_key(table, table.keys.iter().filter(|other| Some(*other) != key)),
+        splits_images: table.columns.iter().any(may_be_out_of_row),
+        diff_method,
+        baseline: BaselineRows::All,
+        left_out_commits: Arc::default(),
     };
     if key.is_some() || partitions.is_empty() {
         return Ok(vec![scope]);
     }
-    let of = |name: &String| DiffScope {
+    let partition_scope = |name: &String| DiffScope {
         partition: format!(" PARTITION ({})", quoted(name)),
         partition_name: Some(name.clone()),
         ..scope.clone()
     };
-    Ok(partitions.iter().map(of).collect())
+    Ok(partitions.iter().map(partition_scope).collect())
 }
 
 /// The condition that a row has changed its value of one of these keys; `None` if there is no key.
@@ -170,7 +177,7 @@ fn changes_a_key<'k>(table: &TableSchema, keys: impl IntoIterator<Item = &'k Key
     let mut moved = Vec::new();
     for key in keys {
         for part in &key.parts {
-            moved.push(match part.column.and_then(|place| table.columns.get(place)) {
+            moved.push(match part.column.and_then(|index| table.columns.get(index)) {
                 Some(column) if !may_be_out_of_row(column) => {
                     format!(
                         "NOT ({} <=> {})",
@@ -187,24 +194,25 @@ fn changes_a_key<'k>(table: &TableSchema, keys: impl IntoIterator<Item = &'k Key
     (!moved.is_empty()).then(|| moved.join(" OR "))
 }
 
-/// The scopes of a table for the polling cycle in which DDL changed it: as [`scopes`], and by comparison. Another key than the
-/// primary one may be younger than the rows of the beginning.
+/// The scopes of a table for a polling cycle across DDL. They use no delta scan, and pair rows only by the primary or hidden
+/// key, because another key may be newer than the rows at the start.
 ///
 /// # Errors
 /// As [`scopes`].
 pub(super) fn scopes_after_ddl(
     table: &Arc<TableSchema>,
     partitions: &[String],
-    past: &RetainedRows,
+    retained: &RetainedRows,
 ) -> Result<Vec<DiffScope>, Failure> {
     let primary = table.keys.iter().find(|key| key.primary);
     let mut all = scopes_by(primary, table, partitions, DiffMethod::Difference)?;
+
     let clause = |names: &[String]| {
         let names: Vec<String> = names.iter().map(|name| quoted(name)).collect();
         format!(" PARTITION ({})", names.join(", "))
     };
     for scope in &mut all {
-        scope.earlier = match past {
+        scope.baseline = match retained {
             RetainedRows::Whole => BaselineRows::All,
             RetainedRows::Nothing | RetainedRows::Lost => BaselineRows::None,
             RetainedRows::Partitions(kept) if scope.partition.is_empty() => BaselineRows::Of(clause(kept)),
@@ -228,99 +236,95 @@ impl DiffScope {
             comparisons: self.identity.comparisons().collect(),
             is_partition: !self.partition.is_empty(),
             has_moves: self.has_moves(),
-            apart: self.apart,
+            splits_images: self.splits_images,
         }
     }
 
-    /// Whether no row of the beginning is looked at: all that are there at the end are given as new.
+    /// Whether the baseline is empty, so that all rows at the end are emitted as inserts.
     pub(super) fn is_new(&self) -> bool {
-        self.earlier == BaselineRows::None
+        self.baseline == BaselineRows::None
     }
 
     /// Whether the same partitions are read at both SCNs, as [`DiffScope::probe`] needs.
     pub(super) fn can_be_probed(&self) -> bool {
-        self.earlier == BaselineRows::All
+        self.baseline == BaselineRows::All
     }
 
-    /// One operand of a `UNION ALL`. It gives at most one row: `number`, the fact, its value, and a column that only a
+    /// One operand of a `UNION ALL`. It returns at most one row: `number`, the fact, its value, and a column that only a
     /// delta scan needs. Rows that are left out count as changes.
-    pub(super) fn probe(&self, number: usize, fact: ProbeFact, b: ScnInterval) -> String {
-        let (hint, rest) = match (fact, self.reading) {
-            (ProbeFact::Changed, DiffMethod::Difference) => (
-                FULL_SCAN_HINT,
+    pub(super) fn probe(&self, number: usize, fact: ProbeFact, interval: ScnInterval) -> String {
+        let ScnInterval { from, to } = interval;
+        let hint = match (fact, self.diff_method) {
+            (ProbeFact::Changed, DiffMethod::Delta) => DELTA_SCAN_HINT,
+            _ => FULL_SCAN_HINT,
+        };
+
+        let rest = match (fact, self.diff_method) {
+            (ProbeFact::Changed, DiffMethod::Difference) => {
                 format!(
-                    "1, '' FROM {} WHERE n.ora_rowscn > {} LIMIT 1",
-                    self.at(b.to, "n"),
-                    b.from
-                ),
-            ),
-            (ProbeFact::Changed, DiffMethod::Delta) => (
-                WHOLE_BY_DELTA,
+                    "1, '' FROM {} WHERE n.ora_rowscn > {from} LIMIT 1",
+                    self.snapshot(to, "n")
+                )
+            }
+            (ProbeFact::Changed, DiffMethod::Delta) => {
                 format!(
-                    "1, {DELTA_SCAN_COLUMN} FROM {} WHERE d.ora_rowscn > {} LIMIT 1",
-                    self.at(b.to, "d"),
-                    b.from
-                ),
-            ),
-            (ProbeFact::RowsBefore, _) => (
-                FULL_SCAN_HINT,
-                format!("COUNT(*), '' FROM {}", self.at(b.from, "o")),
-            ),
-            (ProbeFact::RowsAfter, _) => (
-                FULL_SCAN_HINT,
-                format!("COUNT(*), '' FROM {}", self.at(b.to, "n")),
-            ),
-            (ProbeFact::Retained, _) => (
-                FULL_SCAN_HINT,
-                format!("1, '' FROM {} LIMIT 1", self.at(b.from, "o")),
-            ),
+                    "1, {DELTA_SCAN_COLUMN} FROM {} WHERE d.ora_rowscn > {from} LIMIT 1",
+                    self.snapshot(to, "d")
+                )
+            }
+            (ProbeFact::RowsBefore, _) => format!("COUNT(*), '' FROM {}", self.snapshot(from, "o")),
+            (ProbeFact::RowsAfter, _) => format!("COUNT(*), '' FROM {}", self.snapshot(to, "n")),
+            (ProbeFact::Retained, _) => format!("1, '' FROM {} LIMIT 1", self.snapshot(from, "o")),
         };
         format!("(SELECT {hint}{number}, {}, {rest})", fact as u8)
     }
 
-    /// Gives a row as an update if it keeps the key of its messages, even if it passes on a value of another unique key.
+    /// Keeps an update an update if its message key stays the same, even if it changes another unique key.
     pub(super) fn for_messages(self) -> Self {
         // After DDL, the rows of a table with only a unique key are paired by the hidden one.
         let message_key = self.table.row_key().filter(|_| self.identity.is_hidden());
         Self {
-            moves: changes_a_key(&self.table, message_key),
+            move_condition: changes_a_key(&self.table, message_key),
             ..self
         }
     }
 
-    /// Whether rows that stay may pass values of unique keys among each other.
+    /// Whether updated rows may exchange values of unique keys.
     pub(super) fn has_moves(&self) -> bool {
-        self.moves.is_some() && !self.is_new()
+        self.move_condition.is_some() && !self.is_new()
     }
 
     /// How changed rows are found.
     pub(super) fn diff_method(&self) -> DiffMethod {
-        self.reading
+        self.diff_method
     }
 
     /// Leaves out rows whose last change was made by one of these commits, from now on.
     pub(super) fn leave_out(&mut self, commits: &Arc<str>) {
-        self.left_out = commits.clone();
+        self.left_out_commits = commits.clone();
     }
 
     /// The condition that selects the wanted rows `n`, to append to another.
     fn foreign_write_filter(&self) -> String {
-        match &*self.left_out {
+        match &*self.left_out_commits {
             "" => String::new(),
             commits => format!(" AND n.ora_rowscn NOT IN ({commits})"),
         }
     }
 
-    /// How many rows are there at the end and were not at the beginning, of those that are left out. `None`: nothing is.
-    pub(super) fn new_left_out(&self, b: ScnInterval) -> Option<String> {
-        if self.left_out.is_empty() || self.is_new() {
+    /// The query for the number of rows that left-out commits have inserted. `None` if none is left out.
+    pub(super) fn count_left_out_inserts(&self, interval: ScnInterval) -> Option<String> {
+        if self.left_out_commits.is_empty() || self.is_new() {
             return None;
         }
         Some(format!(
             "SELECT {}COUNT(*) FROM {} LEFT JOIN {} ON {} WHERE {}",
             self.table_hint(),
-            self.filtered(b.to, &format!("n.ora_rowscn IN ({})", self.left_out)),
-            self.before(b.from),
+            self.filtered(
+                interval.to,
+                &format!("n.ora_rowscn IN ({})", self.left_out_commits)
+            ),
+            self.baseline_snapshot(interval.from),
             self.identity.equality("n", "o"),
             self.identity.absence("o")
         ))
@@ -330,7 +334,7 @@ impl DiffScope {
     pub(super) fn restricted_to(&self, keys: &str) -> Self {
         Self {
             keys: Some(keys.into()),
-            reading: DiffMethod::Difference,
+            diff_method: DiffMethod::Difference,
             ..self.clone()
         }
     }
@@ -341,28 +345,29 @@ impl DiffScope {
     }
 
     /// Finds changed rows in this way from now on.
-    pub(super) fn read_by(&mut self, reading: DiffMethod) {
-        self.reading = reading;
+    pub(super) fn set_diff_method(&mut self, diff_method: DiffMethod) {
+        self.diff_method = diff_method;
     }
 
     fn hint(&self) -> &'static str {
-        match self.reading {
-            DiffMethod::Delta => WHOLE_BY_DELTA,
+        match self.diff_method {
+            DiffMethod::Delta => DELTA_SCAN_HINT,
             DiffMethod::Difference => self.table_hint(),
         }
     }
 
     /// The hint of a query that is no delta scan. The log may name the hidden key of a table that has another one.
     fn table_hint(&self) -> &'static str {
-        match self.identity.is_hidden() || self.is_restricted() {
-            true => FULL_SCAN_WITH_HIDDEN_KEY,
-            false => FULL_SCAN_HINT,
+        if self.identity.is_hidden() || self.is_restricted() {
+            FULL_SCAN_WITH_HIDDEN_KEY
+        } else {
+            FULL_SCAN_HINT
         }
     }
 
     /// The addition to the select list that makes a query a delta scan.
     fn delta_scan_column(&self) -> String {
-        match self.reading {
+        match self.diff_method {
             DiffMethod::Delta => format!(", {DELTA_SCAN_COLUMN}"),
             DiffMethod::Difference => String::new(),
         }
@@ -391,29 +396,29 @@ impl DiffScope {
         )
     }
 
-    /// The FROM and WHERE clauses for the rows `n` that changed since the beginning and are there at the end. `join` is the
-    /// kind of their join with the rows `o` of the beginning, and `condition` selects among the pairs.
-    fn changes(&self, b: ScnInterval, join: &str, condition: Option<&str>) -> String {
+    /// The FROM and WHERE clauses for the rows `n` that changed since the start and are there at the end. `join` is the
+    /// kind of their join with the rows `o` of the start, and `condition` selects among the pairs.
+    fn changes(&self, interval: ScnInterval, join: &str, condition: Option<&str>) -> String {
         let old = format!(
             "{join} JOIN {} ON {}",
-            self.before(b.from),
+            self.baseline_snapshot(interval.from),
             self.identity.equality("n", "o")
         );
         let wanted = self.foreign_write_filter();
 
-        let (rows, conjunction) = match self.reading {
+        let (rows, conjunction) = match self.diff_method {
             DiffMethod::Difference => {
-                let new = self.filtered(b.to, &format!("n.ora_rowscn > {}{wanted}", b.from));
+                let new = self.filtered(interval.to, &format!("n.ora_rowscn > {}{wanted}", interval.from));
                 (format!("{new} {old}"), "WHERE")
             }
             // Long values cannot be selected from the scan itself as soon as a row is gone.
             DiffMethod::Delta => {
                 let scanned = format!(
                     "{} INNER JOIN {} ON {} {old} WHERE d.ora_rowscn > {}{wanted}",
-                    self.at(b.to, "d"),
-                    self.at(b.to, "n"),
+                    self.snapshot(interval.to, "d"),
+                    self.snapshot(interval.to, "n"),
                     self.identity.equality("d", "n"),
-                    b.from,
+                    interval.from,
                 );
                 (scanned, "AND")
             }
@@ -424,16 +429,16 @@ impl DiffScope {
         }
     }
 
-    /// The rows `o` of the beginning.
-    fn before(&self, scn: u64) -> String {
-        match &self.earlier {
+    /// The baseline rows `o`, at the start of the cycle.
+    fn baseline_snapshot(&self, scn: u64) -> String {
+        match &self.baseline {
             BaselineRows::Of(clause) => format!("{}{clause} AS OF SNAPSHOT {scn} o", self.table.name),
-            BaselineRows::All | BaselineRows::None => self.at(scn, "o"),
+            BaselineRows::All | BaselineRows::None => self.snapshot(scn, "o"),
         }
     }
 
     /// The scope's rows at an SCN.
-    fn at(&self, scn: u64, alias: &str) -> String {
+    fn snapshot(&self, scn: u64, alias: &str) -> String {
         match &self.keys {
             Some(keys) => self.derived(scn, alias, keys),
             None => self.stored(scn, alias),
@@ -448,34 +453,36 @@ impl DiffScope {
         )
     }
 
-    /// How many values, from the first on, identify a row in [`DiffScope::changed_rows`] (after its [`CONDITIONS`]) and in
-    /// [`DiffScope::before_images`]; none where one statement gives both images.
-    pub(super) fn identified_by(&self) -> usize {
-        if self.apart && !self.is_new() {
+    /// The number of values that identify a row in [`DiffScope::changed_rows`], after its [`CONDITIONS`], and at the start
+    /// of [`DiffScope::before_images`]. Zero where one query returns both images.
+    pub(super) fn identity_width(&self) -> usize {
+        if self.splits_images && !self.is_new() {
             self.identity.values("o").len()
         } else {
             0
         }
     }
 
-    /// The identity of the rows of an alias, as a list of SQL.
+    /// The identity of the rows of an alias, as an SQL list.
     fn identity_list(&self, alias: &str) -> String {
         self.identity.values(alias).join(", ")
     }
 
-    /// Rows that are there at the end and changed since the beginning: the [`CONDITIONS`], their image at the end and the one at the
-    /// beginning. Where [`DiffScope::before_images`] gives the latter: the conditions, the identity at the beginning and the image at
-    /// the end, in the order of their keys.
-    pub(super) fn changed_rows(&self, b: ScnInterval) -> String {
+    /// The query for the inserted and updated rows: the [`CONDITIONS`], the after image and the before image.
+    ///
+    /// Where [`DiffScope::before_images`] returns the before images, it has the conditions, the identity at the start and
+    /// the after image, ordered by key.
+    pub(super) fn changed_rows(&self, interval: ScnInterval) -> String {
         let new = image_list(&self.table.columns, "n");
         if self.is_new() {
             return format!(
                 "SELECT {}TRUE, FALSE, TRUE, {new} FROM {}",
                 self.hint(),
-                self.at(b.to, "n")
+                self.snapshot(interval.to, "n")
             );
         }
-        let (images, order) = if self.apart {
+
+        let (images, order) = if self.splits_images {
             let images = format!("{}, {new}", self.identity_list("o"));
             (images, format!(" ORDER BY {}", self.identity_list("n")))
         } else {
@@ -486,84 +493,90 @@ impl DiffScope {
             "SELECT {}{}, {}, {}, {images}{} FROM {}{order}",
             self.hint(),
             self.identity.absence("o"),
-            self.moves.as_deref().unwrap_or("FALSE"),
+            self.move_condition.as_deref().unwrap_or("FALSE"),
             self.identity.collated_parts_agree("n", "o"),
             self.delta_scan_column(),
-            self.changes(b, "LEFT", None),
+            self.changes(interval, "LEFT", None),
         )
     }
 
     /// The query for the identity and before image of updated rows, in the order of [`DiffScope::changed_rows`]; `None`
     /// where that query returns them.
-    pub(super) fn before_images(&self, b: ScnInterval) -> Option<String> {
-        (self.apart && !self.is_new()).then(|| {
+    pub(super) fn before_images(&self, interval: ScnInterval) -> Option<String> {
+        (self.splits_images && !self.is_new()).then(|| {
             format!(
                 "SELECT {}{}, {}{} FROM {} ORDER BY {}",
                 self.hint(),
                 self.identity_list("o"),
                 image_list(&self.table.columns, "o"),
                 self.delta_scan_column(),
-                self.changes(b, "INNER", None),
+                self.changes(interval, "INNER", None),
                 self.identity_list("n"),
             )
         })
     }
 
     /// The query for the before images of surviving rows that moved.
-    pub(super) fn moved_rows(&self, b: ScnInterval) -> Option<String> {
-        let moves = self.moves.as_deref().filter(|_| !self.is_new())?;
+    pub(super) fn moved_rows(&self, interval: ScnInterval) -> Option<String> {
+        let move_condition = self.move_condition.as_deref().filter(|_| !self.is_new())?;
         Some(format!(
             "SELECT {}{}{} FROM {}",
             self.hint(),
             image_list(&self.table.columns, "o"),
             self.delta_scan_column(),
-            self.changes(b, "INNER", Some(moves)),
+            self.changes(interval, "INNER", Some(move_condition)),
         ))
     }
 
-    /// Rows that are gone: their image at the beginning. `None`: no row of the beginning is looked at.
-    pub(super) fn deleted_rows(&self, b: ScnInterval) -> Option<String> {
+    /// The query for the before images of deleted rows. `None` if the baseline is empty.
+    pub(super) fn deleted_rows(&self, interval: ScnInterval) -> Option<String> {
         if self.is_new() {
             return None;
         }
         let old = image_list(&self.table.columns, "o");
-        let (hint, fate) = (self.hint(), self.delta_scan_column());
-        Some(match self.reading {
+        let hint = self.hint();
+        let delta_column = self.delta_scan_column();
+
+        Some(match self.diff_method {
             DiffMethod::Difference => format!(
                 "SELECT {hint}{old} FROM {} LEFT JOIN {} ON {} WHERE {}",
-                self.before(b.from),
-                self.at(b.to, "n"),
+                self.baseline_snapshot(interval.from),
+                self.snapshot(interval.to, "n"),
                 self.identity.equality("n", "o"),
                 self.identity.absence("n")
             ),
             DiffMethod::Delta => format!(
-                "SELECT {hint}{old}{fate} FROM {} INNER JOIN {} ON {} WHERE d.ora_rowscn > {} AND {DELTA_SCAN_COLUMN} = 'O'",
-                self.at(b.to, "d"),
-                self.at(b.from, "o"),
+                "SELECT {hint}{old}{delta_column} FROM {} INNER JOIN {} ON {} WHERE d.ora_rowscn > {} AND {DELTA_SCAN_COLUMN} = 'O'",
+                self.snapshot(interval.to, "d"),
+                self.snapshot(interval.from, "o"),
                 self.identity.equality("d", "o"),
-                b.from
+                interval.from
             ),
         })
     }
 
-    /// The images of all rows at an SCN.
+    /// The query for the images of all rows at an SCN.
     pub(super) fn rows_at(&self, scn: u64) -> String {
         let images = image_list(&self.table.columns, "n");
-        format!("SELECT {}{images} FROM {}", self.table_hint(), self.at(scn, "n"))
+        format!(
+            "SELECT {}{images} FROM {}",
+            self.table_hint(),
+            self.snapshot(scn, "n")
+        )
     }
 
     fn count(&self, rows: &str) -> String {
         format!("SELECT {}COUNT(*) FROM {rows}", self.table_hint())
     }
 
-    /// How many rows of the beginning are looked at; `None`: there is none.
+    /// The query for the number of baseline rows. `None` if the baseline is empty.
     pub(super) fn count_before(&self, scn: u64) -> Option<String> {
-        (!self.is_new()).then(|| self.count(&self.before(scn)))
+        (!self.is_new()).then(|| self.count(&self.baseline_snapshot(scn)))
     }
 
-    /// How many rows there are at the end.
+    /// The query for the number of rows at the end.
     pub(super) fn count_after(&self, scn: u64) -> String {
-        self.count(&self.at(scn, "n"))
+        self.count(&self.snapshot(scn, "n"))
     }
 }
 

@@ -1,4 +1,8 @@
-//! Encodes the changes of a polling cycle as change-log records.
+//! Encodes the changes of a polling cycle or of a source transaction as change-log records.
+//!
+//! The records form one transaction: the first has `TXN_FIRST`, and only the last has `TXN_LAST` and a position. So no
+//! reader can resume within it, and one that ends with `TXN_ABORT` is not applied. Without changes only a heartbeat is sent,
+//! which moves the position. A DDL statement is a transaction of its own.
 
 use std::sync::Arc;
 
@@ -9,14 +13,14 @@ use oms_core::{
 use tokio::sync::mpsc;
 
 use super::{
-    row_payload::{BatchWriter, DiffChange, end},
     ddl_payload::DdlPayload,
+    row_payload::{DiffChange, RowPayloadWriter, end},
 };
 
-/// A batch is closed when it has so many bytes.
-const BATCH_BYTES: usize = 256 << 10;
+/// A row payload is sent when it has this many bytes.
+const PAYLOAD_BYTES: usize = 256 << 10;
 
-/// The first byte of a record with a link's note, where batches of changes have their version.
+/// The first byte of a record with a link's note, where row payloads have their version.
 pub(super) const NOTE: u8 = 3;
 /// The first byte of a record with the id of a source transaction: the tenant and its number, little endian.
 pub(super) const TRANSACTION_ID: u8 = 4;
@@ -40,7 +44,8 @@ pub(super) struct RecordEncoder<'s> {
     pub(super) written: u64,
     /// All changes, including deletes.
     pub(super) changes: u64,
-    batch: Option<(Arc<TableSchema>, BatchWriter)>,
+    /// The rows that are not sent yet, with their table.
+    pending: Option<(Arc<TableSchema>, RowPayloadWriter)>,
 }
 
 impl<'s> RecordEncoder<'s> {
@@ -63,16 +68,16 @@ impl<'s> RecordEncoder<'s> {
             is_merged: false,
             written: 0,
             changes: 0,
-            batch: None,
+            pending: None,
         }
     }
 
     /// Whether the cycle has no change so far.
     pub(super) fn is_empty(&self) -> bool {
-        !self.begun && self.batch.is_none()
+        !self.begun && self.pending.is_none()
     }
 
-    /// Gives the changes the id of a source transaction, unless there are some already.
+    /// Sets the id of the source transaction, unless changes were added already.
     pub(super) fn identify(&mut self, id: Gtid) {
         if self.is_empty() {
             self.id = Some(id);
@@ -95,27 +100,27 @@ impl<'s> RecordEncoder<'s> {
         table: &Arc<TableSchema>,
         change: &DiffChange,
     ) -> Result<(), ReceiverGone> {
-        let fits = self
-            .batch
-            .as_ref()
-            .is_some_and(|(of, batch)| of.name == table.name && batch.len() < BATCH_BYTES);
+        let fits = self.pending.as_ref().is_some_and(|(pending_table, writer)| {
+            pending_table.name == table.name && writer.len() < PAYLOAD_BYTES
+        });
         if !fits {
             self.flush().await?;
         }
-        let (_, batch) = self
-            .batch
-            .get_or_insert_with(|| (table.clone(), BatchWriter::new(table)));
-        batch.push(change);
+
+        let (_, writer) = self
+            .pending
+            .get_or_insert_with(|| (table.clone(), RowPayloadWriter::new(table)));
+        writer.push(change);
         self.changes += 1;
         self.written += u64::from(!matches!(change, DiffChange::Delete(_)));
         Ok(())
     }
 
     async fn flush(&mut self) -> Result<(), ReceiverGone> {
-        let Some((_, batch)) = self.batch.take() else {
+        let Some((_, writer)) = self.pending.take() else {
             return Ok(());
         };
-        self.send_part(batch.finish()).await
+        self.send_part(writer.finish()).await
     }
 
     /// Adds a link's note, before all changes.
@@ -182,9 +187,9 @@ impl<'s> RecordEncoder<'s> {
     }
 
     /// Emits a DDL statement as a record of its own, before the polling cycle.
-    pub(super) async fn define(
+    pub(super) async fn emit_ddl(
         &self,
-        definition: &DdlPayload,
+        ddl: &DdlPayload,
         position: ScnPosition,
         time_us: i64,
     ) -> Result<(), ReceiverGone> {
@@ -192,7 +197,7 @@ impl<'s> RecordEncoder<'s> {
             flags: RecordFlags::TXN_FIRST.with(RecordFlags::TXN_LAST),
             source_time_us: time_us,
             position: Some(Position::from(position)),
-            payload: definition.encode(),
+            payload: ddl.encode(),
         };
         self.deliver(record).await
     }

@@ -38,7 +38,7 @@ impl Redefinition {
                 statement.objects().into_iter().cloned().collect(),
                 Some(affects_rows(statement)),
             ),
-            // The server's own words for a check that it takes back.
+            // The server's own statement that reverts a check.
             None if operation.text.contains(" DROP CHECK (`") => (Vec::new(), None),
             None => (
                 Vec::from_iter(table_in(&operation.text, &operation.database)),
@@ -56,7 +56,7 @@ impl Redefinition {
 
     /// Whether the statement may be about this table, whatever the case of the names.
     pub(crate) fn concerns(&self, table: &TableName) -> bool {
-        let same = |a: &str, b: &str| a.to_lowercase() == b.to_lowercase();
+        let same = |left: &str, right: &str| left.to_lowercase() == right.to_lowercase();
         let own = &self.table;
         (own.database.is_empty() || table.database.is_empty() || same(&own.database, &table.database))
             && (own.table.is_empty() || same(&own.table, &table.table))
@@ -75,9 +75,14 @@ pub(crate) async fn redefinitions_since(
     let mut all = ddl_history::read(conn, scn, lower_case).await?;
     let newest = all.last().map_or(scn, |operation| operation.at.scn);
     all.retain(|operation| !operation.text.is_empty());
-    all.dedup_by(|a, b| a.at.scn == b.at.scn && a.text == b.text);
+    all.dedup_by(|left, right| left.at.scn == right.at.scn && left.text == right.text);
     let found = all.iter().flat_map(Redefinition::from_operation);
-    Ok((found.filter(|r| r.affects_rows != Some(false)).collect(), newest))
+    Ok((
+        found
+            .filter(|redefinition| redefinition.affects_rows != Some(false))
+            .collect(),
+        newest,
+    ))
 }
 
 fn affects_rows(statement: &DdlStatement) -> bool {

@@ -1,4 +1,9 @@
 //! Determines which of a table's earlier rows the destination retains after the DDL executed since. No I/O.
+//!
+//! The cycle after DDL compares with these rows, so a wrong answer would leave rows missing or stale. Rows count as retained
+//! only if the table kept its id, every statement changes rows alike on all servers, and statements name every partition
+//! that has changed. A created or truncated table has none; in any other case they are lost, and the table is copied again.
+//! The cause of a loss stays in the DDL history, so a capture that restarts from the same SCN decides the same.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,60 +23,77 @@ pub(super) enum RetainedRows {
     Partitions(Vec<String>),
     /// No row.
     Nothing,
-    /// Rows that the source shows no more, or shows otherwise.
+    /// Rows that the source shows no more, or shows with other values.
     Lost,
 }
 
-/// Judges by what the table was and is stored as, and by all operations in between.
-///
-/// Whatever makes it [`RetainedRows::Lost`] stays among the operations: judged again, later and from the same SCN,
-/// it is lost again.
+/// Decides from the table's earlier and present storage, and from all operations in between.
 pub(super) fn retained_rows(
     table: &TableName,
-    then: Option<&TableStorage>,
-    now: &TableStorage,
+    earlier: Option<&TableStorage>,
+    present: &TableStorage,
     operations: &[DdlOperation],
 ) -> RetainedRows {
-    let Some(number) = table_id(now) else {
+    let Some(id) = table_id(present) else {
         return RetainedRows::Lost;
     };
-    let about = |o: &&DdlOperation| !o.text.is_empty() && (o.table == number || o.names(table));
-    let about: Vec<&DdlOperation> = operations.iter().filter(about).collect();
-    // A table that is made to take the place of another has a number of its own, which no statement created.
-    if about.iter().any(|o| o.creates_table() && o.table == number) {
+    let is_about_table = |operation: &&DdlOperation| {
+        !operation.text.is_empty() && (operation.table == id || operation.names(table))
+    };
+    let statements: Vec<&DdlOperation> = operations.iter().filter(is_about_table).collect();
+
+    // A rebuilt table has a new id too, but no statement has created that.
+    if statements
+        .iter()
+        .any(|operation| operation.creates_table() && operation.table == id)
+    {
         return RetainedRows::Nothing;
     }
-    let Some(then) = then.filter(|then| table_id(then) == Some(number)) else {
+
+    let Some(earlier) = earlier.filter(|earlier| table_id(earlier) == Some(id)) else {
         return RetainedRows::Lost;
     };
-    if !about.iter().all(|o| o.keeps_rows_alike()) {
+    if !statements
+        .iter()
+        .all(|operation| operation.keeps_rows_comparable())
+    {
         return RetainedRows::Lost;
     }
-    if then == now {
+
+    if earlier == present {
         return RetainedRows::Whole;
     }
-    if about.iter().any(|o| o.truncates()) {
+    if statements.iter().any(|operation| operation.truncates()) {
         return RetainedRows::Nothing;
     }
-    // Partitions that come and go by themselves take rows with them.
-    let named: BTreeSet<&str> = about.iter().flat_map(|o| o.partitions()).collect();
-    let differ = |one: &TableStorage, other: &TableStorage| -> Vec<String> {
-        let changed = one
-            .iter()
-            .filter(|(part, numbers)| other.get(*part) != Some(*numbers));
-        changed.map(|((name, _), _)| name.clone()).collect()
-    };
-    let (came, went) = (differ(now, then), differ(then, now));
-    if came
+    retained_partitions(earlier, present, &statements)
+}
+
+/// The retained rows of a table that has kept its id, and of which some partitions have changed.
+fn retained_partitions(
+    earlier: &TableStorage,
+    present: &TableStorage,
+    statements: &[&DdlOperation],
+) -> RetainedRows {
+    let named: BTreeSet<&str> = statements
         .iter()
-        .chain(&went)
+        .flat_map(|operation| operation.partitions())
+        .collect();
+    let added = partitions_only_in(present, earlier);
+    let removed = partitions_only_in(earlier, present);
+
+    // A partition that the server adds or removes by itself takes rows with it, and the destination does not follow.
+    if added
+        .iter()
+        .chain(&removed)
         .any(|name| !named.contains(name.as_str()))
     {
         return RetainedRows::Lost;
     }
-    let kept: Vec<String> = partitions(now)
+
+    let kept: Vec<String> = partitions(present)
         .into_iter()
-        .filter(|name| !came.contains(name))
+        .filter(|name| !added.contains(name))
         .collect();
     if kept.is_empty() {
         RetainedRows::Nothing
@@ -80,17 +102,32 @@ pub(super) fn retained_rows(
     }
 }
 
+/// The partitions of `storage` that `other` lacks, or has with other ids.
+fn partitions_only_in(storage: &TableStorage, other: &TableStorage) -> Vec<String> {
+    let changed = storage
+        .iter()
+        .filter(|(part, ids)| other.get(*part) != Some(*ids));
+    changed.map(|((name, _), _)| name.clone()).collect()
+}
+
 /// Whether the operations of one commit have rebuilt or renamed a table, so that another server that executes them gets the same rows.
 /// No snapshot shows the earlier ones, so a cycle cannot rely on that.
 pub(super) fn is_rebuilt_or_renamed(
     table: &TableName,
     before: &BTreeMap<TableName, TableStorage>,
-    now: &TableStorage,
+    present: &TableStorage,
     operations: &[DdlOperation],
 ) -> bool {
-    let statements: Vec<&DdlOperation> = operations.iter().filter(|o| o.names(table)).collect();
-    let is_rebuilt = before.contains_key(table) && statements.iter().all(|o| o.keeps_rows_alike());
-    let is_renamed = before.values().any(|then| then == now) && statements.iter().all(|o| o.only_renames());
+    let statements: Vec<&DdlOperation> = operations
+        .iter()
+        .filter(|operation| operation.names(table))
+        .collect();
+    let is_rebuilt = before.contains_key(table)
+        && statements
+            .iter()
+            .all(|operation| operation.keeps_rows_comparable());
+    let is_renamed = before.values().any(|earlier| earlier == present)
+        && statements.iter().all(|operation| operation.only_renames());
     !statements.is_empty() && (is_rebuilt || is_renamed)
 }
 

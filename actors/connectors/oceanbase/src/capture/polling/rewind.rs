@@ -6,12 +6,12 @@ use oms_core::TableSchema;
 
 use super::layout::{DictionaryColumn, DictionaryColumns};
 
-/// The definitions that tables had at an SCN, made of their present ones. `None`: rows of that SCN cannot be read by them,
-/// because a table or column is gone or has another type.
+/// Derives the schemas that tables had at an SCN from their present ones. `None` if the rows of that SCN cannot be read with
+/// them, because a table or column is gone or has another type.
 ///
-/// `now`: what the dictionary says of the same tables at present. Columns keep their order; of the keys the primary one is kept, which changes only
-/// with the storage.
-pub(super) fn rewound(
+/// `now` and `then` are the dictionary's columns at present and at that SCN. Columns keep their order. Only the primary key
+/// is kept, since it changes only with the storage.
+pub(super) fn rewind_schemas(
     schemas: &[Arc<TableSchema>],
     now: &DictionaryColumns,
     then: &DictionaryColumns,
@@ -28,28 +28,34 @@ fn rewind_table(
     now: &[DictionaryColumn],
     then: &[DictionaryColumn],
 ) -> Option<TableSchema> {
-    let is_there = |column: &DictionaryColumn| now.iter().any(|c| c.name == column.name && c.ty == column.ty);
-    if !then.iter().all(is_there) {
+    let is_unchanged = |column: &DictionaryColumn| {
+        now.iter()
+            .any(|other| other.name == column.name && other.ty == column.ty)
+    };
+    if !then.iter().all(is_unchanged) {
         return None;
     }
-    // Where a column that was there is now.
-    let mut places = Vec::new();
+
+    // The present index of each earlier column.
+    let mut present_indexes = Vec::new();
     let mut columns = Vec::new();
-    for (place, column) in schema.columns.iter().enumerate() {
-        if let Some(then) = then.iter().find(|c| c.name == column.name) {
+    for (index, column) in schema.columns.iter().enumerate() {
+        if let Some(then) = then.iter().find(|other| other.name == column.name) {
             let mut column = column.clone();
             column.nullable = then.nullable;
             columns.push(column);
-            places.push(place);
+            present_indexes.push(index);
         }
     }
+
     let mut keys = schema.keys.clone();
     keys.retain(|key| key.primary);
     for part in keys.iter_mut().flat_map(|key| &mut key.parts) {
         if let Some(column) = part.column {
-            part.column = Some(places.iter().position(|place| *place == column)?);
+            part.column = Some(present_indexes.iter().position(|index| *index == column)?);
         }
     }
+
     Some(TableSchema {
         columns: columns.into(),
         keys,
@@ -80,16 +86,16 @@ mod tests {
         now.columns[0].name = "added".into();
         now.columns[1].nullable = !now.columns[1].nullable;
         let of = |schema: &TableSchema| DictionaryColumns::from([(schema.name.clone(), dictionary(schema))]);
-        let found = rewound(&[Arc::new(now.clone())], &of(&now), &of(&then)).unwrap();
+        let found = rewind_schemas(&[Arc::new(now.clone())], &of(&now), &of(&then)).unwrap();
         assert_eq!(found[0].columns, then.columns);
         // Renamed, or of another type.
         let mut other = now.clone();
         other.columns[1].name = "other".into();
-        assert!(rewound(&[Arc::new(other.clone())], &of(&other), &of(&then)).is_none());
+        assert!(rewind_schemas(&[Arc::new(other.clone())], &of(&other), &of(&then)).is_none());
         let mut wider = of(&now);
         wider.get_mut(&now.name).unwrap()[1].ty = "wider".into();
-        assert!(rewound(&[Arc::new(now)], &wider, &of(&then)).is_none());
-        assert!(rewound(&[], &DictionaryColumns::new(), &of(&then)).is_none());
-        assert!(rewound(&[], &DictionaryColumns::new(), &DictionaryColumns::new()).is_some());
+        assert!(rewind_schemas(&[Arc::new(now)], &wider, &of(&then)).is_none());
+        assert!(rewind_schemas(&[], &DictionaryColumns::new(), &of(&then)).is_none());
+        assert!(rewind_schemas(&[], &DictionaryColumns::new(), &DictionaryColumns::new()).is_some());
     }
 }

@@ -1,8 +1,8 @@
 //! The change-log encoding of row changes. No I/O.
 //!
-//! A batch holds changes of one table: a version byte, the table's name, the checksum of its columns and then the
-//! changes, each a tag and its rows. Numbers are little endian; rows are as [`Row`] defines them. The end of a polling
-//! cycle is a batch of the version byte alone.
+//! A row payload holds changes of one table: a version byte, the table's name, the checksum of its columns and then the
+//! changes, each a tag and its rows. Numbers are little endian; rows are as [`Row`] defines them. The end of a polling cycle
+//! is a payload of the version byte alone.
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use oms_core::{Row, TableName, TableSchema};
@@ -32,7 +32,7 @@ impl DiffChange {
         }
     }
 
-    /// One of its rows.
+    /// The after image, or the before image of a delete.
     pub(super) fn row(&self) -> &Row {
         match self {
             Self::Insert(row) | Self::Delete(row) | Self::Update { after: row, .. } => row,
@@ -56,12 +56,12 @@ impl DiffChange {
     }
 }
 
-/// Stands for the columns of a table: rows can be read only by the columns they were written with.
-pub(super) fn columns_digest(table: &TableSchema) -> u64 {
+/// The checksum of a table's columns: rows can be decoded only with the columns that they were written with.
+pub(super) fn columns_checksum(table: &TableSchema) -> u64 {
     // Names, types and what is generated, in order; JSON of plain data cannot fail.
     let mut columns = table.columns.clone();
     for column in &mut columns {
-        // Defaults do not change rows, and stored digests were made without them.
+        // Defaults do not change rows, and stored checksums were made without them.
         column.declared = Default::default();
     }
     let text = serde_json::to_string(&columns).unwrap_or_default();
@@ -70,20 +70,20 @@ pub(super) fn columns_digest(table: &TableSchema) -> u64 {
     })
 }
 
-/// A batch under construction.
+/// A payload under construction.
 #[derive(Debug)]
-pub(super) struct BatchWriter {
+pub(super) struct RowPayloadWriter {
     bytes: BytesMut,
 }
 
-impl BatchWriter {
-    /// An empty batch of a table.
+impl RowPayloadWriter {
+    /// An empty payload of a table.
     pub(super) fn new(table: &TableSchema) -> Self {
         let mut bytes = BytesMut::new();
         bytes.put_u8(VERSION);
         put_text(&mut bytes, &table.name.database);
         put_text(&mut bytes, &table.name.table);
-        bytes.put_u64_le(columns_digest(table));
+        bytes.put_u64_le(columns_checksum(table));
         Self { bytes }
     }
 
@@ -114,7 +114,7 @@ impl BatchWriter {
     }
 }
 
-/// The batch at the end of a polling cycle.
+/// The payload at the end of a polling cycle.
 pub(super) fn end() -> Bytes {
     Bytes::from_static(&[VERSION])
 }
@@ -132,43 +132,45 @@ fn put_row(bytes: &mut BytesMut, row: &Row) {
     bytes.put_slice(row.as_bytes());
 }
 
-/// A batch being read; its rows share its bytes.
+/// A payload being read; its rows share its bytes.
 #[derive(Debug)]
-pub(super) struct BatchReader {
-    /// The table and the digest of its columns; `None` at the end of a polling cycle.
+pub(super) struct RowPayloadReader {
+    /// The table and the checksum of its columns; `None` at the end of a polling cycle.
     pub(super) table: Option<(TableName, u64)>,
     rest: Bytes,
 }
 
-/// Why bytes cannot be decoded as a batch.
+/// Why bytes cannot be decoded as a payload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum BatchDecodeError {
+pub(super) enum PayloadDecodeError {
     /// Written by a version that this one does not know.
     Version(u8),
     /// Torn, or something else.
     Malformed,
 }
 
-impl BatchReader {
-    pub(super) fn new(mut bytes: Bytes) -> Result<Self, BatchDecodeError> {
+impl RowPayloadReader {
+    pub(super) fn new(mut bytes: Bytes) -> Result<Self, PayloadDecodeError> {
         match bytes.try_get_u8() {
             Ok(VERSION) => {}
-            Ok(other) => return Err(BatchDecodeError::Version(other)),
-            Err(_) => return Err(BatchDecodeError::Malformed),
+            Ok(other) => return Err(PayloadDecodeError::Version(other)),
+            Err(_) => return Err(PayloadDecodeError::Malformed),
         }
         let table = if bytes.is_empty() {
             None
         } else {
             let database = text(&mut bytes)?;
             let table = text(&mut bytes)?;
-            let digest = bytes.try_get_u64_le().map_err(|_| BatchDecodeError::Malformed)?;
-            Some((TableName::new(database, table), digest))
+            let checksum = bytes
+                .try_get_u64_le()
+                .map_err(|_| PayloadDecodeError::Malformed)?;
+            Some((TableName::new(database, table), checksum))
         };
         Ok(Self { table, rest: bytes })
     }
 
     /// The next change; `None` at the end.
-    pub(super) fn next(&mut self) -> Result<Option<DiffChange>, BatchDecodeError> {
+    pub(super) fn next(&mut self) -> Result<Option<DiffChange>, PayloadDecodeError> {
         let Ok(tag) = self.rest.try_get_u8() else {
             return Ok(None);
         };
@@ -179,29 +181,33 @@ impl BatchReader {
                 after: row(&mut self.rest)?,
             },
             DELETE => DiffChange::Delete(row(&mut self.rest)?),
-            _ => return Err(BatchDecodeError::Malformed),
+            _ => return Err(PayloadDecodeError::Malformed),
         }))
     }
 }
 
-fn take(bytes: &mut Bytes, length: usize) -> Result<Bytes, BatchDecodeError> {
+fn take(bytes: &mut Bytes, length: usize) -> Result<Bytes, PayloadDecodeError> {
     if length <= bytes.len() {
         Ok(bytes.split_to(length))
     } else {
-        Err(BatchDecodeError::Malformed)
+        Err(PayloadDecodeError::Malformed)
     }
 }
 
-fn text(bytes: &mut Bytes) -> Result<String, BatchDecodeError> {
-    let length = bytes.try_get_u16_le().map_err(|_| BatchDecodeError::Malformed)?;
+fn text(bytes: &mut Bytes) -> Result<String, PayloadDecodeError> {
+    let length = bytes
+        .try_get_u16_le()
+        .map_err(|_| PayloadDecodeError::Malformed)?;
     let taken = take(bytes, usize::from(length))?;
-    String::from_utf8(taken.to_vec()).map_err(|_| BatchDecodeError::Malformed)
+    String::from_utf8(taken.to_vec()).map_err(|_| PayloadDecodeError::Malformed)
 }
 
-fn row(bytes: &mut Bytes) -> Result<Row, BatchDecodeError> {
-    let length = bytes.try_get_u32_le().map_err(|_| BatchDecodeError::Malformed)?;
+fn row(bytes: &mut Bytes) -> Result<Row, PayloadDecodeError> {
+    let length = bytes
+        .try_get_u32_le()
+        .map_err(|_| PayloadDecodeError::Malformed)?;
     let taken = take(bytes, length as usize)?;
-    Row::from_bytes(taken).map_err(|_| BatchDecodeError::Malformed)
+    Row::from_bytes(taken).map_err(|_| PayloadDecodeError::Malformed)
 }
 
 #[cfg(test)]
@@ -225,12 +231,12 @@ mod tests {
             },
             DiffChange::Delete(row(3, "c")),
         ];
-        let mut writer = BatchWriter::new(&table);
+        let mut writer = RowPayloadWriter::new(&table);
         let head = writer.len();
         changes.iter().for_each(|c| writer.push(c));
         let bytes = writer.finish();
-        let read = |bytes: Bytes| -> Result<Vec<DiffChange>, BatchDecodeError> {
-            let mut reader = BatchReader::new(bytes)?;
+        let read = |bytes: Bytes| -> Result<Vec<DiffChange>, PayloadDecodeError> {
+            let mut reader = RowPayloadReader::new(bytes)?;
             let mut all = Vec::new();
             while let Some(change) = reader.next()? {
                 all.push(change);
@@ -238,8 +244,8 @@ mod tests {
             Ok(all)
         };
         assert_eq!(read(bytes.clone()).unwrap(), changes);
-        let reader = BatchReader::new(bytes.clone()).unwrap();
-        assert_eq!(reader.table, Some((table.name.clone(), columns_digest(&table))));
+        let reader = RowPayloadReader::new(bytes.clone()).unwrap();
+        assert_eq!(reader.table, Some((table.name.clone(), columns_checksum(&table))));
         for length in 0..bytes.len() {
             match read(bytes.slice(..length)) {
                 // Only at a border between two changes; that nothing is cut off is for the change log's checksums.
@@ -247,13 +253,13 @@ mod tests {
                     length == 1 || length >= head && changes.starts_with(&some),
                     "{length}"
                 ),
-                Err(e) => assert_eq!(e, BatchDecodeError::Malformed),
+                Err(e) => assert_eq!(e, PayloadDecodeError::Malformed),
             }
         }
-        assert!(BatchReader::new(end()).unwrap().table.is_none());
+        assert!(RowPayloadReader::new(end()).unwrap().table.is_none());
         assert_eq!(
-            BatchReader::new(Bytes::from_static(&[9])).unwrap_err(),
-            BatchDecodeError::Version(9)
+            RowPayloadReader::new(Bytes::from_static(&[9])).unwrap_err(),
+            PayloadDecodeError::Version(9)
         );
     }
 
@@ -289,8 +295,8 @@ mod tests {
     fn columns_that_differ_have_other_digests() {
         let table = TableShape::Keyless.schema(TableName::new("d", "t"));
         let mut other = TableSchema::clone(&table);
-        assert_eq!(columns_digest(&table), columns_digest(&other));
+        assert_eq!(columns_checksum(&table), columns_checksum(&other));
         other.columns[0].nullable = !other.columns[0].nullable;
-        assert_ne!(columns_digest(&table), columns_digest(&other));
+        assert_ne!(columns_checksum(&table), columns_checksum(&other));
     }
 }

@@ -1,7 +1,9 @@
 //! Relates a position to the tables that a project had then, after tables were added to it or removed from it.
 //!
-//! A position's `shape` is the digest of its tables. From the first change on, `@` and the number of the last change
-//! follow it.
+//! A position's `shape` is the checksum of its tables' layout. From the first change of the selection on, `@` and the number
+//! of the last change follow it. To continue from an older position, the later changes are undone until the tables have that
+//! checksum, which shows that none was redefined. An added table need not have existed at the position, so the first cycle
+//! leaves it out.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -13,32 +15,33 @@ use oms_core::{CapturedTables, Failure, ScnPosition, TableName, codes};
 use oms_mysql::connection::Conn;
 
 use super::{
-    scn,
     layout::{self, CapturedLayout},
+    scn,
 };
 
 const SEPARATOR: char = '@';
 
-/// The digest in a position's `shape`.
-pub(super) fn digest_of(at: &ScnPosition) -> &str {
-    at.shape
+/// The checksum in a position's `shape`.
+pub(super) fn checksum_of(position: &ScnPosition) -> &str {
+    position
+        .shape
         .split_once(SEPARATOR)
-        .map_or(at.shape.as_str(), |(digest, _)| digest)
+        .map_or(position.shape.as_str(), |(checksum, _)| checksum)
 }
 
-/// A position's `shape` without the digest.
-pub(super) fn without_digest(at: &ScnPosition) -> String {
-    shape_text("", last_change(at))
+/// A position's `shape` without the checksum.
+pub(super) fn without_checksum(position: &ScnPosition) -> String {
+    shape_text("", last_change(position))
 }
 
-fn last_change(at: &ScnPosition) -> Option<u32> {
-    at.shape.split_once(SEPARATOR)?.1.parse().ok()
+fn last_change(position: &ScnPosition) -> Option<u32> {
+    position.shape.split_once(SEPARATOR)?.1.parse().ok()
 }
 
-fn shape_text(digest: &str, change: Option<u32>) -> String {
+fn shape_text(checksum: &str, change: Option<u32>) -> String {
     match change {
-        Some(number) => format!("{digest}{SEPARATOR}{number}"),
-        None => digest.to_owned(),
+        Some(number) => format!("{checksum}{SEPARATOR}{number}"),
+        None => checksum.to_owned(),
     }
 }
 
@@ -51,31 +54,31 @@ impl SelectionHistory {
         Self(changes)
     }
 
-    /// The `shape` of a position of the present tables, which have this digest.
-    pub(super) fn shape(&self, digest: &str) -> String {
-        shape_text(digest, self.0.last().map(|change| change.number))
+    /// The `shape` of a position of the present tables, which have this checksum.
+    pub(super) fn shape(&self, checksum: &str) -> String {
+        shape_text(checksum, self.0.last().map(|change| change.number))
     }
 
-    /// The changes that were not known where a position was taken.
-    fn since(&self, at: &ScnPosition) -> &[SelectionChange] {
-        let last = last_change(at);
+    /// The changes that were made after a position was taken.
+    fn since(&self, position: &ScnPosition) -> &[SelectionChange] {
+        let last = last_change(position);
         let known = self.0.partition_point(|change| Some(change.number) <= last);
         self.0.get(known..).unwrap_or_default()
     }
 
-    fn tables_since(&self, at: &ScnPosition, adds: bool) -> BTreeSet<TableName> {
-        let changes = self.since(at).iter().filter(|change| change.adds == adds);
+    fn tables_since(&self, position: &ScnPosition, adds: bool) -> BTreeSet<TableName> {
+        let changes = self.since(position).iter().filter(|change| change.adds == adds);
         changes.flat_map(|change| &change.tables).cloned().collect()
     }
 
     /// The tables that were added after a position, including those that it had and that were removed in between.
-    pub(super) fn added_since(&self, at: &ScnPosition) -> BTreeSet<TableName> {
-        self.tables_since(at, true)
+    pub(super) fn added_since(&self, position: &ScnPosition) -> BTreeSet<TableName> {
+        self.tables_since(position, true)
     }
 
     /// Whether a table was removed after a position.
-    pub(super) fn has_removed_since(&self, at: &ScnPosition) -> bool {
-        self.since(at).iter().any(|change| !change.adds)
+    pub(super) fn has_removed_since(&self, position: &ScnPosition) -> bool {
+        self.since(position).iter().any(|change| !change.adds)
     }
 
     /// Finds the tables of a position, removed ones included. `now` is the layout of `tables`. `None`: one of them was
@@ -85,30 +88,31 @@ impl SelectionHistory {
         conn: &mut Conn,
         tables: &CapturedTables,
         now: &CapturedLayout,
-        at: &ScnPosition,
+        position: &ScnPosition,
     ) -> Result<Option<CapturedLayout>, Failure> {
-        let wider = with_tables(tables, self.tables_since(at, false));
-        let mut all = match self.has_removed_since(at) {
-            true => layout::read(conn, &wider).await?,
-            false => now.clone(),
+        let wider = with_tables(tables, self.tables_since(position, false));
+        let mut all = if self.has_removed_since(position) {
+            layout::read(conn, &wider).await?
+        } else {
+            now.clone()
         };
         if tables.has_ddl() {
             // Tables that were created since are not the position's.
-            let then = layout::storage(conn, &wider, Some(at.scn)).await?;
+            let then = layout::storage(conn, &wider, Some(position.scn)).await?;
             all = all.restricted_to(|name| then.contains_key(name));
         }
-        Ok(self.layout_matching(&all, tables, at))
+        Ok(self.layout_matching(&all, tables, position))
     }
 
-    /// Undoes the changes, newest first, until the selected tables of `all` have the position's digest.
+    /// Undoes the changes, newest first, until the selected tables of `all` have the position's checksum.
     fn layout_matching(
         &self,
         all: &CapturedLayout,
         tables: &CapturedTables,
-        at: &ScnPosition,
+        position: &ScnPosition,
     ) -> Option<CapturedLayout> {
         let mut was_selected: BTreeMap<&TableName, bool> = BTreeMap::new();
-        let mut changes = self.since(at).iter().rev();
+        let mut changes = self.since(position).iter().rev();
         loop {
             let layout = all.clone().restricted_to(|name| {
                 was_selected
@@ -116,7 +120,7 @@ impl SelectionHistory {
                     .copied()
                     .unwrap_or_else(|| tables.has(name))
             });
-            if layout.matches_position(at) {
+            if layout.matches_position(position) {
                 return Some(layout);
             }
             let change = changes.next()?;
@@ -134,16 +138,16 @@ impl SelectionHistory {
         conn: &mut Conn,
         tables: &CapturedTables,
         now: &CapturedLayout,
-        at: &ScnPosition,
+        position: &ScnPosition,
     ) -> Result<BTreeSet<TableName>, Failure> {
-        let mut added = self.added_since(at);
-        if now.matches_position(at) || tables.has_ddl() && added.is_empty() {
+        let mut added = self.added_since(position);
+        if now.matches_position(position) || tables.has_ddl() && added.is_empty() {
             return Ok(BTreeSet::new());
         }
-        match self.layout_at(conn, tables, now, at).await? {
+        match self.layout_at(conn, tables, now, position).await? {
             Some(covered) => added.retain(|name| covered.storage(name).is_none()),
             None if tables.has_ddl() => {}
-            None => self.check_remaining(conn, tables, now, at).await?,
+            None => self.check_remaining(conn, tables, now, position).await?,
         }
         Ok(added)
     }
@@ -157,37 +161,39 @@ impl SelectionHistory {
         conn: &mut Conn,
         tables: &CapturedTables,
         now: &CapturedLayout,
-        at: &ScnPosition,
+        position: &ScnPosition,
     ) -> Result<(), Failure> {
-        match self.layout_at(conn, tables, now, at).await? {
+        match self.layout_at(conn, tables, now, position).await? {
             Some(_) => Ok(()),
-            None => self.check_remaining(conn, tables, now, at).await,
+            None => self.check_remaining(conn, tables, now, position).await,
         }
     }
 
-    /// For a digest that cannot be reproduced. If a removed table may be the cause, the dictionary of the position's SCN
-    /// decides about the others.
+    /// Checks a position whose checksum cannot be reproduced. If a removed table may be the cause, the other tables are
+    /// compared with the dictionary at the position's SCN.
     async fn check_remaining(
         &self,
         conn: &mut Conn,
         tables: &CapturedTables,
         now: &CapturedLayout,
-        at: &ScnPosition,
+        position: &ScnPosition,
     ) -> Result<(), Failure> {
-        if !self.has_removed_since(at) {
-            return Err(now.redefined_since(at));
+        if !self.has_removed_since(position) {
+            return Err(now.redefined_since(position));
         }
-        let mut redefined = match redefined_after(conn, tables, at.scn).await {
+
+        let mut redefined = match redefined_after(conn, tables, position.scn).await {
             Ok(redefined) => redefined,
             Err(failure) if failure.is_transient() || failure.code() == codes::src::LOG_PURGED => {
                 return Err(failure);
             }
             Err(failure) => {
-                tracing::warn!("the definitions at {at} cannot be read: {failure}");
-                return Err(now.redefined_since(at));
+                tracing::warn!("the definitions at {position} cannot be read: {failure}");
+                return Err(now.redefined_since(position));
             }
         };
-        let added = self.added_since(at);
+
+        let added = self.added_since(position);
         redefined.retain(|name| !added.contains(name));
         if redefined.is_empty() {
             return Ok(());
@@ -250,7 +256,7 @@ async fn definitions(
     let mut found = BTreeMap::new();
     for (name, storage) in stored {
         let mut columns = all_columns.remove(&name).unwrap_or_default();
-        columns.sort_by(|a, b| a.name.cmp(&b.name));
+        columns.sort_by(|left, right| left.name.cmp(&right.name));
         found.insert(name, (storage, columns));
     }
     Ok(found)
@@ -287,7 +293,7 @@ mod tests {
         ScnPosition {
             server: "s".into(),
             scn: 1,
-            shape: shape_text(layout(tables).digest(), change),
+            shape: shape_text(layout(tables).checksum(), change),
             defined: None,
             proof: oms_core::ContinuityProof::default(),
         }
@@ -300,8 +306,8 @@ mod tests {
         let (plain, numbered) = (position("a", None), position("a", Some(2)));
         assert!(layout("a").matches_position(&plain) && layout("a").matches_position(&numbered));
         assert!(!layout("a b").matches_position(&numbered));
-        assert_eq!(without_digest(&plain), "");
-        assert_eq!(without_digest(&numbered), "@2");
+        assert_eq!(without_checksum(&plain), "");
+        assert_eq!(without_checksum(&numbered), "@2");
     }
 
     #[test]

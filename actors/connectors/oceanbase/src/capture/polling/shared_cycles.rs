@@ -1,6 +1,9 @@
 //! Makes all readers of an active-active site end their polling cycles at the same SCNs, and emits the links' notes.
 //!
-//! A cycle with changes ends at the commit of an empty journal entry. That is later than any cycle in which a reader found none.
+//! A cycle with changes ends at a commit that all readers see: that of an empty journal entry, or of the transaction or DDL
+//! that made the cycle necessary. A reader that finds changes without such an end aborts the cycle, writes an entry, and
+//! repeats it. That entry is later than any cycle in which a reader found no changes, so those may end anywhere. A cycle
+//! that other readers may get in several parts is marked as merged.
 
 use oms_core::{ComponentId, Failure, ProjectId, site_component};
 use oms_mysql::{
@@ -11,13 +14,13 @@ use oms_mysql::{
     },
 };
 
-use super::{record_encoder::RecordEncoder, snapshot_diff::PollAbort, queries::ScnInterval};
+use super::{abort::PollAbort, queries::ScnInterval, record_encoder::RecordEncoder};
 
 /// The ends of cycles that one reader knows.
 pub(super) struct SharedCycles {
     component: ComponentId,
     journal: Journal,
-    /// The site has a state, so links decide by versions there.
+    /// The site has a state record, so it is active-active and its links decide by versions.
     is_active: bool,
     /// The end SCNs of the cycles after the reader's position, in order.
     ends: Vec<u64>,
@@ -62,7 +65,7 @@ impl SharedCycles {
                 self.component
             );
             self.is_active = match conn.query_first::<u8, _>(query).await {
-                Err(mysql_async::Error::Server(e)) if [1146, 1049].contains(&e.code) => false,
+                Err(mysql_async::Error::Server(error)) if [1146, 1049].contains(&error.code) => false,
                 found => found.map_err(at_source)?.is_some(),
             };
         }
@@ -75,32 +78,39 @@ impl SharedCycles {
         self.check_active(conn).await.map(drop)
     }
 
-    /// The end of the cycle after `from`, at `least` or later. `now` was read before the call.
+    /// The end of the cycle after `from`, at `earliest` or later. `now` was read before the call.
     pub(super) async fn next_end(
         &mut self,
         conn: &mut Conn,
         from: u64,
-        least: u64,
+        earliest: u64,
         now: u64,
     ) -> Result<u64, Failure> {
         if !self.check_active(conn).await? {
             return Ok(now);
         }
+
         self.ends.retain(|end| *end > from);
         let query = format!(
             "SELECT j.ora_rowscn FROM {} AND LENGTH(j.written) = 0 ORDER BY 1",
             self.entries_after(from)
         );
-        if self.ends.last() < Some(&least) {
+        if self.ends.last() < Some(&earliest) {
             self.ends = conn.query(&query).await.map_err(at_source)?;
         }
-        if self.ends.last() < Some(&least) && self.is_busy {
+
+        if self.ends.last() < Some(&earliest) && self.is_busy {
             for sql in self.journal.append(b"") {
                 conn.query_drop(sql).await.map_err(at_source)?;
             }
             self.ends = conn.query(&query).await.map_err(at_source)?;
         }
-        Ok(self.ends.iter().copied().find(|end| *end >= least).unwrap_or(now))
+        Ok(self
+            .ends
+            .iter()
+            .copied()
+            .find(|end| *end >= earliest)
+            .unwrap_or(now))
     }
 
     /// Whether another reader has ended a cycle after this SCN.
@@ -129,13 +139,16 @@ impl SharedCycles {
         if !self.is_active {
             return Ok(());
         }
-        let is_merged = match self.replaces_transactions {
-            true => !records.is_identified() && cycle.to > cycle.from + 1,
-            false => self.ends.first().is_some_and(|end| *end < cycle.to),
+
+        let is_merged = if self.replaces_transactions {
+            !records.is_identified() && cycle.to > cycle.from + 1
+        } else {
+            self.ends.first().is_some_and(|end| *end < cycle.to)
         };
         if is_merged {
             records.mark_as_merged();
         }
+
         let query = format!(
             "SELECT j.written FROM {} AND j.ora_rowscn <= {} AND LENGTH(j.written) > 0 ORDER BY j.ora_rowscn, j.session, j.item",
             self.entries_after(cycle.from),

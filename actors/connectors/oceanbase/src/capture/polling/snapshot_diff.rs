@@ -1,90 +1,52 @@
-//! Computes a table's snapshot diff between the two SCNs of a polling cycle.
+//! Computes a scope's snapshot diff between the two SCNs of a polling cycle.
+//!
+//! A row that is new or different at the end was committed after the start, so the query by `ora_rowscn` finds it. A second
+//! query finds the keys that are gone; it is skipped only if the row counts show that there is none. Deletes are emitted
+//! before inserts and updates, so that a unique value is free before another row takes it. Two checks guard against a wrong
+//! answer from the server: where rows are counted, those at the start plus inserts minus deletes must equal those at the
+//! end, and both images of an update must have the same key. A violation fails the cycle before its commit, so none of it is
+//! applied.
 
 use std::collections::HashSet;
 
 use oms_core::{Failure, Row, RowBuilder, codes};
 use oms_mysql::{
-    connection::{Conn, Endpoint, Side, failure},
-    snapshot::{MysqlSnapshotReader, connect_for_images, image},
+    connection::{Conn, Side, failure},
+    snapshot::image,
 };
 
 use super::{
+    abort::PollAbort,
     baselines::PeerBaselines,
-    row_payload::DiffChange,
+    connections::PollConnections,
     emitter::ChangeEmitter,
-    replicated_writes::{ReplicatedWrites, canonical},
-    record_encoder::{ReceiverGone, RecordEncoder},
+    queries::{COLLATED_KEYS_AGREE, CONDITIONS, DiffMethod, DiffScope, IS_MOVED, IS_NEW, ScnInterval},
+    record_encoder::RecordEncoder,
+    replicated_writes::{ReplicatedWrites, canonical_key},
+    row_payload::DiffChange,
     scn,
-    queries::{CONDITIONS, DiffMethod, DiffScope, ScnInterval},
 };
 use crate::row_identity::RowIdentity;
 
-/// Changes of one table that are held until what is gone is known, in bytes. With more of them, what is gone is asked for
-/// first, whether or not anything is.
+/// The bytes of a scope's inserts and updates that are held back until its deletes are known. Beyond that, the deletes are
+/// queried at once, even if there may be none.
 const HELD_BYTES: usize = 8 << 20;
-
-/// Why a polling cycle ended early.
-#[derive(Debug)]
-pub(super) enum PollAbort {
-    /// Nobody wants it any more.
-    Gone,
-    /// Polling failed.
-    Failed(Failure),
-}
-
-impl From<ReceiverGone> for PollAbort {
-    fn from(_: ReceiverGone) -> Self {
-        Self::Gone
-    }
-}
-
-impl From<Failure> for PollAbort {
-    fn from(failure: Failure) -> Self {
-        Self::Failed(failure)
-    }
-}
-
-/// The connections of a polling cycle: while one streams rows, the others serve further queries.
-#[derive(Debug)]
-pub(super) struct PollConnections {
-    pub(super) rows: Conn,
-    /// Gives what those rows were, where one statement cannot give both.
-    pub(super) earlier: Conn,
-    pub(super) other: Conn,
-    /// Looks for rows by their keys, where another direction writes, too.
-    pub(super) keys: Option<MysqlSnapshotReader>,
-}
-
-impl PollConnections {
-    /// Connects. `reads_keys`: another direction writes, too.
-    pub(super) async fn open(endpoint: &Endpoint, reads_keys: bool) -> Result<Self, Failure> {
-        Ok(Self {
-            rows: connect_for_images(endpoint, Side::Source).await?,
-            earlier: connect_for_images(endpoint, Side::Source).await?,
-            other: connect_for_images(endpoint, Side::Source).await?,
-            keys: match reads_keys {
-                true => Some(MysqlSnapshotReader::open(endpoint.clone(), Side::Source, None).await?),
-                false => None,
-            },
-        })
-    }
-}
 
 /// The comparison of one scope between two SCNs.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ScopeDiff<'d> {
     pub(super) scope: &'d DiffScope,
-    /// What is read: the scope itself, or [restricted](DiffScope::restricted_to) parts that have all of its changes.
-    pub(super) parts: &'d [DiffScope],
-    pub(super) between: ScnInterval,
+    /// What is read: the scope itself, or [restrictions](DiffScope::restricted_to) of it that have all of its changes.
+    pub(super) subscopes: &'d [DiffScope],
+    pub(super) interval: ScnInterval,
     /// The first SCN at which the whole table can be read, if DDL has changed its storage.
     pub(super) readable_from: Option<u64>,
-    /// The number of rows at the beginning, where an earlier cycle has counted them.
+    /// The number of rows at the start, where an earlier cycle has counted them.
     pub(super) known_rows: Option<u64>,
-    /// Rows are counted, and their numbers must add up. A scan that is no delta scan always counts, since that shows whether a row
-    /// is gone. Restricted parts never do.
-    pub(super) counts: bool,
-    pub(super) echoes: &'d ReplicatedWrites,
+    /// Whether a delta scan counts the rows, as a check. Any other scan always counts, since that shows whether a row is
+    /// gone. Restricted subscopes never do.
+    pub(super) counts_rows: bool,
+    pub(super) replicated: &'d ReplicatedWrites,
 }
 
 /// What a [`ScopeDiff`] has found.
@@ -92,7 +54,7 @@ pub(super) struct ScopeDiff<'d> {
 pub(super) struct DiffTotals {
     /// The number of rows at the end, if it is known.
     pub(super) rows: Option<u64>,
-    /// The rows at the end less those at the beginning, if that is known.
+    /// The rows at the end less those at the start, if that is known.
     pub(super) growth: Option<i64>,
     /// The images that only one of the SCNs has: one for an insert or delete, and two for an update that changes a value.
     pub(super) images: u64,
@@ -101,7 +63,8 @@ pub(super) struct DiffTotals {
 /// The changes of a scope on their way to the emitter, which must get all deletes first.
 struct OrderedChanges<'e, 's> {
     emitter: ChangeEmitter<'e, 's>,
-    /// Inserts and updates, and whether each is moved. `None` once the deletes are emitted.
+    /// Inserts and updates, and whether each is moved: it changes a secondary unique key. `None` once the deletes are
+    /// emitted.
     held: Option<Vec<(DiffChange, bool)>>,
     held_bytes: usize,
     inserted: u64,
@@ -109,7 +72,8 @@ struct OrderedChanges<'e, 's> {
     deleted: u64,
 }
 
-/// Recognizes a row that several parts find, because the log has spelled its key in ways that a collation takes for one.
+/// Recognizes a row that several subscopes find, because the log has spelled its key in ways that a collation treats as
+/// equal.
 struct SeenRows<'d> {
     identity: &'d RowIdentity,
     /// `None`: no row can be found twice.
@@ -119,47 +83,50 @@ struct SeenRows<'d> {
 impl SeenRows<'_> {
     fn is_new(&mut self, row: &Row) -> bool {
         let keys = self.keys.as_mut();
-        keys.is_none_or(|keys| keys.insert(canonical(self.identity.values_in(row))))
+        keys.is_none_or(|keys| keys.insert(canonical_key(self.identity.values_in(row))))
     }
 }
 
 impl<'d> ScopeDiff<'d> {
     /// A scan of the whole scope that knows nothing of earlier cycles.
-    pub(super) fn new(scope: &'d DiffScope, between: ScnInterval, echoes: &'d ReplicatedWrites) -> Self {
+    pub(super) fn new(scope: &'d DiffScope, interval: ScnInterval, replicated: &'d ReplicatedWrites) -> Self {
         Self {
             scope,
-            parts: std::slice::from_ref(scope),
-            between,
+            subscopes: std::slice::from_ref(scope),
+            interval,
             readable_from: None,
             known_rows: None,
-            counts: true,
-            echoes,
+            counts_rows: true,
+            replicated,
         }
     }
 
     /// Emits the changes: first the deletes, then the rest.
     ///
-    /// A row that stays and passes a value of a unique key on is given as a delete and an insert, so that every such value
-    /// is free when it is taken, unless the scope is [for messages](DiffScope::for_messages).
+    /// An update that changes a secondary unique key is emitted as a delete and an insert, so that every such value is free
+    /// when it is taken, unless the scope is [for messages](DiffScope::for_messages).
     ///
     /// # Errors
-    /// `OMS-SRC-0020` when the numbers of rows do not add up, or the images of an update have different keys; `OMS-SRC-0008` and `-0019` when an SCN cannot be read.
+    /// `OMS-SRC-0020` when the numbers of rows do not add up, or the images of an update have different keys; `OMS-SRC-0008`
+    /// and `-0019` when an SCN cannot be read.
     pub(super) async fn emit(
         &self,
         connections: &mut PollConnections,
         record_encoder: &mut RecordEncoder<'_>,
     ) -> Result<DiffTotals, PollAbort> {
         let PollConnections {
-            rows,
-            earlier,
-            other,
-            keys,
+            changed_rows,
+            before_images,
+            general,
+            key_reader,
         } = connections;
-        let before = self.rows_before(other).await?;
-        let left_out = self.new_rows_left_out(other, before).await?;
+        let before = self.rows_before(general).await?;
+        let left_out = self.left_out_inserts(general, before).await?;
 
-        let baselines = match (keys, self.echoes.for_table(&self.scope.table.name)) {
-            (Some(reader), Some(echoes)) => Some(PeerBaselines::new(reader, echoes, &self.scope.table)?),
+        let baselines = match (key_reader, self.replicated.for_table(&self.scope.table.name)) {
+            (Some(reader), Some(replicated)) => {
+                Some(PeerBaselines::new(reader, replicated, &self.scope.table)?)
+            }
             _ => None,
         };
         let mut changes = OrderedChanges {
@@ -170,73 +137,70 @@ impl<'d> ScopeDiff<'d> {
             updated: 0,
             deleted: 0,
         };
+
         let readable = ScnInterval {
-            from: self.readable_from.unwrap_or(self.between.from),
-            ..self.between
+            from: self.readable_from.unwrap_or(self.interval.from),
+            ..self.interval
         };
         changes.emitter.emit_transient_deletes(readable).await?;
 
         let mut seen = self.seen_rows();
-        for part in self.parts {
-            self.read_changed_rows(part, [rows, earlier, other], &mut seen, &mut changes)
-                .await?;
+        for subscope in self.subscopes {
+            self.read_changed_rows(
+                subscope,
+                [changed_rows, before_images, general],
+                &mut seen,
+                &mut changes,
+            )
+            .await?;
         }
         changes.emitter.flush().await?;
 
-        // Rows that are new and left out count as if they had always been there.
+        // Inserts that are left out count as if their rows had been there at the start.
         let before = before.zip(left_out).map(|(before, left_out)| before + left_out);
-        let after = match self.is_counted() {
-            true => Some(
-                count(
-                    other,
-                    self.scope,
-                    self.scope.count_after(self.between.to),
-                    self.between.to,
-                )
-                .await?,
-            ),
-            false => None,
-        };
+        let after = self.rows_after(general).await?;
+
         if let Some(held) = changes.held.take() {
+            // If the inserts alone explain the count at the end, no row is gone.
             if after.is_none() || before.map(|rows| rows + changes.inserted) != after {
                 changes.deleted = self
-                    .delete(other, DiffScope::deleted_rows, &mut changes.emitter)
+                    .emit_deletes(general, DiffScope::deleted_rows, &mut changes.emitter)
                     .await?;
             }
             changes.emitter.emit_all(held).await?;
         }
 
         Ok(DiffTotals {
-            rows: self.check_rows(before, after, &changes)?,
+            rows: self.check_row_count(before, after, &changes)?,
             growth: left_out
                 .map(|rows| (rows + changes.inserted).cast_signed() - changes.deleted.cast_signed()),
             images: changes.inserted + changes.deleted + 2 * changes.updated,
         })
     }
 
-    /// The totals alone.
+    /// Computes the totals, and discards the changes.
     pub(super) async fn totals(&self, connections: &mut PollConnections) -> Result<DiffTotals, PollAbort> {
         Box::pin(self.emit(connections, &mut RecordEncoder::discarding())).await
     }
 
     fn is_restricted(&self) -> bool {
-        self.parts.iter().all(DiffScope::is_restricted)
+        self.subscopes.iter().all(DiffScope::is_restricted)
     }
 
     fn is_counted(&self) -> bool {
-        !self.is_restricted() && (self.counts || self.scope.diff_method() == DiffMethod::Difference)
+        !self.is_restricted() && (self.counts_rows || self.scope.diff_method() == DiffMethod::Difference)
     }
 
     fn seen_rows(&self) -> SeenRows<'d> {
         let identity = &self.scope.identity;
         SeenRows {
             identity,
-            keys: (self.parts.len() > 1 && identity.has_other_spellings()).then(HashSet::new),
+            keys: (self.subscopes.len() > 1 && identity.has_other_spellings()).then(HashSet::new),
         }
     }
 
     async fn rows_before(&self, conn: &mut Conn) -> Result<Option<u64>, Failure> {
-        let from = self.between.from;
+        let from = self.interval.from;
         Ok(match (self.known_rows, self.scope.count_before(from)) {
             (_, None) => Some(0),
             (None, Some(sql)) if self.is_counted() => Some(count(conn, self.scope, sql, from).await?),
@@ -244,83 +208,96 @@ impl<'d> ScopeDiff<'d> {
         })
     }
 
-    /// The number of rows that the other direction has inserted. `None` if a scan for it is of no use, or parts may count a row twice.
-    async fn new_rows_left_out(&self, conn: &mut Conn, before: Option<u64>) -> Result<Option<u64>, Failure> {
+    async fn rows_after(&self, conn: &mut Conn) -> Result<Option<u64>, Failure> {
+        if !self.is_counted() {
+            return Ok(None);
+        }
+        let to = self.interval.to;
+        count(conn, self.scope, self.scope.count_after(to), to)
+            .await
+            .map(Some)
+    }
+
+    /// The number of rows that the opposite direction has inserted. `None` if a scan for it is of no use, or subscopes may
+    /// count a row twice.
+    async fn left_out_inserts(&self, conn: &mut Conn, before: Option<u64>) -> Result<Option<u64>, Failure> {
         let mut sum = 0;
         for sql in self
-            .parts
+            .subscopes
             .iter()
-            .filter_map(|part| part.new_left_out(self.between))
+            .filter_map(|subscope| subscope.count_left_out_inserts(self.interval))
         {
             if self.seen_rows().keys.is_some() || before.is_none() && !self.is_restricted() {
                 return Ok(None);
             }
-            sum += count(conn, self.scope, sql, self.between.from).await?;
+            sum += count(conn, self.scope, sql, self.interval.from).await?;
         }
         Ok(Some(sum))
     }
 
     fn at_source(&self, error: mysql_async::Error) -> Failure {
         let failed = failure(error, Side::Source).context(&self.scope.table.name);
-        scn::explain_join_refusal(failed, self.between.from)
+        scn::explain_join_refusal(failed, self.interval.from)
     }
 
     fn image(&self, builder: &mut RowBuilder, wire: &mysql_async::Row, from: usize) -> Result<Row, Failure> {
         let table = &self.scope.table;
-        image(builder, &table.columns, wire, from, Side::Source).map_err(|e| e.context(&table.name))
+        image(builder, &table.columns, wire, from, Side::Source).map_err(|error| error.context(&table.name))
     }
 
-    /// Reads the inserts and updates of one part.
+    /// Reads the inserts and updates of one subscope.
     async fn read_changed_rows(
         &self,
-        part: &DiffScope,
-        [rows, earlier, other]: [&mut Conn; 3],
+        subscope: &DiffScope,
+        [changed_rows, before_images, general]: [&mut Conn; 3],
         seen: &mut SeenRows<'_>,
         changes: &mut OrderedChanges<'_, '_>,
     ) -> Result<(), PollAbort> {
         let at_source = |error| self.at_source(error);
-        let prepared = rows
-            .prep(part.changed_rows(self.between))
+        let prepared = changed_rows
+            .prep(subscope.changed_rows(self.interval))
             .await
             .map_err(at_source)?;
-        let prepared_earlier = match part.before_images(self.between) {
-            Some(sql) => Some(earlier.prep(sql).await.map_err(at_source)?),
+        let prepared_before = match subscope.before_images(self.interval) {
+            Some(sql) => Some(before_images.prep(sql).await.map_err(at_source)?),
             None => None,
         };
-        let mut result = rows.exec_iter(&prepared, ()).await.map_err(at_source)?;
-        let mut earlier_result = match &prepared_earlier {
-            Some(prepared) => Some(earlier.exec_iter(prepared, ()).await.map_err(at_source)?),
+
+        let mut result = changed_rows.exec_iter(&prepared, ()).await.map_err(at_source)?;
+        let mut before_result = match &prepared_before {
+            Some(prepared) => Some(before_images.exec_iter(prepared, ()).await.map_err(at_source)?),
             None => None,
         };
 
         let mut builder = RowBuilder::new();
         while let Some(wire) = result.next().await.map_err(at_source)? {
-            let earlier_wire = match &mut earlier_result {
-                Some(earlier) if !flag(&wire, 0)? => {
-                    let next = earlier.next().await.map_err(at_source)?;
-                    Some(next.ok_or_else(|| unpaired_images_failure(part, self.between))?)
+            let before_wire = match &mut before_result {
+                Some(images) if !flag(&wire, IS_NEW)? => {
+                    let next = images.next().await.map_err(at_source)?;
+                    Some(next.ok_or_else(|| unpaired_images_failure(subscope, self.interval))?)
                 }
                 _ => None,
             };
-            let change = self.decode_change(&mut builder, &wire, earlier_wire.as_ref())?;
+            let change = self.decode_change(&mut builder, &wire, before_wire.as_ref())?;
 
             let is_new = match &change {
                 DiffChange::Insert(after) | DiffChange::Update { after, .. } => seen.is_new(after),
                 DiffChange::Delete(_) => true,
             };
             if is_new {
-                self.add(change, flag(&wire, 1)?, other, changes).await?;
+                self.hold_or_emit(change, flag(&wire, IS_MOVED)?, general, changes)
+                    .await?;
             }
         }
 
-        rows.close(prepared).await.map_err(at_source)?;
-        if let Some(earlier) = &mut earlier_result
-            && earlier.next().await.map_err(at_source)?.is_some()
+        changed_rows.close(prepared).await.map_err(at_source)?;
+        if let Some(images) = &mut before_result
+            && images.next().await.map_err(at_source)?.is_some()
         {
-            return Err(unpaired_images_failure(part, self.between).into());
+            return Err(unpaired_images_failure(subscope, self.interval).into());
         }
-        if let Some(prepared) = prepared_earlier {
-            earlier.close(prepared).await.map_err(at_source)?;
+        if let Some(prepared) = prepared_before {
+            before_images.close(prepared).await.map_err(at_source)?;
         }
         Ok(())
     }
@@ -330,31 +307,34 @@ impl<'d> ScopeDiff<'d> {
         &self,
         builder: &mut RowBuilder,
         wire: &mysql_async::Row,
-        earlier: Option<&mysql_async::Row>,
+        before_wire: Option<&mysql_async::Row>,
     ) -> Result<DiffChange, Failure> {
-        let identified_by = self.scope.identified_by();
-        let after = self.image(builder, wire, CONDITIONS + identified_by)?;
-        if flag(wire, 0)? {
+        let identity_width = self.scope.identity_width();
+        let after = self.image(builder, wire, CONDITIONS + identity_width)?;
+        if flag(wire, IS_NEW)? {
             return Ok(DiffChange::Insert(after));
         }
 
-        let before = match earlier {
-            Some(then) if (0..identified_by).all(|i| then.as_ref(i) == wire.as_ref(CONDITIONS + i)) => {
-                self.image(builder, then, identified_by)?
+        let before = match before_wire {
+            Some(before_wire)
+                if (0..identity_width)
+                    .all(|index| before_wire.as_ref(index) == wire.as_ref(CONDITIONS + index)) =>
+            {
+                self.image(builder, before_wire, identity_width)?
             }
-            Some(_) => return Err(unpaired_images_failure(self.scope, self.between)),
+            Some(_) => return Err(unpaired_images_failure(self.scope, self.interval)),
             None => self.image(builder, wire, CONDITIONS + self.scope.table.columns.len())?,
         };
 
         // No count would show a false pair, and its update would move or delete another row.
-        if !(flag(wire, 2)? && self.scope.identity.other_parts_agree(&before, &after)) {
-            return Err(unpaired_images_failure(self.scope, self.between));
+        if !(flag(wire, COLLATED_KEYS_AGREE)? && self.scope.identity.other_parts_agree(&before, &after)) {
+            return Err(unpaired_images_failure(self.scope, self.interval));
         }
         Ok(DiffChange::Update { before, after })
     }
 
     /// Holds an insert or update back. Beyond [`HELD_BYTES`], emits all deletes, and from then on each change as it comes.
-    async fn add(
+    async fn hold_or_emit(
         &self,
         change: DiffChange,
         is_moved: bool,
@@ -378,9 +358,9 @@ impl<'d> ScopeDiff<'d> {
         }
 
         changes.deleted = self
-            .delete(conn, DiffScope::deleted_rows, &mut changes.emitter)
+            .emit_deletes(conn, DiffScope::deleted_rows, &mut changes.emitter)
             .await?;
-        self.delete(conn, DiffScope::moved_rows, &mut changes.emitter)
+        self.emit_deletes(conn, DiffScope::moved_rows, &mut changes.emitter)
             .await?;
         for (change, is_moved) in changes.held.take().unwrap_or_default() {
             changes.emitter.emit(change, is_moved).await?;
@@ -388,8 +368,8 @@ impl<'d> ScopeDiff<'d> {
         Ok(())
     }
 
-    /// Emits the rows of each part's query as deleted, and returns their number.
-    async fn delete(
+    /// Runs a query for each subscope, emits its rows as deletes, and returns their number.
+    async fn emit_deletes(
         &self,
         conn: &mut Conn,
         query: fn(&DiffScope, ScnInterval) -> Option<String>,
@@ -400,7 +380,11 @@ impl<'d> ScopeDiff<'d> {
         let mut seen = self.seen_rows();
         let mut deleted = 0;
 
-        for sql in self.parts.iter().filter_map(|part| query(part, self.between)) {
+        for sql in self
+            .subscopes
+            .iter()
+            .filter_map(|subscope| query(subscope, self.interval))
+        {
             let prepared = conn.prep(sql).await.map_err(at_source)?;
             let mut result = conn.exec_iter(&prepared, ()).await.map_err(at_source)?;
             while let Some(wire) = result.next().await.map_err(at_source)? {
@@ -416,8 +400,8 @@ impl<'d> ScopeDiff<'d> {
         Ok(deleted)
     }
 
-    /// The number of rows at the end, if that at the beginning is known. It must be the counted one.
-    fn check_rows(
+    /// Computes the number of rows at the end, if that at the start is known, and checks it against the counted one.
+    fn check_row_count(
         &self,
         before: Option<u64>,
         after: Option<u64>,
@@ -431,28 +415,28 @@ impl<'d> ScopeDiff<'d> {
             return Ok(computed);
         }
 
-        let after = after.map_or_else(|| "an unknown number of".to_owned(), |n| n.to_string());
+        let after = after.map_or_else(|| "an unknown number of".to_owned(), |number| number.to_string());
         let message = format!(
             "{}: {before} rows at SCN {}, {} inserted, {} deleted, {after} rows at SCN {}",
-            self.scope.table.name, self.between.from, changes.inserted, changes.deleted, self.between.to
+            self.scope.table.name, self.interval.from, changes.inserted, changes.deleted, self.interval.to
         );
         Err(Failure::new(codes::src::ROUND_INCONSISTENT, message))
     }
 }
 
-/// The server has paired the images of different rows.
-fn unpaired_images_failure(scope: &DiffScope, between: ScnInterval) -> Failure {
+/// The failure for images that the server has paired although they belong to different rows.
+fn unpaired_images_failure(scope: &DiffScope, interval: ScnInterval) -> Failure {
     let message = format!(
         "{}: the images of the rows that changed between SCN {} and SCN {} are not of the same rows",
-        scope.table.name, between.from, between.to
+        scope.table.name, interval.from, interval.to
     );
     Failure::new(codes::src::ROUND_INCONSISTENT, message)
 }
 
 /// Runs a query that counts rows of a scope at an SCN.
 pub(super) async fn count(conn: &mut Conn, scope: &DiffScope, sql: String, scn: u64) -> Result<u64, Failure> {
-    let counted: Option<u64> = conn.query_first(sql).await.map_err(|e| {
-        let failed = failure(e, Side::Source).context(&scope.table.name);
+    let counted: Option<u64> = conn.query_first(sql).await.map_err(|error| {
+        let failed = failure(error, Side::Source).context(&scope.table.name);
         scn::explain_refusal(failed, scn)
     })?;
     counted.ok_or_else(|| Failure::new(codes::src::ROUND_INCONSISTENT, "a count without a row"))
@@ -460,8 +444,8 @@ pub(super) async fn count(conn: &mut Conn, scope: &DiffScope, sql: String, scn: 
 
 fn flag(wire: &mysql_async::Row, index: usize) -> Result<bool, Failure> {
     match wire.as_ref(index) {
-        Some(mysql_async::Value::Int(n)) => Ok(*n != 0),
-        Some(mysql_async::Value::UInt(n)) => Ok(*n != 0),
+        Some(mysql_async::Value::Int(number)) => Ok(*number != 0),
+        Some(mysql_async::Value::UInt(number)) => Ok(*number != 0),
         // `NULL` of a comparison with a row that is not there.
         Some(mysql_async::Value::NULL) => Ok(false),
         _ => Err(Failure::new(

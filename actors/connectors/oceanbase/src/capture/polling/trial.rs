@@ -11,8 +11,9 @@ use oms_mysql::{
 use super::{
     continuity,
     ddl_history::{self, DdlWatermark},
-    scn, layout,
+    layout,
     queries::{DiffMethod, DiffScope, ScnInterval, scopes},
+    scn,
 };
 
 /// Tables up to this size are scanned in a trial.
@@ -113,7 +114,7 @@ async fn try_scope(conn: &mut Conn, scope: &mut DiffScope, scn: u64) -> Result<(
         scope.before_images(interval),
         scope.moved_rows(interval),
         scope.deleted_rows(interval),
-        scope.new_left_out(interval),
+        scope.count_left_out_inserts(interval),
         Some(scope.count_after(scn)),
         Some(continuity::count_query(&scope.table.name, scn, Some(scn))),
     ];

@@ -1,27 +1,35 @@
 //! Takes a capture of transactions through DDL, one statement at a time and without a polling cycle.
 //!
-//! Transactions are decoded with the layout of the position, so they end one SCN before a statement. The layout after it is read as of
-//! its SCN, however many statements have followed.
+//! Transactions are decoded with the layout of the position, so a run of them ends one SCN before a statement. The layout
+//! after the statement is read as of its SCN, however many statements have followed. A statement is emitted this way only if
+//! a destination that executes it gets the source's rows; otherwise the step asks for a polling cycle across the DDL. The
+//! position records the last statement emitted, so a capture that restarts emits none twice.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use oms_core::{ContinuityProof, Failure, KeyPart, TableName, TableSchema};
 
 use super::{
-    PollOutcome, SnapshotPoller, is_up_to_date,
+    PollOutcome, SnapshotPoller,
+    ddl_cycle::is_up_to_date,
     transaction_mode::{CycleNeed, StepResult},
 };
 use crate::capture::polling::{
+    abort::PollAbort,
+    ddl_history::{self, DdlOperation},
     ddl_payload::DdlPayload,
     dictionary,
-    ddl_history::{self, DdlOperation},
-    retained_rows::{self, RetainedRows},
-    record_encoder::RecordEncoder,
-    snapshot_diff::PollAbort,
     layout::{self, CapturedLayout, TableStorage},
+    record_encoder::RecordEncoder,
+    retained_rows::{self, RetainedRows},
 };
 
-/// The present, as a step sees it.
+const UNKNOWN_COLUMNS: &str = "a table's columns before later DDL are not known";
+
+/// The source's present state, as one step has read it.
 #[derive(Clone, Copy)]
 pub(super) struct Present<'p> {
     pub(super) scn: u64,
@@ -40,8 +48,8 @@ enum EarlierTables {
 }
 
 impl Present<'_> {
-    /// A cycle across all DDL so far.
-    pub(super) fn cycle(self, reason: impl Into<String>) -> CycleNeed {
+    /// Asks for a polling cycle across all DDL so far.
+    pub(super) fn cycle_need(self, reason: impl Into<String>) -> CycleNeed {
         CycleNeed {
             reason: reason.into(),
             end: self.operations.last().map(|last| last.at.scn),
@@ -51,19 +59,23 @@ impl Present<'_> {
 }
 
 impl SnapshotPoller<'_> {
-    /// Gives the transactions before the next statement, or that statement.
+    /// Emits the transactions before the next statement, or that statement.
     pub(super) async fn step_through_ddl(&mut self, present: Present<'_>) -> Result<StepResult, PollAbort> {
         let operations = present.operations;
-        if !self.added.is_empty() && !operations.is_empty() {
-            return Ok(Err(present.cycle("tables were added to the project during DDL")));
+        if !self.added_tables.is_empty() && !operations.is_empty() {
+            return Ok(Err(
+                present.cycle_need("tables were added to the project during DDL")
+            ));
         }
 
-        // A cycle that has emitted statements, or a TRUNCATE of its own, still owes its rows.
-        let defined = self.from.defined;
-        if defined.is_some_and(|at| {
-            at.scn != self.from.scn + 1 || operations.iter().all(|operation| operation.at != at)
+        // A cycle that has emitted statements, or a TRUNCATE of its own, has yet to emit its rows.
+        let defined = self.position.defined;
+        if defined.is_some_and(|last| {
+            last.scn != self.position.scn + 1 || operations.iter().all(|operation| operation.at != last)
         }) {
-            return Ok(Err(present.cycle("a polling cycle across DDL was interrupted")));
+            return Ok(Err(
+                present.cycle_need("a polling cycle across DDL was interrupted")
+            ));
         }
 
         let lasting = ddl_history::lasting_statements(operations, defined, present.scn);
@@ -71,34 +83,35 @@ impl SnapshotPoller<'_> {
             Some(statements) => statements.first().copied(),
             None => operations.iter().find(|operation| !operation.text.is_empty()),
         };
-        let next = defined.or(next.map(|statement| statement.at)).map(|at| at.scn);
+        let next_scn = defined.or(next.map(|statement| statement.at)).map(|id| id.scn);
 
-        match (next, lasting) {
-            (Some(scn), Some(statements)) if scn == self.from.scn + 1 => {
+        match (next_scn, lasting) {
+            (Some(scn), Some(statements)) if scn == self.position.scn + 1 => {
                 self.cross_statements(scn, &statements, present).await
             }
-            (Some(scn), None) if scn == self.from.scn + 1 => Ok(Ok(PollOutcome::Nothing)),
+            // The server may still revert a statement.
+            (Some(scn), None) if scn == self.position.scn + 1 => Ok(Ok(PollOutcome::Postponed)),
             _ => {
-                let end = next.map_or(present.scn, |scn| present.scn.min(scn - 1));
+                let end = next_scn.map_or(present.scn, |scn| present.scn.min(scn - 1));
                 self.advance_to_ddl(end, present).await
             }
         }
     }
 
-    /// Gives the transactions up to `end`, before which there is no statement.
+    /// Emits the transactions up to `end`, before which there is no statement.
     async fn advance_to_ddl(&mut self, mut end: u64, present: Present<'_>) -> Result<StepResult, PollAbort> {
         let is_outdated = |known: &CapturedLayout| present.operations.is_empty() && known != present.layout;
         if self.known.as_ref().is_none_or(|(known, _)| is_outdated(known)) {
-            match self.tables_at(self.from.scn, present).await? {
+            match self.tables_at(self.position.scn, present).await? {
                 EarlierTables::Known(layout, schemas) => self.set_layout(layout, &schemas)?,
-                EarlierTables::Changing => return Ok(Ok(PollOutcome::Nothing)),
-                EarlierTables::Unknown => return Ok(Err(present.cycle(UNKNOWN_COLUMNS))),
+                EarlierTables::Changing => return Ok(Ok(PollOutcome::Postponed)),
+                EarlierTables::Unknown => return Ok(Err(present.cycle_need(UNKNOWN_COLUMNS))),
             }
         }
 
-        // Steps without a text prepare or finish a statement, but a direct load replaces a table's storage by them alone.
+        // Operations without a text prepare or finish a statement, but a direct load replaces a table's storage by them alone.
         if let Some(first) = present.operations.first().filter(|first| first.at.scn <= end) {
-            let storage = layout::storage(&mut self.connections.other, self.tables, Some(end)).await?;
+            let storage = layout::storage(&mut self.connections.general, self.tables, Some(end)).await?;
             if !self
                 .known
                 .as_ref()
@@ -107,9 +120,9 @@ impl SnapshotPoller<'_> {
                 end = first.at.scn - 1;
             }
         }
-        if end <= self.from.scn {
+        if end <= self.position.scn {
             return Ok(Err(
-                present.cycle("a table's storage was replaced without a statement")
+                present.cycle_need("a table's storage was replaced without a statement")
             ));
         }
 
@@ -117,7 +130,7 @@ impl SnapshotPoller<'_> {
         self.advance(end, present, None).await
     }
 
-    /// Gives the statements of the next SCN, and the transactions that share it.
+    /// Emits the statements of the next SCN, and the transactions that share it.
     async fn cross_statements(
         &mut self,
         scn: u64,
@@ -126,11 +139,16 @@ impl SnapshotPoller<'_> {
     ) -> Result<StepResult, PollAbort> {
         let (layout, schemas) = match self.tables_at(scn, present).await? {
             EarlierTables::Known(layout, schemas) => (layout, schemas),
-            EarlierTables::Changing => return Ok(Ok(PollOutcome::Nothing)),
-            EarlierTables::Unknown => return Ok(Err(present.cycle(UNKNOWN_COLUMNS))),
+            EarlierTables::Changing => return Ok(Ok(PollOutcome::Postponed)),
+            EarlierTables::Unknown => return Ok(Err(present.cycle_need(UNKNOWN_COLUMNS))),
         };
 
-        let before = layout::storage(&mut self.connections.other, self.tables, Some(self.from.scn)).await?;
+        let before = layout::storage(
+            &mut self.connections.general,
+            self.tables,
+            Some(self.position.scn),
+        )
+        .await?;
         let operations: Vec<DdlOperation> = present
             .operations
             .iter()
@@ -139,23 +157,23 @@ impl SnapshotPoller<'_> {
             .collect();
         if let Some(name) = layout
             .names()
-            .find(|name| !self.explains_rows(name, &before, &layout, &operations))
+            .find(|name| !self.ddl_reproduces_rows(name, &before, &layout, &operations))
         {
-            return Ok(Err(present.cycle(format!(
+            return Ok(Err(present.cycle_need(format!(
                 "DDL has given {name} values that are not in the redo log"
             ))));
         }
 
         let record_encoder = RecordEncoder::new(self.records, scn);
         for statement in statements.iter().filter(|statement| statement.at.scn == scn) {
-            self.define(&record_encoder, &DdlPayload::of(statement), statement.at)
+            self.emit_ddl(&record_encoder, &DdlPayload::of(statement), statement.at)
                 .await?;
         }
 
         // The proof's rows may be gone with their table.
-        self.from.proof = ContinuityProof::default();
+        self.position.proof = ContinuityProof::default();
         self.audit.restart(scn);
-        self.adopt(&layout);
+        self.adopt_selection(&layout);
         self.set_layout(layout, &schemas)?;
 
         // No scan can test the log across a statement.
@@ -163,8 +181,8 @@ impl SnapshotPoller<'_> {
         self.advance(scn, present, Some(Vec::new())).await
     }
 
-    /// Whether a destination that executes these operations of one commit has a table's rows afterwards.
-    fn explains_rows(
+    /// Whether a destination that executes these operations of one commit then has the source's rows of a table.
+    fn ddl_reproduces_rows(
         &self,
         name: &TableName,
         before: &BTreeMap<TableName, TableStorage>,
@@ -176,14 +194,16 @@ impl SnapshotPoller<'_> {
         };
 
         // No link copies a table again. Values that each site computes for an added column are left to verification.
-        let is_left_to_link = self.own.is_some() && operations.iter().any(|operation| operation.names(name));
+        let is_left_to_link =
+            self.loop_project.is_some() && operations.iter().any(|operation| operation.names(name));
         is_left_to_link
             || retained_rows::retained_rows(name, before.get(name), storage, operations) != RetainedRows::Lost
             || retained_rows::is_rebuilt_or_renamed(name, before, storage, operations)
     }
 
+    /// Reconstructs the layout and schemas at an SCN. Tables that DDL has changed since are read from the dictionary.
     async fn tables_at(&mut self, scn: u64, present: Present<'_>) -> Result<EarlierTables, Failure> {
-        let Some(schemas) = self.schemas(present.layout).await? else {
+        let Some(schemas) = self.load_schemas(present.layout).await? else {
             return Ok(EarlierTables::Changing);
         };
         if self.current_layout().await? != *present.layout {
@@ -192,7 +212,7 @@ impl SnapshotPoller<'_> {
         let present_schemas: BTreeMap<&TableName, &Arc<TableSchema>> =
             schemas.iter().map(|schema| (&schema.name, schema)).collect();
 
-        let conn = &mut self.connections.other;
+        let conn = &mut self.connections.general;
         let storage = layout::storage(conn, self.tables, Some(scn)).await?;
         let mut layout = present
             .layout
@@ -201,13 +221,13 @@ impl SnapshotPoller<'_> {
         let mut unchanged = Vec::new();
         let mut changed = Vec::new();
 
-        for (name, then) in storage {
-            let table_id = layout::table_id(&then).unwrap_or_default();
+        for (name, earlier_storage) in storage {
+            let table_id = layout::table_id(&earlier_storage).unwrap_or_default();
             let is_later = |operation: &DdlOperation| {
                 operation.at.scn > scn && (operation.table == table_id || operation.names(&name))
             };
-            let is_changed =
-                present.layout.storage(&name) != Some(&then) || present.operations.iter().any(is_later);
+            let is_changed = present.layout.storage(&name) != Some(&earlier_storage)
+                || present.operations.iter().any(is_later);
 
             let schema_now = present_schemas.get(&name).copied();
             if let Some(schema) = schema_now.filter(|_| !is_changed) {
@@ -221,14 +241,13 @@ impl SnapshotPoller<'_> {
             if let Some(now) = schema_now {
                 add_unique_keys(&mut schema, now);
             }
-            layout.set_earlier_table(&schema, then, schema_now.map(AsRef::as_ref));
+            layout.set_earlier_table(&schema, earlier_storage, schema_now.map(AsRef::as_ref));
             changed.push(Arc::new(schema));
         }
 
-        // A server applies a statement shortly after it took effect.
+        // The catalog shows a statement a little later than the dictionary does.
         let mut columns = layout::columns(conn, self.tables, scn).await?;
-        let unchanged_names: std::collections::BTreeSet<&TableName> =
-            unchanged.iter().map(|schema| &schema.name).collect();
+        let unchanged_names: BTreeSet<&TableName> = unchanged.iter().map(|schema| &schema.name).collect();
         columns.retain(|name, _| unchanged_names.contains(name));
         if !is_up_to_date(&unchanged, &columns) {
             return Ok(EarlierTables::Changing);
@@ -236,11 +255,9 @@ impl SnapshotPoller<'_> {
 
         unchanged.extend(changed);
         unchanged.sort_by(|a, b| a.name.cmp(&b.name));
-        Ok(EarlierTables::Known(layout.with_digest(), unchanged))
+        Ok(EarlierTables::Known(layout.with_checksum(), unchanged))
     }
 }
-
-const UNKNOWN_COLUMNS: &str = "a table's columns before later DDL are not known";
 
 /// Gives an earlier schema those of the present unique keys whose columns it has, so that exchanged values are detected.
 fn add_unique_keys(earlier: &mut TableSchema, present: &TableSchema) {

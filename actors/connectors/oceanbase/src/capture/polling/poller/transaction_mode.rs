@@ -1,6 +1,10 @@
 //! Lets a poller emit the source's transactions wherever the redo log has them, and polling cycles only in between.
 //!
-//! Both end at SCNs, so a change of method needs no other step.
+//! A transaction and a cycle both end at an SCN, with the same rows at the destination, so either can continue from the
+//! other's position. All transactions of one SCN are committed together; if one cannot be decoded, what was sent of them is
+//! aborted, and a cycle up to that SCN replaces them. The position moves beyond the last commit only after the reader has
+//! shown that no other lies before the new SCN. While the log is not trusted, each interval is first scanned, and its
+//! transactions are not emitted if the log has missed rows.
 
 use std::{collections::HashMap, time::Duration};
 
@@ -10,17 +14,18 @@ use oms_core::{
 use oms_redo::{TabletId, Transaction};
 use tokio::time::Instant;
 
-use super::{PollOutcome, SnapshotPoller, ddl_steps::Present};
+use super::{PollOutcome, SnapshotPoller, cycle_mode::defer_refusal, ddl_steps::Present};
 use crate::capture::{
     polling::{
+        abort::PollAbort,
         continuity::PROOF_RENEWAL_NS,
         ddl_crossing::DdlCrossing,
-        log_start, ddl_history,
-        probe::PolledScope,
-        record_encoder::RecordEncoder,
-        snapshot_diff::PollAbort,
+        ddl_history,
         layout::CapturedLayout,
+        log_start,
+        probe::PolledScope,
         queries::ScnInterval,
+        record_encoder::RecordEncoder,
         transactions::{CommitContext, CommitTotals, TabletScope, TransactionError},
     },
     redo::ScanReason,
@@ -35,7 +40,7 @@ const RECENT_NS: u64 = 1_000_000_000;
 
 /// Why only a polling cycle can continue from the position.
 pub(super) struct CycleNeed {
-    /// For users.
+    /// The explanation for users.
     pub(super) reason: String,
     /// Where transactions can continue, if that is known.
     pub(super) end: Option<u64>,
@@ -43,6 +48,7 @@ pub(super) struct CycleNeed {
     pub(super) is_outage: bool,
 }
 
+/// The outcome of a step by transactions, or the need for a cycle instead.
 pub(super) type StepResult = Result<PollOutcome, CycleNeed>;
 
 /// Where the emitting of transactions has ended.
@@ -78,7 +84,8 @@ impl From<ScanReason> for TransactionsEnd {
 }
 
 impl SnapshotPoller<'_> {
-    /// Gives what lies before the present SCN, or the next part of that: as transactions where they can be read, else as a cycle.
+    /// Emits the changes up to the present SCN, or a first part of them: as transactions where those can be read, else as a
+    /// cycle.
     pub(super) async fn poll_transactions(&mut self, present: u64) -> Result<PollOutcome, PollAbort> {
         let need = match Box::pin(self.step(present)).await? {
             Ok(outcome) => {
@@ -89,7 +96,7 @@ impl SnapshotPoller<'_> {
         };
 
         if need.is_outage && self.outage_since.get_or_insert_with(Instant::now).elapsed() < OUTAGE_WAIT {
-            return Ok(PollOutcome::Nothing);
+            return Ok(PollOutcome::Postponed);
         }
         if need.is_outage && self.needs_transactions {
             let message = format!(
@@ -100,36 +107,38 @@ impl SnapshotPoller<'_> {
         }
 
         tracing::debug!("a polling cycle takes the place of transactions: {}", need.reason);
-        let from = self.from.scn;
+        let from = self.position.scn;
         let outcome = Box::pin(self.poll_cycle(present, need.end)).await?;
 
         self.is_before_ddl = need.end.is_some();
-        if self.from.scn > from + 1 {
-            self.report_net_changes(from, self.from.scn, need.reason);
+        if self.position.scn > from + 1 {
+            self.report_net_changes(from, self.position.scn, need.reason);
         }
         Ok(outcome)
     }
 
+    /// Emits transactions towards `scn`, up to the next DDL statement, or returns why only a cycle can continue.
     async fn step(&mut self, scn: u64) -> Result<StepResult, PollAbort> {
         let layout = self.current_layout().await?;
-        let mut since = Vec::new();
+        let mut operations = Vec::new();
         if self.tables.has_ddl() {
-            since = ddl_history::read(&mut self.connections.other, self.from.scn, self.lower_case).await?;
+            operations =
+                ddl_history::read(&mut self.connections.general, self.position.scn, self.lower_case).await?;
         } else if let Some((known, _)) = &self.known {
             layout.must_equal(known)?;
         }
         if let Some(transactions) = &mut self.transactions {
-            transactions.locate_journal(&mut self.connections.other).await?;
+            transactions.locate_journal(&mut self.connections.general).await?;
         }
 
-        self.seen = scn;
+        self.ddl_known_until = scn;
         let present = Present {
             scn,
             layout: &layout,
-            operations: &since,
+            operations: &operations,
         };
-        let is_known = self.known.as_ref().is_some_and(|(known, _)| *known == layout);
-        if !self.tables.has_ddl() || is_known && since.is_empty() {
+        let is_known = self.is_known_layout(&layout);
+        if !self.tables.has_ddl() || is_known && operations.is_empty() {
             return self.advance(scn, present, None).await;
         }
 
@@ -138,49 +147,45 @@ impl SnapshotPoller<'_> {
             Err(PollAbort::Failed(failure))
                 if failure.code() == codes::src::LOG_PURGED
                     && is_known
-                    && log_start::leaves_tables_alone(&since, self.tables, &layout) =>
+                    && log_start::leaves_tables_alone(&operations, self.tables, &layout) =>
             {
-                self.advance(
-                    scn,
-                    Present {
-                        operations: &[],
-                        ..present
-                    },
-                    None,
-                )
-                .await
+                let without_ddl = Present {
+                    operations: &[],
+                    ..present
+                };
+                self.advance(scn, without_ddl, None).await
             }
             stepped => stepped,
         }
     }
 
-    /// Gives the transactions up to `to`, with no statement in between. `counted` has the scopes' rows there, if the log needs no
-    /// test before it.
+    /// Emits the transactions up to `to`, with no statement in between. `counted` has the scopes' row counts there, if the
+    /// log needs no test before it.
     pub(super) async fn advance(
         &mut self,
         to: u64,
         present: Present<'_>,
         mut counted: Option<Vec<Option<u64>>>,
     ) -> Result<StepResult, PollAbort> {
-        while self.from.scn < to {
-            let (scn, id, reason) =
-                match Box::pin(self.emit_transactions(to, present.layout, &mut counted)).await? {
-                    TransactionsEnd::Reached => break,
-                    TransactionsEnd::Undecodable { scn, id, reason } => {
-                        (scn, id, format!("in a transaction, {reason}"))
-                    }
-                    TransactionsEnd::Unavailable(need) => return Ok(Err(need)),
-                };
+        while self.position.scn < to {
+            let end = Box::pin(self.emit_transactions(to, present.layout, &mut counted)).await?;
+            let (scn, id, reason) = match end {
+                TransactionsEnd::Reached => break,
+                TransactionsEnd::Undecodable { scn, id, reason } => {
+                    (scn, id, format!("in a transaction, {reason}"))
+                }
+                TransactionsEnd::Unavailable(need) => return Ok(Err(need)),
+            };
             if !self.can_compare(present) {
-                return Ok(Err(present.cycle(reason)));
+                return Ok(Err(present.cycle_need(reason)));
             }
 
             tracing::debug!(scn, "a polling cycle takes the place of a transaction: {reason}");
-            if let Some(shared) = &mut self.shared {
-                shared.fix_end(&mut self.connections.other, scn).await?;
+            if let Some(shared) = &mut self.shared_cycles {
+                shared.fix_end(&mut self.connections.general, scn).await?;
             }
-            if self.run_cycle(scn, present.layout, Some(id)).await? == PollOutcome::Nothing {
-                return Ok(Ok(PollOutcome::Nothing));
+            if self.run_cycle(scn, present.layout, Some(id)).await? == PollOutcome::Postponed {
+                return Ok(Ok(PollOutcome::Postponed));
             }
 
             // A database loses nothing by the net changes of one transaction.
@@ -188,18 +193,15 @@ impl SnapshotPoller<'_> {
                 self.report_net_changes(scn, scn, reason);
             }
         }
-        Ok(Ok(PollOutcome::Round))
+        Ok(Ok(PollOutcome::Advanced))
     }
 
     /// Whether snapshot queries show the tables as they were at the position. A table that was renamed twice looks as before, and is
     /// refused.
     fn can_compare(&self, present: Present<'_>) -> bool {
         let mut renames = present.operations.iter().filter(|operation| operation.renames());
-        self.from.defined.is_none()
-            && self
-                .known
-                .as_ref()
-                .is_some_and(|(known, _)| known == present.layout)
+        self.position.defined.is_none()
+            && self.is_known_layout(present.layout)
             && !renames.any(|rename| present.layout.names().any(|name| rename.names(name)))
     }
 
@@ -217,15 +219,16 @@ impl SnapshotPoller<'_> {
         });
     }
 
-    /// `counted` has the scopes' rows at `to`, once a scan has tested the log up to there.
+    /// Emits transactions until `to`, or until one cannot be read. `counted` gets the scopes' row counts at `to`, once a
+    /// scan has tested the log up to there.
     async fn emit_transactions(
         &mut self,
         to: u64,
-        now: &CapturedLayout,
+        present_layout: &CapturedLayout,
         counted: &mut Option<Vec<Option<u64>>>,
     ) -> Result<TransactionsEnd, PollAbort> {
         if !self.log.is_trusted() && counted.is_none() {
-            match self.test_log(to, now).await? {
+            match self.test_log(to, present_layout).await? {
                 Ok(rows) => *counted = Some(rows),
                 Err(need) => return Ok(TransactionsEnd::Unavailable(need)),
             }
@@ -235,22 +238,22 @@ impl SnapshotPoller<'_> {
             let need = CycleNeed::until_present("the tables are not known".to_owned(), false);
             return Ok(TransactionsEnd::Unavailable(need));
         };
-        if !known.matches_position(&self.from) {
+        if !known.matches_position(&self.position) {
             // The proof may count rows of removed tables.
-            self.from.proof = ContinuityProof::default();
+            self.position.proof = ContinuityProof::default();
         }
         for polled in &mut scopes {
             polled.is_busy = false;
             polled.last_growth = Some(0);
         }
 
-        let tablets = self.tablet_scopes(&known, &scopes, now);
+        let tablets = self.tablet_scopes(&known, &scopes, present_layout);
         let end = self.emit_commits(to, &mut scopes, &tablets).await;
         if let Ok(TransactionsEnd::Reached) = end {
             for (polled, rows) in scopes.iter_mut().zip(counted.iter().flatten()) {
                 polled.rows = *rows;
             }
-            self.reach(to, &known, &mut scopes).await?;
+            self.commit_heartbeat(to, &known, &mut scopes).await?;
         }
 
         self.known = Some((known, scopes));
@@ -261,30 +264,34 @@ impl SnapshotPoller<'_> {
     async fn test_log(
         &mut self,
         to: u64,
-        now: &CapturedLayout,
+        present_layout: &CapturedLayout,
     ) -> Result<Result<Vec<Option<u64>>, CycleNeed>, PollAbort> {
         if let Some(reason) = self.log.outage() {
             return Ok(Err(reason.into()));
         }
 
         // A table that DDL has changed since cannot be compared.
-        let Some((known, all)) = &self.known else {
+        let Some((known, known_scopes)) = &self.known else {
             return Ok(Ok(Vec::new()));
         };
-        let count = all.len();
-        let readable = all
+        let count = known_scopes.len();
+        let readable = known_scopes
             .iter()
-            .filter(|polled| now.keeps_columns_of(known, &polled.scope.table.name));
+            .filter(|polled| present_layout.keeps_columns_of(known, &polled.scope.table.name));
         let mut scopes: Vec<PolledScope> = readable.cloned().collect();
 
-        let mut refusal = self.scan(&mut scopes, self.from.scn, to).await?;
+        let mut refusal = self.scan(&mut scopes, self.position.scn, to).await?;
         if refusal
             .as_ref()
             .is_some_and(|failure| failure.code() == codes::src::LOG_PURGED)
         {
             scopes.iter_mut().for_each(PolledScope::reset);
             refusal = self
-                .scan(&mut scopes, self.from.scn.max(to.saturating_sub(RECENT_NS)), to)
+                .scan(
+                    &mut scopes,
+                    self.position.scn.max(to.saturating_sub(RECENT_NS)),
+                    to,
+                )
                 .await?;
         }
         if let Some(failure) = refusal {
@@ -292,7 +299,7 @@ impl SnapshotPoller<'_> {
             return Ok(Err(CycleNeed::until_present(reason, false)));
         }
 
-        // Unproven, the log may still be read if the scan has found no change in any table, or more than can be compared.
+        // An untrusted log may still be read if the scan has found no change in any table, or more than can be compared.
         let inconclusive = [ScanReason::Unproven, ScanReason::TooManyKeys].map(ChangeDetection::from);
         let rows = scopes
             .iter()
@@ -316,35 +323,33 @@ impl SnapshotPoller<'_> {
         let crossing = DdlCrossing::default();
         let mut discarding = RecordEncoder::discarding();
         let compared = self
-            .compare_all(scopes, ScnInterval { from, to }, &crossing, true, &mut discarding)
+            .compare_scopes(scopes, ScnInterval { from, to }, &crossing, true, &mut discarding)
             .await;
-        super::explicable_failure(compared)
+        defer_refusal(compared)
     }
 
+    /// Maps each captured tablet to its scope. Tables that were just added to the project are left out.
     fn tablet_scopes(
         &self,
         known: &CapturedLayout,
         scopes: &[PolledScope],
-        now: &CapturedLayout,
+        present_layout: &CapturedLayout,
     ) -> HashMap<TabletId, TabletScope> {
-        let is_unchanged = known.digest() == now.digest();
+        let is_unchanged = known.checksum() == present_layout.checksum();
         let mut tablets = HashMap::new();
-        for (place, polled) in scopes.iter().enumerate() {
+        for (index, polled) in scopes.iter().enumerate() {
             let name = &polled.scope.table.name;
-            if !self.added.contains(name) {
-                let is_readable = is_unchanged || now.keeps_columns_of(known, name);
-                tablets.extend(
-                    polled
-                        .storage
-                        .tablets
-                        .iter()
-                        .map(|tablet| (*tablet, TabletScope { place, is_readable })),
-                );
+            if !self.added_tables.contains(name) {
+                let is_readable = is_unchanged || present_layout.keeps_columns_of(known, name);
+                for tablet in &polled.storage.tablets {
+                    tablets.insert(*tablet, TabletScope { index, is_readable });
+                }
             }
         }
         tablets
     }
 
+    /// Reads the log from the position to `to`, and emits its commits in order.
     async fn emit_commits(
         &mut self,
         to: u64,
@@ -357,12 +362,12 @@ impl SnapshotPoller<'_> {
         let Some(stream) = &mut self.transactions else {
             return Ok(ScanReason::TurnedOff.into());
         };
-        if let Err(reason) = stream.seek(self.from.scn).await {
+        if let Err(reason) = stream.seek(self.position.scn).await {
             return Ok(reason.into());
         }
 
         while let Some(stream) = &mut self.transactions {
-            let commits = match stream.next_commits(self.from.scn, to).await {
+            let commits = match stream.next_commits(self.position.scn, to).await {
                 Ok(commits) if commits.is_empty() => break,
                 Ok(commits) => commits,
                 Err(reason) => return Ok(reason.into()),
@@ -389,11 +394,12 @@ impl SnapshotPoller<'_> {
 
         let mut record_encoder = RecordEncoder::new(self.records, scn);
         let context = CommitContext {
-            conn: &mut self.connections.other,
+            conn: &mut self.connections.general,
             scopes,
             tablets,
             record_encoder: &mut record_encoder,
         };
+
         let totals = match stream.emit(commits, context).await {
             Ok(totals) => totals,
             Err(error) => {
@@ -411,25 +417,25 @@ impl SnapshotPoller<'_> {
             return Ok(None);
         }
 
-        for (place, growth) in &totals.growth {
-            if let Some(polled) = scopes.get_mut(*place) {
+        for (index, growth) in &totals.growth {
+            if let Some(polled) = scopes.get_mut(*index) {
                 polled.is_busy = true;
                 polled.rows = polled.rows.and_then(|rows| rows.checked_add_signed(*growth));
                 polled.growth = polled.growth.map(|sum| sum + growth);
             }
         }
         self.continue_proof(scn, &totals);
-        self.finish(record_encoder, scn).await?;
+        self.commit(record_encoder, scn).await?;
         Ok(None)
     }
 
-    /// Continues the proof without a query.
+    /// Continues the continuity proof from a commit's totals, without a query.
     fn continue_proof(&mut self, scn: u64, totals: &CommitTotals) {
-        let last = self.from.proof.0;
+        let last = self.position.proof.0;
         let growth = totals.growth.values().sum();
         let rows = last.and_then(|proof| proof.rows?.checked_add_signed(growth));
 
-        let own = ScnProof {
+        let renewed = ScnProof {
             rows,
             written: totals.ends_with_write.into(),
             since: scn - 1,
@@ -437,11 +443,11 @@ impl SnapshotPoller<'_> {
         };
         let kept = last
             .filter(|proof| !totals.ends_with_write && scn.saturating_sub(proof.as_of) < PROOF_RENEWAL_NS);
-        self.from.proof = ContinuityProof(Some(kept.map_or(own, |proof| ScnProof { rows, ..proof })));
+        self.position.proof = ContinuityProof(Some(kept.map_or(renewed, |proof| ScnProof { rows, ..proof })));
     }
 
     /// Moves the position to `to`, after the last transaction before it.
-    async fn reach(
+    async fn commit_heartbeat(
         &mut self,
         to: u64,
         known: &CapturedLayout,
@@ -453,15 +459,15 @@ impl SnapshotPoller<'_> {
         }
 
         // Positions must rise, so a change of the selection waits for the next one.
-        if self.from.scn < to {
-            if !self.added.is_empty() {
-                self.from.proof = ContinuityProof::default();
+        if self.position.scn < to {
+            if !self.added_tables.is_empty() {
+                self.position.proof = ContinuityProof::default();
             }
-            self.adopt(known);
+            self.adopt_selection(known);
             self.continue_proof(to, &CommitTotals::default());
             let rows = self.total_rows(scopes);
-            self.from.proof.0 = self.from.proof.0.map(|proof| ScnProof { rows, ..proof });
-            self.finish(RecordEncoder::new(self.records, to), to).await?;
+            self.position.proof.0 = self.position.proof.0.map(|proof| ScnProof { rows, ..proof });
+            self.commit(RecordEncoder::new(self.records, to), to).await?;
         }
         self.audit.advance(scopes, to);
         Ok(())

@@ -74,7 +74,7 @@ fn rows_are_found_by_the_whole_key() {
         "SELECT /*+ FULL(n) FULL(o) */ COUNT(*) FROM `d`.`t` AS OF SNAPSHOT 9 n"
     );
     assert_eq!(scope.moved_rows(B), None);
-    assert_eq!((scope.before_images(B), scope.identified_by()), (None, 0));
+    assert_eq!((scope.before_images(B), scope.identity_width()), (None, 0));
 }
 
 #[test]
@@ -103,7 +103,7 @@ fn behind_statements_only_kept_partitions_are_compared() {
         "SELECT /*+ FULL(n) FULL(o) */ TRUE, FALSE, TRUE, n.`a`, n.`b```, n.`c` FROM `d`.`t` AS OF SNAPSHOT 9 n"
     );
     assert_eq!(
-        (new.deleted_rows(B), new.count_before(3), new.identified_by()),
+        (new.deleted_rows(B), new.count_before(3), new.identity_width()),
         (None, None, 0)
     );
     // A unique key may be younger than the rows.
@@ -125,7 +125,7 @@ fn behind_statements_only_kept_partitions_are_compared() {
 fn after_ddl_only_a_changed_row_key_becomes_a_delete_message() {
     let moves = |keys: &[(&str, &[Option<usize>])]| {
         let mut scopes = scopes_after_ddl(&table(keys), &[], &RetainedRows::Whole).unwrap();
-        scopes.remove(0).for_messages().moves
+        scopes.remove(0).for_messages().move_condition
     };
 
     assert_eq!(moves(&[("PRIMARY", &[Some(0)]), ("u", &[Some(2)])]), None);
@@ -143,7 +143,7 @@ fn images_with_values_beside_the_row_are_asked_for_apart() {
     let scope = scopes(&Arc::new(with.clone()), &[], DiffMethod::Difference)
         .unwrap()
         .remove(0);
-    assert_eq!(scope.identified_by(), 1);
+    assert_eq!(scope.identity_width(), 1);
     // Nor may a condition look at such values of both SCNs.
     assert_eq!(
         scope.changed_rows(B),
@@ -258,11 +258,11 @@ fn a_probe_gives_rows_of_one_form() {
         scope.probe(7, ProbeFact::RowsAfter, B),
         format!("{select}, 2, COUNT(*), '' {table_at} 9 n)")
     );
-    scope.read_by(DiffMethod::Delta);
+    scope.set_diff_method(DiffMethod::Delta);
     assert_eq!(
         scope.probe(7, ProbeFact::Changed, B),
         format!(
-            "(SELECT {WHOLE_BY_DELTA}7, 0, 1, d.OLD_NEW$$ {table_at} 9 d WHERE d.ora_rowscn > 3 LIMIT 1)"
+            "(SELECT {DELTA_SCAN_HINT}7, 0, 1, d.OLD_NEW$$ {table_at} 9 d WHERE d.ora_rowscn > 3 LIMIT 1)"
         )
     );
     assert_eq!(

@@ -19,7 +19,7 @@ use tokio::time::Instant;
 use super::{TabletScope, TransactionError};
 use crate::{
     capture::{
-        polling::{row_payload::DiffChange, key_lookup::value_of, probe::PolledScope, queries::DiffScope},
+        polling::{key_lookup::value_of, probe::PolledScope, queries::DiffScope, row_payload::DiffChange},
         redo::ScanReason,
     },
     row_identity::hidden_key_column,
@@ -69,7 +69,7 @@ impl DecodedChange {
 pub(super) fn outermost_changes(changes: &[DecodedChange]) -> HashSet<(usize, bool)> {
     let mut first_and_last = HashMap::new();
     for (number, change) in changes.iter().enumerate() {
-        let row = (change.scope.place, change.key.as_bytes());
+        let row = (change.scope.index, change.key.as_bytes());
         first_and_last.entry(row).or_insert((number, number)).1 = number;
     }
 
@@ -91,7 +91,7 @@ pub(super) enum SnapshotView {
 #[derive(Debug)]
 pub(super) struct ImageDecoder {
     types: Vec<StoredType>,
-    /// The table's columns, each with its place in an image. A virtual one has none.
+    /// The table's columns, each with its index in an image. A virtual one has none.
     columns: Vec<(Column, Option<usize>)>,
     key_columns: Vec<Column>,
     /// The columns of which no value has been compared with a snapshot yet.
@@ -140,7 +140,7 @@ impl ImageDecoder {
             let mut known = table.columns.iter().chain([&hidden]);
             known.find(|column| column.name == *name).cloned()
         });
-        let place_of = |column: &Column| stored.iter().position(|(name, ..)| *name == column.name);
+        let index_of = |column: &Column| stored.iter().position(|(name, ..)| *name == column.name);
 
         Ok(Self {
             types: stored
@@ -150,7 +150,7 @@ impl ImageDecoder {
             columns: table
                 .columns
                 .iter()
-                .map(|column| (column.clone(), place_of(column)))
+                .map(|column| (column.clone(), index_of(column)))
                 .collect(),
             key_columns: key_columns.collect(),
             unverified: (0..table.columns.len()).collect(),
@@ -197,8 +197,8 @@ impl ImageDecoder {
         self.builder
             .begin(self.columns.len().try_into().map_err(|_| too_large())?);
 
-        for (column, place) in &self.columns {
-            match (place.and_then(|place| values.get(place)?.as_ref()), &column.ty) {
+        for (column, index) in &self.columns {
+            match (index.and_then(|index| values.get(index)?.as_ref()), &column.ty) {
                 (Some(ColumnValue::Null), _) => self.builder.push(Value::Null),
                 (Some(ColumnValue::Decimal(digits)), ColumnType::Decimal { scale, .. }) => {
                     let exact = decimal_text::exact(digits, usize::from(*scale));
@@ -214,7 +214,7 @@ impl ImageDecoder {
         self.builder.finish().map_err(|_| too_large())
     }
 
-    /// Whether an image may be emitted without a look at a snapshot.
+    /// Whether an image may be emitted without a comparison with a snapshot.
     pub(super) fn trusts(&self, image: &Row) -> bool {
         self.is_usable(image)
             && self
@@ -225,7 +225,7 @@ impl ImageDecoder {
 
     /// Whether an image is emitted as it is, because no snapshot can show its row any more.
     pub(super) fn lacks_snapshot(&self, change: &DecodedChange, image: &Row) -> bool {
-        let is_expired = self.expired_at.is_some_and(|at| at.elapsed() < EXPIRED_PAUSE);
+        let is_expired = self.expired_at.is_some_and(|time| time.elapsed() < EXPIRED_PAUSE);
         (is_expired || !change.scope.is_readable) && self.is_usable(image)
     }
 

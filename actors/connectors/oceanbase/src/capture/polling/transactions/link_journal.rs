@@ -52,8 +52,8 @@ impl LinkJournal {
 
     /// Whether a change of the journal adds an entry of this topology.
     pub(super) fn is_entry(&self, change: &RowChange) -> bool {
-        let is_of_family = matches!(change.row.key.first(), Some(ColumnValue::Bytes(name)) if name.starts_with(self.family.as_bytes()));
-        is_of_family && change.row.operation == RowOperation::Insert
+        let is_of_topology = matches!(change.row.key.first(), Some(ColumnValue::Bytes(name)) if name.starts_with(self.family.as_bytes()));
+        is_of_topology && change.row.operation == RowOperation::Insert
     }
 
     /// The note in an entry. Empty if it has none.

@@ -1,7 +1,9 @@
-//! Emits the source's transactions from the row images in its redo log. The design is in `node/docs/design/oceanbase-source.md`.
+//! Emits the source's transactions from the row images in its redo log.
 //!
-//! A transaction is emitted whole or not at all. One that cannot be decoded is left to a polling cycle that ends at its commit, so
-//! the destination reaches the same state at the same SCN either way.
+//! A transaction is emitted whole or not at all. One that cannot be decoded is left to a polling cycle that ends at its
+//! commit, so the destination reaches the same state at the same SCN either way. Images are not taken on faith: while a
+//! snapshot can show the row, each column's first value is compared with it, and after that a sample every second. If a
+//! trusted image differs, the log is given up for this process. The design is in `node/docs/design/oceanbase-source.md`.
 
 mod images;
 mod link_journal;
@@ -20,10 +22,10 @@ use oms_redo::{Changes, RedoError, RedoReader, RowChange, RowOperation, TabletId
 use tokio::time::Instant;
 
 use super::{
-    row_payload::DiffChange,
+    abort::PollAbort,
     probe::PolledScope,
     record_encoder::{ReceiverGone, RecordEncoder},
-    snapshot_diff::PollAbort,
+    row_payload::DiffChange,
 };
 use crate::capture::redo::{ScanReason, TenantLog};
 use images::{DecodedChange, ImageDecoder, SnapshotView};
@@ -67,27 +69,27 @@ impl From<ReceiverGone> for TransactionError {
 
 impl From<Failure> for TransactionError {
     fn from(failure: Failure) -> Self {
-        match failure.is_transient() {
-            true => Self::Aborted(failure.into()),
-            // The server's text may quote a key. A polling cycle names the cause if it is refused too.
-            false => Self::Undecodable(format!(
-                "a query for its values was refused with {}",
-                failure.code()
-            )),
+        if failure.is_transient() {
+            return Self::Aborted(failure.into());
         }
+        // The server's text may quote a key. A polling cycle names the cause if it is refused too.
+        Self::Undecodable(format!(
+            "a query for its values was refused with {}",
+            failure.code()
+        ))
     }
 }
 
 /// A table whose rows a transaction may change.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct TabletScope {
-    /// The scope's place among all.
-    pub(super) place: usize,
+    /// The scope's index among all.
+    pub(super) index: usize,
     /// Whether snapshot queries still show its rows with the columns that the scope has.
     pub(super) is_readable: bool,
 }
 
-/// What the transactions of one SCN are decoded with.
+/// The inputs for decoding the transactions of one SCN.
 pub(super) struct CommitContext<'c, 's> {
     pub(super) conn: &'c mut Conn,
     pub(super) scopes: &'c [PolledScope],
@@ -98,9 +100,9 @@ pub(super) struct CommitContext<'c, 's> {
 /// What the transactions of one SCN have emitted.
 #[derive(Debug, Default)]
 pub(super) struct CommitTotals {
-    /// Inserts less deletes, by the place of the scope.
+    /// Inserts less deletes, by the index of the scope.
     pub(super) growth: HashMap<usize, i64>,
-    /// Whether the last change has left a row.
+    /// Whether the last change is an insert or update.
     pub(super) ends_with_write: bool,
 }
 
@@ -113,7 +115,7 @@ pub(super) struct TransactionStream {
     journal: Option<LinkJournal>,
     reader: Option<RedoReader>,
     tenant_id: u64,
-    /// By the place of the scope, once it has changed.
+    /// By the index of the scope, once it has changed.
     decoders: HashMap<usize, ImageDecoder>,
     next_sample: Instant,
 }
@@ -123,13 +125,13 @@ impl TransactionStream {
         log: TenantLog,
         spill_dir: PathBuf,
         for_messages: bool,
-        own: Option<&ProjectId>,
+        loop_project: Option<&ProjectId>,
     ) -> Self {
         Self {
             log,
             spill_dir,
             for_messages,
-            journal: own.map(LinkJournal::new),
+            journal: loop_project.map(LinkJournal::new),
             reader: None,
             tenant_id: 0,
             decoders: HashMap::new(),
@@ -137,7 +139,7 @@ impl TransactionStream {
         }
     }
 
-    /// Forgets what it knows of the scopes, because they are others now.
+    /// Drops the scopes' decoders, because the scopes have changed.
     pub(super) fn forget_tables(&mut self) {
         self.decoders.clear();
     }
@@ -202,7 +204,7 @@ impl TransactionStream {
         mut context: CommitContext<'_, '_>,
     ) -> Result<CommitTotals, TransactionError> {
         let mut totals = CommitTotals::default();
-        let mut of_applications = Vec::new();
+        let mut local_transactions = Vec::new();
 
         for transaction in commits {
             let id = self.id_of(&transaction);
@@ -210,19 +212,22 @@ impl TransactionStream {
             let mut changes = self.sorted_changes(transaction, &context)?;
 
             context.record_encoder.identify(id.clone());
-            match self.emit_notes(&mut changes, &mut context).await? {
-                true => totals.count(changes, context.tablets)?,
-                false => of_applications.push((id, scn, changes)),
+            let is_replicated = self.emit_notes(&mut changes, &mut context).await?;
+            if is_replicated {
+                totals.count(changes, context.tablets)?;
+            } else {
+                local_transactions.push((id, scn, changes));
             }
         }
 
-        for (id, scn, changes) in of_applications {
+        for (id, scn, changes) in local_transactions {
             context.record_encoder.identify(id);
             self.emit_rows(changes, scn, &mut context, &mut totals).await?;
         }
         Ok(totals)
     }
 
+    /// Selects the changes of the journal and of the captured tables, with the journal's first. Fails if the log lacks some.
     fn sorted_changes(
         &self,
         transaction: Transaction,
@@ -286,16 +291,16 @@ impl TransactionStream {
                 .await?;
 
             let rows = decoded.into_iter().filter_map(|change| {
-                let place = change.scope.place;
-                Some((place, &context.scopes.get(place)?.scope, change.into_diff()?))
+                let index = change.scope.index;
+                Some((index, &context.scopes.get(index)?.scope, change.into_diff()?))
             });
-            for (place, scope, change) in replaced_rows::join(rows) {
-                if !self.for_messages && !unique_order.accepts(place, scope, &change) {
+            for (index, scope, change) in replaced_rows::join(rows) {
+                if !self.for_messages && !unique_order.accepts(index, scope, &change) {
                     return Err(TransactionError::Undecodable(
                         "its rows exchange unique values".to_owned(),
                     ));
                 }
-                totals.add(place, &change);
+                totals.add(index, &change);
                 context.record_encoder.push(&scope.table, &change).await?;
             }
         }
@@ -312,12 +317,12 @@ impl TransactionStream {
         for change in chunk {
             let scope = context.tablets.get(&change.row.tablet).copied();
             let Some((scope, polled)) =
-                scope.and_then(|scope| Some((scope, context.scopes.get(scope.place)?)))
+                scope.and_then(|scope| Some((scope, context.scopes.get(scope.index)?)))
             else {
                 continue;
             };
 
-            let decoder = match self.decoders.entry(scope.place) {
+            let decoder = match self.decoders.entry(scope.index) {
                 Entry::Occupied(known) => known.into_mut(),
                 Entry::Vacant(unknown) => {
                     unknown.insert(ImageDecoder::read(context.conn, polled, scope, scn).await?)
@@ -344,25 +349,28 @@ impl TransactionStream {
                 let Some(change) = decoded.get(number) else {
                     continue;
                 };
-                let place = change.scope.place;
+                let index = change.scope.index;
                 let (Some(decoder), Some(polled)) =
-                    (self.decoders.get_mut(&place), context.scopes.get(place))
+                    (self.decoders.get_mut(&index), context.scopes.get(index))
                 else {
                     continue;
                 };
                 let Some(image) = change.image(is_after) else {
                     continue;
                 };
+
                 let is_sample = Instant::now() >= self.next_sample;
                 if !is_sample && decoder.trusts(image) || decoder.lacks_snapshot(change, image) {
                     continue;
                 }
 
                 let outermost = outermost.get_or_insert_with(|| images::outermost_changes(decoded));
-                let view = match outermost.contains(&(number, is_after)) {
-                    true if is_whole => SnapshotView::Exact,
-                    true => SnapshotView::Possible,
-                    false => SnapshotView::Hidden,
+                let view = if !outermost.contains(&(number, is_after)) {
+                    SnapshotView::Hidden
+                } else if is_whole {
+                    SnapshotView::Exact
+                } else {
+                    SnapshotView::Possible
                 };
                 lookups += usize::from(view != SnapshotView::Hidden);
                 if lookups > MAX_LOOKUPS {
@@ -371,9 +379,9 @@ impl TransactionStream {
                     ));
                 }
 
-                let at = scn - u64::from(!is_after);
+                let snapshot_scn = scn - u64::from(!is_after);
                 let checked = decoder
-                    .check(context.conn, &polled.scope, change, (image, view), at)
+                    .check(context.conn, &polled.scope, change, (image, view), snapshot_scn)
                     .await;
                 if view != SnapshotView::Hidden {
                     self.next_sample = Instant::now() + SAMPLE_INTERVAL;
@@ -399,15 +407,15 @@ impl CommitTotals {
             if let Some(scope) = tablets.get(&row.tablet) {
                 let growth = i64::from(row.operation == RowOperation::Insert)
                     - i64::from(row.operation == RowOperation::Delete);
-                *self.growth.entry(scope.place).or_default() += growth;
+                *self.growth.entry(scope.index).or_default() += growth;
                 self.ends_with_write = false;
             }
         }
         Ok(())
     }
 
-    fn add(&mut self, place: usize, change: &DiffChange) {
-        *self.growth.entry(place).or_default() += match change {
+    fn add(&mut self, index: usize, change: &DiffChange) {
+        *self.growth.entry(index).or_default() += match change {
             DiffChange::Insert(_) => 1,
             DiffChange::Update { .. } => 0,
             DiffChange::Delete(_) => -1,

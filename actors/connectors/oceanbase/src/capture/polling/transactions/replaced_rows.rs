@@ -1,26 +1,30 @@
 //! Joins the delete and the insert that the log has for a REPLACE or ON DUPLICATE KEY UPDATE. No I/O.
 //!
-//! Consumers act on deletes, and a group restarts its counters, but that row was never gone. The log does not tell these from two statements, which are joined too.
+//! Consumers act on deletes, and a group restarts its counters, but that row was never gone. The log shows the same for a
+//! DELETE and an INSERT statement, so those are joined too.
 
 use std::collections::HashMap;
 
-use crate::capture::polling::{row_payload::DiffChange, replicated_writes::canonical, queries::DiffScope};
+use crate::capture::polling::{
+    queries::DiffScope, replicated_writes::canonical_key, row_payload::DiffChange,
+};
 
-/// A change, with the place of its scope and that scope.
+/// A change, with the index of its scope and that scope.
 type ScopeChange<'s> = (usize, &'s DiffScope, DiffChange);
 
-/// Gives a row that is deleted and inserted again as one update, in the place of the insert, unless another table changes between them.
+/// Turns a row's delete and later insert into one update, at the insert's position, unless another table changes between
+/// them.
 pub(super) fn join<'s>(changes: impl Iterator<Item = ScopeChange<'s>>) -> Vec<ScopeChange<'s>> {
     let mut joined: Vec<Option<ScopeChange<'s>>> = Vec::new();
     let mut deleted: HashMap<Vec<u8>, usize> = HashMap::new();
     let mut table = None;
 
-    for (place, scope, mut change) in changes {
+    for (scope_index, scope, mut change) in changes {
         if table.replace(&scope.table.name) != Some(&scope.table.name) {
             deleted.clear();
         }
 
-        let key = |row| canonical(scope.identity.values_in(row));
+        let key = |row| canonical_key(scope.identity.values_in(row));
         match &change {
             DiffChange::Delete(before) if !scope.identity.is_hidden() => {
                 deleted.insert(key(before), joined.len());
@@ -36,7 +40,7 @@ pub(super) fn join<'s>(changes: impl Iterator<Item = ScopeChange<'s>>) -> Vec<Sc
             }
             _ => {}
         }
-        joined.push(Some((place, scope, change)));
+        joined.push(Some((scope_index, scope, change)));
     }
     joined.into_iter().flatten().collect()
 }

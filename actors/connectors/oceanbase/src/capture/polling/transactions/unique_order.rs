@@ -9,7 +9,7 @@ use std::{
 
 use oms_core::{Key, Row, Value};
 
-use crate::capture::polling::{row_payload::DiffChange, queries::DiffScope};
+use crate::capture::polling::{queries::DiffScope, row_payload::DiffChange};
 
 /// About 40 MiB.
 const MAX_VALUES: usize = 1 << 20;
@@ -23,7 +23,7 @@ pub(super) struct UniqueOrder {
 
 impl UniqueOrder {
     /// Adds the next change. False if it frees a value that another row has taken already, or if that is not known any more.
-    pub(super) fn accepts(&mut self, place: usize, scope: &DiffScope, change: &DiffChange) -> bool {
+    pub(super) fn accepts(&mut self, scope_index: usize, scope: &DiffScope, change: &DiffChange) -> bool {
         let (before, after) = match change {
             DiffChange::Insert(after) => (None, Some(after)),
             DiffChange::Update { before, after } => (Some(before), Some(after)),
@@ -31,8 +31,8 @@ impl UniqueOrder {
         };
 
         for key in scope.table.keys.iter().filter(|key| !key.primary) {
-            let freed = before.and_then(|row| value_hash(place, key, row));
-            let taken = after.and_then(|row| value_hash(place, key, row));
+            let freed = before.and_then(|row| value_hash(scope_index, key, row));
+            let taken = after.and_then(|row| value_hash(scope_index, key, row));
             if let Some((value, row)) = freed.zip(before)
                 && self
                     .taken
@@ -57,9 +57,9 @@ fn row_hash(row: &Row) -> u64 {
 }
 
 /// `None` for a value with NULL, which conflicts with none. Expressions and prefixes count as equal, and so does text in any case.
-fn value_hash(place: usize, key: &Key, row: &Row) -> Option<u64> {
+fn value_hash(scope_index: usize, key: &Key, row: &Row) -> Option<u64> {
     let mut hasher = DefaultHasher::new();
-    (place, &key.name).hash(&mut hasher);
+    (scope_index, &key.name).hash(&mut hasher);
 
     let whole_columns = key.parts.iter().filter(|part| part.prefix.is_none());
     for column in whole_columns.filter_map(|part| part.column) {

@@ -1,4 +1,8 @@
 //! Reads the redo log into a window of keys, as far as its callers ask.
+//!
+//! The window's end advances only after the reader has returned every transaction up to that SCN, so the keys before it are
+//! complete. A read that fails may have added part of a transaction. The feed then stays failed, and never answers for an
+//! SCN beyond its end.
 
 use std::{sync::Arc, time::Duration};
 
@@ -27,7 +31,7 @@ enum ReaderState {
 /// One reader of a tenant's log, and the keys that it has read.
 pub(super) struct KeyFeed {
     window: Mutex<KeyWindow>,
-    /// Callers read in turn. The window has a lock of its own, so that choosing a feed waits for none.
+    /// Callers read in turn. The window has a lock of its own, so that choosing a feed waits for no read.
     reader: tokio::sync::Mutex<ReaderState>,
     last_used: Mutex<Instant>,
 }
@@ -97,11 +101,10 @@ impl KeyFeed {
 
         let mut reader = match std::mem::replace(state, ReaderState::Unopened) {
             ReaderState::Open(reader) => reader,
-            ReaderState::Unopened => Box::new(
-                open_reader(endpoint, access, ReaderConfig::default(), end)
-                    .await?
-                    .0,
-            ),
+            ReaderState::Unopened => {
+                let (reader, _) = open_reader(endpoint, access, ReaderConfig::default(), end).await?;
+                Box::new(reader)
+            }
             ReaderState::Failed(reason) => return Err(reason),
         };
         while let Some(transaction) = reader.next(to).await? {

@@ -1,4 +1,9 @@
-//! A tenant's redo log as all of a process's readers share it: its feeds, whether it is trusted, and when it is tried again.
+//! A tenant's redo log as all readers of a process share it: its feeds, whether it is trusted, and when it is tried again.
+//!
+//! The log's format is private, and an address may lead to another server, so the log replaces scans only after it has named
+//! all changed rows that a scan found. That trust is not stored: a restart, another server version and an outage of the log
+//! each require the comparison again. A trusted log that misses a row is never read again by this process. In every such
+//! case callers get a [`ScanReason`] and scan, which finds the same changes.
 
 use std::{
     collections::HashMap,
@@ -20,7 +25,7 @@ use super::{
 
 /// One feed serves the readers that are current, and another one that catches up.
 const MAX_FEEDS: usize = 2;
-/// A feed that nobody asks for so long is closed.
+/// A feed that is unused for this long is closed.
 const FEED_LIFETIME: Duration = Duration::from_secs(120);
 /// The pause before a log that could not be read is tried again.
 const RETRY_PAUSE: Duration = Duration::from_secs(10);
@@ -29,7 +34,7 @@ const RETRY_WAIT: Duration = Duration::from_millis(500);
 /// The pause before a log that has failed its first comparison with a scan is compared again.
 const DISPROVEN_PAUSE: Duration = Duration::from_secs(600);
 
-/// What decides which log is read. A server of another release must earn trust again.
+/// Identifies a log. It includes the version, because the log of an upgraded server must be tested again.
 #[derive(PartialEq, Eq, Hash)]
 struct TenantKey {
     address: (String, u16),
@@ -55,7 +60,7 @@ struct LogState {
     dead_end: Option<u64>,
 }
 
-/// The time in which the log is not read.
+/// A period in which the log is not read.
 struct Outage {
     reason: ScanReason,
     /// `None`: never in this process.
@@ -98,7 +103,7 @@ impl TenantLog {
         let outage = state.outage.as_ref()?;
         outage
             .retry_at
-            .is_none_or(|at| Instant::now() < at)
+            .is_none_or(|retry_at| Instant::now() < retry_at)
             .then(|| outage.reason.clone())
     }
 
@@ -116,15 +121,17 @@ impl TenantLog {
     /// Stops reading a log that has missed rows of this table. One that was trusted is never read again.
     pub(crate) fn distrust(&self, table: &TableName) -> ScanReason {
         let mut state = self.shared.state.lock();
-        let outage = match std::mem::take(&mut state.is_trusted) {
-            true => Outage {
+        let was_trusted = std::mem::take(&mut state.is_trusted);
+        let outage = if was_trusted {
+            Outage {
                 reason: ScanReason::AuditFailed(table.clone()),
                 retry_at: None,
-            },
-            false => Outage {
+            }
+        } else {
+            Outage {
                 reason: ScanReason::Disproven(table.clone()),
                 retry_at: Some(Instant::now() + DISPROVEN_PAUSE),
-            },
+            }
         };
         tracing::error!("polling scans: {}", outage.reason);
 
@@ -208,7 +215,7 @@ impl TenantLog {
         let Some(outage) = &mut state.outage else {
             return Ok(None);
         };
-        if outage.retry_at.is_none_or(|at| Instant::now() < at) {
+        if outage.retry_at.is_none_or(|retry_at| Instant::now() < retry_at) {
             return Err(outage.reason.clone());
         }
 
@@ -235,7 +242,7 @@ impl TenantLog {
         }
 
         match &read {
-            // A later interval may be there.
+            // A log that is gone for this interval may still have a later one.
             Ok(_) | Err(ScanReason::LogGone(_)) => state.outage = None,
             Err(reason) => {
                 if state.outage.is_none() {

@@ -33,7 +33,7 @@ fn at_source(error: mysql_async::Error) -> Failure {
 }
 
 impl TenantTopology {
-    /// Asks the server what it is.
+    /// Finds out whether the server is a cluster or seekdb.
     pub(super) async fn discover(endpoint: &Endpoint, access: &RedoLogAccess) -> Result<Self, ScanReason> {
         let unreadable = |failure: Failure| ScanReason::Unreadable(failure.to_string());
         let mut conn = connect(endpoint, Side::Source).await.map_err(unreadable)?;

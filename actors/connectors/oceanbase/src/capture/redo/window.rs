@@ -1,4 +1,8 @@
 //! Holds the keys of a tenant's recent changes, within a memory limit. No I/O.
+//!
+//! For a tablet and an interval, the window returns all keys or an error, never a part. Whenever it drops or skips a key, it
+//! records that key's SCN for the tablet, and it records the SCNs of every gap in the log. A request that reaches back to
+//! such an SCN gets a [`ScanReason`], so its caller scans.
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -193,8 +197,8 @@ impl KeyWindow {
     }
 
     fn tablet_changes(&self, tablet: TabletId, from: u64, to: u64) -> TabletChanges {
-        for of in [None, Some(tablet)] {
-            if let Some(gap) = self.gaps.get(&of)
+        for gap_tablet in [None, Some(tablet)] {
+            if let Some(gap) = self.gaps.get(&gap_tablet)
                 && gap.first <= to
                 && gap.last > from
             {

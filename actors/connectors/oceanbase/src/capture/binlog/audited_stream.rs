@@ -1,4 +1,7 @@
-//! Reads a binlog dump in batches, and releases each batch after it was compared with the tenant's DDL history.
+//! Reads a binlog dump in chunks, and releases each chunk after it was compared with the tenant's DDL history.
+//!
+//! A chunk's transactions were committed before that comparison, so the history has all DDL that precedes them. If the dump
+//! fails, the items before the failure are still audited and released first.
 
 use std::time::Duration;
 
@@ -14,16 +17,16 @@ use super::{
     stream::{DumpItem, DumpStream},
 };
 
-/// The least time between two queries of the history, unless a batch is full.
+/// The least time between two queries of the history, unless a chunk is full.
 const MIN_AUDIT_INTERVAL: Duration = Duration::from_millis(200);
-const BATCH_BYTES: usize = 4 << 20;
-const BATCH_ITEMS: usize = 1 << 15;
+const CHUNK_BYTES: usize = 4 << 20;
+const CHUNK_ITEMS: usize = 1 << 15;
 
-type AuditedBatch = Result<Vec<DumpItem>, Failure>;
+type AuditedChunk = Result<Vec<DumpItem>, Failure>;
 
 /// A [`DumpStream`] whose records carry the DDL that the service has dropped before them.
 pub(super) struct AuditedStream {
-    batches: mpsc::Receiver<AuditedBatch>,
+    chunks: mpsc::Receiver<AuditedChunk>,
     ready: std::vec::IntoIter<DumpItem>,
     /// Ends with the stream.
     _reader: JoinSet<()>,
@@ -31,7 +34,7 @@ pub(super) struct AuditedStream {
 
 impl AuditedStream {
     pub(super) fn new(stream: DumpStream, audit: DdlAudit) -> Self {
-        let (sender, batches) = mpsc::channel(1);
+        let (sender, chunks) = mpsc::channel(1);
         let mut reader = JoinSet::new();
         reader.spawn(async move {
             if let Err(failure) = Box::pin(read(stream, audit, &sender)).await {
@@ -40,7 +43,7 @@ impl AuditedStream {
             }
         });
         Self {
-            batches,
+            chunks,
             ready: Vec::new().into_iter(),
             _reader: reader,
         }
@@ -53,7 +56,7 @@ impl AuditedStream {
                 return Ok(item);
             }
             let ended = || Failure::new(codes::src::TRANSIENT, "the capture has ended");
-            self.ready = self.batches.recv().await.ok_or_else(ended)??.into_iter();
+            self.ready = self.chunks.recv().await.ok_or_else(ended)??.into_iter();
         }
     }
 }
@@ -61,14 +64,15 @@ impl AuditedStream {
 async fn read(
     mut stream: DumpStream,
     mut audit: DdlAudit,
-    sender: &mpsc::Sender<AuditedBatch>,
+    sender: &mpsc::Sender<AuditedChunk>,
 ) -> Result<(), Failure> {
     let mut due = Instant::now();
     loop {
-        let mut batch = vec![stream.next().await?];
-        let ended = fill(&mut stream, &mut batch, due).await;
+        let mut chunk = vec![stream.next().await?];
+        let filled = fill(&mut stream, &mut chunk, due).await;
+
         let mut records = Vec::new();
-        for item in &mut batch {
+        for item in &mut chunk {
             if let DumpItem::Record(record) = item {
                 records.push(record);
             }
@@ -77,17 +81,18 @@ async fn read(
             audit.check(&mut records).await?;
             due = Instant::now() + MIN_AUDIT_INTERVAL;
         }
-        if sender.send(Ok(batch)).await.is_err() {
+
+        if sender.send(Ok(chunk)).await.is_err() {
             return Ok(());
         }
-        ended?;
+        filled?;
     }
 }
 
-/// Adds items until the batch is full, or none is ready and it is due.
-async fn fill(stream: &mut DumpStream, batch: &mut Vec<DumpItem>, due: Instant) -> Result<(), Failure> {
+/// Adds items until the chunk is full, or none is ready and the audit is due.
+async fn fill(stream: &mut DumpStream, chunk: &mut Vec<DumpItem>, due: Instant) -> Result<(), Failure> {
     let mut bytes = 0;
-    while bytes < BATCH_BYTES && batch.len() < BATCH_ITEMS {
+    while bytes < CHUNK_BYTES && chunk.len() < CHUNK_ITEMS {
         let Ok(item) = timeout_at(due, stream.next()).await else {
             break;
         };
@@ -95,7 +100,7 @@ async fn fill(stream: &mut DumpStream, batch: &mut Vec<DumpItem>, due: Instant) 
         if let DumpItem::Record(record) = &item {
             bytes += record.payload.len();
         }
-        batch.push(item);
+        chunk.push(item);
     }
     Ok(())
 }

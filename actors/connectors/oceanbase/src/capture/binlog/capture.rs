@@ -15,7 +15,7 @@ use super::{audited_stream::AuditedStream, marker, stream::DumpItem};
 
 /// The interval between heartbeats, written or emitted.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
-/// After a heartbeat that could not be written.
+/// The pause after a heartbeat that could not be written.
 const HEARTBEAT_RETRY_DELAY: Duration = Duration::from_secs(10);
 
 /// A running capture from the Binlog Service.
@@ -64,7 +64,7 @@ impl Capture for ServiceCapture {
     async fn next(&mut self) -> Result<CapturedRecord, Failure> {
         loop {
             match (self.stream.next().await?, &self.last) {
-                // The start of a file is no sign of the source's time.
+                // The start of a file says nothing about the source's time.
                 (DumpItem::Record(record), _) if record.flags.has(RecordFlags::CONTEXT) => {}
                 (DumpItem::Record(record), _) => {
                     if let Some(position) = &record.position {
@@ -88,7 +88,7 @@ impl Capture for ServiceCapture {
         }
     }
 
-    /// The service does not ask.
+    /// The service takes no acknowledgements.
     async fn acknowledge(&mut self, _: &Position) -> Result<(), Failure> {
         Ok(())
     }

@@ -17,26 +17,31 @@ pub(super) struct ServiceDecoder {
 }
 
 impl ServiceDecoder {
-    fn refuse_own(&self, dropped: &[Redefinition]) -> Result<(), Failure> {
-        let is_own = |one: &&Redefinition| {
-            let may_be_new = self.selected.has_ddl() && !one.table.table.is_empty();
-            self.tables.iter().any(|table| one.concerns(&table.name))
-                || may_be_new && self.selected.has(&one.table)
+    /// Fails if one of the dropped statements concerns a captured table.
+    fn refuse_dropped_ddl(&self, dropped: &[Redefinition]) -> Result<(), Failure> {
+        let is_captured = |statement: &&Redefinition| {
+            let may_be_new = self.selected.has_ddl() && !statement.table.table.is_empty();
+            self.tables.iter().any(|table| statement.concerns(&table.name))
+                || may_be_new && self.selected.has(&statement.table)
         };
-        let Some(one) = dropped.iter().find(is_own) else {
+
+        let Some(statement) = dropped.iter().find(is_captured) else {
             return Ok(());
         };
-        let message = format!("{} at SCN {} or later: {}", one.table, one.scn, one.statement);
+        let message = format!(
+            "{} at SCN {} or later: {}",
+            statement.table, statement.scn, statement.statement
+        );
         Err(Failure::new(codes::src::DDL_NOT_LOGGED, message))
     }
 }
 
 impl LogDecoder for ServiceDecoder {
     fn decode(&mut self, record: &CapturedRecord, out: &mut Vec<LogEvent>) -> Result<(), Failure> {
-        let known = out.len();
+        let first_new = out.len();
         match dropped_ddl::detach(&record.payload).transpose()? {
             Some((dropped, payload)) => {
-                self.refuse_own(&dropped)?;
+                self.refuse_dropped_ddl(&dropped)?;
                 self.inner.decode(
                     &CapturedRecord {
                         payload,
@@ -47,7 +52,8 @@ impl LogDecoder for ServiceDecoder {
             }
             None => self.inner.decode(record, out)?,
         }
-        if let Some(LogEvent::Ddl(ddl)) = out.get_mut(known) {
+
+        if let Some(LogEvent::Ddl(ddl)) = out.get_mut(first_new) {
             ddl.context = DdlContext {
                 exact: ddl.context.exact,
                 in_transaction: ddl.context.in_transaction,

@@ -1,7 +1,10 @@
 //! Finds DDL that the Binlog Service has left out of its log, by comparing the log with the tenant's DDL history.
 //!
-//! Such a statement is attached to the first transaction that may follow it, so that a decoder of its table stops before any row that
-//! was written under the new definition.
+//! The service leaves no gap in the GTIDs when it drops a statement. So whenever the history has a new statement that
+//! affects rows, a marker ends the history and the log at the same commit, and the statements of both are counted by table.
+//! A missing one is attached to the first transaction that may follow it, so that a decoder of its table stops before any
+//! row that was written under the new schema. It is attached to the payload, so it is stored in the change log and stops
+//! every later reader too.
 
 use std::collections::VecDeque;
 
@@ -59,12 +62,14 @@ impl DdlAudit {
             let since = *self.scn.get_or_insert(first);
             Box::pin(self.compare(since)).await?;
         }
+
         for record in records.iter_mut() {
             if let Some(scn) = commit_scn(record) {
                 let due = self.dropped.partition_point(|statement| statement.scn <= scn);
                 attach(record, &Vec::from_iter(self.dropped.drain(..due)));
             }
         }
+
         let last = records.iter().rev().find_map(|record| record.position.as_ref());
         if let Some(last) = last.filter(|last| **last > self.position) {
             self.position = last.clone();
@@ -72,6 +77,7 @@ impl DdlAudit {
         Ok(())
     }
 
+    /// Finds the statements after an SCN that the log lacks, and queues them in `dropped`.
     async fn compare(&mut self, since: u64) -> Result<(), Failure> {
         let Some(conn) = &mut self.conn else { return Ok(()) };
         match redefinitions_since(conn, since, self.lower_case).await {
@@ -87,17 +93,20 @@ impl DdlAudit {
                 return Ok(());
             }
         }
+
         // A marker ends the history and the log at the same commit.
         let (end, end_scn) = Box::pin(marker::snapshot(&self.endpoint)).await?;
         let (mut executed, _) = redefinitions_since(conn, since, self.lower_case).await?;
         executed.retain(|statement| statement.scn <= end_scn);
         let logged = Box::pin(self.logged_until(&end)).await?;
+
         self.dropped.extend(unlogged_statements(executed, logged));
-        (self.scn, self.position) = (Some(end_scn.max(since)), end);
+        self.scn = Some(end_scn.max(since));
+        self.position = end;
         Ok(())
     }
 
-    /// Reads ahead with a second dump, so that no rows are held meanwhile.
+    /// The logged statements up to `end`. A second dump reads ahead for them, so that no rows are held meanwhile.
     async fn logged_until(&mut self, end: &Position) -> Result<Vec<Redefinition>, Failure> {
         let mut stream = Box::pin(DumpStream::after(&self.endpoint, &self.position)).await?;
         let mut logged = Vec::new();
@@ -105,7 +114,9 @@ impl DdlAudit {
             let DumpItem::Record(record) = stream.next().await? else {
                 continue;
             };
-            if let Some((database, text)) = statement(&record.payload).filter(|(_, text)| text != "BEGIN") {
+            if let Some((database, text)) =
+                parse_query_event(&record.payload).filter(|(_, text)| text != "BEGIN")
+            {
                 logged.extend(Redefinition::of_logged(database, text, self.lower_case));
             }
             if record.position.is_some_and(|position| position >= *end) {
@@ -117,16 +128,17 @@ impl DdlAudit {
 
 /// The commit SCN of the last transaction before a position, if its proof locates that.
 async fn scn_of(endpoint: &Endpoint, position: &Position) -> Result<Option<u64>, Failure> {
-    let Position::Binlog(at) = position else {
+    let Position::Binlog(binlog) = position else {
         return Ok(None);
     };
-    let last = at.proof.0.and_then(|proof| proof.last);
-    let Some(last) = last.filter(|last| Some(last.file) == at.file_number()) else {
+    let last = binlog.proof.0.and_then(|proof| proof.last);
+    let Some(last) = last.filter(|last| Some(last.file) == binlog.file_number()) else {
         return Ok(None);
     };
+
     let start = BinlogPosition {
         offset: last.offset,
-        ..BinlogPosition::clone(at)
+        ..BinlogPosition::clone(binlog)
     };
     let mut stream = Box::pin(DumpStream::open_at_offset(endpoint, &start)).await?;
     loop {
@@ -139,7 +151,7 @@ async fn scn_of(endpoint: &Endpoint, position: &Position) -> Result<Option<u64>,
 }
 
 /// The default database and the text of a QUERY event.
-fn statement(event: &[u8]) -> Option<(String, String)> {
+fn parse_query_event(event: &[u8]) -> Option<(String, String)> {
     let body = event
         .get(HEADER_BYTES..)
         .filter(|_| event.get(4) == Some(&QUERY))?;
@@ -156,22 +168,25 @@ fn statement(event: &[u8]) -> Option<(String, String)> {
 fn unlogged_statements(mut executed: Vec<Redefinition>, mut logged: Vec<Redefinition>) -> Vec<Redefinition> {
     // A statement that cannot be parsed may be logged as any statement, so it is matched last. Otherwise the latest are
     // matched first: a stop may come too early, but never too late.
-    executed.sort_by_key(|own| (own.affects_rows.is_none(), std::cmp::Reverse(own.scn)));
+    executed.sort_by_key(|statement| (statement.affects_rows.is_none(), std::cmp::Reverse(statement.scn)));
     let mut first_of_table = executed.clone();
-    first_of_table.sort_by_key(|own| own.scn);
-    executed.retain(|own| {
+    first_of_table.sort_by_key(|statement| statement.scn);
+
+    executed.retain(|statement| {
         let found = logged.iter().position(|other| {
-            own.concerns(&other.table)
-                && other.concerns(&own.table)
-                && (own.affects_rows.is_none() || other.affects_rows != Some(false))
+            statement.concerns(&other.table)
+                && other.concerns(&statement.table)
+                && (statement.affects_rows.is_none() || other.affects_rows != Some(false))
         });
-        found.map(|at| logged.swap_remove(at)).is_none()
+        found.map(|index| logged.swap_remove(index)).is_none()
     });
-    for own in &mut executed {
-        let first = first_of_table.iter().find(|other| other.table == own.table);
-        own.scn = first.map_or(own.scn, |first| first.scn);
+
+    // Which of a table's statements is missing is not known, so the stop comes at the first.
+    for statement in &mut executed {
+        let first = first_of_table.iter().find(|other| other.table == statement.table);
+        statement.scn = first.map_or(statement.scn, |first| first.scn);
     }
-    executed.sort_by_key(|own| own.scn);
+    executed.sort_by_key(|statement| statement.scn);
     executed
 }
 
@@ -179,7 +194,7 @@ fn attach(record: &mut CapturedRecord, statements: &[Redefinition]) {
     if statements.is_empty() {
         return;
     }
-    // Plain texts and numbers cannot fail, and their JSON has no zero byte.
+    // Serializing strings and numbers cannot fail, and their JSON has no zero byte.
     let list = serde_json::to_vec(statements).unwrap_or_default();
     record.payload = [&ATTACHED_DDL_PREFIX[..], &list[..], &[0][..], &record.payload[..]]
         .concat()
@@ -189,12 +204,12 @@ fn attach(record: &mut CapturedRecord, statements: &[Redefinition]) {
 /// The statements that are attached to a payload, and the event itself; `None` if there are none.
 pub(super) fn detach(payload: &Bytes) -> Option<Result<(Vec<Redefinition>, Bytes), Failure>> {
     let rest = payload.strip_prefix(&ATTACHED_DDL_PREFIX)?;
-    let parts = memchr::memchr(0, rest).and_then(|end| {
+    let detached = memchr::memchr(0, rest).and_then(|end| {
         let statements = serde_json::from_slice(rest.get(..end)?).ok()?;
         Some((statements, payload.slice(ATTACHED_DDL_PREFIX.len() + end + 1..)))
     });
     let damaged = || Failure::new(codes::src::CORRUPT_EVENT, "a list of dropped DDL cannot be read");
-    Some(parts.ok_or_else(damaged))
+    Some(detached.ok_or_else(damaged))
 }
 
 #[cfg(test)]

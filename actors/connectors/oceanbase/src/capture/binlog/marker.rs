@@ -1,4 +1,9 @@
 //! Writes marker rows to find the Binlog Service position that matches a point in the tenant's history.
+//!
+//! The service converts with a delay, so its own end of log may lack commits or lie inside a transaction. But the log is in
+//! commit order, so everything that was committed before a marker precedes it. The dump starts at an offset that was read
+//! before the marker was written, so it cannot miss the marker. A snapshot also needs the marker to be the last transaction
+//! of its SCN, and another marker is written if that is not certain.
 
 use std::time::Duration;
 
@@ -27,7 +32,7 @@ const MAX_SNAPSHOT_ATTEMPTS: u32 = 10;
 /// The privileges on `omsnode_meta` that the account needs for markers and lacks.
 pub(crate) async fn missing_privileges(conn: &mut Conn) -> Result<Vec<&'static str>, Failure> {
     let grants = Grants::query(conn).await;
-    let grants = grants.map_err(|e| failure(e, Side::Source).context("SHOW GRANTS"))?;
+    let grants = grants.map_err(|error| failure(error, Side::Source).context("SHOW GRANTS"))?;
     let lacks = |privilege: &&str| !grants.has_on_database(privilege, META_DATABASE);
     Ok(PRIVILEGES.into_iter().filter(lacks).collect())
 }
@@ -36,14 +41,15 @@ fn write_failure(error: Error) -> Failure {
     failure(error, Side::Source).context(format!("writing a marker to {TABLE}"))
 }
 
-/// Commits a change of the row of this name, which needs no quoting. The first one creates the table.
+/// Commits a change of the row with this name, which must need no quoting. The first call creates the table.
 async fn write(conn: &mut Conn, name: &str) -> Result<(), Failure> {
     let change =
         format!("INSERT INTO {TABLE} VALUES ('{name}', 1) ON DUPLICATE KEY UPDATE writes = writes + 1");
     match conn.query_drop(&change).await {
-        Err(Error::Server(e)) if matches!(e.code, 1049 | 1146) => {}
+        Err(Error::Server(error)) if matches!(error.code, 1049 | 1146) => {}
         other => return other.map_err(write_failure),
     }
+
     let statements = [
         format!("CREATE DATABASE IF NOT EXISTS `{META_DATABASE}`"),
         format!(
@@ -57,12 +63,12 @@ async fn write(conn: &mut Conn, name: &str) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Commits a transaction, by whose time in the log the service's lag shows at a tenant at rest too.
+/// Commits a transaction, so that the service's lag shows even at an idle tenant.
 pub(super) async fn heartbeat(conn: &mut Conn) -> Result<(), Failure> {
     write(conn, "heartbeat").await
 }
 
-/// A marker that was inserted and then deleted, and the log from before it.
+/// A marker row that was inserted and then deleted, with a dump that starts before it.
 struct Marker {
     name: String,
     /// The commit SCN of its insert.
@@ -76,6 +82,7 @@ impl Marker {
         let before = service::converted_position(&mut conn, &info).await?;
         let name = Uuid::new_v4().simple().to_string();
         write(&mut conn, &name).await?;
+
         let row = format!("FROM {TABLE} WHERE name = '{name}'");
         let scn = conn.query_first(format!("SELECT ora_rowscn {row}")).await;
         let gone = || {
@@ -85,6 +92,7 @@ impl Marker {
             )
         };
         let scn = scn.map_err(write_failure)?.ok_or_else(gone)?;
+
         conn.query_drop(format!("DELETE {row}"))
             .await
             .map_err(write_failure)?;
@@ -109,13 +117,13 @@ impl Marker {
 
     /// After [`Marker::position`]: whether the next transaction was committed in a later microsecond. There is one: the delete.
     async fn is_last_of_its_time(&mut self) -> Result<bool, Failure> {
-        let time = |stream: &DumpStream| stream.transaction().map(|t| t.commit_time);
-        let own = time(&self.stream);
+        let time = |stream: &DumpStream| stream.transaction().map(|transaction| transaction.commit_time);
+        let marker_time = time(&self.stream);
         loop {
             if let DumpItem::Record(record) = self.stream.next().await?
                 && record.flags.has(RecordFlags::TXN_FIRST)
             {
-                return Ok(time(&self.stream) != own);
+                return Ok(time(&self.stream) != marker_time);
             }
         }
     }
@@ -136,13 +144,13 @@ pub(super) async fn with_read_timeout<T>(
         })
 }
 
-/// A position before which is everything that was committed before the call. The log is in the order of commit SCNs.
+/// Returns a position after everything that was committed before the call.
 pub(super) async fn current_position(endpoint: &Endpoint) -> Result<Position, Failure> {
     let mut marker = Marker::write(endpoint).await?;
     with_read_timeout(marker.position()).await
 }
 
-/// A position and an SCN such that a transaction is before the one exactly if its commit SCN is at most the other.
+/// Returns a position and an SCN such that exactly the transactions committed up to that SCN are before the position.
 pub(super) async fn snapshot(endpoint: &Endpoint) -> Result<(Position, u64), Failure> {
     for _ in 0..MAX_SNAPSHOT_ATTEMPTS {
         let mut marker = Marker::write(endpoint).await?;

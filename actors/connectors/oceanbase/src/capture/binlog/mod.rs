@@ -1,4 +1,10 @@
-//! OceanBase as a source, read from its Binlog Service through ODP. The argument is in `node/docs/design/oceanbase-source.md`.
+//! OceanBase as a source, read from its Binlog Service through ODP.
+//!
+//! The service converts the tenant's log to MySQL's binary log, in commit order, so MySQL's decoder is reused. Three of its
+//! differences could lose rows. It converts with a delay, so the current position is found by a marker row ([`marker`]). A
+//! recreated log reuses file names and GTIDs, so a dump is requested by offset and must have consecutive GTIDs ([`stream`]).
+//! It may leave out DDL, so its log is compared with the tenant's DDL history ([`dropped_ddl`]). The design is in
+//! `node/docs/design/oceanbase-source.md`.
 
 mod audited_stream;
 mod capture;
@@ -85,11 +91,11 @@ impl Source for BinlogSource {
     }
 
     async fn check_continuity(&self, position: &Position) -> Result<(), Failure> {
-        let Position::Binlog(at) = position else {
+        let Position::Binlog(binlog_position) = position else {
             return Ok(());
         };
         match self.check_position(position).await {
-            Ok(()) => check_proof(&self.endpoint, Flavor::OceanBase, at)
+            Ok(()) => check_proof(&self.endpoint, Flavor::OceanBase, binlog_position)
                 .await
                 .map_err(service::explain_refusal),
             Err(failure) if failure.code() == codes::src::SERVER_CHANGED => Ok(()),
@@ -107,9 +113,9 @@ impl Source for BinlogSource {
     }
 
     fn decoder(&self, tables: Arc<TableMap>, from: &Position) -> Result<Box<dyn LogDecoder>, Failure> {
-        let own = self.loop_filter.clone().map(OwnWrites);
+        let own_writes = self.loop_filter.clone().map(OwnWrites);
         let inner = BinlogDecoder::new(tables.clone(), from.clone())
-            .leaving_out(own)
+            .leaving_out(own_writes)
             .with_coordinates(self.coordinates);
         Ok(Box::new(ServiceDecoder {
             inner,

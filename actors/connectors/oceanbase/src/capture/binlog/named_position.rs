@@ -20,6 +20,7 @@ pub(super) async fn position_named(endpoint: &Endpoint, text: &str) -> Result<Po
     let (file, offset) = parse_file_offset(text)?;
     let (mut conn, info) = open(endpoint).await?;
     check_listed(&service::logs(&mut conn).await?, file, offset)?;
+
     let head = BinlogPosition {
         server: info.server,
         file: file.to_owned(),
@@ -36,11 +37,11 @@ fn invalid(message: String) -> Failure {
 
 fn parse_file_offset(text: &str) -> Result<(&str, u64), Failure> {
     // A GTID has no dot.
-    let parts = text
+    let split = text
         .trim()
         .rsplit_once(':')
         .filter(|(file, _)| file.contains('.'));
-    parts
+    split
         .and_then(|(file, offset)| Some((file, offset.parse().ok()?)))
         .ok_or_else(|| invalid(format!("{text:?} is not FILE:OFFSET")))
 }
@@ -67,15 +68,17 @@ async fn scan(
 ) -> Result<Position, Failure> {
     let mut stream = DumpStream::open_at_offset(endpoint, &head).await?;
     let mut before: Option<Position> = None;
-    let mut has_written = false;
+    let mut has_written_heartbeat = false;
+
     loop {
         let DumpItem::Record(record) = stream.next().await? else {
             // Only a transaction shows the GTID, and an idle tenant commits none.
-            if !std::mem::replace(&mut has_written, true) {
+            if !std::mem::replace(&mut has_written_heartbeat, true) {
                 marker::heartbeat(conn).await?;
             }
             continue;
         };
+
         if record.flags.has(RecordFlags::TXN_FIRST)
             && let Some(next) = stream.transaction()
             && (stream.place().file != head.file || next.start(stream.place()) >= offset)
@@ -83,6 +86,7 @@ async fn scan(
             let gtid = next.preceding();
             return Ok(before.unwrap_or_else(|| Position::from(BinlogPosition { gtid, ..head })));
         }
+
         let Some(Position::Binlog(end)) = record.position else {
             continue;
         };

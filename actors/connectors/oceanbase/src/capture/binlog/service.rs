@@ -23,7 +23,7 @@ fn is_not_connected(refused: &Failure) -> bool {
         || refused.is_server_error(NOT_CONNECTED_421) && refused.detail().contains("binlog service")
 }
 
-/// Says what ODP's refusal of a statement or a command for the service means.
+/// Translates ODP's refusal of a statement or command for the service into a failure that says what to do.
 pub(super) fn explain_refusal(refused: Failure) -> Failure {
     if is_not_connected(&refused) {
         let detail = format!("{}; {NOT_CONNECTED_ADVICE}", refused.detail());
@@ -34,9 +34,10 @@ pub(super) fn explain_refusal(refused: Failure) -> Failure {
     let is_unknown = [1064, 1235, 1047]
         .into_iter()
         .any(|number| refused.is_server_error(number));
-    match is_unknown {
-        true => Failure::new(codes::src::NO_BINLOG_SERVICE, refused.detail().to_owned()),
-        false => refused,
+    if is_unknown {
+        Failure::new(codes::src::NO_BINLOG_SERVICE, refused.detail().to_owned())
+    } else {
+        refused
     }
 }
 
@@ -65,14 +66,15 @@ pub(crate) async fn converted_position(
 ) -> Result<BinlogPosition, Failure> {
     let found = files(conn, "SHOW MASTER STATUS").await;
     let mut found =
-        found.map_err(|e| explain_refusal(failure(e, Side::Source).context("SHOW MASTER STATUS")))?;
-    let none = || {
+        found.map_err(|error| explain_refusal(failure(error, Side::Source).context("SHOW MASTER STATUS")))?;
+    let no_log = || {
         Failure::new(
             codes::src::NO_BINLOG_SERVICE,
             "the service has no log of this tenant",
         )
     };
-    let (file, offset) = found.pop().ok_or_else(none)?;
+    let (file, offset) = found.pop().ok_or_else(no_log)?;
+
     Ok(BinlogPosition {
         server: info.server.clone(),
         file,
@@ -89,8 +91,8 @@ pub(super) async fn check_position(
     info: &ServerInfo,
     position: &Position,
 ) -> Result<(), Failure> {
-    let at = match position {
-        Position::Binlog(at) if at.server == info.server => at,
+    let wanted = match position {
+        Position::Binlog(wanted) if wanted.server == info.server => wanted,
         _ => {
             let message = format!(
                 "{position} is no position in the binary log of tenant {}",
@@ -99,32 +101,34 @@ pub(super) async fn check_position(
             return Err(Failure::new(codes::src::SERVER_CHANGED, message));
         }
     };
+
     let mut listed = Vec::new();
     for _ in 0..MAX_POLLS {
         listed = logs(conn).await?;
-        let ends_here = listed.last().is_some_and(|(name, _)| *name == at.file);
-        match listed.iter().find(|(name, _)| *name == at.file) {
-            Some((_, size)) if *size >= at.offset || !ends_here => return Ok(()),
+        let ends_here = listed.last().is_some_and(|(name, _)| *name == wanted.file);
+        match listed.iter().find(|(name, _)| *name == wanted.file) {
+            Some((_, size)) if *size >= wanted.offset || !ends_here => return Ok(()),
             _ => tokio::time::sleep(POLL_INTERVAL).await,
         }
     }
-    let message = describe_missing_offset(&listed, &at.file, at.offset);
+
+    let message = describe_missing_offset(&listed, &wanted.file, wanted.offset);
     Err(Failure::new(codes::src::LOG_PURGED, message))
 }
 
 /// The names and sizes of the service's files, oldest first.
 pub(super) async fn logs(conn: &mut Conn) -> Result<Vec<(String, u64)>, Failure> {
     let found = files(conn, "SHOW BINARY LOGS").await;
-    found.map_err(|e| explain_refusal(failure(e, Side::Source).context("SHOW BINARY LOGS")))
+    found.map_err(|error| explain_refusal(failure(error, Side::Source).context("SHOW BINARY LOGS")))
 }
 
-/// Says that these files do not hold an offset.
+/// The message for an offset that these files do not hold.
 pub(super) fn describe_missing_offset(listed: &[(String, u64)], file: &str, offset: u64) -> String {
-    let there = match (listed.first(), listed.last()) {
+    let available = match (listed.first(), listed.last()) {
         (Some((first, _)), Some((last, size))) => format!("only {first} to {last}:{size}"),
         _ => "no files".to_owned(),
     };
-    format!("{file}:{offset} is wanted, but the Binlog Service has {there}")
+    format!("{file}:{offset} is wanted, but the Binlog Service has {available}")
 }
 
 #[cfg(test)]

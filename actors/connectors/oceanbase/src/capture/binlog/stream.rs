@@ -1,4 +1,9 @@
 //! Reads one binlog dump from the Binlog Service.
+//!
+//! The service numbers a tenant's transactions without gaps, and starts again under the same UUID when its log is recreated.
+//! So a dump is requested by file and offset, and each transaction must have the number after the last one, beginning with
+//! that of the position. Any other number means another log, and fails the capture. A dump from a bare offset may begin
+//! inside a transaction, so it skips the events before its first GTID.
 
 use std::{
     collections::VecDeque,
@@ -66,18 +71,21 @@ impl GtidTransaction {
     }
 }
 
-/// The greatest commit SCN that the transaction may have which a record begins; `None` for other records.
+/// An upper bound for the commit SCN of the transaction that a record begins; `None` for other records.
 pub(super) fn commit_scn(record: &CapturedRecord) -> Option<u64> {
     if !record.flags.has(RecordFlags::TXN_FIRST) {
         return None;
     }
     let time = GtidTransaction::from_event(&record.payload)?.commit_time;
-    let (seconds, micros) = (time.first_chunk()?, time.last_chunk()?);
+    let seconds = u64::from_le_bytes(*time.first_chunk()?);
+    let micros = u64::from_le_bytes(*time.last_chunk()?);
     let second = u64::try_from(record.source_time_us / 1_000_000).ok()?;
+
     // Without the commit time in the event, only its second is known.
-    let micros = match u64::from_le_bytes(*seconds) == second {
-        true => u64::from_le_bytes(*micros).min(999_999),
-        false => 999_999,
+    let micros = if seconds == second {
+        micros.min(999_999)
+    } else {
+        999_999
     };
     Some((second * 1_000_000 + micros) * 1_000 + 999)
 }
@@ -106,26 +114,29 @@ pub(super) struct DumpStream {
 }
 
 impl DumpStream {
-    /// Starts after a position that a stream has given.
+    /// Starts after a position that an earlier stream has returned.
     pub(super) async fn after(endpoint: &Endpoint, position: &Position) -> Result<Self, Failure> {
-        let at = match position {
-            Position::Binlog(at) if matches!(at.gtid, GtidState::Mysql(_)) => at,
+        let binlog = match position {
+            Position::Binlog(binlog) if matches!(binlog.gtid, GtidState::Mysql(_)) => binlog,
             _ => {
                 let message = format!("{position} is no position of the Binlog Service");
                 return Err(Failure::new(codes::src::SERVER_CHANGED, message));
             }
         };
-        let mut stream = Self::open_at_offset(endpoint, at).await?;
+        let mut stream = Self::open_at_offset(endpoint, binlog).await?;
         // The set is empty before the log's first transaction.
-        stream.ended = last_of(&at.gtid);
+        stream.ended = last_of(&binlog.gtid);
         Ok(stream)
     }
 
     /// Starts with the first transaction that begins at this offset or later.
-    pub(super) async fn open_at_offset(endpoint: &Endpoint, at: &BinlogPosition) -> Result<Self, Failure> {
+    pub(super) async fn open_at_offset(
+        endpoint: &Endpoint,
+        binlog: &BinlogPosition,
+    ) -> Result<Self, Failure> {
         let from = BinlogPosition {
             gtid: GtidState::None,
-            ..at.clone()
+            ..binlog.clone()
         };
         let options = CaptureOptions {
             // No two dumps share a number.
@@ -158,6 +169,7 @@ impl DumpStream {
             if let Some(record) = self.ready.pop_front() {
                 return self.with_gtids(record).map(DumpItem::Record);
             }
+
             let event = self.event().await?;
             match event.get(4).copied().unwrap_or_default() {
                 // A heartbeat names its file by a path on the service's machine, and has no timestamp.
@@ -167,7 +179,7 @@ impl DumpStream {
                 _ if self.ended.is_none() && self.begun.is_none() => continue,
                 _ => {}
             }
-            // Only events that are made up for the connection would get this time.
+            // The time 0 would apply only to the artificial events of a connection.
             self.follower.accept(event, 0, &mut self.ready)?;
         }
     }
@@ -195,25 +207,29 @@ impl DumpStream {
                 self.ended.is_none_or(|ended| ended == last)
             };
             let Some(next) = named.filter(follows) else {
-                return Err(self.another_log(named));
+                return Err(self.other_log_failure(named));
             };
             self.begun = Some(next);
         }
-        if let (Some(Position::Binlog(at)), Some(last)) = (&mut record.position, self.begun) {
+
+        if let (Some(Position::Binlog(binlog)), Some(last)) = (&mut record.position, self.begun) {
             self.ended = Some((last.tenant, last.number));
-            std::sync::Arc::make_mut(at).gtid = gtids_below(last.tenant, last.number.saturating_add(1));
+            std::sync::Arc::make_mut(binlog).gtid = gtids_below(last.tenant, last.number.saturating_add(1));
         }
         Ok(record)
     }
 
-    fn another_log(&self, found: Option<GtidTransaction>) -> Failure {
+    fn other_log_failure(&self, found: Option<GtidTransaction>) -> Failure {
         let name = |(tenant, number): (Uuid, u64)| format!("{tenant}:{number}");
         let message = format!(
             "in {} transaction {} is followed by {}: the Binlog Service has another log than before, because it was created \
              again or another instance answers",
             self.follower.place().file,
             self.ended.map(name).unwrap_or_default(),
-            found.map_or("one without a GTID".to_owned(), |t| name((t.tenant, t.number))),
+            found.map_or("one without a GTID".to_owned(), |transaction| name((
+                transaction.tenant,
+                transaction.number
+            ))),
         );
         Failure::new(codes::src::SERVER_CHANGED, message)
     }
@@ -231,16 +247,17 @@ fn last_of(state: &GtidState) -> Option<(Uuid, u64)> {
     Some((tenant.parse().ok()?, intervals.last()?.1.checked_sub(1)?))
 }
 
-fn dump_failure(error: ServerError, at: &BinlogPosition) -> Failure {
+fn dump_failure(error: ServerError, binlog: &BinlogPosition) -> Failure {
     if error.code != CANNOT_READ {
         return service::explain_refusal(failure(mysql_async::Error::Server(error), Side::Source));
     }
-    // Otherwise no event begins at the offset.
+    // If the file is not gone, no event begins at the offset.
     let is_gone = ["open", "find"].iter().any(|word| error.message.contains(word));
-    let code = match is_gone {
-        true => codes::src::LOG_PURGED,
-        false => codes::src::SERVER_CHANGED,
+    let code = if is_gone {
+        codes::src::LOG_PURGED
+    } else {
+        codes::src::SERVER_CHANGED
     };
-    let message = format!("wanted {at}; the Binlog Service says: {}", error.message);
+    let message = format!("wanted {binlog}; the Binlog Service says: {}", error.message);
     Failure::new(code, message)
 }

@@ -1,10 +1,10 @@
 //! Prechecks for capture from the Binlog Service.
 
 use oms_core::{
-    Column, ColumnType, Failure, GeneratedKind, META_DATABASE, PrecheckItem, PrecheckPlan, PrecheckStatus,
-    TableSchema, codes, listed,
+    BinlogPosition, Column, ColumnType, Failure, GeneratedKind, META_DATABASE, PrecheckItem, PrecheckPlan,
+    PrecheckStatus, TableSchema, codes, listed,
 };
-use oms_mysql::connection::Endpoint;
+use oms_mysql::connection::{Conn, Endpoint};
 
 use super::{LOG, PRIVILEGE, SERVICE, SOURCE, tables, warning};
 use crate::{
@@ -24,8 +24,21 @@ const FAR_FUTURE: u64 = 1 << 62;
 pub(crate) async fn items(endpoint: &Endpoint, plan: &PrecheckPlan) -> Result<Vec<PrecheckItem>, Failure> {
     let (mut conn, info) = open(endpoint).await?;
     let converted = service::converted_position(&mut conn, &info).await?;
+
+    let log = log_item(&mut conn, &converted).await;
+    let privilege = privilege_item(&missing_privileges(&mut conn).await?);
+    let columns = match tables(&mut conn, plan).await {
+        Ok(tables) => columns_item(&tables),
+        // Other items say what to do.
+        Err(failure) => PrecheckItem::unchecked(SERVICE, SOURCE, &failure, ""),
+    };
+    Ok(vec![log, privilege, columns])
+}
+
+/// Reports the service's position, and warns if the account cannot read the DDL history that reveals dropped DDL.
+async fn log_item(conn: &mut Conn, converted: &BinlogPosition) -> PrecheckItem {
     let log = format!("every change is read from the Binlog Service, which is at {converted}");
-    let log = match redefinitions_since(&mut conn, FAR_FUTURE, false).await {
+    match redefinitions_since(conn, FAR_FUTURE, false).await {
         Ok(_) => PrecheckItem::passed(
             LOG,
             SOURCE,
@@ -39,71 +52,35 @@ pub(crate) async fn items(endpoint: &Endpoint, plan: &PrecheckPlan) -> Result<Ve
             ),
             &format!("GRANT SELECT ON oceanbase.* TO the account, or change that setting. {UPGRADE_ADVICE}"),
         ),
-    };
-    let missing = missing_privileges(&mut conn).await?.join(", ");
-    let privilege = match missing.is_empty() {
-        true => PrecheckItem::passed(
-            PRIVILEGE,
-            SOURCE,
-            format!("the account may write markers to {META_DATABASE}"),
-        ),
-        false => PrecheckItem::failed(
-            PRIVILEGE,
-            SOURCE,
-            &Failure::new(
-                codes::src::PRIVILEGE_MISSING,
-                format!("{missing} on {META_DATABASE}"),
-            ),
-            &format!(
-                "GRANT {missing} ON {META_DATABASE}.* TO the account: only a marker row tells how far the service lags."
-            ),
-        ),
-    };
-    let columns = match tables(&mut conn, plan).await {
-        Ok(tables) => of_columns(&tables),
-        // Other items say what to do.
-        Err(failure) => PrecheckItem::unchecked(SERVICE, SOURCE, &failure, ""),
-    };
-    Ok(vec![log, privilege, columns])
+    }
 }
 
-fn of_columns(tables: &[TableSchema]) -> PrecheckItem {
-    let named = |why: fn(&Column) -> Option<&'static str>| -> Vec<String> {
-        let columns = tables.iter().flat_map(|t| t.columns.iter().map(move |c| (t, c)));
-        let found = columns.filter_map(|(t, c)| Some(format!("{}.`{}` ({})", t.name, c.name, why(c)?)));
-        found.collect()
-    };
-    let failed = |detail: String, action: String| {
-        let failure = Failure::new(codes::src::NO_BINLOG_SERVICE, detail);
-        PrecheckItem::failed(SERVICE, SOURCE, &failure, &action)
-    };
-    let (unlogged, long) = (named(unlogged_reason), named(out_of_row));
-    let damaged = named(damaged_by_release_2);
-    let item = if !unlogged.is_empty() {
-        failed(
-            format!("it cannot log {}", listed(&unlogged)),
-            format!("Leave these tables out, or {POLLING_ADVICE}."),
-        )
-    } else if !long.is_empty() {
-        failed(
-            format!(
-                "it may log NULL for a value that is stored out of its row, also where an UPDATE has not changed it: {}",
-                listed(&long)
-            ),
-            format!(
-                "Skip this item if no value is longer than the table's LOB_INROW_THRESHOLD, or if your release logs such \
-                 values. Otherwise {POLLING_ADVICE}."
-            ),
-        )
-        .skippable()
-    } else {
-        let detail =
-            "the service logs all selected columns; it does not log rows that are written by direct load";
-        PrecheckItem::passed(SERVICE, SOURCE, detail)
-    };
+/// Fails if the account lacks privileges to write markers.
+fn privilege_item(missing: &[&str]) -> PrecheckItem {
+    if missing.is_empty() {
+        let message = format!("the account may write markers to {META_DATABASE}");
+        return PrecheckItem::passed(PRIVILEGE, SOURCE, message);
+    }
+
+    let missing = missing.join(", ");
+    let failure = Failure::new(
+        codes::src::PRIVILEGE_MISSING,
+        format!("{missing} on {META_DATABASE}"),
+    );
+    let action = format!(
+        "GRANT {missing} ON {META_DATABASE}.* TO the account: only a marker row tells how far the service lags."
+    );
+    PrecheckItem::failed(PRIVILEGE, SOURCE, &failure, &action)
+}
+
+/// Reports the columns that the service cannot log, or that its release 2.0 logs wrongly.
+fn columns_item(tables: &[TableSchema]) -> PrecheckItem {
+    let item = unlogged_columns_item(tables);
+    let damaged = describe_columns(tables, damaged_by_release_2);
     if damaged.is_empty() {
         return item;
     }
+
     // Nothing that the service sends through ODP shows its release.
     let detail = format!(
         "its release 2.0 logs wrong values for large numbers in {}",
@@ -121,6 +98,53 @@ fn of_columns(tables: &[TableSchema]) -> PrecheckItem {
             ..item
         },
     }
+}
+
+fn unlogged_columns_item(tables: &[TableSchema]) -> PrecheckItem {
+    let failed = |detail: String, action: String| {
+        let failure = Failure::new(codes::src::NO_BINLOG_SERVICE, detail);
+        PrecheckItem::failed(SERVICE, SOURCE, &failure, &action)
+    };
+
+    let unlogged = describe_columns(tables, unlogged_reason);
+    if !unlogged.is_empty() {
+        return failed(
+            format!("it cannot log {}", listed(&unlogged)),
+            format!("Leave these tables out, or {POLLING_ADVICE}."),
+        );
+    }
+
+    let long = describe_columns(tables, out_of_row);
+    if !long.is_empty() {
+        return failed(
+            format!(
+                "it may log NULL for a value that is stored out of its row, also where an UPDATE has not changed it: {}",
+                listed(&long)
+            ),
+            format!(
+                "Skip this item if no value is longer than the table's LOB_INROW_THRESHOLD, or if your release logs such \
+                 values. Otherwise {POLLING_ADVICE}."
+            ),
+        )
+        .skippable();
+    }
+
+    let detail =
+        "the service logs all selected columns; it does not log rows that are written by direct load";
+    PrecheckItem::passed(SERVICE, SOURCE, detail)
+}
+
+/// Names each column for which `reason_of` returns a reason, with that reason.
+fn describe_columns(tables: &[TableSchema], reason_of: fn(&Column) -> Option<&'static str>) -> Vec<String> {
+    let mut described = Vec::new();
+    for table in tables {
+        for column in table.columns.iter() {
+            if let Some(reason) = reason_of(column) {
+                described.push(format!("{}.`{}` ({reason})", table.name, column.name));
+            }
+        }
+    }
+    described
 }
 
 /// Release 2.0 parses BIGINT as a signed number, and BIT as one of 32 bits.

@@ -24,23 +24,23 @@ const UPGRADE_ADVICE: &str = "Polling needs OceanBase 4.2 or later in MySQL mode
 /// Runs the statements of polling, and reads how long earlier snapshots are retained.
 pub(crate) async fn items(endpoint: &Endpoint, plan: &PrecheckPlan) -> Result<Vec<PrecheckItem>, Failure> {
     let (mut conn, _) = open(endpoint).await?;
-    let (trial, unread) = match tables(&mut conn, plan).await {
+    let (trial, load_failure) = match tables(&mut conn, plan).await {
         Ok(all) => (PollingTrial::new(all), None),
         Err(failure) => (PollingTrial::new(Vec::new()), Some(failure)),
     };
 
-    let mut items = match (trial.try_storage(&mut conn).await, unread) {
+    let mut items = match (trial.try_storage(&mut conn).await, load_failure) {
         (Err(failure), _) if failure.is_transient() => return Err(failure),
         (Err(failure), _) if failure.is_server_error(NO_SUCH_TABLE) => {
             vec![cannot_compare("this release has no oceanbase.DBA_OBJECTS")]
         }
         (Err(failure), _) => vec![cannot_read_dictionary(&failure), not_tried(&failure)],
-        (Ok(()), unread) => vec![
+        (Ok(()), load_failure) => vec![
             PrecheckItem::passed(PRIVILEGE, SOURCE, "the account may read the data dictionary"),
-            match unread {
+            match load_failure {
                 Some(failure) if failure.is_transient() => return Err(failure),
                 Some(failure) => not_tried(&failure),
-                None => log(&mut conn, &trial, plan).await?,
+                None => polling_item(&mut conn, &trial, plan).await?,
             },
         ],
     };
@@ -80,7 +80,12 @@ fn cannot_compare(why: &str) -> PrecheckItem {
     )
 }
 
-async fn log(conn: &mut Conn, trial: &PollingTrial, plan: &PrecheckPlan) -> Result<PrecheckItem, Failure> {
+/// Tries the queries of polling. If they work, the item reports the undo retention.
+async fn polling_item(
+    conn: &mut Conn,
+    trial: &PollingTrial,
+    plan: &PrecheckPlan,
+) -> Result<PrecheckItem, Failure> {
     let scn = match scn::current(conn).await {
         Ok(scn @ NANOSECONDS_FROM..) => scn,
         Ok(_) => return Ok(cannot_compare("the SCNs of this release are not nanoseconds")),
@@ -102,7 +107,7 @@ async fn log(conn: &mut Conn, trial: &PollingTrial, plan: &PrecheckPlan) -> Resu
         }
     }
 
-    retention(conn).await
+    retention_item(conn).await
 }
 
 fn cannot_poll(refused: &RefusedTable) -> PrecheckItem {
@@ -133,7 +138,7 @@ fn cannot_replicate_ddl(cause: &Failure) -> PrecheckItem {
     )
 }
 
-async fn retention(conn: &mut Conn) -> Result<PrecheckItem, Failure> {
+async fn retention_item(conn: &mut Conn) -> Result<PrecheckItem, Failure> {
     let how = "changes are found by comparing the rows at two SCNs: the net changes of each polling cycle, in one transaction";
     Ok(match scn::undo_retention(conn).await? {
         Some(seconds) if seconds < USUAL_RETENTION => warning(

@@ -76,25 +76,27 @@ fn unreadable(reason: &ScanReason) -> RedoLogProbe {
 async fn reach(conn: &mut Conn, now: u64) -> Result<String, Failure> {
     // Only seekdb has this parameter.
     let is_seekdb = parameter::read(conn, "enable_rpc_service").await?.is_some();
-    let (query, limit) = match is_seekdb {
-        true => (
+    let (query, limit) = if is_seekdb {
+        (
             "SELECT begin_lsn, begin_scn FROM oceanbase.V$OB_LOG_STAT",
             "log_disk_utilization_threshold",
-        ),
-        false => (
+        )
+    } else {
+        (
             "SELECT begin_lsn, begin_scn FROM oceanbase.GV$OB_LOG_STAT \
              WHERE tenant_id = effective_tenant_id() AND role = 'LEADER'",
             "ls_gc_delay_time",
-        ),
+        )
     };
 
     let streams = conn.query(query).await;
     let streams: Vec<(u64, u64)> = streams.map_err(|error| failure(error, Side::Source))?;
     let value = parameter::read(conn, limit).await?;
 
-    let checkpoint = match is_seekdb {
-        true => "; seekdb 1.4 serves it only from its checkpoint",
-        false => "",
+    let checkpoint = if is_seekdb {
+        "; seekdb 1.4 serves it only from its checkpoint"
+    } else {
+        ""
     };
     let value = value.as_deref().unwrap_or("not shown");
     Ok(format!(

@@ -1,7 +1,9 @@
 //! Finds the tables that clients other than omsnode have written, at a tenant without a change log.
 //!
-//! Every transaction of a sink changes the fence table, so a commit is omsnode's exactly if a row of the fence has its SCN. Unlike the
-//! journal of bidirectional replication, this asks nothing of the writer.
+//! Every transaction of a sink changes the fence table, so a commit is omsnode's exactly if a row of the fence has its SCN.
+//! Unlike the journal of bidirectional replication, this asks nothing of the writer. The SCNs of a table's commits come from
+//! a trusted redo log, or else from its rows' `ora_rowscn`. A deleted row leaves no SCN, so its commit is found by a binary
+//! search over snapshots. A table whose deletes cannot be traced in time is reported as untraced, not as unchanged.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -42,10 +44,6 @@ enum ChangeOrigin {
     Unknown,
 }
 
-fn text(row: &Row, at: usize) -> Option<String> {
-    row.get_opt::<String, _>(at).and_then(Result::ok)
-}
-
 /// As [`oms_connector::SourceDatabase::written_by_others`].
 pub(crate) async fn find_foreign_writes(
     endpoint: &Endpoint,
@@ -57,40 +55,41 @@ pub(crate) async fn find_foreign_writes(
     let since = scn::from_position(since)?;
     let (mut conn, info) = connection::open(endpoint).await?;
     scn::check_same_server(since, &info)?;
-    let (from, to) = (since.scn, scn::current(&mut conn).await?.max(since.scn));
+
+    let from = since.scn;
+    let to = scn::current(&mut conn).await?.max(from);
     let mut search = WriterSearch {
         conn,
         family: project.family().to_owned(),
-        own: HashMap::new(),
+        own_commits: HashMap::new(),
     };
-    // This query fails if that SCN is too old, which a table could not distinguish from its having been renamed.
+    // This query fails if that SCN is too old. A table's query could not distinguish that from a rename.
     search.has_own_commit(from.saturating_sub(1), from).await?;
-    // DDL has dropped, renamed or rewritten the table, and with it the SCNs of its rows.
-    let rewritten = [
-        codes::src::REDEFINED,
-        codes::src::LOG_PURGED,
-        codes::src::TABLE_MISSING,
-    ];
-    let (mut written, mut untraced) = (Vec::new(), Vec::new());
+
     let log = TenantLog::of(endpoint, &info, redo_log);
     let logged = logged_commits(&mut search.conn, &log, tables, from, to).await?;
+
+    let mut written = Vec::new();
+    let mut untraced = Vec::new();
     for table in tables {
         let origin = match logged.get(table) {
             Some(commits) => search.origin_of(commits).await,
-            None => Box::pin(search.writer(table, from, to)).await,
+            None => Box::pin(search.origin_by_scan(table, from, to)).await,
         };
         match origin {
             Ok(ChangeOrigin::Other) => written.push(table.clone()),
             Ok(ChangeOrigin::Unknown) => untraced.push(table.clone()),
-            Err(failure) if !rewritten.contains(&failure.code()) => return Err(failure),
+            Err(failure) if !is_rewritten(&failure) => return Err(failure),
             Ok(ChangeOrigin::Own) | Err(_) => {}
         }
     }
+
     let lower_case = info.lower_case_table_names == 1;
     let redefined = match redefined_by_others(&mut search.conn, from, to, lower_case, tables).await {
         Err(failure) if failure.is_transient() => return Err(failure),
         found => found,
     };
+
     let end = ScnPosition {
         scn: to,
         defined: None,
@@ -103,6 +102,12 @@ pub(crate) async fn find_foreign_writes(
         redefined,
         until: end.into(),
     })
+}
+
+/// Whether a failure means that DDL has dropped, renamed or rewritten the table, and with it the SCNs of its rows.
+fn is_rewritten(failure: &Failure) -> bool {
+    use codes::src::{LOG_PURGED, REDEFINED, TABLE_MISSING};
+    [REDEFINED, LOG_PURGED, TABLE_MISSING].contains(&failure.code())
 }
 
 /// The SCNs of the commits that have changed each table after `from`, up to `to`. A table is absent if only a scan can tell.
@@ -135,10 +140,10 @@ async fn logged_commits(
 }
 
 /// A row's values as SQL. Numbers have no quotes: with a string, a BIGINT may be compared as a double.
-fn tuple(row: &Row) -> String {
+fn sql_tuple(row: &Row) -> String {
     let mut literals = Vec::new();
-    for (at, column) in row.columns_ref().iter().enumerate() {
-        literals.push(match row.as_ref(at) {
+    for (index, column) in row.columns_ref().iter().enumerate() {
+        literals.push(match row.as_ref(index) {
             Some(Value::Bytes(digits)) if column.column_type().is_numeric_type() => {
                 String::from_utf8_lossy(digits).into_owned()
             }
@@ -149,29 +154,31 @@ fn tuple(row: &Row) -> String {
     format!("({})", literals.join(", "))
 }
 
+/// Finds out whose commits have changed tables.
 struct WriterSearch {
     conn: Conn,
     family: String,
     /// Whether the commit with this SCN is omsnode's.
-    own: HashMap<u64, bool>,
+    own_commits: HashMap<u64, bool>,
 }
 
 impl WriterSearch {
-    async fn numbers(&mut self, query: String, at: u64) -> Result<Vec<u64>, Failure> {
+    async fn query_numbers(&mut self, query: String, as_of: u64) -> Result<Vec<u64>, Failure> {
         let found = self.conn.query(query).await;
-        found.map_err(|e| scn::explain_refusal(failure(e, Side::Source), at))
+        found.map_err(|error| scn::explain_refusal(failure(error, Side::Source), as_of))
     }
 
-    async fn rows(&mut self, query: String, at: u64) -> Result<Vec<Row>, Failure> {
+    async fn rows(&mut self, query: String, as_of: u64) -> Result<Vec<Row>, Failure> {
         let found = self.conn.query(query).await;
-        found.map_err(|e| scn::explain_refusal(failure(e, Side::Source), at))
+        found.map_err(|error| scn::explain_refusal(failure(error, Side::Source), as_of))
     }
 
     /// `table` is a quoted name, perhaps with a PARTITION clause. `filter` is empty, or a WHERE clause on the rows `n`.
-    async fn count(&mut self, table: &str, filter: &str, at: u64) -> Result<u64, Failure> {
-        let query =
-            format!("SELECT {FULL_SCAN_WITH_HIDDEN_KEY}COUNT(*) FROM {table} AS OF SNAPSHOT {at} n {filter}");
-        Ok(self.numbers(query, at).await?.into_iter().sum())
+    async fn count(&mut self, table: &str, filter: &str, as_of: u64) -> Result<u64, Failure> {
+        let query = format!(
+            "SELECT {FULL_SCAN_WITH_HIDDEN_KEY}COUNT(*) FROM {table} AS OF SNAPSHOT {as_of} n {filter}"
+        );
+        Ok(self.query_numbers(query, as_of).await?.into_iter().sum())
     }
 
     /// Whether the project's topology has committed after `from`, up to `to`.
@@ -181,7 +188,7 @@ impl WriterSearch {
             "SELECT 1 FROM {META_DATABASE}.{FENCE_TABLE} AS OF SNAPSHOT {to} f WHERE f.component >= '{family}' \
              AND f.component < '{family}~' AND f.ora_rowscn > {from} LIMIT 1"
         );
-        match self.numbers(query, to).await {
+        match self.query_numbers(query, to).await {
             // The fence was created later.
             Err(failure) if failure.code() == codes::src::REDEFINED => Ok(false),
             found => found.map(|rows| !rows.is_empty()),
@@ -189,11 +196,11 @@ impl WriterSearch {
     }
 
     async fn is_own_commit(&mut self, commit: u64) -> Result<bool, Failure> {
-        if let Some(known) = self.own.get(&commit) {
+        if let Some(known) = self.own_commits.get(&commit) {
             return Ok(*known);
         }
         let is_own = self.has_own_commit(commit.saturating_sub(1), commit).await?;
-        self.own.insert(commit, is_own);
+        self.own_commits.insert(commit, is_own);
         Ok(is_own)
     }
 
@@ -208,20 +215,25 @@ impl WriterSearch {
     }
 
     /// Finds the origin of a table's changes by scans.
-    async fn writer(&mut self, table: &TableName, from: u64, to: u64) -> Result<ChangeOrigin, Failure> {
+    async fn origin_by_scan(
+        &mut self,
+        table: &TableName,
+        from: u64,
+        to: u64,
+    ) -> Result<ChangeOrigin, Failure> {
         // A snapshot query cannot select `ora_rowscn`.
         let query = format!(
             "SELECT /*+ FULL(n) */ DISTINCT n.ora_rowscn FROM {table} n WHERE n.ora_rowscn > {from} AND n.ora_rowscn <= {to}"
         );
-        for commit in self.numbers(query, to).await? {
+        for commit in self.query_numbers(query, to).await? {
             if !self.is_own_commit(commit).await? && self.is_changed_at(&table.to_string(), commit).await? {
                 return Ok(ChangeOrigin::Other);
             }
         }
-        Box::pin(self.deleter(table, from, to)).await
+        Box::pin(self.origin_of_deletes(table, from, to)).await
     }
 
-    /// A compaction may give rows its SCN without changing them.
+    /// Whether a commit has changed the table's rows. A compaction may give rows its SCN without changing them.
     async fn is_changed_at(&mut self, table: &str, commit: u64) -> Result<bool, Failure> {
         let before = commit.saturating_sub(1);
         if self.count(table, "", before).await? != self.count(table, "", commit).await? {
@@ -231,28 +243,35 @@ impl WriterSearch {
             "SELECT 1 FROM (SELECT n.* FROM {table} AS OF SNAPSHOT {commit} n WHERE n.ora_rowscn > {before} \
              EXCEPT SELECT o.* FROM {table} AS OF SNAPSHOT {before} o) d LIMIT 1"
         );
-        Ok(!self.numbers(query, before).await?.is_empty())
+        Ok(!self.query_numbers(query, before).await?.is_empty())
     }
 
     /// Finds the origin of deletes. A deleted row leaves no SCN, so its commit is searched by counting rows.
-    async fn deleter(&mut self, table: &TableName, from: u64, to: u64) -> Result<ChangeOrigin, Failure> {
+    async fn origin_of_deletes(
+        &mut self,
+        table: &TableName,
+        from: u64,
+        to: u64,
+    ) -> Result<ChangeOrigin, Failure> {
         let whole = table.to_string();
         let rows = self.count(&whole, "", from).await?;
         let untouched = count_by_scn(&whole, to, &format!("n.ora_rowscn <= {from}"));
-        if self.numbers(untouched, to).await? == [rows] {
+        if self.query_numbers(untouched, to).await? == [rows] {
             return Ok(ChangeOrigin::Own);
         }
+
         let key = self.identity(table).await?;
-        let mut parts = Vec::new();
+        let mut partitions = Vec::new();
         if key.is_hidden() {
             // Each partition numbers its rows by itself.
-            parts = self.partitions(table, to).await?;
+            partitions = self.partitions(table, to).await?;
         }
-        if parts.is_empty() {
-            parts.push(whole);
+        if partitions.is_empty() {
+            partitions.push(whole);
         }
-        for part in parts {
-            match Box::pin(self.trace_deletes(&part, &key, (from, to))).await? {
+
+        for partition in partitions {
+            match Box::pin(self.trace_deletes(&partition, &key, (from, to))).await? {
                 ChangeOrigin::Own => {}
                 found => return Ok(found),
             }
@@ -271,14 +290,15 @@ impl WriterSearch {
     }
 
     /// The table's name with the PARTITION clause of each of its smallest partitions.
-    async fn partitions(&mut self, table: &TableName, at: u64) -> Result<Vec<String>, Failure> {
-        let [database, name] = [&table.database, &table.table].map(|n| Value::from(n.as_str()).as_sql(false));
+    async fn partitions(&mut self, table: &TableName, as_of: u64) -> Result<Vec<String>, Failure> {
+        let [database, name] =
+            [&table.database, &table.table].map(|name| Value::from(name.as_str()).as_sql(false));
         let query = format!(
             "SELECT IFNULL(subpartition_name, partition_name) FROM information_schema.partitions \
              WHERE table_schema = {database} AND table_name = {name} AND partition_name IS NOT NULL"
         );
-        let rows = self.rows(query, at).await?;
-        let names = rows.iter().filter_map(|row| text(row, 0));
+        let rows = self.rows(query, as_of).await?;
+        let names = rows.iter().filter_map(|row| row.get_opt::<String, _>(0)?.ok());
         Ok(names
             .map(|name| format!("{table} PARTITION ({})", quoted(&name)))
             .collect())
@@ -299,11 +319,11 @@ impl WriterSearch {
             key.equality("n", "o"),
             key.absence("n"),
         );
-        Ok(self.rows(query, from).await?.iter().map(tuple).collect())
+        Ok(self.rows(query, from).await?.iter().map(sql_tuple).collect())
     }
 
-    /// Searches the commit of every delete in the interval, until one is not omsnode's. The proof of that is two counts without a
-    /// commit of omsnode between them, so a filter that selects the wrong rows raises no alert.
+    /// Searches for the commit of every delete in the interval, until one is not omsnode's. The proof of that is two
+    /// differing counts without a commit of omsnode between them, so a filter that selects the wrong rows raises no alert.
     async fn trace_deletes(
         &mut self,
         table: &str,
@@ -311,10 +331,12 @@ impl WriterSearch {
         interval: (u64, u64),
     ) -> Result<ChangeOrigin, Failure> {
         let columns = key.printable_values("n").join(", ");
-        let (mut intervals, mut deadline) = (vec![interval], None);
+        let mut intervals = vec![interval];
+        let mut deadline = None;
+
         while let Some((mut from, end)) = intervals.pop() {
             let deleted = self.deleted_keys(table, key, from, end).await?;
-            // From here on, so that a large table without deletes is not late.
+            // The limit starts after the first scan, so that a large table without deletes does not exceed it.
             let deadline = *deadline.get_or_insert_with(|| Instant::now() + TRACE_LIMIT);
             if Instant::now() >= deadline {
                 return Ok(ChangeOrigin::Unknown);
@@ -322,32 +344,40 @@ impl WriterSearch {
             if deleted.is_empty() {
                 continue;
             }
+
             let filter = format!("WHERE ({columns}) IN ({})", deleted.join(", "));
-            let remaining = self.count(table, &filter, end).await?;
-            let mut present = self.count(table, &filter, from).await?;
-            if present < remaining + deleted.len() as u64 {
+            let rows_at_end = self.count(table, &filter, end).await?;
+            let mut rows_at_start = self.count(table, &filter, from).await?;
+            if rows_at_start < rows_at_end + deleted.len() as u64 {
                 return Ok(ChangeOrigin::Unknown);
             }
-            // Keys beyond the list went with the commits that are found, or between them.
+
+            // Keys beyond the list were deleted by the commits that are found, or between them.
             let has_more = deleted.len() >= MAX_TRACED_ROWS;
-            while present > remaining {
+            while rows_at_start > rows_at_end {
                 if Instant::now() >= deadline {
                     return Ok(ChangeOrigin::Unknown);
                 }
-                let (before, commit) = self.bisect(table, &filter, present, from, end).await?;
+
+                let (before, commit) = self.bisect(table, &filter, rows_at_start, from, end).await?;
                 let after = self.count(table, &filter, commit).await?;
                 if !self.has_own_commit(before, commit).await? {
                     // A partition that is dropped meanwhile leaves the earlier snapshots too, so the earlier count comes last.
-                    return Ok(match self.count(table, &filter, before).await? > after {
-                        true => ChangeOrigin::Other,
-                        false => ChangeOrigin::Unknown,
+                    let is_confirmed = self.count(table, &filter, before).await? > after;
+                    return Ok(if is_confirmed {
+                        ChangeOrigin::Other
+                    } else {
+                        ChangeOrigin::Unknown
                     });
                 }
+
                 if has_more && from < before {
                     intervals.push((from, before));
                 }
-                (from, present) = (commit, after);
+                from = commit;
+                rows_at_start = after;
             }
+
             if has_more && from < end {
                 intervals.push((from, end));
             }
@@ -355,22 +385,23 @@ impl WriterSearch {
         Ok(ChangeOrigin::Own)
     }
 
-    /// Narrows the interval to one SCN at which fewer rows than `present` pass the filter. One in which omsnode has not committed
-    /// stays as it is.
+    /// Narrows the interval to one SCN at which fewer rows than `rows_at_start` pass the filter. An interval without a
+    /// commit of omsnode is returned as it is.
     async fn bisect(
         &mut self,
         table: &str,
         filter: &str,
-        present: u64,
+        rows_at_start: u64,
         mut from: u64,
         mut to: u64,
     ) -> Result<(u64, u64), Failure> {
         if self.has_own_commit(from, to).await? {
             while to - from > 1 {
                 let middle = from + (to - from) / 2;
-                match self.count(table, filter, middle).await? < present {
-                    true => to = middle,
-                    false => from = middle,
+                if self.count(table, filter, middle).await? < rows_at_start {
+                    to = middle;
+                } else {
+                    from = middle;
                 }
             }
         }

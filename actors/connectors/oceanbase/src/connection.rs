@@ -1,4 +1,4 @@
-//! Opens and closes sessions at a source tenant.
+//! Opens sessions at a source tenant.
 
 use oms_core::{Failure, codes};
 use oms_mysql::connection::{Conn, Endpoint, Flavor, ServerInfo, Side, connect};

@@ -96,11 +96,11 @@ impl Connector for OceanBaseConnector {
 
     fn open(&self, connection: &Connection, credentials: &Credentials) -> Result<Arc<dyn Database>, Failure> {
         let member = TenantMember {
-            has_service: connection.capture() == CaptureMethod::Binlog,
-            has_transactions: connection.capture() == CaptureMethod::Redo,
+            uses_binlog_service: connection.capture() == CaptureMethod::Binlog,
+            uses_redo_transactions: connection.capture() == CaptureMethod::Redo,
             redo_log: connection.redo_log.parse()?,
         };
-        if member.has_transactions && member.redo_log == RedoLogAccess::Off {
+        if member.uses_redo_transactions && member.redo_log == RedoLogAccess::Off {
             let message =
                 "`capture: redo` reads the redo log; set `redo_log` to `auto`, or `capture` to `polling`";
             return Err(Failure::new(codes::api::INVALID_ARGUMENT, message));
@@ -113,19 +113,19 @@ impl Connector for OceanBaseConnector {
     }
 }
 
-/// A tenant, with the way in which its data source captures.
+/// A tenant as a member of the MySQL family, with its data source's capture method.
 struct TenantMember {
-    has_service: bool,
-    has_transactions: bool,
+    uses_binlog_service: bool,
+    uses_redo_transactions: bool,
     redo_log: RedoLogAccess,
 }
 
 #[async_trait]
 impl MysqlFamilyMember for TenantMember {
     fn descriptor(&self) -> &ConnectorDescriptor {
-        if self.has_service {
+        if self.uses_binlog_service {
             &BINLOG_DESCRIPTOR
-        } else if self.has_transactions {
+        } else if self.uses_redo_transactions {
             &REDO_DESCRIPTOR
         } else {
             &POLLING_DESCRIPTOR
@@ -138,7 +138,7 @@ impl MysqlFamilyMember for TenantMember {
 
     async fn best_capture(&self, endpoint: &Endpoint) -> Result<CaptureMethod, Failure> {
         let (mut conn, info) = connection::open(endpoint).await?;
-        if self.has_service {
+        if self.uses_binlog_service {
             service::converted_position(&mut conn, &info).await?;
         }
         let is_usable =
@@ -154,17 +154,19 @@ impl MysqlFamilyMember for TenantMember {
     }
 
     async fn precheck_capture(&self, endpoint: &Endpoint, plan: &PrecheckPlan) -> Vec<PrecheckItem> {
-        precheck::or_failed(match self.has_service {
-            true => Box::pin(precheck::binlog::items(endpoint, plan)).await,
-            false => Box::pin(precheck::polling::items(endpoint, plan)).await,
-        })
+        let items = if self.uses_binlog_service {
+            Box::pin(precheck::binlog::items(endpoint, plan)).await
+        } else {
+            Box::pin(precheck::polling::items(endpoint, plan)).await
+        };
+        precheck::or_failed(items)
     }
 
     async fn probe_redo_log(&self, endpoint: &Endpoint) -> Option<RedoLogProbe> {
-        match self.has_service {
-            true => None,
-            false => Some(precheck::redo_log::probe(endpoint, &self.redo_log).await),
+        if self.uses_binlog_service {
+            return None;
         }
+        Some(precheck::redo_log::probe(endpoint, &self.redo_log).await)
     }
 
     fn source(
@@ -173,7 +175,7 @@ impl MysqlFamilyMember for TenantMember {
         _: Option<Endpoint>,
         options: SourceOptions,
     ) -> Result<Arc<dyn Source>, Failure> {
-        if self.has_service {
+        if self.uses_binlog_service {
             return Ok(Arc::new(BinlogSource {
                 endpoint,
                 loop_filter: options.loop_filter,
@@ -181,12 +183,13 @@ impl MysqlFamilyMember for TenantMember {
                 tables: options.tables,
             }));
         }
+
         let mut source = OceanBaseSource::new(endpoint, options.tables)
             .with_selection_changes(options.selection_changes)
             .with_redo_log(self.redo_log.clone())
             .for_messages(options.for_messages)
             .naming_lost_rows(options.names_lost_rows);
-        if self.has_transactions && options.wants_transactions {
+        if self.uses_redo_transactions && options.wants_transactions {
             source = source
                 .with_transactions(options.spill_dir.unwrap_or_else(std::env::temp_dir))
                 .needing_transactions(options.needs_transactions);
@@ -223,7 +226,7 @@ impl MysqlFamilyMember for TenantMember {
             .with_lookup_indexes(settings.lookup_indexes)
             .protecting_other_rows(settings.protects_other_rows, settings.with_kept_rows)
             .with_collator(settings.collator);
-        Arc::new(if settings.bidirectional && !self.has_service {
+        Arc::new(if settings.bidirectional && !self.uses_binlog_service {
             sink.journaling()
         } else {
             sink
@@ -247,7 +250,7 @@ fn tenant_of(user: &str) -> Option<String> {
         None => user.split(':').nth(1),
     };
     tenant
-        .filter(|t| !t.is_empty() && !t.contains('.'))
+        .filter(|name| !name.is_empty() && !name.contains('.'))
         .map(str::to_owned)
 }
 

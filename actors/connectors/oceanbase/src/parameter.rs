@@ -17,8 +17,8 @@ pub(crate) async fn read(conn: &mut Conn, name: &'static str) -> Result<Option<S
 /// The columns before and after the value differ between releases.
 fn value_of(row: &Row) -> Option<String> {
     let mut columns = row.columns_ref().iter();
-    let place = columns.position(|column| column.name_str().eq_ignore_ascii_case("value"))?;
+    let index = columns.position(|column| column.name_str().eq_ignore_ascii_case("value"))?;
 
-    let value: String = row.get_opt(place)?.ok()?;
+    let value: String = row.get_opt(index)?.ok()?;
     Some(value.trim().to_owned())
 }

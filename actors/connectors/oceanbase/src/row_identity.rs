@@ -56,7 +56,7 @@ pub(crate) fn comparable(column: &Column, alias: &str) -> String {
 /// The key by which the rows of two snapshots are paired.
 #[derive(Clone, Debug)]
 pub(crate) struct RowIdentity {
-    /// The key's columns, with their places in the table. None: the hidden key.
+    /// The key's columns, with their indexes in the table. Empty for the hidden key.
     columns: Vec<(usize, Column)>,
 }
 
@@ -67,16 +67,16 @@ impl RowIdentity {
     /// `OMS-SCHEMA-0005` when the key names a column that is not there.
     pub(crate) fn new(table: &TableSchema, key: Option<&Key>) -> Result<Self, Failure> {
         let mut columns = Vec::new();
-        for place in key
+        for index in key
             .iter()
             .flat_map(|key| &key.parts)
             .filter_map(|part| part.column)
         {
-            let Some(column) = table.columns.get(place) else {
+            let Some(column) = table.columns.get(index) else {
                 let message = format!("{}: a key has a column that the table lacks", table.name);
                 return Err(Failure::new(codes::schema::DEFINITION_DIFFERS, message));
             };
-            columns.push((place, column.clone()));
+            columns.push((index, column.clone()));
         }
         Ok(Self { columns })
     }
@@ -93,9 +93,9 @@ impl RowIdentity {
         })
     }
 
-    /// The values of the key in an image of a row. None for the hidden key.
+    /// The values of the key in an image of a row. Empty for the hidden key.
     pub(crate) fn values_in<'r>(&self, row: &'r Row) -> impl Iterator<Item = Value<'r>> {
-        self.columns.iter().map(|(place, _)| row.get(*place))
+        self.columns.iter().map(|(index, _)| row.get(*index))
     }
 
     pub(crate) fn comparisons(&self) -> impl Iterator<Item = Comparison> {
@@ -157,16 +157,17 @@ impl RowIdentity {
             })
             .collect();
 
-        match terms.is_empty() {
-            true => "TRUE".to_owned(),
-            false => terms.join(" AND "),
+        if terms.is_empty() {
+            "TRUE".to_owned()
+        } else {
+            terms.join(" AND ")
         }
     }
 
     /// Whether two images agree in the parts that [`Self::collated_parts_agree`] leaves out.
     pub(crate) fn other_parts_agree(&self, before: &Row, after: &Row) -> bool {
-        let mut parts = self.columns.iter();
-        parts.all(|(place, column)| match (before.get(*place), after.get(*place)) {
+        let mut columns = self.columns.iter();
+        columns.all(|(index, column)| match (before.get(*index), after.get(*index)) {
             // The two zeros are one key.
             (Value::Float(before), Value::Float(after)) => before == after,
             (Value::Double(before), Value::Double(after)) => before == after,

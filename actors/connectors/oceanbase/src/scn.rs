@@ -9,7 +9,7 @@ use crate::parameter;
 /// The SCN of a position.
 pub(crate) fn from_position(position: &Position) -> Result<&ScnPosition, Failure> {
     match position {
-        Position::Scn(moment) => Ok(moment),
+        Position::Scn(scn_position) => Ok(scn_position),
         _ => Err(Failure::new(
             codes::src::SERVER_CHANGED,
             format!("{position} is no position of OceanBase"),
@@ -18,19 +18,18 @@ pub(crate) fn from_position(position: &Position) -> Result<&ScnPosition, Failure
 }
 
 /// Refuses an SCN of another server.
-pub(crate) fn check_same_server(moment: &ScnPosition, info: &ServerInfo) -> Result<(), Failure> {
-    if moment.server == info.server {
+pub(crate) fn check_same_server(position: &ScnPosition, info: &ServerInfo) -> Result<(), Failure> {
+    if position.server == info.server {
         return Ok(());
     }
     let message = format!(
-        "{moment} belongs to {}, and {} answers",
-        moment.server, info.server
+        "{position} belongs to {}, and {} answers",
+        position.server, info.server
     );
     Err(Failure::new(codes::src::SERVER_CHANGED, message))
 }
 
-/// An SCN such that every transaction that commits from now on gets a greater number, and every one that committed
-/// before does not.
+/// Reads the present SCN: exactly the transactions that commit from now on get a greater one.
 ///
 /// # Errors
 /// `OMS-SRC-0006` when the release reports none.
@@ -45,8 +44,8 @@ pub(crate) async fn current(conn: &mut Conn) -> Result<u64, Failure> {
             Ok(Some(Some(scn))) => return Ok(scn),
             Ok(_) => {}
             // No such function, with or without a default database; no such view or column.
-            Err(Error::Server(e)) if matches!(e.code, 1305 | 1046 | 1146 | 1054) => {}
-            Err(e) => return Err(failure(e, Side::Source).context("the present SCN")),
+            Err(Error::Server(error)) if matches!(error.code, 1305 | 1046 | 1146 | 1054) => {}
+            Err(error) => return Err(failure(error, Side::Source).context("the present SCN")),
         }
     }
     let message = "neither current_scn() nor oceanbase.V$OB_TIMESTAMP_SERVICE tells the present SCN";
@@ -59,13 +58,13 @@ pub(crate) async fn undo_retention(conn: &mut Conn) -> Result<Option<u64>, Failu
     Ok(seconds.and_then(|text| text.parse().ok()))
 }
 
-/// Tries to read a table as it was.
+/// Checks that a table can still be read as of an SCN.
 pub(crate) async fn check_retained(conn: &mut Conn, table: &TableName, scn: u64) -> Result<(), Failure> {
     // Read the table itself: an index may be younger.
     let query = format!("SELECT /*+ FULL(n) */ 1 FROM {table} AS OF SNAPSHOT {scn} n LIMIT 1");
     conn.query_drop(query)
         .await
-        .map_err(|e| explain_refusal(failure(e, Side::Source).context(table), scn))
+        .map_err(|error| explain_refusal(failure(error, Side::Source).context(table), scn))
 }
 
 /// Explains the server's refusal to read rows at an SCN.
@@ -79,15 +78,17 @@ pub(crate) fn explain_refusal(refused: Failure, scn: u64) -> Failure {
     if refused.code() != codes::src::STATEMENT_FAILED {
         return refused;
     }
-    let is = |number: u32| refused.is_server_error(number);
-    let code = if is(4344) || is(4138) || is(1210) {
+
+    let is_error = |number: u32| refused.is_server_error(number);
+    let code = if is_error(4344) || is_error(4138) || is_error(1210) {
         codes::src::LOG_PURGED
-    } else if is(1412) {
+    } else if is_error(1412) {
         codes::src::REDEFINED
     } else {
         return refused;
     };
-    let renamed = if is(4344) {
+
+    let renamed = if is_error(4344) {
         " (it is too old, or the table was renamed since)"
     } else {
         ""
@@ -97,10 +98,10 @@ pub(crate) fn explain_refusal(refused: Failure, scn: u64) -> Failure {
 
 /// As [`explain_refusal`], for a join. OceanBase also answers 1210 for an expression that it cannot evaluate.
 pub(crate) fn explain_join_refusal(refused: Failure, scn: u64) -> Failure {
-    match refused.is_server_error(1210) {
-        true => refused,
-        false => explain_refusal(refused, scn),
+    if refused.is_server_error(1210) {
+        return refused;
     }
+    explain_refusal(refused, scn)
 }
 
 #[cfg(test)]

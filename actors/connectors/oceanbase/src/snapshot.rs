@@ -1,4 +1,9 @@
 //! The snapshot reader: reads current rows, or rows as of an SCN.
+//!
+//! An import that polling follows must read as of the position at which capture began. Current rows would be wrong: a row
+//! that is inserted and deleted within one polling cycle is in no diff, so a chunk that saw it would leave it at the
+//! destination. Such a reader is pinned to that position, and refuses the tables that were added to the project after it. If
+//! the SCN expires, reads fail; they never fall back to current rows.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -29,10 +34,10 @@ pub(crate) trait SnapshotProvider: Send + Sync + std::fmt::Debug {
 pub(crate) struct OceanBaseReader {
     inner: MysqlSnapshotReader,
     snapshots: Box<dyn SnapshotProvider>,
-    /// The SCN that is read unless another is set.
-    always: Option<ScnPosition>,
+    /// The position as of which all rows are read, if the reader is pinned to one.
+    pinned: Option<ScnPosition>,
     /// Tables that were added to the project after that SCN. The log lacks their changes right after it.
-    added: BTreeSet<TableName>,
+    added_tables: BTreeSet<TableName>,
     scn: Option<u64>,
 }
 
@@ -40,14 +45,14 @@ impl OceanBaseReader {
     pub(crate) fn new(
         inner: MysqlSnapshotReader,
         snapshots: Box<dyn SnapshotProvider>,
-        always: Option<ScnPosition>,
-        added: BTreeSet<TableName>,
+        pinned: Option<ScnPosition>,
+        added_tables: BTreeSet<TableName>,
     ) -> Self {
         let mut reader = Self {
             inner,
             snapshots,
-            always,
-            added,
+            pinned,
+            added_tables,
             scn: None,
         };
         reader.reset_scn();
@@ -60,15 +65,15 @@ impl OceanBaseReader {
     }
 
     fn reset_scn(&mut self) {
-        let scn = self.always.as_ref().map(|moment| moment.scn);
+        let scn = self.pinned.as_ref().map(|position| position.scn);
         self.set_scn(scn);
     }
 
     /// Refuses a table whose rows the log could not bring up to date.
     fn check_captured(&self, table: &TableName) -> Result<(), Failure> {
-        match &self.always {
-            Some(at) if self.added.contains(table) => {
-                let message = format!("{table} was added to the project after {at}");
+        match &self.pinned {
+            Some(pinned) if self.added_tables.contains(table) => {
+                let message = format!("{table} was added to the project after {pinned}");
                 Err(Failure::new(codes::src::REDEFINED, message))
             }
             _ => Ok(()),
@@ -76,11 +81,11 @@ impl OceanBaseReader {
     }
 
     /// Reads as of a handle's SCN, until the consistent read ends.
-    fn join(&mut self, table: &TableName, handle: &Row) -> Result<RowIdSnapshot, Failure> {
+    fn join_snapshot(&mut self, table: &TableName, handle: &Row) -> Result<RowIdSnapshot, Failure> {
         self.check_captured(table)?;
         let snapshot = RowIdSnapshot::from_handle(handle)?;
-        if let Some(at) = self.always.as_ref().filter(|at| at.scn != snapshot.as_of) {
-            let message = format!("the copy of {table} was not begun at {at}");
+        if let Some(pinned) = self.pinned.as_ref().filter(|pinned| pinned.scn != snapshot.as_of) {
+            let message = format!("the copy of {table} was not begun at {pinned}");
             return Err(Failure::new(codes::src::REDEFINED, message));
         }
         self.set_scn(Some(snapshot.as_of));
@@ -95,7 +100,7 @@ impl OceanBaseReader {
 
         // A new position is refused if the layout differs from that of the SCN that is read.
         if failed.is_server_error(UNKNOWN_COLUMN)
-            && self.always.is_some()
+            && self.pinned.is_some()
             && let Err(refusal) = self.snapshots.take().await
             && (refusal.code() == codes::src::REDEFINED || refusal.is_transient())
         {
@@ -159,10 +164,10 @@ impl SnapshotReader for OceanBaseReader {
     }
 
     async fn begin_consistent(&mut self, _: &[TableName]) -> Result<Position, Failure> {
-        // Nothing of an earlier read is wanted in it.
+        // An earlier consistent read may still be open.
         self.inner.end_consistent().await?;
-        if let Some(always) = &self.always {
-            return Ok(Position::from(always.clone()));
+        if let Some(pinned) = &self.pinned {
+            return Ok(Position::from(pinned.clone()));
         }
         let (position, scn) = self.snapshots.take().await?;
         self.set_scn(scn);
@@ -290,7 +295,7 @@ impl RangeReader for OceanBaseReader {
         after: Option<&Row>,
         rows: u64,
     ) -> Result<Option<Row>, Failure> {
-        let snapshot = self.join(&table.name, handle)?;
+        let snapshot = self.join_snapshot(&table.name, handle)?;
         let end = self.inner.row_id_end(&table.name, &snapshot, after, rows).await;
         self.explain_failure(end).await
     }
@@ -301,7 +306,7 @@ impl RangeReader for OceanBaseReader {
         handle: &Row,
         range: &ChunkRange,
     ) -> Result<(), Failure> {
-        let snapshot = self.join(&table.name, handle)?;
+        let snapshot = self.join_snapshot(&table.name, handle)?;
         let begun = self.inner.read_row_ids(table, &snapshot, range).await;
         self.explain_failure(begun).await
     }

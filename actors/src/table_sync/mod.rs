@@ -2,10 +2,10 @@
 //! (`node/docs/design/table-states.md`).
 //!
 //! [`TableStates`] holds each table's [`state`]. A [`schema_change`], one of the [`refused_rows`] or a user's request takes a
-//! table out of the main stream. The [`TableCoordinator`] forms a [`batch`] of such tables, runs its [`copy`] or [`repair`]
+//! table out of the main stream. The [`TableCoordinator`] forms a [`copy_set`] of such tables, runs its [`copy`] or [`repair`]
 //! beside the main stream, and lets the tables join it again. A queue has [`topics`] in place of tables.
 
-pub(crate) mod batch;
+pub(crate) mod copy_set;
 mod coordinator;
 pub(crate) mod copy;
 pub(crate) mod refused_rows;
@@ -17,7 +17,7 @@ mod table_fallback;
 mod table_states;
 mod topics;
 
-pub(crate) use batch::formation::present_tables;
+pub(crate) use copy_set::formation::present_tables;
 pub(crate) use coordinator::TableCoordinator;
 pub use refused_rows::bad_values::SkippedChange;
 pub(crate) use schema_change::policy::edited_objects;

@@ -13,7 +13,7 @@ use crate::{
     definitions::SchemaChangeRefusal,
     table_sync::{
         TableStates,
-        batch::formation::present_tables,
+        copy_set::formation::present_tables,
         state::transitions::{CopyMode, DetachedTable, ParkCause, TablePhase},
     },
 };

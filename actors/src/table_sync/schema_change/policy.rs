@@ -17,7 +17,7 @@ use crate::{
     definitions::{Decision, Permissions, SchemaChangeRefusal, decide},
     table_sync::{
         TableStates,
-        batch::formation::present_tables,
+        copy_set::formation::present_tables,
         settings::TableSyncSettings,
         state::{
             record::TableStateRecord,

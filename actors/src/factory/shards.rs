@@ -9,7 +9,7 @@ use super::{AssignedComponent, ComponentFactory};
 use crate::{
     Behavior,
     shards::{ComponentShards, ShardBehavior, ShardService},
-    table_sync::copy::shard::BatchShardService,
+    table_sync::copy::shard::CopySetShardService,
 };
 
 impl ComponentFactory {
@@ -25,7 +25,7 @@ impl ComponentFactory {
     ) -> Result<Arc<dyn Behavior>, Failure> {
         let assignment = self.assignment(id, project, component)?;
         let service = match id.kind() {
-            ComponentKind::FullImport | ComponentKind::IncrSync => assignment.batch_shard()?,
+            ComponentKind::FullImport | ComponentKind::IncrSync => assignment.copy_set_shard()?,
             ComponentKind::FullVerification => assignment.verification_shard()?,
             _ => return Err(Failure::new(codes::api::INTERNAL, format!("{id} has no shards"))),
         };
@@ -37,15 +37,15 @@ impl ComponentFactory {
 }
 
 impl AssignedComponent<'_> {
-    fn batch_shard(&self) -> Result<Arc<dyn ShardService>, Failure> {
+    fn copy_set_shard(&self) -> Result<Arc<dyn ShardService>, Failure> {
         let (import, settings) = match self.id.kind() {
             ComponentKind::FullImport => {
                 let import = self.full_import(self.guard()?)?;
-                (Some(import.batch(self.project)), import.settings)
+                (Some(import.copy_set(self.project)), import.settings)
             }
             _ => (None, Arc::new(self.table_sync_settings()?)),
         };
-        Ok(Arc::new(BatchShardService {
+        Ok(Arc::new(CopySetShardService {
             settings,
             epoch: Epoch(self.component.epoch),
             import,

@@ -12,10 +12,10 @@ use super::{
     TableStates,
     copy::{
         catch_up::CatchUp,
-        worker::{BatchMembers, TableWorker, is_outdated},
+        worker::{CopySetMembers, TableWorker, is_outdated},
     },
     schema_change::policy::StreamingTables,
-    state::record::{CopyBatch, TableStateRecord, rebuilt_table},
+    state::record::{CopySet, TableStateRecord, rebuilt_table},
 };
 use crate::{Context, Progress, supervision::TaskSupervisor};
 
@@ -27,15 +27,15 @@ const SOURCE_QUERY_TIMEOUT: Duration = Duration::from_secs(10);
 const SOURCE_RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 struct RunningWorker {
-    members: Option<BatchMembers>,
+    members: Option<CopySetMembers>,
     task: AbortOnDropHandle<Result<CatchUp, Failure>>,
     /// Tells the worker the main stream's position.
     main: watch::Sender<Position>,
     supervisor: Arc<TaskSupervisor>,
 }
 
-/// The position that the main stream must reach before the next batch begins. It has then seen all DDL that is in the definitions
-/// which the batch reads.
+/// The position that the main stream must reach before the next copy set begins. It has then seen all DDL that is in the definitions
+/// which the copy set reads.
 #[derive(Clone)]
 struct EarliestStart {
     /// The states for which the position holds.
@@ -95,7 +95,7 @@ impl TableCoordinator {
         self.states.follow_parents(&ties).await
     }
 
-    /// Begins a batch or its worker if that is due. Says whether the states have changed.
+    /// Begins a copy set or its worker if that is due. Says whether the states have changed.
     pub(crate) async fn start(
         &mut self,
         context: &Context,
@@ -105,25 +105,25 @@ impl TableCoordinator {
         let record = self.states.record();
         let at = &checkpoint.watermark.position;
 
-        let members = BatchMembers::from_record(&record);
+        let members = CopySetMembers::from_record(&record);
         if let Some(outdated) = self.worker.take_if(|worker| worker.members != members) {
             outdated.task.abort();
             drop(outdated.task.await);
             self.clean_up(context, &record).await?;
         }
 
-        let Some(batch) = record.batch.clone() else {
+        let Some(copy_set) = record.copy_set.clone() else {
             if record.needs_exact_start() && !checkpoint.above.is_empty() {
                 return Ok(false);
             }
-            return self.begin_batch(at).await;
+            return self.begin_copy_set(at).await;
         };
 
         if let Some(worker) = &self.worker {
             worker.main.send_replace(at.clone());
         } else {
-            Box::pin(self.states.check_batch_keys(&record, &batch)).await?;
-            self.worker = Some(self.spawn_worker(context, record, batch, members, at)?);
+            Box::pin(self.states.check_copy_set_keys(&record, &copy_set)).await?;
+            self.worker = Some(self.spawn_worker(context, record, copy_set, members, at)?);
         }
         Ok(false)
     }
@@ -132,20 +132,19 @@ impl TableCoordinator {
         &self,
         context: &Context,
         record: Arc<TableStateRecord>,
-        batch: CopyBatch,
-        members: Option<BatchMembers>,
+        copy_set: CopySet,
+        members: Option<CopySetMembers>,
         at: &Position,
     ) -> Result<RunningWorker, Failure> {
         let main = watch::Sender::new(at.clone());
         let supervisor = Arc::new(TaskSupervisor::new(context));
-        let repair_id = format!("batch {} from {}", batch.number, batch.from.encode());
-        let repair_checkpoints = self.states.settings.repair_checkpoints(repair_id)?;
+        let repair_checkpoints = self.states.settings.repair_checkpoints(copy_set.repair_id())?;
 
         let worker = TableWorker {
             states: self.states.clone(),
             context: supervisor.context.clone(),
             record,
-            batch,
+            copy_set,
             main: main.subscribe(),
             supervisor: supervisor.clone(),
             repair_checkpoints,
@@ -160,7 +159,7 @@ impl TableCoordinator {
 
     /// Removes what a worker that has ended early has left: open transactions, and the shadow tables of parked tables.
     async fn clean_up(&self, context: &Context, record: &TableStateRecord) -> Result<(), Failure> {
-        if record.batch.is_none() {
+        if record.copy_set.is_none() {
             self.states.end_open_messages().await?;
         }
 
@@ -174,10 +173,10 @@ impl TableCoordinator {
         self.states.drop_shadows(context, &*claim, &parked).await
     }
 
-    /// Whether the next batch may begin at this position. While the source is down it may not, and captured changes are applied.
+    /// Whether the next copy set may begin at this position. While the source is down it may not, and captured changes are applied.
     async fn may_begin(&self, at: &Position) -> bool {
         let record = self.states.record();
-        if record.batch.is_some() || record.waiting().next().is_none() {
+        if record.copy_set.is_some() || record.waiting().next().is_none() {
             return false;
         }
 
@@ -198,13 +197,13 @@ impl TableCoordinator {
         is_reached
     }
 
-    /// Begins the next batch if that is due. Says whether it has tried.
-    async fn begin_batch(&mut self, at: &Position) -> Result<bool, Failure> {
+    /// Begins the next copy set if that is due. Says whether it has tried.
+    async fn begin_copy_set(&mut self, at: &Position) -> Result<bool, Failure> {
         if !self.may_begin(at).await {
             return Ok(false);
         }
 
-        let Err(failure) = Box::pin(self.states.begin_batch(at)).await else {
+        let Err(failure) = Box::pin(self.states.begin_copy_set(at)).await else {
             self.retried.clear();
             return Ok(true);
         };
@@ -244,7 +243,7 @@ impl TableCoordinator {
 
         match Box::pin(catch_up_exactly(outcome, &checkpoint.watermark.position)).await {
             Ok(true) if self.states.record().is_prefilling() => {
-                self.states.update(TableStateRecord::end_batch).await?;
+                self.states.update(TableStateRecord::end_copy_set).await?;
             }
             Ok(true) => return Ok(Some(tables)),
             Ok(false) => {}
@@ -283,7 +282,7 @@ impl TableCoordinator {
         self.clean_up(&context, &record).await
     }
 
-    /// Takes these tables out of the batch; they are copied from the start.
+    /// Takes these tables out of the copy set; they are copied from the start.
     pub(crate) async fn restart(&self, tables: &[TableName]) -> Result<(), Failure> {
         self.states
             .update(|record| {
@@ -333,7 +332,7 @@ impl TableCoordinator {
     /// The position after which a copy still needs the change log.
     pub(crate) fn needs_log_after(&self) -> Option<Position> {
         let applied = self.worker_progress().applied;
-        let from = self.states.record().batch.as_ref()?.from.clone();
+        let from = self.states.record().copy_set.as_ref()?.from.clone();
         Some(applied.unwrap_or(from))
     }
 
@@ -401,7 +400,7 @@ async fn catch_up_exactly(outcome: Result<CatchUp, Failure>, at: &Position) -> R
     Ok(reached <= *at && !is_short && catch_up.safe_until <= *at)
 }
 
-/// Names the table that the failure of a batch of `tables` parks. A failure that names none is that of the first table, if this is
+/// Names the table that the failure of a copy set of `tables` parks. A failure that names none is that of the first table, if this is
 /// the only one or all are being `added`.
 fn attribute_to_table(mut failure: Failure, tables: &[TableName], added: &BTreeSet<TableName>) -> Failure {
     if failure.table().is_none()

@@ -5,9 +5,9 @@
 //! table out of the main stream. The [`TableCoordinator`] forms a [`copy_set`] of such tables, runs its [`copy`] or [`repair`]
 //! beside the main stream, and lets the tables join it again. A queue has [`topics`] in place of tables.
 
-pub(crate) mod copy_set;
 mod coordinator;
 pub(crate) mod copy;
+pub(crate) mod copy_set;
 pub(crate) mod refused_rows;
 pub(crate) mod repair;
 pub(crate) mod schema_change;
@@ -17,8 +17,8 @@ mod table_fallback;
 mod table_states;
 mod topics;
 
-pub(crate) use copy_set::formation::present_tables;
 pub(crate) use coordinator::TableCoordinator;
+pub(crate) use copy_set::formation::present_tables;
 pub use refused_rows::bad_values::SkippedChange;
 pub(crate) use schema_change::policy::edited_objects;
 pub(crate) use settings::{CopySourceFactory, TableSyncSettings, copy_component};

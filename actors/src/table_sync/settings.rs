@@ -29,7 +29,7 @@ pub(crate) struct TableSyncSettings {
     pub(crate) metadata: Metadata,
     pub(crate) project: ProjectId,
     pub(crate) plan: ProjectPlan,
-    /// The name under which batches claim the destination.
+    /// The name under which copy sets claim the destination.
     pub(crate) claimant: ComponentId,
     pub(crate) log_registry: Arc<LogRegistry>,
     /// The project whose change log it reads.
@@ -39,7 +39,7 @@ pub(crate) struct TableSyncSettings {
     pub(crate) catalog: Option<Arc<dyn ColumnChanges>>,
     /// The sink of the main stream.
     pub(crate) sink: Arc<dyn Sink>,
-    /// The sink that batches claim, as the `claimant`.
+    /// The sink that copy sets claim, as the `claimant`.
     pub(crate) copy_sink: Arc<dyn Sink>,
     /// The sink for repairs if the destination is a queue.
     pub(crate) topics: Option<Arc<oms_publish::TopicSink>>,
@@ -115,7 +115,7 @@ impl TableSyncSettings {
         }
     }
 
-    /// Claims the destination for a batch.
+    /// Claims the destination for a copy set.
     pub(crate) async fn claim(
         &self,
         epoch: Epoch,
@@ -146,7 +146,7 @@ impl TableSyncSettings {
         }
     }
 
-    /// The end of safe mode, with the extensions of the main stream and of batches.
+    /// The end of safe mode, with the extensions of the main stream and of copy sets.
     pub(crate) async fn safe_until(
         &self,
         mut planned: Option<Position>,
@@ -168,7 +168,7 @@ impl TableSyncSettings {
         Ok(planned)
     }
 
-    /// Whether all nodes have feature level 9, so that no node of level 8 can take a batch over.
+    /// Whether all nodes have feature level 9, so that no node of level 8 can take a copy set over.
     pub(super) fn has_level_9(&self) -> Result<bool, Failure> {
         Ok(self.metadata.state()?.supports(Feature::TablePipeline))
     }

@@ -160,7 +160,7 @@ impl TableStates {
         Ok(true)
     }
 
-    /// Moves the batch to a phase. The worker's own records say where a later owner continues, so this is not stored.
+    /// Moves the copy set to a phase. The worker's own records say where a later owner continues, so this is not stored.
     pub(super) async fn advance(&self, phase: TablePhase) {
         let _alone = self.updating.lock().await;
         Arc::make_mut(&mut self.record.lock()).advance(&phase);

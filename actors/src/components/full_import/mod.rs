@@ -1,4 +1,4 @@
-//! Full import: runs a batch while no change is applied. The main stream of incremental synchronization is its catch-up.
+//! Full import: runs a copy set while no change is applied. The main stream of incremental synchronization is its catch-up.
 
 mod redefined;
 
@@ -24,11 +24,11 @@ use crate::{
     table_sync::{
         TableSyncSettings,
         copy::{
-            fill::{BatchFill, BatchTables, ImportOutcome},
+            fill::{CopySetFill, CopySetTables, ImportOutcome},
             import_progress::{left_out_summary, verdict},
             stopped_sync::StoppedSync,
         },
-        repair::table::{BatchRepair, Resumption, lane_state},
+        repair::table::{CopySetRepair, Resumption, lane_state},
         state::{record::TableStateRecord, transitions::DetachedTable},
     },
 };
@@ -61,17 +61,17 @@ fn repair_id(project: &ProjectRecord) -> String {
 }
 
 impl FullImport {
-    /// The tables that the project's record puts into the batch.
-    pub(crate) fn batch(&self, project: &ProjectRecord) -> BatchTables {
+    /// The tables that the project's record puts into the copy set.
+    pub(crate) fn copy_set(&self, project: &ProjectRecord) -> CopySetTables {
         let mut record = TableStateRecord::of_import(project);
         let tables = mappings(project)
             .into_iter()
             .filter_map(|table| record.tables.remove_entry(&table.source));
-        BatchTables {
+        CopySetTables {
             source: self.source.clone(),
             as_of: self.settings.plan.positions.start.clone(),
             left_out: self.left_out.clone(),
-            tables: tables.filter(|(_, table)| table.is_in_batch()).collect(),
+            tables: tables.filter(|(_, table)| table.is_in_copy_set()).collect(),
             has_actions: self.settings.plan.synchronizes,
             kept: BTreeSet::new(),
         }
@@ -79,7 +79,7 @@ impl FullImport {
 
     /// Fences incremental synchronization, then empties or repairs the tables of a recopy. Gives the encoded position up to
     /// which their copies will hold all changes.
-    async fn prepare(&self, fill: &BatchFill, project: &ProjectRecord) -> Result<String, Failure> {
+    async fn prepare(&self, fill: &CopySetFill, project: &ProjectRecord) -> Result<String, Failure> {
         let (context, mut position) = (&fill.context, String::new());
         // A former owner ends here, before it claims for another component. Its baseline may be of a log that the source has lost.
         forget_definitions(&*fill.claim(Arc::default()).await?.record_writer()?).await?;
@@ -105,7 +105,7 @@ impl FullImport {
             let checkpoints = self.settings.repair_checkpoints(repair_id(project))?;
             // Nobody reads this component's checkpoint, but a commit needs one.
             let state = lane_state(0, self.source.current_position().await?);
-            let repair = BatchRepair::new(fill, &checkpoints, state)?;
+            let repair = CopySetRepair::new(fill, &checkpoints, state)?;
             for table in &repaired {
                 repair.repair(table, Resumption::ByChunk, &mut None).await?;
             }
@@ -123,7 +123,7 @@ impl FullImport {
         Ok(position)
     }
 
-    async fn store_baseline(&self, fill: &BatchFill) -> Result<(), Failure> {
+    async fn store_baseline(&self, fill: &CopySetFill) -> Result<(), Failure> {
         let (Some((reader, tables)), Some(records)) =
             (&self.baseline, self.settings.sink.records(&fill.context.id))
         else {
@@ -144,7 +144,7 @@ impl FullImport {
         self.outlasts_snapshot && (failure.code() == codes::src::LOG_PURGED || is_followed)
     }
 
-    /// Lets tables wait for a batch of incremental synchronization.
+    /// Lets tables wait for a copy set of incremental synchronization.
     async fn request(&self, context: &Context, request: TableRequest) -> Result<(), Failure> {
         let tables = counted(
             request.rebuilt.len() + request.emptied.len() + request.added.len(),
@@ -182,7 +182,7 @@ impl FullImport {
         self.request(context, request).await.map(|()| true)
     }
 
-    /// Takes the batch one phase further. `None`: its state has changed, and must be read again.
+    /// Takes the copy set one phase further. `None`: its state has changed, and must be read again.
     async fn advance(&self, context: &Context) -> Result<Option<String>, Failure> {
         context.progress.advance();
         // Not this node's copy: emptying again what is recorded as empty could, if interrupted, leave checkpoints without rows.
@@ -193,10 +193,10 @@ impl FullImport {
         let project = state
             .project(&id)
             .ok_or_else(|| Failure::new(codes::apply::FENCED, "the project was deleted"))?;
-        let mut fill = BatchFill {
+        let mut fill = CopySetFill {
             settings: self.settings.clone(),
             context: context.clone(),
-            batch: self.batch(project),
+            copy_set: self.copy_set(project),
         };
         if project.recopy.as_ref().is_some_and(|recopy| !recopy.prepared) {
             let position = match self.prepared.get() {
@@ -218,7 +218,7 @@ impl FullImport {
         if self.defer_lost_topics(context).await? {
             return Ok(None);
         }
-        fill.batch.tables.retain(|(_, table)| table.is_imported());
+        fill.copy_set.tables.retain(|(_, table)| table.is_imported());
         let pairs = match fill.pairs().await {
             Err(failure) if !failure.is_transient() && Box::pin(self.rebuild_unpaired(&fill)).await? => {
                 return Ok(None);
@@ -239,7 +239,7 @@ impl FullImport {
             .iter()
             .find(|joined| joined.table == first)
             .map(|joined| joined.position.as_str());
-        let log_start = oms_plan::position(emptied)?.or(fill.batch.as_of.clone());
+        let log_start = oms_plan::position(emptied)?.or(fill.copy_set.as_of.clone());
         let ImportOutcome {
             report,
             unfinished,

@@ -1,4 +1,4 @@
-//! Takes the tables whose copy a schema change has stopped out of the batch. The main stream has not seen that change yet.
+//! Takes the tables whose copy a schema change has stopped out of the copy set. The main stream has not seen that change yet.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -14,7 +14,7 @@ use crate::{
         for_each_ddl,
     },
     load_pairs_each,
-    table_sync::copy::fill::BatchFill,
+    table_sync::copy::fill::CopySetFill,
 };
 
 /// A change log that is full never reaches the present.
@@ -24,7 +24,7 @@ impl FullImport {
     /// Requests rebuilds of the `changed` tables and their descendants. Says whether there are any, and all may be rebuilt.
     async fn rebuild(
         &self,
-        fill: &BatchFill,
+        fill: &CopySetFill,
         pairs: &[TablePair],
         changed: BTreeSet<TableName>,
     ) -> Result<bool, Failure> {
@@ -40,7 +40,7 @@ impl FullImport {
     }
 
     /// [`Self::rebuild`] for the tables that are gone, or have columns that the destination lacks.
-    pub(super) async fn rebuild_unpaired(&self, fill: &BatchFill) -> Result<bool, Failure> {
+    pub(super) async fn rebuild_unpaired(&self, fill: &CopySetFill) -> Result<bool, Failure> {
         if self.settings.import.rebuildable.is_empty() {
             return Ok(false);
         }
@@ -66,7 +66,7 @@ impl FullImport {
     /// [`Self::rebuild`] for the tables that have changed, among the `stopped` ones and those tied to them.
     pub(super) async fn rebuild_redefined(
         &self,
-        fill: &BatchFill,
+        fill: &CopySetFill,
         pairs: &[TablePair],
         stopped: BTreeSet<TableName>,
     ) -> Result<bool, Failure> {
@@ -78,12 +78,12 @@ impl FullImport {
     /// The tables that may be rebuilt and have changed since schema migration.
     async fn redefined(
         &self,
-        fill: &BatchFill,
+        fill: &CopySetFill,
         mut tables: BTreeSet<TableName>,
     ) -> Result<BTreeSet<TableName>, Failure> {
         let (settings, mut changed) = (&self.settings, BTreeSet::new());
         tables.retain(|name| settings.import.rebuildable.contains(name));
-        let Some(start) = fill.batch.as_of.as_ref().filter(|_| !tables.is_empty()) else {
+        let Some(start) = fill.copy_set.as_of.as_ref().filter(|_| !tables.is_empty()) else {
             return Ok(changed);
         };
         if let Some(catalog) = &settings.catalog {

@@ -46,7 +46,7 @@ impl EngineRun {
         self.engine.progress().borrow().watermark.clone()
     }
 
-    /// Lets the coordinator watch the run, and drain it when a batch of copies must begin or end.
+    /// Lets the coordinator watch the run, and drain it when a copy set must begin or end.
     async fn watch_copies(&self, coordinator: Option<&TableCoordinator>) -> Result<(), Failure> {
         match coordinator {
             Some(coordinator) => {

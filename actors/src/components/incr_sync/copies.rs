@@ -9,7 +9,7 @@ use crate::{
 };
 
 impl IncrSync {
-    /// Begins or ends a batch of copies at the checkpoint of a new claim. Returns whether the tables must be read again.
+    /// Begins or ends a copy set at the checkpoint of a new claim. Returns whether the tables must be read again.
     pub(super) async fn advance_copies(
         &self,
         context: &Context,

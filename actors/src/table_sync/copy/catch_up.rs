@@ -1,4 +1,4 @@
-//! Applies the changes of a batch's tables from the project's change log, never beyond the main stream.
+//! Applies the changes of a copy set's tables from the project's change log, never beyond the main stream.
 
 use std::{sync::Arc, time::Duration};
 
@@ -31,7 +31,7 @@ const SHORT_ROUND: Duration = Duration::from_secs(2);
 const APPLY_WORKERS: u32 = 4;
 const MEMORY_BYTES: usize = 32 << 20;
 
-/// The copies of a batch, complete but for the changes since its start.
+/// The copies of a copy set, complete but for the changes since its start.
 #[derive(Clone)]
 pub(crate) struct CatchUp {
     pub(crate) states: Arc<TableStates>,
@@ -216,7 +216,7 @@ impl CatchUp {
         Err(found.unwrap_or(failure))
     }
 
-    /// Claims the destination for one run of the apply engine, and reads the batch's checkpoint.
+    /// Claims the destination for one run of the apply engine, and reads the copy set's checkpoint.
     async fn claim_run(&self, lanes: u32, rules: Option<&ConflictRules>) -> Result<ApplyRunInput, Failure> {
         let settings = &self.states.settings;
         let claim = settings

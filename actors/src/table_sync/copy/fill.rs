@@ -1,4 +1,4 @@
-//! Empties and fills the tables of a batch. Full import and the table worker of incremental synchronization both run it.
+//! Empties and fills the tables of a copy set. Full import and the table worker of incremental synchronization both run it.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -17,21 +17,21 @@ use crate::{
     table_sync::{
         settings::TableSyncSettings,
         state::{
-            record::{CopyBatch, TableStateRecord, rebuilt_table},
+            record::{CopySet, TableStateRecord, rebuilt_table},
             transitions::{CopyMode, DetachedTable},
         },
     },
 };
 
-/// The tables of a batch that the source still has. One table stands for each group of merged tables.
+/// The tables of a copy set that the source still has. One table stands for each group of merged tables.
 #[derive(Clone)]
-pub(crate) struct BatchTables {
+pub(crate) struct CopySetTables {
     /// The source, filtered and merged.
     pub(crate) source: Arc<dyn Source>,
     /// The position as of which rows are read, if the source supports that.
     pub(crate) as_of: Option<Position>,
     pub(crate) left_out: Option<Arc<FilterCounters>>,
-    /// The order must stay the same for all owners of the batch.
+    /// The order must stay the same for all owners of the copy set.
     pub(crate) tables: Vec<(TableName, DetachedTable)>,
     /// The actions of foreign keys are reproduced over the copied rows.
     pub(crate) has_actions: bool,
@@ -39,19 +39,19 @@ pub(crate) struct BatchTables {
     pub(crate) kept: BTreeSet<TableName>,
 }
 
-impl BatchTables {
-    /// The tables of a stored batch.
+impl CopySetTables {
+    /// The tables of a stored copy set.
     pub(crate) fn from_record(
         settings: &TableSyncSettings,
         record: &TableStateRecord,
-        batch: &CopyBatch,
+        copy_set: &CopySet,
         as_of: &Position,
     ) -> Result<Self, Failure> {
         let mut source = (settings.source)(Some(as_of))?;
-        if !batch.hidden.is_empty() {
+        if !copy_set.hidden.is_empty() {
             let destinations = record
                 .members()
-                .filter(|(name, _)| !batch.dropped.contains(name))
+                .filter(|(name, _)| !copy_set.dropped.contains(name))
                 .map(|(name, table)| (name, &table.destination));
             let merged = MergedTables::of(destinations);
             source = Arc::new(MergedSource::new(source, merged).with_backfill(settings.plan.follows_ddl()));
@@ -59,13 +59,13 @@ impl BatchTables {
 
         let tables = record
             .copied()
-            .filter(|(name, _)| !batch.dropped.contains(name))
+            .filter(|(name, _)| !copy_set.dropped.contains(name))
             .map(|(name, table)| (name.clone(), table.clone()));
         Ok(Self {
             source,
             as_of: Some(as_of.clone()),
             left_out: None,
-            has_actions: !batch.prefills,
+            has_actions: !copy_set.prefills,
             tables: tables.collect(),
             kept: record.kept.clone(),
         })
@@ -108,7 +108,7 @@ fn copy_target(name: &TableName, table: &DetachedTable, publishes: bool) -> Tabl
     }
 }
 
-/// The outcome of [`BatchFill::import`].
+/// The outcome of [`CopySetFill::import`].
 pub(crate) struct ImportOutcome {
     pub(crate) report: Result<ImportReport, Failure>,
     pub(crate) unfinished: BTreeSet<TableName>,
@@ -116,23 +116,23 @@ pub(crate) struct ImportOutcome {
     pub(crate) claim: Option<Arc<dyn Claim>>,
 }
 
-/// The work on the rows of a batch, within the project's limits. Every step may be repeated after an interruption.
+/// The work on the rows of a copy set, within the project's limits. Every step may be repeated after an interruption.
 #[derive(Clone)]
-pub(crate) struct BatchFill {
+pub(crate) struct CopySetFill {
     pub(crate) settings: Arc<TableSyncSettings>,
     pub(crate) context: Context,
-    pub(crate) batch: BatchTables,
+    pub(crate) copy_set: CopySetTables,
 }
 
-impl BatchFill {
+impl CopySetFill {
     pub(crate) fn targets(&self, is_wanted: impl Fn(&DetachedTable) -> bool) -> Vec<TableNameMapping> {
-        self.batch.targets(self.settings.publishes(), is_wanted)
+        self.copy_set.targets(self.settings.publishes(), is_wanted)
     }
 
     /// The same work on some of the tables.
     pub(crate) fn only(&self, is_wanted: impl Fn(&TableName) -> bool) -> Self {
         let mut part = self.clone();
-        part.batch.tables.retain(|(name, _)| is_wanted(name));
+        part.copy_set.tables.retain(|(name, _)| is_wanted(name));
         part
     }
 
@@ -145,7 +145,7 @@ impl BatchFill {
         is_wanted: impl Fn(&DetachedTable) -> bool,
     ) -> Result<Arc<Vec<TablePair>>, Failure> {
         load_pairs(
-            &*self.batch.source,
+            &*self.copy_set.source,
             &*self.settings.sink,
             &self.targets(is_wanted),
         )
@@ -155,12 +155,12 @@ impl BatchFill {
     /// All tables, with the foreign keys whose actions are reproduced.
     pub(crate) async fn pairs(&self) -> Result<Arc<Vec<TablePair>>, Failure> {
         let pairs = self.pairs_of(|_| true).await?;
-        let scope = if self.batch.has_actions {
+        let scope = if self.copy_set.has_actions {
             Some(&self.settings.cascades)
         } else {
             None
         };
-        with_reproduced_keys(pairs, &*self.batch.source, scope).await
+        with_reproduced_keys(pairs, &*self.copy_set.source, scope).await
     }
 
     /// Suspends stall detection, because deleting or comparing a large table shows no progress for a long time.
@@ -192,7 +192,7 @@ impl BatchFill {
     /// Once the context is cancelled it never returns.
     pub(crate) async fn import(&self, pairs: &[TablePair], log_start: Option<Position>) -> ImportOutcome {
         let context = &self.context;
-        let left_out = self.batch.left_out.as_deref();
+        let left_out = self.copy_set.left_out.as_deref();
         let importer = self.importer(pairs, log_start);
 
         let end = tokio::select! {
@@ -227,7 +227,7 @@ impl BatchFill {
         let Self {
             settings,
             context,
-            batch,
+            copy_set,
         } = self;
 
         let imported: BTreeSet<TableName> = self
@@ -248,8 +248,8 @@ impl BatchFill {
         };
         let shards = settings.shards.clone().map(|shards| ImportShards {
             access: logged_shards(shards, context.log.clone(), "copies chunks too"),
-            fingerprint: batch.fingerprint(settings),
-            left_out: batch.left_out.clone(),
+            fingerprint: copy_set.fingerprint(settings),
+            left_out: copy_set.left_out.clone(),
         });
         let log = log_start.map(|start| {
             let fill = self.clone();
@@ -257,7 +257,7 @@ impl BatchFill {
         });
 
         Importer::new(
-            batch.source.clone(),
+            copy_set.source.clone(),
             settings.copy_sink.clone(),
             settings.token(context.epoch),
             Arc::new(pairs),

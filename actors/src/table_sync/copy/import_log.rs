@@ -7,14 +7,14 @@ use oms_apply::{EventFeed, EventSource as _};
 use oms_copy::{ImportLog, NewColumn};
 use oms_core::{Failure, LoggedDdl, Position, TableMap, TableName};
 
-use super::fill::BatchFill;
+use super::fill::CopySetFill;
 use crate::definitions::ddl_tables;
 
 /// The change log as an import reads it.
 #[derive(derive_more::Debug)]
 #[debug("the change log of {} from {}", self.fill.settings.log_project, self.start)]
 pub(crate) struct ProjectImportLog {
-    pub(crate) fill: BatchFill,
+    pub(crate) fill: CopySetFill,
     /// A position that precedes the first read of a row.
     pub(crate) start: Position,
 }
@@ -30,12 +30,12 @@ impl ImportLog for ProjectImportLog {
     }
 
     async fn open(&self, tables: Arc<TableMap>, from: &Position) -> Result<Box<dyn EventFeed>, Failure> {
-        let BatchFill {
+        let CopySetFill {
             settings,
             context,
-            batch,
+            copy_set,
         } = &self.fill;
-        let events = settings.change_log(context, batch.source.clone(), tables);
+        let events = settings.change_log(context, copy_set.source.clone(), tables);
         events.open(from).await
     }
 

@@ -1,4 +1,4 @@
-//! Copies the rows of a batch, and catches up with the main stream.
+//! Copies the rows of a copy set, and catches up with the main stream.
 
 pub(crate) mod catch_up;
 pub(crate) mod fill;

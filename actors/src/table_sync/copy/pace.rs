@@ -1,4 +1,4 @@
-//! Applies the project's rate limits and back pressure to the work of a batch that bypasses the importer.
+//! Applies the project's rate limits and back pressure to the work of a copy set that bypasses the importer.
 
 use std::{convert::Infallible, sync::Arc};
 
@@ -7,7 +7,7 @@ use oms_core::Throttle;
 use oms_verify::ReadThrottle;
 use tokio::sync::watch;
 
-use super::{fill::BatchFill, import_progress::PROGRESS_INTERVAL};
+use super::{fill::CopySetFill, import_progress::PROGRESS_INTERVAL};
 
 /// The limits of a repair: `verify` has those of its reads, and `full` those of its writes.
 pub(crate) struct Pace {
@@ -32,7 +32,7 @@ impl Pace {
     }
 
     /// Runs `work`, and follows the project's limits and the destination's load meanwhile.
-    pub(crate) async fn run<T>(&self, fill: &BatchFill, work: impl Future<Output = T>) -> T {
+    pub(crate) async fn run<T>(&self, fill: &CopySetFill, work: impl Future<Output = T>) -> T {
         let settings = &fill.settings;
         let tuning = watch::Sender::new(settings.tuning.now());
 
@@ -45,7 +45,7 @@ impl Pace {
     }
 
     /// Passes the project's present limits on to the throttles and to `tuning`, and reports back pressure, until dropped.
-    async fn track_limits(&self, fill: &BatchFill, tuning: &watch::Sender<ImportTuning>) -> Infallible {
+    async fn track_limits(&self, fill: &CopySetFill, tuning: &watch::Sender<ImportTuning>) -> Infallible {
         let settings = &fill.settings;
         loop {
             let now = settings.tuning.now();

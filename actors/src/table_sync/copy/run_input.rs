@@ -1,4 +1,4 @@
-//! The claim and the log through which the main stream and a batch's catch-up apply changes.
+//! The claim and the log through which the main stream and a copy set's catch-up apply changes.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Copies the tables of a batch beside the main stream, under a claim of its own.
+//! Copies the tables of a copy set beside the main stream, under a claim of its own.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use tokio::sync::watch;
 
 use super::{
     catch_up::CatchUp,
-    fill::{BatchFill, BatchTables},
+    fill::{CopySetFill, CopySetTables},
     import_progress::verdict,
 };
 use crate::{
@@ -19,12 +19,12 @@ use crate::{
     table_sync::{
         TableStates,
         repair::{
-            table::{BatchRepair, Resumption, move_checkpoint},
+            table::{CopySetRepair, Resumption, move_checkpoint},
             tied::TiedTables,
         },
         schema_change::alter::execute,
         state::{
-            record::{CopyBatch, TableStateRecord},
+            record::{CopySet, TableStateRecord},
             transitions::TablePhase,
         },
     },
@@ -32,42 +32,42 @@ use crate::{
 
 /// Attempts in a row that may end with an expired snapshot and no progress.
 const MAX_SNAPSHOT_EXPIRIES: u32 = 3;
-/// A batch's transactions are numbered from its own number shifted by this, so that consumers can distinguish them from the main stream's.
+/// A copy set's transactions are numbered from its own number shifted by this, so that consumers can distinguish them from the main stream's.
 const NUMBER_BITS: u32 = 40;
-/// The record list that has one record for each step. It holds the number of the last batch that has passed the step.
+/// The record list that has one record for each step. It holds the number of the last copy set that has passed the step.
 const STEP_LIST: &str = "prepared";
 /// The records' numbers in [`STEP_LIST`].
 const PREPARED: u64 = 0;
 const COMPARED: u64 = 1;
 
-/// Copies one batch, and catches up with the main stream.
+/// Copies one copy set, and catches up with the main stream.
 pub(crate) struct TableWorker {
     pub(crate) states: Arc<TableStates>,
     pub(crate) context: Context,
     /// The table states when the worker began.
     pub(crate) record: Arc<TableStateRecord>,
-    pub(crate) batch: CopyBatch,
+    pub(crate) copy_set: CopySet,
     /// The main stream's durable position. The main stream has decided on all DDL up to there.
     pub(crate) main: watch::Receiver<Position>,
     pub(crate) supervisor: Arc<TaskSupervisor>,
     pub(crate) repair_checkpoints: RepairCheckpoints,
 }
 
-/// The number and the tables of a batch. A worker is replaced when they change.
+/// The number and the tables of a copy set. A worker is replaced when they change.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct BatchMembers {
+pub(crate) struct CopySetMembers {
     number: u64,
     pub(crate) tables: Vec<TableName>,
     /// How many of them wait for their next copy.
     deferred: usize,
 }
 
-impl BatchMembers {
+impl CopySetMembers {
     pub(crate) fn from_record(record: &TableStateRecord) -> Option<Self> {
-        let batch = record.batch.as_ref()?;
+        let copy_set = record.copy_set.as_ref()?;
         let deferred = record.members().filter(|(_, table)| table.next_copy.is_some());
         Some(Self {
-            number: batch.number,
+            number: copy_set.number,
             tables: record.members().map(|(name, _)| name.clone()).collect(),
             deferred: deferred.count(),
         })
@@ -75,7 +75,7 @@ impl BatchMembers {
 }
 
 /// Whether the copy must begin again: the log that it needs is gone or has a change that it cannot replay, or a polled source
-/// no longer shows the rows of the batch's start.
+/// no longer shows the rows of the copy set's start.
 pub(crate) fn is_outdated(failure: &Failure) -> bool {
     [
         codes::src::COLUMNS_CHANGED,
@@ -129,7 +129,7 @@ impl FailedAttempts {
     }
 }
 
-/// The steps of the batch that earlier attempts have finished.
+/// The steps of the copy set that earlier attempts have finished.
 struct PassedSteps {
     is_prepared: bool,
     is_compared: bool,
@@ -140,7 +140,7 @@ impl TableWorker {
     pub(crate) async fn run(mut self) -> Result<CatchUp, Failure> {
         let supervisor = self.supervisor.clone();
         let publishes = self.states.settings.publishes();
-        let mut as_of = self.batch.from.clone();
+        let mut as_of = self.copy_set.from.clone();
         let mut failed_attempts = FailedAttempts::default();
 
         loop {
@@ -148,7 +148,7 @@ impl TableWorker {
 
             // Capture notices a reset only after seconds, and the copy would delete the rows that the source has lost.
             let applied = self.main.borrow().clone();
-            if let Some(reset) = find_reset(&*fill.batch.source, &applied).await {
+            if let Some(reset) = find_reset(&*fill.copy_set.source, &applied).await {
                 return Err(reset);
             }
 
@@ -175,7 +175,7 @@ impl TableWorker {
                 if !failed_attempts.may_retry_expiry(self.work_done()) {
                     return Err(failure);
                 }
-                // The batch's changes can be replayed over the rows of any position of the main stream.
+                // The copy set's changes can be replayed over the rows of any position of the main stream.
                 as_of = self.main.borrow().clone();
                 self.context
                     .log
@@ -206,20 +206,20 @@ impl TableWorker {
         }
     }
 
-    /// The work on the batch's rows, with a new source.
-    pub(crate) fn fill(&self, as_of: &Position) -> Result<BatchFill, Failure> {
+    /// The work on the copy set's rows, with a new source.
+    pub(crate) fn fill(&self, as_of: &Position) -> Result<CopySetFill, Failure> {
         let settings = self.states.settings.clone();
-        Ok(BatchFill {
-            batch: BatchTables::from_record(&settings, &self.record, &self.batch, as_of)?,
+        Ok(CopySetFill {
+            copy_set: CopySetTables::from_record(&settings, &self.record, &self.copy_set, as_of)?,
             settings,
             context: self.context.clone(),
         })
     }
 
     /// Prepares the tables, fills them and catches up. Leaves out the steps that an earlier attempt has finished.
-    async fn attempt(&mut self, fill: BatchFill) -> Result<CatchUp, Failure> {
+    async fn attempt(&mut self, fill: CopySetFill) -> Result<CatchUp, Failure> {
         let publishes = self.states.settings.publishes();
-        let source = fill.batch.source.clone();
+        let source = fill.copy_set.source.clone();
         let tied = TiedTables::from_record(&self.record);
         let untied = fill.only(|name| !tied.children.contains(name));
 
@@ -241,7 +241,7 @@ impl TableWorker {
             // The topics of tables with a key were compared, which may have removed their chunk checkpoints.
             imported.retain(|pair| pair.key.is_none());
         }
-        let log_start = Some(self.batch.from.clone());
+        let log_start = Some(self.copy_set.from.clone());
         let report = untied.import(&imported, log_start).await.report?;
         fill.begin_long_step(String::new());
         let summary = verdict(&report)?;
@@ -256,7 +256,7 @@ impl TableWorker {
             source,
             pairs,
             snapshots: snapshots.collect(),
-            safe_until: self.batch.from.clone(),
+            safe_until: self.copy_set.from.clone(),
         };
         if !passed.is_compared {
             self.finish_comparisons(&fill, &catch_up, &tied).await?;
@@ -264,9 +264,10 @@ impl TableWorker {
 
         // This position also follows the read of the definitions, so the main stream sees all earlier DDL before the tables join.
         catch_up.safe_until = catch_up.source.current_position().await?;
-        self.context
-            .log
-            .info(format!("copied {summary}; catching up from {}", self.batch.from));
+        self.context.log.info(format!(
+            "copied {summary}; catching up from {}",
+            self.copy_set.from
+        ));
 
         self.states.advance(TablePhase::CatchingUp).await;
         catch_up.follow(&mut self.main).await?;
@@ -274,7 +275,7 @@ impl TableWorker {
     }
 
     /// Fences earlier workers, and reads how far they have come.
-    async fn read_passed_steps(&self, fill: &BatchFill) -> Result<PassedSteps, Failure> {
+    async fn read_passed_steps(&self, fill: &CopySetFill) -> Result<PassedSteps, Failure> {
         let settings = &self.states.settings;
         let claim = fill.claim(Arc::default()).await?;
         let stored = match settings.copy_sink.records(&settings.claimant) {
@@ -290,19 +291,19 @@ impl TableWorker {
         })
     }
 
-    /// The record which says that this batch has passed a step.
+    /// The record which says that this copy set has passed a step.
     fn step_record(&self, number: u64) -> Record {
         Record {
             list: STEP_LIST.to_owned(),
             number,
-            content: self.batch.number.to_string().into(),
+            content: self.copy_set.number.to_string().into(),
         }
     }
 
-    /// Repairs the tied children, if there are any, and records that the batch has no comparison left.
+    /// Repairs the tied children, if there are any, and records that the copy set has no comparison left.
     async fn finish_comparisons(
         &mut self,
-        fill: &BatchFill,
+        fill: &CopySetFill,
         catch_up: &CatchUp,
         tied: &TiedTables,
     ) -> Result<(), Failure> {
@@ -318,20 +319,20 @@ impl TableWorker {
         Ok(())
     }
 
-    /// Creates, empties or repairs the tables, and moves the checkpoint to the batch's start. After an interruption the
+    /// Creates, empties or repairs the tables, and moves the checkpoint to the copy set's start. After an interruption the
     /// repairs resume, and the rest is repeated. The rows of tied children are left to [`Self::repair_tied`].
-    async fn prepare(&mut self, fill: &BatchFill) -> Result<(), Failure> {
+    async fn prepare(&mut self, fill: &CopySetFill) -> Result<(), Failure> {
         let publishes = fill.settings.publishes();
 
         let claim = fill.claim(Arc::default()).await?;
-        // A transaction may be logged before the batch's start and not be visible yet. This call waits for those.
-        fill.batch.source.start_position().await?;
+        // A transaction may be logged before the copy set's start and not be visible yet. This call waits for those.
+        fill.copy_set.source.start_position().await?;
         let number_floor = if publishes {
-            self.batch.number.saturating_mul(1 << NUMBER_BITS)
+            self.copy_set.number.saturating_mul(1 << NUMBER_BITS)
         } else {
             0
         };
-        let state = move_checkpoint(&*claim, &self.batch.from, number_floor).await?;
+        let state = move_checkpoint(&*claim, &self.copy_set.from, number_floor).await?;
         if !publishes {
             self.create_shadow_tables(&*claim).await?;
         }
@@ -341,7 +342,7 @@ impl TableWorker {
             Box::pin(self.clear_topics(fill)).await?;
         }
 
-        let repair = BatchRepair::new(fill, &self.repair_checkpoints, state)?;
+        let repair = CopySetRepair::new(fill, &self.repair_checkpoints, state)?;
         for table in fill.targets(|table| table.is_compared() && !publishes) {
             repair.repair(&table, Resumption::ByChunk, &mut None).await?;
         }
@@ -350,7 +351,7 @@ impl TableWorker {
         claim.record_writer()?.put(&[self.step_record(PREPARED)]).await
     }
 
-    /// Creates the shadow tables of the rebuilt tables. A prefilled table has its shadow table from an earlier batch.
+    /// Creates the shadow tables of the rebuilt tables. A prefilled table has its shadow table from an earlier copy set.
     async fn create_shadow_tables(&self, claim: &dyn Claim) -> Result<(), Failure> {
         let mut rebuilt = self.record.rebuilt();
         rebuilt.retain(|table| {
@@ -387,7 +388,7 @@ impl TableWorker {
         table: &RebuiltTable,
         session: &mut dyn DdlExecutor,
     ) -> Result<(), Failure> {
-        let Some(indexes) = self.batch.own_indexes.get(&table.names.source) else {
+        let Some(indexes) = self.copy_set.own_indexes.get(&table.names.source) else {
             return Ok(());
         };
 

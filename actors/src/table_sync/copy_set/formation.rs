@@ -1,4 +1,4 @@
-//! Forms the next batch from the waiting tables and those that cascades tie to them.
+//! Forms the next copy set from the waiting tables and those that cascades tie to them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,11 +6,11 @@ use oms_core::{Failure, Position, Source, TableName, TableSchema, codes};
 use oms_plan::{CascadeTie, DdlPolicy, cascade_ties};
 use oms_schema::{AlterScope, ColumnHistory};
 
-use super::plan::{BatchPlan, Candidates, DestinationTables};
+use super::plan::{Candidates, CopySetPlan, DestinationTables};
 use crate::table_sync::{
     TableStates,
     state::{
-        record::{CopyBatch, TableStateRecord, rebuilt_table},
+        record::{CopySet, TableStateRecord, rebuilt_table},
         transitions::CopyMode,
     },
     topics::cascade_watch::replace_keys,
@@ -38,11 +38,11 @@ pub(crate) async fn present_tables(
 }
 
 impl TableStates {
-    /// Makes the waiting tables a batch from the main stream's position, or first detaches tables that are tied to them.
+    /// Makes the waiting tables a copy set from the main stream's position, or first detaches tables that are tied to them.
     ///
     /// # Errors
     /// With [`Failure::table`] if one of them cannot be copied.
-    pub(crate) async fn begin_batch(&self, from: &Position) -> Result<(), Failure> {
+    pub(crate) async fn begin_copy_set(&self, from: &Position) -> Result<(), Failure> {
         let record = self.record();
         let source = (self.settings.source)(None)?;
         let names: Vec<TableName> = record.waiting_tables().map(|(name, _)| name.clone()).collect();
@@ -79,7 +79,7 @@ impl TableStates {
             }
         }
 
-        self.begin_planned_batch(plan, &record, from).await
+        self.begin_planned_copy_set(plan, &record, from).await
     }
 
     /// The ties of the cascading foreign keys whose actions must be reproduced at the destination.
@@ -152,10 +152,10 @@ impl TableStates {
         Ok(found)
     }
 
-    /// Prepares the destination for a batch that was planned from `record`, and stores the batch.
-    async fn begin_planned_batch(
+    /// Prepares the destination for a copy set that was planned from `record`, and stores the copy set.
+    async fn begin_planned_copy_set(
         &self,
-        plan: BatchPlan,
+        plan: CopySetPlan,
         record: &TableStateRecord,
         from: &Position,
     ) -> Result<(), Failure> {
@@ -173,8 +173,8 @@ impl TableStates {
             .await?;
         }
 
-        let mut batch = CopyBatch {
-            number: record.last_batch + 1,
+        let mut copy_set = CopySet {
+            number: record.last_copy_set + 1,
             from: from.clone(),
             ties: plan.ties.clone(),
             dropped: plan.absent.dropped.clone(),
@@ -194,14 +194,15 @@ impl TableStates {
             .alterations(histories, AlterScope::Constraints)
             .await?
         {
-            batch
+            copy_set
                 .definitions
                 .push((table.names.destination, Some(table.wanted)));
-            batch.own_indexes.insert(table.names.source, table.own_indexes);
+            copy_set.own_indexes.insert(table.names.source, table.own_indexes);
         }
 
         let publishes = self.settings.publishes();
-        self.update(|record| plan.begin(record, batch, publishes)).await?;
+        self.update(|record| plan.begin(record, copy_set, publishes))
+            .await?;
         Ok(())
     }
 
@@ -228,7 +229,7 @@ impl TableStates {
             }
         }
 
-        self.update(|record| record.tables.retain(|_, view| !view.awaits_batch()))
+        self.update(|record| record.tables.retain(|_, view| !view.awaits_copy_set()))
             .await?;
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! Ends a batch: swaps its tables in and hands them back to the main stream, or removes what it has left.
+//! Ends a copy set: swaps its tables in and hands them back to the main stream, or removes what it has left.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -10,7 +10,7 @@ use crate::{
     definitions::applied::save_applied,
     table_sync::{
         TableStates,
-        state::record::{CopyBatch, TableStateRecord, rebuilt_table},
+        state::record::{CopySet, TableStateRecord, rebuilt_table},
     },
 };
 
@@ -51,15 +51,18 @@ impl TableStates {
         self.owner()?.0.reporter.facts(fact).await
     }
 
-    /// Hands the batch's tables back. Their copies must be exactly at the main stream's checkpoint.
+    /// Hands the copy set's tables back. Their copies must be exactly at the main stream's checkpoint.
     pub(crate) async fn join(&self) -> Result<(), Failure> {
         let record = self.record();
         let (context, claim) = self.owner()?;
-        let Some(batch) = &record.batch else { return Ok(()) };
+        let Some(copy_set) = &record.copy_set else {
+            return Ok(());
+        };
 
         let rebuilt = record.rebuilt();
         if !rebuilt.is_empty() && !self.settings.publishes() {
-            self.swap_in(&context, &*claim, &record, batch, &rebuilt).await?;
+            self.swap_in(&context, &*claim, &record, copy_set, &rebuilt)
+                .await?;
         }
 
         let joined: Vec<TableName> = record
@@ -67,10 +70,10 @@ impl TableStates {
             .filter(|(_, table)| table.next_copy.is_none())
             .map(|(name, _)| name.clone())
             .collect();
-        let gone = joined.iter().filter(|name| batch.dropped.contains(name));
+        let gone = joined.iter().filter(|name| copy_set.dropped.contains(name));
         self.report_gone(gone.cloned().collect()).await?;
 
-        self.update(TableStateRecord::end_batch).await?;
+        self.update(TableStateRecord::end_copy_set).await?;
         if let Some(history) = self.catalog_history().await? {
             history.end_stop().await?;
         }
@@ -90,25 +93,25 @@ impl TableStates {
         context: &Context,
         claim: &dyn Claim,
         record: &TableStateRecord,
-        batch: &CopyBatch,
+        copy_set: &CopySet,
         rebuilt: &[RebuiltTable],
     ) -> Result<(), Failure> {
         let rebuilder = self.settings.rebuilder()?;
         let project = self.settings.with_project(Clone::clone)?;
 
         // The swap drops the foreign keys that refer to the tables. They are stored first, so that a later owner can restore them.
-        let keys = match &batch.swap {
+        let keys = match &copy_set.swap {
             Some(keys) => keys.clone(),
             None => rebuilder.referring_keys(rebuilt).await?,
         };
         self.update(|record| {
-            if let Some(batch) = &mut record.batch {
-                batch.swap = Some(keys.clone());
+            if let Some(copy_set) = &mut record.copy_set {
+                copy_set.swap = Some(keys.clone());
             }
         })
         .await?;
 
-        let was_interrupted = batch.swap.is_some();
+        let was_interrupted = copy_set.swap.is_some();
         let mut session = self.ddl_session(claim, rebuilt, was_interrupted).await?;
         let swapped = rebuilder.swap(&project, rebuilt, &keys, &mut *session).await;
         session.close().await;
@@ -116,11 +119,11 @@ impl TableStates {
             context.log.warn(warning);
         }
 
-        let mut definitions = batch.definitions.clone();
+        let mut definitions = copy_set.definitions.clone();
         definitions.retain(|(name, _)| rebuilt.iter().any(|table| table.names.destination == *name));
         if !self.settings.merges {
             for (name, table) in record.members() {
-                if batch.dropped.contains(name) {
+                if copy_set.dropped.contains(name) {
                     definitions.push((table.destination.clone(), None));
                 }
             }
@@ -128,7 +131,7 @@ impl TableStates {
         save_applied(&*claim.record_writer()?, &definitions).await
     }
 
-    /// Drops the shadow tables of tables that have left a batch for good. What the destination refuses is only a warning.
+    /// Drops the shadow tables of tables that have left a copy set for good. What the destination refuses is only a warning.
     pub(crate) async fn drop_shadows(
         &self,
         context: &Context,
@@ -200,7 +203,7 @@ impl TableStates {
     pub(crate) async fn remove(&self, context: &Context) -> Result<(), Failure> {
         self.load(context).await?;
         let record = self.record();
-        if record.last_batch == 0 {
+        if record.last_copy_set == 0 {
             return Ok(());
         }
 
@@ -213,7 +216,11 @@ impl TableStates {
         let claim = self.settings.claim(epoch, Arc::default(), 0).await?;
 
         // An interrupted swap has dropped foreign keys, and may have left old tables.
-        if let Some(keys) = record.batch.as_ref().and_then(|batch| batch.swap.as_ref()) {
+        if let Some(keys) = record
+            .copy_set
+            .as_ref()
+            .and_then(|copy_set| copy_set.swap.as_ref())
+        {
             let rebuilt = record.rebuilt();
             let project = self.settings.with_project(Clone::clone)?;
             let mut session = self.ddl_session(&*claim, &rebuilt, true).await?;

@@ -1,4 +1,4 @@
-//! Decides which of the waiting tables form a batch, and in which modes. No I/O.
+//! Decides which of the waiting tables form a copy set, and in which modes. No I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,7 +6,7 @@ use oms_core::{Failure, TableName, codes};
 use oms_plan::{CascadeTie, tied_tables};
 
 use crate::table_sync::state::{
-    record::{CopyBatch, TableStateRecord},
+    record::{CopySet, TableStateRecord},
     transitions::{CopyMode, DetachedTable},
 };
 
@@ -33,7 +33,7 @@ pub(super) struct DestinationTables {
 /// The waiting tables that the source does not have.
 #[derive(Debug, Default)]
 pub(super) struct AbsentTables {
-    /// Dropped at the source. The batch drops them at the destination.
+    /// Dropped at the source. The copy set drops them at the destination.
     pub(super) dropped: BTreeSet<TableName>,
     /// Created and dropped again before their first copy. They are forgotten.
     pub(super) never_copied: Vec<TableName>,
@@ -41,16 +41,16 @@ pub(super) struct AbsentTables {
     still_streaming: Vec<TableName>,
 }
 
-/// The next batch, before anything of it is stored.
+/// The next copy set, before anything of it is stored.
 #[derive(Debug)]
-pub(super) struct BatchPlan {
-    /// The tables of the batch, each with its mode.
+pub(super) struct CopySetPlan {
+    /// The tables of the copy set, each with its mode.
     pub(super) modes: BTreeMap<TableName, CopyMode>,
-    /// See [`CopyBatch::ties`].
+    /// See [`CopySet::ties`].
     pub(super) ties: Vec<CascadeTie>,
-    /// See [`CopyBatch::hidden`].
+    /// See [`CopySet::hidden`].
     pub(super) hidden: BTreeSet<TableName>,
-    /// See [`CopyBatch::prefills`].
+    /// See [`CopySet::prefills`].
     pub(super) prefills: bool,
     pub(super) absent: AbsentTables,
     /// The added tables that keep their rows at the destination.
@@ -101,7 +101,7 @@ impl Candidates<'_> {
         Ok(())
     }
 
-    /// Plans a batch of all waiting tables. `ties` are those of cascading foreign keys.
+    /// Plans a copy set of all waiting tables. `ties` are those of cascading foreign keys.
     ///
     /// # Errors
     /// With [`Failure::table`] for a table that the source lacks for no known reason.
@@ -109,7 +109,7 @@ impl Candidates<'_> {
         &self,
         destination: DestinationTables,
         mut ties: Vec<CascadeTie>,
-    ) -> Result<BatchPlan, Failure> {
+    ) -> Result<CopySetPlan, Failure> {
         let absent = self.absent_tables()?;
 
         let merge_ties = self.merge_ties(&absent.dropped);
@@ -124,7 +124,7 @@ impl Candidates<'_> {
             modes.insert(name.clone(), CopyMode::Rebuild);
         }
 
-        Ok(BatchPlan {
+        Ok(CopySetPlan {
             modes,
             ties,
             hidden,
@@ -154,7 +154,7 @@ impl Candidates<'_> {
         Ok(absent)
     }
 
-    /// Ties each merged table to the first one with its destination, which stands for all of them in the batch. A dropped table
+    /// Ties each merged table to the first one with its destination, which stands for all of them in the copy set. A dropped table
     /// is the first only if all are dropped.
     fn merge_ties(&self, dropped: &BTreeSet<TableName>) -> Vec<CascadeTie> {
         if !self.merges {
@@ -204,8 +204,8 @@ impl Candidates<'_> {
     }
 
     /// Narrows a plan to the long copies that can run while `parents` stay in the main stream. A later comparison by key makes
-    /// up for the foreign key actions that they miss. `None` if the parents must join the batch instead.
-    pub(super) fn prefill(&self, mut plan: BatchPlan, parents: BTreeSet<TableName>) -> Option<BatchPlan> {
+    /// up for the foreign key actions that they miss. `None` if the parents must join the copy set instead.
+    pub(super) fn prefill(&self, mut plan: CopySetPlan, parents: BTreeSet<TableName>) -> Option<CopySetPlan> {
         let tied = tied_tables(parents, &plan.ties);
         plan.modes.retain(|name, mode| {
             let is_unfilled = self
@@ -225,7 +225,7 @@ impl Candidates<'_> {
     }
 }
 
-impl BatchPlan {
+impl CopySetPlan {
     /// The tables that get a shadow table.
     pub(super) fn rebuilt(&self) -> Vec<TableName> {
         self.modes
@@ -250,8 +250,8 @@ impl BatchPlan {
         tables
     }
 
-    /// Begins the planned batch in the record.
-    pub(super) fn begin(self, record: &mut TableStateRecord, batch: CopyBatch, publishes: bool) {
+    /// Begins the planned copy set in the record.
+    pub(super) fn begin(self, record: &mut TableStateRecord, copy_set: CopySet, publishes: bool) {
         for name in self
             .absent
             .never_copied
@@ -264,7 +264,7 @@ impl BatchPlan {
         let kept = self.kept.into_iter().filter(|name| self.modes.contains_key(name));
         record.kept.extend(kept);
 
-        record.begin_batch(batch, &self.modes, publishes);
+        record.begin_copy_set(copy_set, &self.modes, publishes);
     }
 }
 
@@ -307,7 +307,7 @@ mod tests {
         }
     }
 
-    fn plan(candidates: &Candidates<'_>) -> BatchPlan {
+    fn plan(candidates: &Candidates<'_>) -> CopySetPlan {
         candidates.plan(DestinationTables::default(), Vec::new()).unwrap()
     }
 
@@ -382,7 +382,7 @@ mod tests {
     }
 
     #[test]
-    fn of_the_absent_tables_only_dropped_ones_are_in_the_batch() {
+    fn of_the_absent_tables_only_dropped_ones_are_in_the_copy_set() {
         let record = record([
             ("dropped", gone()),
             (

@@ -48,7 +48,7 @@ impl RequestedCopy {
 #[derive(Debug, Default)]
 pub(super) struct RequestedCopies {
     copies: BTreeMap<TableName, RequestedCopy>,
-    /// The tables that may stay in the main stream until their batch begins.
+    /// The tables that may stay in the main stream until their copy set begins.
     streamed: BTreeSet<TableName>,
 }
 

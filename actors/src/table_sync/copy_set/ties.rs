@@ -51,7 +51,7 @@ impl TableStates {
         self.detach_all(children).await
     }
 
-    /// The streaming parents of waiting tables, each with the state in which it gives a batch its changes and nothing else.
+    /// The streaming parents of waiting tables, each with the state in which it gives a copy set its changes and nothing else.
     pub(crate) fn streaming_parents(
         &self,
         ties: &[CascadeTie],

@@ -1,6 +1,6 @@
 //! Orders the repairs of tied children, so that their checkpoints outlast the snapshot.
 //!
-//! Repaired rows equal the source's at the batch's checkpoint. The changes up to the next snapshot keep them equal, unless an
+//! Repaired rows equal the source's at the copy set's checkpoint. The changes up to the next snapshot keep them equal, unless an
 //! action reaches them through rows that are not repaired yet, or such a row moves among them.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,7 +10,7 @@ use oms_core::{TableName, TableNameMapping, TablePair};
 use super::table::Resumption;
 
 /// Sorts the `repaired` tables so that each follows its ancestors. `unequal` has them, and the children that are copied after
-/// them. `pairs` are all tables of the batch, with the foreign keys whose actions are reproduced.
+/// them. `pairs` are all tables of the copy set, with the foreign keys whose actions are reproduced.
 pub(crate) fn parents_first(
     repaired: Vec<TableNameMapping>,
     unequal: &BTreeSet<TableName>,

@@ -19,7 +19,7 @@ use crate::{
     ProgressCell,
     pairs::load_pairs,
     table_sync::{
-        copy::{fill::BatchFill, pace::Pace},
+        copy::{fill::CopySetFill, pace::Pace},
         settings::TableSyncSettings,
     },
 };
@@ -78,9 +78,9 @@ pub(crate) enum Resumption {
     Never,
 }
 
-/// Repairs tables of a batch, one after the other.
-pub(crate) struct BatchRepair<'f> {
-    fill: &'f BatchFill,
+/// Repairs tables of a copy set, one after the other.
+pub(crate) struct CopySetRepair<'f> {
+    fill: &'f CopySetFill,
     checkpoints: &'f RepairCheckpoints,
     /// The state that each transaction commits.
     state: LaneState,
@@ -92,16 +92,21 @@ pub(crate) struct BatchRepair<'f> {
     source_counts: BTreeMap<TableName, usize>,
 }
 
-impl<'f> BatchRepair<'f> {
+impl<'f> CopySetRepair<'f> {
     pub(crate) fn new(
-        fill: &'f BatchFill,
+        fill: &'f CopySetFill,
         checkpoints: &'f RepairCheckpoints,
         state: LaneState,
     ) -> Result<Self, Failure> {
         let settings = &fill.settings;
         let mut with_own_rows = settings.with_project(tables_with_own_rows)?;
-        with_own_rows.extend(fill.batch.kept.iter().cloned());
-        for (name, _) in fill.batch.tables.iter().filter(|(_, table)| table.is_prefilled) {
+        with_own_rows.extend(fill.copy_set.kept.iter().cloned());
+        for (name, _) in fill
+            .copy_set
+            .tables
+            .iter()
+            .filter(|(_, table)| table.is_prefilled)
+        {
             with_own_rows.remove(name);
         }
 
@@ -158,7 +163,7 @@ impl<'f> BatchRepair<'f> {
         snapshot: &mut Option<Box<dyn SnapshotReader>>,
     ) -> Result<u64, Failure> {
         let sides = SourceAndSink {
-            source: self.fill.batch.source.clone(),
+            source: self.fill.copy_set.source.clone(),
             sink: self.fill.settings.copy_sink.clone(),
         };
         let pairs = load_pairs(&*sides.source, &*sides.sink, std::slice::from_ref(table)).await?;

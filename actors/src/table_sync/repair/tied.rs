@@ -1,4 +1,4 @@
-//! Repairs tables whose rows cascades change. An action cannot be replayed over rows of unknown times, so the batch catches up to
+//! Repairs tables whose rows cascades change. An action cannot be replayed over rows of unknown times, so the copy set catches up to
 //! a consistent snapshot of the source, and pauses there while these tables are compared with it.
 
 use std::{
@@ -14,17 +14,17 @@ use oms_plan::{CascadeTie, options::incremental::applies_partial_rows, spec_of, 
 
 use super::{
     order::parents_first,
-    table::{BatchRepair, move_checkpoint},
+    table::{CopySetRepair, move_checkpoint},
 };
 use crate::table_sync::{
-    copy::{catch_up::CatchUp, fill::BatchFill, pace::Pace, worker::TableWorker},
+    copy::{catch_up::CatchUp, fill::CopySetFill, pace::Pace, worker::TableWorker},
     state::{
         record::TableStateRecord,
         transitions::{CopyMode, DetachedTable},
     },
 };
 
-/// The tables of a batch that cascades tie together, where some of them keep their rows. Full import copies the others in snapshots
+/// The tables of a copy set that cascades tie together, where some of them keep their rows. Full import copies the others in snapshots
 /// of its own.
 #[derive(Debug, Default)]
 pub(crate) struct TiedTables {
@@ -35,16 +35,16 @@ pub(crate) struct TiedTables {
 
 impl TiedTables {
     pub(crate) fn from_record(record: &TableStateRecord) -> Self {
-        let Some(batch) = &record.batch else {
+        let Some(copy_set) = &record.copy_set else {
             return Self::default();
         };
 
         let modes: BTreeMap<&TableName, CopyMode> = record
             .copied()
-            .filter(|(name, _)| !batch.dropped.contains(name))
+            .filter(|(name, _)| !copy_set.dropped.contains(name))
             .map(|(name, table)| (name, effective_mode(table)))
             .collect();
-        let mut ties: Vec<CascadeTie> = batch.ties.clone();
+        let mut ties: Vec<CascadeTie> = copy_set.ties.clone();
         ties.retain(|(child, parent)| modes.contains_key(child) && modes.contains_key(parent));
 
         let keeping_rows: BTreeSet<TableName> = ties
@@ -81,10 +81,10 @@ fn keeps_rows(table: &DetachedTable) -> bool {
 impl TableWorker {
     /// Makes the tied children equal to the source's at one position, which becomes the checkpoint. Gives the last claim.
     ///
-    /// After an interruption it resumes at a later position: the batch's other tables get each change once either way.
+    /// After an interruption it resumes at a later position: the copy set's other tables get each change once either way.
     pub(crate) async fn repair_tied(
         &mut self,
-        fill: &BatchFill,
+        fill: &CopySetFill,
         mut catch_up: CatchUp,
         tied: &TiedTables,
     ) -> Result<Arc<dyn Claim>, Failure> {
@@ -92,7 +92,7 @@ impl TableWorker {
         let repaired = fill.targets(keeps_rows);
         let copied = fill.pairs_of(|table| !keeps_rows(table)).await?;
 
-        // Bring the whole batch to the position of one snapshot.
+        // Bring the whole copy set to the position of one snapshot.
         let (reader, at) = self.open_tied_snapshot(&*catch_up.source, tied, &copied).await?;
         for pair in copied.iter() {
             catch_up.snapshots.push((pair.source.name.clone(), at.clone()));
@@ -106,7 +106,7 @@ impl TableWorker {
 
         // Repair the children that keep their rows.
         let has_partial_rows = applies_partial_rows(&fill.settings.with_project(spec_of)?);
-        let repair = BatchRepair::new(&fill, &self.repair_checkpoints, state)?;
+        let repair = CopySetRepair::new(&fill, &self.repair_checkpoints, state)?;
         let mut snapshot = Some(reader);
         let ordered = parents_first(repaired, &tied.children, &catch_up.pairs, has_partial_rows);
         for (table, resumption) in ordered {
@@ -154,7 +154,7 @@ impl TableWorker {
             "tables that foreign keys change are repaired without a snapshot, so verify them afterwards: {failure}"
         ));
         // A new source, because the standby of the first may be older.
-        let recent = self.fill(&visible)?.batch.source;
+        let recent = self.fill(&visible)?.copy_set.source;
         reader = recent.open_snapshot().await?;
         Ok((reader, visible))
     }
@@ -174,8 +174,8 @@ impl TableWorker {
         reader.read_all(pair.source.clone()).await?;
 
         let mut number = 0;
-        while let Some(batch) = reader.next_batch(self.states.settings.import.batch_bytes).await? {
-            if batch.rows.is_empty() {
+        while let Some(read) = reader.next_batch(self.states.settings.import.batch_bytes).await? {
+            if read.rows.is_empty() {
                 continue;
             }
 
@@ -183,13 +183,13 @@ impl TableWorker {
                 table: pair.source.name.clone(),
                 number,
                 range: ChunkRange::default(),
-                rows: batch.rows.len() as u64,
-                bytes: batch.bytes,
+                rows: read.rows.len() as u64,
+                bytes: read.bytes,
                 snapshot: Some(at.clone()),
             };
-            pace.write(batch.rows.len(), batch.bytes).await;
+            pace.write(read.rows.len(), read.bytes).await;
             writer.begin(table, ExistingRows::Replace).await?;
-            writer.write(&batch.rows).await?;
+            writer.write(&read.rows).await?;
             writer.commit(&receipt).await?;
 
             self.context.progress.update(|p| p.rows += receipt.rows);
@@ -204,7 +204,7 @@ mod tests {
     use oms_core::{ContinuityProof, LsnPosition};
 
     use super::*;
-    use crate::table_sync::state::{record::CopyBatch, transitions::TablePhase};
+    use crate::table_sync::state::{record::CopySet, transitions::TablePhase};
 
     fn name(table: &str) -> TableName {
         TableName::new("d", table)
@@ -241,7 +241,7 @@ mod tests {
         };
         let record = TableStateRecord {
             tables: tables.map(copying).into(),
-            batch: Some(CopyBatch {
+            copy_set: Some(CopySet {
                 number: 1,
                 from: from.into(),
                 ties: ties.map(|(child, parent)| (name(child), name(parent))).into(),

@@ -47,8 +47,8 @@ struct ChangeRules<'a> {
     publishes: bool,
     /// A renamed column matters: a filter names the table's columns, or merged tables must agree on them.
     depends_on_names: bool,
-    /// The start of the present batch, if there is one.
-    batch_start: Option<&'a Position>,
+    /// The start of the present copy set, if there is one.
+    copy_set_start: Option<&'a Position>,
 }
 
 /// The action for a change that is not handled as a redefinition of its table.
@@ -170,10 +170,10 @@ impl<'a> CatalogEntry<'a> {
         }
 
         // For a queue, the worker continues with the new columns.
-        let is_during_batch = rules
-            .batch_start
+        let is_during_copy_set = rules
+            .copy_set_start
             .is_some_and(|start| change.is_after(Some(start)));
-        if is_during_batch && !rules.publishes {
+        if is_during_copy_set && !rules.publishes {
             ChangeAction::RestartCopy
         } else {
             ChangeAction::Skip
@@ -386,7 +386,7 @@ impl TableStates {
         let rules = ChangeRules {
             publishes: self.settings.publishes(),
             depends_on_names: self.is_filtered(&table.name) || self.settings.merges,
-            batch_start: record.batch.as_ref().map(|batch| &batch.from),
+            copy_set_start: record.copy_set.as_ref().map(|copy_set| &copy_set.from),
         };
         for change in table.changes.iter().filter(|change| change.is_after(entry.seen)) {
             let action = entry.action_for(change, rules);
@@ -604,17 +604,17 @@ mod tests {
     }
 
     #[test]
-    fn a_change_after_the_start_of_a_batch_restarts_a_copy_except_to_a_queue() {
+    fn a_change_after_the_start_of_a_copy_set_restarts_a_copy_except_to_a_queue() {
         let columns = change(SchemaEffect::Columns);
         let earlier = position(5);
         let later = position(20);
         let mut rules = ChangeRules {
-            batch_start: Some(&later),
+            copy_set_start: Some(&later),
             ..ChangeRules::default()
         };
         assert_eq!(action(&columns, None, rules), ChangeAction::Skip);
 
-        rules.batch_start = Some(&earlier);
+        rules.copy_set_start = Some(&earlier);
         assert_eq!(action(&columns, None, rules), ChangeAction::RestartCopy);
 
         rules.publishes = true;

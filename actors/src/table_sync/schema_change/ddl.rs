@@ -27,9 +27,9 @@ impl TableStates {
         // IF NOT EXISTS changes only a table that is absent, and LIKE does not change its model.
         if let Some((created, if_absent)) = parsed.created() {
             let is_absent = record
-                .batch
+                .copy_set
                 .as_ref()
-                .is_some_and(|batch| batch.dropped.contains(created));
+                .is_some_and(|copy_set| copy_set.dropped.contains(created));
             touched.retain(|(name, _)| *name == created && (!if_absent || is_absent));
         }
 

@@ -18,15 +18,15 @@ const RECORD_LIST: &str = "tables";
 
 /// The tables that are copied together and join at one position.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct CopyBatch {
+pub(crate) struct CopySet {
     pub(crate) number: u64,
     /// The main stream's position before any definition or row was read.
     pub(crate) from: Position,
-    /// Pairs of tables that leave the batch only together: a child and its parent, or two merged tables.
+    /// Pairs of tables that leave the copy set only together: a child and its parent, or two merged tables.
     pub(crate) ties: Vec<CascadeTie>,
     /// The tables that the source no longer has.
     pub(crate) dropped: BTreeSet<TableName>,
-    /// Merged tables that another one of the batch stands for.
+    /// Merged tables that another one of the copy set stands for.
     #[serde(default)]
     pub(crate) hidden: BTreeSet<TableName>,
     /// Set once the copies are at the main stream's checkpoint, which stands still until they are swapped in.
@@ -42,18 +42,27 @@ pub(crate) struct CopyBatch {
     pub(crate) own_indexes: BTreeMap<TableName, Vec<String>>,
 }
 
-/// The states of a project's tables. Persistent: add fields with defaults, and change none.
+impl CopySet {
+    /// The id under which the checkpoints of its repairs are stored. A different text would discard them.
+    pub(crate) fn repair_id(&self) -> String {
+        format!("batch {} from {}", self.number, self.from.encode())
+    }
+}
+
+/// The states of a project's tables. Persistent: add fields with defaults, and change no stored name.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct TableStateRecord {
     #[serde(with = "pairs")]
     pub(crate) tables: BTreeMap<TableName, DetachedTable>,
-    pub(crate) batch: Option<CopyBatch>,
-    pub(crate) last_batch: u64,
+    #[serde(rename = "batch")]
+    pub(crate) copy_set: Option<CopySet>,
+    #[serde(rename = "last_batch")]
+    pub(crate) last_copy_set: u64,
     pub(crate) last_request: u64,
     /// For a source that logs no DDL: each table's last schema change that was acted on.
     #[serde(with = "pairs")]
     pub(crate) seen_changes: BTreeMap<TableName, Position>,
-    /// The destination's tables were compared with the source's since those changes and since the last batch.
+    /// The destination's tables were compared with the source's since those changes and since the last copy set.
     #[serde(default)]
     pub(crate) is_aligned: bool,
     /// The streaming tables that are altered once the main stream is at a position.
@@ -80,10 +89,10 @@ pub(crate) struct TableStateRecord {
     /// To a queue: the foreign keys whose actions the source does not log.
     #[serde(default, with = "pairs", skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) unlogged_keys: UnloggedKeys,
-    /// To a queue: the tables of the batch of which no row was sent before.
+    /// To a queue: the tables of the copy set of which no row was sent before.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) first_copies: BTreeSet<TableName>,
-    /// Only level 8 stored these: the tables of its batch whose stale rows were to be deleted afterwards.
+    /// Only level 8 stored these: the tables of its copy set whose stale rows were to be deleted afterwards.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) repaired_next: BTreeSet<TableName>,
 }
@@ -104,12 +113,14 @@ impl TableStateRecord {
     }
 
     pub(crate) fn is_prefilling(&self) -> bool {
-        self.batch.as_ref().is_some_and(|batch| batch.prefills)
+        self.copy_set.as_ref().is_some_and(|copy_set| copy_set.prefills)
     }
 
-    /// Whether the swap of the batch's shadow tables may have begun.
+    /// Whether the swap of the copy set's shadow tables may have begun.
     pub(crate) fn is_swapping(&self) -> bool {
-        self.batch.as_ref().is_some_and(|batch| batch.swap.is_some())
+        self.copy_set
+            .as_ref()
+            .is_some_and(|copy_set| copy_set.swap.is_some())
     }
 
     pub(crate) fn is_catching_up(&self) -> bool {
@@ -117,21 +128,21 @@ impl TableStateRecord {
             .any(|(_, table)| table.phase == TablePhase::CatchingUp)
     }
 
-    /// Whether the batch drops this table.
+    /// Whether the copy set drops this table.
     pub(super) fn drops(&self, name: &TableName) -> bool {
-        self.batch
+        self.copy_set
             .as_ref()
-            .is_some_and(|batch| batch.dropped.contains(name))
+            .is_some_and(|copy_set| copy_set.dropped.contains(name))
     }
 
-    /// Whether another merged table stands for this one in the batch.
+    /// Whether another merged table stands for this one in the copy set.
     fn hides(&self, name: &TableName) -> bool {
-        self.batch
+        self.copy_set
             .as_ref()
-            .is_some_and(|batch| batch.hidden.contains(name))
+            .is_some_and(|copy_set| copy_set.hidden.contains(name))
     }
 
-    /// Whether the next batch must begin at a checkpoint without transactions above its watermark. The worker would apply those
+    /// Whether the next copy set must begin at a checkpoint without transactions above its watermark. The worker would apply those
     /// again, to tables that get only their changes and that no copy corrects.
     pub(crate) fn needs_exact_start(&self) -> bool {
         self.tables
@@ -177,22 +188,22 @@ impl TableStateRecord {
             .collect()
     }
 
-    /// The tables and views that wait for a batch.
+    /// The tables and views that wait for a copy set.
     pub(crate) fn waiting(&self) -> impl Iterator<Item = (&TableName, &DetachedTable)> {
-        self.tables.iter().filter(|(_, table)| table.awaits_batch())
+        self.tables.iter().filter(|(_, table)| table.awaits_copy_set())
     }
 
-    /// The tables that wait for a batch, without views.
+    /// The tables that wait for a copy set, without views.
     pub(crate) fn waiting_tables(&self) -> impl Iterator<Item = (&TableName, &DetachedTable)> {
         self.waiting().filter(|(_, table)| !table.is_view)
     }
 
-    /// The tables of the batch.
+    /// The tables of the copy set.
     pub(crate) fn members(&self) -> impl Iterator<Item = (&TableName, &DetachedTable)> {
-        self.tables.iter().filter(|(_, table)| table.is_in_batch())
+        self.tables.iter().filter(|(_, table)| table.is_in_copy_set())
     }
 
-    /// The tables of the batch, with one for all that are merged.
+    /// The tables of the copy set, with one for all that are merged.
     pub(crate) fn copied(&self) -> impl Iterator<Item = (&TableName, &DetachedTable)> {
         self.members().filter(|(name, _)| !self.hides(name))
     }
@@ -213,7 +224,7 @@ impl TableStateRecord {
             .any(|table| table.destination == *destination)
     }
 
-    /// The tables of the batch that are replaced or dropped.
+    /// The tables of the copy set that are replaced or dropped.
     pub(crate) fn rebuilt(&self) -> Vec<RebuiltTable> {
         self.copied()
             .filter(|(_, table)| table.mode == CopyMode::Rebuild && table.next_copy.is_none())
@@ -243,4 +254,33 @@ pub(crate) async fn restart_table_copies(
     };
     record.restart_capture(recopies_all);
     record.save(writer).await
+}
+
+#[cfg(test)]
+mod tests {
+    use oms_apply::testing::MemorySource;
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_copy_set_keeps_its_stored_names() {
+        let from = MemorySource::new([]).start();
+        let stored = json!({
+            "tables": [],
+            "batch": {
+                "number": 7, "from": from, "ties": [], "dropped": [], "hidden": [], "swap": null, "prefills": true,
+                "definitions": [], "own_indexes": [],
+            },
+            "last_batch": 7, "last_request": 3, "seen_changes": [], "is_aligned": false, "altering": [],
+            "seen_views": [], "incomplete": [], "kept": [],
+        });
+
+        let record: TableStateRecord = serde_json::from_value(stored.clone()).unwrap();
+        assert_eq!(record.last_copy_set, 7);
+        assert_eq!(serde_json::to_value(&record).unwrap(), stored);
+
+        let copy_set = record.copy_set.unwrap();
+        assert_eq!(copy_set.repair_id(), format!("batch 7 from {}", from.encode()));
+    }
 }

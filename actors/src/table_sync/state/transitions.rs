@@ -17,7 +17,7 @@ use oms_proto::meta::{ProjectRecord, Recopy};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    record::{CopyBatch, TableStateRecord},
+    record::{CopySet, TableStateRecord},
     stored::StoredTable,
 };
 
@@ -25,7 +25,7 @@ use super::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum CopyMode {
-    /// Only its changes are applied. It is in the batch because cascades tie it to a repaired table.
+    /// Only its changes are applied. It is in the copy set because cascades tie it to a repaired table.
     Changes,
     /// Rows that differ are overwritten.
     Repair,
@@ -40,15 +40,15 @@ pub(crate) enum CopyMode {
 /// The state of a table that is not simply streaming.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum TablePhase {
-    /// The table waits for a batch, and the main stream applies its changes until then.
+    /// The table waits for a copy set, and the main stream applies its changes until then.
     Queued,
-    /// The table waits for a batch, and its changes are skipped.
+    /// The table waits for a copy set, and its changes are skipped.
     Waiting,
-    /// The batch keeps the table, empties it, or creates its shadow table. From here on the change log keeps its changes.
+    /// The copy set keeps the table, empties it, or creates its shadow table. From here on the change log keeps its changes.
     Preparing,
-    /// The batch copies or compares the rows.
+    /// The copy set copies or compares the rows.
     Filling,
-    /// The batch applies the changes since its start.
+    /// The copy set applies the changes since its start.
     CatchingUp,
     /// Changes are skipped until a request or a schema change lets the table wait.
     Parked(ParkCause),
@@ -107,12 +107,12 @@ pub(crate) struct DetachedTable {
     pub(crate) may_be_gone: bool,
     /// The user has asked for the copy, knowing the schema changes up to here.
     pub(crate) requested_at: Option<Position>,
-    /// Only for a queue: set if the table needs another copy while it is in a batch. That batch then sends only the table's changes,
+    /// Only for a queue: set if the table needs another copy while it is in a copy set. That copy set then sends only the table's changes,
     /// and the table waits for a copy in this mode afterwards.
     pub(crate) next_copy: Option<CopyMode>,
     /// A column that a filter hid may have been renamed, so that a copy would expose it. Only a request copies the table.
     pub(crate) may_expose: bool,
-    /// An earlier batch has copied the rows while the parents streamed, so the rows lack only the actions of foreign keys.
+    /// An earlier copy set has copied the rows while the parents streamed, so the rows lack only the actions of foreign keys.
     pub(crate) is_prefilled: bool,
 }
 
@@ -134,7 +134,7 @@ impl DetachedTable {
         }
     }
 
-    /// The table with its changes applied by the main stream until its batch begins.
+    /// The table with its changes applied by the main stream until its copy set begins.
     pub(crate) fn queued(self) -> Self {
         Self {
             phase: TablePhase::Queued,
@@ -142,7 +142,7 @@ impl DetachedTable {
         }
     }
 
-    /// The table with its changes skipped until its batch begins.
+    /// The table with its changes skipped until its copy set begins.
     pub(crate) fn left_out(self) -> Self {
         Self {
             phase: TablePhase::Waiting,
@@ -161,11 +161,11 @@ impl DetachedTable {
         self.phase == TablePhase::Queued
     }
 
-    pub(crate) fn awaits_batch(&self) -> bool {
+    pub(crate) fn awaits_copy_set(&self) -> bool {
         matches!(self.phase, TablePhase::Queued | TablePhase::Waiting)
     }
 
-    pub(crate) fn is_in_batch(&self) -> bool {
+    pub(crate) fn is_in_copy_set(&self) -> bool {
         matches!(
             self.phase,
             TablePhase::Preparing | TablePhase::Filling | TablePhase::CatchingUp
@@ -184,17 +184,17 @@ impl DetachedTable {
         }
     }
 
-    /// Whether a batch may have created a shadow table for it.
+    /// Whether a copy set may have created a shadow table for it.
     pub(crate) fn may_have_shadow(&self) -> bool {
         self.mode == CopyMode::Rebuild && !self.is_view
     }
 
-    /// Whether the batch compares the rows, and writes those that differ.
+    /// Whether the copy set compares the rows, and writes those that differ.
     pub(crate) fn is_compared(&self) -> bool {
         (self.mode == CopyMode::Repair || self.is_prefilled) && self.next_copy.is_none()
     }
 
-    /// Whether the batch copies all rows.
+    /// Whether the copy set copies all rows.
     pub(crate) fn is_imported(&self) -> bool {
         self.mode > CopyMode::Repair && !self.is_prefilled && self.next_copy.is_none()
     }
@@ -214,14 +214,14 @@ impl DetachedTable {
 }
 
 impl TableStateRecord {
-    /// Takes a table out of the batch, with those tied to it. They are copied from the start.
+    /// Takes a table out of the copy set, with those tied to it. They are copied from the start.
     pub(crate) fn restart(&mut self, name: &TableName) {
-        let Some(batch) = &self.batch else { return };
+        let Some(copy_set) = &self.copy_set else { return };
 
-        if self.tables.get(name).is_some_and(DetachedTable::is_in_batch) {
-            for tied in tied_tables(BTreeSet::from([name.clone()]), &batch.ties) {
+        if self.tables.get(name).is_some_and(DetachedTable::is_in_copy_set) {
+            for tied in tied_tables(BTreeSet::from([name.clone()]), &copy_set.ties) {
                 if let Some(table) = self.tables.get_mut(&tied)
-                    && table.is_in_batch()
+                    && table.is_in_copy_set()
                 {
                     table.phase = TablePhase::Waiting;
                     table.next_copy = None;
@@ -231,7 +231,7 @@ impl TableStateRecord {
         }
 
         if self.members().next().is_none() {
-            self.batch = None;
+            self.copy_set = None;
         }
     }
 
@@ -254,10 +254,10 @@ impl TableStateRecord {
         self.tables.insert(name.clone(), table);
     }
 
-    /// Begins a batch of these tables, each in its mode.
-    pub(crate) fn begin_batch(
+    /// Begins a copy set of these tables, each in its mode.
+    pub(crate) fn begin_copy_set(
         &mut self,
-        batch: CopyBatch,
+        copy_set: CopySet,
         modes: &BTreeMap<TableName, CopyMode>,
         publishes: bool,
     ) {
@@ -279,11 +279,11 @@ impl TableStateRecord {
             }
         }
 
-        self.last_batch = batch.number;
-        self.batch = if modes.is_empty() { None } else { Some(batch) };
+        self.last_copy_set = copy_set.number;
+        self.copy_set = if modes.is_empty() { None } else { Some(copy_set) };
     }
 
-    /// The batch of full import, whose state is in the metadata: all tables, or those of a recopy. Tables that have a request wait
+    /// The copy set of full import, whose state is in the metadata: all tables, or those of a recopy. Tables that have a request wait
     /// for incremental synchronization.
     pub(crate) fn of_import(project: &ProjectRecord) -> Self {
         let recopy = project.recopy.clone().unwrap_or(Recopy {
@@ -310,9 +310,9 @@ impl TableStateRecord {
         record
     }
 
-    /// Moves the tables of the batch to another of its phases.
+    /// Moves the tables of the copy set to another of its phases.
     pub(crate) fn advance(&mut self, phase: &TablePhase) {
-        for table in self.tables.values_mut().filter(|table| table.is_in_batch()) {
+        for table in self.tables.values_mut().filter(|table| table.is_in_copy_set()) {
             table.phase = phase.clone();
         }
     }
@@ -331,7 +331,7 @@ impl TableStateRecord {
     /// Unless the user `recopies_all`, nothing may be deleted that could not be before: a table that is parked before its rebuild
     /// stays so, and rows that the destination had stay its own.
     pub(crate) fn restart_capture(&mut self, recopies_all: bool) {
-        self.batch = None;
+        self.copy_set = None;
         self.is_aligned = false;
         self.altering.clear();
         self.seen_changes.clear();
@@ -369,7 +369,7 @@ impl TableStateRecord {
     pub(crate) fn resend(&mut self, name: &TableName, table: DetachedTable) {
         let is_dropped = self.drops(name);
         match self.tables.get_mut(name) {
-            Some(earlier) if earlier.is_in_batch() && !is_dropped => {
+            Some(earlier) if earlier.is_in_copy_set() && !is_dropped => {
                 earlier.next_copy = earlier.next_copy.max(Some(table.mode.max(earlier.mode)));
                 earlier.reason = table.reason;
             }
@@ -382,25 +382,25 @@ impl TableStateRecord {
         }
     }
 
-    /// Ends the batch: its tables stream, or wait for their next copy.
-    pub(crate) fn end_batch(&mut self) {
+    /// Ends the copy set: its tables stream, or wait for their next copy.
+    pub(crate) fn end_copy_set(&mut self) {
         self.is_aligned = false;
         if self.is_prefilling() {
-            for table in self.tables.values_mut().filter(|table| table.is_in_batch()) {
+            for table in self.tables.values_mut().filter(|table| table.is_in_copy_set()) {
                 table.phase = TablePhase::Waiting;
                 table.is_prefilled = true;
             }
         }
 
         self.tables
-            .retain(|_, table| !table.is_in_batch() || table.next_copy.is_some());
+            .retain(|_, table| !table.is_in_copy_set() || table.next_copy.is_some());
         for table in self.tables.values_mut() {
             if let Some(mode) = table.next_copy.take() {
                 table.phase = TablePhase::Queued;
                 table.mode = mode;
             }
         }
-        self.batch = None;
+        self.copy_set = None;
     }
 
     /// Forgets a table that is no longer selected.
@@ -489,7 +489,7 @@ mod tests {
     }
 
     #[test]
-    fn a_table_leaves_its_batch_with_those_tied_to_it() {
+    fn a_table_leaves_its_copy_set_with_those_tied_to_it() {
         let from = LsnPosition {
             system: 1,
             lsn: 1,
@@ -500,7 +500,7 @@ mod tests {
             tables: ["a", "b", "c", "large"]
                 .map(|t| in_phase(t, TablePhase::Filling))
                 .into(),
-            batch: Some(CopyBatch {
+            copy_set: Some(CopySet {
                 number: 1,
                 from: from.into(),
                 ties: vec![(name("c"), name("b")), (name("a"), name("b"))],
@@ -515,13 +515,13 @@ mod tests {
         };
         record.restart(&name("a"));
         assert_eq!(waiting(&record), ["a", "b", "c"]);
-        assert!(record.batch.is_some());
+        assert!(record.copy_set.is_some());
         record.remove(&name("large"));
-        assert_eq!(record.batch, None);
+        assert_eq!(record.copy_set, None);
     }
 
     #[test]
-    fn a_table_of_a_queue_leaves_the_stream_only_for_its_batch() {
+    fn a_table_of_a_queue_leaves_the_stream_only_for_its_copy_set() {
         let resent = |mode| DetachedTable::waiting(name("a"), mode, String::new(), 0);
         let state =
             |record: &TableStateRecord| record.tables.values().map(|t| (t.is_streamed(), t.mode)).next();
@@ -531,7 +531,7 @@ mod tests {
         record.tables = [in_phase("a", TablePhase::Filling)].into();
         record.resend(&name("a"), resent(CopyMode::Recopy));
         assert!(waiting(&record).is_empty() && record.rebuilt().is_empty());
-        record.end_batch();
+        record.end_copy_set();
         assert_eq!(state(&record), Some((true, CopyMode::Rebuild)));
         record.detach(&name("a"), resent(CopyMode::Recopy));
         record.resend(&name("a"), resent(CopyMode::Recopy));

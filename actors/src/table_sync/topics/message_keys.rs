@@ -1,6 +1,6 @@
 //! Notices when a table's rows get other message keys, which leaves its Kafka topic with the former ones.
 //!
-//! Whoever sends a table's first message stores its key layout before: full import, a batch, or the main stream.
+//! Whoever sends a table's first message stores its key layout before: full import, a copy set, or the main stream.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -10,9 +10,9 @@ use oms_publish::TopicSink;
 
 use crate::table_sync::{
     TableStates,
-    copy::fill::{BatchFill, BatchTables},
+    copy::fill::{CopySetFill, CopySetTables},
     settings::TableSyncSettings,
-    state::record::{CopyBatch, TableStateRecord},
+    state::record::{CopySet, TableStateRecord},
 };
 
 /// The list of records with the key layout of each table.
@@ -21,7 +21,7 @@ const KEY_LAYOUTS_LIST: &str = "key-layouts";
 const NO_LAYOUT: &str = "none";
 /// Records of one transaction.
 const RECORDS_AT_ONCE: usize = 1_000;
-/// How long the main stream waits for the definitions of a batch.
+/// How long the main stream waits for the definitions of a copy set.
 const DEFINITIONS_TIMEOUT: Duration = Duration::from_secs(10);
 
 fn layout_record(name: &TableName, content: String) -> Record {
@@ -64,7 +64,7 @@ async fn store_layouts(claim: &dyn Claim, layouts: &[Record]) -> Result<(), Fail
     Ok(())
 }
 
-impl BatchFill {
+impl CopySetFill {
     /// For full import: stores the key layouts of its first attempt, which incremental synchronization compares with.
     pub(crate) async fn store_first_keys(
         &self,
@@ -123,19 +123,19 @@ impl TableStates {
         store_layouts(&*claim, &changed).await
     }
 
-    /// [`Self::check_message_keys`] for a batch whose worker is about to begin.
-    pub(crate) async fn check_batch_keys(
+    /// [`Self::check_message_keys`] for a copy set whose worker is about to begin.
+    pub(crate) async fn check_copy_set_keys(
         &self,
         record: &TableStateRecord,
-        batch: &CopyBatch,
+        copy_set: &CopySet,
     ) -> Result<(), Failure> {
         if self.kafka_topics().is_none() {
             return Ok(());
         }
-        let fill = BatchFill {
+        let fill = CopySetFill {
             settings: self.settings.clone(),
             context: self.owner()?.0,
-            batch: BatchTables::from_record(&self.settings, record, batch, &batch.from)?,
+            copy_set: CopySetTables::from_record(&self.settings, record, copy_set, &copy_set.from)?,
         };
 
         // The worker deals with unreadable definitions, and the main stream must go on while the source is down.
@@ -145,9 +145,9 @@ impl TableStates {
         }
 
         fill.context.log.warn(format!(
-            "the definitions of batch {} could not be read, so its message keys are checked only when its copy ends; \
+            "the definitions of copy set {} could not be read, so its message keys are checked only when its copy ends; \
              if a key changes before then, run `omsnode project verify`",
-            batch.number
+            copy_set.number
         ));
         Ok(())
     }

@@ -6,7 +6,7 @@ use oms_core::{Failure, Position, Source, TableName, codes};
 
 use crate::table_sync::{
     TableStates,
-    copy::worker::{BatchMembers, TableWorker},
+    copy::worker::{CopySetMembers, TableWorker},
 };
 
 /// How long a worker waits for a main stream that does not move. The worker's hold on a full change log may be the cause.
@@ -38,9 +38,9 @@ impl TableWorker {
         self.await_main_position(&read_at).await?;
 
         let is_replaced =
-            BatchMembers::from_record(&self.states.record()) != BatchMembers::from_record(&self.record);
+            CopySetMembers::from_record(&self.states.record()) != CopySetMembers::from_record(&self.record);
         if is_replaced {
-            // DDL has changed the batch, so the coordinator drops this task.
+            // DDL has changed the copy set, so the coordinator drops this task.
             std::future::pending::<()>().await;
         }
         Ok(())

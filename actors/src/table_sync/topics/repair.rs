@@ -1,4 +1,4 @@
-//! Repairs and rebuilds the topics of a batch's tables.
+//! Repairs and rebuilds the topics of a copy set's tables.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -11,12 +11,12 @@ use oms_plan::DestinationKind;
 use oms_publish::{RepairOutcome, TopicRepair};
 
 use crate::table_sync::{
-    copy::{fill::BatchFill, pace::Pace, worker::TableWorker},
+    copy::{fill::CopySetFill, pace::Pace, worker::TableWorker},
     state::transitions::CopyMode,
 };
 
-impl BatchFill {
-    /// Sends the rows that differ. The main stream has sent the table's changes up to the batch's start and no others, and the
+impl CopySetFill {
+    /// Sends the rows that differ. The main stream has sent the table's changes up to the copy set's start and no others, and the
     /// later ones follow the repair, so the last message of each key is its latest.
     async fn repair_topic(&self, pair: &TablePair, only_deletes: bool) -> Result<RepairOutcome, Failure> {
         let (topics, name) = (self.settings.topics.as_ref(), &pair.source.name);
@@ -25,7 +25,7 @@ impl BatchFill {
         self.begin_long_step(format!("repairing the topic of {name}"));
         let (token, pace) = (&self.settings.token(self.context.epoch), Pace::new());
         let repair = TopicRepair {
-            source: &*self.batch.source,
+            source: &*self.copy_set.source,
             pair,
             token,
             spill_dir: &self.settings.resume.spill_dir,
@@ -49,7 +49,7 @@ impl BatchFill {
     async fn delete_stale_rows(&self, pairs: &[TablePair]) -> Result<BTreeMap<TableName, bool>, Failure> {
         let settings = &self.settings;
         let mut cleared = BTreeMap::new();
-        for (pair, (name, table)) in pairs.iter().zip(&self.batch.tables) {
+        for (pair, (name, table)) in pairs.iter().zip(&self.copy_set.tables) {
             let has_all_changes = settings
                 .cascades
                 .choices
@@ -86,10 +86,10 @@ impl TableWorker {
     /// Repairs the topics of the compared tables that are not finished yet.
     pub(crate) async fn repair_topics(
         &mut self,
-        fill: &BatchFill,
+        fill: &CopySetFill,
         pairs: &[TablePair],
     ) -> Result<(), Failure> {
-        for (pair, (name, table)) in pairs.iter().zip(&fill.batch.tables) {
+        for (pair, (name, table)) in pairs.iter().zip(&fill.copy_set.tables) {
             if table.is_compared() && !self.repair_checkpoints.is_finished(name).await? {
                 if fill.repair_topic(pair, false).await?.has_former_keys {
                     let reason = "rows have messages in several partitions or under several keys";
@@ -105,9 +105,9 @@ impl TableWorker {
     }
 
     /// Makes consumers forget the stale rows of the rebuilt tables: by deletes where that is possible, otherwise by TRUNCATE.
-    pub(crate) async fn clear_topics(&mut self, fill: &BatchFill) -> Result<(), Failure> {
+    pub(crate) async fn clear_topics(&mut self, fill: &CopySetFill) -> Result<(), Failure> {
         let pairs = fill.pairs().await?;
-        self.await_main_stream(&*fill.batch.source).await?;
+        self.await_main_stream(&*fill.copy_set.source).await?;
         // A claim creates the topics of new tables.
         drop(fill.claim(pairs.clone()).await?);
 
@@ -133,12 +133,12 @@ impl TableWorker {
                 false => (DdlStatementKind::TruncateTable, "TRUNCATE TABLE"),
             };
             let announcement = DdlAnnouncement {
-                number: (self.batch.number, part),
+                number: (self.copy_set.number, part),
                 kind,
                 statement: format!("{verb} {}", names.destination),
                 is_rebuild: true,
                 tables: vec![(names.source.clone(), names.destination.clone())],
-                position: self.batch.from.clone(),
+                position: self.copy_set.from.clone(),
                 source_time_us: self.states.settings.metadata.now_ms().saturating_mul(1_000),
                 coordinates: None,
             };

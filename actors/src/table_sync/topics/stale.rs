@@ -149,7 +149,7 @@ impl TableStates {
         Ok(())
     }
 
-    /// Reports what a batch does to its topics. The `cleared` ones have no stale row.
+    /// Reports what a copy set does to its topics. The `cleared` ones have no stale row.
     /// It runs before the rows are sent, so that a later cause lists a table again.
     pub(crate) async fn report_copied_topics(
         &self,
@@ -173,9 +173,9 @@ impl TableStates {
                     if !settings.removals.rebuilds && !was_advised && !cleared.contains(name) =>
                 {
                     let is_dropped = record
-                        .batch
+                        .copy_set
                         .as_ref()
-                        .is_some_and(|batch| batch.dropped.contains(name));
+                        .is_some_and(|copy_set| copy_set.dropped.contains(name));
                     if !is_dropped && !record.first_copies.contains(name) {
                         let reason = "its rows were sent again, and the format has no TRUNCATE message";
                         stale.insert(name.clone(), reason.to_owned());

@@ -199,12 +199,12 @@ impl ProjectApi {
             };
             let sink = self.0.data_source(state, site_id)?.sink()?;
             let site = state.data_source(site_id).and_then(|site| site.public.as_ref());
-            let batches = own
+            let copy_claimant = own
                 .parse()
                 .ok()
                 .and_then(|id| oms_actors::copy_component(&id).ok());
             let mut writers = vec![(own, ComponentKind::IncrSync), (host, ComponentKind::AntiEntropy)];
-            writers.extend(batches.map(|id| (id.project().to_string(), id.kind())));
+            writers.extend(copy_claimant.map(|id| (id.project().to_string(), id.kind())));
             if let Some(group) = state.group(name) {
                 writers.extend(state.other_conflict_writers(group, site_id));
             }

@@ -30,10 +30,10 @@ impl RepairScope {
         let is_applied = |name: &TableName| matches!(state(name), None | Some(TableState::Incomplete));
         let mut written = self.tied.clone();
         written.retain(|name| named.contains(name) || state(name) == Some(TableState::Incomplete));
-        // The named tables' batch begins again, so all its tables miss changes.
-        let is_in_batch =
+        // The named tables' copy set begins again, so all its tables miss changes.
+        let is_in_copy_set =
             |name: &TableName| matches!(state(name), Some(TableState::Copying | TableState::CatchingUp));
-        if named.iter().any(is_in_batch) {
+        if named.iter().any(is_in_copy_set) {
             written.extend(self.followers.intersection(&self.tied).cloned());
         }
         // Safe mode gets past the damage only in a table with a key.

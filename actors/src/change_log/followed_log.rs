@@ -192,7 +192,7 @@ impl ResumingLogReader {
         }
     }
 
-    /// For a number that the last batch gave: its log, and a number at or before it that will keep its meaning there.
+    /// For a number that the last read gave: its log, and a number at or before it that will keep its meaning there.
     pub(crate) fn lasting(&self, seq: LogSeq) -> Option<(LogId, LogSeq)> {
         let (_, stream) = self.stream.as_ref()?;
         Some((

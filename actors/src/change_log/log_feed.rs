@@ -45,13 +45,13 @@ pub(crate) struct LogEventSource {
 #[derive(Debug, Default)]
 pub(crate) struct PositionIndex {
     marks: Mutex<VecDeque<(LogId, LogSeq, Position)>>,
-    batches: AtomicU64,
+    reads: AtomicU64,
 }
 
 impl PositionIndex {
-    /// The number of event batches read.
-    pub(crate) fn batches(&self) -> u64 {
-        self.batches.load(Ordering::Relaxed)
+    /// The number of reads from the change log.
+    pub(crate) fn reads(&self) -> u64 {
+        self.reads.load(Ordering::Relaxed)
     }
 
     fn push(&self, log_id: LogId, next: LogSeq, position: Position) {
@@ -187,7 +187,7 @@ impl EventFeed for LogEventFeed {
             }
             self.failure = self.decode(&mut events, max_bytes).err();
         }
-        self.marks.batches.fetch_add(1, Ordering::Relaxed);
+        self.marks.reads.fetch_add(1, Ordering::Relaxed);
         // With a margin: growing would move all of them.
         self.usual = events.len() + events.len() / 8;
         Ok(Some(events))

@@ -87,10 +87,10 @@ async fn non_empty(
     let existing = existing(destination, &written).await?;
 
     let mut names = Vec::new();
-    for batch in existing.chunks(CONCURRENCY) {
-        let answers = try_join_all(batch.iter().map(|name| sink.has_rows(name))).await?;
+    for chunk in existing.chunks(CONCURRENCY) {
+        let answers = try_join_all(chunk.iter().map(|name| sink.has_rows(name))).await?;
         names.extend(
-            batch
+            chunk
                 .iter()
                 .zip(answers)
                 .filter(|(_, has_rows)| *has_rows)

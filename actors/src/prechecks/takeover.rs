@@ -240,8 +240,8 @@ async fn last_messages(
                 offsets.end.saturating_sub(TAIL_OFFSETS).max(offsets.start)..offsets.end,
             )
             .await?;
-        while let Some(batch) = reader.next_batch().await? {
-            found.extend(batch.into_iter().map(|m| {
+        while let Some(messages) = reader.next_batch().await? {
+            found.extend(messages.into_iter().map(|m| {
                 (
                     m.time_ms,
                     m.value.and_then(|value| MessageShape::parse(&m.key, &value)),

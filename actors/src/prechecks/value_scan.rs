@@ -26,7 +26,7 @@ use super::collisions::KeyCollisions;
 pub(crate) const KEY: &str = "VALUES";
 /// Rows of one query, and bytes that are held at a time.
 const CHUNK_ROWS: u64 = 2_000;
-const BATCH_BYTES: usize = 1 << 20;
+const READ_BYTES: usize = 1 << 20;
 /// A table without a key is read by one query, so only up to this size.
 const KEYLESS_ROWS: u64 = 100_000;
 /// The least share of the budget for one table.
@@ -300,8 +300,8 @@ impl ValueScanner {
             } else {
                 reader.read_all(table.clone()).await?;
             }
-            while let Some(batch) = reader.next_batch(BATCH_BYTES).await? {
-                self.check(scan, &batch.rows).await?;
+            while let Some(read) = reader.next_batch(READ_BYTES).await? {
+                self.check(scan, &read.rows).await?;
                 if !has_key && scan.rows > 2 * KEYLESS_ROWS {
                     return Err(too_large());
                 }

@@ -45,11 +45,11 @@ impl MetaReporter {
     /// Records the results of verified tables, in commands of bounded size.
     async fn tables(&self, tables: &[TableResult]) -> Result<(), Failure> {
         let mut first = true;
-        for batch in tables.chunks(500) {
+        for chunk in tables.chunks(500) {
             let command = SetVerifiedTables {
                 project: self.id.project().to_string(),
                 epoch: self.epoch.0,
-                tables: batch.iter().map(verified_table).collect(),
+                tables: chunk.iter().map(verified_table).collect(),
                 replace: std::mem::take(&mut first),
             };
             self.metadata

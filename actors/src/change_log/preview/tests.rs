@@ -83,9 +83,9 @@ async fn each_record_comes_once_from_whichever_has_it() {
                     // The runtime's budget would let a reader wait that has something.
                     let next = tokio::task::unconstrained(reader.next_batch(most)).now_or_never();
                     assert_eq!(next.is_some(), read.len() < written, "seed {seed}");
-                    let batch = next.map(Result::unwrap).unwrap_or_default();
-                    assert!(batch.len() == 1 || batch.iter().map(LogRecord::size).sum::<usize>() <= most);
-                    read.extend(batch.into_iter().map(|record| record.payload));
+                    let records = next.map(Result::unwrap).unwrap_or_default();
+                    assert!(records.len() == 1 || records.iter().map(LogRecord::size).sum::<usize>() <= most);
+                    read.extend(records.into_iter().map(|record| record.payload));
                     let sure = reader.unconfirmed().map_or(read.len() as u64, |seq| seq.0 - 1);
                     assert!(sure <= log.open_log.log.durable_seq().0, "seed {seed}");
                 }

@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// Bytes of rows that are read at a time.
-const BATCH_BYTES: usize = 1 << 20;
+const READ_BYTES: usize = 1 << 20;
 
 /// The tables that take part in a run.
 struct TableSelection {
@@ -230,7 +230,7 @@ impl IncrSync {
         };
 
         let mut last = None;
-        while let Ok(Some(events)) = feed.next(BATCH_BYTES).await {
+        while let Ok(Some(events)) = feed.next(READ_BYTES).await {
             for event in events {
                 match event {
                     LogEvent::Commit { position, .. } if position <= end => last = Some(position),

@@ -13,11 +13,11 @@ use crate::{
 };
 
 /// Bytes of events that are read at a time.
-const BATCH_BYTES: usize = 1 << 20;
+const READ_BYTES: usize = 1 << 20;
 
 /// The next position of the log.
 async fn next_position(feed: &mut dyn EventFeed) -> Result<Position, Failure> {
-    while let Some(events) = feed.next(BATCH_BYTES).await? {
+    while let Some(events) = feed.next(READ_BYTES).await? {
         for event in events {
             if let LogEvent::Commit { position, .. } | LogEvent::Heartbeat { position, .. } = event {
                 return Ok(position);

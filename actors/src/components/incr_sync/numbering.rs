@@ -11,7 +11,7 @@ use oms_core::{
 use crate::{Context, ReportedFact, table_sync::repair::table::lane_state};
 
 /// Bytes of rows that are read at a time.
-const BATCH_BYTES: usize = 1 << 20;
+const READ_BYTES: usize = 1 << 20;
 /// The interval between queries to the source while the change log ends before the checkpoint.
 const SOURCE_POLL_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -85,7 +85,7 @@ async fn check_order(
     let mut number = applied;
     let mut before = from.clone();
 
-    while let Some(events) = feed.next(BATCH_BYTES).await? {
+    while let Some(events) = feed.next(READ_BYTES).await? {
         for event in &events {
             let Some(Position::Binlog(at)) = position_of(event) else {
                 continue;

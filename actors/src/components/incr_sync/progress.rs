@@ -168,7 +168,7 @@ impl IncrSync {
         let has_work = (state.transactions_in_flight > 0 || state.streaming) && !sources.is_in_ddl();
         // A transaction that is larger than memory advances while it is read.
         let streamed = if state.streaming {
-            sources.positions.batches()
+            sources.positions.reads()
         } else {
             0
         };

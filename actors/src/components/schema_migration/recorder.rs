@@ -1,4 +1,4 @@
-//! Records the states of schema objects in the metadata, in batches.
+//! Records the states of schema objects in the metadata, several in each command.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -12,13 +12,13 @@ use super::decisions::{SchemaObjectKey, key_of};
 use crate::{Context, Metadata};
 
 /// Objects of one metadata command: keeps a command far below its limit.
-const BATCH_BYTES: usize = 512 << 10;
+const COMMAND_BYTES: usize = 512 << 10;
 
 /// Noted objects are recorded when there are so many, and after this time at the latest.
-const BATCH_OBJECTS: usize = 64;
+const FLUSH_OBJECTS: usize = 64;
 const FLUSH_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Collects the states of a run's objects from all of its sessions. A crash loses the last batch, whose objects the next run
+/// Collects the states of a run's objects from all of its sessions. A crash loses the unrecorded ones, whose objects the next run
 /// finds at the destination.
 pub(super) struct ObjectRecorder<'a> {
     metadata: &'a Metadata,
@@ -44,7 +44,7 @@ impl<'a> ObjectRecorder<'a> {
         recorded: &BTreeMap<SchemaObjectKey, &SchemaObject>,
         is_whole: bool,
     ) -> Result<(), Failure> {
-        if is_whole && objects.iter().map(size).sum::<usize>() <= BATCH_BYTES {
+        if is_whole && objects.iter().map(size).sum::<usize>() <= COMMAND_BYTES {
             return self.propose(objects.to_vec(), true).await;
         }
         let changed = objects
@@ -53,12 +53,12 @@ impl<'a> ObjectRecorder<'a> {
         self.record(changed.cloned().collect()).await
     }
 
-    /// Adds an object's state to the next batch.
+    /// Adds an object's state to the next command.
     pub(super) async fn note(&self, object: &SchemaObject) -> Result<(), Failure> {
         let is_full = {
             let mut noted = self.noted.lock().await;
             noted.insert(key_of(object), object.clone());
-            noted.len() >= BATCH_OBJECTS
+            noted.len() >= FLUSH_OBJECTS
         };
         if is_full {
             self.flush().await?;
@@ -107,17 +107,17 @@ impl<'a> ObjectRecorder<'a> {
 
     /// Sends at least one command, which fails for a former owner.
     async fn record(&self, objects: Vec<SchemaObject>) -> Result<(), Failure> {
-        let mut batch = Vec::new();
+        let mut pending = Vec::new();
         let mut bytes = 0;
         for object in objects {
-            if bytes > BATCH_BYTES {
-                self.propose(std::mem::take(&mut batch), false).await?;
+            if bytes > COMMAND_BYTES {
+                self.propose(std::mem::take(&mut pending), false).await?;
                 bytes = 0;
             }
             bytes += size(&object);
-            batch.push(object);
+            pending.push(object);
         }
-        self.propose(batch, false).await
+        self.propose(pending, false).await
     }
 
     async fn propose(&self, objects: Vec<SchemaObject>, replace: bool) -> Result<(), Failure> {

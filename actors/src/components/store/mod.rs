@@ -409,7 +409,7 @@ impl Store {
         receiver: &mut mpsc::Receiver<BufferedRecord>,
     ) -> Result<(), Failure> {
         // Grows with the load: a node may have a hundred Stores at rest.
-        let mut batch = Vec::new();
+        let mut buffered = Vec::new();
         let mut sweep = interval(Duration::from_secs(30));
         let mut look = interval(RETENTION_CHECK_INTERVAL);
         let mut due = pin!(sleep(PREVIEW_COMMIT_DELAY));
@@ -427,11 +427,11 @@ impl Store {
                     self.sweep(context, open_log).await?;
                 }
                 () = &mut due, if waiting => recorder.commit().await?,
-                got = receiver.recv_many(&mut batch, MAX_COMMIT_RECORDS) => {
+                got = receiver.recv_many(&mut buffered, MAX_COMMIT_RECORDS) => {
                     if got == 0 {
                         return Ok(());
                     }
-                    recorder.take(batch.drain(..)).await?;
+                    recorder.take(buffered.drain(..)).await?;
                     if !waiting && recorder.is_open() {
                         due.as_mut().reset(Instant::now() + PREVIEW_COMMIT_DELAY);
                     }

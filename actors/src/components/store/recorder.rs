@@ -34,11 +34,11 @@ pub(super) struct CaptureWriter<'a> {
     last_heartbeat: Option<Instant>,
     /// The last record was a heartbeat.
     idle: bool,
-    open: UncommittedBatch,
+    open: UncommittedRecords,
 }
 
 #[derive(Default)]
-struct UncommittedBatch {
+struct UncommittedRecords {
     /// One for each record.
     permits: Vec<OwnedSemaphorePermit>,
     bytes: u64,
@@ -62,7 +62,7 @@ impl<'a> CaptureWriter<'a> {
             acknowledge,
             last_heartbeat: None,
             idle: false,
-            open: UncommittedBatch::default(),
+            open: UncommittedRecords::default(),
         }
     }
 
@@ -74,9 +74,12 @@ impl<'a> CaptureWriter<'a> {
     /// Appends records and commits them, unless they are few and somebody reads the preview: then they are shown there.
     ///
     /// After an error or a dropped call nothing but a commit may follow.
-    pub(crate) async fn take(&mut self, batch: impl Iterator<Item = BufferedRecord>) -> Result<(), Failure> {
+    pub(crate) async fn take(
+        &mut self,
+        buffered: impl Iterator<Item = BufferedRecord>,
+    ) -> Result<(), Failure> {
         self.context.progress.advance();
-        let records = self.admit(batch)?;
+        let records = self.admit(buffered)?;
         let few = self.open.permits.len() <= PREVIEW_RECORDS && self.open.bytes <= PREVIEW_BYTES;
         let Some(preview) = self.preview.filter(|preview| few && preview.is_read()) else {
             self.writer.append(records).await.map_err(failure_of)?;
@@ -116,17 +119,17 @@ impl<'a> CaptureWriter<'a> {
         Ok(())
     }
 
-    /// Makes what was appended durable at the end of a run. Reports nothing: the last batch may not have been appended.
+    /// Makes what was appended durable at the end of a run. Reports nothing: the last records may not have been appended.
     pub(crate) async fn finish(mut self) -> Result<(), Failure> {
         self.writer.commit().await.map(|_| ()).map_err(failure_of)
     }
 
     /// Counts the records, and leaves out heartbeats that are not due.
-    fn admit(&mut self, batch: impl Iterator<Item = BufferedRecord>) -> Result<Vec<NewRecord>, Failure> {
-        let mut records = Vec::with_capacity(batch.size_hint().0);
+    fn admit(&mut self, buffered: impl Iterator<Item = BufferedRecord>) -> Result<Vec<NewRecord>, Failure> {
+        let mut records = Vec::with_capacity(buffered.size_hint().0);
         let now_ms = self.context.clock.now_ms();
         let open = &mut self.open;
-        for (record, permit) in batch {
+        for (record, permit) in buffered {
             self.idle = record.flags.has(RecordFlags::HEARTBEAT);
             if self.idle {
                 if self.last_heartbeat.is_some_and(|t| t.elapsed() < HEARTBEAT) {

@@ -49,10 +49,10 @@ impl DdlReplicator {
         }
 
         let are_few = names.len() < self.tables.lock().destination_count() / BULK_READ_SHARE;
-        let batch_size = if are_few { 1 } else { names.len() };
+        let chunk_size = if are_few { 1 } else { names.len() };
         let mut read = Vec::with_capacity(names.len());
-        for batch in names.chunks(batch_size) {
-            read.extend(self.parts.sink.load_tables(batch).await?);
+        for chunk in names.chunks(chunk_size) {
+            read.extend(self.parts.sink.load_tables(chunk).await?);
         }
         let found: BTreeMap<_, _> = names
             .iter()

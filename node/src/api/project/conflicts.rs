@@ -27,7 +27,7 @@ use super::{ProjectApi, find, public};
 const DEFAULT_LIMIT: u32 = 100;
 const MAX_LIMIT: u32 = 1_000;
 /// Conflicts that are read together, and the bytes after which an answer ends: a row may be long.
-const READ_BATCH_SIZE: u32 = 16;
+const RECORDS_PER_READ: u32 = 16;
 const ANSWER_BYTES: usize = 2 << 20;
 const LISTED_REFUSALS: usize = 20;
 
@@ -56,11 +56,11 @@ impl ConflictList<'_> {
     /// Reads on if all records that were read are listed.
     async fn fill(&mut self) -> Result<(), Failure> {
         if let Some(from) = self.next.filter(|_| self.unlisted.is_empty()) {
-            self.unlisted = self.read(from, READ_BATCH_SIZE).await?.into();
+            self.unlisted = self.read(from, RECORDS_PER_READ).await?.into();
             let last = self
                 .unlisted
                 .back()
-                .filter(|_| self.unlisted.len() >= READ_BATCH_SIZE as usize);
+                .filter(|_| self.unlisted.len() >= RECORDS_PER_READ as usize);
             self.next = last.and_then(|record| record.number.checked_add(1));
         }
         Ok(())

@@ -23,7 +23,7 @@ use super::{ProjectApi, Streaming, find, public};
 use crate::api::status;
 
 /// Differences that are read, inspected and sent together.
-const BATCH_SIZE: usize = 100;
+const DIFFERENCES_PER_READ: usize = 100;
 
 /// The runs that hold the differences of the project's verdict.
 pub(super) struct RecordedRuns {
@@ -63,7 +63,7 @@ impl RecordedRuns {
     }
 }
 
-/// Sends the differences of the chosen tables, batch by batch.
+/// Sends the differences of the chosen tables, a few at a time.
 struct DifferenceSender {
     runs: RecordedRuns,
     inspector: Inspector,
@@ -144,7 +144,7 @@ impl ProjectApi {
             server_charsets(),
             dialect.clone(),
         );
-        let (out, receiver) = mpsc::channel(BATCH_SIZE);
+        let (out, receiver) = mpsc::channel(DIFFERENCES_PER_READ);
         let listing = DifferenceSender {
             runs,
             inspector,
@@ -179,16 +179,18 @@ impl DifferenceSender {
             };
             let mut reader = run.differences(&mapping.source).await?;
             loop {
-                let room = usize::try_from(left).unwrap_or(usize::MAX).min(BATCH_SIZE);
+                let room = usize::try_from(left)
+                    .unwrap_or(usize::MAX)
+                    .min(DIFFERENCES_PER_READ);
                 if room == 0 {
                     return Ok(());
                 }
-                let batch = reader.take(room).await?;
-                if batch.is_empty() {
+                let recorded = reader.take(room).await?;
+                if recorded.is_empty() {
                     break;
                 }
-                left -= batch.len() as u64;
-                for mut difference in self.show(mapping, pair, &batch).await? {
+                left -= recorded.len() as u64;
+                for mut difference in self.show(mapping, pair, &recorded).await? {
                     if preamble && !difference.correction.is_empty() {
                         difference.correction = format!("{}\n{}", self.preamble, difference.correction);
                         preamble = false;
@@ -206,7 +208,7 @@ impl DifferenceSender {
         &self,
         mapping: &TableNameMapping,
         pair: &TablePair,
-        batch: &[Recorded],
+        recorded: &[Recorded],
     ) -> Result<Vec<Difference>, Failure> {
         let base = |kind: Kind, key: &[KeyValue]| Difference {
             database: mapping.source.database.clone(),
@@ -222,17 +224,17 @@ impl DifferenceSender {
             ..Default::default()
         };
         if !(self.request.with_values || self.request.with_correction) {
-            let keys = self.inspector.keys(pair, batch)?;
+            let keys = self.inspector.keys(pair, recorded)?;
             let plain = |(d, key): (&Recorded, Vec<KeyValue>)| Difference {
                 source_count: d.source_count,
                 destination_count: d.destination_count,
                 ..base(d.kind, &key)
             };
-            return Ok(batch.iter().zip(keys).map(plain).collect());
+            return Ok(recorded.iter().zip(keys).map(plain).collect());
         }
         let inspected = self
             .inspector
-            .inspect(pair, batch, self.request.with_correction)
+            .inspect(pair, recorded, self.request.with_correction)
             .await?;
         Ok(inspected
             .into_iter()

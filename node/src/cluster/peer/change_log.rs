@@ -188,7 +188,7 @@ where
                 biased;
                 () = self.out.closed() => return Err(StreamEnd::Gone),
                 request = self.requests.next() => self.take(request).await?,
-                batch = reader.next_batch(room), if room > 0 => match batch {
+                read = reader.next_batch(room), if room > 0 => match read {
                     Ok(records) => self.records(records).await?,
                     Err(ChangeLogError::Closed) => return Ok(()),
                     Err(error) => return Err(error.into()),

@@ -186,15 +186,15 @@ impl LogStream for RemoteStream {
             let response = self.message().await?;
             self.take(response)?;
         }
-        let (mut batch, mut bytes) = (Vec::new(), 0usize);
+        let (mut records, mut bytes) = (Vec::new(), 0usize);
         while let Some(record) = self.ready.front() {
             bytes = bytes.saturating_add(record.size());
-            if !batch.is_empty() && bytes > max_bytes {
+            if !records.is_empty() && bytes > max_bytes {
                 break;
             }
-            batch.extend(self.ready.pop_front());
+            records.extend(self.ready.pop_front());
         }
-        Ok(batch)
+        Ok(records)
     }
 
     fn consumer(&self) -> Arc<dyn LogConsumer> {

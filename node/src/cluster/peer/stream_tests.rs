@@ -293,13 +293,13 @@ struct WireReader {
 #[async_trait]
 impl LogReader for WireReader {
     async fn next_batch(&mut self, max_bytes: usize) -> oms_changelog::Result<Vec<LogRecord>> {
-        let batch = self
+        let records = self
             .stream
             .next_batch(max_bytes)
             .await
             .map_err(|_| ChangeLogError::Closed)?;
-        self.next = batch.last().unwrap().seq.next();
-        Ok(batch)
+        self.next = records.last().unwrap().seq.next();
+        Ok(records)
     }
     fn next_seq(&self) -> LogSeq {
         self.next

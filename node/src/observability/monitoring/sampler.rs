@@ -43,7 +43,7 @@ pub(crate) struct MetricsSampler {
 
 /// The samples of one sampling cycle, ready to be written.
 #[derive(Default)]
-struct SampleBatch {
+struct CycleSamples {
     samples: Vec<(String, Sample)>,
     tables: Vec<ComponentTables>,
     lines: String,
@@ -112,7 +112,7 @@ impl MetricsSampler {
                 .map(|node| self.observe_node(node)),
         )
         .await;
-        let (mut round, last) = (SampleBatch::default(), std::mem::take(&mut self.last));
+        let (mut round, last) = (CycleSamples::default(), std::mem::take(&mut self.last));
         for (node, answer) in answers.into_iter().flatten() {
             // Each node exports its own.
             let exports = self.influxdb.is_some() && node == self.backend.metadata.node_id();
@@ -177,8 +177,8 @@ impl MetricsSampler {
         self.write(round, at_ms).await;
     }
 
-    async fn write(&mut self, round: SampleBatch, at_ms: i64) {
-        let SampleBatch {
+    async fn write(&mut self, round: CycleSamples, at_ms: i64) {
+        let CycleSamples {
             samples,
             tables,
             lines,

@@ -10,13 +10,13 @@
 
 pub(crate) mod assessment;
 mod change_log;
-mod component;
 pub(crate) mod definitions;
 mod destination;
 mod factory;
 pub(crate) mod pairs;
 mod prechecks;
 mod project_ends;
+mod runtime;
 mod shards;
 mod supervision;
 pub(crate) mod switchover_ends;
@@ -30,11 +30,6 @@ pub use assessment::assess;
 pub use change_log::{
     log_registry::{LogRegistration, LogRegistry, OpenLog},
     other_nodes::{LogConsumer, LogStart, LogStream, NoOtherNodes, OtherNodes, StoreSite, log_consumer},
-};
-pub use component::{
-    BEHIND_MS, Behavior, Clock, ComponentLog, ComponentObservation, Context, DdlTables, ErrorStreakSummary,
-    LiveOption, LogLevel, LogLine, Metadata, MetadataStore, Progress, ProgressCell, ReportedFact, Reporter,
-    RetriedError, RunCompletion, RunState, SyncBlocker, SystemClock,
 };
 pub use components::{
     anti_entropy::{DIVERGENCE_ALERT_MS, owns_conflict},
@@ -67,6 +62,11 @@ pub use prechecks::{
 };
 pub use prechecks::{cycles::refuse_cycles, items::precheck_items, shared_topics::shared_topics_item};
 pub use project_ends::ProjectEnds;
+pub use runtime::{
+    BEHIND_MS, Behavior, Clock, ComponentLog, ComponentObservation, Context, DdlTables, ErrorStreakSummary,
+    LiveOption, LogLevel, LogLine, Metadata, MetadataStore, Progress, ProgressCell, ReportedFact, Reporter,
+    RetriedError, RunCompletion, RunState, SyncBlocker, SystemClock,
+};
 pub use shards::{ShardRegistry, ShardTransport};
 pub use supervision::{ComponentHost, ConnectionLimit, HostError, RestartPolicy};
 pub use switchover_ends::SwitchoverDatabases;

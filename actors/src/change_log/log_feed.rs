@@ -20,8 +20,8 @@ use parking_lot::Mutex;
 
 use super::{
     failure_of,
-    followed_log::{CurrentLogHandle, ResumingLogReader},
     log_registry::LogRegistry,
+    resuming_reader::{CurrentLogHandle, ResumingLogReader},
 };
 use crate::ComponentLog;
 

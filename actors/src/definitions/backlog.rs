@@ -7,8 +7,8 @@ use oms_core::{Failure, Position, TableName, TableSchema, codes};
 use oms_schema::SchemaTracker;
 
 use super::{
-    baseline::for_each_ddl, followed::HistoryState, history_source::DecodeRefusal, parsed_ddl::ParsedDdl,
-    verdict::shortened,
+    baseline::for_each_ddl, history_source::DecodeRefusal, history_state::HistoryState,
+    parsed_ddl::ParsedDdl, verdict::shortened,
 };
 
 /// Statements that are kept of one table. With more, its earlier definition counts as unknown.

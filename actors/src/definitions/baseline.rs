@@ -13,8 +13,8 @@ use oms_core::{Failure, LogEvent, LoggedDdl, Position, Source, TableName, TableS
 use serde::{Deserialize, Serialize};
 
 use super::{
-    followed::is_before,
     history_source::{HistorySource, RunTable},
+    history_state::is_before,
 };
 use crate::ComponentLog;
 

@@ -6,7 +6,7 @@ use oms_core::{EventCoordinates, LoggedDdl, Position, TableName, Watermark};
 use oms_schema::{DdlStatement, DdlStep, StatementContext};
 use serde::{Deserialize, Serialize};
 
-use super::{applied::AppliedDefinition, followed::without_phase, parsed_ddl::ParsedDdl};
+use super::{applied::AppliedDefinition, history_state::without_phase, parsed_ddl::ParsedDdl};
 
 /// The processing state of a [`DdlEntry`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -17,7 +17,7 @@ use super::{
     },
     decision::Decision,
     entry::{DdlEntry, EntryState},
-    followed::{HistoryPlacement, HistoryState},
+    history_state::{HistoryPlacement, HistoryState},
     parsed_ddl::ParsedDdl,
 };
 use crate::Clock;

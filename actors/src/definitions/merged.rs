@@ -8,7 +8,7 @@ use oms_schema::{AlterClause, ColumnDefinition, DdlStatement, SchemaTracker, con
 use oms_transform::merge_problems;
 
 use super::{
-    followed::HistoryState,
+    history_state::HistoryState,
     verdict::{DdlAction, DdlPlanner, refuse},
 };
 

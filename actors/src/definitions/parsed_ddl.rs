@@ -6,7 +6,7 @@ use oms_connector::{SchemaChange, SchemaEffect, SourceFacts};
 use oms_core::{ColumnType, LoggedDdl, TableName, TableSchema};
 use oms_schema::{AlterClause, DdlStatement, Flavor, StatementContext, TableOption};
 
-use super::followed::{only_announces, without_phase};
+use super::history_state::{only_announces, without_phase};
 
 /// How many words tell a statement's kind, as in `CREATE OR REPLACE TABLE`.
 const LEADING_WORDS: usize = 4;

@@ -8,7 +8,7 @@ use std::{
 use oms_core::{Failure, TableName, TablePair, TableSchema};
 use oms_schema::SchemaTracker;
 
-use super::{followed::HistoryState, verdict::DdlPlanner};
+use super::{history_state::HistoryState, verdict::DdlPlanner};
 
 #[derive(Clone, PartialEq)]
 struct ReplicatedTable {

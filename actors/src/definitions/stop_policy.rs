@@ -20,9 +20,9 @@ use super::{
     archive::SchemaSnapshot,
     backlog::DdlBacklog,
     baseline::{Baseline, BaselineReader, CatalogTables, refreshed},
-    followed::HistoryState,
     history::SchemaHistory,
     history_source::{DecodeRefusal, HistorySource, RunTable},
+    history_state::HistoryState,
     manual_ddl::{DdlPosition, ManualDdl},
     settings::DdlReplicationSettings,
 };

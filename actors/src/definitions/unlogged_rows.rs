@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use oms_core::{Column, ColumnType, TableName, TableSchema};
 use oms_schema::{AlterClause, ColumnSpec, DdlStatement, Flavor, OnlineTable, StatementContext};
 
-use super::{ParsedDdl, followed::without_phase};
+use super::{ParsedDdl, history_state::without_phase};
 
 /// A statement's unlogged effect on the rows under a table's name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

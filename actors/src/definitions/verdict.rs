@@ -1,6 +1,6 @@
 //! Decides whether to skip, execute or reject a DDL statement, from the definitions before it. Does no I/O.
 
-mod judge;
+mod planning;
 
 use std::collections::BTreeSet;
 
@@ -19,7 +19,7 @@ use super::{
     applied::AppliedDefinition,
     destination_index::DestinationIndex,
     entry::DdlEntry,
-    followed::{HistoryState, created_tables, only_announces, without_phase},
+    history_state::{HistoryState, created_tables, only_announces, without_phase},
     selection::FollowedSelection,
 };
 

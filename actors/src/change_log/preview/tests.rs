@@ -14,8 +14,8 @@ use super::*;
 use crate::{
     ComponentLog, SystemClock,
     change_log::{
-        followed_log::ResumingLogReader,
         log_registry::{LogRegistry, OpenLog},
+        resuming_reader::ResumingLogReader,
     },
 };
 

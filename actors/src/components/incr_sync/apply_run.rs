@@ -22,7 +22,7 @@ use super::{
 };
 use crate::{
     Context,
-    change_log::{followed_log::CurrentLogHandle, log_feed::PositionIndex},
+    change_log::{log_feed::PositionIndex, resuming_reader::CurrentLogHandle},
     table_sync::{TableCoordinator, copy::run_input::ApplyRunInput},
 };
 

@@ -45,9 +45,9 @@ use crate::{
     Behavior, Context, LiveOption, RunCompletion,
     change_log::{
         continuity::find_reset,
-        followed_log::CurrentLogHandle,
         log_feed::{LogEventSource, PositionIndex},
         log_registry::LogRegistry,
+        resuming_reader::CurrentLogHandle,
     },
     definitions::{HistorySettings, new_tables::NewTableWatch, settings::DdlReplicationSettings},
     destination::DestinationGuard,

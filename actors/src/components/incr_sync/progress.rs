@@ -11,7 +11,7 @@ use tokio::{sync::watch, time::Instant};
 use super::{IncrSync, catch_up::CatchUpRule};
 use crate::{
     Context, ReportedFact,
-    change_log::{followed_log::CurrentLogHandle, log_feed::PositionIndex},
+    change_log::{log_feed::PositionIndex, resuming_reader::CurrentLogHandle},
     definitions::TableList,
     table_sync::{TableCoordinator, copy::import_progress::left_out_summary},
 };

@@ -9,7 +9,7 @@ use oms_types::ProjectId;
 use super::{Store, StoreSettings};
 use crate::{
     Behavior, Context, LiveOption, ReportedFact, RunCompletion,
-    change_log::{followed_log::ResumingLogReader, log_registry::LogRegistry},
+    change_log::{log_registry::LogRegistry, resuming_reader::ResumingLogReader},
 };
 
 /// Finds the project's start position in a change log that another project writes, and has no further work after that.

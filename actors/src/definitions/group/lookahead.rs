@@ -7,7 +7,7 @@ use oms_schema::DdlStatement;
 
 use crate::definitions::{
     baseline::for_each_ddl,
-    followed::{HistoryState, is_before},
+    history_state::{HistoryState, is_before},
     parsed_ddl::ParsedDdl,
 };
 

@@ -12,7 +12,7 @@ use super::{StopPolicy, tracked_schema};
 use crate::definitions::{
     decision::{Decision, Permissions, decide},
     entry::{DdlEntry, EntryState, ManualEntry},
-    followed::HistoryState,
+    history_state::HistoryState,
     manual_ddl::DdlPosition,
     parsed_ddl::{ParsedDdl, recoded_column},
     verdict::shortened,

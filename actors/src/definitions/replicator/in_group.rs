@@ -10,8 +10,8 @@ use tokio::time::{Instant, sleep};
 use super::DdlReplicator;
 use crate::definitions::{
     entry::{DdlEntry, EntryState},
-    followed::{HistoryState, without_phase},
     group::{DROP_NOTICE, DestinationCatalog, GroupLink, GroupMark, Lineage, fitting_pairs, read_catalog},
+    history_state::{HistoryState, without_phase},
     selection::TakenNames,
     verdict::{DdlAction, DdlVerdict, shortened},
 };

@@ -13,7 +13,7 @@ use crate::definitions::{
     backlog::DdlBacklog,
     baseline::databases_of,
     entry::{DdlEntry, EntryState},
-    followed::HistoryState,
+    history_state::HistoryState,
     parsed_ddl::ParsedDdl,
     selection::TakenNames,
     table_fallback::SchemaChangeRefusal,

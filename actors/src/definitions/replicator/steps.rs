@@ -11,8 +11,8 @@ use super::DdlReplicator;
 use crate::definitions::{
     applied::save_applied,
     entry::{DdlEntry, EntryState},
-    followed::without_phase,
     group::GroupMark,
+    history_state::without_phase,
     selection::TakenNames,
     verdict::{kind, shortened},
 };

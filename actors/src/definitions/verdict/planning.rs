@@ -11,7 +11,7 @@ use oms_schema::{
 use super::{DdlAction, DdlPlanner, DdlVerdict, refuse, unusable_key};
 use crate::definitions::{
     applied::AppliedDefinition,
-    followed::{HistoryState, without_phase},
+    history_state::{HistoryState, without_phase},
     kept_rows,
     parsed_ddl::mentions,
     selection::TakenNames,

@@ -15,7 +15,7 @@ use crate::definitions::{
     archive::SchemaSnapshot,
     backlog::DdlBacklog,
     baseline::{databases_of, for_each_ddl},
-    followed::HistoryState,
+    history_state::HistoryState,
     parsed_ddl::ParsedDdl,
     selection::TakenNames,
     table_fallback::{SchemaChangeRefusal, TableFallback},

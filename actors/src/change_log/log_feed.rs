@@ -36,8 +36,8 @@ pub(crate) struct LogEventSource {
     pub(crate) reader: ProjectId,
     pub(crate) source: Arc<dyn Source>,
     pub(crate) tables: Arc<TableMap>,
-    pub(crate) marks: Arc<PositionIndex>,
-    pub(crate) link: Arc<CurrentLogHandle>,
+    pub(crate) positions: Arc<PositionIndex>,
+    pub(crate) current_log: Arc<CurrentLogHandle>,
     pub(crate) log: Arc<ComponentLog>,
 }
 
@@ -96,15 +96,15 @@ impl LogEventSource {
             &self.reader,
             from,
             exact,
-            self.link.clone(),
+            self.current_log.clone(),
             self.log.clone(),
         )
         .await?;
-        self.marks.clear();
+        self.positions.clear();
         Ok(Box::new(LogEventFeed {
             reader,
             decoder,
-            marks: self.marks.clone(),
+            positions: self.positions.clone(),
             since_mark: 0,
             waiting: VecDeque::new(),
             usual: 0,
@@ -116,7 +116,7 @@ impl LogEventSource {
 struct LogEventFeed {
     reader: ResumingLogReader,
     decoder: Box<dyn LogDecoder>,
-    marks: Arc<PositionIndex>,
+    positions: Arc<PositionIndex>,
     since_mark: u64,
     /// Records that were read and not decoded yet.
     waiting: VecDeque<LogRecord>,
@@ -135,7 +135,7 @@ impl LogEventFeed {
             self.since_mark = 0;
             // Records of one log only wait at a time: they were read together.
             if let Some((log_id, next)) = self.reader.lasting(next) {
-                self.marks.push(log_id, next, position.clone());
+                self.positions.push(log_id, next, position.clone());
             }
         }
     }
@@ -187,7 +187,7 @@ impl EventFeed for LogEventFeed {
             }
             self.failure = self.decode(&mut events, max_bytes).err();
         }
-        self.marks.reads.fetch_add(1, Ordering::Relaxed);
+        self.positions.reads.fetch_add(1, Ordering::Relaxed);
         // With a margin: growing would move all of them.
         self.usual = events.len() + events.len() / 8;
         Ok(Some(events))

@@ -89,7 +89,7 @@ pub(crate) struct ResumingLogReader {
     consumer: String,
     /// Attempts to find a position that the log does not reach back to.
     max_attempts: u32,
-    link: Arc<CurrentLogHandle>,
+    current_log: Arc<CurrentLogHandle>,
     log: Arc<ComponentLog>,
     /// The last border that was handed out.
     border: TransactionBoundary,
@@ -125,15 +125,15 @@ impl ResumingLogReader {
         reader: &ProjectId,
         from: &Position,
         exact: bool,
-        link: Arc<CurrentLogHandle>,
+        current_log: Arc<CurrentLogHandle>,
         log: Arc<ComponentLog>,
     ) -> Result<Self, Failure> {
-        let mut followed = Self {
+        let mut reader = Self {
             log_registry,
             consumer: log_consumer(&project, reader),
             max_attempts: 0,
             project,
-            link,
+            current_log,
             log,
             border: TransactionBoundary::Known(from.clone()),
             exact,
@@ -145,10 +145,10 @@ impl ResumingLogReader {
             errors: 0,
             outage: None,
         };
-        followed.connect().await?;
+        reader.connect().await?;
         // A position that was found once and is gone means that the log was recreated meanwhile.
-        followed.max_attempts = MAX_OPEN_ATTEMPTS;
-        Ok(followed)
+        reader.max_attempts = MAX_OPEN_ATTEMPTS;
+        Ok(reader)
     }
 
     /// Opens the log at the position that the metadata records as this reader's need. The Store of a shared log may learn of
@@ -162,7 +162,7 @@ impl ResumingLogReader {
         reader: &ProjectId,
         from: &Position,
         exact: bool,
-        link: Arc<CurrentLogHandle>,
+        current_log: Arc<CurrentLogHandle>,
         log: Arc<ComponentLog>,
     ) -> Result<Self, Failure> {
         let mut attempts = 0;
@@ -174,7 +174,7 @@ impl ResumingLogReader {
                 reader,
                 from,
                 exact,
-                link.clone(),
+                current_log.clone(),
                 log.clone(),
             )
             .await
@@ -271,7 +271,7 @@ impl ResumingLogReader {
             self.next = None;
             self.void |= self.within;
         }
-        self.link.set(None);
+        self.current_log.set(None);
     }
 
     fn start(&self) -> Result<LogStart, Failure> {
@@ -321,7 +321,7 @@ impl ResumingLogReader {
 
     fn begin(&mut self, site: StoreSite, stream: Box<dyn LogStream>) {
         let log_id = stream.log_id();
-        self.link.set(Some(ConnectedLog {
+        self.current_log.set(Some(ConnectedLog {
             log_id,
             site,
             consumer: stream.consumer(),
@@ -333,7 +333,7 @@ impl ResumingLogReader {
         }
         if another || self.errors > 0 {
             let recreated = if another { ", which was recreated" } else { "" };
-            self.log.info(format!("{}{recreated}", self.link.place()));
+            self.log.info(format!("{}{recreated}", self.current_log.place()));
         }
         self.stream = Some((site, stream));
         self.outage = None;

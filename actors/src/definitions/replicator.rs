@@ -59,8 +59,8 @@ pub(crate) struct DdlReplicatorDeps {
 
 /// Replicates the source's DDL and records it in the schema history.
 pub(crate) struct DdlReplicator {
-    parts: DdlReplicatorDeps,
-    judge: DdlPlanner,
+    deps: DdlReplicatorDeps,
+    planner: DdlPlanner,
     pub(crate) history: Arc<SchemaHistory>,
     /// Locked before the history's state.
     tables: Mutex<ReplicatedTables>,
@@ -76,7 +76,7 @@ impl DdlReplicator {
     /// # Errors
     /// `OMS-APPLY-0011`, `-0012`, `-0013`, and those of both servers.
     pub(crate) async fn open(
-        parts: DdlReplicatorDeps,
+        deps: DdlReplicatorDeps,
         history: Arc<SchemaHistory>,
         log: &dyn EventSource,
         checkpoint: &Watermark,
@@ -88,30 +88,30 @@ impl DdlReplicator {
             return Err(Failure::new(codes::apply::DDL_STATE_DAMAGED, message));
         }
 
-        let judge = new_planner(&parts, stored.as_ref()).await?;
+        let planner = new_planner(&deps, stored.as_ref()).await?;
         let mut state = match stored {
             Some(state) => state,
-            None => begin_history(&parts, &judge, &history, log, from).await?,
+            None => begin_history(&deps, &planner, &history, log, from).await?,
         };
-        save_server_settings(&judge, &history, &mut state).await?;
+        save_server_settings(&planner, &history, &mut state).await?;
 
         // A statement in progress was judged with the tables that had joined at its own position.
         let in_progress = state.last.clone().filter(is_under_way);
         let position = in_progress.as_ref().map_or(from, |entry| &entry.position);
-        state.stand_at(position, &parts.selection.joined)?;
+        state.stand_at(position, &deps.selection.joined)?;
         *history.state.lock() = state;
 
-        let follower = Self {
-            parts,
-            judge,
+        let replicator = Self {
+            deps,
+            planner,
             history,
             tables: Mutex::default(),
         };
-        follower.note_detached();
+        replicator.note_detached();
         if let Some(entry) = in_progress {
-            follower.resume(entry).await?;
+            replicator.resume(entry).await?;
         }
-        Ok(follower)
+        Ok(replicator)
     }
 
     /// Continues with a statement that an earlier owner left in progress.
@@ -121,7 +121,7 @@ impl DdlReplicator {
             return self.close(entry, EntryState::Passed).await;
         }
 
-        self.parts.log.info(format!(
+        self.deps.log.info(format!(
             "going on with statement {} at step {} of {}",
             entry.number,
             entry.done + 1,
@@ -135,7 +135,7 @@ impl DdlReplicator {
         let names_tables = entry
             .parse()
             .is_ok_and(|statement| !statement.objects().is_empty());
-        names_tables && self.judge_entry(entry).concerned.is_empty()
+        names_tables && self.verdict_for_entry(entry).concerned.is_empty()
     }
 
     /// Resumes after a position, with the tables that have joined up to it. Returns the position at which the next ones join;
@@ -152,8 +152,8 @@ impl DdlReplicator {
         self.note_detached();
         let (joining, mut unknown) = {
             let mut state = self.history.state.lock();
-            state.stand_at(at, &self.parts.selection.joined)?;
-            let joining = state.pending_joins(&self.parts.selection.joined);
+            state.stand_at(at, &self.deps.selection.joined)?;
+            let joining = state.pending_joins(&self.deps.selection.joined);
             (joining, state.snapshot.unknown.clone())
         };
 
@@ -161,7 +161,7 @@ impl DdlReplicator {
             let mut state = self.history.state.lock().clone();
             unknown.extend(joining.keys().cloned());
             state.admit_joined(joining);
-            reading::complete(&self.parts, &mut state, unknown, log, from).await?;
+            reading::complete(&self.deps, &mut state, unknown, log, from).await?;
             self.history.save(state).await?;
         }
 
@@ -194,7 +194,7 @@ impl DdlReplicator {
 
     /// As [`oms_core::Source::logs_cascades`].
     pub(crate) fn logs_cascades(&self) -> bool {
-        self.judge.facts.logs_cascades
+        self.planner.facts.logs_cascades
     }
 
     /// The destinations of the tables among `names` that are replicated now.
@@ -202,7 +202,7 @@ impl DdlReplicator {
         self.history
             .state
             .lock()
-            .tables_among(&self.parts.selection, names.iter().cloned())
+            .tables_among(&self.deps.selection, names.iter().cloned())
     }
 
     /// The tables that have begun or ceased to be replicated since the last call.
@@ -213,7 +213,7 @@ impl DdlReplicator {
     /// The destination's databases in which a statement may be executed.
     fn destinations(&self) -> BTreeSet<String> {
         let state = self.history.state.lock();
-        let selection = &self.parts.selection;
+        let selection = &self.deps.selection;
         let tracked = state
             .tracker()
             .database_names()
@@ -232,7 +232,7 @@ impl DdlReplicator {
                 "done"
             };
             let statement = shortened(&entry.statement);
-            self.parts
+            self.deps
                 .log
                 .info(format!("statement {} is {result}: {statement}", entry.number));
         }
@@ -257,9 +257,10 @@ impl DdlReplicator {
         Failure::new(codes::apply::DDL_UNDECIDED, message).at_position(&entry.position)
     }
 
-    fn judge_entry(&self, entry: &DdlEntry) -> DdlVerdict {
+    fn verdict_for_entry(&self, entry: &DdlEntry) -> DdlVerdict {
         let ddl = entry.logged().logged;
-        self.judge.judge(&self.history.state.lock(), &ddl, &entry.context)
+        self.planner
+            .verdict_for(&self.history.state.lock(), &ddl, &entry.context)
     }
 
     /// A copy of the history's state as it would be if the entry were closed in this way.
@@ -275,7 +276,7 @@ impl DdlReplicator {
     /// A table's schema in a state of the history, with the source's default collations.
     fn schema_in(&self, state: &HistoryState, name: &TableName) -> Result<Option<Arc<TableSchema>>, Failure> {
         state.shape(name, &|charset| {
-            self.judge.facts.traits.default_collation(charset)
+            self.planner.facts.traits.default_collation(charset)
         })
     }
 
@@ -290,11 +291,7 @@ impl DdlReplicator {
             && zone != oms_core::DdlContext::UNKNOWN_ZONE
             && let Ok(statement) = DdlStatement::parse(without_phase(&ddl.statement), &context)
         {
-            let facts = self
-                .parts
-                .ports
-                .time_zone(&zone, &statement.local_times())
-                .await?;
+            let facts = self.deps.ports.time_zone(&zone, &statement.local_times()).await?;
             facts.complete(&mut context);
         }
         Ok(context)
@@ -305,7 +302,7 @@ impl DdlReplicator {
         let state = self.history.state.lock();
         let place = state.place(&ddl.position, ddl.context.in_transaction);
         // An open statement may have stopped the project before DDL replication was turned on.
-        matches!(place, Ok(HistoryPlacement::Open)) || self.judge.concerns(state.tracker(), ddl)
+        matches!(place, Ok(HistoryPlacement::Open)) || self.planner.concerns(state.tracker(), ddl)
     }
 
     /// As [`oms_apply::DdlHandler::on_ddl`].
@@ -326,7 +323,7 @@ impl DdlReplicator {
         let entry = self.entry_for(ddl, checkpoint).await?;
         let statement = entry.parse();
         let truncates = matches!(statement, Ok(DdlStatement::TruncateTable { .. }));
-        let verdict = self.judge_logged(ddl, &entry, truncates).await?;
+        let verdict = self.verdict_for_logged(ddl, &entry, truncates).await?;
         let concerned = verdict.concerned.clone();
 
         let before = self.history.state.lock().tracker().clone();
@@ -346,13 +343,13 @@ impl DdlReplicator {
         }
 
         // The statements about tables that were created meanwhile are replayed.
-        let statement = DdlStatement::parse(without_phase(&ddl.statement), &self.judge.context(ddl));
+        let statement = DdlStatement::parse(without_phase(&ddl.statement), &self.planner.context(ddl));
         Ok(statement.is_ok_and(|statement| !is_about(&statement, &state.snapshot.born)))
     }
 
     /// The entry of a statement that is not closed: the open one, or a new one.
     async fn entry_for(&self, ddl: &LoggedDdl, checkpoint: &Watermark) -> Result<DdlEntry, Failure> {
-        let context = self.with_time_zone(ddl, self.judge.context(ddl)).await?;
+        let context = self.with_time_zone(ddl, self.planner.context(ddl)).await?;
         if let Some(open) = self.history.open_entry() {
             return Ok(DdlEntry {
                 context,
@@ -373,13 +370,13 @@ impl DdlReplicator {
     }
 
     /// Judges a statement of the log. Reverse replication takes the destination's own definitions into account.
-    async fn judge_logged(
+    async fn verdict_for_logged(
         &self,
         ddl: &LoggedDdl,
         entry: &DdlEntry,
         truncates: bool,
     ) -> Result<DdlVerdict, Failure> {
-        let originals = if self.parts.selection.is_reverse && !truncates {
+        let originals = if self.deps.selection.is_reverse && !truncates {
             self.read_originals(entry).await?
         } else {
             BTreeMap::new()
@@ -387,7 +384,7 @@ impl DdlReplicator {
 
         let mut state = self.history.state.lock();
         state.originals = originals;
-        let verdict = self.judge.judge(&state, ddl, &entry.context);
+        let verdict = self.planner.verdict_for(&state, ddl, &entry.context);
         state.originals.clear();
         Ok(verdict)
     }
@@ -400,7 +397,7 @@ impl DdlReplicator {
         let mut originals = BTreeMap::new();
         for (_, to) in self.concerned(entry) {
             for name in [TableName::new(&to.database, ""), to] {
-                if let Some(definition) = self.parts.ports.definition(&name).await? {
+                if let Some(definition) = self.deps.ports.definition(&name).await? {
                     originals.insert(name, definition);
                 }
             }
@@ -431,56 +428,52 @@ impl DdlReplicator {
 }
 
 /// Asks both servers for their settings, with the stored ones as a fallback.
-async fn new_planner(
-    parts: &DdlReplicatorDeps,
-    stored: Option<&HistoryState>,
-) -> Result<DdlPlanner, Failure> {
+async fn new_planner(deps: &DdlReplicatorDeps, stored: Option<&HistoryState>) -> Result<DdlPlanner, Failure> {
     let stored_traits = stored.and_then(|state| state.snapshot.queue_traits.clone());
-    let destination = refreshed(stored_traits, parts.ports.destination()).await?;
+    let destination = refreshed(stored_traits, deps.ports.destination()).await?;
 
-    let mut options = parts.ports.options();
+    let mut options = deps.ports.options();
     options.renames.lower_case = destination.lower_case_names;
 
     let stored_facts = stored.and_then(|state| state.snapshot.facts.clone());
-    let facts = refreshed(stored_facts, parts.ports.facts()).await?;
+    let facts = refreshed(stored_facts, deps.ports.facts()).await?;
 
-    let destinations = DestinationIndex::new(parts.selection.clone(), destination.lower_case_names);
+    let destinations = DestinationIndex::new(deps.selection.clone(), destination.lower_case_names);
     Ok(DdlPlanner {
         facts,
         destinations: Mutex::new(destinations),
         destination,
         options,
-        selection: parts.selection.clone(),
-        announces: parts.sink.announces(),
+        selection: deps.selection.clone(),
+        announces: deps.sink.announces(),
     })
 }
 
 /// Reads the source's definitions for the first time, and stores them as the beginning of the history.
 async fn begin_history(
-    parts: &DdlReplicatorDeps,
-    judge: &DdlPlanner,
+    deps: &DdlReplicatorDeps,
+    planner: &DdlPlanner,
     history: &SchemaHistory,
     log: &dyn EventSource,
     from: &Position,
 ) -> Result<HistoryState, Failure> {
-    let snapshot = reading::first(parts, judge, log, from).await?;
+    let snapshot = reading::first(deps, planner, log, from).await?;
     history.begin(snapshot.clone()).await?;
 
     let tables = counted(snapshot.tracker.tables().count(), "table");
-    parts
-        .log
+    deps.log
         .info(format!("DDL of {tables} is replicated from {from}"));
     Ok(HistoryState::new(snapshot))
 }
 
 /// Stores the settings of the source and of a queue, if they differ from the stored ones.
 async fn save_server_settings(
-    judge: &DdlPlanner,
+    planner: &DdlPlanner,
     history: &SchemaHistory,
     state: &mut HistoryState,
 ) -> Result<(), Failure> {
-    let facts = Some(judge.facts.clone());
-    let queue_traits = judge.announces.then(|| judge.destination.clone());
+    let facts = Some(planner.facts.clone());
+    let queue_traits = planner.announces.then(|| planner.destination.clone());
     if state.snapshot.facts == facts && state.snapshot.queue_traits == queue_traits {
         return Ok(());
     }

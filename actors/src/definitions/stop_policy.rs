@@ -68,7 +68,7 @@ struct RunStart {
 /// Records the source's DDL as [`super::DdlReplicator`] does, and stops at statements about selected tables instead of
 /// executing them.
 pub(crate) struct StopPolicy {
-    parts: StopPolicyDeps,
+    deps: StopPolicyDeps,
     pub(crate) history: Arc<SchemaHistory>,
     /// The tables of the present run.
     tables: Mutex<BTreeMap<TableName, RunTable>>,
@@ -79,7 +79,7 @@ impl StopPolicy {
     ///
     /// `None` if the history is DDL replication's, and that is still wanted (`follows`).
     pub(crate) async fn open(
-        parts: StopPolicyDeps,
+        deps: StopPolicyDeps,
         history: Arc<SchemaHistory>,
         checkpoint: &Watermark,
         follows: bool,
@@ -89,14 +89,14 @@ impl StopPolicy {
             Some(state) if state.snapshot.manual && !state.is_ahead_of(checkpoint) => {}
             Some(_) => history.begin(first_snapshot(checkpoint, None)).await?,
             None => {
-                let last_confirmed = parts.stops.applied.last();
+                let last_confirmed = deps.stops.applied.last();
                 let confirmed = last_confirmed.filter(|ddl| ddl.is_after(&checkpoint.position));
                 history.begin(first_snapshot(checkpoint, confirmed)).await?;
             }
         }
 
         let policy = Self {
-            parts,
+            deps,
             history,
             tables: Mutex::default(),
         };
@@ -108,7 +108,7 @@ impl StopPolicy {
     /// Reads the source's settings again, because it may have been upgraded.
     async fn refresh_facts(&self) -> Result<(), Failure> {
         let stored = self.history.state.lock().snapshot.facts.clone();
-        let (Some(stored), Some(schema)) = (stored, &self.parts.reader.schema) else {
+        let (Some(stored), Some(schema)) = (stored, &self.deps.reader.schema) else {
             return Ok(());
         };
 
@@ -149,14 +149,14 @@ impl StopPolicy {
             self.history.save(state).await?;
         }
 
-        self.parts.settings.source.set_logs_cascades(self.logs_cascades());
+        self.deps.settings.source.set_logs_cascades(self.logs_cascades());
         self.set_tables(start.known);
         Ok(start.waiting)
     }
 
     /// Moves the history to `at`, and looks up the selected tables that stream from there.
     fn move_history_to(&self, at: &Position, detached: &BTreeSet<TableName>) -> Result<RunStart, Failure> {
-        let settings = &self.parts.settings;
+        let settings = &self.deps.settings;
         let mut state = self.history.state.lock();
         state.stand_at(at, &settings.joined)?;
 
@@ -204,7 +204,7 @@ impl StopPolicy {
     }
 
     fn set_tables(&self, tables: BTreeMap<TableName, RunTable>) {
-        self.parts.settings.source.set_tables(tables.clone());
+        self.deps.settings.source.set_tables(tables.clone());
         *self.tables.lock() = tables;
     }
 
@@ -214,11 +214,11 @@ impl StopPolicy {
         names: &[TableName],
         from: &Position,
     ) -> Result<Option<Baseline>, Failure> {
-        let import = ComponentId::new(self.parts.context.id.project().clone(), ComponentKind::FullImport);
-        let Some(records) = self.parts.sink.records(&import) else {
+        let import = ComponentId::new(self.deps.context.id.project().clone(), ComponentKind::FullImport);
+        let Some(records) = self.deps.sink.records(&import) else {
             return Ok(None);
         };
-        if self.parts.settings.imported.is_none() {
+        if self.deps.settings.imported.is_none() {
             return Ok(None);
         }
         let Some(baseline) = Baseline::load(&*records).await? else {
@@ -250,7 +250,7 @@ impl StopPolicy {
                 state.snapshot.confirmed = None;
                 baseline
             }
-            None => self.parts.reader.read(names, &self.parts.context.log).await?,
+            None => self.deps.reader.read(names, &self.deps.context.log).await?,
         };
         if let Some((facts, _)) = &baseline.parsed {
             state.snapshot.facts = Some(facts.clone());
@@ -275,7 +275,7 @@ impl StopPolicy {
         let tables = self.tables.lock().clone();
         let names: Vec<TableName> = tables.keys().cloned().collect();
 
-        let mut present = CatalogTables::read(&self.parts.settings.source, &names)
+        let mut present = CatalogTables::read(&self.deps.settings.source, &names)
             .await?
             .schemas;
         present.retain(|name, now| {
@@ -334,7 +334,7 @@ impl StopPolicy {
     /// `OMS-SCHEMA-0004` for a selected table whose definition cannot be parsed.
     pub(crate) async fn hand_over(
         &self,
-        follow: &DdlReplicationSettings,
+        replication: &DdlReplicationSettings,
         log: &dyn EventSource,
         from: &Position,
     ) -> Result<bool, Failure> {
@@ -348,9 +348,12 @@ impl StopPolicy {
             return Ok(false);
         }
 
-        state.snapshot.facts = Some(follow.ports.facts().await?);
-        let databases = follow.selection.source_databases(&*follow.ports).await?;
-        let read = follow.ports.read_source(&databases, None).await?;
+        state.snapshot.facts = Some(replication.ports.facts().await?);
+        let databases = replication
+            .selection
+            .source_databases(&*replication.ports)
+            .await?;
+        let read = replication.ports.read_source(&databases, None).await?;
         check_readable(&read, &tables)?;
 
         // Track the tables that the history lacks, except those that are created after `from`.
@@ -366,14 +369,14 @@ impl StopPolicy {
 
         let existing = snapshot.tracker.tables().map(|(name, _)| name).chain(lacking);
         snapshot.excluded = existing
-            .filter(|name| !follow.selection.named.contains_key(name))
+            .filter(|name| !replication.selection.named.contains_key(name))
             .collect();
         snapshot.catalog.clear();
         snapshot.manual = false;
         self.history.save(state).await?;
 
-        self.parts.settings.source.set_tables(BTreeMap::new());
-        self.parts.context.log.info(format!(
+        self.deps.settings.source.set_tables(BTreeMap::new());
+        self.deps.context.log.info(format!(
             "DDL of {} is replicated from {from}",
             counted(tables.len(), "table")
         ));

@@ -18,7 +18,7 @@ use crate::{ReportedFact, Reporter, SyncBlocker};
 /// Replicates DDL and reports added and removed tables before the checkpoint passes the statement: a verification or a
 /// switchover that starts when the project has caught up must see the tables of that position.
 pub(crate) struct TableList {
-    follower: Arc<DdlReplicator>,
+    replicator: Arc<DdlReplicator>,
     in_ddl: AtomicBool,
     reporter: Arc<dyn Reporter>,
     reported: Mutex<ReportedTables>,
@@ -38,7 +38,7 @@ impl TableList {
     }
 
     pub(crate) fn new(
-        follower: Arc<DdlReplicator>,
+        replicator: Arc<DdlReplicator>,
         reporter: Arc<dyn Reporter>,
         reported: &[TableNameMapping],
     ) -> Self {
@@ -50,7 +50,7 @@ impl TableList {
             unchecked: reported.iter().map(|m| m.source.clone()).collect(),
         };
         Self {
-            follower,
+            replicator,
             in_ddl: AtomicBool::new(false),
             reporter,
             reported: Mutex::new(reported),
@@ -60,10 +60,10 @@ impl TableList {
     /// Reports to the metadata the tables added and removed since the last report.
     pub(crate) async fn report(&self) -> Result<(), Failure> {
         let ReportedTables { listed, unchecked } = &mut *self.reported.lock().await;
-        unchecked.extend(self.follower.take_added_or_removed()?);
-        let replicated = self.follower.tables_among(unchecked);
+        unchecked.extend(self.replicator.take_added_or_removed()?);
+        let replicated = self.replicator.tables_among(unchecked);
         // Tables that join later still belong to the project.
-        let waiting = self.follower.waiting();
+        let waiting = self.replicator.waiting();
 
         let added: Vec<TableNameMapping> = replicated
             .iter()
@@ -92,7 +92,7 @@ impl TableList {
 
     /// Reports the tables that the last statement has dropped apart from the others that are gone.
     async fn send(&self, added: Vec<TableNameMapping>, gone: &[TableName]) -> Result<(), Failure> {
-        let dropped = self.follower.history.state.lock().just_dropped(gone);
+        let dropped = self.replicator.history.state.lock().just_dropped(gone);
         let gone: Vec<TableName> = gone
             .iter()
             .filter(|name| !dropped.contains(name))
@@ -113,7 +113,7 @@ impl TableList {
     /// As [`oms_apply::DdlHandler::on_ddl`].
     pub(crate) async fn on_ddl(&self, ddl: &LoggedDdl, watermark: &Watermark) -> Result<AfterDdl, Failure> {
         self.in_ddl.store(true, Ordering::Relaxed);
-        let after = match self.follower.on_ddl(ddl, watermark).await {
+        let after = match self.replicator.on_ddl(ddl, watermark).await {
             Ok(after) => after,
             Err(failure) => {
                 let awaits_user =
@@ -134,7 +134,7 @@ impl TableList {
 
     /// Reports that a statement has stopped the project until the user decides about it.
     async fn report_blocked(&self, ddl: &LoggedDdl) -> Result<(), Failure> {
-        let (number, cause) = match self.follower.history.open_entry() {
+        let (number, cause) = match self.replicator.history.open_entry() {
             Some(open) => (open.number, open.error_code),
             None => (0, String::new()),
         };

@@ -136,7 +136,7 @@ impl FakeDatabases {
             world: self.clone(),
         });
         let named = ["a", "b"].map(|t| (TableName::new("d", t), TableName::new("d", t)));
-        let parts = DdlReplicatorDeps {
+        let deps = DdlReplicatorDeps {
             merged: None,
             ports: Arc::new(FakePorts(self.clone())),
             seen: Arc::new(Ok),
@@ -169,25 +169,27 @@ impl FakeDatabases {
             &at(0),
         )
         .await?;
-        let follower = Box::pin(DdlReplicator::open(
-            parts,
+        let replicator = Box::pin(DdlReplicator::open(
+            deps,
             Arc::new(history),
             &FakeLog(self.clone()),
             &start,
         ))
         .await?;
-        follower.stand_at(&at(0), &FakeLog(self.clone()), &at(0)).await?;
-        self.assert_pairs(&follower).await?;
-        Ok(follower)
+        replicator
+            .stand_at(&at(0), &FakeLog(self.clone()), &at(0))
+            .await?;
+        self.assert_pairs(&replicator).await?;
+        Ok(replicator)
     }
 
     /// Asserts that the replicator's view of the destination matches the destination.
-    async fn assert_pairs(&self, follower: &DdlReplicator) -> Result<(), Failure> {
+    async fn assert_pairs(&self, replicator: &DdlReplicator) -> Result<(), Failure> {
         // A link's destination may be ahead; its tests pair by themselves.
         if self.group.lock().is_some() {
             return Ok(());
         }
-        let pairs = follower.pairs().await?;
+        let pairs = replicator.pairs().await?;
         let destination = self.destination.lock();
         for pair in pairs.iter() {
             let there = destination.table(&pair.destination.name).unwrap();
@@ -198,12 +200,16 @@ impl FakeDatabases {
 
     /// Reads the log from its beginning, as after a restart at the first checkpoint, until all is carried over.
     async fn follow(self: &Arc<Self>) -> Result<(), Failure> {
-        let follower = Box::pin(self.open()).await?;
-        let mut joins = follower.stand_at(&at(0), &FakeLog(self.clone()), &at(0)).await?;
+        let replicator = Box::pin(self.open()).await?;
+        let mut joins = replicator
+            .stand_at(&at(0), &FakeLog(self.clone()), &at(0))
+            .await?;
         for (offset, statement) in &self.log {
             while let Some(place) = joins.take_if(|place| at(*offset) > *place) {
-                joins = follower.stand_at(&place, &FakeLog(self.clone()), &place).await?;
-                self.assert_pairs(&follower).await?;
+                joins = replicator
+                    .stand_at(&place, &FakeLog(self.clone()), &place)
+                    .await?;
+                self.assert_pairs(&replicator).await?;
             }
             let ddl = LoggedDdl {
                 database: "d".into(),
@@ -212,15 +218,15 @@ impl FakeDatabases {
                 source_time_us: 0,
                 context: context(statement),
             };
-            if !follower.concerns(&ddl) {
+            if !replicator.concerns(&ddl) {
                 continue;
             }
             let watermark = Watermark {
                 applied: 0,
                 position: at(offset - 1),
             };
-            if follower.on_ddl(&ddl, &watermark).await? == AfterDdl::Redefined {
-                self.assert_pairs(&follower).await?;
+            if replicator.on_ddl(&ddl, &watermark).await? == AfterDdl::Redefined {
+                self.assert_pairs(&replicator).await?;
             }
         }
         Ok(())

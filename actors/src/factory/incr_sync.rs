@@ -56,7 +56,7 @@ impl AssignedComponent<'_> {
         );
         let copies_tables = self.plan.role != ProjectRole::Link && !source.capabilities().awaits_apply;
         let table_states = copies_tables.then(|| Arc::new(TableStates::new(tables)));
-        let follow = match self.plan.ddl {
+        let replication = match self.plan.ddl {
             DdlPolicy::FollowLog => Some(DdlReplicationSettings {
                 merged: merged.clone(),
                 group: self.group_link(),
@@ -67,7 +67,7 @@ impl AssignedComponent<'_> {
         let schema = SchemaTracking {
             policy: self.plan.ddl,
             history: Some(Arc::new(history)),
-            follow,
+            replication,
             columns,
             merged: merged.filter(|_| follows_catalog),
             truncation: source

@@ -140,8 +140,8 @@ impl TableSyncSettings {
             reader: self.project.clone(),
             source,
             tables,
-            marks: Arc::default(),
-            link: Arc::default(),
+            positions: Arc::default(),
+            current_log: Arc::default(),
             log: context.log.clone(),
         }
     }

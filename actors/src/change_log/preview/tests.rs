@@ -117,16 +117,16 @@ async fn a_preview_that_was_lost_is_continued_by_position() {
         Arc::default(),
         Arc::new(lines),
     );
-    let mut followed = opened.await.unwrap();
-    assert_eq!(followed.next_batch(1 << 20).await.unwrap().len(), 1);
+    let mut resuming = opened.await.unwrap();
+    assert_eq!(resuming.next_batch(1 << 20).await.unwrap().len(), 1);
 
     let first = || NewRecord::first(0, Bytes::from("3 begins"));
     before.show(NewRecord::heartbeat(0, position(1))).await;
     before.show(whole(2)).await;
     before.show(first()).await;
-    assert_eq!(followed.next_batch(1 << 20).await.unwrap().len(), 3);
+    assert_eq!(resuming.next_batch(1 << 20).await.unwrap().len(), 3);
     assert_eq!(
-        followed.lasting(LogSeq(4)),
+        resuming.lasting(LogSeq(4)),
         Some((LOG, LogSeq(2))),
         "retention hears of no number that may be given again"
     );
@@ -142,8 +142,8 @@ async fn a_preview_that_was_lost_is_continued_by_position() {
         after.commit(vec![whole(2), first(), last, whole(4)]).await;
     };
     let read = async {
-        let void = followed.next_batch(1 << 20).await.unwrap();
-        (void, followed.next_batch(1 << 20).await.unwrap())
+        let void = resuming.next_batch(1 << 20).await.unwrap();
+        (void, resuming.next_batch(1 << 20).await.unwrap())
     };
     let ((), read) = tokio::join!(captured, tokio::time::timeout(Duration::from_secs(60), read));
     let (void, rest) = read.unwrap();

@@ -94,7 +94,7 @@ impl IncrSync {
     fn check_no_ddl_lost(&self, from: &Position, to: &Position) -> Result<(), Failure> {
         let has_same_tables =
             matches!((from, to), (Position::Scn(a), Position::Scn(b)) if a.shape == b.shape);
-        if self.schema.follow.is_none() || has_same_tables {
+        if self.schema.replication.is_none() || has_same_tables {
             return Ok(());
         }
 

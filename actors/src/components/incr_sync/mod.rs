@@ -84,7 +84,7 @@ pub(crate) struct SchemaTracking {
     /// Without a history, definitions must not change.
     pub(crate) history: Option<Arc<HistorySettings>>,
     /// Set under [`DdlPolicy::FollowLog`].
-    pub(crate) follow: Option<DdlReplicationSettings>,
+    pub(crate) replication: Option<DdlReplicationSettings>,
     /// The catalog of a source that logs no DDL.
     pub(crate) columns: Option<Arc<dyn ColumnChanges>>,
     /// Under [`DdlPolicy::FollowCatalog`]: the source, if it merges tables.
@@ -164,8 +164,8 @@ impl IncrSync {
             reader: own_project.clone(),
             source: self.source.clone(),
             tables,
-            marks: positions,
-            link: current_log,
+            positions,
+            current_log,
             log: context.log.clone(),
         }
     }

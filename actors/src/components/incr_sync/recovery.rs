@@ -66,8 +66,8 @@ impl IncrSync {
 
     /// Whether the run failed in a link of a group whose destination has got DDL since it began.
     pub(super) async fn has_outdated_pairs(&self, failure: &Failure) -> Result<bool, Failure> {
-        if let Some(follow) = &self.schema.follow
-            && let Some(link) = &follow.group
+        if let Some(replication) = &self.schema.replication
+            && let Some(link) = &replication.group
         {
             return Box::pin(link.is_outdated(&*self.sink, failure)).await;
         }

@@ -122,7 +122,7 @@ impl IncrSync {
         history: Arc<SchemaHistory>,
         checkpoint: &Watermark,
     ) -> Result<SchemaOrigin, Failure> {
-        let replicates = self.schema.follow.is_some();
+        let replicates = self.schema.replication.is_some();
         let replicates_from_start = replicates && !self.recovery.interventions.follows_late;
 
         if !replicates_from_start
@@ -131,8 +131,11 @@ impl IncrSync {
             return Ok(SchemaOrigin::Manual(Arc::new(policy)));
         }
 
-        match &self.schema.follow {
-            Some(follow) => self.open_replicator(context, follow, history, checkpoint).await,
+        match &self.schema.replication {
+            Some(replication) => {
+                self.open_replicator(context, replication, history, checkpoint)
+                    .await
+            }
             None => Err(Failure::new(codes::apply::INTERNAL, "there is no schema history")),
         }
     }
@@ -141,22 +144,22 @@ impl IncrSync {
     pub(super) async fn open_replicator(
         &self,
         context: &Context,
-        follow: &DdlReplicationSettings,
+        replication: &DdlReplicationSettings,
         history: Arc<SchemaHistory>,
         checkpoint: &Watermark,
     ) -> Result<SchemaOrigin, Failure> {
         let source = self.source.clone();
         let deps = DdlReplicatorDeps {
-            ports: follow.ports.clone(),
+            ports: replication.ports.clone(),
             seen: Arc::new(move |table| source.seen(table)),
             sink: self.sink.clone(),
 
-            merged: follow.merged.clone(),
-            selection: follow.selection.clone(),
-            decisions: follow.decisions.clone(),
-            start_rows: follow.start_rows.clone(),
+            merged: replication.merged.clone(),
+            selection: replication.selection.clone(),
+            decisions: replication.decisions.clone(),
+            start_rows: replication.start_rows.clone(),
             table_states: self.table_states.clone().map(|states| states as _),
-            group: follow.group.clone(),
+            group: replication.group.clone(),
 
             log: context.log.clone(),
         };

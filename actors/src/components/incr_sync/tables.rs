@@ -116,16 +116,16 @@ impl IncrSync {
 
         if let SchemaOrigin::Manual(policy) = origin {
             let tables = self.recorded_tables(policy, &log, start).await?;
-            let Some(follow) = &self.schema.follow else {
+            let Some(replication) = &self.schema.replication else {
                 return Ok(tables);
             };
-            if !policy.hand_over(follow, &log, from).await? {
+            if !policy.hand_over(replication, &log, from).await? {
                 return Ok(tables);
             }
 
             let history = policy.history.clone();
             *origin = self
-                .open_replicator(context, follow, history, &start.checkpoint)
+                .open_replicator(context, replication, history, &start.checkpoint)
                 .await?;
         }
 

@@ -11,10 +11,10 @@ use crate::definitions::{entry::DdlEntry, kept_rows, parsed_ddl::ParsedDdl};
 impl DdlReplicator {
     /// The detached tables that a statement is about, at the source and in messages. Empty unless the destination is a queue.
     pub(super) fn detached_concerned(&self, entry: &DdlEntry) -> Vec<(TableName, TableName)> {
-        if !self.judge.announces {
+        if !self.planner.announces {
             return Vec::new();
         }
-        let Some(states) = &self.parts.table_states else {
+        let Some(states) = &self.deps.table_states else {
             return Vec::new();
         };
 
@@ -34,7 +34,7 @@ impl DdlReplicator {
         }
 
         let only = BTreeSet::from([table.clone()]);
-        kept_rows::verdict(statement, &self.parts.selection.choices, &only).is_none()
+        kept_rows::verdict(statement, &self.deps.selection.choices, &only).is_none()
     }
 
     /// Sends a statement whose tables are sent again later, and closes it. `refusal` is why they have left the stream for it.

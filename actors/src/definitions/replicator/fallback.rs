@@ -33,7 +33,7 @@ const ROWS_IN_TRANSIT_HINT: &str = "if this site has rows that break a new const
 impl DdlReplicator {
     /// Leaves out the tables that are not streaming now.
     pub(super) fn note_detached(&self) {
-        if let Some(states) = &self.parts.table_states {
+        if let Some(states) = &self.deps.table_states {
             self.history.state.lock().detached = states.detached();
         }
     }
@@ -45,17 +45,17 @@ impl DdlReplicator {
         statement: &DdlStatement,
         before: &SchemaTracker,
     ) -> Result<(), Failure> {
-        let judge = &self.judge;
-        if judge.announces {
+        let planner = &self.planner;
+        if planner.announces {
             return Ok(());
         }
 
         let detached = self.history.state.lock().detached.clone();
         for name in statement.objects() {
-            if !detached.contains(name) || judge.selection.choices.of(name).is_some() {
+            if !detached.contains(name) || planner.selection.choices.of(name).is_some() {
                 continue;
             }
-            let Some((table, to)) = before.table(name).zip(judge.selection.named.get(name)) else {
+            let Some((table, to)) = before.table(name).zip(planner.selection.named.get(name)) else {
                 continue;
             };
             if has_applied(&*self.history.records, to).await? {
@@ -65,9 +65,9 @@ impl DdlReplicator {
             let converted = oms_schema::convert_table(
                 table,
                 &name.database,
-                &judge.facts.traits,
-                &judge.destination,
-                &judge.options,
+                &planner.facts.traits,
+                &planner.destination,
+                &planner.options,
             );
             save_applied(&*self.history.writer()?, &[(to.clone(), converted.definition)]).await?;
         }
@@ -83,14 +83,14 @@ impl DdlReplicator {
     ) -> Option<(SchemaChange, SchemaChangeRefusal)> {
         let parsed = entry.logged();
         let state = self.history.state.lock().clone();
-        if entry.decided_at_ms != 0 || !self.judge.colliding(&state, entry).is_empty() {
+        if entry.decided_at_ms != 0 || !self.planner.colliding(&state, entry).is_empty() {
             return None;
         }
 
         let tracker = state.tracker();
         let mut objects = match &parsed.statement {
             Some(DdlStatement::CreateTable(create)) => [create.table.clone()].into(),
-            _ => parsed.changed_objects(state.tables(&self.parts.selection).keys().chain(&state.detached))?,
+            _ => parsed.changed_objects(state.tables(&self.deps.selection).keys().chain(&state.detached))?,
         };
 
         // One change is about tables or about views, never about both.
@@ -112,7 +112,7 @@ impl DdlReplicator {
             None
         } else {
             let none_taken = TakenNames::default();
-            let selection = state.selection(&self.parts.selection, &none_taken);
+            let selection = state.selection(&self.deps.selection, &none_taken);
             SchemaChangeRefusal::from_ddl(&parsed, |name| selection.destination(name).is_some()).obstacle
         };
         let description = format!("{}: {reason}", shortened(&entry.statement));
@@ -135,7 +135,7 @@ impl DdlReplicator {
         // creates no tables.
         let is_plain_create =
             matches!(&parsed.statement, Some(DdlStatement::CreateTable(create)) if create.query.is_none());
-        is_plain_create && state.detached.is_empty() && !self.judge.announces
+        is_plain_create && state.detached.is_empty() && !self.planner.announces
     }
 
     /// Schedules a rebuild of the statement's tables or parks them, and closes it. Otherwise stops the project before it.
@@ -147,10 +147,10 @@ impl DdlReplicator {
     ) -> Result<(), Failure> {
         let known_code = ErrorCode::find(code).unwrap_or(codes::apply::DDL_UNDECIDED);
 
-        if let Some(states) = &self.parts.table_states
+        if let Some(states) = &self.deps.table_states
             && let Some((change, refusal)) = self.schema_change(&entry, known_code, &reason)
         {
-            let forgotten = self.judge_entry(&entry).forgotten;
+            let forgotten = self.verdict_for_entry(&entry).forgotten;
             let obstacle = if states.were_requested_after(&change) {
                 None
             } else {
@@ -172,7 +172,7 @@ impl DdlReplicator {
             }
         }
 
-        if self.parts.group.is_some() && CONSTRAINT_ERRORS.contains(&known_code) {
+        if self.deps.group.is_some() && CONSTRAINT_ERRORS.contains(&known_code) {
             reason = format!("{reason}; {ROWS_IN_TRANSIT_HINT}");
         }
 
@@ -190,7 +190,7 @@ impl DdlReplicator {
 
     /// Closes a refused statement whose tables are rebuilt or parked. A queue still gets the statement.
     async fn close_handed_over(&self, mut entry: DdlEntry, code: &str, reason: &str) -> Result<(), Failure> {
-        if self.judge.announces {
+        if self.planner.announces {
             let refusal = Some(format!("{code} {reason}"));
             return Box::pin(self.announce_as_logged(entry, refusal)).await;
         }
@@ -214,7 +214,7 @@ impl DdlReplicator {
             .filter(|name| state.tracker().table(name).is_none() || doubted.contains(name))
             .cloned()
             .collect();
-        let existing = self.parts.ports.existing(&unknown).await?;
+        let existing = self.deps.ports.existing(&unknown).await?;
         let changed_again = self.read_definitions_at(&mut state, existing, log, at).await?;
 
         // The copy has made up for what skipped statements left out.
@@ -243,7 +243,7 @@ impl DdlReplicator {
         }
 
         let present = self
-            .parts
+            .deps
             .ports
             .read_source(&databases_of(&tables), Some(&tables))
             .await?;

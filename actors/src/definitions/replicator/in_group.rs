@@ -36,7 +36,7 @@ impl DdlReplicator {
         entry: &DdlEntry,
         verdict: &DdlVerdict,
     ) -> Result<Option<StatementOrigin>, Failure> {
-        let Some(link) = &self.parts.group else {
+        let Some(link) = &self.deps.group else {
             return Ok(None);
         };
 
@@ -73,7 +73,7 @@ impl DdlReplicator {
 
     /// Whether the group has a polled site, whose journal cannot name the rows of this table.
     pub(super) fn lacks_journal_key(&self, table: &TableSchema) -> Result<bool, Failure> {
-        let Some(link) = &self.parts.group else {
+        let Some(link) = &self.deps.group else {
             return Ok(false);
         };
         Ok(!has_portable_key(table) && link.sites.has_journal()?)
@@ -85,12 +85,12 @@ impl DdlReplicator {
         entry: &DdlEntry,
         concerned: &BTreeSet<TableName>,
     ) -> Result<Option<String>, Failure> {
-        if self.parts.group.is_none() {
+        if self.deps.group.is_none() {
             return Ok(None);
         }
 
         let after = self.history_after(entry, EntryState::Done)?;
-        let tables = after.tables_among(&self.parts.selection, concerned.iter().cloned());
+        let tables = after.tables_among(&self.deps.selection, concerned.iter().cloned());
         for name in tables.keys() {
             if let Some(schema) = self.schema_in(&after, name)?
                 && self.lacks_journal_key(&schema)?
@@ -160,7 +160,7 @@ impl DdlReplicator {
             names.join(", ")
         );
         if !tables.is_empty() {
-            self.parts.log.warn(entry.outcome.clone());
+            self.deps.log.warn(entry.outcome.clone());
         }
     }
 
@@ -209,13 +209,13 @@ impl DdlReplicator {
 
     /// Waits until the destination has the statement too, so that no later row meets an older table.
     async fn await_destination(&self, mark: &GroupMark, entry: &DdlEntry) -> Result<(), Failure> {
-        let Some(link) = &self.parts.group else {
+        let Some(link) = &self.deps.group else {
             return Ok(());
         };
 
         let deadline = Instant::now() + link.statement_timeout;
         while let Some((component, name)) = link.sites.link_from(&mark.site)? {
-            let applied = self.parts.sink.applied(&component).await?;
+            let applied = self.deps.sink.applied(&component).await?;
             if applied.is_some_and(|checkpoint| mark.is_passed_at(&checkpoint.watermark.position)) {
                 break;
             }
@@ -237,7 +237,7 @@ impl DdlReplicator {
         entry: &DdlEntry,
         statements: Vec<String>,
     ) -> Result<Vec<String>, Failure> {
-        let Some(link) = &self.parts.group else {
+        let Some(link) = &self.deps.group else {
             return Ok(statements);
         };
         let mark = GroupMark {
@@ -256,7 +256,7 @@ impl DdlReplicator {
 
             // Servers log DROP TABLE without its mark, so each table first gets a notice.
             if let Ok(DdlStatement::DropTable { tables, .. }) = DdlStatement::parse(&sql, &entry.context) {
-                let found = self.parts.ports.look_up(&tables).await?;
+                let found = self.deps.ports.look_up(&tables).await?;
                 for (name, _) in found.iter().filter(|(_, table)| table.is_some()) {
                     marked.push(mark.apply(&format!("ALTER TABLE {name} COMMENT '{DROP_NOTICE}'")));
                 }
@@ -275,7 +275,7 @@ impl DdlReplicator {
         log: &dyn EventSource,
         from: &Position,
     ) -> Result<Arc<Vec<TablePair>>, Failure> {
-        let Some(link) = &self.parts.group else {
+        let Some(link) = &self.deps.group else {
             return self.pairs().await;
         };
 
@@ -287,7 +287,7 @@ impl DdlReplicator {
         let state = self.history.state.lock().clone();
         let mut tables = Vec::with_capacity(schemas.len());
         for schema in &schemas {
-            let seen = (self.parts.seen)(TableSchema::clone(schema))?;
+            let seen = (self.deps.seen)(TableSchema::clone(schema))?;
             tables.push(Lineage::new(seen, state.left_out(&schema.name)));
         }
 
@@ -342,8 +342,8 @@ impl DdlReplicator {
     ) -> Result<Vec<DdlStatement>, Failure> {
         let mut lookahead = link.lookahead.lock().clone();
         lookahead
-            .extend(log, from, &self.judge.facts, |ddl| {
-                self.judge.concerns(state.tracker(), ddl)
+            .extend(log, from, &self.planner.facts, |ddl| {
+                self.planner.concerns(state.tracker(), ddl)
             })
             .await?;
 
@@ -369,7 +369,7 @@ impl DdlReplicator {
                 unknown.push(target.clone());
             }
         }
-        found.extend(read_catalog(&*self.parts.sink, unknown).await?);
+        found.extend(read_catalog(&*self.deps.sink, unknown).await?);
 
         let catalog: DestinationCatalog = names
             .into_iter()
@@ -383,7 +383,7 @@ impl DdlReplicator {
     fn with_destinations(&self, names: BTreeSet<TableName>) -> Vec<(TableName, TableName)> {
         let state = self.history.state.lock();
         let nothing = TakenNames::default();
-        let selection = state.selection(&self.parts.selection, &nothing);
+        let selection = state.selection(&self.deps.selection, &nothing);
         names
             .into_iter()
             .map(|from| {
@@ -418,7 +418,7 @@ impl DdlReplicator {
             return Ok(candidates);
         }
 
-        let required = self.parts.ports.required_columns(&pair.destination.name).await?;
+        let required = self.deps.ports.required_columns(&pair.destination.name).await?;
         let required: Vec<usize> = required
             .iter()
             .filter_map(|name| pair.destination.column_index(name))

@@ -17,7 +17,7 @@ impl DdlReplicator {
     /// The replicated tables at the history's present position.
     pub(super) fn present_tables(&self) -> Result<MutexGuard<'_, ReplicatedTables>, Failure> {
         let mut tables = self.tables.lock();
-        tables.update(&self.history.state.lock(), &self.judge)?;
+        tables.update(&self.history.state.lock(), &self.planner)?;
         Ok(tables)
     }
 
@@ -44,7 +44,7 @@ impl DdlReplicator {
         &self,
         names: Vec<TableName>,
     ) -> Result<BTreeMap<TableName, Arc<TableSchema>>, Failure> {
-        if self.judge.announces || names.is_empty() {
+        if self.planner.announces || names.is_empty() {
             return Ok(BTreeMap::new());
         }
 
@@ -52,7 +52,7 @@ impl DdlReplicator {
         let chunk_size = if are_few { 1 } else { names.len() };
         let mut read = Vec::with_capacity(names.len());
         for chunk in names.chunks(chunk_size) {
-            read.extend(self.parts.sink.load_tables(chunk).await?);
+            read.extend(self.deps.sink.load_tables(chunk).await?);
         }
         let found: BTreeMap<_, _> = names
             .iter()
@@ -78,11 +78,7 @@ impl DdlReplicator {
         name: &TableName,
         destination: Option<&Arc<TableSchema>>,
     ) -> Result<Vec<TablePair>, Failure> {
-        let group_size = if self.parts.merged.is_some() {
-            usize::MAX
-        } else {
-            1
-        };
+        let group_size = if self.deps.merged.is_some() { usize::MAX } else { 1 };
 
         let mut pairs = Vec::new();
         for group in sources.chunks(group_size) {
@@ -101,7 +97,7 @@ impl DdlReplicator {
         let mut members = Vec::new();
         let mut left_out = Vec::new();
         for source in sources {
-            members.push((self.parts.seen)(TableSchema::clone(source))?);
+            members.push((self.deps.seen)(TableSchema::clone(source))?);
             left_out.extend(self.history.state.lock().left_out(&source.name));
         }
 
@@ -110,7 +106,7 @@ impl DdlReplicator {
             // A queue receives the source's schema unconverted.
             None => members.first().map(|first| Arc::new(as_published(first, name))),
         };
-        let source = match &self.parts.merged {
+        let source = match &self.deps.merged {
             Some(merged) => merged.follow(members, &|table, column| self.default_of(table, column))?,
             None => members.pop(),
         };

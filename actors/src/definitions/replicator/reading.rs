@@ -92,14 +92,14 @@ impl EarlyDdl {
     /// with them, since one statement may name both kinds.
     async fn hand_over(
         mut self,
-        parts: &DdlReplicatorDeps,
+        deps: &DdlReplicatorDeps,
         present: &SchemaTracker,
         born: &mut BTreeSet<TableName>,
     ) -> Result<BTreeSet<TableName>, Failure> {
         let Some(stop) = self.stop.take() else {
             return Ok(self.named);
         };
-        let Some(states) = &parts.table_states else {
+        let Some(states) = &deps.table_states else {
             return Err(stop);
         };
 
@@ -206,18 +206,18 @@ impl EarlyDdl {
 
 /// Reads the definitions for the first time, and accounts for the DDL between `from` and the position at which they are read.
 pub(super) async fn first(
-    parts: &DdlReplicatorDeps,
-    judge: &DdlPlanner,
+    deps: &DdlReplicatorDeps,
+    planner: &DdlPlanner,
     log: &dyn EventSource,
     from: &Position,
 ) -> Result<SchemaSnapshot, Failure> {
-    let databases = parts.selection.source_databases(&*parts.ports).await?;
-    let mut read = parts.ports.read_source(&databases, None).await?;
+    let databases = deps.selection.source_databases(&*deps.ports).await?;
+    let mut read = deps.ports.read_source(&databases, None).await?;
 
     // The definitions of these tables at `from` are known, so their statements are replayed like a new table's.
     let rewound = Box::pin(earlier_tables(
-        parts,
-        judge,
+        deps,
+        planner,
         &read.tracker,
         log,
         from,
@@ -229,27 +229,27 @@ pub(super) async fn first(
     let mut born: BTreeSet<TableName> = rewound.keys().cloned().collect();
     let mut early = EarlyDdl::default();
     for_each_ddl(log, from, &read.read_at, |ddl| {
-        if !judge.concerns(&read.tracker, &ddl) {
+        if !planner.concerns(&read.tracker, &ddl) {
             return Ok(());
         }
-        let Err(stop) = judge.before_reading(&read.tracker, &ddl, &mut born) else {
+        let Err(stop) = planner.before_reading(&read.tracker, &ddl, &mut born) else {
             return Ok(());
         };
-        let known = parts.selection.named.keys().chain(&born);
-        early.add(ParsedDdl::new(ddl, Some(&judge.facts)), known, stop)
+        let known = deps.selection.named.keys().chain(&born);
+        early.add(ParsedDdl::new(ddl, Some(&planner.facts)), known, stop)
     })
     .await?;
 
     // A rewound table is rebuilt only if one of the statements that cannot be replayed names it.
     born.retain(|name| !rewound.contains_key(name));
-    let rebuilt = early.hand_over(parts, &read.tracker, &mut born).await?;
+    let rebuilt = early.hand_over(deps, &read.tracker, &mut born).await?;
     born.extend(rewound.keys().filter(|name| !rebuilt.contains(name)).cloned());
 
     restore_earlier_definitions(&mut read.tracker, &born, &rewound)?;
-    check_selected_are_readable(parts, &read)?;
+    check_selected_are_readable(deps, &read)?;
 
-    let mut excluded = unselected_tables(parts, &read, &rebuilt, &born)?;
-    if let Some(states) = &parts.table_states {
+    let mut excluded = unselected_tables(deps, &read, &rebuilt, &born)?;
+    if let Some(states) = &deps.table_states {
         states.copy_missed(tables_at_start(&read.tracker, &born)).await?;
         excluded = &excluded - &states.detached();
     }
@@ -280,9 +280,9 @@ fn restore_earlier_definitions(
 }
 
 /// Fails if the definition of a selected table could not be parsed.
-fn check_selected_are_readable(parts: &DdlReplicatorDeps, read: &SourceDefinitions) -> Result<(), Failure> {
+fn check_selected_are_readable(deps: &DdlReplicatorDeps, read: &SourceDefinitions) -> Result<(), Failure> {
     for (name, reason) in &read.unreadable {
-        if parts.selection.named.contains_key(name) && !parts.selection.removed.contains(name) {
+        if deps.selection.named.contains_key(name) && !deps.selection.removed.contains(name) {
             let message = format!("{name}: {reason}");
             return Err(Failure::new(codes::schema::STATEMENT_NOT_UNDERSTOOD, message));
         }
@@ -292,13 +292,13 @@ fn check_selected_are_readable(parts: &DdlReplicatorDeps, read: &SourceDefinitio
 
 /// The source's tables that the project does not replicate.
 fn unselected_tables(
-    parts: &DdlReplicatorDeps,
+    deps: &DdlReplicatorDeps,
     read: &SourceDefinitions,
     rebuilt: &BTreeSet<TableName>,
     born: &BTreeSet<TableName>,
 ) -> Result<BTreeSet<TableName>, Failure> {
     // A group may have gained tables between the creation of this link and its start.
-    let of_group = match &parts.group {
+    let of_group = match &deps.group {
         Some(link) => link.sites.tables()?,
         None => BTreeSet::new(),
     };
@@ -307,7 +307,7 @@ fn unselected_tables(
     let unreadable = read.unreadable.iter().map(|(name, _)| name.clone());
     let mut tables: BTreeSet<TableName> = readable.chain(unreadable).collect();
     tables.retain(|name| {
-        !parts.selection.named.contains_key(name)
+        !deps.selection.named.contains_key(name)
             && !rebuilt.contains(name)
             && !born.contains(name)
             && !of_group.contains(name)
@@ -329,7 +329,7 @@ fn tables_at_start(tracker: &SchemaTracker, born: &BTreeSet<TableName>) -> Vec<T
 /// # Errors
 /// `OMS-SCHEMA-0004` for a definition that cannot be parsed, `OMS-SCHEMA-0010` for one that has changed since `from`.
 pub(super) async fn complete(
-    parts: &DdlReplicatorDeps,
+    deps: &DdlReplicatorDeps,
     state: &mut HistoryState,
     tables: BTreeSet<TableName>,
     log: &dyn EventSource,
@@ -341,19 +341,19 @@ pub(super) async fn complete(
     let mut lacking = BTreeSet::new();
     for name in tables {
         let is_selected = state
-            .selection(&parts.selection, &nothing)
+            .selection(&deps.selection, &nothing)
             .destination(&name)
             .is_some();
         if is_selected && state.tracker().table(&name).is_none() {
             lacking.insert(name);
         }
     }
-    let lacking = parts.ports.existing(&lacking).await?;
+    let lacking = deps.ports.existing(&lacking).await?;
     if lacking.is_empty() {
         return Ok(());
     }
 
-    let read = parts
+    let read = deps
         .ports
         .read_source(&databases_of(&lacking), Some(&lacking))
         .await?;

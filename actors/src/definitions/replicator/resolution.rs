@@ -39,7 +39,7 @@ impl DdlReplicator {
     /// Handles an open entry: as the user has decided, or else by its verdict. Without either, its remaining steps are executed.
     pub(super) async fn resolve(&self, entry: DdlEntry, judged: Option<DdlVerdict>) -> Result<(), Failure> {
         if let Some(decision) = self.new_decision(&entry) {
-            let verdict = judged.unwrap_or_else(|| self.judge_entry(&entry));
+            let verdict = judged.unwrap_or_else(|| self.verdict_for_entry(&entry));
             return Box::pin(self.apply_decision(entry, decision, verdict)).await;
         }
 
@@ -51,7 +51,7 @@ impl DdlReplicator {
 
     /// The user's latest decision about an entry, unless it was applied already.
     fn new_decision(&self, entry: &DdlEntry) -> Option<&DdlDecision> {
-        self.parts
+        self.deps
             .decisions
             .iter()
             .filter(|decision| {
@@ -77,7 +77,7 @@ impl DdlReplicator {
         }
 
         // Tables whose destination names collide are left out, or their rows would go into another table.
-        let colliding = self.judge.colliding(&self.history.state.lock(), &entry);
+        let colliding = self.planner.colliding(&self.history.state.lock(), &entry);
         entry.left_out = colliding.into_iter().map(|name| (name, Vec::new())).collect();
 
         if is_skipped {
@@ -104,7 +104,7 @@ impl DdlReplicator {
             return Box::pin(self.track(entry, verdict, origin)).await;
         }
 
-        let mut permissions = Permissions::new(DdlPolicy::FollowLog, self.judge.announces);
+        let mut permissions = Permissions::new(DdlPolicy::FollowLog, self.planner.announces);
         let plan = match verdict.verdict {
             DdlAction::Pass(reason) => StatementPlan::new(SchemaEffect::Nothing, Vec::new(), vec![reason]),
             DdlAction::Refuse { code, reason } => StatementPlan {
@@ -152,7 +152,7 @@ impl DdlReplicator {
 
     /// Whether these tables would be rebuilt without asking the user.
     async fn may_rebuild(&self, tables: &BTreeSet<TableName>) -> Result<bool, Failure> {
-        let Some(states) = &self.parts.table_states else {
+        let Some(states) = &self.deps.table_states else {
             return Ok(false);
         };
         Ok(states.rebuild_obstacle(tables).await?.is_none())
@@ -179,12 +179,12 @@ impl DdlReplicator {
         entry: &DdlEntry,
         concerned: &BTreeSet<TableName>,
     ) -> Result<Vec<(TableName, Vec<String>)>, Failure> {
-        if self.judge.announces {
+        if self.planner.announces {
             return Ok(Vec::new());
         }
 
         let after = self.history_after(entry, EntryState::Skipped)?;
-        let tables = after.tables_among(&self.parts.selection, concerned.iter().cloned());
+        let tables = after.tables_among(&self.deps.selection, concerned.iter().cloned());
 
         let mut left_out = Vec::new();
         for (from, to) in &tables {
@@ -206,7 +206,7 @@ impl DdlReplicator {
         source: Arc<TableSchema>,
         destination: &TableName,
     ) -> Result<Option<Vec<String>>, Failure> {
-        let Ok(source) = self.parts.selection.choices.seen(source) else {
+        let Ok(source) = self.deps.selection.choices.seen(source) else {
             return Ok(None);
         };
         if unusable_key(&source).is_some() || self.lacks_journal_key(&source)? {
@@ -214,7 +214,7 @@ impl DdlReplicator {
         }
 
         let found = self
-            .parts
+            .deps
             .sink
             .load_tables(std::slice::from_ref(destination))
             .await?;

@@ -25,33 +25,33 @@ pub(super) enum EarlierTable {
 
 /// The selected tables that DDL in `from..to` has changed and whose statements can be replayed. `present` has the later ones.
 pub(super) async fn earlier_tables(
-    parts: &DdlReplicatorDeps,
-    judge: &DdlPlanner,
+    deps: &DdlReplicatorDeps,
+    planner: &DdlPlanner,
     present: &SchemaTracker,
     log: &dyn EventSource,
     from: &Position,
     to: &Position,
 ) -> Result<BTreeMap<TableName, EarlierTable>, Failure> {
-    let statements_by_table = read_statements(judge, log, from, to).await?;
-    let detached = match &parts.table_states {
+    let statements_by_table = read_statements(planner, log, from, to).await?;
+    let detached = match &deps.table_states {
         Some(states) => states.detached(),
         None => BTreeSet::new(),
     };
 
     let mut rewound = BTreeMap::new();
     for (name, statements) in statements_by_table {
-        let Some(destination) = destination_of(judge, &name, &statements) else {
+        let Some(destination) = destination_of(planner, &name, &statements) else {
             continue;
         };
-        if !are_replayable(&statements, &name, &parts.start_rows, judge) || detached.contains(&name) {
+        if !are_replayable(&statements, &name, &deps.start_rows, planner) || detached.contains(&name) {
             continue;
         }
 
         if let Some(table) = earlier(present, &name, &statements) {
             rewound.insert(name, table);
-        } else if is_mirrored(judge, &name)
-            && let Some(at_destination) = parts.ports.definition(&destination).await?
-            && let Some(table) = from_destination(present, &name, &statements, at_destination, judge)
+        } else if is_mirrored(planner, &name)
+            && let Some(at_destination) = deps.ports.definition(&destination).await?
+            && let Some(table) = from_destination(present, &name, &statements, at_destination, planner)
         {
             rewound.insert(name, EarlierTable::Defined(Box::new(table)));
         }
@@ -61,22 +61,22 @@ pub(super) async fn earlier_tables(
 
 /// The statements in `from..to` by the tables that they name or may change. One more than the limit is kept of each table.
 async fn read_statements(
-    judge: &DdlPlanner,
+    planner: &DdlPlanner,
     log: &dyn EventSource,
     from: &Position,
     to: &Position,
 ) -> Result<BTreeMap<TableName, Vec<ParsedDdl>>, Failure> {
     let mut by_folded_name: BTreeMap<TableName, Vec<&TableName>> = BTreeMap::new();
-    for name in judge.selection.named.keys() {
+    for name in planner.selection.named.keys() {
         by_folded_name.entry(folded(name, true)).or_default().push(name);
     }
 
     let mut found: BTreeMap<TableName, Vec<ParsedDdl>> = BTreeMap::new();
     for_each_ddl(log, from, to, |ddl| {
-        let ddl = ParsedDdl::new(ddl, Some(&judge.facts));
+        let ddl = ParsedDdl::new(ddl, Some(&planner.facts));
         let objects: Vec<&TableName> = ddl.statement.iter().flat_map(DdlStatement::objects).collect();
         let mut tables: BTreeSet<&TableName> = if objects.is_empty() {
-            judge.selection.named.keys().collect()
+            planner.selection.named.keys().collect()
         } else {
             objects
                 .iter()
@@ -101,19 +101,24 @@ async fn read_statements(
 }
 
 /// The table's name at the destination; `None` if it is not selected.
-fn destination_of(judge: &DdlPlanner, name: &TableName, statements: &[ParsedDdl]) -> Option<TableName> {
-    if let Some(destination) = judge.selection.named.get(name) {
+fn destination_of(planner: &DdlPlanner, name: &TableName, statements: &[ParsedDdl]) -> Option<TableName> {
+    if let Some(destination) = planner.selection.named.get(name) {
         return Some(destination.clone());
     }
 
     // A backup also has the tables that were dropped before the project selected any.
-    let destination = (judge.selection.new_tables)(name)?;
+    let destination = (planner.selection.new_tables)(name)?;
     let is_dropped = statements.last().is_some_and(ParsedDdl::drops_tables);
     is_dropped.then_some(destination)
 }
 
 /// Whether all statements about a table were kept, name only that table, and fit the destination's rows.
-fn are_replayable(statements: &[ParsedDdl], name: &TableName, rows: &StartRows, judge: &DdlPlanner) -> bool {
+fn are_replayable(
+    statements: &[ParsedDdl],
+    name: &TableName,
+    rows: &StartRows,
+    planner: &DdlPlanner,
+) -> bool {
     if statements.len() > MAX_STATEMENTS_PER_TABLE {
         return false;
     }
@@ -122,17 +127,17 @@ fn are_replayable(statements: &[ParsedDdl], name: &TableName, rows: &StartRows, 
             .statement
             .as_ref()
             .is_some_and(|statement| statement.objects() == [name]);
-        names_only_it && fits_rows(ddl, name, rows, judge)
+        names_only_it && fits_rows(ddl, name, rows, planner)
     })
 }
 
 /// Whether the destination's table is a plain copy of the source's, so that its definition shows the earlier one.
-fn is_mirrored(judge: &DdlPlanner, name: &TableName) -> bool {
-    !judge.announces && !judge.selection.merges && judge.selection.choices.of(name).is_none()
+fn is_mirrored(planner: &DdlPlanner, name: &TableName) -> bool {
+    !planner.announces && !planner.selection.merges && planner.selection.choices.of(name).is_none()
 }
 
 /// Whether the statement and the changes around it give the right rows over those that the destination has.
-fn fits_rows(ddl: &ParsedDdl, name: &TableName, rows: &StartRows, judge: &DdlPlanner) -> bool {
+fn fits_rows(ddl: &ParsedDdl, name: &TableName, rows: &StartRows, planner: &DdlPlanner) -> bool {
     let StartRows::Imported(snapshots) = rows else {
         return matches!(rows, StartRows::AtStart);
     };
@@ -149,7 +154,7 @@ fn fits_rows(ddl: &ParsedDdl, name: &TableName, rows: &StartRows, judge: &DdlPla
     }
 
     // The changes before a snapshot are skipped, and with them the values of a new column.
-    let takes_columns = !snapshots.contains(name) && !judge.announces && !judge.selection.merges;
+    let takes_columns = !snapshots.contains(name) && !planner.announces && !planner.selection.merges;
     added_columns(&ddl.logged).is_some_and(|added| added.is_empty() || takes_columns)
 }
 
@@ -179,7 +184,7 @@ fn from_destination(
     name: &TableName,
     statements: &[ParsedDdl],
     mut at_destination: TableDefinition,
-    judge: &DdlPlanner,
+    planner: &DdlPlanner,
 ) -> Option<TableDefinition> {
     // `before` and `after` are the destination's table around the statements, and `now` is the source's.
     at_destination.name.clone_from(&name.table);
@@ -193,8 +198,8 @@ fn from_destination(
     let after = after?;
     let now = now?;
 
-    let source_schema = schema_of(now, name, judge)?;
-    if !has_same_charsets(&source_schema, &schema_of(&after, name, judge)?) {
+    let source_schema = schema_of(now, name, planner)?;
+    if !has_same_charsets(&source_schema, &schema_of(&after, name, planner)?) {
         return None;
     }
     // The user may have applied a statement at the destination already, and then the earlier column is unknown.
@@ -204,7 +209,7 @@ fn from_destination(
 
     // The statements must lead back to what the source shows.
     let table = restored_table(now, &before, &after);
-    let result = schema_of(&replayed(present, name, &table, statements)??, name, judge)?;
+    let result = schema_of(&replayed(present, name, &table, statements)??, name, planner)?;
     let is_confirmed = result.columns == source_schema.columns
         && result.cascades == source_schema.cascades
         && result.row_key_columns() == source_schema.row_key_columns();
@@ -212,10 +217,10 @@ fn from_destination(
 }
 
 /// A definition as a schema, with the source's default collations.
-fn schema_of(table: &TableDefinition, name: &TableName, judge: &DdlPlanner) -> Option<TableSchema> {
+fn schema_of(table: &TableDefinition, name: &TableName, planner: &DdlPlanner) -> Option<TableSchema> {
     table
         .to_schema(name.clone(), &|charset| {
-            judge.facts.traits.default_collation(charset)
+            planner.facts.traits.default_collation(charset)
         })
         .ok()
 }

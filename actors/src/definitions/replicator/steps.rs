@@ -28,10 +28,10 @@ enum StepStop {
 impl DdlReplicator {
     /// The tables that a statement is about, at the source and at the destination.
     pub(super) fn concerned(&self, entry: &DdlEntry) -> Vec<(TableName, TableName)> {
-        let concerned = self.judge_entry(entry).concerned;
+        let concerned = self.verdict_for_entry(entry).concerned;
         let state = self.history.state.lock();
         let nothing = TakenNames::default();
-        let selection = state.selection(&self.parts.selection, &nothing);
+        let selection = state.selection(&self.deps.selection, &nothing);
         concerned
             .into_iter()
             .filter_map(|from| selection.destination(&from).map(|to| (from, to)))
@@ -51,7 +51,7 @@ impl DdlReplicator {
         }
 
         let tables: Vec<TableName> = self.concerned(entry).into_iter().map(|(_, to)| to).collect();
-        self.parts.sink.drop_lookup_indexes(&tables).await.map(drop)
+        self.deps.sink.drop_lookup_indexes(&tables).await.map(drop)
     }
 
     /// Announces the remaining steps and closes the entry.
@@ -98,13 +98,13 @@ impl DdlReplicator {
 
     /// Executes the remaining steps and closes the entry.
     pub(super) async fn execute(&self, mut entry: DdlEntry) -> Result<(), Failure> {
-        if self.judge.announces {
+        if self.planner.announces {
             // A statement in progress is not recorded: the destination knows whether it was published.
             return self.announce(entry).await;
         }
         self.drop_lookup_indexes(&entry).await?;
 
-        let settings = self.judge.destination.session_statements();
+        let settings = self.planner.destination.session_statements();
         let claim = self.history.claim.lock().clone();
         // This session holds the component's lock, so no former owner can start a step after we have checked whether it ran.
         let mut definer = claim.definer(&settings).await?;
@@ -168,7 +168,7 @@ impl DdlReplicator {
 
     /// Runs a query that must find no row. A row refuses the statement, for `reason`.
     async fn check_guard(&self, query: &str, reason: &str) -> Option<StepStop> {
-        match self.parts.ports.finds_row(query).await {
+        match self.deps.ports.finds_row(query).await {
             Ok(false) => None,
             Ok(true) => Some(StepStop::Refused {
                 code: codes::schema::CONSTRUCT_NOT_SUPPORTED,
@@ -205,7 +205,7 @@ impl DdlReplicator {
             }
         }
 
-        let statements = step.statements(session, self.judge.destination.flavor);
+        let statements = step.statements(session, self.planner.destination.flavor);
         let statements = Box::pin(self.marked(entry, statements)).await?;
 
         // The stored entry tells the next owner that this step may have run.
@@ -226,7 +226,7 @@ impl DdlReplicator {
     /// Whether the destination's tables meet the step's postconditions.
     async fn has_run(&self, step: &DdlStep) -> Result<bool, Failure> {
         let tables: BTreeSet<TableName> = step.facts.iter().map(|fact| fact.table.clone()).collect();
-        let found = self.parts.ports.look_up(&Vec::from_iter(tables)).await?;
+        let found = self.deps.ports.look_up(&Vec::from_iter(tables)).await?;
         Ok(step.has_run(&|name| found.get(name).cloned().flatten()))
     }
 

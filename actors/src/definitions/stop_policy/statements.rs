@@ -31,7 +31,7 @@ impl StopPolicy {
         };
 
         match &entry.manual {
-            Some(manual) if self.parts.stops.confirmations(&at) > manual.confirmations => {
+            Some(manual) if self.deps.stops.confirmations(&at) > manual.confirmations => {
                 self.close(entry, EntryState::Done).await
             }
             _ => Ok(()),
@@ -80,12 +80,9 @@ impl StopPolicy {
             .cloned()
             .collect();
 
-        let now_ms = self.parts.context.clock.now_ms();
+        let now_ms = self.deps.context.clock.now_ms();
         let manual = ManualEntry {
-            confirmations: self
-                .parts
-                .stops
-                .confirmations(&DdlPosition::from_ddl(&ddl.logged)),
+            confirmations: self.deps.stops.confirmations(&DdlPosition::from_ddl(&ddl.logged)),
             tracked,
             redefined: redefined_tables(&state, &affected),
         };
@@ -100,7 +97,7 @@ impl StopPolicy {
 
     /// Why an import that ran during the statement may have copied wrong values.
     fn import_damage(&self, entry: &DdlEntry) -> Option<String> {
-        let (imported, import_end) = self.parts.settings.imported.as_ref()?;
+        let (imported, import_end) = self.deps.settings.imported.as_ref()?;
         let is_during_import = entry.position <= *import_end;
         if !is_during_import {
             return None;
@@ -188,7 +185,7 @@ impl StopPolicy {
                 .as_ref()
                 .is_some_and(|trigger| tracker.fills(trigger)),
             _ if ddl.is_unparsed_create() => {
-                let mut selected = self.parts.settings.tables.iter();
+                let mut selected = self.deps.settings.tables.iter();
                 selected.any(|table| ddl.may_name_database(&table.source.database))
             }
             _ => !self.affected(&state, ddl).is_empty(),
@@ -238,7 +235,7 @@ impl StopPolicy {
         let Some(DdlStatement::TruncateTable { table }) = &ddl.statement else {
             return None;
         };
-        let (table, snapshot) = self.parts.settings.sent_truncates.get_key_value(table)?;
+        let (table, snapshot) = self.deps.settings.sent_truncates.get_key_value(table)?;
         Some((table, snapshot.as_ref()))
     }
 
@@ -253,15 +250,15 @@ impl StopPolicy {
 
         let permissions = Permissions {
             may_empty: true,
-            ..Permissions::new(DdlPolicy::Stop, self.parts.sink.announces())
+            ..Permissions::new(DdlPolicy::Stop, self.deps.sink.announces())
         };
         decide(effect, permissions)
     }
 
     /// Warns if the statement creates a table that the project does not replicate.
     fn warn_of_new_table(&self, ddl: &ParsedDdl) {
-        let log = &self.parts.context.log;
-        let selected = &self.parts.settings.tables;
+        let log = &self.deps.context.log;
+        let selected = &self.deps.settings.tables;
 
         if let Some((table, _)) = ddl.created()
             && !selected.iter().any(|mapping| mapping.source == *table)
@@ -285,7 +282,7 @@ impl StopPolicy {
 
         // Messages cannot be copied again, so with a queue the user is only told of the damage, and decides.
         if let Some(damage) = &damage
-            && !self.parts.sink.announces()
+            && !self.deps.sink.announces()
         {
             let message = format!(
                 "{damage}; ending at {}: {}",
@@ -300,7 +297,7 @@ impl StopPolicy {
             return failure;
         }
 
-        let stop = self.parts.stops.stop(logged).await;
+        let stop = self.deps.stops.stop(logged).await;
         let stop = about_only_table(stop, &affected);
         match damage {
             Some(damage) => stop.context(damage),

@@ -13,7 +13,7 @@ impl StopPolicy {
         snapshot: Option<&Position>,
         entry: DdlEntry,
     ) -> Result<(), Failure> {
-        let tables = &self.parts.settings.tables;
+        let tables = &self.deps.settings.tables;
         let mapping = tables.iter().find(|mapping| mapping.source == *table);
         let claim = self.history.claim.lock().clone();
 

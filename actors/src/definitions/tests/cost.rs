@@ -4,7 +4,7 @@ use super::*;
 
 struct Replication {
     world: Arc<FakeDatabases>,
-    follower: DdlReplicator,
+    replicator: DdlReplicator,
     offset: u64,
 }
 
@@ -12,7 +12,7 @@ impl Replication {
     async fn with_tables(count: usize) -> Self {
         let world = FakeDatabases::new(Vec::new());
         let mut replication = Self {
-            follower: Box::pin(world.open()).await.unwrap(),
+            replicator: Box::pin(world.open()).await.unwrap(),
             offset: world.read_at,
             world,
         };
@@ -37,7 +37,7 @@ impl Replication {
             source_time_us: 0,
             context: context(statement),
         };
-        Box::pin(self.follower.on_ddl(&ddl, &watermark)).await.unwrap();
+        Box::pin(self.replicator.on_ddl(&ddl, &watermark)).await.unwrap();
     }
 }
 
@@ -58,10 +58,10 @@ async fn only_the_tables_of_a_statement_are_read_and_paired() {
         ("DROP TABLE t3", ""),
         ("CREATE TABLE tmp_unselected (id INT)", ""),
     ] {
-        let before = replication.follower.pairs().await.unwrap();
+        let before = replication.replicator.pairs().await.unwrap();
         replication.world.read.lock().clear();
         replication.run(statement).await;
-        let after = replication.follower.pairs().await.unwrap();
+        let after = replication.replicator.pairs().await.unwrap();
 
         let paired = after
             .iter()
@@ -70,8 +70,8 @@ async fn only_the_tables_of_a_statement_are_read_and_paired() {
         assert_eq!(paired.join(" "), expected, "{statement}");
         assert_eq!(*replication.world.read.lock(), paired, "{statement}");
 
-        replication.follower = Box::pin(replication.world.open()).await.unwrap();
-        let derived = replication.follower.pairs().await.unwrap();
+        replication.replicator = Box::pin(replication.world.open()).await.unwrap();
+        let derived = replication.replicator.pairs().await.unwrap();
         assert_eq!(format!("{after:?}"), format!("{derived:?}"), "{statement}");
     }
 }

@@ -83,8 +83,8 @@ fn checkpoint(offset: u64) -> Option<ApplyCheckpoint> {
 }
 
 async fn pairs(world: &Arc<FakeDatabases>) -> Result<Arc<Vec<TablePair>>, Failure> {
-    let follower = Box::pin(world.open()).await?;
-    Box::pin(follower.pairs_at(&FakeLog(world.clone()), &at(0))).await
+    let replicator = Box::pin(world.open()).await?;
+    Box::pin(replicator.pairs_at(&FakeLog(world.clone()), &at(0))).await
 }
 
 #[tokio::test]
@@ -179,11 +179,11 @@ async fn a_group_link_takes_up_tables_that_the_group_gained_before_its_start() {
         "CREATE TABLE private (id INT PRIMARY KEY)",
     ];
     *world.source.lock() = database("d", &tables);
-    let follower = Box::pin(world.open()).await.unwrap();
+    let replicator = Box::pin(world.open()).await.unwrap();
     assert_eq!(
         Vec::from_iter(
-            follower
-                .tables_among(&follower.take_added_or_removed().unwrap())
+            replicator
+                .tables_among(&replicator.take_added_or_removed().unwrap())
                 .into_keys()
         ),
         [TableName::new("d", "joined")]

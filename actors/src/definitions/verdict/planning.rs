@@ -42,7 +42,7 @@ impl DdlVerdict {
 
 impl DdlPlanner {
     /// Judges a statement by the definitions before it.
-    pub(in crate::definitions) fn judge(
+    pub(in crate::definitions) fn verdict_for(
         &self,
         before: &HistoryState,
         ddl: &LoggedDdl,

@@ -1,5 +1,5 @@
 //! Decides about DDL on a table that is merged with others. An added column is replicated at once; what changes rows, or how they are
-//! stored, has the destination's table rebuilt once all shards are equal.
+//! stored, has the destination's table rebuilt once all merged tables are equal.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -54,7 +54,7 @@ fn pass_action(why: &str) -> DdlAction {
     }
 }
 
-/// A shard that a statement changes, with the other shards of its destination table and the definitions before and after.
+/// A merged table that a statement changes, with the other members of its destination table and the definitions before and after.
 struct MergeMember<'a> {
     name: &'a TableName,
     others: Vec<TableName>,
@@ -64,7 +64,7 @@ struct MergeMember<'a> {
 }
 
 impl MergeMember<'_> {
-    /// Whether all shards have the same columns and unique keys after the statement.
+    /// Whether all merged tables have the same columns and unique keys after the statement.
     fn are_equal(&self) -> bool {
         let schemas: Option<Vec<TableSchema>> = self
             .others
@@ -78,7 +78,7 @@ impl MergeMember<'_> {
     /// The action for the statement; `None` if the destination's table cannot be changed in place.
     fn verdict(&self, statement: &DdlStatement, converted: DdlAction) -> Option<DdlAction> {
         let Some(before) = self.planner.source_schema(self.before, self.name) else {
-            return self.new_shard(statement);
+            return self.new_member(statement);
         };
         let after = self.planner.source_schema(self.after, self.name)?;
 
@@ -106,8 +106,8 @@ impl MergeMember<'_> {
         self.same_columns(clauses, converted)
     }
 
-    /// The action for a statement that creates the shard. It must be empty, and equal to the others.
-    fn new_shard(&self, statement: &DdlStatement) -> Option<DdlAction> {
+    /// The action for a statement that creates the merged table. It must be empty, and equal to the others.
+    fn new_member(&self, statement: &DdlStatement) -> Option<DdlAction> {
         let is_empty = match statement {
             DdlStatement::CreateTable(create) => create.query.is_none(),
             DdlStatement::CreateTableLike(_) => true,
@@ -116,16 +116,16 @@ impl MergeMember<'_> {
         if !is_empty || !self.are_equal() {
             return None;
         }
-        Some(pass_action("it is merged into the table of its shards"))
+        Some(pass_action("it is merged into an existing table"))
     }
 
-    /// The action for clauses that add no column. They are executed once, for the shard with the last name.
+    /// The action for clauses that add no column. They are executed once, for the merged table with the last name.
     fn same_columns(&self, clauses: &[AlterClause], converted: DdlAction) -> Option<DdlAction> {
         if !clauses.iter().all(keeps_rows) {
             return None;
         }
 
-        // Shards that lack a column rely on its default.
+        // Merged tables that lack a column rely on its default.
         let redefines = self.before.table(self.name)?.columns != self.after.table(self.name)?.columns;
         if redefines && !self.are_equal() {
             return None;
@@ -139,7 +139,7 @@ impl MergeMember<'_> {
         }
     }
 
-    /// The action for a statement that only adds columns. It is executed for the first shard that adds them.
+    /// The action for a statement that only adds columns. It is executed for the first merged table that adds them.
     fn added_columns(&self, after: &TableSchema, converted: DdlAction) -> Option<DdlAction> {
         let before = self.before.table(self.name)?;
         let columns = &self.after.table(self.name)?.columns;
@@ -150,7 +150,7 @@ impl MergeMember<'_> {
             .iter()
             .filter(|column| before.column(&column.name).is_none())
         {
-            if self.is_in_other_shard(column, after)? {
+            if self.is_in_other_member(column, after)? {
                 has_known = true;
             } else {
                 has_new = true;
@@ -168,9 +168,9 @@ impl MergeMember<'_> {
         }
     }
 
-    /// Whether another shard has an added column already; `None` if one defines it differently, or if its default is
+    /// Whether another merged table has an added column already; `None` if one defines it differently, or if its default is
     /// not constant.
-    fn is_in_other_shard(&self, column: &ColumnDefinition, after: &TableSchema) -> Option<bool> {
+    fn is_in_other_member(&self, column: &ColumnDefinition, after: &TableSchema) -> Option<bool> {
         let own = column_named(after, &column.name)?;
         let default = constant_default(column, &own.ty)?;
 
@@ -184,7 +184,7 @@ impl MergeMember<'_> {
                 continue;
             };
 
-            // After a copy a shard's definition is the server's text, which need not be spelled like the statement.
+            // After a copy a merged table's definition is the server's text, which need not be spelled like the statement.
             let schema = self.planner.source_schema(self.before, other)?;
             if column_named(&schema, &column.name)? != own
                 || constant_default(definition, &own.ty)? != default
@@ -218,31 +218,31 @@ impl DdlPlanner {
             changed.retain(|name| *name == create.table);
         }
 
-        let shard = changed
+        let member = changed
             .iter()
             .map(|name| MergeMember {
                 name,
-                others: self.other_shards(name, &candidates),
+                others: self.other_members(name, &candidates),
                 before: before.tracker(),
                 after,
                 planner: self,
             })
-            .find(|shard| !shard.others.is_empty());
-        let Some(shard) = shard else {
+            .find(|member| !member.others.is_empty());
+        let Some(member) = member else {
             return converted;
         };
 
-        let are_streaming = shard.others.iter().all(|other| !before.detached.contains(other));
+        let are_streaming = member.others.iter().all(|other| !before.detached.contains(other));
         if are_streaming
             && changed.len() == 1
-            && let Some(in_place) = shard.verdict(statement, converted)
+            && let Some(in_place) = member.verdict(statement, converted)
         {
             return in_place;
         }
 
         let reason = format!(
             "{} is merged with other tables, which this does not change",
-            shard.name
+            member.name
         );
         refuse(codes::schema::CONSTRUCT_NOT_SUPPORTED.as_str(), reason)
     }
@@ -268,7 +268,7 @@ impl DdlPlanner {
     }
 
     /// The other candidates that have the destination of `name`.
-    fn other_shards(&self, name: &TableName, candidates: &BTreeMap<TableName, TableName>) -> Vec<TableName> {
+    fn other_members(&self, name: &TableName, candidates: &BTreeMap<TableName, TableName>) -> Vec<TableName> {
         let Some(destination) = self.selection.mapped(name) else {
             return Vec::new();
         };

@@ -18,7 +18,7 @@ use crate::{
     },
 };
 
-/// A column that only some shards have. The destination's rows of the others hold its backfill value.
+/// A column that only some merged tables have. The destination's rows of the others hold its backfill value.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Backfill {
     destination: TableName,
@@ -32,24 +32,25 @@ struct MergeGroup<'a> {
     /// The first of them and its state, which all share.
     name: &'a TableName,
     state: &'a DetachedTable,
-    shards: Vec<TableSchema>,
+    members: Vec<TableSchema>,
 }
 
 fn awaits_equality(table: &DetachedTable) -> bool {
     matches!(&table.phase, TablePhase::Parked(cause) if cause.awaits_equality)
 }
 
-/// The columns that only some shards have once the shards' due `changes` are made in place, or why they cannot be. A shard that adds
+/// The columns that only some merged tables have once the merged tables' due `changes` are made in place, or why they cannot be. A merged table that adds
 /// a column must give its rows the `recorded` value, which they have at the destination.
 fn backfills(
     destination: &TableName,
-    shards: &[TableSchema],
+    members: &[TableSchema],
     values: &BackfillValues,
     changes: &[TableAlteration],
     recorded: &[Backfill],
 ) -> Result<Vec<Backfill>, String> {
-    let merged = merged_schema(shards).map_err(|problems| problems.into_iter().next().unwrap_or_default())?;
-    let names: BTreeSet<&TableName> = shards.iter().map(|shard| &shard.name).collect();
+    let merged =
+        merged_schema(members).map_err(|problems| problems.into_iter().next().unwrap_or_default())?;
+    let names: BTreeSet<&TableName> = members.iter().map(|member| &member.name).collect();
     let column_changes: Vec<&Difference> = changes
         .iter()
         .filter(|table| names.contains(&table.names.source))
@@ -67,7 +68,7 @@ fn backfills(
             return Err(format!("only some have lost the column `{name}`"));
         }
 
-        let is_partial = shards.iter().any(|shard| shard.column_index(name).is_none());
+        let is_partial = members.iter().any(|member| member.column_index(name).is_none());
         let earlier = recorded
             .iter()
             .find(|backfill| backfill.destination == *destination && backfill.column == *name);
@@ -75,7 +76,7 @@ fn backfills(
             continue;
         }
 
-        let value = match shared_value(shards, column, values) {
+        let value = match shared_value(members, column, values) {
             Some(value) if earlier.is_none_or(|earlier| earlier.value == value) => value,
             _ => {
                 return Err(format!(
@@ -94,20 +95,20 @@ fn backfills(
     Ok(partial)
 }
 
-/// The encoded backfill value of a column, if all shards that have the column agree on it.
-fn shared_value(shards: &[TableSchema], column: &Column, values: &BackfillValues) -> Option<Vec<u8>> {
-    let row = common_backfill(shards, column, &|shard: &TableName, column: &Column| {
-        values.get(&(shard.clone(), column.name.clone())).cloned()
+/// The encoded backfill value of a column, if all merged tables that have the column agree on it.
+fn shared_value(members: &[TableSchema], column: &Column, values: &BackfillValues) -> Option<Vec<u8>> {
+    let row = common_backfill(members, column, &|member: &TableName, column: &Column| {
+        values.get(&(member.clone(), column.name.clone())).cloned()
     })?;
     Some(row.as_bytes().to_vec())
 }
 
-/// Names the first column of the merged table that one of the shards lacks.
-fn missing_column(shards: &[TableSchema], merged: &TableSchema) -> Option<String> {
-    for shard in shards {
+/// Names the first column of the merged table that one of the merged tables lacks.
+fn missing_column(members: &[TableSchema], merged: &TableSchema) -> Option<String> {
+    for member in members {
         for column in &merged.columns {
-            if shard.column_index(&column.name).is_none() {
-                return Some(format!("{}: has no column `{}`", shard.name, column.name));
+            if member.column_index(&column.name).is_none() {
+                return Some(format!("{}: has no column `{}`", member.name, column.name));
             }
         }
     }
@@ -142,27 +143,27 @@ pub(crate) fn alter_merged_once(plan: &mut Vec<TableAlteration>) {
 }
 
 impl TableStates {
-    /// Why these shards cannot be copied in this mode yet. A rebuild creates the table from one of them, so it needs them equal.
+    /// Why these merged tables cannot be copied in this mode yet. A rebuild creates the table from one of them, so it needs them equal.
     async fn member_problem(
         &self,
         destination: &TableName,
-        shards: &[TableSchema],
+        members: &[TableSchema],
         mode: CopyMode,
     ) -> Result<Option<String>, Failure> {
         let settings = &self.settings;
         let rebuilds = mode == CopyMode::Rebuild;
         if settings.new_tables.is_none() || (rebuilds && settings.catalog.is_none()) {
-            return Ok(merge_problems(shards).into_iter().next());
+            return Ok(merge_problems(members).into_iter().next());
         }
 
-        let merged = match merged_schema(shards) {
+        let merged = match merged_schema(members) {
             Ok(merged) => merged,
             Err(problems) => return Ok(problems.into_iter().next()),
         };
         if !rebuilds {
             return Ok(None);
         }
-        if let Some(problem) = missing_column(shards, &merged) {
+        if let Some(problem) = missing_column(members, &merged) {
             return Ok(Some(problem));
         }
 
@@ -170,10 +171,10 @@ impl TableStates {
         let Some(rebuilder) = &settings.rebuilder else {
             return Ok(None);
         };
-        let tables: Vec<TableNameMapping> = shards
+        let tables: Vec<TableNameMapping> = members
             .iter()
-            .map(|shard| TableNameMapping {
-                source: shard.name.clone(),
+            .map(|member| TableNameMapping {
+                source: member.name.clone(),
                 destination: destination.clone(),
             })
             .collect();
@@ -196,15 +197,16 @@ impl TableStates {
             let group = groups.entry(&state.destination).or_insert(MergeGroup {
                 name: &schema.name,
                 state,
-                shards: Vec::new(),
+                members: Vec::new(),
             });
-            group.shards.push(schema.clone());
+            group.members.push(schema.clone());
         }
-        groups.retain(|_, group| group.shards.len() > 1);
+        groups.retain(|_, group| group.members.len() > 1);
 
         let mut parked = Vec::new();
-        for (destination, MergeGroup { name, state, shards }) in groups {
-            let Some(problem) = Box::pin(self.member_problem(destination, &shards, state.mode)).await? else {
+        for (destination, MergeGroup { name, state, members }) in groups {
+            let Some(problem) = Box::pin(self.member_problem(destination, &members, state.mode)).await?
+            else {
                 continue;
             };
             let message =
@@ -218,7 +220,7 @@ impl TableStates {
         self.detach_all(parked).await
     }
 
-    /// Whether the source has these shards with equal definitions, as far as a copy in this mode needs that.
+    /// Whether the source has these merged tables with equal definitions, as far as a copy in this mode needs that.
     async fn are_equal(
         &self,
         destination: &TableName,
@@ -226,12 +228,12 @@ impl TableStates {
         mode: CopyMode,
     ) -> Result<bool, Failure> {
         let source = (self.settings.source)(None)?;
-        let shards = present_tables(&*source, names).await?;
-        if shards.len() < 2 {
+        let members = present_tables(&*source, names).await?;
+        if members.len() < 2 {
             return Ok(true);
         }
 
-        let problem = Box::pin(self.member_problem(destination, &shards, mode)).await?;
+        let problem = Box::pin(self.member_problem(destination, &members, mode)).await?;
         Ok(problem.is_none())
     }
 
@@ -248,7 +250,7 @@ impl TableStates {
         let group = Vec::from_iter(selection.with_merged_tables(&record, &change.objects));
         let states: Vec<&DetachedTable> = group
             .iter()
-            .filter_map(|shard| record.tables.get(shard))
+            .filter_map(|member| record.tables.get(member))
             .collect();
 
         let Some(destination) = selection.destination(name) else {
@@ -289,7 +291,7 @@ impl TableStates {
         Ok(may_repair.then_some(CopyMode::Repair))
     }
 
-    /// For a source that logs no DDL, between planning these changes and making them. Releases parked shards that have become equal,
+    /// For a source that logs no DDL, between planning these changes and making them. Releases parked merged tables that have become equal,
     /// and rebuilds those whose destination cannot be altered in place. Says whether a state has changed, which voids the plan.
     pub(crate) async fn follow_merged_tables(&self, changes: &[TableAlteration]) -> Result<bool, Failure> {
         let before = self.record();
@@ -315,9 +317,9 @@ impl TableStates {
 
         let mut partial = Vec::new();
         for (destination, names) in &groups {
-            let shards: Vec<TableSchema> = names.iter().filter_map(|name| present.remove(name)).collect();
-            let Some(first) = shards.first() else { continue };
-            match backfills(destination, &shards, &values, changes, &before.backfills) {
+            let members: Vec<TableSchema> = names.iter().filter_map(|name| present.remove(name)).collect();
+            let Some(first) = members.first() else { continue };
+            match backfills(destination, &members, &values, changes, &before.backfills) {
                 Ok(found) => partial.extend(found),
                 Err(why) => {
                     let message =
@@ -332,7 +334,7 @@ impl TableStates {
         Ok(before.tables != self.record().tables)
     }
 
-    /// Lets parked shards wait for their copy if they have become equal.
+    /// Lets parked merged tables wait for their copy if they have become equal.
     async fn release_members(
         &self,
         destination: &TableName,
@@ -363,9 +365,9 @@ mod tests {
         TableName::new("d", table)
     }
 
-    /// The shards `0`, `1`, …, each with the column `n` and this backfill value, or without that column.
+    /// The merged tables `0`, `1`, …, each with the column `n` and this backfill value, or without that column.
     fn judged(
-        shards: &[Option<i64>],
+        members: &[Option<i64>],
         due: &[TableAlteration],
         recorded: &[Backfill],
     ) -> Result<Vec<Backfill>, String> {
@@ -382,7 +384,7 @@ mod tests {
         };
         let mut schemas = Vec::new();
         let mut values = BackfillValues::new();
-        for (number, value) in shards.iter().enumerate() {
+        for (number, value) in members.iter().enumerate() {
             let mut schema = TableSchema {
                 name: name(&number.to_string()),
                 engine: String::new(),
@@ -409,7 +411,7 @@ mod tests {
         backfills(&name("all"), &schemas, &values, due, recorded)
     }
 
-    fn change(shard: &str, adds: bool) -> TableAlteration {
+    fn change(member: &str, adds: bool) -> TableAlteration {
         let of = |has: bool| {
             oms_schema::TableDefinition::parse(&format!(
                 "CREATE TABLE `t` (`id` int{})",
@@ -424,7 +426,7 @@ mod tests {
         };
         TableAlteration {
             names: TableNameMapping {
-                source: name(shard),
+                source: name(member),
                 destination: name("all"),
             },
             wanted: of(adds),

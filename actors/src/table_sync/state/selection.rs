@@ -64,7 +64,7 @@ impl<'a> TableSelection<'a> {
     }
 
     /// The tables that are merged into one of these destinations.
-    fn shards<'s>(
+    fn merged_into<'s>(
         &'s self,
         record: &'s TableStateRecord,
         destinations: &BTreeSet<&TableName>,
@@ -88,8 +88,8 @@ impl<'a> TableSelection<'a> {
         tables: &BTreeSet<TableName>,
     ) -> BTreeSet<TableName> {
         let destinations: Vec<TableName> = tables.iter().filter_map(|name| self.destination(name)).collect();
-        let shards = self.shards(record, &destinations.iter().collect());
-        shards.into_keys().chain(tables).cloned().collect()
+        let members = self.merged_into(record, &destinations.iter().collect());
+        members.into_keys().chain(tables).cloned().collect()
     }
 
     /// Gives these tables their states, and the same to those that are merged with them: their rows cannot be told apart.
@@ -123,10 +123,10 @@ impl<'a> TableSelection<'a> {
             .map(|(_, table)| (&table.destination, table))
             .collect();
         let given: BTreeSet<&TableName> = tables.iter().map(|(name, _)| name).collect();
-        let shards = self.shards(record, &by_destination.keys().copied().collect());
+        let members = self.merged_into(record, &by_destination.keys().copied().collect());
 
         let mut others = Vec::new();
-        for (name, destination) in shards {
+        for (name, destination) in members {
             if given.contains(name) {
                 continue;
             }

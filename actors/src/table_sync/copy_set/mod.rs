@@ -3,7 +3,6 @@
 pub(crate) mod addition;
 pub(crate) mod formation;
 pub(crate) mod join;
-pub(crate) mod lost_changes;
 mod plan;
 pub(crate) mod replay;
 mod requested_copies;

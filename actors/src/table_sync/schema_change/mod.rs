@@ -4,5 +4,6 @@ pub(crate) mod alter;
 pub(crate) mod catalog;
 pub(crate) mod ddl;
 pub(crate) mod in_place;
+mod lost_changes;
 pub(crate) mod merged;
 pub(crate) mod policy;

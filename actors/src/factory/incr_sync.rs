@@ -24,7 +24,7 @@ use crate::{
     definitions::{manual_ddl::DdlPosition, new_tables::NewTableWatch, settings::DdlReplicationSettings},
     destination::DestinationGuard,
     prechecks::cascades::cascade_scope,
-    table_sync::{TableStates, TableSyncSettings},
+    table_sync::{TableSync, TableSyncSettings},
 };
 
 impl AssignedComponent<'_> {
@@ -55,7 +55,7 @@ impl AssignedComponent<'_> {
             self.sync_settings(&tables)?,
         );
         let copies_tables = self.plan.role != ProjectRole::Link && !source.capabilities().awaits_apply;
-        let table_states = copies_tables.then(|| Arc::new(TableStates::new(tables)));
+        let table_sync = copies_tables.then(|| Arc::new(TableSync::new(tables)));
         let replication = match self.plan.ddl {
             DdlPolicy::FollowLog => Some(DdlReplicationSettings {
                 merged: merged.clone(),
@@ -86,7 +86,7 @@ impl AssignedComponent<'_> {
         Ok(Arc::new(IncrSync {
             schema,
             recovery,
-            table_states,
+            table_sync,
             role: self.plan.role,
             guard: Some(guard),
             keeper: self.object_keeper(),

@@ -9,12 +9,11 @@ use tokio::sync::watch;
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 use super::{
-    TableStates,
+    TableSync,
     copy::{
         catch_up::CatchUp,
         worker::{CopySetMembers, TableWorker, is_outdated},
     },
-    schema_change::policy::StreamingTables,
     state::record::{CopySet, TableStateRecord, rebuilt_table},
 };
 use crate::{Context, Progress, supervision::TaskSupervisor};
@@ -46,7 +45,7 @@ struct EarliestStart {
 
 /// Moves tables through their states, for one run of the component.
 pub(crate) struct TableCoordinator {
-    states: Arc<TableStates>,
+    table_sync: Arc<TableSync>,
     worker: Option<RunningWorker>,
     earliest_start: Mutex<Option<EarliestStart>>,
     /// Tables that could not begin their copy once. DDL after the main stream's position may explain that.
@@ -55,16 +54,16 @@ pub(crate) struct TableCoordinator {
 
 impl TableCoordinator {
     /// Reads the states under a new claim, finishes an interrupted swap, and takes the user's requests.
-    pub(crate) async fn open(states: Arc<TableStates>, context: &Context) -> Result<Self, Failure> {
-        states.load(context).await?;
-        states.forget_removed().await?;
-        if states.record().is_swapping() {
-            Box::pin(states.join()).await?;
+    pub(crate) async fn open(table_sync: Arc<TableSync>, context: &Context) -> Result<Self, Failure> {
+        table_sync.load(context).await?;
+        table_sync.copy_sets.forget_removed().await?;
+        if table_sync.states.record().is_swapping() {
+            Box::pin(table_sync.copy_sets.join()).await?;
         }
-        states.take_requests().await?;
+        table_sync.copy_sets.take_requests().await?;
 
         Ok(Self {
-            states,
+            table_sync,
             worker: None,
             earliest_start: Mutex::default(),
             retried: BTreeSet::new(),
@@ -77,22 +76,24 @@ impl TableCoordinator {
         pairs: &Arc<Vec<TablePair>>,
         has_ties: bool,
     ) -> Result<bool, Failure> {
-        let streaming = StreamingTables::new(pairs.clone(), has_ties && !self.states.settings.publishes());
-        *self.states.streaming.lock() = streaming;
+        let reproduces_actions = has_ties && !self.table_sync.settings.publishes();
+        self.table_sync
+            .policy
+            .note_streaming(pairs.clone(), reproduces_actions);
 
-        if self.states.begin_replay(pairs).await? {
+        if self.table_sync.copy_sets.begin_replay(pairs).await? {
             return Ok(true);
         }
-        if self.states.settings.publishes() {
-            self.states.record_keys(pairs, has_ties).await?;
-            return Box::pin(self.states.detach_children()).await;
+        if self.table_sync.settings.publishes() {
+            self.table_sync.topics.record_keys(pairs, has_ties).await?;
+            return Box::pin(self.table_sync.topics.detach_children()).await;
         }
 
-        if self.states.record().tables.is_empty() {
+        if self.table_sync.states.record().tables.is_empty() {
             return Ok(false);
         }
-        let ties = self.states.streaming.lock().ties();
-        self.states.follow_parents(&ties).await
+        let ties = self.table_sync.policy.streaming_ties();
+        self.table_sync.copy_sets.follow_parents(&ties).await
     }
 
     /// Begins a copy set or its worker if that is due. Says whether the states have changed.
@@ -101,8 +102,8 @@ impl TableCoordinator {
         context: &Context,
         checkpoint: &ApplyCheckpoint,
     ) -> Result<bool, Failure> {
-        self.states.report().await?;
-        let record = self.states.record();
+        self.table_sync.states.report().await?;
+        let record = self.table_sync.states.record();
         let at = &checkpoint.watermark.position;
 
         let members = CopySetMembers::from_record(&record);
@@ -122,7 +123,7 @@ impl TableCoordinator {
         if let Some(worker) = &self.worker {
             worker.main.send_replace(at.clone());
         } else {
-            Box::pin(self.states.check_copy_set_keys(&record, &copy_set)).await?;
+            Box::pin(self.table_sync.topics.check_copy_set_keys(&record, &copy_set)).await?;
             self.worker = Some(self.spawn_worker(context, record, copy_set, members, at)?);
         }
         Ok(false)
@@ -138,10 +139,13 @@ impl TableCoordinator {
     ) -> Result<RunningWorker, Failure> {
         let main = watch::Sender::new(at.clone());
         let supervisor = Arc::new(TaskSupervisor::new(context));
-        let repair_checkpoints = self.states.settings.repair_checkpoints(copy_set.repair_id())?;
+        let repair_checkpoints = self
+            .table_sync
+            .settings
+            .repair_checkpoints(copy_set.repair_id())?;
 
         let worker = TableWorker {
-            states: self.states.clone(),
+            table_sync: self.table_sync.clone(),
             context: supervisor.context.clone(),
             record,
             copy_set,
@@ -160,7 +164,7 @@ impl TableCoordinator {
     /// Removes what a worker that has ended early has left: open transactions, and the shadow tables of parked tables.
     async fn clean_up(&self, context: &Context, record: &TableStateRecord) -> Result<(), Failure> {
         if record.copy_set.is_none() {
-            self.states.end_open_messages().await?;
+            self.table_sync.copy_sets.end_open_messages().await?;
         }
 
         let parked: Vec<_> = record
@@ -169,13 +173,16 @@ impl TableCoordinator {
             .filter(|(_, table)| table.is_parked() && table.may_have_shadow())
             .map(|(name, table)| rebuilt_table(name, table, false))
             .collect();
-        let (_, claim) = self.states.owner()?;
-        self.states.drop_shadows(context, &*claim, &parked).await
+        let (_, claim) = self.table_sync.states.owner()?;
+        self.table_sync
+            .copy_sets
+            .drop_shadows(context, &*claim, &parked)
+            .await
     }
 
     /// Whether the next copy set may begin at this position. While the source is down it may not, and captured changes are applied.
     async fn may_begin(&self, at: &Position) -> bool {
-        let record = self.states.record();
+        let record = self.table_sync.states.record();
         if record.copy_set.is_some() || record.waiting().next().is_none() {
             return false;
         }
@@ -187,7 +194,7 @@ impl TableCoordinator {
             return *at >= start.log_end;
         }
 
-        let query = self.states.settings.source_log_end();
+        let query = self.table_sync.settings.source_log_end();
         let Ok(Ok(log_end)) = tokio::time::timeout(SOURCE_QUERY_TIMEOUT, query).await else {
             tokio::time::sleep(SOURCE_RETRY_PAUSE).await;
             return false;
@@ -203,7 +210,7 @@ impl TableCoordinator {
             return Ok(false);
         }
 
-        let Err(failure) = Box::pin(self.states.begin_copy_set(at)).await else {
+        let Err(failure) = Box::pin(self.table_sync.copy_sets.begin_copy_set(at)).await else {
             self.retried.clear();
             return Ok(true);
         };
@@ -215,7 +222,7 @@ impl TableCoordinator {
         };
         *self.earliest_start.lock() = None;
         if !is_retried {
-            self.states.park(failure).await?;
+            self.table_sync.policy.park(failure).await?;
         }
         Ok(true)
     }
@@ -242,8 +249,11 @@ impl TableCoordinator {
             .map_err(|e| Failure::new(codes::apply::INTERNAL, format!("a table worker broke off: {e}")))?;
 
         match Box::pin(catch_up_exactly(outcome, &checkpoint.watermark.position)).await {
-            Ok(true) if self.states.record().is_prefilling() => {
-                self.states.update(TableStateRecord::end_copy_set).await?;
+            Ok(true) if self.table_sync.states.record().is_prefilling() => {
+                self.table_sync
+                    .states
+                    .update(TableStateRecord::end_copy_set)
+                    .await?;
             }
             Ok(true) => return Ok(Some(tables)),
             Ok(false) => {}
@@ -254,7 +264,7 @@ impl TableCoordinator {
 
     /// Decides whether the copy of these tables continues, begins again, or parks a table.
     async fn handle_worker_failure(&self, failure: Failure, tables: Vec<TableName>) -> Result<(), Failure> {
-        let settings = &self.states.settings;
+        let settings = &self.table_sync.settings;
         if settings.publishes() && failure.code() == codes::src::COLUMNS_CHANGED {
             // The next worker continues with the new columns.
             return Ok(());
@@ -263,7 +273,7 @@ impl TableCoordinator {
         let is_replicated_ddl =
             settings.new_tables.is_some() && failure.code() == codes::apply::DDL_NOT_FOLLOWED;
         if is_outdated(&failure) || is_replicated_ddl {
-            let (context, _) = self.states.owner()?;
+            let (context, _) = self.table_sync.states.owner()?;
             context.log.warn(format!("a copy begins again: {failure}"));
             let restarted = match failure.table() {
                 Some(name) => vec![name.clone()],
@@ -272,19 +282,21 @@ impl TableCoordinator {
             return self.restart(&restarted).await;
         }
 
-        let added = self.states.being_added()?;
-        self.states
+        let added = self.table_sync.settings.being_added()?;
+        self.table_sync
+            .policy
             .park(attribute_to_table(failure, &tables, &added))
             .await?;
 
-        let (context, _) = self.states.owner()?;
-        let record = self.states.record();
+        let (context, _) = self.table_sync.states.owner()?;
+        let record = self.table_sync.states.record();
         self.clean_up(&context, &record).await
     }
 
     /// Takes these tables out of the copy set; they are copied from the start.
     pub(crate) async fn restart(&self, tables: &[TableName]) -> Result<(), Failure> {
-        self.states
+        self.table_sync
+            .states
             .update(|record| {
                 for name in tables {
                     record.restart(name);
@@ -296,7 +308,7 @@ impl TableCoordinator {
 
     /// The tables that the user has asked for, perhaps after DDL that was not logged.
     pub(crate) fn requested(&self, tables: &[TableName]) -> BTreeSet<TableName> {
-        let record = self.states.record();
+        let record = self.table_sync.states.record();
         tables
             .iter()
             .filter(|name| {
@@ -311,7 +323,7 @@ impl TableCoordinator {
 
     /// Hands the tables of [`Self::finish`] back to the main stream.
     pub(crate) async fn join(&self) -> Result<(), Failure> {
-        Box::pin(self.states.join()).await
+        Box::pin(self.table_sync.copy_sets.join()).await
     }
 
     /// Whether all tables are streaming, so that the checkpoint speaks for all of them.
@@ -319,7 +331,7 @@ impl TableCoordinator {
     /// # Errors
     /// `OMS-APPLY-0019` if a table is parked or incomplete, since that does not end by itself.
     pub(crate) fn all_stream(&self) -> Result<bool, Failure> {
-        self.states.record().all_stream()
+        self.table_sync.states.record().all_stream()
     }
 
     pub(crate) fn worker_progress(&self) -> Progress {
@@ -332,7 +344,7 @@ impl TableCoordinator {
     /// The position after which a copy still needs the change log.
     pub(crate) fn needs_log_after(&self) -> Option<Position> {
         let applied = self.worker_progress().applied;
-        let from = self.states.record().copy_set.as_ref()?.from.clone();
+        let from = self.table_sync.states.record().copy_set.as_ref()?.from.clone();
         Some(applied.unwrap_or(from))
     }
 
@@ -344,7 +356,7 @@ impl TableCoordinator {
 
         let count = worker.members.as_ref().map_or(0, |members| members.tables.len());
         let tables = counted(count, "table");
-        if self.states.record().is_catching_up() {
+        if self.table_sync.states.record().is_catching_up() {
             format!(", {tables} catching up")
         } else {
             let rows = counted(self.worker_progress().rows, "row");
@@ -358,7 +370,7 @@ impl TableCoordinator {
         progress: watch::Receiver<ApplyProgress>,
         drain: &CancellationToken,
     ) -> Result<(), Failure> {
-        let mut was_catching_up = self.states.record().is_catching_up();
+        let mut was_catching_up = self.table_sync.states.record().is_catching_up();
         loop {
             tokio::time::sleep(POLL_INTERVAL).await;
             let now = progress.borrow().clone();
@@ -377,14 +389,14 @@ impl TableCoordinator {
                 .worker
                 .as_ref()
                 .is_some_and(|worker| worker.task.is_finished());
-            if may_begin || has_ended || !self.states.pending_requests()?.is_empty() {
+            if may_begin || has_ended || !self.table_sync.copy_sets.pending_requests()?.is_empty() {
                 drain.cancel();
             }
 
-            let is_catching_up = self.states.record().is_catching_up();
+            let is_catching_up = self.table_sync.states.record().is_catching_up();
             if is_catching_up != was_catching_up {
                 was_catching_up = is_catching_up;
-                self.states.report().await?;
+                self.table_sync.states.report().await?;
             }
         }
     }

@@ -6,34 +6,33 @@ use async_trait::async_trait;
 use oms_connector::SchemaChange;
 use oms_core::{Failure, Position, TableName};
 
-use super::TableStates;
+use super::TableSync;
 use crate::definitions::{SchemaChangeRefusal, TableFallback};
 
-/// Each method calls the inherent one of the same name.
 #[async_trait]
-impl TableFallback for TableStates {
+impl TableFallback for TableSync {
     fn detached(&self) -> BTreeSet<TableName> {
-        Self::detached(self)
+        self.states.detached()
     }
 
     fn detached_tables(&self) -> Vec<(TableName, TableName)> {
-        Self::detached_tables(self)
+        self.states.detached_tables()
     }
 
     fn is_filtered(&self, name: &TableName) -> bool {
-        Self::is_filtered(self, name)
+        self.policy.is_filtered(name)
     }
 
     fn is_rebuilt_after(&self, name: &TableName, at: &Position) -> bool {
-        Self::is_rebuilt_after(self, name, at)
+        self.policy.is_rebuilt_after(name, at)
     }
 
     fn were_requested_after(&self, change: &SchemaChange) -> bool {
-        Self::were_requested_after(self, change)
+        self.policy.were_requested_after(change)
     }
 
     async fn rebuild_obstacle(&self, tables: &BTreeSet<TableName>) -> Result<Option<String>, Failure> {
-        Self::rebuild_obstacle(self, tables).await
+        self.policy.rebuild_obstacle(tables).await
     }
 
     async fn take_over(
@@ -41,10 +40,10 @@ impl TableFallback for TableStates {
         change: &SchemaChange,
         refusal: SchemaChangeRefusal,
     ) -> Result<Option<String>, Failure> {
-        Self::take_over(self, change, refusal).await
+        self.policy.take_over(change, refusal).await
     }
 
     async fn copy_missed(&self, present: Vec<TableName>) -> Result<(), Failure> {
-        Self::copy_missed(self, present).await
+        self.copy_sets.copy_missed(present).await
     }
 }

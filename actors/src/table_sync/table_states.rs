@@ -1,11 +1,11 @@
 //! Keeps the table states at the destination, under the claim of incremental synchronization, and reports them.
+//!
+//! [`TableStates::update`] writes a changed record under the claim before any job can read it. So a later owner finds every
+//! state that was acted on, and a fenced owner changes none. Only the phases of a copy set stay in memory, because its worker
+//! stores its own progress.
 
-use std::{
-    collections::BTreeSet,
-    sync::{Arc, atomic::AtomicBool},
-};
+use std::{collections::BTreeSet, sync::Arc};
 
-use oms_connector::SchemaChange;
 use oms_core::{Claim, Failure, TableName, codes};
 use oms_meta::MetaCommand;
 use oms_proto::meta::ReportTableStates;
@@ -13,50 +13,33 @@ use parking_lot::Mutex;
 
 use super::{
     TableSyncSettings,
-    schema_change::policy::StreamingTables,
     state::{
         record::TableStateRecord,
         report::{is_known, new_tables, state_report},
         transitions::{CopyMode, DetachedTable, TablePhase},
     },
+    topics::stale::StaleTopics,
 };
-use crate::{
-    Context, ReportedFact,
-    definitions::{Decision, SchemaHistory},
-};
+use crate::{Context, ReportedFact};
 
 /// The states of a project's tables. A table enters or leaves the main stream only between two of its runs, or at DDL.
 pub(crate) struct TableStates {
-    pub(crate) settings: Arc<TableSyncSettings>,
+    pub(super) settings: Arc<TableSyncSettings>,
     record: Mutex<Arc<TableStateRecord>>,
     owner: Mutex<Option<(Context, Arc<dyn Claim>)>>,
-    pub(super) streaming: Mutex<StreamingTables>,
-    /// The schema history of a source that logs no DDL, once it was opened.
-    history: Mutex<Option<Arc<SchemaHistory>>>,
-    /// Notified after each schema change.
-    pub(crate) schema_changed: tokio::sync::Notify,
     /// Held while the record changes.
     updating: tokio::sync::Mutex<()>,
-    /// A value was refused, so that writes need savepoints.
-    pub(super) expects_bad_values: AtomicBool,
-    /// Held by the apply worker that records a skipped change.
-    pub(super) skipping: tokio::sync::Mutex<()>,
     /// The last report of this run; locked while one is made.
     reported: tokio::sync::Mutex<Option<ReportTableStates>>,
 }
 
 impl TableStates {
-    pub(crate) fn new(settings: TableSyncSettings) -> Self {
+    pub(super) fn new(settings: Arc<TableSyncSettings>) -> Self {
         Self {
-            settings: Arc::new(settings),
+            settings,
             record: Mutex::default(),
             owner: Mutex::default(),
-            history: Mutex::default(),
-            schema_changed: tokio::sync::Notify::new(),
-            streaming: Mutex::default(),
             updating: tokio::sync::Mutex::default(),
-            expects_bad_values: AtomicBool::new(false),
-            skipping: tokio::sync::Mutex::default(),
             reported: tokio::sync::Mutex::default(),
         }
     }
@@ -79,54 +62,56 @@ impl TableStates {
         };
 
         *self.record.lock() = Arc::new(stored.unwrap_or_default());
-        *self.history.lock() = None;
-        *self.reported.lock().await = None;
         Ok(())
+    }
+
+    /// Forgets the last report, so that the next one is compared with the metadata.
+    pub(super) async fn forget_report(&self) {
+        *self.reported.lock().await = None;
+    }
+
+    /// The metadata's list of stale topics, which is changed under this owner.
+    pub(crate) fn stale_topics(&self) -> StaleTopics<'_> {
+        StaleTopics::new(self)
     }
 
     pub(crate) fn record(&self) -> Arc<TableStateRecord> {
         self.record.lock().clone()
     }
 
-    /// The schema history of a source that logs no DDL. `None` for other sources, whose history has each statement already.
-    pub(super) async fn catalog_history(&self) -> Result<Option<Arc<SchemaHistory>>, Failure> {
-        let (context, claim) = self.owner()?;
-        let settings = &self.settings;
-        let Some(records) = settings.sink.records(&context.id) else {
-            return Ok(None);
-        };
-        let Some(start) = &settings.plan.positions.start else {
-            return Ok(None);
-        };
-        if settings.catalog.is_none() {
-            return Ok(None);
-        }
-
-        let known = self.history.lock().clone();
-        let history = match known {
-            Some(history) => history,
-            None => Arc::new(SchemaHistory::open(records, claim.clone(), context.clock, start).await?),
-        };
-        history.renew(claim);
-        Ok(Some(self.history.lock().insert(history).clone()))
-    }
-
-    /// Adds a change to [`Self::catalog_history`].
-    pub(crate) async fn record_event(
-        &self,
-        change: &SchemaChange,
-        decision: Decision,
-    ) -> Result<(), Failure> {
-        self.schema_changed.notify_one();
-        match Box::pin(self.catalog_history()).await? {
-            Some(history) => Box::pin(history.record(change, decision, &[], Vec::new())).await,
-            None => Ok(()),
-        }
-    }
-
     /// The tables and views that the main stream leaves out.
     pub(crate) fn detached(&self) -> BTreeSet<TableName> {
         self.record().left_out()
+    }
+
+    /// The tables that the main stream leaves out, at the source and in messages.
+    pub(crate) fn detached_tables(&self) -> Vec<(TableName, TableName)> {
+        let record = self.record();
+        let left_out = record
+            .tables
+            .iter()
+            .filter(|(_, t)| !t.is_streamed() && !t.is_view);
+        left_out
+            .map(|(name, table)| (name.clone(), table.destination.clone()))
+            .collect()
+    }
+
+    /// Whether the destination's table is going to be replaced, so that its definition no longer matters.
+    pub(crate) fn is_rebuilt(&self, name: &TableName) -> bool {
+        self.record()
+            .tables
+            .get(name)
+            .is_some_and(|table| table.mode == CopyMode::Rebuild)
+    }
+
+    /// Whether added and dropped columns are replicated to the destination's present table.
+    pub(crate) fn takes_columns(&self, name: &TableName) -> bool {
+        !self.is_rebuilt(name)
+            && self
+                .record()
+                .tables
+                .get(name)
+                .is_none_or(|table| !table.is_parked())
     }
 
     /// The tables that the main stream applies while they wait for a repair. Rows may be missing or in the way.
@@ -199,13 +184,13 @@ impl TableStates {
         }
 
         if !added.is_empty() {
-            let stale = self.reused_topics(&added)?;
+            let stale = self.stale_topics().reused_topics(&added)?;
             let fact = ReportedFact::Tables {
                 added,
                 gone: Vec::new(),
             };
             context.reporter.facts(fact).await?;
-            self.report_stale(stale).await?;
+            self.stale_topics().report_stale(stale).await?;
         }
 
         *reported = Some(report);

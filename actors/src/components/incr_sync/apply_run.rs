@@ -88,8 +88,8 @@ impl IncrSync {
         claimed.input.link = link?;
 
         let mut plan = self.plan(&claimed.input, stop_at);
-        if let Some(states) = &self.table_states {
-            plan.safe_until = states.settings.safe_until(plan.safe_until).await?;
+        if let Some(table_sync) = &self.table_sync {
+            plan.safe_until = table_sync.settings.safe_until(plan.safe_until).await?;
         }
         Ok(Some(plan))
     }
@@ -124,8 +124,8 @@ impl IncrSync {
     /// The numbers of the tables that stay in safe mode for the whole run.
     fn safe_mode_tables(&self, tables: &TableMap) -> BTreeSet<u32> {
         let mut numbers = self.settings.always_safe.among(tables);
-        if let Some(states) = &self.table_states {
-            for name in states.awaiting_repair() {
+        if let Some(table_sync) = &self.table_sync {
+            for name in table_sync.states.awaiting_repair() {
                 numbers.extend(tables.find(&name));
             }
         }
@@ -136,7 +136,7 @@ impl IncrSync {
     pub(super) fn safe_until(&self) -> Option<Position> {
         match &self.settings.safe_until {
             Some(end) => Some(end.clone()),
-            None => self.table_states.as_ref()?.replay_end(),
+            None => self.table_sync.as_ref()?.copy_sets.replay_end(),
         }
     }
 
@@ -241,7 +241,7 @@ impl IncrSync {
         let publishing = self.publish_progress(context, sources, caught_up);
 
         tokio::select! {
-            end = input.run(&run.engine, feed, self.table_states.as_ref(), &context.cancel) => end,
+            end = input.run(&run.engine, feed, self.table_sync.as_deref(), &context.cancel) => end,
             failed = publishing => failed.map(|()| SyncEnd::Cancelled),
             failed = noting => failed.map(|()| SyncEnd::Cancelled),
             failed = run.watch_copies(coordinator) => failed.map(|()| SyncEnd::Cancelled),

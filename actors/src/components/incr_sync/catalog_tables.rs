@@ -58,11 +58,11 @@ impl IncrSync {
             }
         }
 
-        if let Some(states) = &self.table_states {
-            if Box::pin(states.alter_in_place(&start.at, self.safe_until())).await? {
+        if let Some(table_sync) = &self.table_sync {
+            if Box::pin(table_sync.catalog.alter_in_place(&start.at, self.safe_until())).await? {
                 return Ok(None);
             }
-            selection.until = earlier(selection.until, states.alteration_position());
+            selection.until = earlier(selection.until, table_sync.catalog.alteration_position());
         }
 
         let failure = match self.pair_present(history, &selection, present, stored).await {
@@ -115,8 +115,8 @@ impl IncrSync {
     /// The project's tables. Where the catalog is followed, the metadata records which were added and removed, and lists all
     /// that are merged.
     fn listed_tables(&self) -> Result<Vec<TableNameMapping>, Failure> {
-        match &self.table_states {
-            Some(states) if self.follows_catalog() => states.listed_tables(),
+        match &self.table_sync {
+            Some(table_sync) if self.follows_catalog() => table_sync.catalog.listed_tables(),
             _ => Ok(self.settings.tables.clone()),
         }
     }
@@ -201,10 +201,10 @@ impl IncrSync {
         }
     }
 
-    /// [`crate::table_sync::TableStates::follow_catalog`], if there are table states.
+    /// Acts on the changes in the source's catalog, if single tables can be copied.
     pub(super) async fn follow_catalog(&self) -> Result<bool, Failure> {
-        match &self.table_states {
-            Some(states) => states.follow_catalog().await,
+        match &self.table_sync {
+            Some(table_sync) => table_sync.catalog.follow_catalog().await,
             None => Ok(false),
         }
     }

@@ -43,8 +43,8 @@ impl IncrSync {
         if let Some(unsaved) = tables.unsaved {
             unsaved.save(&*input.claim.record_writer()?).await?;
         }
-        if let Some(states) = &self.table_states {
-            Box::pin(states.check_message_keys(&input.pairs)).await?;
+        if let Some(table_sync) = &self.table_sync {
+            Box::pin(table_sync.topics.check_message_keys(&input.pairs)).await?;
         }
 
         let ddl = self.ddl_handler(&input, origin, &session.manual);
@@ -80,8 +80,8 @@ impl IncrSync {
             Ok(claim) => claim,
             Err(failure) => return Err(self.reclaim_after(context, failure).await),
         };
-        if let Some(states) = &self.table_states {
-            states.renew(context, claim.clone());
+        if let Some(table_sync) = &self.table_sync {
+            table_sync.states.renew(context, claim.clone());
         }
 
         let mut checkpoint = self.read_checkpoint(context, &*claim).await?;
@@ -122,7 +122,7 @@ impl IncrSync {
     /// Claims without tables after a table has failed a claim, and returns that failure. Parking the table needs a valid
     /// claim, and the failed one may have fenced its predecessor.
     async fn reclaim_after(&self, context: &Context, failure: Failure) -> Failure {
-        let Some(states) = &self.table_states else {
+        let Some(table_sync) = &self.table_sync else {
             return failure;
         };
         if failure.is_transient() || failure.is_fenced() {
@@ -131,7 +131,7 @@ impl IncrSync {
 
         match self.claim_sink(context, Arc::default()).await {
             Ok(claim) => {
-                states.renew(context, claim);
+                table_sync.states.renew(context, claim);
                 failure
             }
             Err(other) => {

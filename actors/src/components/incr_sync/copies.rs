@@ -77,10 +77,10 @@ impl IncrSync {
         input: &ApplyRunInput,
         tables: &[TableName],
     ) -> Result<(), Failure> {
-        let Some(states) = &self.table_states else {
+        let Some(table_sync) = &self.table_sync else {
             return Ok(());
         };
-        let added = states.being_added()?;
+        let added = table_sync.settings.being_added()?;
         if !tables.iter().any(|name| added.contains(name)) {
             return Ok(());
         }

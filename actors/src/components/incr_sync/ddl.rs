@@ -11,7 +11,7 @@ use oms_transform::MergedTables;
 use super::{IncrSync, schema_origin::SchemaOrigin, truncation::Truncation};
 use crate::{
     definitions::{ParsedDdl, SchemaHistory, manual_ddl::ManualDdl},
-    table_sync::{TableStates, copy::run_input::ApplyRunInput},
+    table_sync::{TableSync, copy::run_input::ApplyRunInput},
 };
 
 /// Parses each statement of a run, and gives it to the table states and to the project's policy.
@@ -20,7 +20,7 @@ pub(super) struct RunDdl {
     /// Whether the DDL of stored routines is recorded, for an emergency cut-over.
     records_programs: bool,
     truncation: Option<Arc<Truncation>>,
-    pub(super) states: Option<Arc<TableStates>>,
+    pub(super) table_sync: Option<Arc<TableSync>>,
     pub(super) manual: Arc<ManualDdl>,
     pub(super) claim: Arc<dyn Claim>,
     pub(super) pairs: Arc<Vec<TablePair>>,
@@ -48,7 +48,7 @@ impl IncrSync {
             origin: origin.clone(),
             records_programs: self.role == ProjectRole::Standalone && !self.settings.publishes,
             truncation: self.schema.truncation.clone(),
-            states: self.table_states.clone(),
+            table_sync: self.table_sync.clone(),
             manual: manual.clone(),
             claim: run.claim.clone(),
             pairs: run.pairs.clone(),
@@ -87,14 +87,14 @@ impl RunDdl {
 
     /// Whether the statement changes a detached table, or may make a table stale.
     fn concerns_table_states(&self, ddl: &ParsedDdl) -> bool {
-        let Some(states) = &self.states else {
+        let Some(table_sync) = &self.table_sync else {
             return false;
         };
-        if states.change_of_detached(ddl).is_some() {
+        if table_sync.policy.change_of_detached(ddl).is_some() {
             return true;
         }
 
-        match states.stale_after(ddl, self.replicates_ddl()) {
+        match table_sync.topics.stale_after(ddl, self.replicates_ddl()) {
             Ok(stale) => !stale.is_empty(),
             // `on_ddl` asks again, and can return the failure.
             Err(_) => true,
@@ -127,14 +127,14 @@ impl DdlHandler for RunDdl {
 
     async fn on_ddl(&self, ddl: &LoggedDdl, watermark: &Watermark) -> Result<AfterDdl, Failure> {
         let ddl = self.parse(ddl);
-        let Some(states) = &self.states else {
+        let Some(table_sync) = &self.table_sync else {
             return self.apply_policy(&ddl, watermark).await;
         };
 
-        let before = states.record();
-        let mut stale = states.stale_after(&ddl, self.replicates_ddl())?;
+        let before = table_sync.states.record();
+        let mut stale = table_sync.topics.stale_after(&ddl, self.replicates_ddl())?;
         if self.origin.tracks_ddl() {
-            Box::pin(states.restart_copies(&ddl)).await?;
+            Box::pin(table_sync.policy.restart_copies(&ddl)).await?;
         }
 
         let mut after = self.apply_policy(&ddl, watermark).await?;
@@ -142,16 +142,16 @@ impl DdlHandler for RunDdl {
             history.record_program(&ddl).await?;
         }
 
-        states.schema_changed.notify_one();
-        if before != states.record() {
-            states.report().await?;
+        table_sync.history.schema_changed.notify_one();
+        if before != table_sync.states.record() {
+            table_sync.states.report().await?;
             after = AfterDdl::Redefined;
         }
 
         // The copy of a detached table decides about its topic.
-        let detached = states.detached();
+        let detached = table_sync.states.detached();
         stale.retain(|name, _| !detached.contains(name));
-        states.report_stale(stale).await?;
+        table_sync.states.stale_topics().report_stale(stale).await?;
         Ok(after)
     }
 }

@@ -9,7 +9,7 @@ use super::IncrSync;
 use crate::{
     Context, LiveOption,
     change_log::log_feed::LogEventSource,
-    table_sync::{TableStates, repair::table::move_checkpoint},
+    table_sync::{TableSync, repair::table::move_checkpoint},
 };
 
 /// Bytes of events that are read at a time.
@@ -53,7 +53,7 @@ impl IncrSync {
     }
 
     /// If the change log lacks what follows the checkpoint: marks all tables for repair, and moves the checkpoint to the present.
-    pub(super) async fn pass_gap(&self, context: &Context, states: &TableStates) -> Result<(), Failure> {
+    pub(super) async fn pass_gap(&self, context: &Context, table_sync: &TableSync) -> Result<(), Failure> {
         let input = self.claim(context, Arc::default()).await?;
         let from = &input.checkpoint.watermark.position;
 
@@ -74,7 +74,7 @@ impl IncrSync {
         self.check_no_ddl_lost(from, &at)?;
 
         let reason = format!("the source has lost the changes after {from}");
-        states.repair(|_| true, &reason).await?;
+        table_sync.policy.repair(|_| true, &reason).await?;
         context.log.warn(format!(
             "{reason}: all rows are compared with those it has after {at}"
         ));

@@ -51,7 +51,7 @@ use crate::{
     },
     definitions::{HistorySettings, new_tables::NewTableWatch, settings::DdlReplicationSettings},
     destination::DestinationGuard,
-    table_sync::TableStates,
+    table_sync::TableSync,
 };
 
 /// Applies a project's changes. Runs until it is stopped.
@@ -69,7 +69,7 @@ pub struct IncrSync {
     pub(crate) counters: SyncCounters,
     pub(crate) cascades: CascadeScope,
     /// `None` if single tables cannot be copied.
-    pub(crate) table_states: Option<Arc<TableStates>>,
+    pub(crate) table_sync: Option<Arc<TableSync>>,
     /// `None` if nothing can replicate back to the source.
     pub(crate) topology: Option<Arc<ProjectTopology>>,
     /// `None` if there can be no emergency cut-over.
@@ -136,7 +136,7 @@ impl IncrSync {
             recovery: Recovery::default(),
             counters: SyncCounters::default(),
             cascades: CascadeScope::default(),
-            table_states: None,
+            table_sync: None,
             topology: None,
             keeper: None,
             guard: None,
@@ -191,8 +191,8 @@ impl IncrSync {
         };
 
         let never_notified = Notify::new();
-        let schema_changed = match &self.table_states {
-            Some(states) => &states.schema_changed,
+        let schema_changed = match &self.table_sync {
+            Some(table_sync) => &table_sync.history.schema_changed,
             None => &never_notified,
         };
         keeper.run(context, schema_changed).await
@@ -225,8 +225,8 @@ impl Behavior for IncrSync {
     }
 
     async fn remove(&self, context: &Context) -> Result<(), Failure> {
-        if let Some(states) = &self.table_states {
-            Box::pin(states.remove(context)).await?;
+        if let Some(table_sync) = &self.table_sync {
+            Box::pin(table_sync.remove(context)).await?;
         }
 
         let mappings = &self.settings.tables;

@@ -31,14 +31,14 @@ impl IncrSync {
         let failure = self.awaiting_new_log(failure);
         let failure = Box::pin(self.diagnose(context, session, origin, run, failure)).await;
 
-        if let Some(states) = &self.table_states
+        if let Some(table_sync) = &self.table_sync
             && self.follows_catalog()
         {
             let applied = match run.watermark() {
                 Some(watermark) => watermark.position,
                 None => start.at.clone(),
             };
-            return Box::pin(states.pass_refused_row(failure, &applied)).await;
+            return Box::pin(table_sync.catalog.pass_refused_row(failure, &applied)).await;
         }
         Err(failure)
     }
@@ -58,8 +58,8 @@ impl IncrSync {
             return Ok(true);
         }
 
-        match &self.table_states {
-            Some(states) => Ok(states.begins_to_skip(failure)),
+        match &self.table_sync {
+            Some(table_sync) => Ok(table_sync.bad_values.begins_to_skip(failure)),
             None => Ok(false),
         }
     }
@@ -127,7 +127,10 @@ impl IncrSync {
 
         let tables = self.decoded_tables(&input.pairs, origin);
         let charsets = server_charsets();
-        let parks = self.table_states.as_ref().is_some_and(|states| states.parks());
+        let parks = self
+            .table_sync
+            .as_ref()
+            .is_some_and(|table_sync| table_sync.states.parks());
         let feed = self.feed(context, tables, Arc::default(), Arc::default());
         let log = input.engine_feed(Box::new(feed));
 
@@ -147,7 +150,7 @@ impl IncrSync {
 
     /// Gets past a failure without stopping the project, where tables can be repaired, rebuilt or parked.
     pub(super) async fn recover(&self, context: &Context, failure: Failure) -> Result<(), Failure> {
-        let Some(states) = &self.table_states else {
+        let Some(table_sync) = &self.table_sync else {
             return Err(failure);
         };
         let code = failure.code();
@@ -157,7 +160,7 @@ impl IncrSync {
         }
 
         if code == codes::apply::POSITION_BEHIND_STORE && self.reconciles() {
-            let passing = Box::pin(self.pass_gap(context, states));
+            let passing = Box::pin(self.pass_gap(context, table_sync));
             let passed = context.cancel.run_until_cancelled(passing).await;
             return passed.unwrap_or(Ok(()));
         }
@@ -169,23 +172,23 @@ impl IncrSync {
                 return Ok(());
             }
             if code == codes::apply::DDL_NOT_FOLLOWED || code == codes::dst::COLUMN_MISSING {
-                return states.rebuild(failure).await;
+                return table_sync.policy.rebuild(failure).await;
             }
         }
 
-        states.park(failure).await
+        table_sync.policy.park(failure).await
     }
 
     pub(super) async fn restore_topics(&self) -> Result<bool, Failure> {
-        match (&self.table_states, &self.guard) {
-            (Some(states), Some(guard)) => Box::pin(states.restore_topics(guard)).await,
+        match (&self.table_sync, &self.guard) {
+            (Some(table_sync), Some(guard)) => Box::pin(table_sync.topics.restore_topics(guard)).await,
             _ => Ok(false),
         }
     }
 
     pub(super) async fn renew_topics(&self) -> Result<(), Failure> {
-        match (&self.table_states, &self.guard) {
-            (Some(states), Some(guard)) => Box::pin(states.renew_topics(guard)).await,
+        match (&self.table_sync, &self.guard) {
+            (Some(table_sync), Some(guard)) => Box::pin(table_sync.topics.renew_topics(guard)).await,
             _ => Ok(()),
         }
     }

@@ -61,10 +61,10 @@ impl IncrSync {
     ) -> Result<(SchemaOrigin, RunStart), Failure> {
         let mut claimed = None;
         if coordinator.is_none()
-            && let Some(states) = self.table_states.clone()
+            && let Some(table_sync) = self.table_sync.clone()
         {
             claimed = Some(self.claim(context, Arc::default()).await?);
-            *coordinator = Some(Box::pin(TableCoordinator::open(states, context)).await?);
+            *coordinator = Some(Box::pin(TableCoordinator::open(table_sync, context)).await?);
             self.renew_topics().await?;
             self.restore_topics().await?;
         }
@@ -158,7 +158,7 @@ impl IncrSync {
             selection: replication.selection.clone(),
             decisions: replication.decisions.clone(),
             start_rows: replication.start_rows.clone(),
-            table_states: self.table_states.clone().map(|states| states as _),
+            table_states: self.table_sync.clone().map(|table_sync| table_sync as _),
             group: replication.group.clone(),
 
             log: context.log.clone(),

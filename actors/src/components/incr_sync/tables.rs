@@ -71,8 +71,8 @@ impl IncrSync {
         origin: &mut SchemaOrigin,
         start: &RunStart,
     ) -> Result<Step<RunTables>, Failure> {
-        if let Some(states) = &self.table_states {
-            Box::pin(states.take_requests()).await?;
+        if let Some(table_sync) = &self.table_sync {
+            Box::pin(table_sync.copy_sets.take_requests()).await?;
             self.renew_topics().await?;
         }
 
@@ -211,8 +211,8 @@ impl IncrSync {
 
     /// The tables whose changes the main stream does not apply now.
     pub(super) fn detached(&self) -> BTreeSet<TableName> {
-        match &self.table_states {
-            Some(states) => states.detached(),
+        match &self.table_sync {
+            Some(table_sync) => table_sync.states.detached(),
             None => BTreeSet::new(),
         }
     }

@@ -98,14 +98,14 @@ impl RunDdl {
 
     /// Records the statement and the decision about it, under the first table that it names.
     async fn record_truncation(&self, ddl: &LoggedDdl, decision: Decision) -> Result<(), Failure> {
-        if let Some(states) = &self.states
+        if let Some(table_sync) = &self.table_sync
             && let Some(table) = ddl.context.truncated.first()
         {
             let change = SchemaChange {
                 position: Some(ddl.position.clone()),
                 ..SchemaChange::of_table(table, SchemaEffect::Truncation, ddl.statement.clone())
             };
-            states.record_event(&change, decision).await?;
+            table_sync.history.record_event(&change, decision).await?;
         }
         Ok(())
     }

@@ -16,7 +16,7 @@ use crate::{
     Context,
     change_log::log_feed::LogEventSource,
     table_sync::{
-        TableStates,
+        TableSync,
         refused_rows::failed_change::{FailedChangeSearch, is_about_a_row},
         schema_change::ddl::announce_truncation,
         settings::SafeModeTables,
@@ -34,7 +34,7 @@ const MEMORY_BYTES: usize = 32 << 20;
 /// The copies of a copy set, complete but for the changes since its start.
 #[derive(Clone)]
 pub(crate) struct CatchUp {
-    pub(crate) states: Arc<TableStates>,
+    pub(crate) table_sync: Arc<TableSync>,
     pub(crate) context: Context,
     pub(crate) source: Arc<dyn Source>,
     pub(crate) pairs: Arc<Vec<TablePair>>,
@@ -45,7 +45,7 @@ pub(crate) struct CatchUp {
 /// Ignores DDL, on which the main stream has decided. The exception is a TRUNCATE that is logged as a change of rows, because the
 /// main stream does not see it. It is sent to a queue; with any other destination the copy begins again.
 struct TruncateOnly {
-    states: Arc<TableStates>,
+    table_sync: Arc<TableSync>,
     queue: Option<Arc<dyn Claim>>,
     pairs: Arc<Vec<TablePair>>,
     snapshots: Vec<(TableName, Position)>,
@@ -83,8 +83,10 @@ impl DdlHandler for TruncateOnly {
             }
 
             announce_truncation(&**claim, ddl, number, pair).await?;
-            if !self.states.settings.removals.truncates {
-                self.states
+            if !self.table_sync.settings.removals.truncates {
+                self.table_sync
+                    .states
+                    .stale_topics()
                     .report_stale([(name.clone(), TRUNCATED.to_owned())].into())
                     .await?;
             }
@@ -141,7 +143,7 @@ impl CatchUp {
     /// Applies every change up to a position that the main stream has passed, and gives its own position.
     pub(crate) async fn run_to(&self, target: &Position) -> Result<Position, Failure> {
         let rules = if self.safe_until < *target {
-            self.states.settings.conflicts.as_ref()
+            self.table_sync.settings.conflicts.as_ref()
         } else {
             None
         };
@@ -151,14 +153,16 @@ impl CatchUp {
         }
 
         match Box::pin(self.apply(target, rules)).await {
-            Err(failure) if self.states.begins_to_skip(&failure) => Box::pin(self.apply(target, rules)).await,
+            Err(failure) if self.table_sync.bad_values.begins_to_skip(&failure) => {
+                Box::pin(self.apply(target, rules)).await
+            }
             reached => reached,
         }
     }
 
     /// Runs the apply engine once, up to `target`. If a row is refused, the failure names its table.
     async fn apply(&self, target: &Position, rules: Option<&ConflictRules>) -> Result<Position, Failure> {
-        let settings = &self.states.settings;
+        let settings = &self.table_sync.settings;
         let config = SyncConfig {
             lanes: settings.apply.lanes.min(APPLY_WORKERS),
             adaptive: None,
@@ -174,7 +178,7 @@ impl CatchUp {
         ));
         let plan = self.sync_plan(&tables, target).await?;
         let ddl = Arc::new(TruncateOnly {
-            states: self.states.clone(),
+            table_sync: self.table_sync.clone(),
             queue: settings.publishes().then(|| run.claim.clone()),
             pairs: self.pairs.clone(),
             snapshots: self.snapshots.clone(),
@@ -185,7 +189,7 @@ impl CatchUp {
 
         let log = self.change_log(&tables);
         let failure = match run
-            .run(&engine, log, Some(&self.states), &self.context.cancel)
+            .run(&engine, log, Some(&self.table_sync), &self.context.cancel)
             .await
         {
             Ok(SyncEnd::Reached(reached)) => return Ok(reached.position),
@@ -218,7 +222,7 @@ impl CatchUp {
 
     /// Claims the destination for one run of the apply engine, and reads the copy set's checkpoint.
     async fn claim_run(&self, lanes: u32, rules: Option<&ConflictRules>) -> Result<ApplyRunInput, Failure> {
-        let settings = &self.states.settings;
+        let settings = &self.table_sync.settings;
         let claim = settings
             .claim(self.context.epoch, self.pairs.clone(), lanes)
             .await?;
@@ -247,7 +251,7 @@ impl CatchUp {
 
     /// Which changes a run up to `target` skips, and which it applies in safe mode.
     async fn sync_plan(&self, tables: &TableMap, target: &Position) -> Result<SyncPlan, Failure> {
-        let settings = &self.states.settings;
+        let settings = &self.table_sync.settings;
         let skip_until = self
             .snapshots
             .iter()
@@ -255,7 +259,7 @@ impl CatchUp {
             .collect();
 
         let safe_until = settings.safe_until(Some(self.safe_until.clone())).await?;
-        let always_safe = if self.states.record().is_prefilling() {
+        let always_safe = if self.table_sync.states.record().is_prefilling() {
             SafeModeTables::All.among(tables)
         } else {
             settings.always_safe.among(tables)
@@ -272,7 +276,7 @@ impl CatchUp {
     }
 
     fn change_log(&self, tables: &Arc<TableMap>) -> LogEventSource {
-        let settings = &self.states.settings;
+        let settings = &self.table_sync.settings;
         settings.change_log(&self.context, self.source.clone(), tables.clone())
     }
 }

@@ -7,7 +7,7 @@ use oms_bidirectional::LinkFeed;
 use oms_core::{ApplyCheckpoint, Claim, Failure, LayeredClaim, TablePair};
 use tokio_util::sync::CancellationToken;
 
-use crate::{change_log::log_feed::LogEventSource, table_sync::table_states::TableStates};
+use crate::{change_log::log_feed::LogEventSource, table_sync::TableSync};
 
 /// The input of one run of the apply engine.
 pub(crate) struct ApplyRunInput {
@@ -49,15 +49,17 @@ impl ApplyRunInput {
         self,
         engine: &Synchronizer,
         log: LogEventSource,
-        states: Option<&Arc<TableStates>>,
+        table_sync: Option<&TableSync>,
         cancel: &CancellationToken,
     ) -> Result<SyncEnd, Failure> {
-        let log = self.engine_feed(match states {
-            Some(states) => states.watching_cascades(log),
+        let log = self.engine_feed(match table_sync {
+            Some(table_sync) => table_sync.topics.watching_cascades(log),
             None => Box::new(log),
         });
-        let claim = match states {
-            Some(states) if self.link.is_none() => states.skipping_bad_values(self.claim, self.pairs),
+        let claim = match table_sync {
+            Some(table_sync) if self.link.is_none() => {
+                table_sync.bad_values.skipping_bad_values(self.claim, self.pairs)
+            }
             _ => self.engine_claim(),
         };
 

@@ -17,7 +17,7 @@ use crate::{
     change_log::continuity::find_reset,
     supervision::TaskSupervisor,
     table_sync::{
-        TableStates,
+        TableSync,
         repair::{
             table::{CopySetRepair, Resumption, move_checkpoint},
             tied::TiedTables,
@@ -42,7 +42,7 @@ const COMPARED: u64 = 1;
 
 /// Copies one copy set, and catches up with the main stream.
 pub(crate) struct TableWorker {
-    pub(crate) states: Arc<TableStates>,
+    pub(crate) table_sync: Arc<TableSync>,
     pub(crate) context: Context,
     /// The table states when the worker began.
     pub(crate) record: Arc<TableStateRecord>,
@@ -139,7 +139,7 @@ impl TableWorker {
     /// Returns when the copies are close to the main stream and out of safe mode.
     pub(crate) async fn run(mut self) -> Result<CatchUp, Failure> {
         let supervisor = self.supervisor.clone();
-        let publishes = self.states.settings.publishes();
+        let publishes = self.table_sync.settings.publishes();
         let mut as_of = self.copy_set.from.clone();
         let mut failed_attempts = FailedAttempts::default();
 
@@ -192,7 +192,7 @@ impl TableWorker {
 
     /// Waits until the main stream has reached the present end of the source's log, if the source reports it.
     async fn let_main_stream_reach_present(&mut self) -> Result<(), Failure> {
-        let source = (self.states.settings.source)(None)?;
+        let source = (self.table_sync.settings.source)(None)?;
         if let Ok(now) = source.current_position().await {
             drop(self.main.wait_for(|main| *main >= now).await);
         }
@@ -208,7 +208,7 @@ impl TableWorker {
 
     /// The work on the copy set's rows, with a new source.
     pub(crate) fn fill(&self, as_of: &Position) -> Result<CopySetFill, Failure> {
-        let settings = self.states.settings.clone();
+        let settings = self.table_sync.settings.clone();
         Ok(CopySetFill {
             copy_set: CopySetTables::from_record(&settings, &self.record, &self.copy_set, as_of)?,
             settings,
@@ -218,18 +218,18 @@ impl TableWorker {
 
     /// Prepares the tables, fills them and catches up. Leaves out the steps that an earlier attempt has finished.
     async fn attempt(&mut self, fill: CopySetFill) -> Result<CatchUp, Failure> {
-        let publishes = self.states.settings.publishes();
+        let publishes = self.table_sync.settings.publishes();
         let source = fill.copy_set.source.clone();
         let tied = TiedTables::from_record(&self.record);
         let untied = fill.only(|name| !tied.children.contains(name));
 
-        self.states.advance(TablePhase::Preparing).await;
+        self.table_sync.states.advance(TablePhase::Preparing).await;
         let passed = self.read_passed_steps(&fill).await?;
         if !passed.is_prepared {
             Box::pin(self.prepare(&untied)).await?;
         }
 
-        self.states.advance(TablePhase::Filling).await;
+        self.table_sync.states.advance(TablePhase::Filling).await;
         let pairs = fill.pairs().await?;
         self.await_main_stream(&*source).await?;
         if publishes && !passed.is_compared {
@@ -251,7 +251,7 @@ impl TableWorker {
             .into_iter()
             .filter_map(|table| Some((table.table, table.snapshot?)));
         let mut catch_up = CatchUp {
-            states: self.states.clone(),
+            table_sync: self.table_sync.clone(),
             context: self.context.clone(),
             source,
             pairs,
@@ -269,14 +269,14 @@ impl TableWorker {
             self.copy_set.from
         ));
 
-        self.states.advance(TablePhase::CatchingUp).await;
+        self.table_sync.states.advance(TablePhase::CatchingUp).await;
         catch_up.follow(&mut self.main).await?;
         Ok(catch_up)
     }
 
     /// Fences earlier workers, and reads how far they have come.
     async fn read_passed_steps(&self, fill: &CopySetFill) -> Result<PassedSteps, Failure> {
-        let settings = &self.states.settings;
+        let settings = &self.table_sync.settings;
         let claim = fill.claim(Arc::default()).await?;
         let stored = match settings.copy_sink.records(&settings.claimant) {
             Some(records) => records.read(STEP_LIST, PREPARED, 2).await?,
@@ -362,9 +362,13 @@ impl TableWorker {
             return Ok(());
         }
 
-        let settings = &self.states.settings;
+        let settings = &self.table_sync.settings;
         let project = settings.with_project(Clone::clone)?;
-        let mut session = self.states.ddl_session(claim, &rebuilt, true).await?;
+        let mut session = self
+            .table_sync
+            .copy_sets
+            .ddl_session(claim, &rebuilt, true)
+            .await?;
         let created = settings
             .rebuilder()?
             .create_shadows(&project, &rebuilt, &mut *session)

@@ -9,20 +9,13 @@ use oms_meta::copied_addition;
 use oms_plan::ProjectRole;
 use oms_proto::meta::ProjectRecord;
 
-use crate::table_sync::{TableStates, TableSyncSettings, state::transitions::CopyMode};
+use super::CopySets;
+use crate::table_sync::{TableSyncSettings, state::transitions::CopyMode};
 
-impl TableStates {
-    /// The tables and views of the addition that is under way.
-    pub(crate) fn being_added(&self) -> Result<BTreeSet<TableName>, Failure> {
-        self.settings.with_project(|project| {
-            let objects = copied_addition(project).into_iter().flat_map(|c| &c.objects);
-            objects.map(|o| TableName::new(&o.database, &o.table)).collect()
-        })
-    }
-
+impl CopySets {
     /// Lets those of the source's tables wait for a copy that are selected, but whose CREATE is in no captured log.
     pub(crate) async fn copy_missed(&self, present: Vec<TableName>) -> Result<(), Failure> {
-        let record = self.record();
+        let record = self.states.record();
         let selection = self.settings.selection()?;
         let plan = &self.settings.plan;
         if !(plan.imports && plan.creates_tables && plan.role == ProjectRole::Standalone) {
@@ -38,14 +31,14 @@ impl TableStates {
             };
 
             if !plan.publishes() && self.settings.destination_has(&to).await? {
-                let (context, _) = self.owner()?;
+                let (context, _) = self.states.owner()?;
                 context.log.warn(format!(
                     "{name} is not copied, because the destination has {to}; add it with `omsnode project objects add`"
                 ));
             } else {
                 let reason = "it was created before capture began".to_owned();
                 let creation = SchemaChange::of_table(name, SchemaEffect::Definition, reason);
-                self.detach(&creation, None).await?;
+                self.policy.detach(&creation, None).await?;
             }
         }
         Ok(())
@@ -63,7 +56,9 @@ impl TableStates {
     ) -> Result<CopyMode, Failure> {
         let settings = &self.settings;
         if has_key && settings.import.existing == ExistingPolicy::Ignore && settings.has_level_9()? {
-            let claim = settings.claim(self.owner()?.0.epoch, Arc::default(), 1).await?;
+            let claim = settings
+                .claim(self.states.owner()?.0.epoch, Arc::default(), 1)
+                .await?;
             // An import would skip the chunks of an earlier copy.
             let is_first_copy = claim.receipts(name, 0, 1).await?.is_empty();
             return Ok(if is_first_copy {
@@ -81,6 +76,14 @@ impl TableStates {
 }
 
 impl TableSyncSettings {
+    /// The tables and views of the addition that is under way.
+    pub(crate) fn being_added(&self) -> Result<BTreeSet<TableName>, Failure> {
+        self.with_project(|project| {
+            let objects = copied_addition(project).into_iter().flat_map(|c| &c.objects);
+            objects.map(|o| TableName::new(&o.database, &o.table)).collect()
+        })
+    }
+
     /// Whether there is an addition under way, and this holds for its sub-project.
     pub(super) fn addition_is(&self, holds: fn(&ProjectRecord) -> bool) -> Result<bool, Failure> {
         let state = self.metadata.state()?;

@@ -6,9 +6,11 @@ use oms_core::{Failure, Position, Source, TableName, TableSchema, codes};
 use oms_plan::{CascadeTie, DdlPolicy, cascade_ties};
 use oms_schema::{AlterScope, ColumnHistory};
 
-use super::plan::{Candidates, CopySetPlan, DestinationTables};
+use super::{
+    CopySets,
+    plan::{Candidates, CopySetPlan, DestinationTables},
+};
 use crate::table_sync::{
-    TableStates,
     state::{
         record::{CopySet, TableStateRecord, rebuilt_table},
         transitions::CopyMode,
@@ -37,13 +39,13 @@ pub(crate) async fn present_tables(
     Ok(present)
 }
 
-impl TableStates {
+impl CopySets {
     /// Makes the waiting tables a copy set from the main stream's position, or first detaches tables that are tied to them.
     ///
     /// # Errors
     /// With [`Failure::table`] if one of them cannot be copied.
     pub(crate) async fn begin_copy_set(&self, from: &Position) -> Result<(), Failure> {
-        let record = self.record();
+        let record = self.states.record();
         let source = (self.settings.source)(None)?;
         let names: Vec<TableName> = record.waiting_tables().map(|(name, _)| name.clone()).collect();
         if names.is_empty() {
@@ -53,7 +55,7 @@ impl TableStates {
         // If the source's definitions change any state, the next call begins with the new states.
         let schemas = present_tables(&*source, &names).await?;
         let ties = self.unlogged_ties(&*source, &schemas).await?;
-        if self.follow_parents(&ties).await? || self.park_unequal_members(&schemas).await? {
+        if self.follow_parents(&ties).await? || self.merged.park_unequal_members(&schemas).await? {
             return Ok(());
         }
         self.note_unlogged_keys(&*source, &schemas).await?;
@@ -75,7 +77,7 @@ impl TableStates {
             let parent_names = parents.iter().map(|(name, _)| name.clone()).collect();
             match candidates.prefill(plan, parent_names) {
                 Some(prefill) if self.settings.has_level_9()? => plan = prefill,
-                _ => return self.detach_all(parents).await.map(drop),
+                _ => return self.states.detach_all(parents).await.map(drop),
             }
         }
 
@@ -98,7 +100,8 @@ impl TableStates {
     async fn note_unlogged_keys(&self, source: &dyn Source, schemas: &[TableSchema]) -> Result<(), Failure> {
         let has_cascades = schemas.iter().any(|table| !table.cascades.is_empty());
         if self.settings.publishes() && has_cascades && !source.logs_cascades().await? {
-            self.update(|record| replace_keys(&mut record.unlogged_keys, schemas))
+            self.states
+                .update(|record| replace_keys(&mut record.unlogged_keys, schemas))
                 .await?;
         }
         Ok(())
@@ -161,10 +164,10 @@ impl TableStates {
     ) -> Result<(), Failure> {
         self.report_gone(plan.absent.never_copied.clone()).await?;
         let members: Vec<TableName> = plan.modes.keys().cloned().collect();
-        self.forget_skipped(&members).await?;
+        self.bad_values.forget_skipped(&members).await?;
 
         if self.settings.plan.ddl == DdlPolicy::FollowLog {
-            let (context, claim) = self.owner()?;
+            let (context, claim) = self.states.owner()?;
             let tables = plan.with_missed_ddl(record);
             Box::pin(
                 self.settings
@@ -201,7 +204,8 @@ impl TableStates {
         }
 
         let publishes = self.settings.publishes();
-        self.update(|record| plan.begin(record, copy_set, publishes))
+        self.states
+            .update(|record| plan.begin(record, copy_set, publishes))
             .await?;
         Ok(())
     }
@@ -209,7 +213,7 @@ impl TableStates {
     /// Replaces the waiting views. They come last, when the tables that they read have their new definitions. A view that waits
     /// for a recopy is only released: with that request the user says that it is in place.
     async fn replace_views(&self) -> Result<(), Failure> {
-        let record = self.record();
+        let record = self.states.record();
         let views: Vec<_> = record
             .waiting()
             .filter(|(_, view)| view.mode == CopyMode::Rebuild)
@@ -219,7 +223,7 @@ impl TableStates {
         if !views.is_empty() && !self.settings.publishes() {
             let rebuilder = self.settings.rebuilder()?;
             let project = self.settings.with_project(Clone::clone)?;
-            let (context, claim) = self.owner()?;
+            let (context, claim) = self.states.owner()?;
 
             let mut session = claim.definer(&rebuilder.settings().await?).await?;
             let replaced = rebuilder.replace_views(&project, &views, &mut *session).await;
@@ -229,7 +233,8 @@ impl TableStates {
             }
         }
 
-        self.update(|record| record.tables.retain(|_, view| !view.awaits_copy_set()))
+        self.states
+            .update(|record| record.tables.retain(|_, view| !view.awaits_copy_set()))
             .await?;
         Ok(())
     }

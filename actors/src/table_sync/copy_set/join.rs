@@ -5,16 +5,14 @@ use std::{collections::BTreeSet, sync::Arc};
 use oms_connector::RebuiltTable;
 use oms_core::{Claim, DdlExecutor, Epoch, Failure, TableName, counted};
 
+use super::CopySets;
 use crate::{
     Context, ReportedFact,
     definitions::applied::save_applied,
-    table_sync::{
-        TableStates,
-        state::record::{CopySet, TableStateRecord, rebuilt_table},
-    },
+    table_sync::state::record::{CopySet, TableStateRecord, rebuilt_table},
 };
 
-impl TableStates {
+impl CopySets {
     /// A DDL session. With `settles` it waits until no interrupted statement on these tables is running.
     pub(crate) async fn ddl_session(
         &self,
@@ -48,13 +46,13 @@ impl TableStates {
                 gone,
             },
         };
-        self.owner()?.0.reporter.facts(fact).await
+        self.states.owner()?.0.reporter.facts(fact).await
     }
 
     /// Hands the copy set's tables back. Their copies must be exactly at the main stream's checkpoint.
     pub(crate) async fn join(&self) -> Result<(), Failure> {
-        let record = self.record();
-        let (context, claim) = self.owner()?;
+        let record = self.states.record();
+        let (context, claim) = self.states.owner()?;
         let Some(copy_set) = &record.copy_set else {
             return Ok(());
         };
@@ -73,8 +71,8 @@ impl TableStates {
         let gone = joined.iter().filter(|name| copy_set.dropped.contains(name));
         self.report_gone(gone.cloned().collect()).await?;
 
-        self.update(TableStateRecord::end_copy_set).await?;
-        if let Some(history) = self.catalog_history().await? {
+        self.states.update(TableStateRecord::end_copy_set).await?;
+        if let Some(history) = self.history.open().await? {
             history.end_stop().await?;
         }
 
@@ -104,12 +102,13 @@ impl TableStates {
             Some(keys) => keys.clone(),
             None => rebuilder.referring_keys(rebuilt).await?,
         };
-        self.update(|record| {
-            if let Some(copy_set) = &mut record.copy_set {
-                copy_set.swap = Some(keys.clone());
-            }
-        })
-        .await?;
+        self.states
+            .update(|record| {
+                if let Some(copy_set) = &mut record.copy_set {
+                    copy_set.swap = Some(keys.clone());
+                }
+            })
+            .await?;
 
         let was_interrupted = copy_set.swap.is_some();
         let mut session = self.ddl_session(claim, rebuilt, was_interrupted).await?;
@@ -162,7 +161,7 @@ impl TableStates {
 
     /// Forgets the tables that the user has removed from the project.
     pub(crate) async fn forget_removed(&self) -> Result<(), Failure> {
-        let record = self.record();
+        let record = self.states.record();
         let selection = self.settings.selection()?;
 
         let removed: Vec<RebuiltTable> = record
@@ -171,7 +170,7 @@ impl TableStates {
             .filter(|(name, _)| !selection.selects(name))
             .map(|(name, table)| rebuilt_table(name, table, false))
             .collect();
-        let (context, claim) = self.owner()?;
+        let (context, claim) = self.states.owner()?;
         self.drop_shadows(&context, &*claim, &removed).await?;
         if !removed.is_empty() {
             self.end_open_messages().await?;
@@ -179,13 +178,14 @@ impl TableStates {
 
         let names = record.tables.keys().chain(record.incomplete.keys());
         let unselected: Vec<TableName> = names.filter(|name| !selection.selects(name)).cloned().collect();
-        self.forget_skipped(&unselected).await?;
-        self.update(|record| {
-            for name in &unselected {
-                record.remove(name);
-            }
-        })
-        .await?;
+        self.bad_values.forget_skipped(&unselected).await?;
+        self.states
+            .update(|record| {
+                for name in &unselected {
+                    record.remove(name);
+                }
+            })
+            .await?;
         Ok(())
     }
 
@@ -193,16 +193,15 @@ impl TableStates {
     pub(crate) async fn end_open_messages(&self) -> Result<(), Failure> {
         if self.settings.publishes() {
             self.settings
-                .claim(self.owner()?.0.epoch, Arc::default(), 1)
+                .claim(self.states.owner()?.0.epoch, Arc::default(), 1)
                 .await?;
         }
         Ok(())
     }
 
-    /// Fences the copies for good, and removes their shadow tables and checkpoints.
+    /// Fences the copies for good, and removes their shadow tables and checkpoints. The states must be loaded.
     pub(crate) async fn remove(&self, context: &Context) -> Result<(), Failure> {
-        self.load(context).await?;
-        let record = self.record();
+        let record = self.states.record();
         if record.last_copy_set == 0 {
             return Ok(());
         }

@@ -10,9 +10,9 @@ use oms_proto::{
     v1::ComponentState,
 };
 
-use super::requested_copies::RequestedCopies;
+use super::{CopySets, requested_copies::RequestedCopies};
 use crate::table_sync::{
-    TableStates, TableSyncSettings,
+    TableSyncSettings,
     state::{
         record::{TableStateRecord, rebuilt_table},
         selection::TableSelection,
@@ -25,9 +25,9 @@ const CAPTURE_POLLS: u32 = 100;
 /// The pause after each of those checks.
 const CAPTURE_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-impl TableStates {
+impl CopySets {
     pub(crate) fn pending_requests(&self) -> Result<Vec<TableRequest>, Failure> {
-        let taken = self.record().last_request;
+        let taken = self.states.record().last_request;
         self.settings.with_project(|project| {
             let pending = project
                 .table_requests
@@ -46,7 +46,7 @@ impl TableStates {
 
         let selection = self.settings.selection()?;
         let mode_of_added = self.settings.mode_of_added()?;
-        let record = self.record();
+        let record = self.states.record();
         let mut copies = RequestedCopies::new(&requests, mode_of_added, &record);
         // Merged tables leave the main stream together.
         let leaving = selection.with_merged_tables(&record, &copies.leaving());
@@ -64,7 +64,7 @@ impl TableStates {
             &log_end,
             self.settings.metadata.now_ms(),
             |name| selection.destination(name),
-            |name| self.was_published(name),
+            |name| self.states.stale_topics().was_published(name),
         );
         let publishes = self.settings.publishes();
         let (resent, detached): (Vec<_>, Vec<_>) = states.into_iter().partition(|(name, table)| {
@@ -72,20 +72,21 @@ impl TableStates {
         });
         let abandoned = self.abandoned_rebuilds(&detached);
 
-        self.update(|record| {
-            record.last_request = last;
-            if publishes {
-                note_renewed_topics(record, &requests);
-            }
-            forget_kept_rows(record, &detached, &added);
-            selection.detach(record, detached);
-            for (name, table) in resent {
-                record.resend(&name, table);
-            }
-        })
-        .await?;
+        self.states
+            .update(|record| {
+                record.last_request = last;
+                if publishes {
+                    note_renewed_topics(record, &requests);
+                }
+                forget_kept_rows(record, &detached, &added);
+                selection.detach(record, detached);
+                for (name, table) in resent {
+                    record.resend(&name, table);
+                }
+            })
+            .await?;
 
-        let (context, claim) = self.owner()?;
+        let (context, claim) = self.states.owner()?;
         self.drop_shadows(&context, &*claim, &abandoned).await
     }
 
@@ -94,7 +95,7 @@ impl TableStates {
         states
             .iter()
             .filter(|(name, table)| {
-                table.mode != CopyMode::Rebuild && !table.is_view && self.is_rebuilt(name)
+                table.mode != CopyMode::Rebuild && !table.is_view && self.states.is_rebuilt(name)
             })
             .map(|(name, table)| rebuilt_table(name, table, false))
             .collect()

@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use oms_core::{Failure, TableName, codes};
 use oms_plan::CascadeTie;
 
+use super::CopySets;
 use crate::table_sync::{
-    TableStates,
     schema_change::policy::edited_objects,
     state::{
         record::TableStateRecord,
@@ -18,11 +18,11 @@ use crate::table_sync::{
 /// The reason of a table that gets only its changes during the repair of another.
 pub(crate) const TIED_TO_REPAIR: &str = "a cascading foreign key ties it to a table that is repaired";
 
-impl TableStates {
+impl CopySets {
     /// The ties without those between a table that is being added and an older one. An older table must not leave the main
     /// stream for an addition, whose precheck has named these ties.
     fn counted_ties(&self, ties: &[CascadeTie]) -> Result<Vec<CascadeTie>, Failure> {
-        let added = self.being_added()?;
+        let added = self.settings.being_added()?;
         let counted = ties
             .iter()
             .filter(|(child, parent)| added.contains(child) == added.contains(parent));
@@ -31,7 +31,7 @@ impl TableStates {
 
     /// Gives each child a state that follows its parent's. Says whether a state has changed.
     pub(crate) async fn follow_parents(&self, ties: &[CascadeTie]) -> Result<bool, Failure> {
-        let record = self.record();
+        let record = self.states.record();
         let now_ms = self.settings.metadata.now_ms();
         let listed = self.settings.selection()?.listed;
         let ties = self.counted_ties(ties)?;
@@ -41,14 +41,14 @@ impl TableStates {
             let rules = ChildRules {
                 record: &record,
                 listed: &listed,
-                is_customized: &|child| self.customization(project, &edited, child).is_some(),
+                is_customized: &|child| self.policy.customization(project, &edited, child).is_some(),
                 now_ms,
             };
             ties.iter()
                 .filter_map(|(child, parent)| Some((child.clone(), rules.next_state(child, parent)?)))
                 .collect()
         })?;
-        self.detach_all(children).await
+        self.states.detach_all(children).await
     }
 
     /// The streaming parents of waiting tables, each with the state in which it gives a copy set its changes and nothing else.
@@ -56,7 +56,7 @@ impl TableStates {
         &self,
         ties: &[CascadeTie],
     ) -> Result<Vec<(TableName, DetachedTable)>, Failure> {
-        let record = self.record();
+        let record = self.states.record();
         let listed = self.settings.selection()?.listed;
 
         let mut parents = Vec::new();

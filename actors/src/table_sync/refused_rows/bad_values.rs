@@ -2,7 +2,10 @@
 
 use std::{
     hash::{DefaultHasher, Hash as _, Hasher as _},
-    sync::{Arc, atomic::Ordering},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
 use async_trait::async_trait;
@@ -14,7 +17,7 @@ use oms_plan::{server_charsets, server_id};
 use serde::{Deserialize, Serialize};
 
 use super::failed_change::FailedChange;
-use crate::table_sync::{TableStates, state::transitions::ParkCause};
+use crate::table_sync::{TableStates, TableSyncSettings, state::transitions::ParkCause};
 
 /// A change that was skipped. It is kept at the destination, because keys belong in no log and no metadata.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -87,7 +90,26 @@ fn is_refusal(code: ErrorCode) -> bool {
     is_bad_value(code) || [codes::apply::ROW_MISSING, codes::apply::ROW_EXISTS].contains(&code)
 }
 
-impl TableStates {
+/// Skips the changes whose values the destination cannot hold, and marks their tables as incomplete.
+pub(crate) struct BadValueSkipper {
+    settings: Arc<TableSyncSettings>,
+    states: Arc<TableStates>,
+    /// A value was refused, so that writes need savepoints.
+    expects_bad_values: AtomicBool,
+    /// Held by the apply worker that records a skipped change.
+    skipping: tokio::sync::Mutex<()>,
+}
+
+impl BadValueSkipper {
+    pub(crate) fn new(states: Arc<TableStates>) -> Self {
+        Self {
+            settings: states.settings.clone(),
+            states,
+            expects_bad_values: AtomicBool::new(false),
+            skipping: tokio::sync::Mutex::default(),
+        }
+    }
+
     /// Whether this failure of a run is the first bad value, so that the next run skips it. Until then writes need no savepoints.
     pub(crate) fn begins_to_skip(&self, failure: &Failure) -> bool {
         self.settings.skips_bad_values.is_some()
@@ -102,7 +124,7 @@ impl TableStates {
         pairs: Arc<Vec<TablePair>>,
     ) -> Arc<dyn Claim> {
         let is_needed =
-            self.expects_bad_values.load(Ordering::Relaxed) || !self.record().incomplete.is_empty();
+            self.expects_bad_values.load(Ordering::Relaxed) || !self.states.record().incomplete.is_empty();
         let Some(dialect) = &self.settings.skips_bad_values else {
             return claim;
         };
@@ -111,7 +133,7 @@ impl TableStates {
         }
 
         let layer = Arc::new(SkipPolicy {
-            states: self.clone(),
+            skipper: self.clone(),
             pairs,
             dialect: dialect.clone(),
         });
@@ -121,31 +143,32 @@ impl TableStates {
     /// Makes a skip durable and known to the metadata. That must precede the commit of its transaction.
     async fn note_skipped(&self, skipped: &SkippedChange, cause: ParkCause) -> Result<(), Failure> {
         let _alone = self.skipping.lock().await;
-        let (context, claim) = self.owner()?;
+        let (context, claim) = self.states.owner()?;
         let name = &skipped.table;
 
-        if !self.record().incomplete.contains_key(name) {
+        if !self.states.record().incomplete.contains_key(name) {
             context.log.error(format!(
                 "{name} is incomplete: a change is skipped: {}",
                 skipped.cause
             ));
             let since = (cause, self.settings.metadata.now_ms());
-            self.update(|record| {
-                record.incomplete.insert(name.clone(), since);
-            })
-            .await?;
+            self.states
+                .update(|record| {
+                    record.incomplete.insert(name.clone(), since);
+                })
+                .await?;
         }
 
         claim.record_writer()?.put(&[skipped.record()?]).await?;
-        self.report().await
+        self.states.report().await
     }
 
     /// Removes the keys of these tables' skipped changes.
     pub(crate) async fn forget_skipped(&self, tables: &[TableName]) -> Result<(), Failure> {
-        let record = self.record();
+        let record = self.states.record();
         for table in tables {
             if record.incomplete.contains_key(table) {
-                let (_, claim) = self.owner()?;
+                let (_, claim) = self.states.owner()?;
                 claim.record_writer()?.remove_lists(&group(table)).await?;
             }
         }
@@ -154,7 +177,7 @@ impl TableStates {
 }
 
 struct SkipPolicy {
-    states: Arc<TableStates>,
+    skipper: Arc<BadValueSkipper>,
     pairs: Arc<Vec<TablePair>>,
     dialect: Arc<dyn SqlDialect>,
 }
@@ -178,7 +201,7 @@ impl SkipPolicy {
 
         // A row is missing or in the way. Only an earlier skip in this table excuses that.
         if !is_bad_value(refusal.code()) {
-            if !self.states.record().incomplete.contains_key(name) {
+            if !self.skipper.states.record().incomplete.contains_key(name) {
                 return Err(refusal);
             }
             let Some(overwriting) = overwriting_change(op, pair) else {
@@ -195,7 +218,7 @@ impl SkipPolicy {
             change: FailedChange::describe(op, pair, &*self.dialect, &*server_charsets()),
             cause: refusal.to_string(),
         };
-        self.states
+        self.skipper
             .note_skipped(&skipped, ParkCause::from(&refusal))
             .await
     }

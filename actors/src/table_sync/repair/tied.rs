@@ -174,7 +174,10 @@ impl TableWorker {
         reader.read_all(pair.source.clone()).await?;
 
         let mut number = 0;
-        while let Some(read) = reader.next_batch(self.states.settings.import.batch_bytes).await? {
+        while let Some(read) = reader
+            .next_batch(self.table_sync.settings.import.batch_bytes)
+            .await?
+        {
             if read.rows.is_empty() {
                 continue;
             }

@@ -1,16 +1,23 @@
 //! Turns the schema changes of a source that logs no DDL into table states.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use oms_connector::{CapturedTable, ColumnChanges, SchemaChange, SchemaEffect};
 use oms_core::{Failure, Position, TableName, TableNameMapping, codes};
 use oms_plan::all_mappings;
 
-use super::policy::edited_objects;
+use super::{
+    history::CatalogHistory,
+    merged::MergedGroups,
+    policy::{ChangePolicy, edited_objects},
+};
 use crate::{
     definitions::{Decision, SchemaChangeRefusal},
     table_sync::{
-        TableStates,
+        TableStates, TableSyncSettings,
         state::{
             record::TableStateRecord,
             selection::TableSelection,
@@ -200,28 +207,34 @@ fn last_change_position(table: &CapturedTable) -> Option<&Position> {
     positions.reduce(|last, at| if last < at { at } else { last })
 }
 
-impl TableStates {
+/// Follows the catalog of a source that logs no DDL, and alters the destination's tables in place where it can.
+pub(crate) struct CatalogFollower {
+    pub(super) settings: Arc<TableSyncSettings>,
+    pub(super) states: Arc<TableStates>,
+    pub(super) history: Arc<CatalogHistory>,
+    pub(super) policy: Arc<ChangePolicy>,
+    pub(super) merged: Arc<MergedGroups>,
+}
+
+impl CatalogFollower {
+    pub(crate) fn new(
+        states: Arc<TableStates>,
+        history: Arc<CatalogHistory>,
+        policy: Arc<ChangePolicy>,
+        merged: Arc<MergedGroups>,
+    ) -> Self {
+        Self {
+            settings: states.settings.clone(),
+            states,
+            history,
+            policy,
+            merged,
+        }
+    }
+
     /// The project's tables as the metadata lists them now.
     pub(crate) fn listed_tables(&self) -> Result<Vec<TableNameMapping>, Failure> {
         self.settings.with_project(all_mappings)
-    }
-
-    /// Whether the destination's table is going to be replaced, so that its definition no longer matters.
-    pub(crate) fn is_rebuilt(&self, name: &TableName) -> bool {
-        self.record()
-            .tables
-            .get(name)
-            .is_some_and(|table| table.mode == CopyMode::Rebuild)
-    }
-
-    /// Whether added and dropped columns are replicated to the destination's present table.
-    pub(crate) fn takes_columns(&self, name: &TableName) -> bool {
-        !self.is_rebuilt(name)
-            && self
-                .record()
-                .tables
-                .get(name)
-                .is_none_or(|table| !table.is_parked())
     }
 
     /// Acts on the changes that capture has found in the catalog. Says whether there were any.
@@ -229,7 +242,7 @@ impl TableStates {
         let Some(catalog) = self.settings.catalog.as_deref() else {
             return Ok(false);
         };
-        let before = self.record();
+        let before = self.states.record();
         let follows = self.settings.plan.follows_ddl();
         if !follows {
             self.refuse_redefined(catalog).await?;
@@ -254,17 +267,18 @@ impl TableStates {
         }
 
         let has_new_changes = seen_changes != before.seen_changes;
-        self.update(|record| {
-            if has_new_changes {
-                record.is_aligned = false;
-            }
-            record.seen_changes = seen_changes;
-            record.seen_views = seen_views;
-        })
-        .await?;
-        self.report().await?;
+        self.states
+            .update(|record| {
+                if has_new_changes {
+                    record.is_aligned = false;
+                }
+                record.seen_changes = seen_changes;
+                record.seen_views = seen_views;
+            })
+            .await?;
+        self.states.report().await?;
 
-        Ok(has_new_changes || before.tables != self.record().tables)
+        Ok(has_new_changes || before.tables != self.states.record().tables)
     }
 
     /// Acts on the changes of those tables that concern the project. Returns the position of each one's last change.
@@ -311,7 +325,7 @@ impl TableStates {
 
         let unselected = gone().filter(|table| table.renamed_to.as_ref().is_some_and(|to| !is_selected(to)));
         GoneTables {
-            has_filtered: gone().any(|table| self.is_filtered(&table.name)),
+            has_filtered: gone().any(|table| self.policy.is_filtered(&table.name)),
             unselected: unselected.map(|table| &table.name).collect(),
             emptied_databases,
         }
@@ -324,7 +338,7 @@ impl TableStates {
         selection: &TableSelection<'_>,
     ) -> Result<Option<Position>, Failure> {
         let name = &view.name;
-        let record = self.record();
+        let record = self.states.record();
         let seen = record.seen_views.get(name);
 
         // A table of the same name must be dropped before the view is created.
@@ -337,18 +351,18 @@ impl TableStates {
         };
 
         let is_edited = self.settings.with_project(edited_objects)?.contains(name);
-        let mut obstacle = self.rebuild_obstacle(&BTreeSet::new()).await?;
+        let mut obstacle = self.policy.rebuild_obstacle(&BTreeSet::new()).await?;
         if obstacle.is_none() && is_edited {
             obstacle = Some("it was edited by hand".to_owned());
         }
 
         if let Some(obstacle) = obstacle {
-            let (context, _) = self.owner()?;
+            let (context, _) = self.states.owner()?;
             context
                 .log
                 .warn(format!("{}; it is not replaced: {obstacle}", change.description));
         } else {
-            self.detach(change, None).await?;
+            self.policy.detach(change, None).await?;
         }
         Ok(change.position.clone())
     }
@@ -373,7 +387,10 @@ impl TableStates {
                 refusal.code,
                 format!("its changes cannot be captured: {obstacle}"),
             );
-            return self.detach(&redefinition, Some(ParkCause::from(&failure))).await;
+            return self
+                .policy
+                .detach(&redefinition, Some(ParkCause::from(&failure)))
+                .await;
         }
 
         // A redefinition leads to a new copy, which covers the table's other changes.
@@ -385,7 +402,7 @@ impl TableStates {
 
         let rules = ChangeRules {
             publishes: self.settings.publishes(),
-            depends_on_names: self.is_filtered(&table.name) || self.settings.merges,
+            depends_on_names: self.policy.is_filtered(&table.name) || self.settings.merges,
             copy_set_start: record.copy_set.as_ref().map(|copy_set| &copy_set.from),
         };
         for change in table.changes.iter().filter(|change| change.is_after(entry.seen)) {
@@ -407,23 +424,23 @@ impl TableStates {
 
         if !entry.captured.is_gone {
             if let Some(obstacle) = catalog.copy_obstacle(name).await? {
-                return self.detach(change, Some(ParkCause::from(&obstacle))).await;
+                return self.policy.detach(change, Some(ParkCause::from(&obstacle))).await;
             }
             if entry.is_listed && self.resend(change, name, entry.resend_mode()).await? {
                 return Ok(());
             }
         }
 
-        if entry.is_unknown() && Box::pin(self.add_merge_member(name, change, refusal)).await? {
+        if entry.is_unknown() && Box::pin(self.merged.add_merge_member(name, change, refusal)).await? {
             return Ok(());
         }
 
         // A requested copy has the user's consent, and a new table needs none because it replaces nothing.
         let replaces_nothing = entry.is_new() && refusal.obstacle.is_none();
         if entry.is_requested_after(change) || replaces_nothing {
-            return self.detach(change, None).await;
+            return self.policy.detach(change, None).await;
         }
-        self.take_over_or_stop(change, refusal).await
+        self.policy.take_over_or_stop(change, refusal).await
     }
 
     /// Carries out the decision of [`CatalogEntry::action_for`].
@@ -445,13 +462,14 @@ impl TableStates {
                     effect,
                     ..change.clone()
                 };
-                self.take_over_or_stop(&change, SchemaChangeRefusal::default())
+                self.policy
+                    .take_over_or_stop(&change, SchemaChangeRefusal::default())
                     .await?;
             }
-            ChangeAction::Skip => self.record_event(change, Decision::Skip).await?,
+            ChangeAction::Skip => self.history.record_event(change, Decision::Skip).await?,
             ChangeAction::RestartCopy => {
-                self.record_event(change, Decision::Skip).await?;
-                self.update(|record| record.restart(name)).await?;
+                self.history.record_event(change, Decision::Skip).await?;
+                self.states.update(|record| record.restart(name)).await?;
             }
         }
         Ok(())
@@ -462,27 +480,29 @@ impl TableStates {
         let Some(destination) = self.settings.selection()?.destination(name) else {
             return Ok(false);
         };
-        if !self.settings.publishes() || self.rebuild_obstacle(&change.objects).await?.is_some() {
+        if !self.settings.publishes() || self.policy.rebuild_obstacle(&change.objects).await?.is_some() {
             return Ok(false);
         }
 
         let now_ms = self.settings.metadata.now_ms();
         let table = DetachedTable::waiting(destination, mode, change.description.clone(), now_ms);
-        self.update(|record| record.resend(name, table)).await?;
-        self.record_event(change, Decision::Rebuild).await?;
+        self.states.update(|record| record.resend(name, table)).await?;
+        self.history.record_event(change, Decision::Rebuild).await?;
         Ok(true)
     }
 
     /// Reports that a change has left the table's topic stale.
     async fn report_stale_after(&self, name: &TableName, change: &SchemaChange) -> Result<(), Failure> {
-        self.report_stale([(name.clone(), change.description.clone())].into())
+        self.states
+            .stale_topics()
+            .report_stale([(name.clone(), change.description.clone())].into())
             .await?;
         Ok(())
     }
 
     /// Without `incremental.ddl: follow`: refuses to copy a table whose changes can no longer be decoded.
     pub(crate) async fn refuse_redefined(&self, catalog: &dyn ColumnChanges) -> Result<(), Failure> {
-        let record = self.record();
+        let record = self.states.record();
         let copied = record.waiting().chain(record.members());
         let names: Vec<TableName> = copied.map(|(name, _)| name.clone()).collect();
         if names.is_empty() {

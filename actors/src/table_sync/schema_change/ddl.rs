@@ -7,16 +7,13 @@ use oms_core::{
     Claim, DdlAnnouncement, DdlStatementKind, Failure, LoggedDdl, Position, TableName, TablePair, codes,
 };
 
-use super::policy::not_rebuilt;
-use crate::{
-    definitions::{ParsedDdl, SchemaChangeRefusal, shortened},
-    table_sync::TableStates,
-};
+use super::policy::{ChangePolicy, not_rebuilt};
+use crate::definitions::{ParsedDdl, SchemaChangeRefusal, shortened};
 
-impl TableStates {
+impl ChangePolicy {
     /// The change that a statement makes to detached tables, if their copies do not take it into account.
     pub(crate) fn change_of_detached(&self, parsed: &ParsedDdl) -> Option<SchemaChange> {
-        let record = self.record();
+        let record = self.states.record();
         let ddl = &parsed.logged;
         let mut touched: Vec<_> = record
             .tables
@@ -54,17 +51,18 @@ impl TableStates {
         let ddl = &parsed.logged;
 
         let may_be_gone = change.may_remove() && self.settings.new_tables.is_some();
-        self.update(|record| {
-            for name in &change.objects {
-                if let Some(table) = record.tables.get_mut(name) {
-                    table.may_be_gone |= may_be_gone;
+        self.states
+            .update(|record| {
+                for name in &change.objects {
+                    if let Some(table) = record.tables.get_mut(name) {
+                        table.may_be_gone |= may_be_gone;
+                    }
                 }
-            }
-        })
-        .await?;
+            })
+            .await?;
 
         // A copy that was requested after the statement takes it into account.
-        let record = self.record();
+        let record = self.states.record();
         change.objects.retain(|name| {
             let state = record.tables.get(name);
             !state.is_some_and(|table| table.was_requested_after(&ddl.position))
@@ -80,15 +78,16 @@ impl TableStates {
         };
 
         // Resuming is the user's consent to copy the tables as was requested before.
-        self.update(|record| {
-            for name in &change.objects {
-                record.restart(name);
-                if let Some(table) = record.tables.get_mut(name) {
-                    table.requested_at = Some(ddl.position.clone());
+        self.states
+            .update(|record| {
+                for name in &change.objects {
+                    record.restart(name);
+                    if let Some(table) = record.tables.get_mut(name) {
+                        table.requested_at = Some(ddl.position.clone());
+                    }
                 }
-            }
-        })
-        .await?;
+            })
+            .await?;
         Err(not_rebuilt(
             &change,
             &format!("{obstacle}; resuming begins its copy again"),

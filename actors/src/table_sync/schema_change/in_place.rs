@@ -9,13 +9,12 @@ use oms_connector::{ColumnChanges, SchemaChange, SchemaEffect, TableAlteration};
 use oms_core::{Claim, Failure, Position, Record, TableName, codes};
 use oms_schema::{AlterScope, ChangeStage, ColumnHistory, PlannedChange, TablePart};
 
-use super::{alter::TriedChange, merged::alter_merged_once};
+use super::{alter::TriedChange, catalog::CatalogFollower, merged::alter_merged_once};
 use crate::{
     definitions::{Decision, Permissions, SchemaChangeRefusal, decide},
     table_sync::{
         refused_rows::failed_change::is_about_a_row,
         state::{record::TableStateRecord, transitions::TablePhase},
-        table_states::TableStates,
     },
 };
 
@@ -128,10 +127,10 @@ async fn record_dropped_columns(
     Ok(())
 }
 
-impl TableStates {
+impl CatalogFollower {
     /// The position at which the main stream must pause for changes that wait.
     pub(crate) fn alteration_position(&self) -> Option<Position> {
-        self.record().altering.values().next().cloned()
+        self.states.record().altering.values().next().cloned()
     }
 
     /// Alters the tables before a run from `at`. Says whether a definition or a state has changed.
@@ -141,8 +140,8 @@ impl TableStates {
         safe_until: Option<Position>,
     ) -> Result<bool, Failure> {
         let settings = &self.settings;
-        let record = self.record();
-        let (context, claim) = self.owner()?;
+        let record = self.states.record();
+        let (context, claim) = self.states.owner()?;
 
         let Some(catalog) = settings.catalog.as_deref() else {
             return Ok(false);
@@ -165,7 +164,7 @@ impl TableStates {
         if Box::pin(self.follow_catalog()).await? {
             return Ok(true);
         }
-        if alters_all && settings.merges && Box::pin(self.follow_merged_tables(&plan)).await? {
+        if alters_all && settings.merges && Box::pin(self.merged.follow_merged_tables(&plan)).await? {
             return Ok(true);
         }
 
@@ -182,19 +181,20 @@ impl TableStates {
             if !alters_all {
                 return Err(refusal);
             }
-            Box::pin(self.rebuild(refusal)).await?;
+            Box::pin(self.policy.rebuild(refusal)).await?;
             return Ok(true);
         }
 
         if !settings.publishes() {
             record_dropped_columns(&*claim, histories).await?;
         }
-        self.update(|record| {
-            record.altering = deferred;
-            record.is_aligned = alters_all;
-        })
-        .await?;
-        self.report().await?;
+        self.states
+            .update(|record| {
+                record.altering = deferred;
+                record.is_aligned = alters_all;
+            })
+            .await?;
+        self.states.report().await?;
         Ok(has_changed)
     }
 
@@ -220,7 +220,7 @@ impl TableStates {
         scope: AlterScope,
     ) -> Result<BTreeMap<TableName, ColumnHistory>, Failure> {
         let mut captured = catalog.column_histories().await?;
-        let (context, _) = self.owner()?;
+        let (context, _) = self.states.owner()?;
         let handled_drops = match self.settings.sink.records(&context.id) {
             Some(records) => records.read(DROPPED_COLUMNS_LIST, 0, u32::MAX).await?,
             None => Vec::new(),
@@ -228,7 +228,7 @@ impl TableStates {
 
         let mut histories = BTreeMap::new();
         for name in self.settings.selection()?.listed.into_keys() {
-            if !self.takes_columns(&name) {
+            if !self.states.takes_columns(&name) {
                 continue;
             }
 
@@ -264,7 +264,7 @@ impl TableStates {
         let databases: BTreeSet<String> = destinations.map(|table| table.database).collect();
         let databases: Vec<&str> = databases.iter().map(String::as_str).collect();
 
-        let (_, claim) = self.owner()?;
+        let (_, claim) = self.states.owner()?;
         let mut session = claim.definer(&[]).await?;
         session.settle(&databases).await?;
         session.close().await;
@@ -280,7 +280,7 @@ impl TableStates {
             refusal,
         } in tried
         {
-            let Some(history) = self.catalog_history().await? else {
+            let Some(history) = self.history.open().await? else {
                 continue;
             };
 
@@ -308,7 +308,7 @@ impl TableStates {
             return Err(failure);
         };
 
-        let record = self.record();
+        let record = self.states.record();
         let is_streaming = !record.tables.contains_key(name);
         let has_later_change = record.seen_changes.get(name).is_some_and(|at| at > applied);
         if !is_streaming || !has_later_change || !is_about_a_row(&failure) || self.settings.publishes() {
@@ -320,7 +320,11 @@ impl TableStates {
             failure.code()
         );
         let change = SchemaChange::of_table(name, SchemaEffect::Values, description);
-        match self.take_over(&change, SchemaChangeRefusal::default()).await? {
+        match self
+            .policy
+            .take_over(&change, SchemaChangeRefusal::default())
+            .await?
+        {
             Some(_obstacle) => Err(failure),
             None => Ok(()),
         }

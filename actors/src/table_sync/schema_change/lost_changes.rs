@@ -2,12 +2,10 @@
 
 use oms_core::{Failure, TableName};
 
-use crate::table_sync::{
-    TableStates,
-    state::transitions::{CopyMode, DetachedTable},
-};
+use super::policy::ChangePolicy;
+use crate::table_sync::state::transitions::{CopyMode, DetachedTable};
 
-impl TableStates {
+impl ChangePolicy {
     /// Lets tables wait for a repair, unless they are parked or need more. The checkpoint may pass the gap afterwards.
     pub(crate) async fn repair(
         &self,
@@ -17,17 +15,18 @@ impl TableStates {
         let listed = self.settings.selection()?.listed;
         let now_ms = self.settings.metadata.now_ms();
 
-        self.update(|record| {
-            for (name, destination) in listed {
-                if is_affected(&name) {
-                    let repair =
-                        DetachedTable::waiting(destination, CopyMode::Repair, reason.to_owned(), now_ms);
-                    record.miss_changes(&name, repair);
+        self.states
+            .update(|record| {
+                for (name, destination) in listed {
+                    if is_affected(&name) {
+                        let repair =
+                            DetachedTable::waiting(destination, CopyMode::Repair, reason.to_owned(), now_ms);
+                        record.miss_changes(&name, repair);
+                    }
                 }
-            }
-        })
-        .await?;
+            })
+            .await?;
 
-        self.report().await
+        self.states.report().await
     }
 }

@@ -1,7 +1,10 @@
 //! Decides about merged tables: when they are equal enough to be copied, how a new one joins, and, for a source that logs no DDL,
 //! which changes of their columns are made in place.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use oms_connector::{SchemaChange, TableAlteration};
 use oms_core::{BackfillValues, Column, Failure, TableName, TableNameMapping, TableSchema, codes};
@@ -9,10 +12,11 @@ use oms_schema::{ChangeStage, Difference, PlannedChange, TablePart, differences}
 use oms_transform::{common_backfill, merge_problems, merged_schema};
 use serde::{Deserialize, Serialize};
 
+use super::policy::ChangePolicy;
 use crate::{
     definitions::SchemaChangeRefusal,
     table_sync::{
-        TableStates,
+        TableStates, TableSyncSettings,
         copy_set::formation::present_tables,
         state::transitions::{CopyMode, DetachedTable, ParkCause, TablePhase},
     },
@@ -142,7 +146,22 @@ pub(crate) fn alter_merged_once(plan: &mut Vec<TableAlteration>) {
     plan.extend(firsts.into_values());
 }
 
-impl TableStates {
+/// Keeps the tables that are merged into one destination in a common state.
+pub(crate) struct MergedGroups {
+    settings: Arc<TableSyncSettings>,
+    states: Arc<TableStates>,
+    policy: Arc<ChangePolicy>,
+}
+
+impl MergedGroups {
+    pub(crate) fn new(states: Arc<TableStates>, policy: Arc<ChangePolicy>) -> Self {
+        Self {
+            settings: states.settings.clone(),
+            states,
+            policy,
+        }
+    }
+
     /// Why these merged tables cannot be copied in this mode yet. A rebuild creates the table from one of them, so it needs them equal.
     async fn member_problem(
         &self,
@@ -188,7 +207,7 @@ impl TableStates {
             return Ok(false);
         }
 
-        let record = self.record();
+        let record = self.states.record();
         let mut groups: BTreeMap<&TableName, MergeGroup<'_>> = BTreeMap::new();
         for schema in present {
             let Some(state) = record.tables.get(&schema.name) else {
@@ -217,7 +236,7 @@ impl TableStates {
             };
             parked.push((name.clone(), state.clone().parked(cause)));
         }
-        self.detach_all(parked).await
+        self.states.detach_all(parked).await
     }
 
     /// Whether the source has these merged tables with equal definitions, as far as a copy in this mode needs that.
@@ -245,7 +264,7 @@ impl TableStates {
         change: &SchemaChange,
         refusal: SchemaChangeRefusal,
     ) -> Result<bool, Failure> {
-        let record = self.record();
+        let record = self.states.record();
         let selection = self.settings.selection()?;
         let group = Vec::from_iter(selection.with_merged_tables(&record, &change.objects));
         let states: Vec<&DetachedTable> = group
@@ -266,11 +285,11 @@ impl TableStates {
         {
             let now_ms = self.settings.metadata.now_ms();
             let table = DetachedTable::waiting(destination, mode, change.description.clone(), now_ms);
-            self.detach_all(vec![(name.clone(), table)]).await?;
+            self.states.detach_all(vec![(name.clone(), table)]).await?;
             return Ok(true);
         }
 
-        self.take_over_or_stop(change, refusal).await?;
+        self.policy.take_over_or_stop(change, refusal).await?;
         Ok(true)
     }
 
@@ -287,14 +306,14 @@ impl TableStates {
 
         // A repair deletes rows, so it has the conditions of a rebuild, except for the size limit.
         let may_repair =
-            self.settings.automatic_rebuild.is_ok() && self.first_customization(group)?.is_none();
+            self.settings.automatic_rebuild.is_ok() && self.policy.first_customization(group)?.is_none();
         Ok(may_repair.then_some(CopyMode::Repair))
     }
 
     /// For a source that logs no DDL, between planning these changes and making them. Releases parked merged tables that have become equal,
     /// and rebuilds those whose destination cannot be altered in place. Says whether a state has changed, which voids the plan.
     pub(crate) async fn follow_merged_tables(&self, changes: &[TableAlteration]) -> Result<bool, Failure> {
-        let before = self.record();
+        let before = self.states.record();
         let mut groups: BTreeMap<TableName, Vec<TableName>> = BTreeMap::new();
         for (name, destination) in self.settings.selection()?.listed {
             groups.entry(destination).or_default().push(name);
@@ -307,7 +326,7 @@ impl TableStates {
             }
         }
 
-        groups.retain(|_, names| names.len() > 1 && names.iter().all(|name| self.takes_columns(name)));
+        groups.retain(|_, names| names.len() > 1 && names.iter().all(|name| self.states.takes_columns(name)));
         let names: Vec<TableName> = groups.values().flatten().cloned().collect();
         let source = (self.settings.source)(None)?;
         let present = present_tables(&*source, &names).await?;
@@ -325,13 +344,13 @@ impl TableStates {
                     let message =
                         format!("the tables that are merged into {destination} have changed: {why}");
                     let failure = Failure::new(codes::apply::DDL_NOT_FOLLOWED, message).of_table(&first.name);
-                    Box::pin(self.rebuild(failure)).await?;
+                    Box::pin(self.policy.rebuild(failure)).await?;
                 }
             }
         }
-        self.update(|record| record.backfills = partial).await?;
+        self.states.update(|record| record.backfills = partial).await?;
 
-        Ok(before.tables != self.record().tables)
+        Ok(before.tables != self.states.record().tables)
     }
 
     /// Lets parked merged tables wait for their copy if they have become equal.
@@ -349,7 +368,8 @@ impl TableStates {
             Err(_) => {}
         }
 
-        self.update(|record| record.release_merged(destination))
+        self.states
+            .update(|record| record.release_merged(destination))
             .await
             .map(drop)
     }

@@ -3,6 +3,7 @@
 pub(crate) mod alter;
 pub(crate) mod catalog;
 pub(crate) mod ddl;
+pub(crate) mod history;
 pub(crate) mod in_place;
 mod lost_changes;
 pub(crate) mod merged;

@@ -12,7 +12,9 @@ use oms_proto::{
     meta::ProjectRecord,
     v1::{ObjectKind, ObjectState, SchemaObject},
 };
+use parking_lot::Mutex;
 
+use super::history::CatalogHistory;
 use crate::{
     definitions::{Decision, Permissions, SchemaChangeRefusal, decide},
     table_sync::{
@@ -28,7 +30,7 @@ use crate::{
 
 /// The properties of the streaming tables in the main stream's last run.
 #[derive(Debug, Default)]
-pub(crate) struct StreamingTables {
+struct StreamingTables {
     pairs: Arc<Vec<TablePair>>,
     has_ties: bool,
     /// The tables with columns that only the destination has, found on first use.
@@ -36,7 +38,7 @@ pub(crate) struct StreamingTables {
 }
 
 impl StreamingTables {
-    pub(crate) fn new(pairs: Arc<Vec<TablePair>>, has_ties: bool) -> Self {
+    fn new(pairs: Arc<Vec<TablePair>>, has_ties: bool) -> Self {
         Self {
             pairs,
             has_ties,
@@ -45,12 +47,12 @@ impl StreamingTables {
     }
 
     /// The source's definition of a table.
-    pub(crate) fn definition(&self, name: &TableName) -> Option<Arc<TableSchema>> {
+    fn definition(&self, name: &TableName) -> Option<Arc<TableSchema>> {
         let pair = self.pairs.iter().find(|pair| pair.source.name == *name)?;
         Some(pair.source.clone())
     }
 
-    pub(crate) fn ties(&self) -> Vec<CascadeTie> {
+    fn ties(&self) -> Vec<CascadeTie> {
         if !self.has_ties {
             return Vec::new();
         }
@@ -155,7 +157,39 @@ impl TableSyncSettings {
     }
 }
 
-impl TableStates {
+/// Takes tables out of the main stream after a schema change or an error, as far as the project allows that.
+pub(crate) struct ChangePolicy {
+    pub(super) settings: Arc<TableSyncSettings>,
+    pub(super) states: Arc<TableStates>,
+    history: Arc<CatalogHistory>,
+    streaming: Mutex<StreamingTables>,
+}
+
+impl ChangePolicy {
+    pub(crate) fn new(states: Arc<TableStates>, history: Arc<CatalogHistory>) -> Self {
+        Self {
+            settings: states.settings.clone(),
+            states,
+            history,
+            streaming: Mutex::default(),
+        }
+    }
+
+    /// Notes the tables of the main stream's next run. With `has_ties`, the actions of their foreign keys are reproduced.
+    pub(crate) fn note_streaming(&self, pairs: Arc<Vec<TablePair>>, has_ties: bool) {
+        *self.streaming.lock() = StreamingTables::new(pairs, has_ties);
+    }
+
+    /// The ties of the streaming tables.
+    pub(crate) fn streaming_ties(&self) -> Vec<CascadeTie> {
+        self.streaming.lock().ties()
+    }
+
+    /// The source's definition of a streaming table.
+    pub(crate) fn streaming_definition(&self, name: &TableName) -> Option<Arc<TableSchema>> {
+        self.streaming.lock().definition(name)
+    }
+
     /// [`TableSyncSettings::customization`], or one that the main stream has found.
     pub(crate) fn customization(
         &self,
@@ -166,7 +200,7 @@ impl TableStates {
         let found = if self.streaming.lock().is_extended(name) {
             Some("has columns that only the destination has")
         } else {
-            self.record().kept.contains(name).then_some(OWN_ROWS)
+            self.states.record().kept.contains(name).then_some(OWN_ROWS)
         };
 
         let customization = self.settings.customization(project, edited, name).or(found)?;
@@ -187,8 +221,8 @@ impl TableStates {
         let merged = self
             .settings
             .selection()?
-            .with_merged_tables(&self.record(), tables);
-        let ties = self.streaming.lock().ties();
+            .with_merged_tables(&self.states.record(), tables);
+        let ties = self.streaming_ties();
         let group = Vec::from_iter(with_descendants(merged, &ties));
         if let Some(customization) = self.first_customization(&group)? {
             return Ok(Some(customization));
@@ -215,7 +249,7 @@ impl TableStates {
 
     /// Whether the user has asked for copies of all its tables since the change.
     pub(crate) fn were_requested_after(&self, change: &SchemaChange) -> bool {
-        let record = self.record();
+        let record = self.states.record();
         change
             .objects
             .iter()
@@ -227,7 +261,8 @@ impl TableStates {
 
     /// Whether a rebuild of the table was requested after a position.
     pub(crate) fn is_rebuilt_after(&self, name: &TableName, at: &Position) -> bool {
-        self.record()
+        self.states
+            .record()
             .tables
             .get(name)
             .is_some_and(|table| table.mode == CopyMode::Rebuild && table.was_requested_after(at))
@@ -240,7 +275,7 @@ impl TableStates {
 
     /// Whether a filter may no longer hide what it should, after this change or an earlier one: filters name tables and columns.
     fn may_expose(&self, change: &SchemaChange) -> bool {
-        let record = self.record();
+        let record = self.states.record();
         let renames_filtered_table =
             change.may_rename && !self.settings.filtered.is_disjoint(&change.objects);
         let was_exposed_earlier = change
@@ -256,12 +291,12 @@ impl TableStates {
         change: &SchemaChange,
         refusal: SchemaChangeRefusal,
     ) -> Result<Option<String>, Failure> {
-        let record = self.record();
+        let record = self.states.record();
         let obstacle = self.change_obstacle(change, refusal, &record).await?;
 
         let may_compare = change.effect == SchemaEffect::Values && self.may_compare(change).await?;
         let may_park = self.settings.parks
-            || change.objects.is_subset(&self.being_added()?)
+            || change.objects.is_subset(&self.settings.being_added()?)
             || all_states(&record, change, DetachedTable::is_parked);
         let permissions = Permissions {
             may_compare,
@@ -272,7 +307,7 @@ impl TableStates {
 
         match decide(change.effect, permissions) {
             Decision::Compare => {
-                self.record_event(change, Decision::Compare).await?;
+                self.history.record_event(change, Decision::Compare).await?;
                 self.repair(|name| change.objects.contains(name), &change.description)
                     .await?;
             }
@@ -283,7 +318,7 @@ impl TableStates {
                 self.detach(change, Some(ParkCause::from(&failure))).await?;
             }
             _ => {
-                self.record_event(change, Decision::Stop).await?;
+                self.history.record_event(change, Decision::Stop).await?;
                 return Ok(obstacle);
             }
         }
@@ -339,8 +374,11 @@ impl TableStates {
             || !settings
                 .with_project(oms_plan::tables_with_own_rows)?
                 .is_disjoint(names)
-            || !self.record().kept.is_disjoint(names);
-        let is_merged = settings.selection()?.with_merged_tables(&self.record(), names) != *names;
+            || !self.states.record().kept.is_disjoint(names);
+        let is_merged = settings
+            .selection()?
+            .with_merged_tables(&self.states.record(), names)
+            != *names;
 
         let source = (settings.source)(None)?;
         let present = present_tables(&*source, &Vec::from_iter(names.clone())).await?;
@@ -383,23 +421,23 @@ impl TableStates {
             tables.push((name.clone(), table));
         }
 
-        let has_changed = self.detach_all(tables).await?;
+        let has_changed = self.states.detach_all(tables).await?;
         if has_changed {
             let decision = if cause.is_some() {
                 Decision::Park
             } else {
                 Decision::Rebuild
             };
-            self.record_event(change, decision).await?;
+            self.history.record_event(change, decision).await?;
         }
         Ok(())
     }
 
     /// Parks the table of a failure if the project asks for that, or it is being added. Otherwise gives the failure back.
     pub(crate) async fn park(&self, failure: Failure) -> Result<(), Failure> {
-        let record = self.record();
+        let record = self.states.record();
         let is_temporary = is_temporary(&failure);
-        let added = self.being_added()?;
+        let added = self.settings.being_added()?;
         let Some(name) = failure.table() else {
             return Err(failure);
         };
@@ -412,7 +450,8 @@ impl TableStates {
                 may_park,
                 ..Permissions::default()
             };
-            self.record_event(&change, decide(change.effect, permissions))
+            self.history
+                .record_event(&change, decide(change.effect, permissions))
                 .await?;
         }
 
@@ -432,13 +471,13 @@ impl TableStates {
             None => DetachedTable::waiting(destination, CopyMode::Recopy, String::new(), now_ms),
         };
         let parked = table.parked(ParkCause::from(&failure));
-        self.detach_all(vec![(name.clone(), parked)]).await?;
+        self.states.detach_all(vec![(name.clone(), parked)]).await?;
         Ok(())
     }
 
     /// Rebuilds the table of a failure that a schema change has caused, or parks it. Otherwise gives the failure back.
     pub(crate) async fn rebuild(&self, failure: Failure) -> Result<(), Failure> {
-        let record = self.record();
+        let record = self.states.record();
         let state = failure.table().and_then(|name| record.tables.get(name));
         // A second rebuild would fail in the same way.
         let is_being_rebuilt =

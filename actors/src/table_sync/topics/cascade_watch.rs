@@ -13,7 +13,7 @@ use oms_core::{
 };
 use oms_plan::CascadeTie;
 
-use super::stale::StaleTables;
+use super::{TopicKeeper, stale::StaleTables};
 use crate::{
     change_log::log_feed::LogEventSource,
     table_sync::{
@@ -56,32 +56,33 @@ fn ties_to_skipped_parents(record: &TableStateRecord) -> Vec<CascadeTie> {
     ties
 }
 
-impl TableStates {
+impl TopicKeeper {
     /// Records the keys of the streaming tables. Those of other tables stay, because an action can also change a table
     /// that is being copied.
     pub(crate) async fn record_keys(&self, pairs: &[TablePair], are_unlogged: bool) -> Result<(), Failure> {
-        self.update(|record| {
-            let tables = &record.tables;
-            record.unlogged_keys.retain(|child, _| tables.contains_key(child));
-            if are_unlogged {
-                replace_keys(&mut record.unlogged_keys, pairs.iter().map(|pair| &*pair.source));
-            }
-        })
-        .await
-        .map(drop)
+        self.states
+            .update(|record| {
+                let tables = &record.tables;
+                record.unlogged_keys.retain(|child, _| tables.contains_key(child));
+                if are_unlogged {
+                    replace_keys(&mut record.unlogged_keys, pairs.iter().map(|pair| &*pair.source));
+                }
+            })
+            .await
+            .map(drop)
     }
 
     /// Lets the children of a table whose changes were skipped be sent again with it, because the skipped changes may have cascaded.
     /// Where that needs the user's consent, they are reported instead. Says whether a state has changed.
     pub(crate) async fn detach_children(&self) -> Result<bool, Failure> {
-        let ties = ties_to_skipped_parents(&self.record());
+        let ties = ties_to_skipped_parents(&self.states.record());
         if ties.is_empty() {
             return Ok(false);
         }
 
         let children: BTreeSet<TableName> = ties.iter().map(|(child, _)| child.clone()).collect();
-        if self.settings.removals.rebuilds && self.rebuild_obstacle(&children).await?.is_none() {
-            return self.follow_parents(&ties).await;
+        if self.settings.removals.rebuilds && self.policy.rebuild_obstacle(&children).await?.is_none() {
+            return self.copy_sets.follow_parents(&ties).await;
         }
 
         let stale = ties.into_iter().map(|(child, parent)| {
@@ -89,18 +90,18 @@ impl TableStates {
                 format!("changes of {parent} were skipped, and its cascading foreign key may have acted");
             (child, reason)
         });
-        self.report_stale(stale.collect()).await?;
+        self.states.stale_topics().report_stale(stale.collect()).await?;
         Ok(false)
     }
 
     /// The log of a run over these tables. To a queue it reports the actions of foreign keys before it hands on their causes.
-    pub(crate) fn watching_cascades(self: &Arc<Self>, log: LogEventSource) -> Box<dyn EventSource> {
+    pub(crate) fn watching_cascades(&self, log: LogEventSource) -> Box<dyn EventSource> {
         if !self.settings.publishes() {
             return Box::new(log);
         }
         Box::new(WatchedLog {
             log,
-            states: self.clone(),
+            states: self.states.clone(),
         })
     }
 }
@@ -313,7 +314,7 @@ impl EventFeed for WatchedFeed {
         self.refresh_keys();
         if !self.keys.0.is_empty() {
             let stale = self.keys.changed_by(&events, &self.record.unlogged_keys);
-            self.states.report_stale(stale).await?;
+            self.states.stale_topics().report_stale(stale).await?;
         }
         Ok(Some(events))
     }

@@ -8,8 +8,8 @@ use oms_core::{Claim, ComponentId, ComponentKind, Failure, Record, TableName, Ta
 use oms_plan::{DestinationKind, server_id};
 use oms_publish::TopicSink;
 
+use super::TopicKeeper;
 use crate::table_sync::{
-    TableStates,
     copy::fill::{CopySetFill, CopySetTables},
     settings::TableSyncSettings,
     state::record::{CopySet, TableStateRecord},
@@ -85,7 +85,7 @@ impl CopySetFill {
     }
 }
 
-impl TableStates {
+impl TopicKeeper {
     fn kafka_topics(&self) -> Option<&TopicSink> {
         let is_kafka = self.settings.plan.destination == DestinationKind::Kafka;
         self.settings.topics.as_deref().filter(|_| is_kafka)
@@ -96,7 +96,7 @@ impl TableStates {
         let Some(topics) = self.kafka_topics() else {
             return Ok(());
         };
-        let (context, claim) = self.owner()?;
+        let (context, claim) = self.states.owner()?;
 
         let own = stored_layouts(&self.settings, &context.id).await?;
         let mut changed = present_layouts(topics, pairs);
@@ -115,7 +115,10 @@ impl TableStates {
                 .is_some_and(|former| former != present && former.content != NO_LAYOUT.as_bytes());
             if had_other_keys && topics.keys_decide(pair).await? {
                 let reason = "its key has changed, and earlier messages keep the former one";
-                self.report_former_keys(&pair.source.name, reason).await?;
+                self.states
+                    .stale_topics()
+                    .report_former_keys(&pair.source.name, reason)
+                    .await?;
             }
         }
 
@@ -134,7 +137,7 @@ impl TableStates {
         }
         let fill = CopySetFill {
             settings: self.settings.clone(),
-            context: self.owner()?.0,
+            context: self.states.owner()?.0,
             copy_set: CopySetTables::from_record(&self.settings, record, copy_set, &copy_set.from)?,
         };
 
@@ -154,9 +157,9 @@ impl TableStates {
 
     /// Forgets the key layout of a table whose topic is new.
     pub(crate) async fn forget_message_keys(&self, name: &TableName) -> Result<(), Failure> {
-        let (_, claim) = self.owner()?;
+        let (_, claim) = self.states.owner()?;
 
         store_layouts(&*claim, &[layout_record(name, NO_LAYOUT.to_owned())]).await?;
-        self.forget_former_keys(name).await
+        self.states.stale_topics().forget_former_keys(name).await
     }
 }

@@ -2,43 +2,26 @@
 
 use std::time::Duration;
 
-use oms_core::{Failure, Position, Source, TableName, codes};
+use oms_core::{Failure, Position, Source, codes};
 
-use crate::table_sync::{
-    TableStates,
-    copy::worker::{CopySetMembers, TableWorker},
-};
+use crate::table_sync::copy::worker::{CopySetMembers, TableWorker};
 
 /// How long a worker waits for a main stream that does not move. The worker's hold on a full change log may be the cause.
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
-
-impl TableStates {
-    /// The tables that the main stream leaves out, at the source and in messages.
-    pub(crate) fn detached_tables(&self) -> Vec<(TableName, TableName)> {
-        let record = self.record();
-        let left_out = record
-            .tables
-            .iter()
-            .filter(|(_, t)| !t.is_streamed() && !t.is_view);
-        left_out
-            .map(|(name, table)| (name.clone(), table.destination.clone()))
-            .collect()
-    }
-}
 
 impl TableWorker {
     /// To a queue: returns once the main stream has decided on all DDL in the definitions that were just read. Rows that were decoded
     /// or filtered by a later definition would reach consumers before the copy begins again.
     pub(crate) async fn await_main_stream(&mut self, source: &dyn Source) -> Result<(), Failure> {
-        if !self.states.settings.publishes() || self.states.settings.catalog.is_some() {
+        if !self.table_sync.settings.publishes() || self.table_sync.settings.catalog.is_some() {
             return Ok(());
         }
 
         let read_at = source.current_position().await?;
         self.await_main_position(&read_at).await?;
 
-        let is_replaced =
-            CopySetMembers::from_record(&self.states.record()) != CopySetMembers::from_record(&self.record);
+        let is_replaced = CopySetMembers::from_record(&self.table_sync.states.record())
+            != CopySetMembers::from_record(&self.record);
         if is_replaced {
             // DDL has changed the copy set, so the coordinator drops this task.
             std::future::pending::<()>().await;

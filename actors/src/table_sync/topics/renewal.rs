@@ -6,23 +6,21 @@ use oms_core::{Failure, TableNameMapping};
 use oms_plan::{mappings, message_options, project_topics, spec_of};
 use oms_proto::meta::{DestinationState, ProjectRecord};
 
+use super::TopicKeeper;
 use crate::{
     Behavior as _, ReportedFact,
     destination::{DestinationGuard, topic_creation::TopicCreation},
-    table_sync::{
-        TableStates,
-        state::transitions::{CopyMode, DetachedTable},
-    },
+    table_sync::state::transitions::{CopyMode, DetachedTable},
 };
 
-impl TableStates {
+impl TopicKeeper {
     /// Creates the lost topics, and lists their tables as stale. Those that may be sent without asking wait for their repair.
     /// Says whether a topic was lost.
     pub(crate) async fn restore_topics(&self, guard: &DestinationGuard) -> Result<bool, Failure> {
         let Some(queue) = guard.destination.queue().filter(|_| guard.restores_topics) else {
             return Ok(false);
         };
-        let (project, context) = (self.settings.with_project(Clone::clone)?, self.owner()?.0);
+        let (project, context) = (self.settings.with_project(Clone::clone)?, self.states.owner()?.0);
         let (spec, (_, losses)) = (spec_of(&project), guard.destination.read_topics(&project).await?);
         let Some(mut options) = message_options(&spec).filter(|_| !losses.is_empty()) else {
             return Ok(false);
@@ -39,20 +37,28 @@ impl TableStates {
                 .facts(ReportedFact::VerificationExpired(reason.clone()))
                 .await?;
             self.forget_message_keys(name).await?;
-            self.report_stale([(name.clone(), reason.clone())].into()).await?;
+            self.states
+                .stale_topics()
+                .report_stale([(name.clone(), reason.clone())].into())
+                .await?;
             let creation = TopicCreation::new(queue.clone(), &spec, options.clone(), vec![table.clone()])?;
             let is_parked = self
+                .states
                 .record()
                 .tables
                 .get(name)
                 .is_some_and(DetachedTable::is_parked);
             match creation.run(&context).await {
                 _ if is_parked
-                    || self.is_rebuilt(name)
-                        && !self.record().members().any(|(member, _)| member == name) => {}
-                Err(failure) => self.park(failure.of_table(name)).await?,
+                    || self.states.is_rebuilt(name)
+                        && !self.states.record().members().any(|(member, _)| member == name) => {}
+                Err(failure) => self.policy.park(failure.of_table(name)).await?,
                 Ok(_)
-                    if self.rebuild_obstacle(&[name.clone()].into()).await?.is_some()
+                    if self
+                        .policy
+                        .rebuild_obstacle(&[name.clone()].into())
+                        .await?
+                        .is_some()
                         || self.settings.merges => {}
                 Ok(_) => {
                     let repair = DetachedTable::waiting(
@@ -61,11 +67,11 @@ impl TableStates {
                         reason,
                         context.clock.now_ms(),
                     );
-                    self.update(|record| record.resend(name, repair)).await?;
+                    self.states.update(|record| record.resend(name, repair)).await?;
                 }
             }
         }
-        self.report().await?;
+        self.states.report().await?;
         self.note_topic_ends(guard, &project).await?;
         Ok(true)
     }
@@ -73,7 +79,7 @@ impl TableStates {
     /// Gives the tables whose rebuild was requested the topics that they need: deleted first if that was asked for, and created
     /// if they are missing. Those tables have left the main stream.
     pub(crate) async fn renew_topics(&self, guard: &DestinationGuard) -> Result<(), Failure> {
-        let requested = self.record().renewed_topics.clone();
+        let requested = self.states.record().renewed_topics.clone();
         let Some(queue) = guard.destination.queue().filter(|_| !requested.is_empty()) else {
             return Ok(());
         };
@@ -81,7 +87,7 @@ impl TableStates {
         let spec = spec_of(&project);
         let mut options = message_options(&spec).unwrap_or_default();
         options.existing_topics_only |= !self.settings.plan.creates_tables;
-        let (context, _) = self.owner()?;
+        let (context, _) = self.states.owner()?;
 
         let mut by_topic: BTreeMap<String, Vec<TableNameMapping>> = BTreeMap::new();
         for table in mappings(&project)
@@ -120,7 +126,8 @@ impl TableStates {
         if is_any_new {
             self.note_topic_ends(guard, &project).await?;
         }
-        self.update(|record| record.renewed_topics.clear())
+        self.states
+            .update(|record| record.renewed_topics.clear())
             .await
             .map(drop)
     }
@@ -131,7 +138,7 @@ impl TableStates {
         guard: &DestinationGuard,
         project: &ProjectRecord,
     ) -> Result<(), Failure> {
-        let (context, _) = self.owner()?;
+        let (context, _) = self.states.owner()?;
         let (mut topic_ends, _) = guard.destination.read_topics(project).await?;
         // An empty list would leave the noted ends as they are.
         topic_ends.extend(topic_ends.is_empty().then(Default::default));

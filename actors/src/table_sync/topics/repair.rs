@@ -93,7 +93,11 @@ impl TableWorker {
             if table.is_compared() && !self.repair_checkpoints.is_finished(name).await? {
                 if fill.repair_topic(pair, false).await?.has_former_keys {
                     let reason = "rows have messages in several partitions or under several keys";
-                    self.states.report_former_keys(name, reason).await?;
+                    self.table_sync
+                        .states
+                        .stale_topics()
+                        .report_former_keys(name, reason)
+                        .await?;
                 }
                 let claim = fill.claim(Arc::default()).await?;
                 self.repair_checkpoints
@@ -120,7 +124,13 @@ impl TableWorker {
         let needs_schemas = topics.is_some_and(|topics| topics.truncates_need_schema());
         let known = if needs_schemas { pairs } else { Arc::default() };
         self.announce(&*fill.claim(known).await?, &truncated).await?;
-        Box::pin(self.states.report_copied_topics(&self.record, &cleared)).await
+        Box::pin(
+            self.table_sync
+                .states
+                .stale_topics()
+                .report_copied_topics(&self.record, &cleared),
+        )
+        .await
     }
 
     /// Instructs a queue's consumers to forget the rows of these tables.
@@ -139,7 +149,7 @@ impl TableWorker {
                 is_rebuild: true,
                 tables: vec![(names.source.clone(), names.destination.clone())],
                 position: self.copy_set.from.clone(),
-                source_time_us: self.states.settings.metadata.now_ms().saturating_mul(1_000),
+                source_time_us: self.table_sync.settings.metadata.now_ms().saturating_mul(1_000),
                 coordinates: None,
             };
             claim

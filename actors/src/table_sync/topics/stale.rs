@@ -11,10 +11,11 @@ use oms_proto::{
     v1::{ObjectName, StaleTopic},
 };
 
+use super::TopicKeeper;
 use crate::{
     definitions::{ParsedDdl, UnloggedRows},
     table_sync::{
-        TableStates,
+        TableStates, TableSyncSettings,
         state::{record::TableStateRecord, transitions::CopyMode},
     },
 };
@@ -50,7 +51,20 @@ fn object_name(name: &TableName) -> ObjectName {
     }
 }
 
-impl TableStates {
+/// The metadata's list of stale topics, as the owner of the table states changes it.
+pub(crate) struct StaleTopics<'a> {
+    settings: &'a TableSyncSettings,
+    states: &'a TableStates,
+}
+
+impl<'a> StaleTopics<'a> {
+    pub(crate) fn new(states: &'a TableStates) -> Self {
+        Self {
+            settings: &states.settings,
+            states,
+        }
+    }
+
     /// Lists tables as stale. Callers do so before the checkpoint passes the cause, so that no restart loses the report.
     pub(crate) async fn report_stale(&self, stale: StaleTables) -> Result<(), Failure> {
         self.report_topics(stale, Vec::new()).await
@@ -61,7 +75,7 @@ impl TableStates {
         mut stale: StaleTables,
         mut corrected: Vec<TableName>,
     ) -> Result<(), Failure> {
-        let settings = &self.settings;
+        let settings = self.settings;
         if stale.is_empty() && corrected.is_empty() {
             return Ok(());
         }
@@ -118,8 +132,8 @@ impl TableStates {
         corrected: &[TableName],
         needs_new_topic: bool,
     ) -> Result<(), Failure> {
-        let settings = &self.settings;
-        let (context, _) = self.owner()?;
+        let settings = self.settings;
+        let (context, _) = self.states.owner()?;
         let entry = |(name, reason): (&TableName, &String)| StaleTopic {
             table: Some(object_name(name)),
             reason: reason.clone(),
@@ -156,7 +170,7 @@ impl TableStates {
         record: &TableStateRecord,
         cleared: &BTreeSet<TableName>,
     ) -> Result<(), Failure> {
-        let settings = &self.settings;
+        let settings = self.settings;
         let known = settings.with_project(listed)?;
         let can_repair = settings.plan.destination == DestinationKind::Kafka;
         let (mut stale, mut corrected) = (StaleTables::new(), Vec::new());
@@ -225,14 +239,14 @@ fn reason(effect: UnloggedRows, sent: RemovalMessages, was_gone: bool) -> Option
     }
 }
 
-impl TableStates {
+impl TopicKeeper {
     /// To a queue: the topics that a statement leaves stale. `follows`: the project sends the statements that it passes.
     pub(crate) fn stale_after(&self, parsed: &ParsedDdl, follows: bool) -> Result<StaleTables, Failure> {
         if !self.settings.publishes() {
             return Ok(StaleTables::new());
         }
         let ddl = &parsed.logged;
-        let effects = parsed.unlogged_rows(|name| self.streaming.lock().definition(name));
+        let effects = parsed.unlogged_rows(|name| self.policy.streaming_definition(name));
         if effects.is_empty() {
             return Ok(StaleTables::new());
         }

@@ -14,6 +14,7 @@ use super::{
         catch_up::CatchUp,
         worker::{CopySetMembers, TableWorker, is_outdated},
     },
+    outcome::{Formation, PreparedTables, StateChange},
     state::record::{CopySet, TableStateRecord, rebuilt_table},
 };
 use crate::{Context, Progress, supervision::TaskSupervisor};
@@ -70,38 +71,40 @@ impl TableCoordinator {
         })
     }
 
-    /// Notes the tables of the next run. Says whether some must leave it, because cascades tie them to detached ones.
+    /// Notes the tables of the next run. They are outdated if some must leave it, because cascades tie them to detached ones.
     pub(crate) async fn detach_tied(
         &self,
         pairs: &Arc<Vec<TablePair>>,
         has_ties: bool,
-    ) -> Result<bool, Failure> {
+    ) -> Result<PreparedTables, Failure> {
         let reproduces_actions = has_ties && !self.table_sync.settings.publishes();
         self.table_sync
             .policy
             .note_streaming(pairs.clone(), reproduces_actions);
 
-        if self.table_sync.copy_sets.begin_replay(pairs).await? {
-            return Ok(true);
+        if self.table_sync.copy_sets.begin_replay(pairs).await? == StateChange::Changed {
+            return Ok(PreparedTables::Outdated);
         }
         if self.table_sync.settings.publishes() {
             self.table_sync.topics.record_keys(pairs, has_ties).await?;
-            return Box::pin(self.table_sync.topics.detach_children()).await;
+            let change = Box::pin(self.table_sync.topics.detach_children()).await?;
+            return Ok(change.into());
         }
 
         if self.table_sync.states.record().tables.is_empty() {
-            return Ok(false);
+            return Ok(PreparedTables::Current);
         }
         let ties = self.table_sync.policy.streaming_ties();
-        self.table_sync.copy_sets.follow_parents(&ties).await
+        let change = self.table_sync.copy_sets.follow_parents(&ties).await?;
+        Ok(change.into())
     }
 
-    /// Begins a copy set or its worker if that is due. Says whether the states have changed.
+    /// Begins a copy set or its worker if that is due.
     pub(crate) async fn start(
         &mut self,
         context: &Context,
         checkpoint: &ApplyCheckpoint,
-    ) -> Result<bool, Failure> {
+    ) -> Result<Formation, Failure> {
         self.table_sync.states.report().await?;
         let record = self.table_sync.states.record();
         let at = &checkpoint.watermark.position;
@@ -115,7 +118,7 @@ impl TableCoordinator {
 
         let Some(copy_set) = record.copy_set.clone() else {
             if record.needs_exact_start() && !checkpoint.above.is_empty() {
-                return Ok(false);
+                return Ok(Formation::NotDue);
             }
             return self.begin_copy_set(at).await;
         };
@@ -126,7 +129,7 @@ impl TableCoordinator {
             Box::pin(self.table_sync.topics.check_copy_set_keys(&record, &copy_set)).await?;
             self.worker = Some(self.spawn_worker(context, record, copy_set, members, at)?);
         }
-        Ok(false)
+        Ok(Formation::NotDue)
     }
 
     fn spawn_worker(
@@ -204,15 +207,15 @@ impl TableCoordinator {
         is_reached
     }
 
-    /// Begins the next copy set if that is due. Says whether it has tried.
-    async fn begin_copy_set(&mut self, at: &Position) -> Result<bool, Failure> {
+    /// Begins the next copy set if that is due.
+    async fn begin_copy_set(&mut self, at: &Position) -> Result<Formation, Failure> {
         if !self.may_begin(at).await {
-            return Ok(false);
+            return Ok(Formation::NotDue);
         }
 
         let Err(failure) = Box::pin(self.table_sync.copy_sets.begin_copy_set(at)).await else {
             self.retried.clear();
-            return Ok(true);
+            return Ok(Formation::Attempted);
         };
 
         // A table gets a second attempt, once the main stream has reached the present end of the source's log.
@@ -224,7 +227,7 @@ impl TableCoordinator {
         if !is_retried {
             self.table_sync.policy.park(failure).await?;
         }
-        Ok(true)
+        Ok(Formation::Attempted)
     }
 
     /// Brings finished copies to the main stream's checkpoint, and gives their tables: [`Self::join`] must follow before the
@@ -249,14 +252,14 @@ impl TableCoordinator {
             .map_err(|e| Failure::new(codes::apply::INTERNAL, format!("a table worker broke off: {e}")))?;
 
         match Box::pin(catch_up_exactly(outcome, &checkpoint.watermark.position)).await {
-            Ok(true) if self.table_sync.states.record().is_prefilling() => {
+            Ok(CatchUpEnd::Joinable) if self.table_sync.states.record().is_prefilling() => {
                 self.table_sync
                     .states
                     .update(TableStateRecord::end_copy_set)
                     .await?;
             }
-            Ok(true) => return Ok(Some(tables)),
-            Ok(false) => {}
+            Ok(CatchUpEnd::Joinable) => return Ok(Some(tables)),
+            Ok(CatchUpEnd::NotJoinable) => {}
             Err(failure) => self.handle_worker_failure(failure, tables).await?,
         }
         Ok(Some(Vec::new()))
@@ -402,14 +405,26 @@ impl TableCoordinator {
     }
 }
 
-/// Applies the changes up to `at` to a worker's copies. Says whether they are exactly there, and past safe mode.
-async fn catch_up_exactly(outcome: Result<CatchUp, Failure>, at: &Position) -> Result<bool, Failure> {
+/// Whether a worker's copies can join the main stream at its checkpoint.
+enum CatchUpEnd {
+    /// They are exactly there, and past safe mode.
+    Joinable,
+    /// Another worker must go on with them.
+    NotJoinable,
+}
+
+/// Applies the changes up to `at` to a worker's copies.
+async fn catch_up_exactly(outcome: Result<CatchUp, Failure>, at: &Position) -> Result<CatchUpEnd, Failure> {
     let catch_up = outcome?;
     let reached = catch_up.run_to(at).await?;
 
     // A new change log may have no polling cycle that ends there.
     let is_short = at.ends_polling_cycle() && reached < *at;
-    Ok(reached <= *at && !is_short && catch_up.safe_until <= *at)
+    if reached <= *at && !is_short && catch_up.safe_until <= *at {
+        Ok(CatchUpEnd::Joinable)
+    } else {
+        Ok(CatchUpEnd::NotJoinable)
+    }
 }
 
 /// Names the table that the failure of a copy set of `tables` parks. A failure that names none is that of the first table, if this is

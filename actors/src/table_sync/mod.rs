@@ -10,6 +10,7 @@ mod coordinator;
 pub(crate) mod copy;
 pub(crate) mod copy_set;
 mod jobs;
+pub(crate) mod outcome;
 pub(crate) mod refused_rows;
 pub(crate) mod repair;
 pub(crate) mod schema_change;

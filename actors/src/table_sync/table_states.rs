@@ -13,6 +13,7 @@ use parking_lot::Mutex;
 
 use super::{
     TableSyncSettings,
+    outcome::StateChange,
     state::{
         record::TableStateRecord,
         report::{is_known, new_tables, state_report},
@@ -126,8 +127,11 @@ impl TableStates {
         self.settings.parks
     }
 
-    /// Changes the states durably, and says whether they differ.
-    pub(super) async fn update(&self, change: impl FnOnce(&mut TableStateRecord)) -> Result<bool, Failure> {
+    /// Changes the states durably.
+    pub(super) async fn update(
+        &self,
+        change: impl FnOnce(&mut TableStateRecord),
+    ) -> Result<StateChange, Failure> {
         let _alone = self.updating.lock().await;
 
         let before = self.record();
@@ -135,14 +139,14 @@ impl TableStates {
         change(&mut after);
         after.release_children();
         if after == *before {
-            return Ok(false);
+            return Ok(StateChange::Unchanged);
         }
 
         let (context, claim) = self.owner()?;
         after.save(&*claim.record_writer()?).await?;
         log_transitions(&context, &before, &after);
         *self.record.lock() = Arc::new(after);
-        Ok(true)
+        Ok(StateChange::Changed)
     }
 
     /// Moves the copy set to a phase. The worker's own records say where a later owner continues, so this is not stored.
@@ -151,8 +155,11 @@ impl TableStates {
         Arc::make_mut(&mut self.record.lock()).advance(&phase);
     }
 
-    /// Gives these tables their states. Says whether any differs.
-    pub(super) async fn detach_all(&self, tables: Vec<(TableName, DetachedTable)>) -> Result<bool, Failure> {
+    /// Gives these tables their states.
+    pub(super) async fn detach_all(
+        &self,
+        tables: Vec<(TableName, DetachedTable)>,
+    ) -> Result<StateChange, Failure> {
         let selection = self.settings.selection()?;
         self.update(|record| selection.detach(record, tables)).await
     }

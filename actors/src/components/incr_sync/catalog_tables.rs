@@ -16,6 +16,7 @@ use super::{
 use crate::{
     Context,
     definitions::{CatalogTables, HistorySettings},
+    table_sync::outcome::{CatalogChanges, PreparedTables},
 };
 
 /// Bytes of rows that are read at a time.
@@ -45,7 +46,7 @@ impl IncrSync {
 
         // Schema changes are looked for after the definitions are read, because any later one shows in the log.
         let is_source_unreachable = present.as_ref().is_err_and(Failure::is_transient);
-        if !is_source_unreachable && Box::pin(self.follow_catalog()).await? {
+        if !is_source_unreachable && Box::pin(self.follow_catalog()).await? == CatalogChanges::Found {
             return Ok(None);
         }
 
@@ -59,7 +60,8 @@ impl IncrSync {
         }
 
         if let Some(table_sync) = &self.table_sync {
-            if Box::pin(table_sync.catalog.alter_in_place(&start.at, self.safe_until())).await? {
+            let prepared = Box::pin(table_sync.catalog.alter_in_place(&start.at, self.safe_until())).await?;
+            if prepared == PreparedTables::Outdated {
                 return Ok(None);
             }
             selection.until = earlier(selection.until, table_sync.catalog.alteration_position());
@@ -71,7 +73,7 @@ impl IncrSync {
         };
 
         // A table may have changed since the catalog was compared.
-        if self.follows_catalog() && Box::pin(self.follow_catalog()).await? {
+        if self.follows_catalog() && Box::pin(self.follow_catalog()).await? == CatalogChanges::Found {
             return Ok(None);
         }
         Err(Box::pin(self.cause_of(failure, &selection.mappings)).await)
@@ -202,10 +204,10 @@ impl IncrSync {
     }
 
     /// Acts on the changes in the source's catalog, if single tables can be copied.
-    pub(super) async fn follow_catalog(&self) -> Result<bool, Failure> {
+    pub(super) async fn follow_catalog(&self) -> Result<CatalogChanges, Failure> {
         match &self.table_sync {
             Some(table_sync) => table_sync.catalog.follow_catalog().await,
-            None => Ok(false),
+            None => Ok(CatalogChanges::NotFound),
         }
     }
 

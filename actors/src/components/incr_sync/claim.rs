@@ -14,7 +14,10 @@ use super::{
     schema_origin::SchemaOrigin,
     tables::{RunStart, RunTables},
 };
-use crate::{Context, table_sync::copy::run_input::ApplyRunInput};
+use crate::{
+    Context,
+    table_sync::{copy::run_input::ApplyRunInput, outcome::PreparedTables},
+};
 
 /// A run that has claimed the destination for its tables.
 pub(super) struct ClaimedRun {
@@ -54,10 +57,10 @@ impl IncrSync {
 
         if let Some(coordinator) = &mut session.coordinator {
             let advancing = Box::pin(self.advance_copies(context, coordinator, origin, &input));
-            let Some(have_tables_changed) = context.cancel.run_until_cancelled(advancing).await else {
+            let Some(prepared) = context.cancel.run_until_cancelled(advancing).await else {
                 return Ok(Step::Stopped);
             };
-            if have_tables_changed? {
+            if prepared? == PreparedTables::Outdated {
                 return Ok(Step::TablesChanged);
             }
         }

@@ -5,32 +5,36 @@ use oms_core::{Failure, Position, TableName};
 use super::{IncrSync, schema_origin::SchemaOrigin};
 use crate::{
     Context, ReportedFact,
-    table_sync::{TableCoordinator, copy::run_input::ApplyRunInput},
+    table_sync::{
+        TableCoordinator,
+        copy::run_input::ApplyRunInput,
+        outcome::{Formation, PreparedTables},
+    },
 };
 
 impl IncrSync {
-    /// Begins or ends a copy set at the checkpoint of a new claim. Returns whether the tables must be read again.
+    /// Begins or ends a copy set at the checkpoint of a new claim.
     pub(super) async fn advance_copies(
         &self,
         context: &Context,
         coordinator: &mut TableCoordinator,
         origin: &SchemaOrigin,
         input: &ApplyRunInput,
-    ) -> Result<bool, Failure> {
+    ) -> Result<PreparedTables, Failure> {
         let checkpoint = &input.checkpoint;
 
-        let has_begun = coordinator.start(context, checkpoint).await?;
+        let formation = coordinator.start(context, checkpoint).await?;
         let holds_log = coordinator.needs_log_after().is_some();
         context.progress.update(|progress| progress.holds_log = holds_log);
-        if has_begun {
-            return Ok(true);
+        if formation == Formation::Attempted {
+            return Ok(PreparedTables::Outdated);
         }
 
         let Some(copied) = coordinator.finish(checkpoint).await? else {
-            return Ok(false);
+            return Ok(PreparedTables::Current);
         };
         if copied.is_empty() {
-            return Ok(true);
+            return Ok(PreparedTables::Outdated);
         }
 
         let at = &checkpoint.watermark.position;
@@ -43,7 +47,7 @@ impl IncrSync {
         } else {
             coordinator.restart(&changed).await?;
         }
-        Ok(true)
+        Ok(PreparedTables::Outdated)
     }
 
     /// Makes the schema history track copied tables again. Returns those that have changed and must be copied again.

@@ -10,7 +10,10 @@ use super::{
 };
 use crate::{
     Context,
-    table_sync::refused_rows::failed_change::{FailedChangeSearch, is_about_a_row},
+    table_sync::{
+        outcome::{CatalogChanges, TopicLoss},
+        refused_rows::failed_change::{FailedChangeSearch, is_about_a_row},
+    },
 };
 
 impl IncrSync {
@@ -54,7 +57,10 @@ impl IncrSync {
         }
 
         // A row with a new enum label can precede the log's signal of that change.
-        if self.follows_catalog() && is_about_a_row(failure) && Box::pin(self.follow_catalog()).await? {
+        if self.follows_catalog()
+            && is_about_a_row(failure)
+            && Box::pin(self.follow_catalog()).await? == CatalogChanges::Found
+        {
             return Ok(true);
         }
 
@@ -155,7 +161,7 @@ impl IncrSync {
         };
         let code = failure.code();
 
-        if code == codes::message::TOPIC_MISSING && self.restore_topics().await? {
+        if code == codes::message::TOPIC_MISSING && self.restore_topics().await? == TopicLoss::Handled {
             return Ok(());
         }
 
@@ -179,10 +185,10 @@ impl IncrSync {
         table_sync.policy.park(failure).await
     }
 
-    pub(super) async fn restore_topics(&self) -> Result<bool, Failure> {
+    pub(super) async fn restore_topics(&self) -> Result<TopicLoss, Failure> {
         match (&self.table_sync, &self.guard) {
             (Some(table_sync), Some(guard)) => Box::pin(table_sync.topics.restore_topics(guard)).await,
-            _ => Ok(false),
+            _ => Ok(TopicLoss::NotFound),
         }
     }
 

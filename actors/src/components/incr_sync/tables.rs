@@ -14,6 +14,7 @@ use crate::{
     change_log::log_feed::LogEventSource,
     definitions::{CatalogTables, StopPolicy},
     pairs::{load_pairs, with_reproduced_keys},
+    table_sync::outcome::PreparedTables,
 };
 
 /// The start of the next run.
@@ -95,7 +96,8 @@ impl IncrSync {
         if let Some(coordinator) = &session.coordinator {
             let has_cascades = tables.pairs.iter().any(|pair| !pair.source.cascades.is_empty());
             let has_unlogged_cascades = has_cascades && !self.source.logs_cascades().await?;
-            if Box::pin(coordinator.detach_tied(&tables.pairs, has_unlogged_cascades)).await? {
+            let prepared = Box::pin(coordinator.detach_tied(&tables.pairs, has_unlogged_cascades)).await?;
+            if prepared == PreparedTables::Outdated {
                 return Ok(Step::TablesChanged);
             }
         }

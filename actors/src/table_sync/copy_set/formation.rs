@@ -11,6 +11,7 @@ use super::{
     plan::{Candidates, CopySetPlan, DestinationTables},
 };
 use crate::table_sync::{
+    outcome::StateChange,
     state::{
         record::{CopySet, TableStateRecord, rebuilt_table},
         transitions::CopyMode,
@@ -55,7 +56,9 @@ impl CopySets {
         // If the source's definitions change any state, the next call begins with the new states.
         let schemas = present_tables(&*source, &names).await?;
         let ties = self.unlogged_ties(&*source, &schemas).await?;
-        if self.follow_parents(&ties).await? || self.merged.park_unequal_members(&schemas).await? {
+        if self.follow_parents(&ties).await? == StateChange::Changed
+            || self.merged.park_unequal_members(&schemas).await? == StateChange::Changed
+        {
             return Ok(());
         }
         self.note_unlogged_keys(&*source, &schemas).await?;

@@ -5,7 +5,10 @@ use std::collections::BTreeSet;
 use oms_core::{Failure, Position, TablePair};
 
 use super::CopySets;
-use crate::table_sync::state::transitions::{CopyMode, DetachedTable};
+use crate::table_sync::{
+    outcome::StateChange,
+    state::transitions::{CopyMode, DetachedTable},
+};
 
 impl CopySets {
     /// The position up to which changes are applied in safe mode.
@@ -14,10 +17,9 @@ impl CopySets {
     }
 
     /// At the first run: records the end of the replay. Tables to which a change cannot be applied twice wait for a copy instead.
-    /// Says whether it has done so now.
-    pub(crate) async fn begin_replay(&self, pairs: &[TablePair]) -> Result<bool, Failure> {
+    pub(crate) async fn begin_replay(&self, pairs: &[TablePair]) -> Result<StateChange, Failure> {
         if !self.settings.replays_onto_backup || self.replay_end().is_some() {
-            return Ok(false);
+            return Ok(StateChange::Unchanged);
         }
 
         let end = self.settings.source_log_end().await?;

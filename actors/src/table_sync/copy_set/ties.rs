@@ -8,6 +8,7 @@ use oms_plan::CascadeTie;
 
 use super::CopySets;
 use crate::table_sync::{
+    outcome::StateChange,
     schema_change::policy::edited_objects,
     state::{
         record::TableStateRecord,
@@ -29,8 +30,8 @@ impl CopySets {
         Ok(counted.cloned().collect())
     }
 
-    /// Gives each child a state that follows its parent's. Says whether a state has changed.
-    pub(crate) async fn follow_parents(&self, ties: &[CascadeTie]) -> Result<bool, Failure> {
+    /// Gives each child a state that follows its parent's.
+    pub(crate) async fn follow_parents(&self, ties: &[CascadeTie]) -> Result<StateChange, Failure> {
         let record = self.states.record();
         let now_ms = self.settings.metadata.now_ms();
         let listed = self.settings.selection()?.listed;

@@ -11,13 +11,14 @@ use oms_plan::all_mappings;
 
 use super::{
     history::CatalogHistory,
-    merged::MergedGroups,
+    merged::{MergedGroups, NewMember},
     policy::{ChangePolicy, edited_objects},
 };
 use crate::{
     definitions::{Decision, SchemaChangeRefusal},
     table_sync::{
         TableStates, TableSyncSettings,
+        outcome::CatalogChanges,
         state::{
             record::TableStateRecord,
             selection::TableSelection,
@@ -71,6 +72,14 @@ enum ChangeAction {
     Skip,
     /// Record the change, and let a copy of the table begin again with the new definition.
     RestartCopy,
+}
+
+/// Whether a changed table's rows are sent to a queue again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Resending {
+    Scheduled,
+    /// The destination is no queue, the table is not selected, or the user must ask for it.
+    NotAllowed,
 }
 
 impl<'a> CatalogEntry<'a> {
@@ -237,10 +246,10 @@ impl CatalogFollower {
         self.settings.with_project(all_mappings)
     }
 
-    /// Acts on the changes that capture has found in the catalog. Says whether there were any.
-    pub(crate) async fn follow_catalog(&self) -> Result<bool, Failure> {
+    /// Acts on the changes that capture has found in the catalog.
+    pub(crate) async fn follow_catalog(&self) -> Result<CatalogChanges, Failure> {
         let Some(catalog) = self.settings.catalog.as_deref() else {
-            return Ok(false);
+            return Ok(CatalogChanges::NotFound);
         };
         let before = self.states.record();
         let follows = self.settings.plan.follows_ddl();
@@ -250,7 +259,9 @@ impl CatalogFollower {
 
         let captured = match catalog.captured_tables().await {
             // The Store stops the project, and knows whether the source has also lost commits.
-            Err(lost) if !follows && lost.code() == codes::src::LOG_PURGED => return Ok(false),
+            Err(lost) if !follows && lost.code() == codes::src::LOG_PURGED => {
+                return Ok(CatalogChanges::NotFound);
+            }
             captured => captured?,
         };
         let (views, tables) = views_and_tables(captured);
@@ -278,7 +289,11 @@ impl CatalogFollower {
             .await?;
         self.states.report().await?;
 
-        Ok(has_new_changes || before.tables != self.states.record().tables)
+        if has_new_changes || before.tables != self.states.record().tables {
+            Ok(CatalogChanges::Found)
+        } else {
+            Ok(CatalogChanges::NotFound)
+        }
     }
 
     /// Acts on the changes of those tables that concern the project. Returns the position of each one's last change.
@@ -426,12 +441,16 @@ impl CatalogFollower {
             if let Some(obstacle) = catalog.copy_obstacle(name).await? {
                 return self.policy.detach(change, Some(ParkCause::from(&obstacle))).await;
             }
-            if entry.is_listed && self.resend(change, name, entry.resend_mode()).await? {
+            if entry.is_listed
+                && self.resend(change, name, entry.resend_mode()).await? == Resending::Scheduled
+            {
                 return Ok(());
             }
         }
 
-        if entry.is_unknown() && Box::pin(self.merged.add_merge_member(name, change, refusal)).await? {
+        if entry.is_unknown()
+            && Box::pin(self.merged.add_merge_member(name, change, refusal)).await? == NewMember::Handled
+        {
             return Ok(());
         }
 
@@ -452,7 +471,7 @@ impl CatalogFollower {
     ) -> Result<(), Failure> {
         match action {
             ChangeAction::Resend(mode) => {
-                if !self.resend(change, name, mode).await? {
+                if self.resend(change, name, mode).await? == Resending::NotAllowed {
                     self.report_stale_after(name, change).await?;
                 }
             }
@@ -475,20 +494,25 @@ impl CatalogFollower {
         Ok(())
     }
 
-    /// Schedules resending a changed table's rows to a queue, while its changes continue. Returns whether that is allowed.
-    async fn resend(&self, change: &SchemaChange, name: &TableName, mode: CopyMode) -> Result<bool, Failure> {
+    /// Schedules resending a changed table's rows to a queue, while its changes continue.
+    async fn resend(
+        &self,
+        change: &SchemaChange,
+        name: &TableName,
+        mode: CopyMode,
+    ) -> Result<Resending, Failure> {
         let Some(destination) = self.settings.selection()?.destination(name) else {
-            return Ok(false);
+            return Ok(Resending::NotAllowed);
         };
         if !self.settings.publishes() || self.policy.rebuild_obstacle(&change.objects).await?.is_some() {
-            return Ok(false);
+            return Ok(Resending::NotAllowed);
         }
 
         let now_ms = self.settings.metadata.now_ms();
         let table = DetachedTable::waiting(destination, mode, change.description.clone(), now_ms);
         self.states.update(|record| record.resend(name, table)).await?;
         self.history.record_event(change, Decision::Rebuild).await?;
-        Ok(true)
+        Ok(Resending::Scheduled)
     }
 
     /// Reports that a change has left the table's topic stale.

@@ -13,6 +13,7 @@ use super::{alter::TriedChange, catalog::CatalogFollower, merged::alter_merged_o
 use crate::{
     definitions::{Decision, Permissions, SchemaChangeRefusal, decide},
     table_sync::{
+        outcome::{CatalogChanges, PreparedTables, StateChange},
         refused_rows::failed_change::is_about_a_row,
         state::{record::TableStateRecord, transitions::TablePhase},
     },
@@ -133,39 +134,42 @@ impl CatalogFollower {
         self.states.record().altering.values().next().cloned()
     }
 
-    /// Alters the tables before a run from `at`. Says whether a definition or a state has changed.
+    /// Alters the tables before a run from `at`.
     pub(crate) async fn alter_in_place(
         &self,
         at: &Position,
         safe_until: Option<Position>,
-    ) -> Result<bool, Failure> {
+    ) -> Result<PreparedTables, Failure> {
         let settings = &self.settings;
         let record = self.states.record();
         let (context, claim) = self.states.owner()?;
 
         let Some(catalog) = settings.catalog.as_deref() else {
-            return Ok(false);
+            return Ok(PreparedTables::Current);
         };
         let Some(scope) = self.alter_scope() else {
-            return Ok(false);
+            return Ok(PreparedTables::Current);
         };
         let alters_all = scope == AlterScope::InPlace;
 
         let restrict_at = restriction_position(&record, at, safe_until.as_ref());
         let is_nothing_due = record.altering.is_empty() || restrict_at > at;
         if record.is_aligned && is_nothing_due && !settings.merges {
-            return Ok(false);
+            return Ok(PreparedTables::Current);
         }
 
         let histories = self.column_histories(catalog, scope).await?;
         let mut plan = self.plan_alterations(&histories, scope).await?;
 
         // The plan may show a change that has not been acted on. If that changes a state, the plan is out of date.
-        if Box::pin(self.follow_catalog()).await? {
-            return Ok(true);
+        if Box::pin(self.follow_catalog()).await? == CatalogChanges::Found {
+            return Ok(PreparedTables::Outdated);
         }
-        if alters_all && settings.merges && Box::pin(self.merged.follow_merged_tables(&plan)).await? {
-            return Ok(true);
+        if alters_all
+            && settings.merges
+            && Box::pin(self.merged.follow_merged_tables(&plan)).await? == StateChange::Changed
+        {
+            return Ok(PreparedTables::Outdated);
         }
 
         check_alterable(&plan)?;
@@ -182,7 +186,7 @@ impl CatalogFollower {
                 return Err(refusal);
             }
             Box::pin(self.policy.rebuild(refusal)).await?;
-            return Ok(true);
+            return Ok(PreparedTables::Outdated);
         }
 
         if !settings.publishes() {
@@ -195,7 +199,12 @@ impl CatalogFollower {
             })
             .await?;
         self.states.report().await?;
-        Ok(has_changed)
+
+        if has_changed {
+            Ok(PreparedTables::Outdated)
+        } else {
+            Ok(PreparedTables::Current)
+        }
     }
 
     /// The changes that the project's DDL policy allows in place; `None` if it allows none.

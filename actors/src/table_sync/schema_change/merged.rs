@@ -18,6 +18,7 @@ use crate::{
     table_sync::{
         TableStates, TableSyncSettings,
         copy_set::formation::present_tables,
+        outcome::StateChange,
         state::transitions::{CopyMode, DetachedTable, ParkCause, TablePhase},
     },
 };
@@ -37,6 +38,15 @@ struct MergeGroup<'a> {
     name: &'a TableName,
     state: &'a DetachedTable,
     members: Vec<TableSchema>,
+}
+
+/// What became of a new table that may be merged with others.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum NewMember {
+    /// The table has a state that it shares with the others.
+    Handled,
+    /// The destination has no table that it is merged into, so it is a new table like any other.
+    NotMerged,
 }
 
 fn awaits_equality(table: &DetachedTable) -> bool {
@@ -201,10 +211,10 @@ impl MergedGroups {
         rebuilder.merge_problem(&project, &tables).await
     }
 
-    /// Parks the merged tables whose definitions differ: a schema change has not reached all of them. Says whether there are any.
-    pub(crate) async fn park_unequal_members(&self, present: &[TableSchema]) -> Result<bool, Failure> {
+    /// Parks the merged tables whose definitions differ: a schema change has not reached all of them.
+    pub(crate) async fn park_unequal_members(&self, present: &[TableSchema]) -> Result<StateChange, Failure> {
         if !self.settings.merges {
-            return Ok(false);
+            return Ok(StateChange::Unchanged);
         }
 
         let record = self.states.record();
@@ -256,14 +266,13 @@ impl MergedGroups {
         Ok(problem.is_none())
     }
 
-    /// Lets a new table join those that it is merged with: by a repair if it is defined like them, otherwise by a rebuild. Says
-    /// whether there are any that the destination has.
+    /// Lets a new table join those that it is merged with: by a repair if it is defined like them, otherwise by a rebuild.
     pub(crate) async fn add_merge_member(
         &self,
         name: &TableName,
         change: &SchemaChange,
         refusal: SchemaChangeRefusal,
-    ) -> Result<bool, Failure> {
+    ) -> Result<NewMember, Failure> {
         let record = self.states.record();
         let selection = self.settings.selection()?;
         let group = Vec::from_iter(selection.with_merged_tables(&record, &change.objects));
@@ -273,10 +282,10 @@ impl MergedGroups {
             .collect();
 
         let Some(destination) = selection.destination(name) else {
-            return Ok(false);
+            return Ok(NewMember::NotMerged);
         };
         if group.len() < 2 || states.iter().any(|table| table.is_new()) {
-            return Ok(false);
+            return Ok(NewMember::NotMerged);
         }
 
         if refusal.obstacle.is_none()
@@ -286,11 +295,11 @@ impl MergedGroups {
             let now_ms = self.settings.metadata.now_ms();
             let table = DetachedTable::waiting(destination, mode, change.description.clone(), now_ms);
             self.states.detach_all(vec![(name.clone(), table)]).await?;
-            return Ok(true);
+            return Ok(NewMember::Handled);
         }
 
         self.policy.take_over_or_stop(change, refusal).await?;
-        Ok(true)
+        Ok(NewMember::Handled)
     }
 
     /// The mode in which a new table may join a group without the user's consent. `state` is that of the group, unless it streams.
@@ -311,8 +320,11 @@ impl MergedGroups {
     }
 
     /// For a source that logs no DDL, between planning these changes and making them. Releases parked merged tables that have become equal,
-    /// and rebuilds those whose destination cannot be altered in place. Says whether a state has changed, which voids the plan.
-    pub(crate) async fn follow_merged_tables(&self, changes: &[TableAlteration]) -> Result<bool, Failure> {
+    /// and rebuilds those whose destination cannot be altered in place. A changed state voids the plan.
+    pub(crate) async fn follow_merged_tables(
+        &self,
+        changes: &[TableAlteration],
+    ) -> Result<StateChange, Failure> {
         let before = self.states.record();
         let mut groups: BTreeMap<TableName, Vec<TableName>> = BTreeMap::new();
         for (name, destination) in self.settings.selection()?.listed {
@@ -350,7 +362,11 @@ impl MergedGroups {
         }
         self.states.update(|record| record.backfills = partial).await?;
 
-        Ok(before.tables != self.states.record().tables)
+        if before.tables == self.states.record().tables {
+            Ok(StateChange::Unchanged)
+        } else {
+            Ok(StateChange::Changed)
+        }
     }
 
     /// Lets parked merged tables wait for their copy if they have become equal.

@@ -20,6 +20,7 @@ use crate::{
     table_sync::{
         TableStates,
         copy_set::formation::present_tables,
+        outcome::StateChange,
         settings::TableSyncSettings,
         state::{
             record::TableStateRecord,
@@ -421,8 +422,7 @@ impl ChangePolicy {
             tables.push((name.clone(), table));
         }
 
-        let has_changed = self.states.detach_all(tables).await?;
-        if has_changed {
+        if self.states.detach_all(tables).await? == StateChange::Changed {
             let decision = if cause.is_some() {
                 Decision::Park
             } else {

@@ -18,6 +18,7 @@ use crate::{
     change_log::log_feed::LogEventSource,
     table_sync::{
         TableStates,
+        outcome::StateChange,
         state::{record::TableStateRecord, transitions::TablePhase},
     },
 };
@@ -73,11 +74,11 @@ impl TopicKeeper {
     }
 
     /// Lets the children of a table whose changes were skipped be sent again with it, because the skipped changes may have cascaded.
-    /// Where that needs the user's consent, they are reported instead. Says whether a state has changed.
-    pub(crate) async fn detach_children(&self) -> Result<bool, Failure> {
+    /// Where that needs the user's consent, they are reported instead.
+    pub(crate) async fn detach_children(&self) -> Result<StateChange, Failure> {
         let ties = ties_to_skipped_parents(&self.states.record());
         if ties.is_empty() {
-            return Ok(false);
+            return Ok(StateChange::Unchanged);
         }
 
         let children: BTreeSet<TableName> = ties.iter().map(|(child, _)| child.clone()).collect();
@@ -91,7 +92,7 @@ impl TopicKeeper {
             (child, reason)
         });
         self.states.stale_topics().report_stale(stale.collect()).await?;
-        Ok(false)
+        Ok(StateChange::Unchanged)
     }
 
     /// The log of a run over these tables. To a queue it reports the actions of foreign keys before it hands on their causes.

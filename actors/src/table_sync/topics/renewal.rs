@@ -10,20 +10,22 @@ use super::TopicKeeper;
 use crate::{
     Behavior as _, ReportedFact,
     destination::{DestinationGuard, topic_creation::TopicCreation},
-    table_sync::state::transitions::{CopyMode, DetachedTable},
+    table_sync::{
+        outcome::TopicLoss,
+        state::transitions::{CopyMode, DetachedTable},
+    },
 };
 
 impl TopicKeeper {
     /// Creates the lost topics, and lists their tables as stale. Those that may be sent without asking wait for their repair.
-    /// Says whether a topic was lost.
-    pub(crate) async fn restore_topics(&self, guard: &DestinationGuard) -> Result<bool, Failure> {
+    pub(crate) async fn restore_topics(&self, guard: &DestinationGuard) -> Result<TopicLoss, Failure> {
         let Some(queue) = guard.destination.queue().filter(|_| guard.restores_topics) else {
-            return Ok(false);
+            return Ok(TopicLoss::NotFound);
         };
         let (project, context) = (self.settings.with_project(Clone::clone)?, self.states.owner()?.0);
         let (spec, (_, losses)) = (spec_of(&project), guard.destination.read_topics(&project).await?);
         let Some(mut options) = message_options(&spec).filter(|_| !losses.is_empty()) else {
-            return Ok(false);
+            return Ok(TopicLoss::NotFound);
         };
         options.existing_topics_only |= !self.settings.plan.creates_tables;
         for table in mappings(&project) {
@@ -73,7 +75,7 @@ impl TopicKeeper {
         }
         self.states.report().await?;
         self.note_topic_ends(guard, &project).await?;
-        Ok(true)
+        Ok(TopicLoss::Handled)
     }
 
     /// Gives the tables whose rebuild was requested the topics that they need: deleted first if that was asked for, and created

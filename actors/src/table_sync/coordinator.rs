@@ -34,8 +34,8 @@ struct RunningWorker {
     supervisor: Arc<TaskSupervisor>,
 }
 
-/// The position that the main stream must reach before the next copy set begins. It has then seen all DDL that is in the definitions
-/// which the copy set reads.
+/// The position that the main stream must reach before the next copy set begins. It has then seen all DDL that is in the
+/// definitions which the copy set reads.
 #[derive(Clone)]
 struct EarliestStart {
     /// The states for which the position holds.
@@ -183,7 +183,8 @@ impl TableCoordinator {
             .await
     }
 
-    /// Whether the next copy set may begin at this position. While the source is down it may not, and captured changes are applied.
+    /// Whether the next copy set may begin at this position. While the source is down it may not, and captured changes are
+    /// applied.
     async fn may_begin(&self, at: &Position) -> bool {
         let record = self.table_sync.states.record();
         if record.copy_set.is_some() || record.waiting().next().is_none() {
@@ -427,8 +428,8 @@ async fn catch_up_exactly(outcome: Result<CatchUp, Failure>, at: &Position) -> R
     }
 }
 
-/// Names the table that the failure of a copy set of `tables` parks. A failure that names none is that of the first table, if this is
-/// the only one or all are being `added`.
+/// Names the table that the failure of a copy set of `tables` parks. A failure that names none is that of the first table,
+/// if this is the only one or all are being `added`.
 fn attribute_to_table(mut failure: Failure, tables: &[TableName], added: &BTreeSet<TableName>) -> Failure {
     if failure.table().is_none()
         && let Some(first) = tables.first()

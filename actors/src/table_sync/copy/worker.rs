@@ -32,7 +32,8 @@ use crate::{
 
 /// Attempts in a row that may end with an expired snapshot and no progress.
 const MAX_SNAPSHOT_EXPIRIES: u32 = 3;
-/// A copy set's transactions are numbered from its own number shifted by this, so that consumers can distinguish them from the main stream's.
+/// A copy set's transactions are numbered from its own number shifted by this, so that consumers can distinguish them from
+/// the main stream's.
 const NUMBER_BITS: u32 = 40;
 /// The record list that has one record for each step. It holds the number of the last copy set that has passed the step.
 const STEP_LIST: &str = "prepared";

@@ -154,8 +154,8 @@ impl Candidates<'_> {
         Ok(absent)
     }
 
-    /// Ties each merged table to the first one with its destination, which stands for all of them in the copy set. A dropped table
-    /// is the first only if all are dropped.
+    /// Ties each merged table to the first one with its destination, which stands for all of them in the copy set. A dropped
+    /// table is the first only if all are dropped.
     fn merge_ties(&self, dropped: &BTreeSet<TableName>) -> Vec<CascadeTie> {
         if !self.merges {
             return Vec::new();

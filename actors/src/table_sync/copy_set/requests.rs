@@ -182,7 +182,8 @@ fn note_renewed_topics(record: &mut TableStateRecord, requests: &[TableRequest])
     }
 }
 
-/// Ends the protection of the destination's own rows where the user has asked for a copy. For a first copy the copy set decides again.
+/// Ends the protection of the destination's own rows where the user has asked for a copy. For a first copy the copy set
+/// decides again.
 fn forget_kept_rows(
     record: &mut TableStateRecord,
     states: &[(TableName, DetachedTable)],

@@ -1,5 +1,5 @@
-//! Repairs tables whose rows cascades change. An action cannot be replayed over rows of unknown times, so the copy set catches up to
-//! a consistent snapshot of the source, and pauses there while these tables are compared with it.
+//! Repairs tables whose rows cascades change. An action cannot be replayed over rows of unknown times, so the copy set
+//! catches up to a consistent snapshot of the source, and pauses there while these tables are compared with it.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -24,8 +24,8 @@ use crate::table_sync::{
     },
 };
 
-/// The tables of a copy set that cascades tie together, where some of them keep their rows. Full import copies the others in snapshots
-/// of its own.
+/// The tables of a copy set that cascades tie together, where some of them keep their rows. Full import copies the others in
+/// snapshots of its own.
 #[derive(Debug, Default)]
 pub(crate) struct TiedTables {
     all: BTreeSet<TableName>,

@@ -53,8 +53,8 @@ fn awaits_equality(table: &DetachedTable) -> bool {
     matches!(&table.phase, TablePhase::Parked(cause) if cause.awaits_equality)
 }
 
-/// The columns that only some merged tables have once the merged tables' due `changes` are made in place, or why they cannot be. A merged table that adds
-/// a column must give its rows the `recorded` value, which they have at the destination.
+/// The columns that only some merged tables have once their due `changes` are made in place, or why they cannot be. A merged
+/// table that adds a column must give its rows the `recorded` value, which they have at the destination.
 fn backfills(
     destination: &TableName,
     members: &[TableSchema],
@@ -172,7 +172,8 @@ impl MergedGroups {
         }
     }
 
-    /// Why these merged tables cannot be copied in this mode yet. A rebuild creates the table from one of them, so it needs them equal.
+    /// Why these merged tables cannot be copied in this mode yet. A rebuild creates the table from one of them, so it needs
+    /// them equal.
     async fn member_problem(
         &self,
         destination: &TableName,
@@ -319,8 +320,8 @@ impl MergedGroups {
         Ok(may_repair.then_some(CopyMode::Repair))
     }
 
-    /// For a source that logs no DDL, between planning these changes and making them. Releases parked merged tables that have become equal,
-    /// and rebuilds those whose destination cannot be altered in place. A changed state voids the plan.
+    /// For a source that logs no DDL, between planning these changes and making them. Releases parked merged tables that
+    /// have become equal, and rebuilds those whose destination cannot be altered in place. A changed state voids the plan.
     pub(crate) async fn follow_merged_tables(
         &self,
         changes: &[TableAlteration],

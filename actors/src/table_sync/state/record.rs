@@ -142,8 +142,8 @@ impl TableStateRecord {
             .is_some_and(|copy_set| copy_set.hidden.contains(name))
     }
 
-    /// Whether the next copy set must begin at a checkpoint without transactions above its watermark. The worker would apply those
-    /// again, to tables that get only their changes and that no copy corrects.
+    /// Whether the next copy set must begin at a checkpoint without transactions above its watermark. The worker would apply
+    /// those again, to tables that get only their changes and that no copy corrects.
     pub(crate) fn needs_exact_start(&self) -> bool {
         self.tables
             .values()

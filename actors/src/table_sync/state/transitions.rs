@@ -107,8 +107,8 @@ pub(crate) struct DetachedTable {
     pub(crate) may_be_gone: bool,
     /// The user has asked for the copy, knowing the schema changes up to here.
     pub(crate) requested_at: Option<Position>,
-    /// Only for a queue: set if the table needs another copy while it is in a copy set. That copy set then sends only the table's changes,
-    /// and the table waits for a copy in this mode afterwards.
+    /// Only for a queue: set if the table needs another copy while it is in a copy set. That copy set then sends only the
+    /// table's changes, and the table waits for a copy in this mode afterwards.
     pub(crate) next_copy: Option<CopyMode>,
     /// A column that a filter hid may have been renamed, so that a copy would expose it. Only a request copies the table.
     pub(crate) may_expose: bool,
@@ -283,8 +283,8 @@ impl TableStateRecord {
         self.copy_set = if modes.is_empty() { None } else { Some(copy_set) };
     }
 
-    /// The copy set of full import, whose state is in the metadata: all tables, or those of a recopy. Tables that have a request wait
-    /// for incremental synchronization.
+    /// The copy set of full import, whose state is in the metadata: all tables, or those of a recopy. Tables that have a
+    /// request wait for incremental synchronization.
     pub(crate) fn of_import(project: &ProjectRecord) -> Self {
         let recopy = project.recopy.clone().unwrap_or(Recopy {
             prepared: true,

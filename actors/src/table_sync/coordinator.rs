@@ -446,3 +446,6 @@ fn attribute_to_table(mut failure: Failure, tables: &[TableName], added: &BTreeS
         _ => failure,
     }
 }
+
+#[cfg(test)]
+mod tests;

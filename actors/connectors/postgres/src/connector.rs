@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use oms_connector::{Connector, ConnectorDescriptor, Credentials, Database, GrantRequest};
 use oms_core::{Capabilities, Failure, LoopPrevention, META_DATABASE, codes};
-use oms_mysql::connection::ClientCertificate;
 use oms_proto::{
     Feature,
     v1::{self, Connection, DataSourceKind},
 };
 use oms_session::pool::SessionPool;
+use oms_session::tls::ClientCertificate;
 
 use crate::{
     connection::{Endpoint, TlsMode},

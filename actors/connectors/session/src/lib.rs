@@ -3,4 +3,8 @@
 pub mod activity;
 pub mod limit;
 pub mod pool;
+mod side;
 pub mod silence;
+pub mod tls;
+
+pub use side::Side;

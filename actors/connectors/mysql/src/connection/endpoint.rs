@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use oms_core::{IdentityCheck, Secret};
 
-use super::{ClientCertificate, TlsSettings, conn::ConnectionPool};
+use super::{ClientCertificate, TlsMode, TlsSettings, conn::ConnectionPool};
 
 /// A server's address and account.
 #[derive(Clone, Debug)]
@@ -80,29 +80,4 @@ impl Endpoint {
     pub fn place(&self) -> String {
         format!("{}:{}", self.host, self.port)
     }
-}
-
-/// Whether and how a connection is encrypted.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum TlsMode {
-    /// Never.
-    #[default]
-    Disable,
-    /// If the server offers it and the handshake succeeds; its certificate is not checked.
-    Prefer,
-    /// Always; the certificate is not checked.
-    Require,
-    /// Always; the certificate is checked, and its host name is not.
-    VerifyCa,
-    /// Always; certificate and host name are checked.
-    Verify,
-}
-
-/// The end of a project that a connection is for. It decides the area of the error codes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Side {
-    /// Reads.
-    Source,
-    /// Writes.
-    Destination,
 }

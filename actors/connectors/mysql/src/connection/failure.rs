@@ -4,6 +4,7 @@ use std::io;
 
 use mysql_async::{DriverError, Error, IoError, ServerError, TlsError};
 use oms_core::{ErrorCode, Failure, codes};
+use oms_session::tls::{self, TlsErrorKind};
 
 use super::{ServerAssertion, Side, oceanbase_errors};
 
@@ -251,15 +252,11 @@ pub(super) fn client_meaning(e: &Error) -> ErrorClass {
     }
 }
 
-/// The library shows OpenSSL's reason only as text.
 fn tls_meaning(error: &TlsError) -> ErrorClass {
-    let text = error.to_string();
-    if text.contains("certificate verify failed") {
-        ErrorClass::CertificateRefused
-    } else if text.contains("SSL routines") && !text.contains("unexpected eof") {
-        ErrorClass::TlsRequired
-    } else {
-        ErrorClass::Unreachable
+    match TlsErrorKind::of(&error.to_string()) {
+        TlsErrorKind::CertificateRefused => ErrorClass::CertificateRefused,
+        TlsErrorKind::HandshakeFailed => ErrorClass::TlsRequired,
+        TlsErrorKind::Broken => ErrorClass::Unreachable,
     }
 }
 
@@ -291,10 +288,7 @@ fn client_detail(e: &Error) -> String {
             io::ErrorKind::UnexpectedEof => "the connection was closed".into(),
             _ => io.to_string(),
         },
-        Error::Io(IoError::Tls(tls)) if tls_meaning(tls) == ErrorClass::TlsRequired => format!(
-            "the TLS handshake failed ({tls}). Give the server TLS 1.2 or later, or connect unencrypted with `--tls disable`"
-        ),
-        Error::Io(IoError::Tls(tls)) => format!("TLS: {tls}"),
+        Error::Io(IoError::Tls(error)) => tls::describe_error(&error.to_string()),
         other => other.to_string(),
     }
 }

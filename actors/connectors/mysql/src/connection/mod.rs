@@ -20,17 +20,20 @@ mod session_effect;
 mod start_time;
 mod watch;
 
-pub use crate::wire::{ClientCertificate, TlsSettings};
 pub use batch::{bound, query_batch};
 pub use conn::{Conn, ConnectionPool, connect};
 pub(crate) use conn::{Purpose, connect_for};
 pub use driver::{DriverConnection, Results};
-pub use endpoint::{Endpoint, Side, TlsMode};
+pub use endpoint::Endpoint;
 pub(crate) use failure::ErrorClass;
 pub use failure::{NOT_FOUND_ERRORS, catalog_failure, failure, is_refusal};
 pub(crate) use identity::PROCESS_IDENTITY;
 pub use identity::identity;
 pub use oms_core::Secret;
+pub use oms_session::{
+    Side,
+    tls::{ClientCertificate, TlsMode, TlsSettings},
+};
 pub use open::CONNECT_TIMEOUT;
 pub(crate) use process_list::Process;
 pub use process_list::transaction_list_failure;

@@ -49,10 +49,8 @@ pub(super) struct OpenSession {
 /// Logs in and sets the session up.
 pub(super) async fn open_session(endpoint: &Endpoint, side: Side) -> Result<OpenSession, Failure> {
     // A login would report an unreadable CA text as a failed handshake.
-    endpoint
-        .tls_settings()
-        .driver_options()
-        .map_err(|error| encryption::unreadable(&error, side))?;
+    encryption::driver_options(endpoint.tls_settings())
+        .map_err(|error| oms_session::tls::unreadable(&error, side))?;
 
     let begun = Instant::now();
     let mut driver = match open(endpoint, endpoint.tls, side).await {
@@ -144,8 +142,7 @@ fn options(endpoint: &Endpoint, tls: TlsMode, side: Side) -> Result<OptsBuilder,
         mode: tls,
         ..endpoint.tls_settings()
     };
-    let options = settings
-        .driver_options()
+    let options = encryption::driver_options(settings)
         .map_err(Error::Other)?
         .ip_or_hostname(endpoint.host.clone())
         .tcp_port(endpoint.port)

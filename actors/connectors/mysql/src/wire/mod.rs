@@ -7,9 +7,6 @@ pub(crate) mod login;
 pub(crate) mod packet;
 
 mod auth;
-mod certificates;
 mod client;
 
-pub use certificates::ClientCertificate;
 pub(crate) use client::{BulkParameters, Client, StatementOutcome};
-pub use encryption::TlsSettings;

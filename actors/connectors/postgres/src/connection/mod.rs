@@ -11,9 +11,9 @@ mod stream;
 use std::sync::Arc;
 
 use oms_core::Secret;
-use oms_mysql::connection::ClientCertificate;
-pub(crate) use oms_mysql::connection::{Side, TlsMode};
 use oms_session::pool::SessionPool;
+use oms_session::tls::ClientCertificate;
+pub(crate) use oms_session::{Side, tls::TlsMode};
 
 pub(crate) use failure::{concurrent_ddl, failure};
 pub(crate) use pooled::Session;

@@ -7,8 +7,7 @@ use oms_core::{
     Failure,
     codes::{dst, src},
 };
-use oms_mysql::connection::TlsSettings;
-use oms_session::silence::set_tcp_keepalive;
+use oms_session::{silence::set_tcp_keepalive, tls::TlsSettings};
 use tokio::{
     io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _},
     net::TcpStream,

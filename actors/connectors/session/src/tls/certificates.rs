@@ -53,7 +53,7 @@ impl ClientCertificate {
     }
 
     /// A PKCS #12 archive with an empty password, the only form that the driver takes.
-    pub(super) fn archive(&self) -> Result<Vec<u8>, ErrorStack> {
+    pub fn archive(&self) -> Result<Vec<u8>, ErrorStack> {
         let certificate = X509::from_pem(self.chain_pem.as_bytes())?;
         let key = private_key(self.key_pem.expose())?;
         let mut issuers = Stack::new()?;

@@ -2,33 +2,32 @@
 
 use std::fmt;
 
+use regex::Regex;
+
 /// A pattern as match rules write it, for the whole of a name. `*` is any run of characters, also none; `?` is
 /// exactly one; `[abc]` and `[a-z]` are one of a set, `[!abc]` one that is not in it. Case counts. A backslash takes
 /// the next character literally. Characters are Unicode's, not bytes.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Pattern(Vec<PatternPart>);
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-enum PatternPart {
-    Literal(char),
-    One,
-    Run,
-    Set {
-        negated: bool,
-        ranges: Vec<(char, char)>,
-    },
+#[derive(Clone, Debug)]
+pub(crate) enum Pattern {
+    /// One name. Selections list thousands, so it needs no regular expression.
+    Name(String),
+    Wildcards(Regex),
 }
 
-impl PatternPart {
-    fn takes(&self, c: char) -> bool {
-        match self {
-            Self::Literal(l) => *l == c,
-            Self::One => true,
-            Self::Run => false,
-            Self::Set { negated, ranges } => ranges.iter().any(|(a, z)| (*a..=*z).contains(&c)) != *negated,
+/// The regular expression of `*`.
+const ANY_RUN: &str = ".*";
+
+impl PartialEq for Pattern {
+    fn eq(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Name(a), Self::Name(b)) => a == b,
+            (Self::Wildcards(a), Self::Wildcards(b)) => a.as_str() == b.as_str(),
+            _ => false,
         }
     }
 }
+
+impl Eq for Pattern {}
 
 /// A syntax error in a pattern, with its zero-based character offset.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,106 +45,96 @@ impl fmt::Display for PatternError {
 impl Pattern {
     /// A pattern that is one name and nothing else.
     pub(crate) fn exact(name: &str) -> Self {
-        Self(name.chars().map(PatternPart::Literal).collect())
+        Self::Name(name.to_owned())
     }
 
-    /// Reads a pattern.
+    /// Translates a pattern to a regular expression, unless it is one name.
     pub(crate) fn parse(text: &[char]) -> Result<Self, PatternError> {
-        let mut parts = Vec::new();
+        let mut parts: Vec<String> = Vec::new();
+        let mut literals = Vec::new();
         let mut at = 0;
-        while let Some(&c) = text.get(at) {
-            let part = match c {
-                '*' => PatternPart::Run,
-                '?' => PatternPart::One,
+        while let Some(&character) = text.get(at) {
+            at += 1;
+            match character {
+                // Two runs side by side are one.
+                '*' if parts.last().is_some_and(|part| part == ANY_RUN) => {}
+                '*' => parts.push(ANY_RUN.to_owned()),
+                '?' => parts.push(".".to_owned()),
                 '[' => {
-                    let (set, length) =
-                        parse_set(text.get(at + 1..).unwrap_or_default()).map_err(|e| PatternError {
-                            at: at + 1 + e.at,
-                            ..e
-                        })?;
+                    let rest = text.get(at..).unwrap_or_default();
+                    let (set, length) = parse_set(rest).map_err(|e| PatternError { at: at + e.at, ..e })?;
+                    parts.push(set);
                     at += length;
-                    set
                 }
                 '\\' => {
-                    at += 1;
                     let what = "nothing follows the backslash";
-                    PatternPart::Literal(*text.get(at).ok_or(PatternError { at: at - 1, what })?)
+                    let escaped = *text.get(at).ok_or(PatternError { at: at - 1, what })?;
+                    parts.push(literal(escaped));
+                    literals.push(escaped);
+                    at += 1;
                 }
-                c => PatternPart::Literal(c),
-            };
-            at += 1;
-            // Two runs side by side are one; a long row of them must not cost anything.
-            if part != PatternPart::Run || parts.last() != Some(&PatternPart::Run) {
-                parts.push(part);
+                _ => {
+                    parts.push(literal(character));
+                    literals.push(character);
+                }
             }
         }
-        Ok(Self(parts))
+
+        if literals.len() == parts.len() {
+            return Ok(Self::Name(String::from_iter(literals)));
+        }
+        let what = "the pattern is too long";
+        let regex = Regex::new(&anchored(&parts.concat())).map_err(|_| PatternError { at: 0, what })?;
+        Ok(Self::Wildcards(regex))
     }
 
     /// The one name that the pattern stands for, if it is not a set of names.
     pub(crate) fn name(&self) -> Option<String> {
-        self.0
-            .iter()
-            .map(|part| match part {
-                PatternPart::Literal(c) => Some(*c),
-                _ => None,
-            })
-            .collect()
+        match self {
+            Self::Name(name) => Some(name.clone()),
+            Self::Wildcards(_) => None,
+        }
     }
 
     /// Whether the pattern is `*`.
     pub(crate) fn matches_all(&self) -> bool {
-        self.0 == [PatternPart::Run]
+        matches!(self, Self::Wildcards(regex) if regex.as_str() == anchored(ANY_RUN))
     }
 
-    /// Whether the pattern stands for this name. Takes at most the product of both lengths in steps.
+    /// Whether the pattern stands for this name.
     pub(crate) fn matches(&self, name: &str) -> bool {
-        let name: Vec<char> = name.chars().collect();
-        let (mut part, mut at) = (0, 0);
-        // The last run, and how far it reached when it was tried last.
-        let mut run: Option<(usize, usize)> = None;
-        while at < name.len() || part < self.0.len() {
-            match (self.0.get(part), name.get(at)) {
-                (Some(PatternPart::Run), _) => {
-                    run = Some((part, at));
-                    part += 1;
-                    continue;
-                }
-                (Some(p), Some(c)) if p.takes(*c) => {
-                    part += 1;
-                    at += 1;
-                    continue;
-                }
-                _ => {}
-            }
-            match run {
-                Some((of, reached)) if reached < name.len() => {
-                    run = Some((of, reached + 1));
-                    part = of + 1;
-                    at = reached + 1;
-                }
-                _ => return false,
-            }
+        match self {
+            Self::Name(own) => own == name,
+            Self::Wildcards(regex) => regex.is_match(name),
         }
-        true
     }
 }
 
-/// The set after a `[`, and how many characters it takes with its `]`.
-fn parse_set(text: &[char]) -> Result<(PatternPart, usize), PatternError> {
+/// Makes an expression match whole names, which may contain line breaks.
+fn anchored(expression: &str) -> String {
+    format!("(?s)^{expression}$")
+}
+
+/// The expression of one character, inside a set or outside.
+fn literal(character: char) -> String {
+    format!("\\x{{{:x}}}", u32::from(character))
+}
+
+/// The expression of the set after a `[`, and how many characters it takes with its `]`.
+fn parse_set(text: &[char]) -> Result<(String, usize), PatternError> {
     let error = |at, what| Err(PatternError { at, what });
     let negated = text.first() == Some(&'!');
     let start = usize::from(negated);
     if !negated && text.first() == Some(&'^') {
         return error(0, "write [!...] for a character that is not in the set");
     }
-    let mut ranges = Vec::new();
+    let mut set = String::from(if negated { "[^" } else { "[" });
     let mut at = start;
     loop {
         let (c, length) = match text.get(at) {
             None => return error(at, "the set has no closing ]"),
             // As the shell has it, a ] at the beginning belongs to the set.
-            Some(']') if at > start => return Ok((PatternPart::Set { negated, ranges }, at + 1)),
+            Some(']') if at > start => return Ok((set + "]", at + 1)),
             Some('\\') => match text.get(at + 1) {
                 Some(c) => (*c, 2),
                 None => return error(at, "nothing follows the backslash"),
@@ -170,7 +159,7 @@ fn parse_set(text: &[char]) -> Result<(PatternPart, usize), PatternError> {
             }
             _ => c,
         };
-        ranges.push((c, last));
+        set.push_str(&format!("{}-{}", literal(c), literal(last)));
     }
 }
 
@@ -215,6 +204,9 @@ mod tests {
             ("\\*", "*", true),
             ("\\*", "x", false),
             ("订单*", "订单表", true),
+            ("a.*", "ab", false),
+            ("a?b*", "a\nb\n", true),
+            ("[a&&b]", "&", true),
             ("", "", true),
             ("", "a", false),
         ];

@@ -1,14 +1,17 @@
 //! Dates and times in PostgreSQL's whole range, in the proleptic Gregorian calendar.
+//!
+//! The calendar library ends at the year 9999. The calendar repeats every 400 years, so it is given dates of one such era.
 
+use jiff::{Span, civil::Date};
 use oms_core::Duration;
 
 use crate::temporal::{self, FractionStyle};
 
 pub(crate) const DAY_MICROS: i64 = 86_400_000_000;
-/// Days in 400 years.
+const ERA_YEARS: i64 = 400;
 const ERA_DAYS: i64 = 146_097;
-/// Days from 0000-03-01 to 1970-01-01.
-const EPOCH_DAYS: i64 = 719_468;
+const EPOCH_YEAR: i16 = 1970;
+const EPOCH: Date = Date::constant(EPOCH_YEAR, 1, 1);
 
 /// Days since 1970 of a `date`. The infinities are Debezium's numbers for them.
 pub(crate) fn days(text: &str) -> Option<i64> {
@@ -38,20 +41,22 @@ fn day_and_time(text: &str) -> Option<(i64, i64)> {
     let before_christ = text.strip_suffix(" BC");
     let text = before_christ.unwrap_or(text);
     let (date, time) = text.split_once(' ').unwrap_or((text, "00:00:00"));
-    let mut parts = date
-        .splitn(3, '-')
-        .map(|part| part.parse::<u32>().ok().map(i64::from));
-    let (year, month, day) = (parts.next()??, parts.next()??, parts.next()??);
+
+    let mut parts = date.splitn(3, '-');
+    let year = i64::from(parts.next()?.parse::<u32>().ok()?);
+    let month = parts.next()?.parse().ok()?;
+    let day = parts.next()?.parse().ok()?;
+
     let year = if before_christ.is_some() { 1 - year } else { year };
-    // Years begin in March here, so that a leap day is the last.
-    let (year, month) = if month <= 2 {
-        (year - 1, month + 9)
-    } else {
-        (year, month - 3)
-    };
-    let of_era = year.rem_euclid(400);
-    let day_of_era = of_era * 365 + of_era / 4 - of_era / 100 + (153 * month + 2) / 5 + day - 1;
-    let days = year.div_euclid(400) * ERA_DAYS + day_of_era - EPOCH_DAYS;
+    let years = year - i64::from(EPOCH_YEAR);
+    let year_in_era = EPOCH_YEAR + i16::try_from(years.rem_euclid(ERA_YEARS)).ok()?;
+    let day_of_era = Date::new(year_in_era, month, day)
+        .ok()?
+        .since(EPOCH)
+        .ok()?
+        .get_days();
+
+    let days = years.div_euclid(ERA_YEARS) * ERA_DAYS + i64::from(day_of_era);
     Some((days, time_of_day(time)?))
 }
 
@@ -84,27 +89,18 @@ pub(super) fn fraction_micros(digits: &str) -> Option<i64> {
 
 /// Appends a date in ISO 8601: 1 BC is the year 0, and years outside 0 to 9999 have a sign.
 pub(crate) fn write_date(days: i64, out: &mut Vec<u8>) {
-    let (era, day_of_era) = (
-        (days + EPOCH_DAYS).div_euclid(ERA_DAYS),
-        (days + EPOCH_DAYS).rem_euclid(ERA_DAYS),
-    );
-    let of_era = (day_of_era - day_of_era / 1_460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
-    let day_of_year = day_of_era - (of_era * 365 + of_era / 4 - of_era / 100);
-    let from_march = (5 * day_of_year + 2) / 153;
-    let (day, month) = (
-        day_of_year - (153 * from_march + 2) / 5 + 1,
-        (from_march + 2) % 12 + 1,
-    );
-    let year = era * 400 + of_era + i64::from(month <= 2);
+    let date = EPOCH.saturating_add(Span::new().days(days.rem_euclid(ERA_DAYS)));
+    let year = days.div_euclid(ERA_DAYS) * ERA_YEARS + i64::from(date.year());
+
     match year {
         ..0 => out.push(b'-'),
         0..=9_999 => {}
         _ => out.push(b'+'),
     }
     temporal::padded(year.unsigned_abs(), 4, out);
-    for part in [month, day] {
+    for part in [date.month(), date.day()] {
         out.push(b'-');
-        temporal::padded(part.unsigned_abs(), 2, out);
+        temporal::padded(part.unsigned_abs().into(), 2, out);
     }
 }
 

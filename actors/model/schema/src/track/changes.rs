@@ -4,17 +4,17 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use oms_core::TableName;
 
-use super::{SchemaTracker, TrackedDatabase};
+use super::{SchemaTracker, TrackedDatabase, shared_map::unshared_keys};
 
 impl SchemaTracker {
     /// The tables that may have been created, changed or dropped since `earlier`, or have begun or ceased to be a tool's. Tables
     /// that this tracker still shares with that clone of it are not looked at.
     pub fn changed_since(&self, earlier: &Self) -> BTreeSet<TableName> {
         let mut changed = BTreeSet::new();
-        for database in self.databases.unshared_keys(&earlier.databases) {
+        for database in unshared_keys(&self.databases, &earlier.databases) {
             let tables = match (self.databases.get(database), earlier.databases.get(database)) {
                 (Some(now), Some(then)) => now.changed_since(then),
-                (Some(only), None) | (None, Some(only)) => only.tables.iter().map(|(name, _)| name).collect(),
+                (Some(only), None) | (None, Some(only)) => only.tables.keys().map(String::as_str).collect(),
                 (None, None) => continue,
             };
             changed.extend(tables.into_iter().map(|table| TableName::new(database, table)));
@@ -31,7 +31,7 @@ impl SchemaTracker {
 
     /// The tables with a parent for which [`Self::is_live_parent`] may have changed since `earlier`.
     pub fn reparented_since(&self, earlier: &Self) -> Vec<TableName> {
-        let mut databases = self.databases.unshared_keys(&earlier.databases);
+        let mut databases = unshared_keys(&self.databases, &earlier.databases);
         databases.retain(|name| self.follows(name) != earlier.follows(name));
 
         let mut parents: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
@@ -70,7 +70,7 @@ impl SchemaTracker {
 
 impl TrackedDatabase {
     fn changed_since<'d>(&'d self, earlier: &'d Self) -> BTreeSet<&'d str> {
-        let mut changed = self.tables.unshared_keys(&earlier.tables);
+        let mut changed = unshared_keys(&self.tables, &earlier.tables);
         for name in self.online.keys().chain(earlier.online.keys()) {
             if self.online.get(name) != earlier.online.get(name) {
                 changed.insert(name);

@@ -13,10 +13,7 @@ mod rules;
 mod shared_map;
 mod side_effects;
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 use oms_core::TableName;
 use serde::{Deserialize, Serialize};
@@ -88,7 +85,7 @@ impl SchemaTracker {
 
     /// Follows a database from now on; `shown` is what `SHOW CREATE DATABASE` says.
     pub fn load_database(&mut self, shown: &DatabaseDefinition) {
-        self.databases.insert(
+        self.databases.insert_mut(
             shown.name.clone(),
             TrackedDatabase {
                 definition: shown.clone(),
@@ -116,7 +113,7 @@ impl SchemaTracker {
         };
         match self.databases.get_mut(database) {
             Some(tracked) => {
-                tracked.tables.insert(name, table);
+                tracked.tables.insert_mut(name, table);
                 Ok(())
             }
             None => not_followed(TableName::new(database, name), "its database is not replicated"),
@@ -190,20 +187,20 @@ impl SchemaTracker {
             .get(database)
             .into_iter()
             .flat_map(|tracked| tracked.tables.iter());
-        tables.map(|(name, table)| (name, &table.definition))
+        tables.map(|(name, table)| (name.as_str(), &table.definition))
     }
 
     /// The number of tables.
     pub fn table_count(&self) -> usize {
         self.databases
             .iter()
-            .map(|(_, tracked)| tracked.tables.len())
+            .map(|(_, tracked)| tracked.tables.size())
             .sum()
     }
 
     /// The names of all databases.
     pub fn database_names(&self) -> impl Iterator<Item = &str> {
-        self.databases.iter().map(|(name, _)| name)
+        self.databases.keys().map(String::as_str)
     }
 
     /// A database as it is now.
@@ -221,7 +218,7 @@ impl SchemaTracker {
     /// Stops tracking a table, because the effect of a statement on it is unknown.
     pub fn forget(&mut self, name: &TableName) {
         if let Some(database) = self.databases.get_mut(&name.database) {
-            database.tables.remove(&name.table);
+            database.tables.remove_mut(&name.table);
             database.changes.remove(&name.table);
             database.online.remove(&name.table);
         }
@@ -246,18 +243,17 @@ impl SchemaTracker {
     }
 
     fn take(&mut self, name: &TableName) -> Option<TrackedTable> {
-        self.databases
-            .get_mut(&name.database)?
-            .tables
-            .remove(&name.table)
-            .map(Arc::unwrap_or_clone)
+        let tables = &mut self.databases.get_mut(&name.database)?.tables;
+        let table = tables.get(&name.table)?.clone();
+        tables.remove_mut(&name.table);
+        Some(table)
     }
 
     fn put(&mut self, name: &TableName, mut table: TrackedTable) {
         table.definition.name.clone_from(&name.table);
         table.definition.columns.reintern();
         if let Some(database) = self.databases.get_mut(&name.database) {
-            database.tables.insert(name.table.clone(), table);
+            database.tables.insert_mut(name.table.clone(), table);
         }
     }
 
@@ -327,7 +323,7 @@ impl SchemaTracker {
                 Ok(())
             }
             DdlStatement::DropDatabase { name, .. } => {
-                self.databases.remove(name);
+                self.databases.remove_mut(name);
                 Ok(())
             }
             DdlStatement::CreateView(create) => self.create_view(create),

@@ -148,6 +148,31 @@ fn kept_logs_decode_as_they_always_did() {
     }
 }
 
+#[test]
+fn a_table_with_the_id_of_empty_events_keeps_its_rows() {
+    const HEADER_BYTES: usize = 19;
+    let decoded = |log: Bytes| {
+        let mut events = Vec::new();
+        decode_bytes(&tables("mysql56"), log, |event| events.push(describe(&event))).unwrap();
+        events
+    };
+
+    let mut renumbered = log("mysql56")[..4].to_vec();
+    for event in events_of_file(log("mysql56")) {
+        let mut event = event.unwrap().to_vec();
+        // A table map, or rows.
+        if matches!(event[4], 19 | 23..=25 | 30..=32) {
+            event[HEADER_BYTES..][..6].copy_from_slice(&[0xff, 0xff, 0xff, 0, 0, 0]);
+            let (content, checksum) = event.split_last_chunk_mut::<4>().unwrap();
+            *checksum = crc32fast::hash(content).to_le_bytes();
+        }
+        renumbered.extend(event);
+    }
+
+    assert_ne!(renumbered, log("mysql56"));
+    assert_eq!(decoded(renumbered.into()), decoded(log("mysql56")));
+}
+
 /// The records of a kept log, without checksums to protect them.
 fn records(name: &str) -> Vec<CapturedRecord> {
     let mut follower = LogFollower::new(BinlogPosition {

@@ -17,7 +17,10 @@ use super::{
 };
 use crate::capture::{
     bytes_reader::BytesReader,
-    event::{error::EventError, rows_event::RowsEvent},
+    event::{
+        error::EventError,
+        rows_event::{NO_TABLE, RowsEvent},
+    },
 };
 
 impl BinlogDecoder {
@@ -29,9 +32,7 @@ impl BinlogDecoder {
         body: &[u8],
         out: &mut Vec<LogEvent>,
     ) -> Result<(), EventError> {
-        let Some(id) = RowsEvent::table_id(body)? else {
-            return Ok(());
-        };
+        let id = RowsEvent::table_id(body)?;
         let (plan, is_marker) = match self.table_maps.get(&id) {
             Some(table) if table.transaction_number == self.transaction_number => match &table.role {
                 TableRole::Replicated(plan) => (plan, false),
@@ -39,6 +40,7 @@ impl BinlogDecoder {
                 TableRole::Notes(plan) => return self.decode_note(&plan.clone(), kind, body, out),
                 TableRole::Ignored => return Ok(()),
             },
+            _ if id == NO_TABLE => return Ok(()),
             _ => {
                 return Err(EventError::corrupt(format!(
                     "rows of table number {id}, which has no table map"

@@ -76,14 +76,13 @@ pub(crate) struct RowsEvent<'a> {
     pub(crate) rows: Cow<'a, [u8]>,
 }
 
-/// The table id of an empty rows event, which only ends a statement.
-const NO_TABLE: u64 = 0xff_ffff;
+/// The table id of an empty rows event, which only ends a statement. A server that has opened as many tables also gives it to one.
+pub(crate) const NO_TABLE: u64 = 0xff_ffff;
 
 impl<'a> RowsEvent<'a> {
-    /// Reads only the table id, which is enough to skip the events of other tables. `None`: the event concerns no table.
-    pub(crate) fn table_id(body: &[u8]) -> Result<Option<u64>, EventError> {
-        let id = BytesReader::new(body).uint(6)?;
-        Ok((id != NO_TABLE).then_some(id))
+    /// Reads only the table id, which is enough to skip the events of other tables.
+    pub(crate) fn table_id(body: &[u8]) -> Result<u64, EventError> {
+        Ok(BytesReader::new(body).uint(6)?)
     }
 
     /// Reads the body of an event of any of the row types. `limit` bounds what compressed rows

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use super::{sink_bed::MysqlSinkFixture, values};
-use oms_core::{ColumnType, Row, RowBuilder, Sink, Value, codes};
+use oms_core::{
+    ColumnType, Row, RowBuilder, Sink, TableName, TablePair, Value, codes, testing::sink::SinkFixture as _,
+};
 use oms_mysql::{connection::Endpoint, sink::MysqlSink};
 use oms_testbed::ServerKind;
 use values::{
@@ -35,6 +37,7 @@ async fn mariadb() {
         codes::dst::VALUE_NOT_REPRESENTABLE
     );
     nothing_is_altered(&bed).await;
+    an_empty_enum_excuses_no_other_column(&bed).await;
     large_values(&bed).await;
     bed.finish().await;
 }
@@ -50,6 +53,7 @@ async fn mysql_97() {
     changes_together_are_exact(&bed).await;
     late_owners_write_nothing(&bed).await;
     nothing_is_altered(&bed).await;
+    an_empty_enum_excuses_no_other_column(&bed).await;
     large_values(&bed).await;
     bed.finish().await;
 }
@@ -64,6 +68,7 @@ async fn mysql_57() {
     changes_together_are_exact(&bed).await;
     late_owners_write_nothing(&bed).await;
     nothing_is_altered(&bed).await;
+    an_empty_enum_excuses_no_other_column(&bed).await;
     // No 64 MB here: 5.7 refuses (1118) a value above a tenth of its redo log, 96 MB by default.
     bed.finish().await;
 }
@@ -213,4 +218,21 @@ fn micros(micros: u32) -> oms_core::CivilDateTime {
 
 fn one(value: Value<'_>) -> Row {
     RowBuilder::build([Value::Int(1), value].into_iter()).expect("a row")
+}
+
+async fn an_empty_enum_excuses_no_other_column(bed: &MysqlSinkFixture) {
+    let name = TableName::new("sink_contract", "relaxed");
+    bed.execute(&format!(
+        "CREATE TABLE {name} (id BIGINT PRIMARY KEY, e ENUM('a'), c CHAR(2))"
+    ))
+    .await;
+    let table = values::load(bed, &name).await;
+    let claim = values::claim(bed, TablePair::by_name(table.clone(), table).unwrap()).await;
+    let row = |text: &'static [u8]| [values::row(1, [Value::Enum(0), Value::Text(text)].into_iter())];
+
+    let refused = values::import(&*claim, &name, &row(b"abc")).await;
+    assert_eq!(refused.unwrap_err().code(), codes::dst::VALUE_NOT_REPRESENTABLE);
+
+    values::import(&*claim, &name, &row(b"ab")).await.unwrap();
+    assert_eq!(bed.rows(&name).await, row(b"ab"));
 }

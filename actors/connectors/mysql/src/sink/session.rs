@@ -2,7 +2,7 @@
 //!
 //! A server may store another value than it was sent, and only warn. Sessions therefore run in strict SQL mode, and warnings
 //! about altered values become errors ([`Session::check_warnings`]). A statement with the empty ENUM value is sent alone in
-//! a relaxed mode, where only warning 1265 is tolerated. An error says whether the server refused a statement, and which one
+//! a relaxed mode, where only their truncation is tolerated. An error says whether the server refused a statement, and which one
 //! of the packet, or whether no answer came ([`SqlError`]); the fence needs that to tell a failed commit from an unknown one.
 
 use std::{
@@ -67,6 +67,8 @@ impl SinkContext {
 /// The strict mode of [`connection::connect`] and the same without strictness.
 const SET_STRICT_MODE: &str =
     "SET SESSION sql_mode = 'STRICT_ALL_TABLES,ALLOW_INVALID_DATES,NO_AUTO_VALUE_ON_ZERO'";
+/// `WARN_DATA_TRUNCATED`.
+const DATA_TRUNCATED: u16 = 1265;
 const SET_RELAXED_MODE: &str = "SET SESSION sql_mode = 'ALLOW_INVALID_DATES,NO_AUTO_VALUE_ON_ZERO'";
 
 /// Conditions by which a server reports that it stored something else than it was given. 1265 and
@@ -458,24 +460,31 @@ impl Session {
     /// adjustment is refused as in strict mode.
     async fn run_relaxed(&mut self, statement: &Statement) -> Result<StatementOutcome, SqlError> {
         self.run(SET_RELAXED_MODE.as_bytes()).await?;
-        let outcome = self.run_statement(statement).await;
-        // The session is used again after a duplicate key, so it must return to strict mode.
-        if outcome
-            .as_ref()
-            .is_err_and(|e| e.failure.code() == codes::apply::ROW_EXISTS)
-        {
+        let outcome = self.run_with_empty_enums(statement).await;
+
+        // The session is used again after a duplicate key or a skipped value, so it must return to strict mode.
+        if !outcome.as_ref().is_err_and(|error| error.failure.is_transient()) {
             self.run(SET_STRICT_MODE.as_bytes()).await?;
         }
+        outcome
+    }
 
-        let outcome = outcome?;
-        if outcome.warnings > 0 {
-            for (_, number, _) in self.warnings().await? {
-                if number != 1265 && ALTERED_VALUE_CONDITIONS.contains(&number) {
-                    return Err(altered(number, ""));
-                }
+    async fn run_with_empty_enums(&mut self, statement: &Statement) -> Result<StatementOutcome, SqlError> {
+        let outcome = self.run_statement(statement).await?;
+        if outcome.warnings == 0 {
+            return Ok(outcome);
+        }
+
+        for (_, number, text) in self.warnings().await? {
+            // Outside strict mode, a string that was cut has the same warning as an empty ENUM.
+            let mut columns = statement.strict_columns.iter();
+            let column = columns.find(|name| text.contains(&format!("'{name}'")));
+            let is_empty_enum = number == DATA_TRUNCATED && column.is_none();
+            if !is_empty_enum && ALTERED_VALUE_CONDITIONS.contains(&number) {
+                let object = column.map(|name| format!("column '{name}'"));
+                return Err(altered(number, &object.unwrap_or_default()));
             }
         }
-        self.run(SET_STRICT_MODE.as_bytes()).await?;
         Ok(outcome)
     }
 

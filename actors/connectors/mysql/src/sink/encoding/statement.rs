@@ -26,6 +26,8 @@ pub(crate) struct Statement {
     pub(crate) sql: Vec<u8>,
     /// Holds a value that strict mode refuses although it is exact.
     pub(crate) relaxed: bool,
+    /// If it is `relaxed`: the columns that are no ENUM. Their values must not be truncated either.
+    pub(crate) strict_columns: Vec<String>,
     /// Statements to execute after it, each on the same one row: the rest of long values.
     pub(crate) tail: Vec<Vec<u8>>,
     /// Long values, one for each question mark of `sql`.
@@ -41,6 +43,7 @@ impl Statement {
         Self {
             sql,
             relaxed: false,
+            strict_columns: Vec::new(),
             tail: Vec::new(),
             values: Vec::new(),
         }
@@ -98,6 +101,18 @@ pub(crate) fn unfit_in(plan: &TablePlan, row: &Row, column: &ColumnPlan, reason:
 
     let detail = format!("{} (key {})", failure.detail(), key.join(", "));
     Failure::new(failure.code(), detail).with_fields_of(&failure)
+}
+
+/// The [`Statement::strict_columns`] of a table.
+fn strict_columns(plan: &TablePlan, relaxed: bool) -> Vec<String> {
+    if !relaxed {
+        return Vec::new();
+    }
+    let columns = plan
+        .columns
+        .iter()
+        .filter(|column| !matches!(*column.to, ColumnType::Enum { .. }));
+    columns.map(|column| column.label.clone()).collect()
 }
 
 /// Rows of an INSERT or REPLACE, collected until the statement is large enough.
@@ -205,6 +220,7 @@ impl RowsStatement {
         Statement {
             sql: self.sql,
             relaxed: self.relaxed,
+            strict_columns: strict_columns(plan, self.relaxed),
             tail: self.tail,
             values: self.values,
         }
@@ -483,6 +499,7 @@ pub(crate) fn update(plan: &TablePlan, before: &Row, after: &Row) -> Result<Stat
     Ok(Statement {
         sql,
         relaxed,
+        strict_columns: strict_columns(plan, relaxed),
         tail,
         values: Vec::new(),
     })

@@ -16,7 +16,7 @@ phrases! {
     "actors/engines/apply/src/cascade/scope.rs" {
         PARENT_FILTERED = "is filtered",
     }
-    "actors/connectors/mysql/control/src/grants.rs" {
+    "actors/connectors/mysql-family/control/src/grants.rs" {
         MAY_BE_REFUSED = "A release that refuses",
     }
     "actors/engines/copy/src/pacing/back_pressure.rs" {
@@ -57,34 +57,34 @@ phrases! {
         NOT_KAFKA = "not kafka",
         NOT_A_TOPIC = "is not a topic",
     }
-    "actors/connectors/mysql/control/src/switchover/listing.rs" {
+    "actors/connectors/mysql-family/control/src/switchover/listing.rs" {
         RUN_THERE = "Run there: ",
     }
-    "actors/connectors/mysql/control/src/switchover/write_freeze.rs" {
+    "actors/connectors/mysql-family/control/src/switchover/write_freeze.rs" {
         READ_ONLY_IS = "read_only is",
     }
-    "actors/connectors/mysql/src/capture/position/place.rs" {
+    "actors/connectors/mysql-family/src/capture/position/place.rs" {
         NO_GTIDS = "names no transactions",
     }
-    "actors/connectors/mysql/src/capture/position/start_time.rs" {
+    "actors/connectors/mysql-family/src/capture/position/start_time.rs" {
         EARLIEST_START = "the earliest time to start at is",
     }
-    "actors/connectors/mysql/src/connection/open.rs" {
+    "actors/connectors/mysql-family/src/connection/open.rs" {
         NOT_A_MYSQL_PORT = "not a MySQL port",
     }
-    "actors/connectors/mysql/src/precheck/log.rs" {
+    "actors/connectors/mysql-family/src/precheck/log.rs" {
         BINLOG_FORMAT_IS = "binlog_format is",
         IS_A_REPLICA = "is a replica",
         ROW_IMAGE_IS = "binlog_row_image is",
     }
-    "actors/connectors/mysql/src/replicas/standby.rs" {
+    "actors/connectors/mysql-family/src/replicas/standby.rs" {
         ERRANT_TRANSACTIONS = "the primary lacks",
         NOT_A_REPLICA = "is no replica",
     }
     "actors/engines/batch/src/plan.rs" {
         PARTIAL_INSERT = "an insert without all columns",
     }
-    "actors/connectors/mysql/src/sink/definer.rs" {
+    "actors/connectors/mysql-family/src/sink/definer.rs" {
         AWAITS_DDL = "waiting for the destination to end",
     }
     "actors/connectors/oceanbase/src/capture/binlog/service.rs" {
@@ -275,7 +275,7 @@ phrases! {
         CONNECTIONS_OPEN = "connections that are still open",
         CONNECTIONS_CLOSED = "that were closed",
     }
-    "actors/connectors/mysql/control/src/application/prepare.rs" {
+    "actors/connectors/mysql-family/control/src/application/prepare.rs" {
         NUMBER_OUT_OF_RANGE = "a number is out of range",
     }
     "cli/src/commands/node.rs" {

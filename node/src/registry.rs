@@ -4,8 +4,8 @@ use oms_connector::ConnectorRegistry;
 
 /// The connectors of this binary.
 pub const CONNECTORS: ConnectorRegistry = ConnectorRegistry(&[
-    &oms_mysql_control::MYSQL,
-    &oms_mysql_control::MARIADB,
+    &oms_mysql_family_control::MYSQL,
+    &oms_mysql_family_control::MARIADB,
     &oms_oceanbase::OceanBaseConnector,
     &oms_postgres::PostgresConnector,
     &oms_tidb::TidbConnector,

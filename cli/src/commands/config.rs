@@ -49,7 +49,7 @@ pub(crate) struct ConfigArgs {
     /// How long the node may run components without hearing from the leader, in milliseconds; the same on all nodes
     #[arg(long, value_name = "MS")]
     lease_ms: Option<String>,
-    /// What is logged, for example `info` or `warn,oms_mysql=debug`
+    /// What is logged, for example `info` or `warn,oms_mysql_family=debug`
     #[arg(long, value_name = "FILTER")]
     log: Option<String>,
     /// Form of the log: `text` or `json`

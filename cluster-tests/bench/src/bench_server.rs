@@ -1,6 +1,6 @@
 //! Starts database servers with the settings that all benchmarks use.
 
-use oms_mysql::connection::{Endpoint, Secret, TlsMode};
+use oms_mysql_family::connection::{Endpoint, Secret, TlsMode};
 
 use oms_testbed::Client;
 use oms_testbed::{Role, Server, ServerKind, ServerOptions};

@@ -13,7 +13,7 @@ use oms_core::{
     BinlogPosition, ComponentId, ContinuityProof, Epoch, Failure, GtidState, MariaDbGtidPosition, Position,
     Source,
 };
-use oms_mysql::{MysqlSource, capture::CaptureOptions};
+use oms_mysql_family::{MysqlSource, capture::CaptureOptions};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 

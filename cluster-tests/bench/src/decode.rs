@@ -9,7 +9,7 @@ use oms_core::{
     BinlogPosition, ContinuityProof, GtidState, LogEvent, MariaDbGtidPosition, RowChange, Source, TableMap,
     TableName,
 };
-use oms_mysql::{
+use oms_mysql_family::{
     MysqlSource,
     capture::{CaptureOptions, LogFollower, decode_bytes, events_of_file},
 };

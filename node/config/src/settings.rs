@@ -69,7 +69,7 @@ impl Default for NodeConfig {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct TelemetryConfig {
-    /// What is logged, for example `info` or `warn,oms_mysql=debug`.
+    /// What is logged, for example `info` or `warn,oms_mysql_family=debug`.
     pub log: String,
     /// `text` or `json`.
     pub format: String,

@@ -40,7 +40,7 @@ pub enum TelemetryError {
 /// Logging and tracing options.
 #[derive(Clone, Debug)]
 pub struct TelemetryOptions {
-    /// The log filter, for example `info` or `warn,oms_mysql=debug`.
+    /// The log filter, for example `info` or `warn,oms_mysql_family=debug`.
     pub filter: String,
     /// JSON lines instead of text.
     pub json: bool,

@@ -11,7 +11,7 @@ use oms_core::{
     CatalogObject, ClaimToken, Failure, ObjectType, PrecheckItem, PrecheckKey, PrecheckPlan, PrecheckSide,
     Source, SqlDialect, TableName, TableSchema, codes,
 };
-use oms_mysql_control::MysqlFamilyDestination;
+use oms_mysql_family_control::MysqlFamilyDestination;
 use oms_plan::MessageOrigin;
 use oms_proto::v1::ServerFacts;
 
@@ -60,7 +60,7 @@ impl SourceDatabase for HbaseDatabase {
 
     /// HBase has no SQL; its keys are shown as the destination has them.
     fn dialect(&self) -> Arc<dyn SqlDialect> {
-        Arc::new(oms_mysql::MysqlSql)
+        Arc::new(oms_mysql_family::MysqlSql)
     }
 
     fn message_origin(&self) -> MessageOrigin {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use oms_connector::{ObjectsReport, Route, SchemaCheck, SchemaFindings, SchemaPlan, ServerObjects};
 use oms_core::{Failure, PrecheckItem, PrecheckPlan, TableName};
-use oms_mysql_control::MysqlFamilyDestination;
+use oms_mysql_family_control::MysqlFamilyDestination;
 use oms_plan::{SwitchoverScope, mappings, spec_of};
 use oms_proto::{
     meta::{KeptObjects, ProjectRecord, SelectedObject},

@@ -5,8 +5,8 @@ use std::{collections::BTreeSet, sync::Arc};
 use async_trait::async_trait;
 use oms_connector::SchemaPlan;
 use oms_core::{Failure, ObjectKind, ObjectName, TableName, codes};
-use oms_mysql::connection::{self, ServerInfo, Side, connect, failure};
-use oms_mysql_control::{ForeignSource, MysqlFamilyDestination, api_object};
+use oms_mysql_family::connection::{self, ServerInfo, Side, connect, failure};
+use oms_mysql_family_control::{ForeignSource, MysqlFamilyDestination, api_object};
 use oms_plan::{options::hbase::TABLE_PLACEHOLDER, table_name};
 use oms_proto::{
     meta::SelectedObject,

@@ -1,7 +1,7 @@
 //! Opens sessions at a source tenant.
 
 use oms_core::{Failure, codes};
-use oms_mysql::connection::{Conn, Endpoint, Flavor, ServerInfo, Side, connect};
+use oms_mysql_family::connection::{Conn, Endpoint, Flavor, ServerInfo, Side, connect};
 
 /// Connects, and refuses another kind of server.
 pub(crate) async fn open(endpoint: &Endpoint) -> Result<(Conn, ServerInfo), Failure> {

@@ -12,8 +12,8 @@ use oms_core::{
     Capabilities, Failure, LoopPrevention, Position, PrecheckItem, PrecheckPlan, ProjectId, Sink, Source,
     TableName, codes,
 };
-use oms_mysql::connection::{Endpoint, Flavor};
-use oms_mysql_control::{MysqlFamilyMember, grants, is_system_database, open};
+use oms_mysql_family::connection::{Endpoint, Flavor};
+use oms_mysql_family_control::{MysqlFamilyMember, grants, is_system_database, open};
 use oms_plan::MessageOrigin;
 use oms_proto::{
     Feature,

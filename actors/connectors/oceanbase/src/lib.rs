@@ -2,7 +2,7 @@
 //!
 //! As a source, its changes are read from its Binlog Service where it has one. Elsewhere [`OceanBaseSource`] emits the
 //! transactions of the redo log, or polls by comparing the snapshots at two SCNs. As a destination it speaks the MySQL
-//! protocol, so [`oceanbase_sink`] is `oms-mysql`'s sink with [`OceanBaseDialect`]: its isolation level, limits and error
+//! protocol, so [`oceanbase_sink`] is `oms-mysql-family`'s sink with [`OceanBaseDialect`]: its isolation level, limits and error
 //! numbers.
 //!
 //! The rest of OceanBase's code is in the crates of the MySQL family, where it goes by `Flavor::OceanBase`, and in the crate
@@ -10,11 +10,11 @@
 //!
 //! | Job | Crate | Path |
 //! |---|---|---|
-//! | The writer | `oms-mysql` | `mysql/src/sink` |
-//! | Direct load | `oms-mysql` | `mysql/src/sink/direct_load` |
-//! | The catalog | `oms-mysql`, `oms-mysql-control` | `mysql/src/catalog`, `mysql/control/src/catalog.rs` |
-//! | Server errors | `oms-mysql` | `mysql/src/connection/oceanbase_errors.rs` |
-//! | Schema migration, DDL replication, most prechecks and switchover | `oms-mysql-control` | `mysql/control` |
+//! | The writer | `oms-mysql-family` | `mysql/src/sink` |
+//! | Direct load | `oms-mysql-family` | `mysql/src/sink/direct_load` |
+//! | The catalog | `oms-mysql-family`, `oms-mysql-family-control` | `mysql/src/catalog`, `mysql/control/src/catalog.rs` |
+//! | Server errors | `oms-mysql-family` | `mysql/src/connection/oceanbase_errors.rs` |
+//! | Schema migration, DDL replication, most prechecks and switchover | `oms-mysql-family-control` | `mysql/control` |
 //! | The redo log's transport and decoder | `oms-redo` | `oceanbase/redo` |
 
 mod capture;

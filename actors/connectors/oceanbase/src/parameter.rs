@@ -2,7 +2,7 @@
 
 use mysql_async::Row;
 use oms_core::Failure;
-use oms_mysql::connection::{Conn, Side, failure, is_refusal};
+use oms_mysql_family::connection::{Conn, Side, failure, is_refusal};
 
 /// The value of a parameter; `None`: it is not shown.
 pub(crate) async fn read(conn: &mut Conn, name: &'static str) -> Result<Option<String>, Failure> {

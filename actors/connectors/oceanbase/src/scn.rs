@@ -2,7 +2,7 @@
 
 use mysql_async::Error;
 use oms_core::{Failure, Position, ScnPosition, TableName, codes};
-use oms_mysql::connection::{Conn, ServerInfo, Side, failure};
+use oms_mysql_family::connection::{Conn, ServerInfo, Side, failure};
 
 use crate::parameter;
 

@@ -13,7 +13,7 @@ use oms_core::{
     Position, RangeReader, Row, RowBatch, RowCondition, RowDigest, ScnPosition, SnapshotReader, TableName,
     TableRead, TableSchema, codes,
 };
-use oms_mysql::snapshot::{MysqlSnapshotReader, RowIdSnapshot};
+use oms_mysql_family::snapshot::{MysqlSnapshotReader, RowIdSnapshot};
 use tokio::sync::Semaphore;
 
 use crate::scn;

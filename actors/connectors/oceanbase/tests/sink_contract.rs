@@ -5,7 +5,7 @@ use crate::sink_bed;
 use std::sync::Arc;
 
 use oms_core::{Sink, codes, testing::sink};
-use oms_mysql::{connection::Endpoint, sink::MysqlSink};
+use oms_mysql_family::{connection::Endpoint, sink::MysqlSink};
 use oms_oceanbase::oceanbase_sink;
 use oms_testbed::ServerKind;
 use sink_bed::MysqlSinkFixture;

@@ -16,7 +16,7 @@ use oms_core::{
         sink::{FreezableClient as _, SinkFixture as _},
     },
 };
-use oms_mysql::{
+use oms_mysql_family::{
     connection::Endpoint,
     sink::{MetaTables, MysqlSink},
 };

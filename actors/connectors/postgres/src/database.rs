@@ -13,7 +13,7 @@ use oms_core::{
     CatalogObject, ClaimToken, Failure, PrecheckItem, PrecheckPlan, PrecheckSide, Source, SqlDialect,
     TableName, TableSchema,
 };
-use oms_mysql_control::MysqlFamilyDestination;
+use oms_mysql_family_control::MysqlFamilyDestination;
 use oms_plan::MessageOrigin;
 use oms_proto::{
     meta::ProjectRecord,

@@ -8,7 +8,7 @@ use oms_connector::{
     SchemaPlan, SchemaSession, ServerObjects, SinkSettings,
 };
 use oms_core::{Failure, PrecheckItem, PrecheckPlan, Sink, SqlDialect};
-use oms_mysql_control::MysqlFamilyDestination;
+use oms_mysql_family_control::MysqlFamilyDestination;
 use oms_plan::SwitchoverScope;
 use oms_proto::{
     meta::{ProjectRecord, SelectedObject},

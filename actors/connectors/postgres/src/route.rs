@@ -5,7 +5,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use oms_connector::{DriftAction, DriftReport, Route, SchemaCheck, SchemaPlan, ServerObjects};
 use oms_core::{Failure, PrecheckItem, PrecheckPlan};
-use oms_mysql_control::{MysqlFamilyDestination, RouteSchema};
+use oms_mysql_family_control::{MysqlFamilyDestination, RouteSchema};
 use oms_plan::SwitchoverScope;
 use oms_proto::{
     meta::{ProjectRecord, SelectedObject},

@@ -1,7 +1,7 @@
 //! The connector against PostgreSQL.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
-#[path = "../../mysql/tests/sink_bed/batches.rs"]
+#[path = "../../mysql-family/tests/sink_bed/batches.rs"]
 mod batches;
 mod capture;
 mod concurrent_ddl;

@@ -7,12 +7,12 @@ use oms_connector::{
     SinkSettings, SourceOptions,
 };
 use oms_core::{Capabilities, Failure, Sink, Source};
-use oms_mysql::{
+use oms_mysql_family::{
     connection::{Endpoint, Flavor},
     precheck::account_name,
     sink::{MetaTables, MysqlSink},
 };
-use oms_mysql_control::{MysqlFamilyMember, is_system_database};
+use oms_mysql_family_control::{MysqlFamilyMember, is_system_database};
 use oms_plan::MessageOrigin;
 use oms_proto::{
     Feature,
@@ -93,7 +93,7 @@ impl Connector for SqlLayer {
     }
 
     fn open(&self, connection: &Connection, credentials: &Credentials) -> Result<Arc<dyn Database>, Failure> {
-        oms_mysql_control::open(Arc::new(Self), connection, credentials)
+        oms_mysql_family_control::open(Arc::new(Self), connection, credentials)
     }
 }
 

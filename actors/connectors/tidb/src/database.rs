@@ -12,8 +12,8 @@ use oms_core::{
     CatalogObject, ClaimToken, Failure, IdentityCheck, Position, PrecheckItem, PrecheckKey, PrecheckPlan,
     PrecheckSide, ProjectId, Source, SqlDialect, TableName, TableSchema, codes,
 };
-use oms_mysql::{MysqlSql, connection::Endpoint, precheck::run_source};
-use oms_mysql_control::MysqlFamilyDestination;
+use oms_mysql_family::{MysqlSql, connection::Endpoint, precheck::run_source};
+use oms_mysql_family_control::MysqlFamilyDestination;
 use oms_plan::MessageOrigin;
 use oms_proto::v1::ServerFacts;
 use oms_schema::ConvertOptions;

@@ -7,8 +7,8 @@ use oms_connector::{
     ApplicationCheck, DriftAction, DriftReport, Route, SchemaCheck, SchemaPlan, ServerObjects,
 };
 use oms_core::{Failure, PrecheckItem, PrecheckPlan};
-use oms_mysql::connection::Endpoint;
-use oms_mysql_control::{MysqlFamilyDestination, RouteSchema};
+use oms_mysql_family::connection::Endpoint;
+use oms_mysql_family_control::{MysqlFamilyDestination, RouteSchema};
 use oms_plan::SwitchoverScope;
 use oms_proto::{
     meta::{ProjectRecord, SelectedObject},

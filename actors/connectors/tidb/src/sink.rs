@@ -1,7 +1,7 @@
 //! TiDB as the destination of a reverse project.
 
 use oms_core::{ErrorCode, Failure, codes};
-use oms_mysql::{
+use oms_mysql_family::{
     connection::{Flavor, ServerInfo},
     sink::{Dialect, MysqlDialect, SessionFacts},
 };

@@ -7,7 +7,7 @@ use oms_core::{
     ChunkDigester, ChunkRange, Failure, KeyAccess, KeyEstimator, KeyOrder, Position, RangeReader, Row,
     RowBatch, RowCondition, SnapshotReader, TableName, TableRead, TableSchema, TsoPosition,
 };
-use oms_mysql::snapshot::{MysqlSnapshotReader, RowIdSnapshot};
+use oms_mysql_family::snapshot::{MysqlSnapshotReader, RowIdSnapshot};
 use tokio::sync::Semaphore;
 
 use crate::tso;

@@ -9,7 +9,7 @@ use oms_core::{
     NamedPositions, Position, RetentionReport, SnapshotReader, Source, SourceExtensions, TableMap, TableName,
     TableSchema, TsoPosition, codes,
 };
-use oms_mysql::{
+use oms_mysql_family::{
     catalog::Catalog,
     connection::{Conn, Endpoint, Flavor, ServerInfo, Side, connect},
     snapshot::MysqlSnapshotReader,

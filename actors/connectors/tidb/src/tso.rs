@@ -2,7 +2,7 @@
 
 use mysql_async::Row;
 use oms_core::{Failure, Position, TsoPosition, codes};
-use oms_mysql::connection::{Conn, Side, failure};
+use oms_mysql_family::connection::{Conn, Side, failure};
 
 /// Bits of the counter below the milliseconds.
 const LOGICAL_BITS: u32 = 18;

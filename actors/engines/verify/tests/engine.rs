@@ -674,7 +674,7 @@ fn differences_are_shown_with_values_and_corrections() {
     let inspector = oms_verify::Inspector::new(
         std::sync::Arc::new(world.clone()),
         std::sync::Arc::new(Latin1),
-        std::sync::Arc::new(oms_mysql::MysqlSql),
+        std::sync::Arc::new(oms_mysql_family::MysqlSql),
     );
     let inspect = |table: usize| {
         let mut shown = runtime()

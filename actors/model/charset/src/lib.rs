@@ -3,7 +3,7 @@
 //!
 //! `latin1` is cp1252 with its five holes filled by C1 controls, `sjis` is not `cp932`, and so on:
 //! general-purpose converters disagree in places. The tables in `tables.bin` were read from the
-//! servers themselves (`charset_tables` in the tests of `oms-mysql` reads them again and compares). A byte sequence on
+//! servers themselves (`charset_tables` in the tests of `oms-mysql-family` reads them again and compares). A byte sequence on
 //! which MySQL and MariaDB do not agree is in no table and is refused.
 
 mod charsets;

@@ -12,7 +12,7 @@ use oms_core::{
     TablePair, TableSchema, TransactionOrigin, Watermark,
 };
 use oms_kafka::{BareSink, KafkaSettings};
-use oms_mysql::{
+use oms_mysql_family::{
     MysqlSource,
     capture::{CaptureOptions, decode_bytes},
 };

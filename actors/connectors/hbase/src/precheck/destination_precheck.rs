@@ -2,7 +2,7 @@
 
 use mysql_async::Row;
 use oms_core::{PrecheckItem, PrecheckKey, PrecheckSide, PrecheckStatus, TableName, listed};
-use oms_mysql::connection::{Endpoint, Side, connect};
+use oms_mysql_family::connection::{Endpoint, Side, connect};
 
 const SIDE: PrecheckSide = PrecheckSide::Destination;
 /// The longest name of a database or table, in characters.

@@ -4,7 +4,7 @@ use oms_core::{
     BinlogPosition, Column, ColumnType, Failure, GeneratedKind, META_DATABASE, PrecheckItem, PrecheckPlan,
     PrecheckStatus, TableSchema, codes, listed,
 };
-use oms_mysql::connection::{Conn, Endpoint};
+use oms_mysql_family::connection::{Conn, Endpoint};
 
 use super::{LOG, PRIVILEGE, SERVICE, SOURCE, tables, warning};
 use crate::{

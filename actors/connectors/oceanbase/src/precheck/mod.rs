@@ -5,7 +5,7 @@ pub(crate) mod polling;
 pub(crate) mod redo_log;
 
 use oms_core::{Failure, PrecheckItem, PrecheckKey, PrecheckPlan, PrecheckSide, TableName, TableSchema};
-use oms_mysql::{
+use oms_mysql_family::{
     catalog::Catalog,
     connection::{Conn, Flavor, Side},
 };

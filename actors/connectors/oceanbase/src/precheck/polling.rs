@@ -1,7 +1,7 @@
 //! Prechecks for capture by polling.
 
 use oms_core::{Failure, PrecheckItem, PrecheckPlan, codes};
-use oms_mysql::connection::{Conn, Endpoint};
+use oms_mysql_family::connection::{Conn, Endpoint};
 
 use super::{LOG, PRIVILEGE, SERVICE, SOURCE, tables, warning};
 use crate::{

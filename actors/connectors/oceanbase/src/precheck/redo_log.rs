@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use oms_connector::RedoLogProbe;
 use oms_core::{Failure, approximate_duration};
-use oms_mysql::connection::{Conn, Endpoint, Side, failure};
+use oms_mysql_family::connection::{Conn, Endpoint, Side, failure};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::{

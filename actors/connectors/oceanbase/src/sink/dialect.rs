@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use oms_core::{ErrorCode, Failure, codes};
-use oms_mysql::{
+use oms_mysql_family::{
     connection::{Flavor, ServerInfo},
     sink::{Dialect, SessionFacts},
 };
@@ -157,7 +157,7 @@ impl Dialect for OceanBaseDialect {
     }
 
     fn memstore_queries(&self) -> &[&str] {
-        &oms_mysql::precheck::MEMSTORE_QUERIES
+        &oms_mysql_family::precheck::MEMSTORE_QUERIES
     }
 
     fn counts_duplicates(&self) -> bool {

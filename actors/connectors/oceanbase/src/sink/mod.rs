@@ -4,7 +4,7 @@ pub(crate) mod dialect;
 
 use std::sync::Arc;
 
-use oms_mysql::{
+use oms_mysql_family::{
     connection::Endpoint,
     sink::{MetaTables, MysqlSink},
 };

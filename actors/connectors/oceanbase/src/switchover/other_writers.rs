@@ -13,7 +13,7 @@ use std::{
 use mysql_async::{Row, Value};
 use oms_connector::ForeignWrites;
 use oms_core::{ContinuityProof, Failure, Position, ProjectId, ScnPosition, TableName, codes};
-use oms_mysql::{
+use oms_mysql_family::{
     catalog::Catalog,
     connection::{Conn, Endpoint, Flavor, Side, failure},
     sink::{FENCE_TABLE, META_DATABASE},

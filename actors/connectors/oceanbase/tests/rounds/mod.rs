@@ -17,7 +17,7 @@ use disturbance::Disturbance;
 use follower::Follower;
 use ledger::{Ledger, RowMultiset};
 use oms_core::{CapturedTables, Position, ScnPosition, Source, TableMap, TableName};
-use oms_mysql::connection::{Endpoint, Secret, TlsMode};
+use oms_mysql_family::connection::{Endpoint, Secret, TlsMode};
 use oms_oceanbase::{OceanBaseSource, RedoLogAccess};
 use oms_testbed::{Server, ServerKind, ServerOptions};
 use tables::{DATABASE, Table};

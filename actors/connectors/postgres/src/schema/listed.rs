@@ -14,7 +14,7 @@ use crate::{catalog, connection::Session};
 
 /// A view that cannot be translated holds nothing up: it is skipped, and counts as not moved.
 pub(crate) fn api_object(planned: &PlannedObject) -> SchemaObject {
-    let mut object = oms_mysql_control::api_object(planned);
+    let mut object = oms_mysql_family_control::api_object(planned);
     if !object.source_definition.is_empty() {
         object
             .source_definition

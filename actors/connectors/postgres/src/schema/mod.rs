@@ -19,7 +19,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use async_trait::async_trait;
 use oms_core::{Failure, ObjectKind, ObjectName, ObjectType, TableName, codes};
-use oms_mysql_control::ForeignSource;
+use oms_mysql_family_control::ForeignSource;
 use oms_plan::table_name;
 use oms_proto::{meta::SelectedObject, v1::SchemaObject};
 use oms_schema::{

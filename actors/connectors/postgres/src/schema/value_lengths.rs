@@ -29,7 +29,7 @@ fn length(column: &Attribute) -> Option<String> {
     }
 }
 
-/// As [`oms_mysql_control::ForeignSource::longest_values`].
+/// As [`oms_mysql_family_control::ForeignSource::longest_values`].
 pub(super) async fn longest_values(
     session: Session,
     names: &[TableName],

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use async_trait::async_trait;
 use oms_connector::{ObjectsReport, ServerObjects};
 use oms_core::{Failure, TableName, summary_of_counts};
-use oms_mysql_control::MysqlFamilyDestination;
+use oms_mysql_family_control::MysqlFamilyDestination;
 use oms_plan::{ItemKind, ItemName, SwitchoverScope, items, kept};
 use oms_proto::{meta::KeptObjects, v1::SwitchoverItem};
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use oms_core::{Failure, Key, KeyPart, RowBuilder, SnapshotReader as _, TableName, TableSchema, codes};
-use oms_mysql::{
+use oms_mysql_family::{
     catalog::Catalog,
     connection::{Endpoint, Side},
     snapshot::MysqlSnapshotReader,

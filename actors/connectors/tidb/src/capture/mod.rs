@@ -18,7 +18,7 @@ use async_trait::async_trait;
 use follower::{ChangefeedConsumer, PartitionReadState};
 use lookup::RowLookup;
 use oms_core::{Capture, CapturedRecord, CapturedTables, Failure, Position, TsoPosition, codes};
-use oms_mysql::connection::Endpoint;
+use oms_mysql_family::connection::Endpoint;
 use sorter::EventSorter;
 use spool::SortedSpool;
 use tokio::{runtime::Handle, sync::mpsc};

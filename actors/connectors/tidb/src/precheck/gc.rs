@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use jiff::SignedDuration;
 use oms_core::{Failure, PrecheckItem, PrecheckKey, PrecheckPlan, TableSchema, codes};
-use oms_mysql::connection::Conn;
+use oms_mysql_family::connection::Conn;
 
 use super::{SIDE, setting, value, warning};
 

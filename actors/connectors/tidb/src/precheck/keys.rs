@@ -1,7 +1,7 @@
 //! Checks that every table has a usable key, and warns if the cluster compares text keys by their bytes.
 
 use oms_core::{Failure, PrecheckItem, PrecheckKey, TableSchema, codes, listed};
-use oms_mysql::connection::Conn;
+use oms_mysql_family::connection::Conn;
 
 use super::{SIDE, setting, warning};
 

@@ -7,7 +7,7 @@ mod keys;
 use oms_core::{
     Failure, PrecheckItem, PrecheckKey, PrecheckPlan, PrecheckSide, PrecheckStatus, TableName, TableSchema,
 };
-use oms_mysql::{
+use oms_mysql_family::{
     catalog::Catalog,
     connection::{Conn, Endpoint, Flavor, Side, failure, is_refusal},
 };

@@ -6,11 +6,11 @@ use std::collections::BTreeSet;
 
 use async_trait::async_trait;
 use oms_core::{Failure, ObjectKind, ObjectName, ObjectType, TableName};
-use oms_mysql::{
+use oms_mysql_family::{
     catalog::Catalog,
     connection::{Endpoint, Flavor, Side},
 };
-use oms_mysql_control::ForeignSource;
+use oms_mysql_family_control::ForeignSource;
 use oms_proto::meta::SelectedObject;
 use oms_schema::{
     ConversionNote, ConvertOptions, DatabaseDefinition, DestinationTraits, ObjectError, SourceObject,
@@ -66,7 +66,8 @@ impl ForeignSource for TidbSchemaSource {
 
     async fn databases(&self) -> Result<Vec<String>, Failure> {
         let mut conn = open(&self.0).await?;
-        oms_mysql_control::user_databases(&mut Catalog::new(&mut conn, Flavor::TiDb, Side::Source)).await
+        oms_mysql_family_control::user_databases(&mut Catalog::new(&mut conn, Flavor::TiDb, Side::Source))
+            .await
     }
 
     async fn views(&self, database: &str) -> Result<BTreeSet<TableName>, Failure> {

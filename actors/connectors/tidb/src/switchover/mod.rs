@@ -8,11 +8,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use async_trait::async_trait;
 use oms_connector::{ObjectsReport, ServerObjects};
 use oms_core::{Failure, ObjectType, TableName};
-use oms_mysql::{
+use oms_mysql_family::{
     catalog::Catalog,
     connection::{Endpoint, Flavor, Side},
 };
-use oms_mysql_control::MysqlFamilyDestination;
+use oms_mysql_family_control::MysqlFamilyDestination;
 use oms_plan::{ItemKind, SwitchoverScope, items, kept};
 use oms_proto::{meta::KeptObjects, v1::SwitchoverItem};
 

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use mysql_async::Error;
 use oms_connector::ForeignWrites;
 use oms_core::{Capture as _, CapturedTables, Failure, Position, ProjectId, TableName};
-use oms_mysql::{
+use oms_mysql_family::{
     connection::{Conn, Endpoint, NOT_FOUND_ERRORS, Side, failure},
     sink::{FENCE_TABLE, META_DATABASE},
 };

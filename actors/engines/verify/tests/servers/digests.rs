@@ -16,7 +16,7 @@ use oms_core::{
     Position, RangeReader, Row, RowBatch, RowDigest, SnapshotReader, TableName, TablePair, TableRead,
     TableSchema, Value, testing::MemoryRecords,
 };
-use oms_mysql::{
+use oms_mysql_family::{
     catalog::Catalog,
     connection::{self, Endpoint, Secret, ServerInfo, TlsMode, connect},
     snapshot::MysqlSnapshotReader,

@@ -5,7 +5,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use oms_core::{Capture, CapturedRecord, Failure, Position, RecordFlags};
-use oms_mysql::connection::{Endpoint, Side, connect};
+use oms_mysql_family::connection::{Endpoint, Side, connect};
 use tokio::{
     task::JoinSet,
     time::{Instant, sleep},

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use oms_core::{CapturedRecord, CapturedTables, DdlContext, Failure, LogDecoder, LogEvent, TableMap, codes};
-use oms_mysql::capture::BinlogDecoder;
+use oms_mysql_family::capture::BinlogDecoder;
 
 use super::dropped_ddl;
 use crate::capture::polling::Redefinition;

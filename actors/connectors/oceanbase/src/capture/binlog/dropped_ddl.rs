@@ -10,7 +10,7 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use oms_core::{BinlogPosition, CapturedRecord, Failure, Position, RecordFlags, codes};
-use oms_mysql::connection::{Conn, Endpoint};
+use oms_mysql_family::connection::{Conn, Endpoint};
 
 use super::{
     marker,

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use mysql_async::Error;
 use oms_core::{Failure, META_DATABASE, Position, RecordFlags, codes};
-use oms_mysql::{
+use oms_mysql_family::{
     connection::{Conn, Endpoint, Side, failure},
     precheck::Grants,
 };

@@ -28,7 +28,7 @@ use oms_core::{
     BackfillValues, Capture, CapturedTables, Failure, LogDecoder, LoopFilter, NamedPositions, Position,
     SnapshotReader, Source, SourceExtensions, TableMap, TableName, TableSchema, TimeSearch, codes,
 };
-use oms_mysql::{
+use oms_mysql_family::{
     capture::{BinlogDecoder, OwnWrites, check_proof},
     catalog::Catalog,
     connection::{Endpoint, Flavor, Side},

@@ -4,7 +4,7 @@
 use std::cmp::Ordering;
 
 use oms_core::{BinlogPosition, ContinuityProof, Failure, GtidState, Position, RecordFlags, codes};
-use oms_mysql::connection::{Conn, Endpoint};
+use oms_mysql_family::connection::{Conn, Endpoint};
 
 use super::{
     marker, service,

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use mysql_async::{Error, Row};
 use oms_core::{BinlogPosition, ContinuityProof, Failure, GtidState, Position, codes};
-use oms_mysql::connection::{Conn, ServerInfo, Side, failure, is_refusal};
+use oms_mysql_family::connection::{Conn, ServerInfo, Side, failure, is_refusal};
 
 /// ODP cannot reach a service, or the service has no log of this tenant. By default ODP tries even if it has no address of one.
 const NOT_CONNECTED: u16 = 10102;

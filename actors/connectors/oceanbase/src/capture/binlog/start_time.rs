@@ -1,7 +1,7 @@
 //! Finds the position for a time. The service logs transactions in the order of their commit times.
 
 use oms_core::{BinlogPosition, ContinuityProof, Failure, GtidState, Position, codes};
-use oms_mysql::{capture::time_not_logged, connection::Endpoint};
+use oms_mysql_family::{capture::time_not_logged, connection::Endpoint};
 
 use super::{
     marker,

@@ -16,7 +16,7 @@ use mysql_async::ServerError;
 use oms_core::{
     BinlogPosition, CapturedRecord, Failure, GtidState, MysqlGtidSet, Position, RecordFlags, codes,
 };
-use oms_mysql::{
+use oms_mysql_family::{
     capture::{BinlogDump, CaptureOptions, DumpPacket, LogFollower},
     connection::{Endpoint, Flavor, Side, failure},
 };

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use oms_core::UnknownErrors;
-use oms_mysql::connection::Endpoint;
+use oms_mysql_family::connection::Endpoint;
 use tokio::{task::JoinSet, time::Instant};
 
 use super::{

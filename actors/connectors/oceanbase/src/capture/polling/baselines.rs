@@ -10,7 +10,7 @@ use std::{
 };
 
 use oms_core::{Failure, Row, SnapshotReader as _, TableSchema};
-use oms_mysql::snapshot::MysqlSnapshotReader;
+use oms_mysql_family::snapshot::MysqlSnapshotReader;
 
 use super::{
     queries::ScnInterval,

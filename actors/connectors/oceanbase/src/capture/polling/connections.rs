@@ -1,7 +1,7 @@
 //! The SQL connections that a poller holds.
 
 use oms_core::Failure;
-use oms_mysql::{
+use oms_mysql_family::{
     connection::{Conn, Endpoint, Side},
     snapshot::{MysqlSnapshotReader, connect_for_images},
 };

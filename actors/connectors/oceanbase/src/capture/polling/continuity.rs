@@ -8,7 +8,7 @@
 use std::time::{Duration, Instant};
 
 use oms_core::{CapturedTables, Failure, ScnPosition, ScnProof, TableName, codes};
-use oms_mysql::connection::{Conn, Side, failure};
+use oms_mysql_family::connection::{Conn, Side, failure};
 
 use super::{layout, queries::count_by_scn, scn, selection::SelectionHistory};
 

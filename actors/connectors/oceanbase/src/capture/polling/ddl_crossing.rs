@@ -8,7 +8,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use oms_core::{CapturedTables, Failure, TableName, TableSchema};
-use oms_mysql::{connection::Conn, sink::journal::WrittenKey};
+use oms_mysql_family::{connection::Conn, sink::journal::WrittenKey};
 use oms_schema::{AlterClause, DdlStatement};
 
 use super::{
@@ -208,7 +208,7 @@ fn new_name(clause: &AlterClause, column: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use oms_core::{ScnStatement, testing::TableShape};
-    use oms_mysql::sink::journal::RowFate;
+    use oms_mysql_family::sink::journal::RowFate;
 
     use super::*;
 

@@ -6,7 +6,7 @@
 //! A statement that cannot be parsed is kept with its text, and never counts as one that keeps rows comparable.
 
 use oms_core::{DDL_MARKER, Failure, ScnStatement, TableName};
-use oms_mysql::{
+use oms_mysql_family::{
     connection::{Conn, Side, failure, is_refusal},
     sink::LOOKUP_INDEX,
 };

@@ -5,7 +5,7 @@
 use std::collections::HashMap;
 
 use oms_core::{Column, ColumnType, Failure, GeneratedKind, Key, KeyPart, TableName, TableSchema};
-use oms_mysql::connection::{Conn, Side, failure};
+use oms_mysql_family::connection::{Conn, Side, failure};
 
 use super::scn;
 

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use oms_core::{
     CapturedTables, CivilDate, CivilDateTime, Column, ColumnType, Duration, Failure, Row, RowBuilder, Value,
 };
-use oms_mysql::{
+use oms_mysql_family::{
     connection::{Conn, Flavor, Side, failure, is_refusal},
     snapshot::key_conditions,
 };

@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 
 use oms_core::{CapturedTables, Failure, ScnPosition, TableName, TableSchema, codes};
-use oms_mysql::{
+use oms_mysql_family::{
     catalog::SYSTEM_DATABASES,
     connection::{Conn, Side, catalog_failure},
 };

@@ -59,7 +59,7 @@ use oms_core::{
     NamedPositions, Position, ProjectId, RetentionReport, ScnPosition, SnapshotReader, Source,
     SourceExtensions, TableMap, TableName, TableSchema, TimeSearch, codes,
 };
-use oms_mysql::{
+use oms_mysql_family::{
     capture::time_not_logged,
     catalog::Catalog,
     connection::{Conn, Endpoint, ServerInfo, Side},
@@ -137,7 +137,7 @@ impl OceanBaseSource {
     }
 
     /// Leaves out of the log what the projects of this replication topology write, as far as their sinks record it
-    /// ([`oms_mysql::sink::MysqlSink::journaling`]). A row that both they and others have written since the last cycle is
+    /// ([`oms_mysql_family::sink::MysqlSink::journaling`]). A row that both they and others have written since the last cycle is
     /// emitted in its final state, so changes must be applied whatever the destination has of their rows
     /// ([`oms_core::ApplyMode::Safe`]).
     #[must_use]

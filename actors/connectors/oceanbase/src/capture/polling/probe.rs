@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use mysql_async::Value;
 use oms_core::Failure;
-use oms_mysql::connection::{Conn, Side, failure};
+use oms_mysql_family::connection::{Conn, Side, failure};
 
 use super::{
     key_lookup::ScopeStorage,

@@ -7,7 +7,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use oms_core::{Column, ColumnType, Failure, Key, TableName, TableSchema};
-use oms_mysql::snapshot::image_list;
+use oms_mysql_family::snapshot::image_list;
 pub(crate) use oms_sql::quote_identifier as quoted;
 
 use super::retained_rows::RetainedRows;

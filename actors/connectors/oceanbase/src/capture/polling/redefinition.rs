@@ -1,7 +1,7 @@
 //! Finds the tables whose name, columns or rows a DDL statement changes, in the tenant's DDL history and in a log.
 
 use oms_core::{Failure, ScnStatement, TableName};
-use oms_mysql::connection::Conn;
+use oms_mysql_family::connection::Conn;
 use oms_schema::{AlterClause, DdlStatement, IndexKind};
 use oms_sql::{CommentSyntax, Dialect, Lexer};
 use serde::{Deserialize, Serialize};

@@ -9,7 +9,7 @@ use std::{collections::HashMap, fmt::Write as _};
 
 use bytes::Bytes;
 use oms_core::{Failure, ProjectId, Row, RowBuilder, TableName, TableSchema, Value, codes};
-use oms_mysql::{
+use oms_mysql_family::{
     connection::{Conn, Side, failure},
     sink::{
         JOURNAL_TABLE, META_DATABASE,

@@ -12,7 +12,7 @@ use std::{
 
 use oms_connector::SelectionChange;
 use oms_core::{CapturedTables, Failure, ScnPosition, TableName, codes};
-use oms_mysql::connection::Conn;
+use oms_mysql_family::connection::Conn;
 
 use super::{
     layout::{self, CapturedLayout},

@@ -6,7 +6,7 @@
 //! that other readers may get in several parts is marked as merged.
 
 use oms_core::{ComponentId, Failure, ProjectId, site_component};
-use oms_mysql::{
+use oms_mysql_family::{
     connection::{Conn, Side, failure},
     sink::{
         JOURNAL_TABLE, META_DATABASE, MetaTables, RECORD_TABLE,

@@ -10,7 +10,7 @@
 use std::collections::HashSet;
 
 use oms_core::{Failure, Row, RowBuilder, codes};
-use oms_mysql::{
+use oms_mysql_family::{
     connection::{Conn, Side, failure},
     snapshot::image,
 };

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use oms_core::{CapturedTables, Failure, TableName, TableSchema};
-use oms_mysql::{
+use oms_mysql_family::{
     connection::{Conn, Side, failure},
     sink::{FENCE_TABLE, META_DATABASE},
 };

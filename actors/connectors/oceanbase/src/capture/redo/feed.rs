@@ -6,7 +6,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use oms_mysql::connection::Endpoint;
+use oms_mysql_family::connection::Endpoint;
 use oms_redo::{ReaderConfig, RedoError, RedoReader, TabletId, Transaction};
 use parking_lot::Mutex;
 use tokio::time::Instant;

@@ -13,7 +13,7 @@ use std::{
 };
 
 use oms_core::TableName;
-use oms_mysql::connection::{Endpoint, ServerInfo};
+use oms_mysql_family::connection::{Endpoint, ServerInfo};
 use oms_redo::{ReaderConfig, RedoReader, TabletId};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until, timeout};

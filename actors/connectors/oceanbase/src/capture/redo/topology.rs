@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use async_trait::async_trait;
 use oms_core::{Failure, codes};
-use oms_mysql::connection::{Conn, Endpoint, Side, connect, failure};
+use oms_mysql_family::connection::{Conn, Endpoint, Side, connect, failure};
 use oms_redo::{RedoError, Replica, StreamId, Topology};
 
 use super::{RedoLogAccess, ScanReason};

@@ -1,7 +1,7 @@
 //! Decides whether a server is trusted with delta scans.
 
 use oms_core::{Failure, TableName};
-use oms_mysql::connection::{Conn, Side, failure, is_refusal};
+use oms_mysql_family::connection::{Conn, Side, failure, is_refusal};
 
 use crate::{
     capture::polling::queries::{DiffMethod, delta_probe},

@@ -22,7 +22,7 @@ use oms_core::{
     CapturedRecord, CapturedTables, ChangeDetection, Failure, ProjectId, ScnPosition, ScnStatement,
     TableName, TableSchema, codes,
 };
-use oms_mysql::{
+use oms_mysql_family::{
     catalog::Catalog,
     connection::{Flavor, ServerInfo, Side},
 };

@@ -9,7 +9,7 @@ use std::{
 };
 
 use oms_core::{Column, ColumnType, Failure, Row, RowBuilder, Value, codes, decimal_text};
-use oms_mysql::{
+use oms_mysql_family::{
     connection::{Conn, Flavor, Side, failure},
     snapshot::{image, key_conditions},
 };

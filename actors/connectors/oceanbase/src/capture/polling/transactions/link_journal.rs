@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use oms_core::{Failure, ProjectId, codes, site_component};
-use oms_mysql::{
+use oms_mysql_family::{
     connection::{Conn, Side, failure},
     sink::{JOURNAL_TABLE, META_DATABASE},
 };

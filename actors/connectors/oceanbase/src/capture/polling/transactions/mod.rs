@@ -17,7 +17,7 @@ use std::{
 };
 
 use oms_core::{Failure, Gtid, ProjectId};
-use oms_mysql::connection::Conn;
+use oms_mysql_family::connection::Conn;
 use oms_redo::{Changes, RedoError, RedoReader, RowChange, RowOperation, TabletId, Transaction};
 use tokio::time::Instant;
 

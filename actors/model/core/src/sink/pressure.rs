@@ -33,6 +33,6 @@ pub struct Memstore {
 pub struct ReplicaLag {
     /// `host:port`.
     pub address: String,
-    /// Beyond a delay that is meant. `None`: it does not apply changes.
+    /// The lag beyond the replica's configured delay. `None`: the replica is not applying changes.
     pub lag: Option<Duration>,
 }

@@ -1,9 +1,14 @@
 //! Starts database servers with the settings that all benchmarks use.
 
+use std::time::Duration;
+
+use anyhow::Context as _;
 use oms_mysql_family::connection::{Endpoint, Secret, TlsMode};
 
 use oms_testbed::Client;
 use oms_testbed::{Role, Server, ServerKind, ServerOptions};
+
+use super::meter::cpu_seconds;
 
 /// A server of a bench. The settings are the same for all benches and are said at the start, as the server itself gives
 /// them.
@@ -88,6 +93,33 @@ impl BenchServer {
         progress(format!("{role}: {}", Self::describe(&mut client).await?));
         client.close().await?;
         Ok(server)
+    }
+
+    /// Flushes seekdb's memstore and waits until the server is idle. Otherwise a turn pays for flushing and compacting the rows of
+    /// the turn before it.
+    pub async fn finish_flushes(server: &Server, rows: u64) -> anyhow::Result<()> {
+        const INTERVAL: Duration = Duration::from_secs(3);
+        const MAX_INTERVALS: usize = 60;
+        const IDLE_CORES: f64 = 0.25;
+
+        if server.kind() != ServerKind::SeekDb || Self::is_small(rows) {
+            return Ok(());
+        }
+        server
+            .client()
+            .await?
+            .query_drop("ALTER SYSTEM MINOR FREEZE")
+            .await?;
+
+        let pid = server.pid().context("the server has ended")?;
+        for _ in 0..MAX_INTERVALS {
+            let before = cpu_seconds(pid)?;
+            tokio::time::sleep(INTERVAL).await;
+            if cpu_seconds(pid)? - before < IDLE_CORES * INTERVAL.as_secs_f64() {
+                return Ok(());
+            }
+        }
+        anyhow::bail!("the server does not become idle")
     }
 
     /// Where the product reaches it, with the account of the product.

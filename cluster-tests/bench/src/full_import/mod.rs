@@ -272,7 +272,9 @@ impl ImportCase<'_> {
         client
             .query_drop(&format!("DROP DATABASE IF EXISTS {DATABASE}"))
             .await?;
-        Ok(client.close().await?)
+        client.close().await?;
+
+        BenchServer::finish_flushes(&self.destination, self.content.rows()).await
     }
 
     async fn mydumper(&self, threads: usize) -> anyhow::Result<(f64, Vec<ProcessUse>)> {

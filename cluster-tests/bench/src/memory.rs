@@ -6,6 +6,7 @@ use anyhow::Context;
 use oms_proto::v1::{CreateProjectRequest, StepKind, StepState};
 use tokio::time::sleep;
 
+use super::switchover::{allow_all, switch_over};
 use super::{BenchOptions, BenchResult, BenchServer, BetterDirection, ProcessUse, SampleSummary, UsageMeter};
 use oms_testbed::{ProjectClient, Scenario};
 use oms_testbed::{Role, ServerKind, ServerOptions};
@@ -13,9 +14,11 @@ use oms_testbed::{Role, ServerKind, ServerOptions};
 const OMSNODE: &str = "omsnode";
 /// Resident memory that must not be exceeded, in MiB.
 const GOAL: f64 = 300.0;
+const TABLES_GOAL: f64 = 500.0;
 const BLOBS: &str = "full import of values of 64 MB";
 const TRANSACTION: &str = "a transaction of 3 GB, captured and applied";
-const TABLES: &str = "10,000 tables, all steps";
+const ALIKE_TABLES: &str = "10,000 tables with the same 40 columns, through a switchover";
+const DISTINCT_TABLES: &str = "10,000 tables with 40 columns of their own, through a switchover";
 const PROJECTS: &str = "100 projects on a node, idle";
 /// Tables of the case of tables when nothing else is asked for; the other cases go with it.
 const DEFAULT_TABLES: f64 = 10_000.0;
@@ -23,7 +26,7 @@ const DEFAULT_TABLES: f64 = 10_000.0;
 /// For the large transaction, which takes a slow machine minutes.
 const APPLYING: Duration = Duration::from_secs(1_200);
 
-/// The peak of a node's resident memory (`VmHWM`) from its start on, in four cases. Contents are compared at the end.
+/// The peak of a node's resident memory (`VmHWM`) from its start on, in five cases. Contents are compared at the end.
 ///
 /// `rows` is the number of tables; values, the transaction and the projects become fewer in proportion.
 pub async fn memory(
@@ -33,7 +36,7 @@ pub async fn memory(
     let share = options.rows as f64 / DEFAULT_TABLES;
     let of = |whole: f64| ((whole * share).round() as u64).max(1);
     let mut results = Vec::new();
-    for case in [BLOBS, TRANSACTION, TABLES, PROJECTS] {
+    for case in [BLOBS, TRANSACTION, ALIKE_TABLES, DISTINCT_TABLES, PROJECTS] {
         if !options.wants(case) {
             continue;
         }
@@ -42,13 +45,18 @@ pub async fn memory(
             let run = match case {
                 BLOBS => blobs(of(32.0), progress).await?,
                 TRANSACTION => transaction(of(15.0), progress).await?,
-                TABLES => tables(options.rows.max(1), progress).await?,
+                ALIKE_TABLES => tables(options.rows.max(1), |_| 0, progress).await?,
+                DISTINCT_TABLES => tables(options.rows.max(1), |table| table, progress).await?,
                 _ => projects(of(100.0), progress).await?,
             };
             peaks.push(run.rss_mb);
             used.push(run);
         }
         let spread = SampleSummary::from_figures(peaks).context("no round")?;
+        let goal = match case {
+            ALIKE_TABLES | DISTINCT_TABLES => TABLES_GOAL,
+            _ => GOAL,
+        };
         results.push(
             BenchResult::new(
                 "memory",
@@ -58,14 +66,14 @@ pub async fn memory(
                 spread,
                 options.rounds,
             )
-            .bounded(GOAL)
+            .bounded(goal)
             .with_processes(used, &[OMSNODE]),
         );
     }
     Ok(results)
 }
 
-async fn start(connections: &str) -> anyhow::Result<Scenario> {
+async fn start(connections: &str, destination_role: Role) -> anyhow::Result<Scenario> {
     let sized = |options: ServerOptions| {
         options
             .set("max_allowed_packet", "1G")
@@ -75,7 +83,7 @@ async fn start(connections: &str) -> anyhow::Result<Scenario> {
     };
     // The log must hold a large value several times over.
     let source = sized(BenchServer::options(Role::Source, u64::MAX));
-    let destination = sized(BenchServer::options(Role::Destination, u64::MAX).durable(false));
+    let destination = sized(BenchServer::options(destination_role, u64::MAX).durable(false));
     Scenario::start_with(ServerKind::MariaDb, source, ServerKind::MariaDb, destination).await
 }
 
@@ -106,7 +114,7 @@ async fn monitoring(scenario: &Scenario, project: &ProjectClient) -> anyhow::Res
 }
 
 async fn blobs(count: u64, progress: &mut dyn FnMut(String)) -> anyhow::Result<ProcessUse> {
-    let scenario = start("200").await?;
+    let scenario = start("200", Role::Destination).await?;
     let mut client = scenario.source.client().await?;
     client
         .run_all(&[
@@ -138,7 +146,7 @@ async fn blobs(count: u64, progress: &mut dyn FnMut(String)) -> anyhow::Result<P
 }
 
 async fn transaction(parts: u64, progress: &mut dyn FnMut(String)) -> anyhow::Result<ProcessUse> {
-    let scenario = start("200").await?;
+    let scenario = start("200", Role::Destination).await?;
     let mut client = scenario.source.client().await?;
     let mut statements = vec![
         "CREATE DATABASE large".to_owned(),
@@ -189,17 +197,42 @@ fn number(status: &[Vec<String>]) -> anyhow::Result<f64> {
     Ok(value.parse()?)
 }
 
-async fn tables(count: u64, progress: &mut dyn FnMut(String)) -> anyhow::Result<ProcessUse> {
-    let scenario = start("200").await?;
+/// The 38 columns beside the key and the indexed one. Their names hold the number of the shape.
+fn further_columns(shape: u64) -> String {
+    const TYPES: [&str; 5] = [
+        "INT",
+        "VARCHAR(50)",
+        "DECIMAL(10,2)",
+        "DATETIME",
+        "BIGINT DEFAULT 0",
+    ];
+
+    let types = TYPES.iter().cycle().take(38);
+    let columns = types
+        .enumerate()
+        .map(|(n, of_type)| format!("column_{shape}_{n} {of_type}"));
+    columns.collect::<Vec<_>>().join(", ")
+}
+
+async fn tables(
+    count: u64,
+    shape_of: fn(u64) -> u64,
+    progress: &mut dyn FnMut(String),
+) -> anyhow::Result<ProcessUse> {
+    // The reverse project reads the destination's log.
+    let scenario = start("200", Role::Source).await?;
+    allow_all(&scenario.source).await?;
+    allow_all(&scenario.destination).await?;
+
     let mut client = scenario.source.client().await?;
     client.run_all(&["CREATE DATABASE many", "USE many"]).await?;
     for n in 1..=count {
+        let columns = further_columns(shape_of(n));
         let statements = [
             format!(
-                "CREATE TABLE t{n} (id INT NOT NULL PRIMARY KEY, a VARCHAR(50) NOT NULL, b DECIMAL(10,2), c DATETIME, \
-                 KEY by_a (a))"
+                "CREATE TABLE t{n} (id INT NOT NULL PRIMARY KEY, a VARCHAR(50) NOT NULL, {columns}, KEY by_a (a))"
             ),
-            format!("INSERT INTO t{n} VALUES (1, 'one', 1.5, '2020-01-01'), (2, 'two', NULL, NULL)"),
+            format!("INSERT INTO t{n} (id, a) VALUES (1, 'one'), (2, 'two')"),
         ];
         client.run_all(&statements).await?;
     }
@@ -232,10 +265,19 @@ async fn tables(count: u64, progress: &mut dyn FnMut(String)) -> anyhow::Result<
         .query_drop(&format!("UPDATE t{count} SET a = 'changed'"))
         .await?;
     scenario.project.wait_caught_up(node).await?;
+    progress(format!(
+        "verified after {:.1} s; at most {} MiB",
+        begun.elapsed().as_secs_f64(),
+        node.peak_memory()? >> 20
+    ));
+
+    let stop_writes = async { Ok(client.close().await?) };
+    let switchover = switch_over(node, &scenario.project, false, stop_writes).await?;
     let used = watch.end()?;
     progress(format!(
-        "verified after {:.1} s; at most {:.0} MiB",
+        "switched over after {:.1} s, with a write stop of {} ms; at most {:.0} MiB",
         begun.elapsed().as_secs_f64(),
+        switchover.write_stop_ms,
         used.rss_mb
     ));
     scenario
@@ -245,7 +287,7 @@ async fn tables(count: u64, progress: &mut dyn FnMut(String)) -> anyhow::Result<
 }
 
 async fn projects(count: u64, progress: &mut dyn FnMut(String)) -> anyhow::Result<ProcessUse> {
-    let scenario = start("4000").await?;
+    let scenario = start("4000", Role::Destination).await?;
     let mut client = scenario.source.client().await?;
     let watch = NodeMeter::begin(&scenario)?;
     let begun = Instant::now();

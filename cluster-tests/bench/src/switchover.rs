@@ -130,7 +130,7 @@ pub async fn switchover(
 }
 
 /// Both ends are read and written.
-async fn allow_all(server: &Server) -> anyhow::Result<()> {
+pub(super) async fn allow_all(server: &Server) -> anyhow::Result<()> {
     let mut client = server.client().await?;
     client
         .query_drop(&format!(
@@ -171,27 +171,8 @@ impl SwitchoverCase<'_> {
             .wait_step(&self.node, StepKind::IncrTransfer, &[StepState::Monitoring])
             .await?;
         let load = StoreLoad::start(self.source, database, RATE).await?;
-        let mut projects = self.node.projects().await?;
-        let request = StartSwitchoverRequest {
-            project: project.name.clone(),
-            verify_at_rest: self.at_rest,
-            ..Default::default()
-        };
-        projects.start_switchover(request).await?;
-        self.until_it_rests(&project).await?;
-        load.stop().await?;
-        let confirmation = DecideSwitchoverRequest {
-            project: project.name.clone(),
-            decision: SwitchoverDecision::Confirm as i32,
-            step: SwitchStepKind::WritesStopped as i32,
-            ..Default::default()
-        };
-        projects.decide_switchover(confirmation).await?;
-        let done = self.until_it_rests(&project).await?;
-        ensure!(
-            done.state() == SwitchoverState::Done,
-            "the switchover waits: {done:#?}"
-        );
+        let stop_writes = async { load.stop().await.map(drop) };
+        let done = switch_over(&self.node, &project, self.at_rest, stop_writes).await?;
         let whole = done.change_verification.iter().flat_map(|known| &known.untracked);
         let whole: Vec<_> = whole.map(|t| format!("{}: {}", t.table, t.reason)).collect();
         ensure!(self.at_rest || whole.is_empty(), "compared completely: {whole:?}");
@@ -203,6 +184,7 @@ impl SwitchoverCase<'_> {
             name: format!("{database} (reverse)"),
         };
         reverse.pause(&self.node).await?.context("pausing")?;
+        let mut projects = self.node.projects().await?;
         for name in [reverse.name, project.name] {
             let project = ProjectClient { name: name.clone() };
             project.release(&self.node).await?.context("releasing")?;
@@ -232,27 +214,60 @@ impl SwitchoverCase<'_> {
         }
         Ok(began.elapsed().as_secs_f64() * 1e3)
     }
+}
 
-    /// Until the switchover is done or asks for something.
-    async fn until_it_rests(&self, project: &ProjectClient) -> anyhow::Result<Switchover> {
-        let rests = |p: &Project| {
-            p.switchovers.last().is_some_and(|s| {
-                let waits = s
-                    .steps
-                    .iter()
-                    .any(|s| matches!(s.state(), SwitchStepState::NeedsUser | SwitchStepState::Failed));
-                waits || s.state() == SwitchoverState::Done
-            })
-        };
-        let switchover = project
-            .wait(&self.node, "the switchover", rests)
-            .await?
-            .switchovers
-            .pop();
-        let switchover = switchover.context("no switchover")?;
-        if let Some(error) = switchover.steps.iter().find_map(|s| s.error.as_ref()) {
-            bail!("the switchover failed: {} {}", error.code, error.message);
-        }
-        Ok(switchover)
+/// Runs a switchover to its end, and calls `stop_writes` when it asks for that.
+pub(super) async fn switch_over(
+    node: &OmsNode,
+    project: &ProjectClient,
+    verify_at_rest: bool,
+    stop_writes: impl Future<Output = anyhow::Result<()>>,
+) -> anyhow::Result<Switchover> {
+    let mut projects = node.projects().await?;
+    let request = StartSwitchoverRequest {
+        project: project.name.clone(),
+        verify_at_rest,
+        ..Default::default()
+    };
+    projects.start_switchover(request).await?;
+    until_it_rests(node, project).await?;
+
+    stop_writes.await?;
+    let confirmation = DecideSwitchoverRequest {
+        project: project.name.clone(),
+        decision: SwitchoverDecision::Confirm as i32,
+        step: SwitchStepKind::WritesStopped as i32,
+        ..Default::default()
+    };
+    projects.decide_switchover(confirmation).await?;
+
+    let done = until_it_rests(node, project).await?;
+    ensure!(
+        done.state() == SwitchoverState::Done,
+        "the switchover waits: {done:#?}"
+    );
+    Ok(done)
+}
+
+/// Until the switchover is done or asks for something.
+async fn until_it_rests(node: &OmsNode, project: &ProjectClient) -> anyhow::Result<Switchover> {
+    let rests = |p: &Project| {
+        p.switchovers.last().is_some_and(|s| {
+            let waits = s
+                .steps
+                .iter()
+                .any(|s| matches!(s.state(), SwitchStepState::NeedsUser | SwitchStepState::Failed));
+            waits || s.state() == SwitchoverState::Done
+        })
+    };
+    let switchover = project
+        .wait(node, "the switchover", rests)
+        .await?
+        .switchovers
+        .pop();
+    let switchover = switchover.context("no switchover")?;
+    if let Some(error) = switchover.steps.iter().find_map(|s| s.error.as_ref()) {
+        bail!("the switchover failed: {} {}", error.code, error.message);
     }
+    Ok(switchover)
 }

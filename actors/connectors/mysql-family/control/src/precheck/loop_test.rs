@@ -14,8 +14,8 @@ use tokio::time::timeout;
 use crate::database::MysqlFamilyDatabase;
 
 const KEY: PrecheckKey = PrecheckKey::LoopTest;
-/// How long a marker may take to come out of the log.
-const MARKER_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long the log may give no record. Writing the marker has no limit, because slow statements say nothing about the log.
+const RECORD_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Writes a marker at one end under a name of the component's family, and looks for it in the log with the code that incremental
 /// synchronization uses. Nothing of it stays but what the log keeps.
@@ -49,9 +49,7 @@ pub(crate) async fn item(
         if !plain.is_empty() {
             return Ok(MarkerOutcome::Unmarked(plain));
         }
-        timeout(MARKER_TIMEOUT, read_marker_back(writer, end, number))
-            .await
-            .unwrap_or(Ok(MarkerOutcome::Nothing))
+        read_marker_back(writer, end, number).await
     };
     match looked.await {
         Ok(MarkerOutcome::Mark) => {
@@ -135,7 +133,11 @@ async fn read_marker_back(
     let mut decoder = source.decoder(Arc::new(TableMap::default()), &from)?;
     let mut events = Vec::new();
     let seen = loop {
-        let record = capture.next().await?;
+        let Ok(record) = timeout(RECORD_TIMEOUT, capture.next()).await else {
+            break MarkerOutcome::Nothing;
+        };
+        let record = record?;
+
         if !record.flags.has(RecordFlags::CONTEXT) {
             decoder.decode(&record, &mut events)?;
             events.clear();

@@ -156,14 +156,32 @@ impl PostgresSnapshotReader {
                 "the server exported no snapshot",
             ));
         };
-        self.session
-            .execute(&format!(
-                "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET TRANSACTION SNAPSHOT {}",
-                sql::string(snapshot)
-            ))
-            .await?;
+
+        let begin = format!(
+            "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET TRANSACTION SNAPSHOT {}",
+            sql::string(snapshot)
+        );
+        self.session.execute(&begin).await.map_err(retry_lost_snapshot)?;
         wal::lsn(lsn)
     }
+}
+
+/// Makes the refusal of a snapshot transient. The snapshot ends with its exporter's session, and a retry exports another.
+fn retry_lost_snapshot(failure: Failure) -> Failure {
+    // Its file is missing before and since PostgreSQL 17, or its process has ended.
+    const LOST_SNAPSHOT_STATES: [&str; 3] = ["22023", "42704", "55000"];
+
+    if !LOST_SNAPSHOT_STATES
+        .iter()
+        .any(|state| failure.is_server_error(state))
+    {
+        return failure;
+    }
+    Failure::new(
+        codes::src::TRANSIENT,
+        "the session that exported a snapshot has ended",
+    )
+    .with_fields_of(&failure)
 }
 
 #[async_trait]

@@ -31,7 +31,7 @@ use super::{
 };
 use crate::{
     capture::event::{event_header::KIND_OFFSET, event_kind},
-    connection::{Conn, Endpoint, ServerInfo, Side, connect, failure, lost, unless_lost},
+    connection::{Conn, Endpoint, ServerInfo, Side, clock_offset_us, connect, failure, lost, unless_lost},
 };
 
 /// `ER_MASTER_FATAL_ERROR_READING_BINLOG`. Only its text tells why the server cannot send its log.
@@ -418,6 +418,8 @@ fn now_us() -> i64 {
 
 /// Measures how far the source's clock is ahead of ours, in microseconds.
 async fn clock_difference(conn: &mut Conn) -> Result<i64, Failure> {
+    let asked_us = now_us();
+    let began = Instant::now();
     let text: Option<String> = conn
         .query_first("SELECT CAST(UNIX_TIMESTAMP(NOW(/*!50604 6 */)) * 1000000 AS CHAR)")
         .await
@@ -425,5 +427,7 @@ async fn clock_difference(conn: &mut Conn) -> Result<i64, Failure> {
     let source_us = text
         .as_deref()
         .and_then(|text| text.split('.').next()?.parse::<i64>().ok());
-    Ok(source_us.map_or(0, |source_us| source_us - now_us()))
+    Ok(source_us.map_or(0, |source_us| {
+        clock_offset_us(source_us, asked_us, began.elapsed())
+    }))
 }

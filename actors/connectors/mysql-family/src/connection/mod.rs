@@ -2,6 +2,7 @@
 
 mod answer_timer;
 mod batch;
+mod clock;
 mod conn;
 mod driver;
 mod endpoint;
@@ -21,6 +22,7 @@ mod start_time;
 mod watch;
 
 pub use batch::{bound, query_batch};
+pub(crate) use clock::clock_offset_us;
 pub use conn::{Conn, ConnectionPool, connect};
 pub(crate) use conn::{Purpose, connect_for};
 pub use driver::{DriverConnection, Results};

@@ -225,7 +225,7 @@ pub(super) async fn values<T: DeserializeOwned>(
             text.extend_from_slice(part);
 
             if next >= end {
-                let value = decoded(std::mem::take(&mut text))
+                let value = decoded(&std::mem::take(&mut text))
                     .map_err(|e| damaged(format!("{list} {}: {e}", record.number)))?;
                 all.push(value);
                 value_end = None;
@@ -241,11 +241,14 @@ fn missing_record(list: &str, number: u64) -> Failure {
     damaged(format!("{list}: {number} is missing"))
 }
 
-fn decoded<T: DeserializeOwned>(mut text: Vec<u8>) -> std::io::Result<T> {
-    if text.starts_with(&ZSTD_MAGIC) {
-        text = zstd::decode_all(text.as_slice())?;
+fn decoded<T: DeserializeOwned>(text: &[u8]) -> std::io::Result<T> {
+    if !text.starts_with(&ZSTD_MAGIC) {
+        return Ok(serde_json::from_slice(text)?);
     }
-    Ok(serde_json::from_slice(&text)?)
+
+    // The JSON is many times as large as its definitions, so it is never whole in memory.
+    let json = std::io::BufReader::new(zstd::Decoder::with_buffer(text)?);
+    Ok(serde_json::from_reader(json)?)
 }
 
 /// Reads a project's schema history, from any node.

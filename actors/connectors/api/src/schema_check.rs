@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use async_trait::async_trait;
 use oms_core::{Failure, TableName, TableNameMapping};
+use oms_proto::v1::SchemaObject;
 use oms_schema::{AlterScope, ColumnHistory, PlannedChange, TableDefinition};
 
 /// Compares the set of tables and their definitions between the source and the destination.
@@ -30,6 +31,8 @@ pub struct AlteredTables {
     pub histories: BTreeMap<TableName, ColumnHistory>,
     /// The definitions that replication has given tables, by their names at the destination. Others have that of schema migration.
     pub applied: BTreeMap<TableName, TableDefinition>,
+    /// The project's objects, as schema migration has recorded them.
+    pub objects: Vec<SchemaObject>,
     /// The changes that may be made.
     pub scope: AlterScope,
 }

@@ -51,6 +51,7 @@ impl TableSyncSettings {
             histories,
             scope,
             applied: load_applied(&*self.sink, &self.project).await?,
+            objects: self.with_project(|project| project.objects.clone())?,
         };
         self.with_project(|project| route.schema_check(project))?
             .alterations(&request)

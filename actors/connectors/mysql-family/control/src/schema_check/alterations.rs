@@ -6,6 +6,7 @@ use oms_connector::{AlteredTables, TableAlteration};
 use oms_core::{Failure, TableName, TableNameMapping};
 use oms_mysql_family::connection::Side;
 use oms_plan::{options::schema::convert_options, table_name};
+use oms_proto::v1::{ObjectKind, SchemaObject};
 use oms_schema::{
     AlterRequest, AlterScope, ChangeOrigin, CheckPolicy, ColumnHistory, ColumnProjection, Element,
     ForeignKeyPolicy, PlannedChange, TableDefinition, TablePart, differences, drift,
@@ -13,7 +14,7 @@ use oms_schema::{
 
 use super::{
     ProjectSchemaCheck,
-    baseline::{converted_baselines, source_of},
+    baseline::{converted_baselines, recorded_definition, source_of},
 };
 use crate::{server::ServerSession, traits::destination_traits};
 
@@ -33,8 +34,9 @@ impl ProjectSchemaCheck {
             .await?;
         let present: BTreeSet<TableName> = present.into_keys().collect();
         let of_source = self.source.open().await?.traits().await?;
+        let migrated = migrated_definitions(&request.objects);
         let recorded = converted_baselines(&plan, &of_source, &traits, options.clone(), |table| {
-            self.recorded.get(table).map(String::as_str)
+            migrated.get(table).copied()
         });
         let listed: BTreeMap<TableName, TableName> = self
             .selection
@@ -166,6 +168,19 @@ impl ProjectSchemaCheck {
         }
         Ok(planned)
     }
+}
+
+/// The source's definitions from which schema migration has created tables.
+fn migrated_definitions(objects: &[SchemaObject]) -> BTreeMap<TableName, &str> {
+    let tables = objects.iter().filter(|object| object.kind() == ObjectKind::Table);
+    tables
+        .filter_map(|table| {
+            Some((
+                TableName::new(&table.database, &table.table),
+                recorded_definition(table)?,
+            ))
+        })
+        .collect()
 }
 
 /// The history by the destination's names, without the columns that are left out.

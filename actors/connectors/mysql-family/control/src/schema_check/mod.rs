@@ -22,7 +22,6 @@ use oms_proto::{
 };
 use oms_schema::TableDefinition;
 
-use self::baseline::recorded_definition;
 use crate::server::ServerSession;
 pub(crate) use source::{OpenSource, SchemaSource};
 
@@ -41,8 +40,6 @@ pub(crate) struct ProjectSchemaCheck {
     by_user: Option<BTreeSet<TableName>>,
     /// The user skipped or replaced DDL, after which the sides differ by the user's decision.
     ddl_decided: bool,
-    /// The source's definitions from which schema migration has created tables.
-    recorded: BTreeMap<TableName, String>,
 }
 
 impl ProjectSchemaCheck {
@@ -63,17 +60,6 @@ impl ProjectSchemaCheck {
                 .filter_map(|o| o.source.as_ref().map(table_name))
                 .collect(),
             by_user: steps_include(project, StepKind::StructTransfer).then(|| decided.collect()),
-            recorded: project
-                .objects
-                .iter()
-                .filter(|o| o.kind() == v1::ObjectKind::Table)
-                .filter_map(|o| {
-                    Some((
-                        TableName::new(&o.database, &o.table),
-                        recorded_definition(o)?.to_owned(),
-                    ))
-                })
-                .collect(),
             ddl_decided: !project.ddl_decisions.is_empty(),
         }
     }

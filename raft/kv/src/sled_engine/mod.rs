@@ -35,7 +35,8 @@ pub struct SledOptions {
 impl Default for SledOptions {
     fn default() -> Self {
         Self {
-            cache_bytes: 64 << 20,
+            // The state is in memory already, and only the newest log entries are read again.
+            cache_bytes: 16 << 20,
             lock_wait: Duration::from_secs(3),
             sync: Arc::new(OsFileSync),
         }

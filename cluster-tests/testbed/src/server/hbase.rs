@@ -100,9 +100,14 @@ pub struct HbaseCluster {
     folder: TempDir,
 }
 
+/// A program of the JDK that HBase runs on. Hadoop's login calls `Subject.getSubject`, which fails from Java 24 on.
+pub(super) fn jdk_program(name: &str) -> PathBuf {
+    servers_folder().join("openjdk-17/bin").join(name)
+}
+
 /// Java with the class path.
 pub(super) fn java(class_path: &str, heap_megabytes: u32) -> Command {
-    let mut java = Command::new("java");
+    let mut java = Command::new(jdk_program("java"));
     java.args(super::jvm::QUICK_START)
         .arg("-Djava.net.preferIPv4Stack=true")
         .args(OPENS.map(|package| format!("--add-opens=java.base/{package}=ALL-UNNAMED")))

@@ -7,7 +7,7 @@ use tokio::{
     process::{Child, ChildStdin, ChildStdout, Command},
 };
 
-use super::hbase::java;
+use super::hbase::{java, jdk_program};
 use crate::error::{Result, TestbedError};
 
 const PROGRAM: &str = include_str!("HbaseCommands.java");
@@ -29,7 +29,7 @@ impl HbaseClient {
         std::fs::write(&source, PROGRAM).map_err(TestbedError::file(&source))?;
         // What 1.2 and 2.6 have in common is deprecated in 2.6, and their jars name others that are not there.
         let lints = "-Xlint:all,-deprecation,-path,-classfile";
-        let mut javac = Command::new("javac");
+        let mut javac = Command::new(jdk_program("javac"));
         javac
             .args([
                 "-J-XX:TieredStopAtLevel=1",

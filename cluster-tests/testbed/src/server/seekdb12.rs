@@ -16,11 +16,12 @@ signal.pause()
 
 /// The start command.
 pub(crate) fn command(launch: &LaunchSettings<'_>) -> Command {
-    let mut command = Command::new("python3");
-    command.env("TELEMETRY_ENABLED", "false");
     // The program is the module's own file; it is imported by the name of its directory.
-    let home = launch.program.parent().and_then(|module| module.parent());
-    command.arg("-c").arg(RUN).args(home);
+    let home = launch.program.ancestors().nth(2).unwrap_or(Path::new("."));
+
+    let mut command = Command::new(home.join("python/bin/python3"));
+    command.env("TELEMETRY_ENABLED", "false");
+    command.arg("-c").arg(RUN).arg(home);
     command
         .arg(launch.folder.join("data"))
         .arg(launch.port.to_string());

@@ -1,9 +1,9 @@
 # From the top of the repository: docker build -f deploy/Dockerfile -t omsnode:0.5.0 .
 
-FROM node:22-bookworm-slim AS nodejs
+FROM node:26-bookworm-slim AS nodejs
 
 # Has the C and C++ compilers, make, pkg-config and the headers of OpenSSL and zlib.
-FROM rust:1.95-bookworm AS build
+FROM rust:1.100-bookworm AS build
 COPY --from=nodejs /usr/local /opt/nodejs
 ENV PATH=/opt/nodejs/bin:$PATH
 WORKDIR /src

@@ -67,7 +67,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         list(&files, "", &mut table)?;
     } else {
         println!(
-            "cargo::warning=built without the web console: that needs Node.js 20.19, or 22.12 or newer, and npm's packages"
+            "cargo::warning=built without the web console: that needs Node.js 26 or newer, and npm's packages"
         );
         // The folder changes when the packages are installed.
         println!("cargo::rerun-if-changed=console");

@@ -3,9 +3,8 @@ import { execFileSync } from "node:child_process";
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import process from "node:process";
 
-const [major, minor] = process.versions.node.split(".").map(Number);
-if (!(major > 22 || (major === 22 && minor >= 12) || (major === 20 && minor >= 19))) {
-  process.stderr.write(`The console needs Node.js 20.19, or 22.12 or newer; this is ${process.version}.\n`);
+if (Number.parseInt(process.versions.node) < 26) {
+  process.stderr.write(`The console needs Node.js 26 or newer; this is ${process.version}.\n`);
   process.exit(1);
 }
 const stamp = "node_modules/.installed-lock";

@@ -37,7 +37,7 @@ pub(super) fn serve(head: &Parts) -> Option<Response> {
         return Some(refusal(&failure));
     }
     if !has_console() {
-        let message = "This omsnode was built without the web console. Build it where Node.js 20.19 or newer and npm are installed.\n";
+        let message = "This omsnode was built without the web console. Build it where Node.js 26 or newer and npm are installed.\n";
         return Some((StatusCode::NOT_FOUND, message).into_response());
     }
     // The names of assets have their checksum.

@@ -43,7 +43,7 @@ impl Table {
     pub(crate) fn new(names: &[&str]) -> Self {
         let mut inner = comfy_table::Table::new();
         inner
-            .load_preset(presets::NOTHING)
+            .load_style(presets::NOTHING)
             .set_content_arrangement(ContentArrangement::Disabled);
         inner.set_header(names.iter().map(|name| match name.strip_suffix('>') {
             Some(bare) => Cell::new(bare).set_alignment(CellAlignment::Right),
@@ -62,7 +62,7 @@ impl Table {
     pub(crate) fn properties() -> Self {
         let mut inner = comfy_table::Table::new();
         inner
-            .load_preset(presets::NOTHING)
+            .load_style(presets::NOTHING)
             .set_content_arrangement(ContentArrangement::Disabled);
         Self {
             inner,

@@ -1,6 +1,6 @@
 //! Generates random DDL. Statements that the source refuses are left out of the history.
 
-use rand::{Rng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, rngs::StdRng, seq::IndexedRandom};
 
 use super::{
     catalog::Table,

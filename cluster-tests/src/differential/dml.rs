@@ -1,6 +1,6 @@
 //! Generates random row changes, transactions and session settings.
 
-use rand::{Rng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, rngs::StdRng, seq::IndexedRandom};
 
 use super::{
     catalog::{Column, Table},

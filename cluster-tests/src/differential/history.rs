@@ -1,6 +1,6 @@
 //! Generates the statement history of one seed and runs it on the source.
 
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 
 use super::{
     catalog::{self, Table},

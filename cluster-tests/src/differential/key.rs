@@ -1,6 +1,6 @@
 //! Generates random composite keys.
 
-use rand::{Rng, rngs::StdRng};
+use rand::{RngExt, rngs::StdRng};
 
 use super::types::{FAMILIES, any_type, base, collation, is_text, is_time, pick, value};
 

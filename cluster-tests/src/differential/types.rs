@@ -1,6 +1,6 @@
 //! Generates random column types and values.
 
-use rand::{Rng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, rngs::StdRng, seq::IndexedRandom};
 
 /// One of the choices.
 pub(super) fn pick<'c>(random: &mut StdRng, choices: &[&'c str]) -> &'c str {

@@ -8,7 +8,7 @@ use oms_proto::v1::{
     ComponentState, FullOptions, Project, ProjectState, StepKind, StepState, VerificationResult,
 };
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tokio::time::{Instant, sleep};
 
 use super::fault::{Fault, FaultKind};

@@ -11,7 +11,7 @@ use oms_proto::v1::{
     SchemaOptions, StepKind, StepState, TableSelection,
 };
 use oms_testbed::{Client, ProjectClient, Scenario, ServerKind, ServerOptions};
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use tokio::{sync::watch, task::JoinSet};
 
 use crate::wording::PARENT_FILTERED;

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 use oms_proto::v1::{DdlSynchronization, FullOptions, IncrementalOptions, ProjectSpec, StepKind, StepState};
 use oms_testbed::{Client, Scenario, ServerKind};
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use tokio::sync::watch;
 
 use super::snapshot_resume::{begun, lift_limit, resumed};

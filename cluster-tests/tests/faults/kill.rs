@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use oms_proto::v1::{FullOptions, Project, StepKind, StepState};
 use oms_testbed::{LOAD_TABLES, Load, LoadOptions, Scenario, ServerKind};
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 
 const KILLS: u32 = 20;
 const ACTIVE: [StepState; 2] = [StepState::Running, StepState::Monitoring];

@@ -7,7 +7,7 @@ use std::sync::{
 use std::time::Duration;
 
 use oms_testbed::{Client, Postgres, PostgresClient, ServerKind};
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use tokio::task::JoinSet;
 
 use super::{PostgresFixture, assert_same};

@@ -12,7 +12,7 @@ x-node: &node
   build:
     context: ../../..
     dockerfile_inline: |
-      FROM rust:1.95-bookworm AS build
+      FROM rust:1.100-bookworm AS build
       COPY . /src
       RUN cargo build --manifest-path /src/Cargo.toml --release -p oms-cli
       FROM debian:bookworm-slim

@@ -81,11 +81,15 @@ macro_rules! text_id {
 
 text_id!(
     /// A migration or synchronization project, for example `p_01j9z3`.
-    ProjectId, "p_", "project"
+    ProjectId,
+    "p_",
+    "project"
 );
 text_id!(
     /// A registered data source, for example `e_01j9z3`.
-    DataSourceId, "e_", "data source"
+    DataSourceId,
+    "e_",
+    "data source"
 );
 
 /// Characters of the random part of the ids that projects are given.

@@ -8,7 +8,7 @@ use oms_core::{ChunkRange, KeyOrder, Source, TableMap, TableName};
 use oms_mysql_family::{MysqlSource, capture::CaptureOptions, snapshot::sql_condition};
 use oms_testbed::{ServerKind, ServerOptions};
 use oms_transform::{Condition, TableTransform, TableTransforms, TransformedSource};
-use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 
 use super::binlog_bed::{BinlogFixture, RowCounts, apply};
 

@@ -10,7 +10,7 @@ use smallvec::SmallVec;
 use crate::{CascadeRules, step::changes};
 
 /// The bytes that identify a row; most keys need no allocation.
-pub(crate) type KeyBytes = SmallVec<[u8; 40]>;
+pub(crate) type KeyBytes = SmallVec<u8, 40>;
 
 pub(crate) type KeyMap<T> = HashMap<KeyBytes, T, foldhash::fast::RandomState>;
 

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use oms_bidirectional::SiteState;
 use oms_core::{ConflictCause, ConflictRule, LostRow, TableResolution};
 use prost::Message as _;
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 
 use crate::model::{
     Algorithm, BatchEnd, Group,

@@ -8,7 +8,7 @@ use oms_apply::testing::MemorySource;
 use oms_changelog::{ChangeLog, LogId, LogWriter, MemoryLog, NewRecord, ReadFrom, RecordFlags};
 use oms_core::Position;
 use oms_types::ProjectId;
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 
 use super::*;
 use crate::{

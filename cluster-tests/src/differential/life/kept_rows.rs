@@ -3,7 +3,7 @@
 use anyhow::ensure;
 use oms_proto::v1::{DmlSelection, IncrementalOptions, ProjectState, Steps};
 use oms_testbed::{ProjectClient, binlog_removals};
-use rand::Rng as _;
+use rand::RngExt as _;
 
 use super::{
     ARCHIVE, NAME, RETIRED,

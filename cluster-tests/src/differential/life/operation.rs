@@ -7,7 +7,7 @@ use std::fmt;
 use anyhow::{Context, ensure};
 use clap::ValueEnum;
 use oms_testbed::ServerKind;
-use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 
 use super::{
     DestinationKind, Route, SourceKind,

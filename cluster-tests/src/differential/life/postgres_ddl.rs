@@ -1,6 +1,6 @@
 //! Generates the life-cycle test's DDL for PostgreSQL.
 
-use rand::{Rng, seq::IndexedRandom};
+use rand::{RngExt, seq::IndexedRandom};
 
 use super::workload::{DdlKind, Workload, free_columns};
 use crate::differential::{catalog::Table, types::pick};

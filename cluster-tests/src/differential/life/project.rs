@@ -12,7 +12,7 @@ use oms_proto::v1::{
     StepState, Steps, VerifyOptions,
 };
 use oms_testbed::{MovableAddress, OmsNode, ProjectClient, Server};
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use tempfile::TempDir;
 use tokio::{process::Command, time::sleep};
 

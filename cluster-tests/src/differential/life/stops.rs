@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, fmt};
 
 use anyhow::{Context, ensure};
 use oms_proto::v1::{ErrorInfo, Project, ProjectAction, TableState, TakeActionRequest};
-use rand::{Rng, seq::IteratorRandom as _};
+use rand::{RngExt, seq::IteratorRandom as _};
 
 use super::project::{LifeCycleRun, tables};
 

@@ -3,7 +3,7 @@
 use anyhow::{Context, bail};
 use oms_proto::v1::{ProjectState, SwitchStepKind, SwitchStepState, SwitchoverState};
 use oms_testbed::ProjectClient;
-use rand::Rng;
+use rand::RngExt;
 
 use super::{
     NAME,

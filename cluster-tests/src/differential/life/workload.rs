@@ -5,7 +5,7 @@
 //! From OceanBase, tables also get the keys of the differential test, because polling pairs rows by their keys.
 
 use rand::{
-    Rng, SeedableRng,
+    RngExt, SeedableRng,
     rngs::StdRng,
     seq::{IndexedRandom, SliceRandom},
 };

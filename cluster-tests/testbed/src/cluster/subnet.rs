@@ -3,7 +3,7 @@
 use std::fs::{File, OpenOptions};
 
 use anyhow::Context;
-use rand::Rng;
+use rand::RngExt;
 
 use super::netns;
 

@@ -2,7 +2,7 @@
 
 use argon2::{
     Argon2,
-    password_hash::{PasswordHash, PasswordHasher as _, PasswordVerifier as _, SaltString},
+    password_hash::{PasswordHasher as _, PasswordVerifier as _, phc::PasswordHash},
 };
 use oms_core::{Failure, codes};
 use tokio::sync::Semaphore;
@@ -35,10 +35,10 @@ pub(crate) async fn hash_password(password: String) -> Result<String, Failure> {
             format!("a password has {} to {} characters", LENGTH.start(), LENGTH.end()),
         ));
     }
-    let salt = SaltString::encode_b64(&random::<16>()?).map_err(internal)?;
+    let salt = random::<16>()?;
     let hashed = hashing(move || {
         Argon2::default()
-            .hash_password(password.as_bytes(), &salt)
+            .hash_password_with_salt(password.as_bytes(), &salt)
             .map(|hash| hash.to_string())
     });
     hashed.await?.map_err(internal)

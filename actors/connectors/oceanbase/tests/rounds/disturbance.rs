@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use oms_testbed::{Client, Server};
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use tokio_util::sync::CancellationToken;
 
 use super::{

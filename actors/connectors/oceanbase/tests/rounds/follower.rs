@@ -7,7 +7,7 @@ use oms_core::{
     TableMap, codes,
 };
 use oms_oceanbase::OceanBaseSource;
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use tokio_util::sync::CancellationToken;
 
 use super::{

@@ -6,7 +6,7 @@ use std::{
 };
 
 use oms_testbed::{Client, Server};
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng, seq::IteratorRandom as _};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::IteratorRandom as _};
 use tokio::sync::RwLock;
 use tokio_util::sync::CancellationToken;
 
@@ -203,7 +203,7 @@ impl Writer {
             .filter(|((table, _), line)| *table == Table::Keyed && line[1].is_some());
         let two: Vec<(u32, RowValues)> = with
             .map(|((_, slot), line)| (*slot, line.clone()))
-            .choose_multiple(&mut self.rng, 2);
+            .sample(&mut self.rng, 2);
         let [(a, first), (b, second)] = two.as_slice() else {
             return;
         };

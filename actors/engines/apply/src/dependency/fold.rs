@@ -212,7 +212,7 @@ fn first_characters(bytes: &[u8], limit: usize, utf8: bool) -> Option<&[u8]> {
 
 fn caseless(bytes: &[u8], utf8: bool, hash: &mut KeyHash) -> FoldOutcome {
     // 64 bytes hold nearly every key; longer ones go to the heap.
-    let mut folded: smallvec::SmallVec<[u8; 64]> = smallvec::SmallVec::new();
+    let mut folded: smallvec::SmallVec<u8, 64> = smallvec::SmallVec::new();
     if bytes.is_ascii() {
         folded.extend(
             bytes

@@ -28,7 +28,7 @@ pub struct DependencyGraph {
 }
 
 /// Lanes that hold a lock. Nearly always one.
-type LockHolders = SmallVec<[LockHolder; 1]>;
+type LockHolders = SmallVec<LockHolder, 1>;
 
 #[derive(Clone, Copy, Debug)]
 struct LockHolder {

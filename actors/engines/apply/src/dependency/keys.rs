@@ -251,7 +251,7 @@ impl TableLocks {
         locks: &mut Vec<KeyLock>,
     ) -> Result<(), ApplyError> {
         let mut fixed = KeyHash::new(spec.seed);
-        let mut later: SmallVec<[usize; 4]> = SmallVec::new();
+        let mut later: SmallVec<usize, 4> = SmallVec::new();
         for (number, part) in spec.parts.iter().enumerate() {
             if part.has_wild_values() {
                 later.push(number);

@@ -11,7 +11,7 @@ use oms_verify::{
     Verifier, VerifyOptions, VerifyOutcome, VerifyPlan, VerifyResults,
     testing::{MemoryDatabases, MemoryTable},
 };
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use tokio_util::sync::CancellationToken;
 
 /// Kinds of tables.

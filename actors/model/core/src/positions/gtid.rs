@@ -256,7 +256,7 @@ impl From<MysqlGtidSet> for String {
 #[serde(try_from = "String", into = "String")]
 pub struct MariaDbGtidPosition {
     /// Domain, server and sequence, by domain. Nearly always one, and each transaction of a log has a copy.
-    domains: SmallVec<[(u32, u32, u64); 1]>,
+    domains: SmallVec<(u32, u32, u64), 1>,
 }
 
 impl MariaDbGtidPosition {

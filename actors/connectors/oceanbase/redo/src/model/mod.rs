@@ -6,7 +6,7 @@ mod servers;
 
 use std::sync::Arc;
 
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 
 use crate::{ColumnValue, ReaderConfig, RedoError, RedoReader, StreamId};
 use history::{Committed, History};

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use oms_redo::{ReaderConfig, RedoError, RedoReader, Replica, StreamId, TabletId, Topology};
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpListener;
 

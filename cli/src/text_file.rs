@@ -25,8 +25,8 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, TextDecodeError> {
 
 fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, TextDecodeError> {
     let mut text = String::new();
-    let pairs = bytes.chunks_exact(2).filter_map(|pair| pair.try_into().ok());
-    for character in char::decode_utf16(pairs.map(unit)) {
+    let (pairs, _) = bytes.as_chunks::<2>();
+    for character in char::decode_utf16(pairs.iter().copied().map(unit)) {
         let character = character.map_err(|_| after(text.as_bytes()))?;
         text.push(character);
     }

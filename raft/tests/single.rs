@@ -206,7 +206,7 @@ fn proposing_process() {
             .unwrap();
         node.raft.read_barrier().await.unwrap();
         let first = node.commands().len();
-        for number in first.. {
+        for number in first..=usize::MAX {
             node.raft.propose(command(number)).await.unwrap();
             let mut out = std::io::stdout().lock();
             out.write_all(format!("acknowledged {number}\n").as_bytes())

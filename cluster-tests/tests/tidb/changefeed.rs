@@ -180,7 +180,7 @@ impl Changefeed {
                 .unwrap()
                 .partition_point(|event| event.tso <= start);
             let (mut sent, mut late_mark) = (first, start);
-            for tick in 1u32.. {
+            for tick in 1..=u32::MAX {
                 tokio::time::sleep(TICK).await;
                 let mark = cluster.now().await;
                 let restarts = tick % 7 == 0;

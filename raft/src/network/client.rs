@@ -1,5 +1,7 @@
 //! Implements openraft's network traits on top of [`Peers`].
 
+#![expect(clippy::result_large_err, reason = "the error is openraft's")]
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -141,7 +143,6 @@ async fn for_openraft<A, E: std::error::Error>(outcome: Result<A, CallError>) ->
     }
 }
 
-#[allow(clippy::result_large_err, reason = "the error is openraft's")]
 fn outcome(reply: pb::AppendReply) -> RpcResult<Appended> {
     reply.outcome.ok_or_else(|| malformed("no outcome"))
 }

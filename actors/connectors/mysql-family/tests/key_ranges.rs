@@ -323,7 +323,9 @@ impl Fixture {
         }
 
         let keys: Vec<Row> = all
-            .chunks_exact(293)
+            .as_chunks::<293>()
+            .0
+            .iter()
             .map(|rows| key_of(&table, rows.last().unwrap()))
             .collect();
         self.reader.read_keys(table.clone(), &keys).await.unwrap();

@@ -123,7 +123,7 @@ async fn forward(mut client: TcpStream, port: u16, gate: Arc<RequestGate>) -> st
         while let length @ 1.. = requests.read(&mut request).await? {
             if gate
                 .left
-                .fetch_update(Ordering::SeqCst, Ordering::SeqCst, |left| left.checked_sub(1))
+                .try_update(Ordering::SeqCst, Ordering::SeqCst, |left| left.checked_sub(1))
                 .is_err()
             {
                 gate.stands.notify_one();

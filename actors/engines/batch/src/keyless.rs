@@ -54,7 +54,7 @@ pub(crate) fn steps(
 
     let both_images = |update: &RowUpdate| {
         let mut identity = rules.identity(&update.before);
-        identity.extend_from_slice(&rules.identity(&update.after));
+        identity.extend_from_slice_copy(&rules.identity(&update.after));
         identity
     };
     let deletes = count_equal(

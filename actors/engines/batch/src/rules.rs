@@ -125,8 +125,8 @@ impl TableRules {
         let mut identity = KeyBytes::new();
         for &column in self.identifying_columns() {
             let cell = row.cell(column);
-            identity.extend_from_slice(&(cell.len() as u32).to_le_bytes());
-            identity.extend_from_slice(cell);
+            identity.extend_from_slice_copy(&(cell.len() as u32).to_le_bytes());
+            identity.extend_from_slice_copy(cell);
         }
         identity
     }
@@ -136,13 +136,15 @@ impl TableRules {
         let mut rank = KeyBytes::new();
         for &column in self.identifying_columns() {
             match row.get(column) {
-                Value::Int(n) | Value::Timestamp(n) => rank.extend_from_slice(&(n ^ i64::MIN).to_be_bytes()),
-                Value::UInt(n) => rank.extend_from_slice(&n.to_be_bytes()),
+                Value::Int(n) | Value::Timestamp(n) => {
+                    rank.extend_from_slice_copy(&(n ^ i64::MIN).to_be_bytes())
+                }
+                Value::UInt(n) => rank.extend_from_slice_copy(&n.to_be_bytes()),
                 Value::Text(bytes) | Value::Bytes(bytes) => {
-                    rank.extend_from_slice(bytes);
+                    rank.extend_from_slice_copy(bytes);
                     rank.push(0);
                 }
-                _ => rank.extend_from_slice(row.cell(column)),
+                _ => rank.extend_from_slice_copy(row.cell(column)),
             }
         }
         rank

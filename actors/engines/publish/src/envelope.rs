@@ -30,7 +30,7 @@ struct MetadataTopic {
 impl MetadataTopic {
     async fn open(sink: &TopicSink, plan: &TopicPlan, mut encoder: MetadataEncoder) -> Result<Self, Failure> {
         let name = plan.name.as_str();
-        let creation = Some(plan.clone()).filter(|_| sink.envelope.creates_topics);
+        let creation = sink.envelope.creates_topics.then(|| plan.clone());
         let partitions = existing_topic(&*sink.queue, name, creation, "heartbeats or transactions").await?;
         if let (Some(registry), Some((key, value))) = (&sink.publication.registry, encoder.avro_schemas()) {
             let key = registry.register(&format!("{name}-key"), key).await?;

@@ -187,7 +187,7 @@ impl IncrSync {
     /// Saves the source's objects for an emergency cut-over, if there can be one, until dropped.
     async fn keep_objects(&self, context: &Context) -> Infallible {
         let Some(keeper) = &self.keeper else {
-            return std::future::pending().await;
+            std::future::pending().await
         };
 
         let never_notified = Notify::new();

@@ -26,7 +26,7 @@ struct RequestGate {
 impl RequestGate {
     fn lets_pass(&self) -> bool {
         let left = |left: u64| left.checked_sub(1);
-        let passed = self.left.fetch_update(Ordering::SeqCst, Ordering::SeqCst, left);
+        let passed = self.left.try_update(Ordering::SeqCst, Ordering::SeqCst, left);
         if passed.is_err() {
             self.stands.notify_one();
         }

@@ -227,7 +227,9 @@ fn caseless(bytes: &[u8], utf8: bool, hash: &mut KeyHash) -> FoldOutcome {
         let mut buffer = [0u8; 4];
         for c in text.chars() {
             match c {
-                '\u{4E00}'..='\u{9FA5}' => folded.extend_from_slice(c.encode_utf8(&mut buffer).as_bytes()),
+                '\u{4E00}'..='\u{9FA5}' => {
+                    folded.extend_from_slice_copy(c.encode_utf8(&mut buffer).as_bytes())
+                }
                 c if c.is_ascii() => {
                     let b = c as u8;
                     if !is_ignorable(b) {

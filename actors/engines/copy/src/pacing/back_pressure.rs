@@ -61,7 +61,7 @@ impl BackPressure {
     ) -> Infallible {
         let Some(mut gauge) = gauge else {
             self.state.send_replace(PressureState::Released);
-            return std::future::pending().await;
+            std::future::pending().await
         };
         let mut readable = true;
         loop {

@@ -95,7 +95,7 @@ impl ChecksumCounts {
     fn find(&self, checksum: u128) -> io::Result<Option<(u64, u64)>> {
         let number = self.hasher.hash_one(checksum) % self.pages;
         let mut offset = number * PAGE_BYTES as u64;
-        for slot in self.read_page(number)?.chunks_exact(SLOT_BYTES) {
+        for slot in self.read_page(number)?.as_chunks::<SLOT_BYTES>().0 {
             match decode(slot) {
                 None => return Ok(Some((offset, 0))),
                 Some((stored, count)) if stored == checksum => return Ok(Some((offset, count))),
@@ -114,7 +114,7 @@ impl ChecksumCounts {
     fn grow(&mut self) -> io::Result<()> {
         for number in 0..self.pages {
             let (mut kept, mut moved) = (Vec::new(), Vec::new());
-            for slot in self.read_page(number)?.chunks_exact(SLOT_BYTES) {
+            for slot in self.read_page(number)?.as_chunks::<SLOT_BYTES>().0 {
                 match decode(slot).map(|(checksum, _)| self.hasher.hash_one(checksum) & self.pages) {
                     None => break,
                     Some(0) => kept.extend_from_slice(slot),

@@ -32,9 +32,7 @@ impl ChecksumHeuristic {
     /// Digests spared reading most rows of a chunk.
     pub(crate) fn record_hit(&self) {
         let down = |missed: i32| (missed > 0).then(|| missed - 1);
-        let _ = self
-            .missed
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, down);
+        let _ = self.missed.try_update(Ordering::Relaxed, Ordering::Relaxed, down);
     }
 
     /// Checksums did not spare reading a chunk's rows.

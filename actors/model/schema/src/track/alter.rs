@@ -314,8 +314,6 @@ impl SchemaTracker {
     }
 
     /// Drops keys and constraints, then renames the remaining keys all at once.
-    // A guard of a match that changes the table would hide the change.
-    #[expect(clippy::collapsible_match)]
     fn drop_and_rename_keys(
         &self,
         name: &TableName,

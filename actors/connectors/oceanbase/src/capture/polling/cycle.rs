@@ -62,11 +62,11 @@ impl PollingCycle<'_> {
             let plans = self.plan(group, trusted).await?;
             images.extend(self.emit_group(group, &plans, record_encoder).await?);
 
-            let reasons = plans.into_iter().filter_map(|plan| match plan {
+            let mut reasons = plans.into_iter().filter_map(|plan| match plan {
                 Some(ScopePlan::Scan(reason)) => Some(reason),
                 _ => None,
             });
-            fallback = fallback.or(reasons.last());
+            fallback = fallback.or(reasons.next_back());
         }
 
         let reason = match (&logged, trusted) {

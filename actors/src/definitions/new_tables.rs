@@ -1,6 +1,6 @@
 //! Reports tables that a whole database or a pattern covers, but that were created after a project which does not replicate DDL.
 
-use std::{collections::BTreeSet, convert::Infallible, time::Duration};
+use std::{collections::BTreeSet, time::Duration};
 
 use oms_connector::DataSource;
 use oms_core::{Failure, ObjectType, TableName};
@@ -30,7 +30,7 @@ pub(crate) struct NewTableWatch {
 
 impl NewTableWatch {
     /// Runs until it is dropped. While the catalog cannot be read, the last report stands.
-    pub(crate) async fn run(&self, context: &Context) -> Infallible {
+    pub(crate) async fn run(&self, context: &Context) -> ! {
         loop {
             let began = Instant::now();
             let pause = match self.report(context).await {

@@ -1,6 +1,6 @@
 //! Names what a component without progress waits for, by asking its databases.
 
-use std::{convert::Infallible, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use oms_connector::{DataSource, WaitCause, WaitingRequest};
@@ -47,7 +47,7 @@ impl WaitReporter {
         }
     }
 
-    async fn report_waits(&self, context: &Context) -> Infallible {
+    async fn report_waits(&self, context: &Context) -> ! {
         loop {
             sleep(SAMPLE_INTERVAL).await;
             let progress = context.progress.read().0;

@@ -1,6 +1,6 @@
 //! The engine of full import.
 
-use std::{collections::BTreeMap, convert::Infallible, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc};
 
 use oms_core::{
     Claim, ClaimToken, Failure, ProgressCounters, Retry, Sink, SinkOptions, Source, TablePair, Throttle,
@@ -199,7 +199,7 @@ impl Importer {
     }
 
     /// Keeps the throttle at the limits of the tuning.
-    async fn follow_limits(&self, throttle: &Throttle) -> Infallible {
+    async fn follow_limits(&self, throttle: &Throttle) -> ! {
         let mut tuning = self.tuning.subscribe();
         loop {
             let now = *tuning.borrow_and_update();

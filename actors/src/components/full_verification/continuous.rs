@@ -1,7 +1,7 @@
 //! Continuous verification for a prepared switchover: compares all rows under load, then the rows that change, and the
 //! last of those after writes have stopped.
 
-use std::{convert::Infallible, sync::Arc};
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use oms_connector::SchemaFindings;
@@ -276,7 +276,7 @@ impl ContinuousVerification {
 }
 
 /// Shows the watchdog that waiting is no stall.
-async fn idle(context: &Context) -> Infallible {
+async fn idle(context: &Context) -> ! {
     loop {
         context.progress.advance();
         tokio::time::sleep(REPORT_PAUSE).await;

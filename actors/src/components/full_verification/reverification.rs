@@ -1,6 +1,6 @@
 //! Verifies altered and new tables while a prepared switchover waits, so that the write stop need not read them.
 
-use std::{collections::HashSet, convert::Infallible, time::Duration};
+use std::{collections::HashSet, time::Duration};
 
 use oms_connector::SchemaFindings;
 use oms_core::{Failure, TableName, listed};
@@ -22,7 +22,7 @@ const MIN_PAUSE: Duration = Duration::from_secs(60);
 impl TrackingSession<'_> {
     /// Verifies changed rows and stale tables. A table that is altered or emptied all the time is read for a fifth of the time at
     /// most. Cancel safe.
-    pub(super) async fn keep_current(&mut self) -> Result<Infallible, Failure> {
+    pub(super) async fn keep_current(&mut self) -> Result<!, Failure> {
         let mut in_a_row = 0;
         let mut rested_at = Instant::now();
 

@@ -1,6 +1,6 @@
 //! Reads the log of a link's destination into its history, and stores the position from which that can be rebuilt.
 
-use std::{convert::Infallible, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use oms_bidirectional::{
@@ -163,11 +163,7 @@ impl DestinationSite {
     }
 
     /// Reads the log from the cursor into the history, and moves the cursor along.
-    async fn read(
-        &self,
-        history: &Arc<SiteHistory>,
-        cursor: &Mutex<LogCursor>,
-    ) -> Result<Infallible, Failure> {
+    async fn read(&self, history: &Arc<SiteHistory>, cursor: &Mutex<LogCursor>) -> Result<!, Failure> {
         let server = &self.catalog.server;
         let start = cursor.lock().clone();
         server.check_continuity(&start.position).await?;

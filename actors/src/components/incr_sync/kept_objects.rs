@@ -1,6 +1,6 @@
 //! Saves the source's counters and routines in the metadata, so that an emergency cut-over can apply them without the source.
 
-use std::{convert::Infallible, time::Duration};
+use std::time::Duration;
 
 use oms_connector::ObjectsReport;
 use oms_core::{ComponentKind, Failure, TableName};
@@ -45,7 +45,7 @@ impl ObjectKeeper {
     }
 
     /// Runs until it is dropped. While the source cannot be read, what was kept stays.
-    pub(crate) async fn run(&self, context: &Context, schema_changed: &Notify) -> Infallible {
+    pub(crate) async fn run(&self, context: &Context, schema_changed: &Notify) -> ! {
         // A reverse project starts during a write stop, which a reading must not prolong.
         while self.is_in_write_stop(context) {
             tokio::time::sleep(WRITE_STOP_PAUSE).await;

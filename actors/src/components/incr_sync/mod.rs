@@ -23,10 +23,7 @@ mod tables;
 mod topology;
 pub(crate) mod truncation;
 
-use std::{
-    convert::Infallible,
-    sync::{Arc, OnceLock},
-};
+use std::sync::{Arc, OnceLock};
 
 use async_trait::async_trait;
 use oms_apply::{ApplyStatistics, CascadeScope, FailureMemory};
@@ -177,7 +174,7 @@ impl IncrSync {
     }
 
     /// Watches the source for new tables, if the project does that, until dropped.
-    async fn watch_new_tables(&self, context: &Context) -> Infallible {
+    async fn watch_new_tables(&self, context: &Context) -> ! {
         match &self.schema.new_tables {
             Some(new_tables) => new_tables.run(context).await,
             None => std::future::pending().await,
@@ -185,7 +182,7 @@ impl IncrSync {
     }
 
     /// Saves the source's objects for an emergency cut-over, if there can be one, until dropped.
-    async fn keep_objects(&self, context: &Context) -> Infallible {
+    async fn keep_objects(&self, context: &Context) -> ! {
         let Some(keeper) = &self.keeper else {
             std::future::pending().await
         };

@@ -1,6 +1,6 @@
 //! Reports the size of the change log and the source's log retention as the Store's progress.
 
-use std::{convert::Infallible, time::Duration};
+use std::time::Duration;
 
 use oms_changelog::ChangeLog;
 use oms_core::{Failure, LogRetention, Source};
@@ -29,7 +29,7 @@ async fn query_or_default<T: Default>(
 }
 
 /// Shows the size of the change log, for how long the source could go unread, and how much log it keeps.
-pub(crate) async fn publish(context: &Context, source: &dyn Source, log: &dyn ChangeLog) -> Infallible {
+pub(crate) async fn publish(context: &Context, source: &dyn Source, log: &dyn ChangeLog) -> ! {
     let (mut due, mut limits, mut reported) = (Instant::now(), LogRetention::default(), None);
     loop {
         if Instant::now() >= due {

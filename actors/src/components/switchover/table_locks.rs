@@ -1,6 +1,6 @@
 //! Gets past the locks of other sessions before the point of no return, and names those that the switchover waits for after it.
 
-use std::{convert::Infallible, time::Duration};
+use std::time::Duration;
 
 use oms_connector::LockWait;
 use oms_core::{Failure, codes, listed};
@@ -51,7 +51,7 @@ impl Switchover {
     }
 
     /// Names the holders of a lock that was taken after [`Self::await_locks`]. Runs beside the sub-steps' work.
-    pub(super) async fn watch_lock_waits(&self, context: &Context) -> Infallible {
+    pub(super) async fn watch_lock_waits(&self, context: &Context) -> ! {
         let mut named_attempt = None;
 
         loop {

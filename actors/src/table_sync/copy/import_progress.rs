@@ -1,6 +1,6 @@
 //! Reports the progress and the result of a copy to the user.
 
-use std::{convert::Infallible, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use oms_copy::{ImportReport, ImportTuning, ImportWorkers, Importer, TableProgress, TableState};
 use oms_core::{Failure, counted};
@@ -79,7 +79,7 @@ pub(crate) async fn follow(
     importer: &Importer,
     tuning: &LiveOption<ImportTuning>,
     left_out: Option<&FilterCounters>,
-) -> Infallible {
+) -> ! {
     let mut tick = tokio::time::interval(PROGRESS_INTERVAL);
     let mut known = tuning.now();
     let mut was_held_back = false;

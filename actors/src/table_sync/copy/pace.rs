@@ -1,6 +1,6 @@
 //! Applies the project's rate limits and back pressure to the work of a copy set that bypasses the importer.
 
-use std::{convert::Infallible, sync::Arc};
+use std::sync::Arc;
 
 use oms_copy::{BackPressure, ImportTuning};
 use oms_core::Throttle;
@@ -45,7 +45,7 @@ impl Pace {
     }
 
     /// Passes the project's present limits on to the throttles and to `tuning`, and reports back pressure, until dropped.
-    async fn track_limits(&self, fill: &CopySetFill, tuning: &watch::Sender<ImportTuning>) -> Infallible {
+    async fn track_limits(&self, fill: &CopySetFill, tuning: &watch::Sender<ImportTuning>) -> ! {
         let settings = &fill.settings;
         loop {
             let now = settings.tuning.now();

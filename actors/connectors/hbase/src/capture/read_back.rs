@@ -1,6 +1,6 @@
 //! Runs several read-backs at once, and emits their transactions as change-log records in the order of the requests.
 
-use std::{collections::VecDeque, convert::Infallible, sync::Arc, time::Duration};
+use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use oms_core::{CapturedRecord, Failure, PeerPosition, RecordFlags};
@@ -57,7 +57,7 @@ impl ReadBackWorker {
         mut self,
         mut work: mpsc::Receiver<ReadBackRequest>,
         read: impl Fn(Arc<Family>, RowSelection, mpsc::Sender<EncodedRecord>) -> R,
-    ) -> Result<Infallible, Failure>
+    ) -> Result<!, Failure>
     where
         R: Future<Output = Result<(), Failure>> + Send + 'static,
     {
@@ -150,7 +150,7 @@ mod tests {
         _work: mpsc::Sender<ReadBackRequest>,
         started: mpsc::Receiver<ReadCompletion>,
         records: mpsc::Receiver<CapturedRecord>,
-        worker: AbortOnDropHandle<Result<Infallible, Failure>>,
+        worker: AbortOnDropHandle<Result<!, Failure>>,
     }
 
     impl WorkerFixture {

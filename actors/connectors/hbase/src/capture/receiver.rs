@@ -1,6 +1,6 @@
 //! The RPC server to which region servers send their WAL edits.
 
-use std::{convert::Infallible, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use oms_core::{Failure, codes};
 use tokio::{
@@ -75,7 +75,7 @@ impl EditReceiver {
         self,
         batches: Arc<BatchHandler>,
         applied: watch::Receiver<u64>,
-    ) -> Result<Infallible, Failure> {
+    ) -> Result<!, Failure> {
         let mut connections = JoinSet::new();
         loop {
             tokio::select! {

@@ -1,9 +1,6 @@
 //! Tracks replication progress (barriers and lag), and checks that HBase still replicates every captured family.
 
-use std::{
-    convert::Infallible,
-    time::{Duration, SystemTime, UNIX_EPOCH},
-};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use oms_core::{Failure, TableName, codes};
 use tokio::sync::watch;
@@ -31,7 +28,7 @@ pub(super) async fn barriers(
     families: &[TableName],
     mut generation: ReceiverGeneration,
     reached: &watch::Sender<ReplicationProgress>,
-) -> Result<Infallible, Failure> {
+) -> Result<!, Failure> {
     loop {
         tokio::time::sleep(BARRIER_POLL_INTERVAL).await;
         let requested = peer.requested_barrier().await?;
@@ -61,7 +58,7 @@ pub(super) async fn settings(
     families: &[TableName],
     znode: &str,
     reached: &watch::Sender<ReplicationProgress>,
-) -> Result<Infallible, Failure> {
+) -> Result<!, Failure> {
     loop {
         tokio::time::sleep(SETTINGS_POLL_INTERVAL).await;
         peer.start().await?;

@@ -2,7 +2,6 @@
 
 use std::{
     collections::{BTreeSet, VecDeque},
-    convert::Infallible,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -108,7 +107,7 @@ impl ReplicationWorker {
         let _ = sender.send(Err(failure)).await;
     }
 
-    async fn follow(&mut self, sender: &RecordSender) -> Result<Infallible, Failure> {
+    async fn follow(&mut self, sender: &RecordSender) -> Result<!, Failure> {
         let mut tick = interval(STATUS_INTERVAL);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         self.poll_schema().await?;

@@ -1,6 +1,6 @@
 //! Pauses an import when the destination's load signals show overload (`node/docs/design/back-pressure.md`).
 
-use std::{convert::Infallible, time::Duration};
+use std::time::Duration;
 
 use oms_core::{Failure, Memstore, PressureGauge, ReplicaLag};
 use tokio::{
@@ -58,7 +58,7 @@ impl BackPressure {
         &self,
         gauge: Option<Box<dyn PressureGauge>>,
         tuning: watch::Receiver<ImportTuning>,
-    ) -> Infallible {
+    ) -> ! {
         let Some(mut gauge) = gauge else {
             self.state.send_replace(PressureState::Released);
             std::future::pending().await

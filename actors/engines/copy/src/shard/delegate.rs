@@ -1,6 +1,6 @@
 //! Delegates the copy of a chunk to a shard, and fences a shard that fails (`node/docs/design/shards.md`).
 
-use std::{collections::BTreeSet, convert::Infallible, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use oms_core::{
     ChunkRange, Claim, Failure, PoolWorker, Retry, Row, ShardAccess, ShardPool, ShardSession, TablePair,
@@ -102,7 +102,7 @@ impl WorkerShard {
 
 impl ImportPass {
     /// Asks for shards once the import is known to be large: by the source's estimates, or by what was copied.
-    pub(crate) async fn request_shards(self: Arc<Self>) -> Infallible {
+    pub(crate) async fn request_shards(self: Arc<Self>) -> ! {
         if let Some(shards) = &self.shards {
             let keyed = self.tables.iter().filter(|pair| pair.key.is_some());
             let estimated = keyed

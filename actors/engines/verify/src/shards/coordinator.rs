@@ -1,6 +1,6 @@
 //! Delegates chunks to shards, and takes back those that they do not finish (`node/docs/design/shards.md`).
 
-use std::{collections::BTreeMap, convert::Infallible, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use oms_core::{Failure, PoolWorker, ShardAccess, ShardPool, ShardSession, TableName, TableSchema, codes};
 use parking_lot::Mutex;
@@ -87,7 +87,7 @@ impl RunShards {
 }
 
 /// Asks for shards once the run is known to be large.
-pub(crate) async fn request_shards(run: Option<&RunShards>) -> Infallible {
+pub(crate) async fn request_shards(run: Option<&RunShards>) -> ! {
     if let Some(run) = run {
         run.pool.request_when(|| run.is_large()).await;
     }

@@ -1,6 +1,6 @@
 //! Captures changes by running polling cycles in a background task.
 
-use std::{convert::Infallible, time::Duration};
+use std::time::Duration;
 
 use async_trait::async_trait;
 use oms_core::{
@@ -104,7 +104,7 @@ async fn poll_forever(
     from: ScnPosition,
     records: &mpsc::Sender<Result<CapturedRecord, Failure>>,
     report: &watch::Sender<CaptureReport>,
-) -> Result<Infallible, PollAbort> {
+) -> Result<!, PollAbort> {
     let mut poller = SnapshotPoller::open(source, from.clone(), records, report).await?;
 
     // With a first heartbeat a new reverse project knows its lag, and writes need not stay stopped for its first cycle.

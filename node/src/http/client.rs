@@ -14,8 +14,7 @@ pub(crate) async fn post(
     url: Url,
     complete: impl FnOnce(RequestBuilder) -> RequestBuilder,
 ) -> Result<Vec<u8>, String> {
-    // An error means that a provider is installed already.
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    oms_session::tls::install_crypto_provider();
     let failed = |error: reqwest::Error| {
         let error = error.without_url();
         std::iter::successors(Some(&error as &dyn Error), |error| (*error).source())

@@ -53,8 +53,7 @@ impl OcpClient {
         if ocp.user.is_empty() || ocp.user.contains(':') {
             return Err(invalid("the user of OCP is missing, or has a colon".to_owned()));
         }
-        // An error means that a provider is installed already.
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        oms_session::tls::install_crypto_provider();
         let mut http = Client::builder()
             .timeout(REQUEST_TIMEOUT)
             .redirect(Policy::none());

@@ -12,7 +12,6 @@ use tokio_rustls::{
     TlsAcceptor,
     rustls::{
         ServerConfig,
-        crypto::ring::default_provider,
         pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _},
     },
     server::TlsStream,
@@ -30,7 +29,7 @@ pub struct HttpsServer {
 impl HttpsServer {
     pub(super) async fn start(authority: &Authority, router: Router) -> anyhow::Result<Self> {
         let (certificate, key) = authority.issue("stand-in")?;
-        let config = ServerConfig::builder_with_provider(Arc::new(default_provider()))
+        let config = ServerConfig::builder_with_provider(oms_session::tls::install_crypto_provider())
             .with_safe_default_protocol_versions()?
             .with_no_client_auth()
             .with_single_cert(

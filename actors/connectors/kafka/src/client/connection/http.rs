@@ -31,10 +31,7 @@ pub(crate) fn client(
     authorities: Option<&str>,
     more: impl FnOnce(ClientBuilder) -> ClientBuilder,
 ) -> Result<Client, Failure> {
-    if rustls::crypto::CryptoProvider::get_default().is_none() {
-        // Losing the race against another connection leaves the same provider installed.
-        let _ = rustls::crypto::ring::default_provider().install_default();
-    }
+    oms_session::tls::install_crypto_provider();
     let mut builder = Client::builder().timeout(ANSWER_WITHIN);
     if let Some(pem) = authorities {
         let certificates = Certificate::from_pem_bundle(pem.as_bytes()).map_err(|e| {

@@ -18,7 +18,6 @@ use oms_verify::{
 };
 use planted::*;
 use proptest::prelude::*;
-use rand::RngExt as _;
 use tokio_util::sync::CancellationToken;
 
 pub(crate) fn world_of(planted: &[PlantedTable]) -> (MemoryDatabases, Vec<TablePair>) {

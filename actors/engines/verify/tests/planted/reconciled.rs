@@ -5,7 +5,6 @@ use std::{collections::BTreeMap, sync::Arc};
 use oms_core::{Row, TablePair, Value, codes, testing::MemoryRecords};
 use oms_verify::{CorrectionWriter, Reconciler, RowCorrection, Side, testing::MemoryDatabases};
 use proptest::prelude::*;
-use rand::RngExt as _;
 
 use super::planted::*;
 

@@ -11,7 +11,7 @@ use oms_core::{
 };
 use oms_verify::{ChangeTracker, DifferenceKey, Side, Verifier, VerifyPlan};
 use proptest::prelude::*;
-use rand::{RngExt as _, rngs::StdRng};
+use rand::rngs::StdRng;
 use tokio_util::sync::CancellationToken;
 
 use crate::planted::{RunSetup, rng, runtime, verification};

@@ -37,7 +37,7 @@ pub(super) fn write_private_files() {
 /// Runs work that has a node in it.
 pub(super) fn on_runtime(work: impl Future<Output = Result<Exit, CliError>>) -> Result<Exit, CliError> {
     write_private_files();
-    oms_session::tls::install_crypto_provider();
+    oms_connector::install_crypto_provider();
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()

@@ -29,7 +29,7 @@ pub(crate) async fn until<T>(what: &str, mut ask: impl AsyncFnMut() -> Option<T>
 
 /// A client for plain HTTP.
 pub(crate) fn http() -> reqwest::Client {
-    oms_session::tls::install_crypto_provider();
+    oms_connector::install_crypto_provider();
     reqwest::Client::builder()
         .no_proxy()
         .tls_certs_only([])

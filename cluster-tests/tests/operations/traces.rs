@@ -88,7 +88,7 @@ fn identity(dir: &Path) -> Identity {
 #[tokio::test(flavor = "multi_thread")]
 async fn one_trace_crosses_two_nodes() {
     let dir = tempfile::tempdir().unwrap();
-    oms_session::tls::install_crypto_provider();
+    oms_connector::install_crypto_provider();
     let tls = ServerTlsConfig::new().identity(identity(dir.path()));
     let (first, plain_port) = Collector::start(Server::builder());
     let (second, tls_port) = Collector::start(Server::builder().tls_config(tls).unwrap());

@@ -14,7 +14,7 @@ pub(crate) async fn post(
     url: Url,
     complete: impl FnOnce(RequestBuilder) -> RequestBuilder,
 ) -> Result<Vec<u8>, String> {
-    oms_session::tls::install_crypto_provider();
+    oms_connector::install_crypto_provider();
     let failed = |error: reqwest::Error| {
         let error = error.without_url();
         std::iter::successors(Some(&error as &dyn Error), |error| (*error).source())

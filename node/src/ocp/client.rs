@@ -53,7 +53,7 @@ impl OcpClient {
         if ocp.user.is_empty() || ocp.user.contains(':') {
             return Err(invalid("the user of OCP is missing, or has a colon".to_owned()));
         }
-        oms_session::tls::install_crypto_provider();
+        oms_connector::install_crypto_provider();
         let mut http = Client::builder()
             .timeout(REQUEST_TIMEOUT)
             .redirect(Policy::none());

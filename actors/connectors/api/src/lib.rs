@@ -24,6 +24,7 @@ mod schema_drift;
 mod site;
 mod source;
 mod table_rebuild;
+mod tls;
 mod wait;
 
 pub use address::Address;
@@ -48,4 +49,5 @@ pub use source::{
     RedoLogProbe, Routine, SelectionChange, SessionListing, SourceDatabase, SourceOptions,
 };
 pub use table_rebuild::{KeptForeignKey, RebuiltTable, TableRebuilder};
+pub use tls::install_crypto_provider;
 pub use wait::{WaitCause, WaitingRequest};

@@ -29,13 +29,11 @@ pub struct HttpsServer {
 impl HttpsServer {
     pub(super) async fn start(authority: &Authority, router: Router) -> anyhow::Result<Self> {
         let (certificate, key) = authority.issue("stand-in")?;
-        let config = ServerConfig::builder_with_provider(oms_session::tls::install_crypto_provider())
-            .with_safe_default_protocol_versions()?
-            .with_no_client_auth()
-            .with_single_cert(
-                vec![CertificateDer::from_pem_slice(certificate.as_bytes())?],
-                PrivateKeyDer::from_pem_slice(key.as_bytes())?,
-            )?;
+        #[expect(deprecated, reason = "it selects ring, which the node uses too")]
+        let config = ServerConfig::builder().with_no_client_auth().with_single_cert(
+            vec![CertificateDer::from_pem_slice(certificate.as_bytes())?],
+            PrivateKeyDer::from_pem_slice(key.as_bytes())?,
+        )?;
         let listener = TcpListener::bind(("127.0.0.1", 0)).await?;
         let port = listener.local_addr()?.port();
         let serving = axum::serve(TlsListener(listener, Arc::new(config).into()), router);

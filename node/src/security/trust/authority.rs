@@ -100,7 +100,7 @@ impl ClusterAuthority {
         let own = self.issue(&params)?;
         let chain = vec![own.certificate.der().clone()];
         let key = || PrivateKeyDer::from(PrivatePkcs8KeyDer::from(own.key.serialize_der()));
-        let provider = oms_session::tls::install_crypto_provider();
+        let provider = oms_connector::install_crypto_provider();
         let roots = Arc::new(self.roots()?);
         let callers = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone())
             .allow_unauthenticated()

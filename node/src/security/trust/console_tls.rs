@@ -25,7 +25,7 @@ pub(crate) fn console_tls(config: &ConsoleConfig) -> Result<Option<Arc<ServerCon
         .and_then(Iterator::collect::<Result<Vec<_>, _>>)
         .map_err(|e| unusable("certificate", &config.certificate, e))?;
     let key = PrivateKeyDer::from_pem_file(&config.key).map_err(|e| unusable("key", &config.key, e))?;
-    let mut server = ServerConfig::builder_with_provider(oms_session::tls::install_crypto_provider())
+    let mut server = ServerConfig::builder_with_provider(oms_connector::install_crypto_provider())
         .with_safe_default_protocol_versions()
         .and_then(|builder| builder.with_no_client_auth().with_single_cert(chain, key))
         .map_err(|e| {

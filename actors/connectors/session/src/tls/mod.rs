@@ -1,7 +1,6 @@
 //! TLS for database connections. It uses OpenSSL, which accepts the ciphers and certificates that the servers' own clients do.
 
 mod certificates;
-mod provider;
 
 use std::collections::BTreeMap;
 
@@ -13,8 +12,8 @@ use tokio_native_tls::{
     native_tls::{self, Certificate, Identity},
 };
 
+pub use self::certificates::ClientCertificate;
 use self::certificates::trust_anchors;
-pub use self::{certificates::ClientCertificate, provider::install_crypto_provider};
 use crate::Side;
 
 /// Building a connector parses all of the system's certificates, even if it checks none.

@@ -31,7 +31,7 @@ pub(crate) fn client(
     authorities: Option<&str>,
     more: impl FnOnce(ClientBuilder) -> ClientBuilder,
 ) -> Result<Client, Failure> {
-    oms_session::tls::install_crypto_provider();
+    oms_connector::install_crypto_provider();
     let mut builder = Client::builder().timeout(ANSWER_WITHIN);
     if let Some(pem) = authorities {
         let certificates = Certificate::from_pem_bundle(pem.as_bytes()).map_err(|e| {

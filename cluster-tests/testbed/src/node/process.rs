@@ -440,7 +440,8 @@ fn binary() -> anyhow::Result<PathBuf> {
         return Ok(PathBuf::from(path));
     }
     let own = std::env::current_exe()?;
-    let candidates = own.ancestors().skip(1).take(2).map(|dir| dir.join("omsnode"));
+    // Cargo puts programs into the profile's folder, and tests into its `build/PACKAGE/HASH/out`.
+    let candidates = own.ancestors().skip(1).take(5).map(|dir| dir.join("omsnode"));
     candidates
         .into_iter()
         .find(|p| p.is_file())

@@ -2,17 +2,15 @@
 
 use std::process::Command;
 
+use oms_testbed::OmsNode;
+
 use super::words::mentions;
 
 /// A malformed spec file is refused by line and field, before anything is asked of the daemon.
 #[test]
 fn a_malformed_spec_file() {
     let folder = tempfile::tempdir().unwrap();
-    let own = std::env::current_exe().unwrap();
-    let program = std::env::var_os("OMSNODE_BIN").map_or_else(
-        || own.parent().unwrap().parent().unwrap().join("omsnode"),
-        Into::into,
-    );
+    let program = OmsNode::binary().unwrap();
     let file = folder.path().join("project.yaml");
     let validate = |text: &str| {
         std::fs::write(&file, text).unwrap();

@@ -1,6 +1,7 @@
 //! A replication group of MariaDB and OceanBase.
 
 use super::bed::{MARIADB, OCEANBASE, SuiteBed, assert_equal};
+use crate::ddl::table_states::until;
 
 const WAIT: &str = "group wait shop --timeout 5m";
 
@@ -136,6 +137,66 @@ async fn with_the_redo_log_counters_add_up_the_last_writer_wins_and_a_rebuild_lo
         &format!("datasource update {OCEANBASE} --capture polling"),
         "OMS-API-0007",
     );
+
+    bed.shell.ok("group delete shop");
+    bed.tenant.finish();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restricted_delete_is_undone_and_orphans_are_reassigned() {
+    let bed = Box::pin(SuiteBed::start("site", &["shop"])).await;
+    if !bed.capture_transactions().await {
+        return bed.finish();
+    }
+    let mut east = bed.create_shop(MARIADB).await;
+    let fill = [
+        "CREATE TABLE category (id INT PRIMARY KEY, name VARCHAR(9) UNIQUE)",
+        "CREATE TABLE product (id INT PRIMARY KEY, category INT, FOREIGN KEY (category) REFERENCES category (id) ON DELETE CASCADE)",
+        "CREATE TABLE refund (id INT PRIMARY KEY, product INT, FOREIGN KEY (product) REFERENCES product (id))",
+        "INSERT INTO category VALUES (1, 'all'), (2, 'old')",
+        "INSERT INTO product VALUES (1, 1), (2, 1), (3, 2), (4, 2)",
+    ];
+    east.run_all(&fill).await.unwrap();
+    let shop = bed.shop();
+    let spec = format!("name: shop\nsites: [{MARIADB}, {OCEANBASE}]\ndatabases: [{shop}]\n");
+    bed.shell.write("shop.yaml", &spec);
+    bed.shell.ok("group apply -f shop.yaml --timeout 5m");
+    let mut west = bed.in_shop(OCEANBASE).await;
+
+    // Both sites create one category, and a refund crosses the delete that cascades to its product.
+    bed.shell.ok("group pause shop");
+    let at_east = [
+        "INSERT INTO category VALUES (3, 'summer')",
+        "UPDATE product SET category = 3 WHERE id = 1",
+        "INSERT INTO refund VALUES (1, 3)",
+    ];
+    east.run_all(&at_east).await.unwrap();
+    let at_west = [
+        "INSERT INTO category VALUES (4, 'summer')",
+        "UPDATE product SET category = 4 WHERE id = 2",
+        "DELETE FROM category WHERE id = 2",
+    ];
+    west.run_all(&at_west).await.unwrap();
+    bed.shell.ok("group resume shop");
+    bed.shell.ok(WAIT);
+
+    let products = "SELECT category FROM product ORDER BY id";
+    let categories = west.query_strings("SELECT id FROM category ORDER BY id").await;
+    assert_eq!(categories.unwrap().concat(), ["1", "2", "3"]);
+    let references = west.query_strings(products).await;
+    assert_eq!(references.unwrap().concat(), ["3", "4", "2", "2"]);
+    assert_equal(&mut east, &mut west, &shop, "the crossing").await;
+    let has_alert = || bed.shell.ok("alert list").contains("oms_orphans_kept");
+    until("the orphan has its alert", async || has_alert()).await;
+
+    bed.shell
+        .ok(&format!("group conflicts shop --reassign {shop}.product"));
+    bed.shell.ok(WAIT);
+
+    let references = west.query_strings(products).await;
+    assert_eq!(references.unwrap().concat(), ["3", "3", "2", "2"]);
+    assert_equal(&mut east, &mut west, &shop, "the reassignment").await;
+    until("the alert has ended", async || !has_alert()).await;
 
     bed.shell.ok("group delete shop");
     bed.tenant.finish();

@@ -18,6 +18,10 @@ const PRODUCTION_WRITES: [&str; 3] = [
     "DELETE FROM shop.account WHERE id = 2",
     "INSERT INTO shop.audit VALUES (2)",
 ];
+const UNDO_PRODUCTION_WRITES: [&str; 2] = [
+    "REPLACE INTO shop.account VALUES (1, 0), (2, 0)",
+    "DELETE FROM shop.audit WHERE n = 2",
+];
 const ROWS: &str = "SELECT CONCAT((SELECT GROUP_CONCAT(id, ':', n ORDER BY id) FROM shop.account), ' ', \
     (SELECT GROUP_CONCAT(n ORDER BY n) FROM shop.audit))";
 const CODE: &str = "OMS-APPLY-0021";
@@ -57,8 +61,11 @@ async fn another_directory_overwrites_production_only_by_its_option() {
     early.migrate(&["--release", "--yes"], 0).await;
     assert_eq!(value(&servers.destination, ROWS).await, "1:9 1,2");
 
-    // The release removes the marks. The `--yes` of a switchover still does not give rows up.
+    // The release removes the marks. It starts the owner's node, whose reverse project may first apply production's writes.
     owner.migrate(&["--release", "--yes"], 0).await;
+    sql(&servers.source, &UNDO_PRODUCTION_WRITES).await;
+
+    // The `--yes` of a switchover still does not give rows up.
     late.migrate(&["--switch-over", "--yes"], 1).await;
     late.migrate(&["--switch-over", "--yes"], 2).await;
     assert_eq!(value(&servers.destination, ROWS).await, "1:9 1,2");

@@ -12,4 +12,4 @@ mod retrying;
 mod silence;
 mod starved;
 mod sweep;
-mod waits;
+pub(crate) mod waits;

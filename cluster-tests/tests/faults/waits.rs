@@ -5,7 +5,7 @@ use oms_testbed::{OmsNode, Postgres, ProjectClient, Scenario, Server, ServerKind
 
 use crate::usage::stop_advice::sql;
 
-fn names_session(project: &Project, session: &str) -> bool {
+pub(crate) fn names_session(project: &Project, session: &str) -> bool {
     let summary = project.health.as_ref().and_then(|health| health.summary.as_ref());
     let named = format!("session {session} ");
     summary.is_some_and(|summary| summary.en.contains(&named) && summary.zh.contains(&named))

@@ -1,14 +1,10 @@
 //! Changes into OceanBase: a backlog, a long lock wait, a killed node, a repair and an invalid date.
 
-use std::time::Duration;
-
-use oms_proto::v1::DdlSynchronization;
+use oms_proto::v1::{DdlSynchronization, Project};
 use oms_testbed::Client;
 
 use super::bed::{MARIADB, OCEANBASE, SuiteBed};
-
-/// Longer than a statement may be silent before omsnode looks for its session.
-const LOCK_WAIT: Duration = Duration::from_secs(16);
+use crate::faults::waits::names_session;
 
 const SHOP: [&str; 9] = [
     "CREATE TABLE customers (id INT PRIMARY KEY, name VARCHAR(20), balance DECIMAL(9,2), UNIQUE KEY (name))",
@@ -54,7 +50,7 @@ async fn changes_arrive_once_through_waits_and_a_kill() {
         "COMMIT",
     ];
     source.run_all(&blocked).await.unwrap();
-    tokio::time::sleep(LOCK_WAIT).await;
+    assert_holder_is_named(&bed).await;
     bed.node.kill().unwrap();
     bed.node.restart().await.unwrap();
     holder.query_drop("ROLLBACK").await.unwrap();
@@ -73,6 +69,25 @@ async fn changes_arrive_once_through_waits_and_a_kill() {
     assert_invalid_date_is_kept_or_stops(&bed, &mut source, &mut holder).await;
     send_rare_statements(&bed).await;
     bed.finish();
+}
+
+/// This takes longer than a statement may be silent before omsnode looks for its session.
+async fn assert_holder_is_named(bed: &SuiteBed) {
+    // ODP's CONNECTION_ID() is not the server's.
+    let holders = "SELECT id FROM oceanbase.{}$OB_PROCESSLIST WHERE trans_id > 0 AND user = SUBSTRING_INDEX(CURRENT_USER(), '@', 1) \
+        AND command = 'Sleep'";
+    let mut client = bed.tenant.client().await;
+    let sessions = match client.query_strings(&holders.replace("{}", "GV")).await {
+        Err(_) => client.query_strings(&holders.replace("{}", "V")).await,
+        found => found,
+    };
+    let sessions = sessions.unwrap().concat();
+
+    let is_named = |project: &Project| sessions.iter().any(|session| names_session(project, session));
+    bed.project()
+        .wait(&bed.node, "the holder's name", is_named)
+        .await
+        .unwrap();
 }
 
 /// OceanBase's older format of dates would store February 30 as March 2.

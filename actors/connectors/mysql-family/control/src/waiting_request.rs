@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use oms_connector::{OpenTransaction, WaitCause, WaitingRequest};
 use oms_core::Failure;
+use oms_mysql_family::connection::Flavor;
 
 use crate::{
     server::ServerSession,
@@ -18,9 +19,18 @@ const ROW_LOCKS: &str = "SELECT trx_mysql_thread_id, trx_state, \
     TIMESTAMPDIFF(SECOND, trx_started, CONVERT_TZ(NOW(), @@session.time_zone, 'SYSTEM')) \
     FROM information_schema.innodb_trx WHERE trx_rows_locked > 0 OR trx_rows_modified > 0 OR trx_state = 'LOCK WAIT'";
 
+/// OceanBase's errors for a locked table and a locked row, after which it tries a statement again.
+const LOCK_CONFLICTS: &str = "-6003, -6005";
+
 /// As [`oms_connector::Database::waiting_request`].
 pub(crate) async fn find(server: &mut ServerSession) -> Result<Option<WaitingRequest>, Failure> {
     let own_user = server.current_user_name().await?;
+    if server.info.flavor == Flavor::OceanBase
+        && let Some(blocked) = oceanbase_lock_wait(server, &own_user).await?
+    {
+        return Ok(Some(blocked));
+    }
+
     let all = processes(server).await?.unwrap_or_default();
     let mut running: Vec<&Process> = all
         .iter()
@@ -47,15 +57,48 @@ pub(crate) async fn find(server: &mut ServerSession) -> Result<Option<WaitingReq
         }
     }
 
+    let writers = older_writers(server, longest).await?;
+    Ok(Some(request(longest, WaitCause::Unknown(writers))))
+}
+
+/// Each retry resets a statement's `time` in the process list, so a lock wait never looks long there.
+async fn oceanbase_lock_wait(
+    server: &mut ServerSession,
+    own_user: &str,
+) -> Result<Option<WaitingRequest>, Failure> {
+    let select = |view: &str| {
+        format!(
+            "SELECT id, user, host, db, command, total_time FROM oceanbase.{view} WHERE retry_info IN ({LOCK_CONFLICTS})"
+        )
+    };
+    // seekdb has only the views of one node.
+    let rows = match server.rows(&select("GV$OB_PROCESSLIST")).await? {
+        Err(_) => server.rows(&select("V$OB_PROCESSLIST")).await?,
+        found => found,
+    };
+
+    let rows = rows.unwrap_or_default();
+    let waiters: Vec<Process> = rows.iter().filter_map(|row| Process::parse(row)).collect();
+    let own = waiters.iter().filter(|waiter| waiter.user == own_user);
+    let Some(longest) = own.max_by_key(|waiter| waiter.seconds) else {
+        return Ok(None);
+    };
+
+    let holders = older_writers(server, longest).await?;
+    Ok(Some(request(longest, WaitCause::Lock(holders))))
+}
+
+/// The transactions of other sessions that had written before the statement began.
+async fn older_writers(
+    server: &mut ServerSession,
+    waiter: &Process,
+) -> Result<Vec<OpenTransaction>, Failure> {
     let mut writers = open_transactions::of_server(server).await?;
-    writers.retain(|writer| writer.session != longest.id.to_string());
+    writers.retain(|writer| writer.session != waiter.id.to_string());
     for writer in &mut writers {
         writer.other_database = None;
     }
-    Ok(Some(request(
-        longest,
-        WaitCause::Unknown(older_than(longest, writers)),
-    )))
+    Ok(older_than(waiter, writers))
 }
 
 /// `transactions` are the rows of [`ROW_LOCKS`].

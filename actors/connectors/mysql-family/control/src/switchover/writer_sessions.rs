@@ -30,7 +30,7 @@ pub(crate) struct Process {
 }
 
 impl Process {
-    fn parse(row: &[String]) -> Option<Self> {
+    pub(crate) fn parse(row: &[String]) -> Option<Self> {
         let [id, user, host, _database, command, seconds, rest @ ..] = row else {
             return None;
         };

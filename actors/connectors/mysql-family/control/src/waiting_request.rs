@@ -10,7 +10,7 @@ use crate::{
     server::ServerSession,
     switchover::{
         metadata_locks, open_transactions,
-        writer_sessions::{Process, processes},
+        writer_sessions::{Process, oceanbase_processes, processes},
     },
 };
 
@@ -68,17 +68,11 @@ async fn oceanbase_lock_wait(
 ) -> Result<Option<WaitingRequest>, Failure> {
     let select = |view: &str| {
         format!(
-            "SELECT id, user, host, db, command, total_time FROM oceanbase.{view} WHERE retry_info IN ({LOCK_CONFLICTS})"
+            "SELECT id, user, host, db, command, total_time FROM {view} WHERE retry_info IN ({LOCK_CONFLICTS})"
         )
     };
-    // seekdb has only the views of one node.
-    let rows = match server.rows(&select("GV$OB_PROCESSLIST")).await? {
-        Err(_) => server.rows(&select("V$OB_PROCESSLIST")).await?,
-        found => found,
-    };
+    let waiters = oceanbase_processes(server, select).await?.unwrap_or_default();
 
-    let rows = rows.unwrap_or_default();
-    let waiters: Vec<Process> = rows.iter().filter_map(|row| Process::parse(row)).collect();
     let own = waiters.iter().filter(|waiter| waiter.user == own_user);
     let Some(longest) = own.max_by_key(|waiter| waiter.seconds) else {
         return Ok(None);

@@ -30,7 +30,7 @@ pub(crate) struct Process {
 }
 
 impl Process {
-    pub(crate) fn parse(row: &[String]) -> Option<Self> {
+    fn parse(row: &[String]) -> Option<Self> {
         let [id, user, host, _database, command, seconds, rest @ ..] = row else {
             return None;
         };
@@ -70,20 +70,27 @@ impl Process {
 /// The sessions that the account sees, on all nodes of OceanBase and TiDB.
 pub(crate) async fn processes(server: &mut ServerSession) -> StatementResult<Vec<Process>> {
     let select = |view: &str| format!("SELECT id, user, host, db, command, time FROM {view}");
-    let rows = match server.info.flavor {
-        Flavor::Mysql | Flavor::MariaDb => server.rows("SHOW PROCESSLIST").await?,
-        Flavor::TiDb => {
-            server
-                .rows(&select("information_schema.cluster_processlist"))
-                .await?
-        }
-        // seekdb has only the views of one node.
-        Flavor::OceanBase => match server.rows(&select("oceanbase.GV$OB_PROCESSLIST")).await? {
-            Err(_) => server.rows(&select("oceanbase.V$OB_PROCESSLIST")).await?,
-            found => found,
-        },
+    let statement = match server.info.flavor {
+        Flavor::Mysql | Flavor::MariaDb => "SHOW PROCESSLIST".to_owned(),
+        Flavor::TiDb => select("information_schema.cluster_processlist"),
+        Flavor::OceanBase => return oceanbase_processes(server, select).await,
     };
+    query_processes(server, &statement).await
+}
 
+/// Runs the query that `select` makes for a view. seekdb has only the view of one node.
+pub(crate) async fn oceanbase_processes(
+    server: &mut ServerSession,
+    select: impl Fn(&str) -> String,
+) -> StatementResult<Vec<Process>> {
+    match query_processes(server, &select("oceanbase.GV$OB_PROCESSLIST")).await? {
+        Err(_) => query_processes(server, &select("oceanbase.V$OB_PROCESSLIST")).await,
+        found => Ok(found),
+    }
+}
+
+async fn query_processes(server: &mut ServerSession, statement: &str) -> StatementResult<Vec<Process>> {
+    let rows = server.rows(statement).await?;
     Ok(rows.map(|rows| rows.iter().filter_map(|row| Process::parse(row)).collect()))
 }
 

@@ -59,3 +59,20 @@ pub(super) async fn verify(password: &str, hash: Option<String>) -> Result<bool,
     })
     .await
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// As release 0.5.0 stored it.
+    const RELEASED_HASH: &str =
+        "$argon2id$v=19$m=19456,t=2,p=1$aLFlaLZRvaTwgA3felEIxQ$5B34WyVNTAhucGCptw/TgjoVjzlzZQ6X7ZjcTUZN/t8";
+
+    #[tokio::test]
+    async fn a_released_hash_is_verified() {
+        let stored = || Some(RELEASED_HASH.to_owned());
+
+        assert!(verify("released password", stored()).await.unwrap());
+        assert!(!verify("another password", stored()).await.unwrap());
+    }
+}

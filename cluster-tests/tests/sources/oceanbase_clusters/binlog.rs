@@ -329,7 +329,7 @@ async fn the_way_to_capture_is_probed_once_and_stays_long() {
     let (shell, port) = (shell(node, source), proxy.port);
     let capture =
         |name: &str| shell.json(&format!("datasource show {name}"))["connection"]["capture"].clone();
-    assert_eq!(capture("src"), "polling");
+    assert_eq!(capture("src"), "redo");
     shell.refused("datasource update src --capture binlog", "OMS-SRC-0033");
     shell.refused(
         "datasource update dst --capture binlog",
@@ -338,18 +338,18 @@ async fn the_way_to_capture_is_probed_once_and_stays_long() {
     shell.ok(&format!(
         "datasource create unmarked oceanbase://oms@127.0.0.1:{port}"
     ));
-    assert_eq!(capture("unmarked"), "polling");
+    assert_eq!(capture("unmarked"), "redo");
 
-    // A project that polls keeps polling when a service appears.
-    let polling = ProjectSpec {
+    // A project keeps its method when a service appears.
+    let spec = ProjectSpec {
         steps: without_verification(),
         ..scenario.spec(&["shop"])
     };
-    scenario.launch(polling).await.unwrap();
+    scenario.launch(spec).await.unwrap();
     follows(&scenario.project, node).await;
     sql(source, &[MARKERS]).await;
     shell.ok(&format!("datasource update src --port {port}"));
-    assert_eq!(capture("src"), "polling");
+    assert_eq!(capture("src"), "redo");
     shell.refused(
         "datasource update src --capture binlog",
         "project \"test\" depends on",

@@ -249,6 +249,9 @@ impl Server {
                 ));
             }
             let attempt = async {
+                if self.kind == ServerKind::SeekDb12 && !seekdb12::is_open(self.folder.path()) {
+                    return Err(TestbedError::NotRunning);
+                }
                 let mut client = Client::connect_to(self.host(), self.port(), self.user(), password).await?;
                 client.query_drop("SELECT 1").await?;
                 Ok::<_, TestbedError>(client)

@@ -7,12 +7,16 @@ use std::time::Duration;
 use super::{launch::LaunchSettings, seekdb};
 
 const RUN: &str = "\
-import signal, sys
+import pathlib, signal, sys
+opened = pathlib.Path(sys.argv[4])
+opened.unlink(missing_ok=True)
 sys.path.insert(0, sys.argv[1])
 import pylibseekdb
 pylibseekdb.open_with_service(sys.argv[2], int(sys.argv[3]))
+opened.touch()
 signal.pause()
 ";
+const OPENED_FILE: &str = "opened";
 
 /// The start command.
 pub(crate) fn command(launch: &LaunchSettings<'_>) -> Command {
@@ -24,8 +28,14 @@ pub(crate) fn command(launch: &LaunchSettings<'_>) -> Command {
     command.arg("-c").arg(RUN).arg(home);
     command
         .arg(launch.folder.join("data"))
-        .arg(launch.port.to_string());
+        .arg(launch.port.to_string())
+        .arg(launch.folder.join(OPENED_FILE));
     command
+}
+
+/// Whether clients may connect. The server listens earlier, and at a restart it crashes on such a request.
+pub(crate) fn is_open(folder: &Path) -> bool {
+    folder.join(OPENED_FILE).exists()
 }
 
 /// Statements that set its parameters, to be run by `root` before any other.

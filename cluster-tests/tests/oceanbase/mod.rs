@@ -11,6 +11,7 @@ mod group;
 mod kafka_stream;
 mod polling;
 mod recorder;
+mod sessions;
 mod shape;
 mod shape_lists;
 mod tenant;

@@ -72,6 +72,25 @@ async fn written(s: &Scenario, name: &str, count: usize) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn open_transactions_at_oceanbase_are_unknown_without_process_long() {
+    let s = Scenario::start(ServerKind::SeekDb, ServerKind::MariaDb)
+        .await
+        .unwrap();
+    let setup = [
+        "REVOKE PROCESS ON *.* FROM 'oms'@'%'",
+        "CREATE DATABASE d",
+        "CREATE TABLE d.t (id INT PRIMARY KEY)",
+    ];
+    sql(&s.source, &["GRANT ALL PRIVILEGES ON *.* TO 'oms'@'%'"]).await;
+    sql(&s.source, &setup).await;
+    sql(&s.destination, &["GRANT ALL PRIVILEGES ON *.* TO 'oms'@'%'"]).await;
+    launch(&s, "databases: [d]");
+
+    let said = switch(&s, "start", "p", &["--no-reverse", "no log", "--watch"]);
+    assert!(said.contains("GRANT PROCESS"), "{said}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn no_write_at_mariadb_or_oceanbase_is_left_behind_in_silence_long() {
     let mut s = Scenario::start(ServerKind::MariaDb, ServerKind::SeekDb)
         .await

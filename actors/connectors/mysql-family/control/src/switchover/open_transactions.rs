@@ -9,6 +9,7 @@ use oms_mysql_family::{
     replicas::multi_primary_cluster,
 };
 
+use super::writer_sessions::sees_other_accounts;
 use crate::server::{ServerSession, StatementResult};
 
 /// The columns of the queries: the transaction, its session, user, host, default database, and age in seconds.
@@ -52,6 +53,11 @@ pub(crate) async fn list(
         _ => Vec::new(),
     };
     let writers = possible_writers(&rows, &locks, tables);
+    if writers.is_empty() && server.info.flavor == Flavor::OceanBase && !sees_other_accounts(server).await? {
+        return Ok(OpenTransactions::Hidden(
+            "whether other accounts have open transactions at the source is not known; GRANT PROCESS ON *.* shows them".to_owned(),
+        ));
+    }
     if writers.is_empty()
         && matches!(server.info.flavor, Flavor::Mysql | Flavor::MariaDb)
         && let Some(cluster) = multi_primary_cluster(&mut server.conn).await?

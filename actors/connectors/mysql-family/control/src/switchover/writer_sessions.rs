@@ -94,6 +94,12 @@ async fn query_processes(server: &mut ServerSession, statement: &str) -> Stateme
     Ok(rows.map(|rows| rows.iter().filter_map(|row| Process::parse(row)).collect()))
 }
 
+/// Without PROCESS a process list is not refused, but lacks the sessions of other accounts.
+pub(super) async fn sees_other_accounts(server: &mut ServerSession) -> Result<bool, Failure> {
+    let grants = Grants::query(&mut server.conn).await;
+    Ok(grants.map_err(|e| failure(e, server.side))?.has_global("PROCESS"))
+}
+
 /// As [`oms_connector::SourceDatabase::writer_sessions`].
 pub(crate) async fn list(
     server: &mut ServerSession,
@@ -106,12 +112,8 @@ pub(crate) async fn list(
         ))
     };
 
-    // Without PROCESS, the list would just lack the sessions of others.
-    if flavor != Flavor::OceanBase {
-        let grants = Grants::query(&mut server.conn).await;
-        if !grants.map_err(|e| failure(e, server.side))?.has_global("PROCESS") {
-            return Ok(hidden("PROCESS ON *.*"));
-        }
+    if !sees_other_accounts(server).await? {
+        return Ok(hidden("PROCESS ON *.*"));
     }
     let mut processes = match processes(server).await? {
         Ok(processes) => processes,

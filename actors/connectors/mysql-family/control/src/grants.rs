@@ -102,7 +102,7 @@ fn privileges(
         others.push(("REPLICATION SLAVE, REPLICATION CLIENT", "*.*"));
     }
     // PROCESS shows open transactions, and so who holds a lock. Without GTIDs, MySQL's snapshots are placed in the log by them.
-    let names_blockers = is_destination && matches!(flavor, Flavor::Mysql | Flavor::MariaDb);
+    let names_blockers = is_destination && flavor != Flavor::TiDb;
     if switches || names_blockers || (is_captured && flavor == Flavor::Mysql) {
         others.push(("PROCESS", "*.*"));
     }

@@ -249,9 +249,6 @@ impl Server {
                 ));
             }
             let attempt = async {
-                if self.kind == ServerKind::SeekDb12 && !seekdb12::is_open(self.folder.path()) {
-                    return Err(TestbedError::NotRunning);
-                }
                 let mut client = Client::connect_to(self.host(), self.port(), self.user(), password).await?;
                 client.query_drop("SELECT 1").await?;
                 Ok::<_, TestbedError>(client)
@@ -367,6 +364,9 @@ impl Server {
 
     /// Waits until the server can be killed safely. Call it before a server of OceanBase is killed.
     pub async fn settled(&self) -> Result<()> {
+        if self.kind == ServerKind::SeekDb12 && self.process.is_some() {
+            return self.client().await?.run_all(&seekdb12::BEFORE_STOP).await;
+        }
         if self.kind != ServerKind::SeekDb || self.process.is_none() || self.template.is_some() {
             return Ok(());
         }
@@ -413,26 +413,21 @@ impl Server {
             self.stop().await?;
         }
         self.spawn(None, false)?;
+
         let password = self.password.clone();
-        self.wait_ready(&password).await?.close().await
+        let mut client = self.wait_ready(&password).await?;
+        // This release takes no parameters at its start.
+        if self.kind == ServerKind::SeekDb12 {
+            client
+                .run_all(&seekdb12::rpc_statements(self.open_rpc_port()))
+                .await?;
+        }
+        client.close().await
     }
 
     /// [`Server::restart`] with other options from then on (seekdb keeps its stored parameters, except for its RPC service).
     pub async fn restart_with(&mut self, options: ServerOptions) -> Result<()> {
-        let switches_rpc = options.rpc_service != self.options.rpc_service;
         self.options = options;
-
-        // This release takes no parameters at its start.
-        if switches_rpc && self.kind == ServerKind::SeekDb12 {
-            if self.process.is_none() {
-                self.restart().await?;
-            }
-            let mut client = self.client().await?;
-            client
-                .run_all(&seekdb12::rpc_statements(self.open_rpc_port()))
-                .await?;
-            client.close().await?;
-        }
         self.restart().await
     }
 }

@@ -7,16 +7,12 @@ use std::time::Duration;
 use super::{launch::LaunchSettings, seekdb};
 
 const RUN: &str = "\
-import pathlib, signal, sys
-opened = pathlib.Path(sys.argv[4])
-opened.unlink(missing_ok=True)
+import signal, sys
 sys.path.insert(0, sys.argv[1])
 import pylibseekdb
 pylibseekdb.open_with_service(sys.argv[2], int(sys.argv[3]))
-opened.touch()
 signal.pause()
 ";
-const OPENED_FILE: &str = "opened";
 
 /// The start command.
 pub(crate) fn command(launch: &LaunchSettings<'_>) -> Command {
@@ -28,14 +24,8 @@ pub(crate) fn command(launch: &LaunchSettings<'_>) -> Command {
     command.arg("-c").arg(RUN).arg(home);
     command
         .arg(launch.folder.join("data"))
-        .arg(launch.port.to_string())
-        .arg(launch.folder.join(OPENED_FILE));
+        .arg(launch.port.to_string());
     command
-}
-
-/// Whether clients may connect. The server listens earlier, and at a restart it crashes on such a request.
-pub(crate) fn is_open(folder: &Path) -> bool {
-    folder.join(OPENED_FILE).exists()
 }
 
 /// Statements that set its parameters, to be run by `root` before any other.
@@ -50,6 +40,12 @@ pub(crate) fn parameter_statements(launch: &super::ServerOptions) -> Vec<String>
     all.map(|(name, value)| format!("ALTER SYSTEM SET {name} = '{value}'"))
         .collect()
 }
+
+/// The server does not start with another RPC port than that of its bootstrap.
+pub(crate) const BEFORE_STOP: [&str; 2] = [
+    "ALTER SYSTEM SET enable_rpc_service = 'false'",
+    "ALTER SYSTEM SET rpc_port = '2882'",
+];
 
 /// Statements that open its RPC service at a port, at once, or leave it closed from the next start on.
 pub(crate) fn rpc_statements(port: Option<u16>) -> Vec<String> {

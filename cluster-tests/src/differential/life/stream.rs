@@ -15,6 +15,7 @@ impl LifeCycleRun<'_> {
         let tables = self.source_tables().await?;
         let table = self.workload.table(&tables).name.clone();
         self.is_copying = true;
+        self.judge.warrants.note_topic_repair(table.clone());
         self.command(&format!("project repair life --table life.{table}"))
             .await
     }

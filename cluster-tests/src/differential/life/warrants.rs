@@ -24,6 +24,8 @@ pub(super) struct Warrants {
     removed_tables: BTreeSet<String>,
     /// Since the last check, the user has asked for a copy, or a copy has been interrupted and may remove its own rows.
     allows_all: bool,
+    /// The tables whose topics the user has repaired since then. Without a row key, that takes a TRUNCATE message.
+    repaired_topics: BTreeSet<String>,
     /// The removals that were checked.
     checked: Vec<String>,
 }
@@ -75,6 +77,10 @@ impl Warrants {
         self.allows_all = true;
     }
 
+    pub(super) fn note_topic_repair(&mut self, table: String) {
+        self.repaired_topics.insert(table);
+    }
+
     /// Checks the removals since the last call. `has_caught_up` ends what was allowed.
     pub(super) async fn check(
         &mut self,
@@ -94,7 +100,10 @@ impl Warrants {
             self.checked.push(text);
         }
 
-        self.allows_all &= !has_caught_up;
+        if has_caught_up {
+            self.allows_all = false;
+            self.repaired_topics.clear();
+        }
         Ok(())
     }
 
@@ -103,7 +112,7 @@ impl Warrants {
             LoggedRemoval::Row(table, row) => is_shadow(table) || self.removed_keys.contains(&key(row)),
             LoggedRemoval::Statement(statement) => removed_by(statement)
                 .into_iter()
-                .all(|table| self.removed_tables.contains(table)),
+                .all(|table| self.removed_tables.contains(table) || self.repaired_topics.contains(table)),
         }
     }
 }

@@ -7,6 +7,7 @@ export type Names = Record<number, string>;
 
 const LABELS: Record<string, [Text, Tone?]> = {
   POLLING: ["Polling", "plain"],
+  REDO: ["Redo log", "plain"],
   UNSPECIFIED: ["Default"],
   INIT: ["Not started"],
   RUNNING: ["Running", "busy"],

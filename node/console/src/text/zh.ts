@@ -294,6 +294,7 @@ export const zh = {
   Ready: "就绪",
   Reason: "原因",
   Recipients: "收件人",
+  "Redo log": "Redo 日志",
   "Region {0}": "地域 {0}",
   Release: "释放",
   Released: "已释放",

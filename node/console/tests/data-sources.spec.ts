@@ -15,14 +15,15 @@ test("a tenant of OCP becomes a data source", async ({ page }) => {
     Password: env.PASSWORD,
   });
   const created = row(region(page, "Databases and message queues"), "oms@trade#prod");
-  await expect(created).toContainText("Polling");
+  await expect(created).toContainText("Redo log");
   await inspect(page, "data-sources-ocp");
 
   await button(created, "Edit").click();
   const dialog = page.getByRole("dialog");
   await fill(dialog, { Capture: "Binlog Service" });
   await button(dialog, "Edit").click();
-  await expect(dialog).toContainText("OMS-SRC-0033");
+  await expect(dialog).toContainText("OMS-SRC-0034");
+  await expect(dialog).toContainText("ODP reaches no Binlog Service");
   await button(dialog, "Close").click();
 
   await act(row(platform, "east"), "Dissociate", { confirm: "east" });

@@ -167,7 +167,8 @@ async fn rows_read_follow_the_changes(kind: ServerKind) {
         client.query_drop(&create).await.unwrap();
         names.push(TableName::new("d", name));
     }
-    let source = source(&server, &names, RedoLogAccess::Auto);
+    // An audit scans a table, and would begin during this test on a slow machine.
+    let source = source(&server, &names, RedoLogAccess::Auto).with_audit_pause(Duration::from_hours(1));
     let mut reader = Reader::open(&source, &names, &source.current_position().await.unwrap()).await;
     reader.write_until(&mut client, None).await;
 

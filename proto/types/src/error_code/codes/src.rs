@@ -102,7 +102,7 @@ area! {
         "Do what the message says. To poll instead, release the data source's projects and run `omsnode datasource update NAME --capture polling`.";
     BINLOG_SERVICE_BEHIND = "OMS-SRC-0034", Retry, "the Binlog Service of OceanBase lags or is away",
         "ODP cannot reach the service, or the service has not yet converted a transaction that the tenant has committed.",
-        "Nothing: the component waits. If it lasts, run SHOW BINLOG STATUS at the service.";
+        "A running project waits by itself; repeat a command later. If it lasts, run SHOW BINLOG STATUS at the service. A tenant without one needs `--capture redo` or `--capture polling`.";
     LOG_DIVERGED = "OMS-SRC-0035", StopAndAsk, "the source went back in time",
         "The source no longer has the history that was captured: it was restored, lost commits in a crash, or its log or topic was created again. The destination may have rows that the source lost.",
         "The destination may have the only copy of some commits, so compare first: `omsnode project verify PROJECT --wait`, then `project diff`. Restore what you need at the source. Then `omsnode project restart-capture PROJECT`, `verify` and `repair` go on without emptying the destination; `omsnode project recopy PROJECT --all` empties it. Resuming helps only if the original source is back.";

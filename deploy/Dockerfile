@@ -1,4 +1,4 @@
-# From the top of the repository: docker build -f deploy/Dockerfile -t omsnode:0.5.0 .
+# From the top of the repository: docker build -f deploy/Dockerfile -t omsnode:0.6.0 .
 
 FROM node:26-bookworm-slim AS nodejs
 

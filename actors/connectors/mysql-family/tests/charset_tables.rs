@@ -1,7 +1,7 @@
 //! Tests the packed character set tables against the servers' conversions.
 //!
 //! With `OMSNODE_WRITE_CHARSET_TABLES=FILE` the uncompressed tables are written there instead, to be
-//! compressed with `zstd -19` into `src/sink/charset/tables.bin`.
+//! compressed with `zstd -19` into `actors/model/charset/src/tables.bin`.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -10,11 +10,11 @@
 //!
 //! | Job | Crate | Path |
 //! |---|---|---|
-//! | The writer | `oms-mysql-family` | `mysql/src/sink` |
-//! | Direct load | `oms-mysql-family` | `mysql/src/sink/direct_load` |
-//! | The catalog | `oms-mysql-family`, `oms-mysql-family-control` | `mysql/src/catalog`, `mysql/control/src/catalog.rs` |
-//! | Server errors | `oms-mysql-family` | `mysql/src/connection/oceanbase_errors.rs` |
-//! | Schema migration, DDL replication, most prechecks and switchover | `oms-mysql-family-control` | `mysql/control` |
+//! | The writer | `oms-mysql-family` | `mysql-family/src/sink` |
+//! | Direct load | `oms-mysql-family` | `mysql-family/src/sink/direct_load` |
+//! | The catalog | `oms-mysql-family`, `oms-mysql-family-control` | `mysql-family/src/catalog`, `mysql-family/control/src/catalog.rs` |
+//! | Server errors | `oms-mysql-family` | `mysql-family/src/connection/oceanbase_errors.rs` |
+//! | Schema migration, DDL replication, most prechecks and switchover | `oms-mysql-family-control` | `mysql-family/control` |
 //! | The redo log's transport and decoder | `oms-redo` | `oceanbase/redo` |
 
 mod capture;

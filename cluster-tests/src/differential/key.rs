@@ -88,6 +88,11 @@ pub(super) fn key_column_type(name: &str) -> Option<&str> {
     number.parse::<usize>().is_ok().then_some(ty)
 }
 
+/// Whether the key holds only a prefix of this column, and so is no row key.
+pub(super) fn is_prefixed(column: &str) -> bool {
+    key_column_type(column).is_some_and(|ty| is_long(&ty.to_uppercase()))
+}
+
 /// A literal for a key column, which may be the zero date. The session must not be strict.
 pub(super) fn key_value(random: &mut StdRng, ty: &str) -> &'static str {
     let has_date = is_time(ty) || base(ty) == "DATE";

@@ -3,6 +3,7 @@
 use anyhow::{Context, ensure};
 
 use super::project::LifeCycleRun;
+use crate::differential::key::is_prefixed;
 
 /// Tables can need one action each of several kinds, such as a new topic and a repair.
 const MAX_ACTIONS: usize = 5;
@@ -13,10 +14,15 @@ impl LifeCycleRun<'_> {
         self.write().await?;
 
         let tables = self.source_tables().await?;
-        let table = self.workload.table(&tables).name.clone();
+        let table = self.workload.table(&tables);
+
+        // Every table of a stream has one key on NOT NULL columns.
+        if table.columns.iter().any(|column| is_prefixed(&column.name)) {
+            self.judge.warrants.note_keyless_repair(table.name.clone());
+        }
+
         self.is_copying = true;
-        self.judge.warrants.note_topic_repair(table.clone());
-        self.command(&format!("project repair life --table life.{table}"))
+        self.command(&format!("project repair life --table life.{}", table.name))
             .await
     }
 

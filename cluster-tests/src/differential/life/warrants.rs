@@ -24,8 +24,8 @@ pub(super) struct Warrants {
     removed_tables: BTreeSet<String>,
     /// Since the last check, the user has asked for a copy, or a copy has been interrupted and may remove its own rows.
     allows_all: bool,
-    /// The tables whose topics the user has repaired since then. Without a row key, that takes a TRUNCATE message.
-    repaired_topics: BTreeSet<String>,
+    /// The tables without a row key whose topics the user has repaired since then, which takes a TRUNCATE message.
+    keyless_repairs: BTreeSet<String>,
     /// The removals that were checked.
     checked: Vec<String>,
 }
@@ -77,8 +77,8 @@ impl Warrants {
         self.allows_all = true;
     }
 
-    pub(super) fn note_topic_repair(&mut self, table: String) {
-        self.repaired_topics.insert(table);
+    pub(super) fn note_keyless_repair(&mut self, table: String) {
+        self.keyless_repairs.insert(table);
     }
 
     /// Checks the removals since the last call. `has_caught_up` ends what was allowed.
@@ -102,7 +102,7 @@ impl Warrants {
 
         if has_caught_up {
             self.allows_all = false;
-            self.repaired_topics.clear();
+            self.keyless_repairs.clear();
         }
         Ok(())
     }
@@ -112,7 +112,7 @@ impl Warrants {
             LoggedRemoval::Row(table, row) => is_shadow(table) || self.removed_keys.contains(&key(row)),
             LoggedRemoval::Statement(statement) => removed_by(statement)
                 .into_iter()
-                .all(|table| self.removed_tables.contains(table) || self.repaired_topics.contains(table)),
+                .all(|table| self.removed_tables.contains(table) || self.keyless_repairs.contains(table)),
         }
     }
 }

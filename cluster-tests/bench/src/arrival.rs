@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::ensure;
-use oms_kafka::{BareKafka, Watermarks};
+use oms_core::MessageSink as _;
+use oms_kafka::{BareKafka, KafkaSettings, KafkaSink, Watermarks};
 use oms_testbed::{OmsNode, ProjectClient};
 
 /// How often brokers and processes are looked at.
@@ -16,7 +17,19 @@ const TIMEOUT: Duration = Duration::from_secs(280);
 pub(crate) struct TopicEndWatcher(Arc<Watermarks>);
 
 impl TopicEndWatcher {
-    pub(crate) async fn connect(kafka: BareKafka, topics: &[String]) -> anyhow::Result<Self> {
+    /// Waits until the broker lists the topics. It does so a moment after their creation, and an unlisted one would count as empty.
+    pub(crate) async fn connect(bootstrap: &str, topics: &[String]) -> anyhow::Result<Self> {
+        let settings = KafkaSettings::new(bootstrap.to_owned());
+        let broker = KafkaSink::new(settings.clone());
+        let deadline = Instant::now() + TIMEOUT;
+        for topic in topics {
+            while broker.partitions(topic).await?.is_none() {
+                ensure!(Instant::now() < deadline, "the broker does not list {topic}");
+                tokio::time::sleep(POLL_INTERVAL).await;
+            }
+        }
+
+        let kafka = BareKafka::new(settings);
         let topics = topics.to_vec();
         let marks = tokio::task::spawn_blocking(move || {
             let names: Vec<&str> = topics.iter().map(String::as_str).collect();

@@ -491,7 +491,7 @@ impl KafkaFixture {
     }
 
     pub(super) async fn watch(&self, topics: &[String]) -> anyhow::Result<TopicEndWatcher> {
-        TopicEndWatcher::connect(self.client(), topics).await
+        TopicEndWatcher::connect(&self.bootstrap(), topics).await
     }
 
     /// How many messages a reader of committed ones sees.

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use anyhow::Context as _;
 use oms_core::{MessageSink as _, TopicPlan};
-use oms_kafka::{BareKafka, KafkaSettings, KafkaSink};
+use oms_kafka::{KafkaSettings, KafkaSink};
 use oms_proto::v1::{
     Connection, CreateDataSourceRequest, DataSourceKind, IncrementalOptions, KafkaOptions, MessageFormat,
     ProjectSpec, Steps, Tombstones,
@@ -193,9 +193,7 @@ impl Backlog {
             };
             sink.create_topic(&plan).await?;
         }
-        let topics =
-            TopicEndWatcher::connect(BareKafka::new(KafkaSettings::new(bootstrap.to_owned())), &names)
-                .await?;
+        let topics = TopicEndWatcher::connect(bootstrap, &names).await?;
 
         let spec = ProjectSpec {
             source: source.to_owned(),
@@ -222,13 +220,15 @@ impl Backlog {
 
         let message_rate = until_caught_up(&topics, 0, project, node).await?;
         let used = meter.stop()?;
+        let health = project.get(node).await?.health.unwrap_or_default();
         project.pause(node).await?.context("pausing")?;
 
         let messages = topics.offsets().await?;
         anyhow::ensure!(
             messages * 2 > self.changes,
-            "{messages} messages for {} changes",
-            self.changes
+            "{messages} messages for {} changes: {:?}",
+            self.changes,
+            health.change_detection
         );
         Ok((message_rate * self.changes as f64 / messages as f64, used))
     }

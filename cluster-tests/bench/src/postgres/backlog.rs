@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
 use oms_core::{MessageSink as _, TopicPlan};
-use oms_kafka::{BareKafka, KafkaSettings, KafkaSink};
+use oms_kafka::{KafkaSettings, KafkaSink};
 use oms_proto::v1::{
     Connection, CreateDataSourceRequest, DataSourceKind, KafkaOptions, MessageFormat, ProjectSpec, StepKind,
     StepState, Steps,
@@ -58,10 +58,9 @@ pub(super) async fn measure(
     KafkaSink::new(KafkaSettings::new(bootstrap.clone()))
         .create_topic(&topic)
         .await?;
-    let client = || BareKafka::new(KafkaSettings::new(bootstrap.clone()));
     let (ours, theirs) = (
-        TopicEndWatcher::connect(client(), &["ours".to_owned()]).await?,
-        TopicEndWatcher::connect(client(), &[theirs]).await?,
+        TopicEndWatcher::connect(&bootstrap, &["ours".to_owned()]).await?,
+        TopicEndWatcher::connect(&bootstrap, &[theirs]).await?,
     );
     let mut debezium = Debezium::of_postgres(&source, &bootstrap, &[("tombstones.on.delete", "false")])?;
     node.stop()?;

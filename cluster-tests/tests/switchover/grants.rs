@@ -97,6 +97,48 @@ async fn there_and_back(source: ServerKind, source_kind: &str, destination: Serv
     }
 }
 
+/// OceanBase lists the grants on `WebShop` as those on `webshop`.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_printed_grants_suffice_for_names_with_capitals() {
+    let scenario = Scenario::start(ServerKind::MariaDb, ServerKind::SeekDb)
+        .await
+        .unwrap();
+    let shell = Shell::at(&scenario.node).with("OMSNODE_PASSWORD", "secret");
+    let destination = &scenario.destination;
+    sql(
+        &scenario.source,
+        &[
+            "CREATE DATABASE WebShop COLLATE utf8mb4_general_ci",
+            "CREATE TABLE WebShop.Orders (id INT PRIMARY KEY)",
+            "INSERT INTO WebShop.Orders VALUES (7)",
+        ],
+    )
+    .await;
+
+    sql(
+        destination,
+        &["CREATE USER 'migrator'@'%' IDENTIFIED BY 'secret'"],
+    )
+    .await;
+    let printed = shell.ok("grants destination --kind oceanbase --user migrator@% --database WebShop");
+    let statements: Vec<&str> = printed.lines().filter(|line| !line.starts_with("--")).collect();
+    sql(destination, &statements).await;
+    shell.ok(&format!(
+        "datasource create destination oceanbase://migrator@127.0.0.1:{}",
+        destination.port()
+    ));
+
+    let mut spec = scenario.spec(&["WebShop"]);
+    spec.destination = "destination".to_owned();
+    scenario.launch(spec).await.unwrap();
+    let verified = scenario
+        .project
+        .wait_step(&scenario.node, StepKind::FullVerifier, &[StepState::Finished]);
+    verified.await.unwrap();
+
+    assert_eq!(value(destination, "SELECT id FROM WebShop.Orders").await, "7");
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn mysql80_to_seekdb_14_and_back_long() {
     Box::pin(there_and_back(ServerKind::Mysql80, "mysql", ServerKind::SeekDb)).await;

@@ -207,7 +207,7 @@ impl Catalog<'_> {
 
     /// Whether table names are compared without regard to case.
     pub(crate) fn folds_case(&self) -> bool {
-        matches!(self.conn.facts().variable("lower_case_table_names"), "1" | "2")
+        self.conn.facts().folds_case()
     }
 
     /// Reads several small databases in one round trip, and streams the columns of a large one.

@@ -80,6 +80,11 @@ impl LoginFacts {
         self.variables.get(name).map_or("", String::as_str)
     }
 
+    /// Whether the names of databases and tables are compared without regard to case.
+    pub(crate) fn folds_case(&self) -> bool {
+        matches!(self.variable("lower_case_table_names"), "1" | "2")
+    }
+
     /// Aurora's replicas have only the second variable on.
     pub(super) fn is_read_only(&self) -> bool {
         ["read_only", "innodb_read_only"]

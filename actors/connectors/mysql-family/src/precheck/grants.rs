@@ -1,6 +1,6 @@
 //! Parses an account's privileges from `SHOW GRANTS`.
 
-use std::collections::BTreeSet;
+use std::{borrow::Cow, collections::BTreeSet};
 
 use futures::future::BoxFuture;
 use mysql_async::Error;
@@ -88,6 +88,8 @@ struct GrantEntry {
 #[derive(Clone, Debug, Default)]
 pub struct Grants {
     entries: Vec<GrantEntry>,
+    /// Whether the server ignores the case of names, which it may then list in lower case.
+    folds_case: bool,
 }
 
 impl Grants {
@@ -113,7 +115,11 @@ impl Grants {
                     Err(e) => return Err(e),
                 }
             }
-            Ok(Self::parse(&lines))
+
+            Ok(Self {
+                folds_case: conn.facts().folds_case(),
+                ..Self::parse(&lines)
+            })
         })
     }
 
@@ -121,6 +127,7 @@ impl Grants {
     pub fn parse(lines: &[String]) -> Self {
         Self {
             entries: lines.iter().filter_map(|line| parse_entry(line)).collect(),
+            folds_case: false,
         }
     }
 
@@ -145,8 +152,11 @@ impl Grants {
 
     /// Whether the privilege holds in the whole database.
     pub fn has_on_database(&self, privilege: &str, database: &str) -> bool {
+        let database = self.fold(database);
         let matches = |e: &&GrantEntry| match &e.scope {
-            GrantScope::Database(pattern) => like(pattern, database) && has_privilege(e, privilege),
+            GrantScope::Database(pattern) => {
+                like(&self.fold(pattern), &database) && has_privilege(e, privilege)
+            }
             _ => false,
         };
         let granted = self.entries.iter().filter(|e| !e.revoked).find(matches).is_some();
@@ -156,10 +166,29 @@ impl Grants {
 
     /// Whether the privilege holds on the whole table.
     pub fn has_on_table(&self, privilege: &str, name: &TableName) -> bool {
+        let database = self.fold(&name.database);
+        let table = self.fold(&name.table);
+        let is_on_table = |entry: &GrantEntry| match &entry.scope {
+            GrantScope::Table(granted) => {
+                self.fold(&granted.table) == table && self.fold(&granted.database) == database
+            }
+            _ => false,
+        };
+
         self.has_on_database(privilege, &name.database)
-            || self.entries.iter().any(|e| {
-                !e.revoked && e.scope == GrantScope::Table(name.clone()) && has_privilege(e, privilege)
-            })
+            || self
+                .entries
+                .iter()
+                .any(|e| !e.revoked && is_on_table(e) && has_privilege(e, privilege))
+    }
+
+    /// A name as the server compares it.
+    fn fold<'n>(&self, name: &'n str) -> Cow<'n, str> {
+        if self.folds_case {
+            name.to_lowercase().into()
+        } else {
+            name.into()
+        }
     }
 }
 
@@ -272,6 +301,27 @@ mod tests {
         assert!(
             g.has_on_table("UPDATE", &t) && !g.has_on_table("INSERT", &t) && g.has_on_table("SELECT", &t)
         );
+    }
+
+    #[test]
+    fn case_counts_only_where_the_server_does_not_fold_it() {
+        for folds_case in [false, true] {
+            let held = Grants {
+                folds_case,
+                ..grants(&[
+                    "GRANT INSERT ON `chinook`.* TO 'x'",
+                    "GRANT UPDATE ON `Chinook`.`track` TO 'x'",
+                ])
+            };
+
+            assert!(held.has_on_database("INSERT", "chinook"));
+            assert_eq!(held.has_on_database("INSERT", "Chinook"), folds_case);
+            assert_eq!(
+                held.has_on_table("UPDATE", &TableName::new("chinook", "Track")),
+                folds_case
+            );
+            assert!(!held.has_on_table("UPDATE", &TableName::new("Chinook", "Album")));
+        }
     }
 
     #[test]

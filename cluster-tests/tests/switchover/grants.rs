@@ -1,6 +1,6 @@
 //! Accounts with nothing but what `omsnode grants --steps switchover` prints migrate, switch over and switch back.
 
-use oms_proto::v1::{ProjectState, StepKind, StepState};
+use oms_proto::v1::{DdlSynchronization, PrecheckStatus, ProjectState, StepKind, StepState};
 use oms_testbed::{OmsNode, ProjectClient, Scenario, Server, ServerKind, ServerOptions};
 
 use crate::{
@@ -97,9 +97,9 @@ async fn there_and_back(source: ServerKind, source_kind: &str, destination: Serv
     }
 }
 
-/// OceanBase lists the grants on `WebShop` as those on `webshop`.
+/// OceanBase lists the grants on `WebShop` as those on `webshop`. DDL replication has every construct rehearsed.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_printed_grants_suffice_for_names_with_capitals() {
+async fn the_printed_grants_suffice_for_names_with_capitals_and_the_rehearsal() {
     let scenario = Scenario::start(ServerKind::MariaDb, ServerKind::SeekDb)
         .await
         .unwrap();
@@ -130,6 +130,9 @@ async fn the_printed_grants_suffice_for_names_with_capitals() {
 
     let mut spec = scenario.spec(&["WebShop"]);
     spec.destination = "destination".to_owned();
+    spec.incremental
+        .get_or_insert_default()
+        .set_ddl(DdlSynchronization::Follow);
     scenario.launch(spec).await.unwrap();
     let verified = scenario
         .project
@@ -137,6 +140,9 @@ async fn the_printed_grants_suffice_for_names_with_capitals() {
     verified.await.unwrap();
 
     assert_eq!(value(destination, "SELECT id FROM WebShop.Orders").await, "7");
+    let items = scenario.project.precheck_items(&scenario.node).await.unwrap();
+    let rehearsal = items.iter().find(|item| item.key == "DB_REHEARSAL").unwrap();
+    assert_eq!(rehearsal.status(), PrecheckStatus::Passed, "{rehearsal:#?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -90,6 +90,8 @@ fn privileges(
         }
         // The precheck of schema migration and DDL replication rehearses on a scratch table there.
         let on_checkpoints = match is_destination && (steps.schema || request.replicates_ddl || switches) {
+            // A foreign key is rehearsed too, and only some releases know the name of REFERENCES.
+            true if flavor == Flavor::OceanBase => "ALL PRIVILEGES",
             true => "SELECT, INSERT, UPDATE, DELETE, CREATE, ALTER, INDEX, DROP",
             false => "SELECT, INSERT, UPDATE, DELETE, CREATE, DROP",
         };

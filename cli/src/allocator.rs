@@ -4,7 +4,7 @@ use std::{env, os::unix::process::CommandExt as _, process::Command};
 
 /// Names and values of mimalloc, which reads them when the first byte is allocated, before `main`, and of the MySQL driver, which has no
 /// other place for them.
-const SETTINGS: [(&str, &str); 5] = [
+const SETTINGS: [(&str, &str); 6] = [
     // What is larger is taken from the system each time, and given back at once. The zstd context that gRPC makes for each message
     // of a remote change log is just below it.
     ("MIMALLOC_ARENA_MAX_OBJECT_SIZE", "4M"),
@@ -13,6 +13,9 @@ const SETTINGS: [(&str, &str); 5] = [
     // Milliseconds until what is free goes back to the system. Meanwhile each new thread takes such memory for pages of its own, of
     // which it uses little: with the usual second a hundred projects need half as much again.
     ("MIMALLOC_PURGE_DELAY", "10"),
+    // Slow-path allocations after which a thread releases its pages that other threads have emptied. With the default of 10,000,
+    // each thread of the blocking pool keeps about 5 MiB of them.
+    ("MIMALLOC_GENERIC_COLLECT", "1000"),
     // Buffers of packets that the driver keeps for the next ones, and the bytes of each. By itself it may keep half a GiB.
     ("MYSQL_ASYNC_BUFFER_POOL_CAP", "16"),
     ("MYSQL_ASYNC_BUFFER_SIZE_CAP", "1048576"),

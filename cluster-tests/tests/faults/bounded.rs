@@ -111,6 +111,7 @@ async fn memory_of_large_values_is_not_kept_long() {
         "MIMALLOC_ARENA_MAX_OBJECT_SIZE=4M",
         "MIMALLOC_ALLOW_THP=0",
         "MIMALLOC_PURGE_DELAY=10",
+        "MIMALLOC_GENERIC_COLLECT=1000",
         "MYSQL_ASYNC_BUFFER_POOL_CAP=16",
         "MYSQL_ASYNC_BUFFER_SIZE_CAP=1048576",
     ] {

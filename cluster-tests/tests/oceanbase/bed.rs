@@ -12,6 +12,8 @@ use crate::operations::{shell::Shell, sql};
 /// The names of the data sources.
 pub(super) const MARIADB: &str = "mariadb";
 pub(super) const OCEANBASE: &str = "oceanbase";
+/// The variable by which a user says that the redo log of their tenant is out of reach.
+const NO_REDO_LOG: &str = "TESTBED_NO_REDO_LOG";
 
 pub(super) struct SuiteBed {
     // First, so that it has ended when the tenant's databases are dropped.
@@ -64,19 +66,31 @@ impl SuiteBed {
         }
     }
 
-    /// Gives the tenant the capture method of a new data source. Returns whether that is `redo`: a user's tenant may keep its port closed.
+    /// Gives the tenant the capture method of a new data source, which must be `redo`. Returns false, and changes nothing, if the
+    /// user has said that the tenant's redo log is out of reach.
     pub(super) async fn capture_transactions(&self) -> bool {
+        if self.tenant.is_users() && std::env::var_os(NO_REDO_LOG).is_some() {
+            return false;
+        }
+
         let mut sources = self.node.data_sources().await.unwrap();
         let request = UpdateDataSourceRequest {
             name: OCEANBASE.to_owned(),
             capture: Some(CaptureMethod::Unspecified as i32),
             ..Default::default()
         };
-        let updated = sources.update_data_source(request).await.unwrap().into_inner();
 
-        let has_log = updated.connection.unwrap().capture() == CaptureMethod::Redo;
-        assert!(has_log || self.tenant.is_users());
-        has_log
+        // A busy tenant may miss the deadline of the product's probe.
+        let attempts = if self.tenant.is_users() { 5 } else { 1 };
+        for _ in 0..attempts {
+            let updated = sources.update_data_source(request.clone()).await.unwrap();
+            if updated.into_inner().connection.unwrap().capture() == CaptureMethod::Redo {
+                return true;
+            }
+        }
+        panic!(
+            "the tenant's redo log cannot be read: open its RPC ports, or set {NO_REDO_LOG}=1 to test only polling"
+        );
     }
 
     /// A session at the data source of this name.

@@ -148,7 +148,7 @@ async fn ddl_of_a_backlog_comes_between_the_transactions_of_the_redo_log() {
     ))
     .await;
     if !bed.capture_transactions().await {
-        return bed.finish();
+        return bed.tenant.finish();
     }
     let mut source = bed.create_shop(OCEANBASE).await;
     source.run_all(&SHOP).await.unwrap();

@@ -70,7 +70,7 @@ async fn both_sites_write_and_end_equal() {
 async fn with_the_redo_log_counters_add_up_the_last_writer_wins_and_a_rebuild_loses_nothing() {
     let mut bed = Box::pin(SuiteBed::start("site", &["shop"])).await;
     if !bed.capture_transactions().await {
-        return bed.finish();
+        return bed.tenant.finish();
     }
     let mut west = bed.create_shop(OCEANBASE).await;
     let fill = [
@@ -146,7 +146,7 @@ async fn with_the_redo_log_counters_add_up_the_last_writer_wins_and_a_rebuild_lo
 async fn a_restricted_delete_is_undone_and_orphans_are_reassigned() {
     let bed = Box::pin(SuiteBed::start("site", &["shop"])).await;
     if !bed.capture_transactions().await {
-        return bed.finish();
+        return bed.tenant.finish();
     }
     let mut east = bed.create_shop(MARIADB).await;
     let fill = [

@@ -138,13 +138,19 @@ impl SchemaRegistry for HttpRegistry {
     }
 
     async fn register(&self, subject: &str, schema: &str) -> Result<u32, Failure> {
-        let answer = self
-            .request(Method::POST, &["subjects", subject, "versions"])
-            .header(CONTENT_TYPE, MEDIA_TYPE)
-            .body(json!({ "schema": schema }).to_string())
-            .send()
-            .await
-            .map_err(|e| self.unreachable_failure(e))?;
+        let post = || {
+            self.request(Method::POST, &["subjects", subject, "versions"])
+                .header(CONTENT_TYPE, MEDIA_TYPE)
+                .body(json!({ "schema": schema }).to_string())
+                .send()
+        };
+        let mut answer = post().await.map_err(|e| self.unreachable_failure(e))?;
+
+        // Apicurio also answers 409 if another writer has just created the subject. An incompatible schema gets it again.
+        if answer.status() == StatusCode::CONFLICT {
+            answer = post().await.map_err(|e| self.unreachable_failure(e))?;
+        }
+
         if !answer.status().is_success() {
             return Err(self
                 .response_failure(&format!("a schema of subject `{subject}`"), answer)
@@ -152,5 +158,45 @@ impl SchemaRegistry for HttpRegistry {
         }
         let registered: Registered = answer.json().await.map_err(|e| self.unreachable_failure(e))?;
         Ok(registered.id)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{
+        io::{BufRead as _, BufReader, Write as _},
+        net::TcpListener,
+    };
+
+    use super::*;
+
+    /// Registers a schema at a stand-in that answers with these statuses in turn.
+    async fn register_with(statuses: [u16; 2]) -> Result<u32, Failure> {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = format!("http://{}", listener.local_addr().unwrap());
+        std::thread::spawn(move || {
+            for status in statuses {
+                let (mut stream, _) = listener.accept().unwrap();
+                // The request ends with its JSON body.
+                BufReader::new(&stream).skip_until(b'}').unwrap();
+                let head = format!("HTTP/1.1 {status} X\r\ncontent-length: 8\r\nconnection: close");
+                write!(stream, "{head}\r\n\r\n{{\"id\":7}}").unwrap();
+            }
+        });
+
+        let registry = HttpRegistry {
+            client: http::client(None, |builder| builder).unwrap(),
+            base: registry_address(&address).unwrap(),
+            login: None,
+        };
+        registry.register("t-value", "\"int\"").await
+    }
+
+    #[tokio::test]
+    async fn only_a_repeated_conflict_is_a_refusal() {
+        assert_eq!(register_with([409, 200]).await.unwrap(), 7);
+
+        let refusal = register_with([409, 409]).await.unwrap_err();
+        assert_eq!(refusal.code(), codes::message::REGISTRY_REFUSED);
     }
 }

@@ -6,7 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bed::{KafkaFixture, committed, spec};
 use oms_proto::v1::{
-    DmlSelection, KafkaOptions, MessagePartition, NameRule, Steps, TableSelection, TopicRule,
+    DdlSynchronization, DmlSelection, KafkaOptions, MessagePartition, NameRule, Steps, TableSelection,
+    TopicRule,
 };
 use serde_json::{Value, json};
 
@@ -70,6 +71,71 @@ async fn partitions_are_chosen_by_rule() {
     let spread = numbers("all_of_hash");
     assert_eq!(spread.len(), 8, "all partitions are used");
     assert_eq!(spread.values().map(Vec::len).sum::<usize>() as i64, STEPS);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_statement_about_several_tables_is_once_in_the_partition_of_each() {
+    const TABLES: [&str; 4] = ["a", "b", "c", "d"];
+    let bed = KafkaFixture::shared(&["CREATE DATABASE shop"]).await;
+    let mut client = bed.source.client().await.unwrap();
+    for table in TABLES {
+        let create = format!("CREATE TABLE shop.{table} (id INT PRIMARY KEY)");
+        client.query_drop(&create).await.unwrap();
+    }
+    let options = KafkaOptions {
+        topic: "all_of_${database}".to_owned(),
+        partition: MessagePartition::Table as i32,
+        partitions: 8,
+        ..Default::default()
+    };
+    let mut spec = spec("several", CHANGES, options);
+    spec.incremental
+        .get_or_insert_default()
+        .set_ddl(DdlSynchronization::Follow);
+    let project = bed.launch(spec).await;
+    bed.following(&project).await;
+
+    for table in TABLES {
+        let insert = format!("INSERT INTO shop.{table} VALUES (1)");
+        client.query_drop(&insert).await.unwrap();
+    }
+    for statement in [
+        "RENAME TABLE shop.a TO shop.renamed",
+        "INSERT INTO shop.renamed VALUES (2)",
+        "DROP TABLE shop.b, shop.c, shop.d",
+    ] {
+        client.query_drop(statement).await.unwrap();
+    }
+    project.wait_caught_up(&bed.node).await.unwrap();
+
+    // The partitions of the messages with such a member, in ascending order.
+    let messages = committed(&bed.bootstrap(), "all_of_several");
+    let partitions = |member: &str, values: &[&str]| -> Vec<i32> {
+        let mut found = Vec::new();
+        for (partition, message) in messages
+            .iter()
+            .flat_map(|(p, list)| list.iter().map(move |m| (p, m)))
+        {
+            let is_wanted = (message["recordType"] == "DDL") == (member == "ddlType");
+            if is_wanted
+                && values
+                    .iter()
+                    .any(|value| message["allMetaData"][member] == *value)
+            {
+                found.push(*partition);
+            }
+        }
+        found
+    };
+    for (kind, tables) in [
+        ("RENAME_TABLE", &["a", "renamed"][..]),
+        ("DROP_TABLE", &["b", "c", "d"]),
+    ] {
+        let mut of_rows = partitions("table_name", tables);
+        of_rows.dedup();
+        assert!(of_rows.len() > 1, "{tables:?} share a partition");
+        assert_eq!(partitions("ddlType", &[kind]), of_rows, "{kind}");
+    }
 }
 
 /// Messages are keyed by a chosen column and hold the chosen rows, columns and kinds of changes only, under their names at the

@@ -1,7 +1,7 @@
 //! A claim on a [`crate::TopicSink`]: the fenced right to write a component's messages.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -11,10 +11,11 @@ use std::{
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use oms_codec::PartitionRule;
 use oms_core::{
     Applier, ApplyCheckpoint, ChunkReceipt, ChunkWriter, Claim, ClaimNumber, DdlAnnouncement, Failure,
-    LaneId, LaneState, MessageClaim, MessageSink, PARTITION_NOTES, RecordWriter, Row, SinkOptions, TableName,
-    TablePair, TopicPlan, codes,
+    LaneId, LaneState, Message, MessageClaim, MessageSink, PARTITION_NOTES, RecordWriter, Row, SinkOptions,
+    TableName, TablePair, TopicPlan, codes,
 };
 use oms_plan::{OversizePolicy, Publication};
 
@@ -362,7 +363,7 @@ impl Claim for TopicClaim {
             .await
     }
 
-    /// To each topic of the tables once, naming the first of them there.
+    /// To each partition of the tables once, naming the first of them there.
     async fn announce(&self, announcement: &DdlAnnouncement) -> Result<(), Failure> {
         let state_store = &self.state_store;
         let known = state_store.notes().lock().clone();
@@ -379,28 +380,41 @@ impl Claim for TopicClaim {
         let note = serde_json::to_vec(&announcement.number)
             .map_err(|e| Failure::new(codes::apply::INTERNAL, "writing a note").with_source(e))?;
         let mut notes = vec![(ANNOUNCEMENT_NOTE.to_owned(), Some(Bytes::from(note)))];
-        let (mut messages, mut done) = (Vec::new(), Vec::new());
+
+        let mut messages = Vec::new();
+        let mut partition_counts = BTreeMap::new();
+        let mut reached = BTreeSet::new();
         for (source, published) in &announcement.tables {
             let topic = self.publication.table(source, published)?.topic.clone();
-            if done.contains(&topic) {
-                continue;
-            }
-            let note = known.get(&note_of(&topic)).cloned();
-            let found = used(&*self.queue, &self.publication, &topic, None, published, note).await;
-            let (used, is_new) = match found {
-                // No consumer can miss the statement. The claim for the table's rows fails next, which can park it.
-                Err(failure) if failure.code() == codes::message::TOPIC_NAME => continue,
-                found => found.map_err(|failure| failure.about_table(source))?,
+            let partitions = match partition_counts.get(&topic) {
+                Some(count) if self.publication.rule == PartitionRule::Table => *count,
+                // Under the other rules, the tables of a topic share their partitions.
+                Some(_) => continue,
+                None => {
+                    let note = known.get(&note_of(&topic)).cloned();
+                    let found = used(&*self.queue, &self.publication, &topic, None, published, note).await;
+                    let (count, is_new) = match found {
+                        // No consumer can miss the statement. The claim for the table's rows fails next, which can park it.
+                        Err(failure) if failure.code() == codes::message::TOPIC_NAME => continue,
+                        found => found.map_err(|failure| failure.about_table(source))?,
+                    };
+                    if is_new {
+                        notes.push((note_of(&topic), Some(Bytes::from(count.to_string()))));
+                    }
+                    partition_counts.insert(topic.clone(), count);
+                    count
+                }
             };
-            if is_new {
-                notes.push((note_of(&topic), Some(Bytes::from(used.to_string()))));
-            }
-            let about = self
-                .context
-                .statement(announcement, &topic, used, published, (self.clock)())?;
+
+            let mut about =
+                self.context
+                    .statement(announcement, &topic, partitions, published, (self.clock)())?;
+            let partition_of = |message: &Message| (message.topic.clone(), message.partition);
+            about.retain(|message| !reached.contains(&partition_of(message)));
+            reached.extend(about.iter().map(partition_of));
             messages.extend(about);
-            done.push(topic);
         }
+
         state_store.write(messages, notes).await
     }
 

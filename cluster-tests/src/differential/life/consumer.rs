@@ -1,6 +1,6 @@
 //! A plain consumer: it upserts and deletes rows by key, applies DDL messages, and knows nothing that no message says.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use anyhow::{Context, ensure};
 use oms_testbed::NamedRow;
@@ -29,8 +29,33 @@ pub(super) fn key(row: &NamedRow) -> Vec<String> {
     columns.map(|(_, value)| value.clone()).collect()
 }
 
+/// The messages, split after each RENAME of a table that is keyed by its name. Its later changes may be in another partition,
+/// so the manual tells consumers to wait there.
+fn split_at_renames(messages: &[Message]) -> Vec<Vec<&Message>> {
+    let keyed_by_name: BTreeSet<&String> = messages
+        .iter()
+        .filter(|message| message.is_keyed_by_name && matches!(message.effect, Effect::Change { .. }))
+        .map(|message| &message.table)
+        .collect();
+
+    let mut parts: BTreeMap<usize, Vec<&Message>> = BTreeMap::new();
+    let mut renames_by_partition: BTreeMap<i32, usize> = BTreeMap::new();
+    for message in messages {
+        let renames = renames_by_partition.entry(message.partition).or_default();
+        parts.entry(*renames).or_default().push(message);
+
+        if let Effect::Statement(statement) = &message.effect
+            && let Some(DdlEffect::RenameTable { new, .. }) = DdlEffect::of(statement)
+            && keyed_by_name.contains(&new)
+        {
+            *renames += 1;
+        }
+    }
+    parts.into_values().collect()
+}
+
 /// The messages in one of the orders that Kafka allows: runs of random length from random partitions.
-fn shuffled<'m>(messages: &'m [Message], random: &mut StdRng) -> Vec<&'m Message> {
+fn shuffled<'m>(messages: Vec<&'m Message>, random: &mut StdRng) -> Vec<&'m Message> {
     let mut by_partition: BTreeMap<i32, VecDeque<&Message>> = BTreeMap::new();
     for message in messages {
         by_partition
@@ -55,7 +80,8 @@ impl Consumer {
     /// Reads all messages, with the partitions in a random order.
     pub(super) fn read(messages: &[Message], random: &mut StdRng) -> anyhow::Result<Self> {
         let mut consumer = Self::default();
-        for message in shuffled(messages, random) {
+        let parts = split_at_renames(messages).into_iter();
+        for message in parts.flat_map(|part| shuffled(part, random)) {
             consumer
                 .apply(message)
                 .with_context(|| format!("cannot apply {message:?}"))?;
@@ -133,4 +159,60 @@ fn align(row: NamedRow, example: Option<&NamedRow>) -> NamedRow {
         .keys()
         .map(|column| (column.clone(), value(column)))
         .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use rand::SeedableRng;
+
+    use super::*;
+
+    fn row(price: &str) -> NamedRow {
+        NamedRow::from([
+            ("id".to_owned(), "1".to_owned()),
+            ("price".to_owned(), price.to_owned()),
+        ])
+    }
+
+    /// The prices with which consumers end if a row's update follows a RENAME in another partition than its insert.
+    fn final_prices(is_keyed_by_name: bool) -> BTreeSet<String> {
+        let message = |table: &str, partition, effect| Message {
+            table: table.to_owned(),
+            partition,
+            is_keyed_by_name,
+            effect,
+        };
+        let rename = || Effect::Statement("RENAME TABLE t1 TO t2".to_owned());
+        let messages = [
+            message(
+                "t1",
+                0,
+                Effect::Change {
+                    before: None,
+                    after: Some(row("old")),
+                },
+            ),
+            message("t1", 0, rename()),
+            message("t1", 2, rename()),
+            message(
+                "t2",
+                2,
+                Effect::Change {
+                    before: Some(row("old")),
+                    after: Some(row("new")),
+                },
+            ),
+        ];
+
+        (0..20)
+            .map(|seed| Consumer::read(&messages, &mut StdRng::seed_from_u64(seed)).unwrap())
+            .map(|consumer| consumer.with_columns_of(&RowsByTable::new())["t2"][0]["price"].clone())
+            .collect()
+    }
+
+    #[test]
+    fn it_waits_at_a_rename_only_for_a_table_that_is_keyed_by_its_name() {
+        assert_eq!(Vec::from_iter(final_prices(true)), ["new"]);
+        assert_eq!(Vec::from_iter(final_prices(false)), ["new", "old"]);
+    }
 }

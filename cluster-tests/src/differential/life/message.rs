@@ -8,6 +8,7 @@ use oms_testbed::{NamedRow, SchemaRegistry};
 use serde_json::Value;
 
 use super::{
+    NAME,
     key_values::{Encoding, normalized},
     topic::TopicFormat,
 };
@@ -29,7 +30,16 @@ pub(super) enum Effect {
 pub(super) struct Message {
     pub(super) table: String,
     pub(super) partition: i32,
+    /// Whether its key is its table's name, as for a table without a row key.
+    pub(super) is_keyed_by_name: bool,
     pub(super) effect: Effect,
+}
+
+/// A message as the broker has it.
+pub(super) struct RawMessage {
+    pub(super) partition: i32,
+    pub(super) key: Vec<u8>,
+    pub(super) value: Vec<u8>,
 }
 
 pub(super) struct MessageDecoder<'r> {
@@ -47,15 +57,17 @@ impl<'r> MessageDecoder<'r> {
         }
     }
 
-    pub(super) async fn decode(&mut self, partition: i32, value: &[u8]) -> anyhow::Result<Message> {
+    pub(super) async fn decode(&mut self, message: &RawMessage) -> anyhow::Result<Message> {
+        let value = message.value.as_slice();
         let (table, effect) = match self.format {
             TopicFormat::Default => of_default(&serde_json::from_slice(value)?)?,
             TopicFormat::Debezium3 => of_debezium(&serde_json::from_slice::<Value>(value)?["payload"])?,
             TopicFormat::Debezium3Avro => of_debezium(&self.avro_as_json(value).await?)?,
         };
         Ok(Message {
+            is_keyed_by_name: message.key == format!("{NAME}.{table}").as_bytes(),
             table,
-            partition,
+            partition: message.partition,
             effect,
         })
     }

@@ -23,7 +23,7 @@ use tokio::task::spawn_blocking;
 
 use super::{
     NAME,
-    message::{Message, MessageDecoder},
+    message::{Message, MessageDecoder, RawMessage},
 };
 
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -67,9 +67,6 @@ impl TopicFormat {
         }
     }
 }
-
-/// The value of a message, with its partition.
-type RawMessage = (i32, Vec<u8>);
 
 /// The topics that a life's project creates. Their names have one prefix.
 #[derive(Clone)]
@@ -179,8 +176,8 @@ impl Topics {
         let mut decoder = MessageDecoder::new(self.format, &self.registry);
         let mut messages = Vec::new();
 
-        for (partition, value) in raw {
-            messages.push(decoder.decode(partition, &value).await?);
+        for message in &raw {
+            messages.push(decoder.decode(message).await?);
         }
         Ok(messages)
     }
@@ -265,11 +262,11 @@ impl Topics {
                     }
                     Some(Err(error)) => return Err(error.into()),
                     Some(Ok(message)) => {
-                        messages.extend(
-                            message
-                                .payload()
-                                .map(|value| (message.partition(), value.to_vec())),
-                        );
+                        messages.extend(message.payload().map(|value| RawMessage {
+                            partition: message.partition(),
+                            key: message.key().unwrap_or_default().to_vec(),
+                            value: value.to_vec(),
+                        }));
                     }
                 }
             }

@@ -283,6 +283,20 @@ async fn a_life_from_oceanbase_reconciles_after_ddl_and_switches_over_and_back_l
     assert!(stops.iter().any(|stop| stop == "OMS-SRC-0019"), "{stops:?}");
 }
 
+/// The seed gives a table whose only key has a prefix, beside one with a row key.
+#[tokio::test(flavor = "multi_thread")]
+async fn reconciling_empties_only_a_table_without_a_row_key_long() {
+    use Operation::*;
+    let route = from_oceanbase(ServerKind::SeekDb, DestinationKind::Database(ServerKind::Mysql84));
+    let plan = LifeCyclePlan {
+        ddl: DdlMode::Stop,
+        operations: vec![CatchUp, Write, MoveColumn, Write, CatchUp],
+        ..LifeCyclePlan::for_route(368_289_706, route, false)
+    };
+    let stops = end_equal(route, vec![plan]).await;
+    assert!(stops.iter().any(|stop| stop == "OMS-SRC-0019"), "{stops:?}");
+}
+
 /// The seed gives Avro, and a table whose only key has a prefix, so that its repair needs a truncate event.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_repair_truncates_the_avro_topic_of_a_table_without_a_row_key_long() {

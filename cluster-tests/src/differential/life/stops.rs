@@ -6,7 +6,11 @@ use anyhow::{Context, ensure};
 use oms_proto::v1::{ErrorInfo, Project, ProjectAction, TableState, TakeActionRequest};
 use rand::{RngExt, seq::IteratorRandom as _};
 
-use super::project::{LifeCycleRun, tables};
+use super::{
+    NAME,
+    project::{LifeCycleRun, tables},
+};
+use crate::differential::key::is_prefixed;
 
 /// More stops than this in one life mean that a way out leads nowhere.
 const MAX_STOPS: usize = 25;
@@ -217,11 +221,30 @@ impl LifeCycleRun<'_> {
             }
         }
 
+        self.note_keyless_repairs().await?;
         self.is_copying = true;
         self.is_reconciling = true;
         self.command("project set life incremental.lost_changes=reconcile")
             .await?;
         self.command("project resume life").await
+    }
+
+    /// Reconciling repairs all tables. One without a row key cannot be compared, so it is emptied and copied.
+    async fn note_keyless_repairs(&mut self) -> anyhow::Result<()> {
+        let mut session = self.source.session().await?;
+        let query = format!(
+            "SELECT table_name FROM information_schema.statistics \
+             WHERE table_schema = '{NAME}' AND column_name = 'id' AND non_unique = 0"
+        );
+        let with_unique_key = session.rows(&query).await?.concat();
+
+        for table in session.tables().await? {
+            let has_prefix = table.columns.iter().any(|column| is_prefixed(&column.name));
+            if has_prefix || !with_unique_key.contains(&table.name) {
+                self.judge.warrants.note_keyless_repair(table.name);
+            }
+        }
+        Ok(())
     }
 
     /// Makes the project stop at the next DDL again.

@@ -24,7 +24,7 @@ pub(super) struct Warrants {
     removed_tables: BTreeSet<String>,
     /// Since the last check, the user has asked for a copy, or a copy has been interrupted and may remove its own rows.
     allows_all: bool,
-    /// The tables without a row key whose topics the user has repaired since then, which takes a TRUNCATE message.
+    /// The tables without a row key that the user has repaired since then, which empties them.
     keyless_repairs: BTreeSet<String>,
     /// The removals that were checked.
     checked: Vec<String>,
@@ -109,7 +109,11 @@ impl Warrants {
 
     fn covers(&self, removal: &LoggedRemoval) -> bool {
         match removal {
-            LoggedRemoval::Row(table, row) => is_shadow(table) || self.removed_keys.contains(&key(row)),
+            LoggedRemoval::Row(table, row) => {
+                is_shadow(table)
+                    || self.keyless_repairs.contains(table)
+                    || self.removed_keys.contains(&key(row))
+            }
             LoggedRemoval::Statement(statement) => removed_by(statement)
                 .into_iter()
                 .all(|table| self.removed_tables.contains(table) || self.keyless_repairs.contains(table)),

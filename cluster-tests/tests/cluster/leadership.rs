@@ -89,6 +89,9 @@ async fn the_leader_is_where_it_is_wanted_and_nothing_moves_long() {
     assert!(flows < PAUSE, "{flows:?}");
     assert_eq!(owners(&d).await, before);
 
+    // A new leader knows a voter to be alive only from its next heartbeat.
+    d.cluster.settled().await.unwrap();
+
     // In good order: the leader hands over and stops; the second best region leads until it is back.
     d.cluster.node_mut(2).stop().unwrap();
     let (took, after) = leads(&d, 3).await;

@@ -172,6 +172,8 @@ pub enum Feature {
     KeptAcceptedRows,
     /// Held traffic moves only if logins and sessions allow it, and a cancelled switchover keeps its verification.
     GuardedCutover,
+    /// Options that a spec does not name have their safe values, and earlier specs name the values that they must keep.
+    SafeDefaults,
 }
 
 impl Feature {
@@ -255,6 +257,7 @@ impl Feature {
             | Self::LastingOrphans
             | Self::KeptAcceptedRows
             | Self::GuardedCutover => 11,
+            Self::SafeDefaults => 12,
         }
     }
 }

@@ -23,7 +23,7 @@ use crate::{
 /// does, is added.
 ///
 /// Every node puts it into what it registers. `node/docs/design/upgrades.md` lists what each level brings.
-pub const FEATURE_LEVEL: u32 = 11;
+pub const FEATURE_LEVEL: u32 = 12;
 
 /// The lowest level of a cluster in which this binary runs components or changes specs. Their code has no paths for lower ones.
 pub const MIN_RUNNING_LEVEL: u32 = 8;

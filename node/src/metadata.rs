@@ -1,6 +1,10 @@
 //! The daemon's handle to the replicated metadata, and the Raft state machine that holds it.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
 use oms_actors::{Clock, SystemClock};
 use oms_core::{ErrorCode, Failure, codes};
@@ -20,12 +24,15 @@ use crate::security::access::Principal;
 #[derive(Default)]
 pub(crate) struct MetaStateMachine {
     state: Arc<MetaState>,
+    /// [`MetaState::with_former_defaults`] of `state`, computed for its first reader.
+    upgraded: OnceLock<Option<Arc<MetaState>>>,
 }
 
 impl StateMachine for MetaStateMachine {
     type View = Arc<MetaState>;
 
     fn apply(&mut self, _index: u64, command: &[u8]) -> Vec<u8> {
+        self.upgraded.take();
         Arc::make_mut(&mut self.state).apply_bytes(command)
     }
 
@@ -34,12 +41,16 @@ impl StateMachine for MetaStateMachine {
     }
 
     fn restore(&mut self, snapshot: &[u8]) -> Result<(), RestoreError> {
+        self.upgraded.take();
         self.state = Arc::new(MetaState::restore(snapshot).map_err(|e| RestoreError(e.to_string()))?);
         Ok(())
     }
 
     fn view(&self) -> Arc<MetaState> {
-        self.state.clone()
+        let upgraded = self
+            .upgraded
+            .get_or_init(|| self.state.with_former_defaults().map(Arc::new));
+        upgraded.as_ref().unwrap_or(&self.state).clone()
     }
 }
 

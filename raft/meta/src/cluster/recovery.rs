@@ -31,7 +31,10 @@ impl MetaState {
             destination::note_restore(Arc::make_mut(project), records_ends);
         }
 
+        let level_before = self.feature_level();
         let id = self.keep_only_node(now_ms, survivor);
+        self.migrate(level_before);
+
         self.tokens = Arc::default();
         self.fence_former_owners(now_ms);
         id

@@ -1,4 +1,4 @@
-//! Converts work that an earlier release left under way. It runs once, with the entry that raises the cluster to level 9.
+//! Converts work that an earlier release left under way. Each part runs once, when the cluster reaches its level.
 
 use std::sync::Arc;
 
@@ -11,14 +11,18 @@ use crate::{
 };
 
 impl MetaState {
-    /// Migrates the projects if the cluster has just reached level 9 from `level_before`.
+    /// Migrates the state for the levels that the cluster has just reached from `level_before`.
     pub(crate) fn migrate(&mut self, level_before: u32) {
-        if level_before >= Feature::TablePipeline.level() || !self.supports(Feature::TablePipeline) {
-            return;
+        let new_levels = level_before.saturating_add(1)..=self.feature_level();
+
+        if new_levels.contains(&Feature::TablePipeline.level()) {
+            for record in self.projects.values_mut().map(Arc::make_mut) {
+                move_programs(record);
+                number_waiting_statement(record);
+            }
         }
-        for record in self.projects.values_mut().map(Arc::make_mut) {
-            move_programs(record);
-            number_waiting_statement(record);
+        if new_levels.contains(&Feature::SafeDefaults.level()) {
+            self.name_former_defaults();
         }
     }
 }

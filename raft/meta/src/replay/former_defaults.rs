@@ -1,0 +1,149 @@
+//! The defaults of releases before level 12 that stored specs keep, because a change in mid-stream would do harm.
+//!
+//! They are written into the specs as if the user had named them, so no other code knows of them.
+
+use std::sync::Arc;
+
+use oms_proto::{
+    Feature,
+    v1::{ConflictGranularity, ConflictOptions, GroupSpec, ProjectSpec},
+};
+
+use crate::MetaState;
+
+impl MetaState {
+    /// The state as it will be at level 12, or `None` if it has that level.
+    ///
+    /// Until the last node is upgraded, the specs cannot be changed, and this binary must still run them as the older nodes do.
+    pub fn with_former_defaults(&self) -> Option<Self> {
+        if self.supports(Feature::SafeDefaults) {
+            return None;
+        }
+
+        let mut state = self.clone();
+        state.name_former_defaults();
+        Some(state)
+    }
+
+    pub(super) fn name_former_defaults(&mut self) {
+        let projects = self.projects.values_mut().map(Arc::make_mut);
+        let project_specs = projects.filter_map(|record| record.public.as_mut()?.spec.as_mut());
+        project_specs.for_each(name_in_project);
+
+        let templates = Arc::make_mut(&mut self.templates).values_mut();
+        let template_specs = templates.filter_map(|template| template.spec.as_mut());
+        template_specs.for_each(name_in_project);
+
+        let groups = self.groups.values_mut().map(Arc::make_mut);
+        let group_specs = groups.filter_map(|record| record.public.as_mut()?.spec.as_mut());
+        group_specs.for_each(name_in_group);
+    }
+}
+
+fn name_in_project(spec: &mut ProjectSpec) {
+    if let Some(rule) = &mut spec.conflicts {
+        name_in_conflict_rule(rule);
+    }
+}
+
+fn name_in_group(spec: &mut GroupSpec) {
+    if let Some(rule) = &mut spec.conflicts {
+        name_in_conflict_rule(rule);
+    }
+}
+
+/// Sites that decide one conflict by different rules end with different rows.
+fn name_in_conflict_rule(rule: &mut ConflictOptions) {
+    if rule.granularity() == ConflictGranularity::Unspecified {
+        rule.set_granularity(ConflictGranularity::Row);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use oms_proto::{
+        meta::{NodeRecord, ProjectRecord, RegisterNode, State},
+        v1::Project,
+    };
+    use prost::Message;
+
+    use super::*;
+    use crate::{MetaCommand, VERSION, command};
+
+    fn node(id: u64, feature_level: u32) -> NodeRecord {
+        NodeRecord {
+            id,
+            feature_level,
+            address: format!("node{id}:7070"),
+            ..Default::default()
+        }
+    }
+
+    /// Two nodes of a level, and the project `p` with this spec.
+    fn stored(level: u32, spec: ProjectSpec) -> MetaState {
+        let project = Project {
+            id: "p".to_owned(),
+            spec: Some(spec),
+            ..Default::default()
+        };
+        let state = State {
+            version: VERSION,
+            nodes: vec![node(1, level), node(2, level)],
+            projects: vec![ProjectRecord {
+                public: Some(project),
+                ..Default::default()
+            }],
+            ..Default::default()
+        };
+        MetaState::restore(&state.encode_to_vec()).unwrap()
+    }
+
+    fn with_conflict_rule() -> ProjectSpec {
+        ProjectSpec {
+            conflicts: Some(ConflictOptions::default()),
+            ..Default::default()
+        }
+    }
+
+    fn upgrade(state: &mut MetaState, id: u64) {
+        let node = Some(node(id, 12));
+        let reply = state.apply_bytes(&command(1, MetaCommand::RegisterNode(RegisterNode { node })));
+        assert_eq!(
+            oms_proto::meta::Reply::decode(reply.as_slice()).unwrap().refusal,
+            None
+        );
+    }
+
+    fn granularity(state: &MetaState) -> ConflictGranularity {
+        let spec = state.project("p").unwrap().public.as_ref().unwrap().spec.as_ref();
+        spec.unwrap().conflicts.as_ref().unwrap().granularity()
+    }
+
+    #[test]
+    fn former_defaults_are_read_at_once_and_stored_with_the_last_upgrade() {
+        let mut state = stored(11, with_conflict_rule());
+
+        upgrade(&mut state, 1);
+        assert_eq!(granularity(&state), ConflictGranularity::Unspecified);
+        assert_eq!(
+            granularity(&state.with_former_defaults().unwrap()),
+            ConflictGranularity::Row
+        );
+
+        upgrade(&mut state, 2);
+        assert_eq!(granularity(&state), ConflictGranularity::Row);
+        assert!(state.with_former_defaults().is_none());
+    }
+
+    #[test]
+    fn only_a_backup_from_before_level_12_gets_former_defaults() {
+        for (level, expected) in [
+            (11, ConflictGranularity::Row),
+            (12, ConflictGranularity::Unspecified),
+        ] {
+            let mut state = stored(level, with_conflict_rule());
+            state.recover(1, node(0, 12));
+            assert_eq!(granularity(&state), expected, "level {level}");
+        }
+    }
+}

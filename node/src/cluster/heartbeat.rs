@@ -32,7 +32,7 @@ use super::{
     load::LoadMeter,
     peer::PeerChannels,
 };
-use crate::{daemon::ending::FatalErrorSignal, metadata::Metadata, security::trust::NodeConnect};
+use crate::{daemon::ending::FatalErrorSignal, metadata::Metadata};
 
 /// Heartbeats whose answers are waited for, at most.
 const MAX_IN_FLIGHT: usize = 4;
@@ -62,7 +62,6 @@ pub(crate) struct HeartbeatSender {
     pub(crate) lease: Arc<Lease>,
     pub(crate) liveness: Arc<LivenessTable>,
     pub(crate) peers: Arc<PeerChannels>,
-    pub(crate) connect: NodeConnect,
     pub(crate) host: Arc<ComponentHost>,
     pub(crate) ending: FatalErrorSignal,
     pub(crate) cluster_id: String,
@@ -454,11 +453,6 @@ impl HeartbeatSender {
                 match fatal.into_iter().find(|code| code.as_str() == refusal.code) {
                     Some(code) => Err(Failure::new(code, refusal.message)),
                     None => {
-                        // This node has slept while the others learned to prove who they are.
-                        if refusal.code == codes::cluster::NOT_A_NODE.as_str() {
-                            self.connect.secure();
-                            self.peers.forget_all();
-                        }
                         tracing::debug!(address, "no lease: {status}");
                         Ok(())
                     }

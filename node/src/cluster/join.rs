@@ -37,14 +37,12 @@ pub struct JoinOptions {
     pub witness: bool,
 }
 
-/// The ids, key and feature level that the cluster gives a node that it has admitted.
+/// The ids and the key that the cluster gives a node that it has admitted.
 pub(crate) struct JoinAdmission {
     pub(crate) cluster: String,
     pub(crate) node: u64,
     /// Opens sealed passwords.
     pub(crate) key: [u8; KEY_LEN],
-    /// The feature level that all nodes support; 0 if the answering node is too old to report it.
-    pub(crate) feature_level: u32,
 }
 
 /// The identity, address and location of a node that asks to join.
@@ -152,7 +150,6 @@ async fn ask_one(
         key: secret.open_key(request, &response)?,
         cluster: response.cluster_id,
         node: response.node_id,
-        feature_level: response.feature_level,
     })
 }
 

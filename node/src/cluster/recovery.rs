@@ -171,7 +171,7 @@ fn restore_folder(config: &NodeConfig, file: &[u8], key: Option<&[u8]>) -> Resul
 
 /// The identity of this directory as a node of a new cluster.
 fn new_cluster_identity(identity: &Identity, node_id: u64) -> Identity {
-    let mut next = identity.admitted(&uuid::Uuid::new_v4().to_string(), node_id, false);
+    let mut next = identity.admitted(&uuid::Uuid::new_v4().to_string(), node_id);
     // Like one that joined: if its metadata were lost, it must not found an empty cluster in its place.
     next.joined = true;
     next

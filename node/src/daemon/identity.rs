@@ -8,8 +8,6 @@ use serde::{Deserialize, Serialize};
 use super::durable_file;
 
 const FILE: &str = "identity";
-/// The file in which directories from before multi-node clusters keep their cluster id.
-const OLD_FILE: &str = "cluster-id";
 const VERSION: u32 = 2;
 /// The entries that a directory may already hold when a node joins with it.
 const ALLOWED_ENTRIES: &[&str] = &[
@@ -41,10 +39,6 @@ pub(crate) struct Identity {
     /// Whether the node only votes, as was said when it joined.
     #[serde(default)]
     pub(crate) witness: bool,
-    /// Whether all nodes can prove who they are, as far as it was seen. Older versions know no such field, and
-    /// cannot be members then.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) secured: bool,
 }
 
 impl Identity {
@@ -57,7 +51,6 @@ impl Identity {
             folder: uuid::Uuid::new_v4().to_string(),
             joined: false,
             witness: false,
-            secured: false,
         }
     }
 
@@ -73,21 +66,10 @@ impl Identity {
     }
 
     /// This identity as a member of the given cluster.
-    pub(crate) fn admitted(&self, cluster: &str, node: u64, secured: bool) -> Self {
+    pub(crate) fn admitted(&self, cluster: &str, node: u64) -> Self {
         Self {
             cluster: cluster.to_owned(),
             node,
-            secured,
-            ..self.clone()
-        }
-    }
-
-    /// This identity, marked as belonging to a cluster in which all nodes use TLS. Versions that cannot do that refuse
-    /// the directory then.
-    pub(crate) fn secured(&self) -> Self {
-        Self {
-            version: VERSION,
-            secured: true,
             ..self.clone()
         }
     }
@@ -97,7 +79,7 @@ impl Identity {
         self.node != 0 && !self.cluster.is_empty()
     }
 
-    /// Reads the directory's identity; a directory from before there were clusters is node 1 of its own.
+    /// Reads the directory's identity.
     ///
     /// # Errors
     /// `OMS-CLUSTER-0002` when the file does not say who the node is, `OMS-CLUSTER-0005` when a newer version
@@ -105,11 +87,7 @@ impl Identity {
     pub(crate) fn read(dir: &Path) -> Result<Option<Self>, Failure> {
         let path = dir.join(FILE);
         let Some(text) = text_of(&path)? else {
-            let old = text_of(&dir.join(OLD_FILE))?;
-            return Ok(old.map(|cluster| Self {
-                cluster: cluster.trim().to_owned(),
-                ..Self::founder()
-            }));
+            return Ok(None);
         };
         let damaged = |why: String| {
             Failure::new(
@@ -117,13 +95,18 @@ impl Identity {
                 format!("{}: {why}", path.display()),
             )
         };
-        let value: serde_json::Value = serde_json::from_str(&text).map_err(|e| damaged(e.to_string()))?;
+        let mut value: serde_json::Value = serde_json::from_str(&text).map_err(|e| damaged(e.to_string()))?;
         let version = value.get("version").and_then(serde_json::Value::as_u64);
         if version.is_some_and(|v| v > u64::from(VERSION)) {
             return Err(Failure::new(
                 codes::cluster::UNSUPPORTED_FORMAT,
                 format!("{} was written by a newer version of omsnode", path.display()),
             ));
+        }
+
+        // Releases up to 0.6.0 noted there that nodes use TLS, which they now always do.
+        if let Some(fields) = value.as_object_mut() {
+            fields.remove("secured");
         }
         let identity: Self = serde_json::from_value(value).map_err(|e| damaged(e.to_string()))?;
         let whole =
@@ -189,7 +172,7 @@ mod tests {
         new.write(dir.path()).unwrap();
         assert_eq!(Identity::read(dir.path()).unwrap().unwrap(), new);
         assert!(!new.is_member());
-        let member = new.admitted("c", 7, false);
+        let member = new.admitted("c", 7);
         member.write(dir.path()).unwrap();
         let read = Identity::read(dir.path()).unwrap().unwrap();
         assert_eq!((read.node, read.folder.as_str()), (7, new.folder.as_str()));
@@ -197,11 +180,14 @@ mod tests {
     }
 
     #[test]
-    fn an_old_folder_is_the_first_node_of_its_cluster() {
+    fn the_identity_of_release_0_6_is_read() {
         let dir = tempfile::tempdir().unwrap();
-        std::fs::write(dir.path().join(OLD_FILE), "abc\n").unwrap();
+        let text = r#"{"version":2,"cluster":"c","node":2,"folder":"f","joined":true,"secured":true}"#;
+        std::fs::write(dir.path().join(FILE), text).unwrap();
+
         let read = Identity::read(dir.path()).unwrap().unwrap();
-        assert_eq!((read.cluster.as_str(), read.node, read.joined), ("abc", 1, false));
+
+        assert_eq!((read.cluster.as_str(), read.node), ("c", 2));
     }
 
     #[test]

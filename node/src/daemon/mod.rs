@@ -16,7 +16,6 @@ use std::{net::SocketAddr, path::Path, sync::Arc, time::Duration};
 use oms_actors::ComponentHost;
 use oms_config::{AddressFile, NodeConfig};
 use oms_core::{ErrorCode, Failure, codes};
-use oms_proto::Feature;
 use oms_raft::{RaftHandle, RaftRole, TcpConnect};
 use thiserror::Error;
 use tokio::{net::TcpListener, task::JoinHandle};
@@ -196,7 +195,7 @@ impl Daemon {
         let identity = match Identity::read(dir)? {
             Some(identity) if identity.is_member() => {
                 let tls = own_tls(&identity, &Vault::open(dir, false)?)?;
-                let peers = PeerChannels::new(Arc::new(NodeConnect::new(tls.client, true)));
+                let peers = PeerChannels::new(Arc::new(NodeConnect::new(tls.client)));
                 join::check_cluster(&options.seeds, &identity, &peers).await?;
                 identity
             }
@@ -303,8 +302,7 @@ async fn admit(
     };
     let admission = join::ask(options, &newcomer, peers).await?;
     Vault::store(dir, &admission.key)?;
-    let secured = admission.feature_level >= Feature::PeerTls.level();
-    let identity = identity.admitted(&admission.cluster, admission.node, secured);
+    let identity = identity.admitted(&admission.cluster, admission.node);
     identity.write(dir)?;
     tracing::info!(cluster = %identity.cluster, node = identity.node, "this node was let in");
     Ok(identity)

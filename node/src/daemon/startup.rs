@@ -1,7 +1,7 @@
 //! Assembles a node: consensus, the API and the background tasks.
 
 use std::{
-    path::{Path, PathBuf},
+    path::Path,
     sync::{Arc, atomic::AtomicU64},
     time::Duration,
 };
@@ -51,7 +51,7 @@ use crate::{
     security::{
         access::Authenticator,
         secrets::Vault,
-        trust::{AccessGate, ConnectionAcceptor, NodeConnect, all_support_tls, console_tls},
+        trust::{AccessGate, ConnectionAcceptor, NodeConnect, console_tls},
     },
 };
 
@@ -70,22 +70,18 @@ pub(super) async fn run(
     let (node, record) = describe(config, &place, &identity);
     let lease_length = Duration::from_millis(config.lease_ms);
     let tls = own_tls(&identity, &vault)?;
-    let connect = NodeConnect::new(tls.client, identity.secured);
+    let connect = NodeConnect::new(tls.client);
     let raft = open_consensus(dir, &identity, node, lease_length, connect.clone()).await?;
     let metadata = Metadata::new(raft.clone());
     refuse_removed(&metadata)?;
     let registered = register_if_sole_voter(&raft, &metadata, &identity, &record).await?;
-    if all_support_tls(&*metadata.state()?) {
-        connect.secure();
-    }
 
-    let backend = backend(config, &identity, metadata, vault, connect.clone()).await?;
+    let backend = backend(config, &identity, metadata, vault, connect).await?;
     let address_file = AddressFile::publish(dir, place.address).map_err(|e| io_error(dir, &e))?;
     let cancel = CancellationToken::new();
     let incoming = ConnectionAcceptor {
         tls: tls.server,
         console_tls: console_tls(&config.console)?,
-        nodes: connect.clone(),
     };
     let gate =
         AccessGate::new(config.clients == "known").with_open_metrics(config.metrics_clients == "anyone");
@@ -99,7 +95,6 @@ pub(super) async fn run(
         lease: lease.clone(),
         liveness: backend.liveness.clone(),
         peers: backend.peers.clone(),
-        connect: connect.clone(),
         host: backend.host.clone(),
         ending: ending.clone(),
         cluster_id: backend.cluster_id.clone(),
@@ -115,9 +110,6 @@ pub(super) async fn run(
     let leadership_transfer = spawn_leader_tasks(&mut tasks, &backend, lease.clone());
     spawn_housekeeping(&mut tasks, &backend, dir, influxdb);
     tracing::info!(address = %place.address, node = identity.node, data_dir = %dir.display(), "node is ready");
-    tasks.once("peer TLS", |cancel| {
-        secure_peers(connect, backend.metadata.clone(), identity, dir.clone(), cancel)
-    });
     Ok(Daemon {
         address: place.address,
         cancel,
@@ -296,26 +288,6 @@ fn spawn_housekeeping(tasks: &mut TaskSupervisor, backend: &Backend, dir: &Path,
     tasks.once("login warning", |cancel| {
         backend.authentication.clone().warn_if_open(cancel)
     });
-}
-
-/// Switches to TLS between nodes once all of them can, and records that.
-async fn secure_peers(
-    connect: NodeConnect,
-    metadata: Metadata,
-    identity: Identity,
-    dir: PathBuf,
-    cancel: CancellationToken,
-) {
-    cancel
-        .run_until_cancelled_owned(connect.clone().secure_when_possible(metadata))
-        .await;
-    // Else the first calls after a restart, before the metadata are read, would be in plain text.
-    if connect.is_secured()
-        && !identity.secured
-        && let Err(failure) = identity.secured().write(&dir)
-    {
-        tracing::warn!("not noted that nodes talk under TLS: {failure}");
-    }
 }
 
 async fn open_consensus(

@@ -185,20 +185,6 @@ async fn a_node_that_stops_says_so() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_old_folder_becomes_the_first_node() {
-    let mut first = Node::first().await;
-    let cluster = first.cluster().await.id;
-    first.stop().await;
-    // Directories from before there were clusters hold only the cluster's id.
-    std::fs::remove_file(first.dir.path().join("identity")).unwrap();
-    std::fs::write(first.dir.path().join("cluster-id"), &cluster).unwrap();
-    first.restart().await;
-    assert_eq!((first.id(), first.cluster().await.id), (1, cluster));
-    let second = first.another().await;
-    assert_eq!(second.id(), 2);
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn a_leader_without_a_majority_reports_no_leader() {
     let mut nodes = three().await;
     nodes[1].crash();

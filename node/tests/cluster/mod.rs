@@ -5,4 +5,3 @@ mod bed;
 mod join;
 mod leadership;
 mod members;
-mod older;

@@ -72,11 +72,6 @@ impl PeerChannels {
             .map_err(|why| Failure::new(codes::api::INVALID_ARGUMENT, why))
     }
 
-    /// Forgets all connections.
-    pub(crate) fn forget_all(&self) {
-        self.channels.lock().clear();
-    }
-
     /// Drops the connection to an address, so that the next client reconnects. For one that got no answer, since
     /// packets into a cut network can hold up a connection long after the cut has healed.
     pub(crate) fn forget(&self, address: &str) {

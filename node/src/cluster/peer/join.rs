@@ -3,7 +3,6 @@
 use oms_core::{Failure, codes};
 use oms_meta::{FEATURE_LEVEL, MetaCommand, MetaState};
 use oms_proto::{
-    Feature,
     meta::{AdmitNode, NodeRecord, TokenRecord},
     peer::{JoinRequest, JoinResponse},
     v1::NodeState,
@@ -37,14 +36,8 @@ pub(crate) async fn join(backend: &Backend, request: JoinRequest) -> Result<Join
     let node = admit(metadata, &request).await?;
     tracing::info!(node, address = %request.address, token = %request.token_id, "a node was let in");
     let nonce = fresh_nonce()?;
-    // An older joining node would not find it in the proof.
-    let told = request.feature_level >= Feature::PeerTls.level();
     let mut response = JoinResponse {
-        feature_level: if told {
-            level_in_use(&*metadata.state()?)
-        } else {
-            0
-        },
+        feature_level: level_in_use(&*metadata.state()?),
         version: JOIN_VERSION,
         cluster_id: backend.cluster_id.clone(),
         node_id: node,

@@ -169,21 +169,16 @@ fn request_transcript(r: &JoinRequest) -> Vec<u8> {
 }
 
 fn response_transcript(request: &JoinRequest, r: &JoinResponse) -> Vec<u8> {
-    let level = r.feature_level.to_be_bytes();
-    let mut all: Vec<&[u8]> = vec![b"omsnode join response", &request.proof];
-    let (version, node) = (r.version.to_be_bytes(), r.node_id.to_be_bytes());
-    all.extend([
-        &version[..],
+    fields(&[
+        b"omsnode join response",
+        &request.proof,
+        &r.version.to_be_bytes(),
         r.cluster_id.as_bytes(),
-        &node,
+        &r.node_id.to_be_bytes(),
         &r.sealed_key,
         &r.nonce,
-    ]);
-    // Older nodes neither say nor prove it.
-    if r.feature_level != 0 {
-        all.push(&level);
-    }
-    fields(&all)
+        &r.feature_level.to_be_bytes(),
+    ])
 }
 
 #[cfg(test)]

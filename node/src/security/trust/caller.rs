@@ -20,8 +20,6 @@ pub(crate) enum Caller {
     Web,
     /// A caller on another machine without credentials.
     Unauthenticated,
-    /// A caller without credentials, while older nodes, which have none, may be members.
-    Unproven,
 }
 
 impl Caller {
@@ -39,16 +37,16 @@ impl Caller {
         }
     }
 
-    /// Classifies a caller without a certificate. `secured`: whether nodes have one.
-    pub(super) fn uncertified(local: Option<SocketAddr>, remote: Option<SocketAddr>, secured: bool) -> Self {
+    /// Classifies a caller without a certificate.
+    pub(super) fn uncertified(local: Option<SocketAddr>, remote: Option<SocketAddr>) -> Self {
         let is_local = remote.is_some_and(|remote| {
             let ip = remote.ip().to_canonical();
             ip.is_loopback() || local.is_some_and(|local| local.ip().to_canonical() == ip)
         });
-        match (secured, is_local) {
-            (false, _) => Self::Unproven,
-            (true, true) => Self::Local,
-            (true, false) => Self::Unauthenticated,
+        if is_local {
+            Self::Local
+        } else {
+            Self::Unauthenticated
         }
     }
 }
@@ -60,13 +58,11 @@ mod tests {
     #[test]
     fn neighbours_are_known_by_their_address() {
         let at = |text: &str| Some(text.parse::<SocketAddr>().unwrap());
-        let who = |local, remote| Caller::uncertified(at(local), at(remote), true);
+        let who = |local, remote| Caller::uncertified(at(local), at(remote));
         assert_eq!(who("10.0.0.5:7070", "10.0.0.5:4000"), Caller::Local);
         assert_eq!(who("127.0.0.1:7070", "127.0.0.9:4000"), Caller::Local);
         assert_eq!(who("[::]:7070", "[::ffff:127.0.0.1]:4000"), Caller::Local);
         assert_eq!(who("10.0.0.5:7070", "10.0.0.6:4000"), Caller::Unauthenticated);
-        assert_eq!(Caller::uncertified(None, None, true), Caller::Unauthenticated);
-        let early = Caller::uncertified(at("10.0.0.5:1"), at("10.0.0.6:1"), false);
-        assert_eq!(early, Caller::Unproven);
+        assert_eq!(Caller::uncertified(None, None), Caller::Unauthenticated);
     }
 }

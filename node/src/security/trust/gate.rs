@@ -80,7 +80,7 @@ impl AccessGate {
         if told.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
             *told = Some(Instant::now());
             tracing::warn!(
-                "{} calls like a node and does not prove that it is one: it has an older version, or belongs to another cluster",
+                "{} calls like a node and does not prove that it is one: it may belong to another cluster",
                 from.ip()
             );
         }
@@ -90,7 +90,7 @@ impl AccessGate {
     /// `OMS-CLUSTER-0034` for who would have to be a node, `OMS-API-0011` for an unknown client.
     fn check(&self, path: &str, caller: Caller) -> Result<(), Failure> {
         match (purpose(path), caller) {
-            (CallAudience::Anyone, _) | (_, Caller::Node | Caller::Unproven) => Ok(()),
+            (CallAudience::Anyone, _) | (_, Caller::Node) => Ok(()),
             (CallAudience::Nodes, _) => Err(Failure::new(
                 codes::cluster::NOT_A_NODE,
                 "the caller did not prove that it is a node of this cluster",
@@ -183,7 +183,6 @@ mod tests {
             assert_eq!(allowed(known, Caller::Client), [JOIN, LIST, HEALTH]);
             assert_eq!(allowed(known, Caller::Local), [JOIN, LIST, HEALTH]);
             assert_eq!(allowed(known, Caller::Web), [JOIN, LIST, HEALTH]);
-            assert_eq!(allowed(known, Caller::Unproven), [JOIN, BEAT, VOTE, LIST, HEALTH]);
         }
         assert_eq!(allowed(true, Caller::Unauthenticated), [JOIN, HEALTH]);
         assert_eq!(allowed(false, Caller::Unauthenticated), [JOIN, LIST, HEALTH]);

@@ -21,7 +21,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::either::Either;
 use tonic::transport::server::Connected;
 
-use super::{Caller, NodeConnect, authority::NODE};
+use super::{Caller, authority::NODE};
 
 /// First byte of a TLS connection: a record of the handshake. Plain HTTP/2 begins with a `P`.
 const TLS_HANDSHAKE_BYTE: u8 = 22;
@@ -63,7 +63,7 @@ impl ConnectionOrigin {
 
     /// Whether the caller is on this machine, whatever it has shown.
     pub(crate) fn is_local(&self) -> bool {
-        Caller::uncertified(self.local, self.from, true) == Caller::Local
+        Caller::uncertified(self.local, self.from) == Caller::Local
     }
 }
 
@@ -72,8 +72,6 @@ pub(crate) struct ConnectionAcceptor {
     pub(crate) tls: Arc<ServerConfig>,
     /// For callers that ask for another name than a node's.
     pub(crate) console_tls: Option<Arc<ServerConfig>>,
-    /// Knows whether all nodes can prove who they are.
-    pub(crate) nodes: NodeConnect,
 }
 
 impl ConnectionAcceptor {
@@ -120,11 +118,7 @@ impl ConnectionAcceptor {
 
     async fn identify(&self, stream: TcpStream) -> io::Result<AcceptedConnection> {
         stream.set_nodelay(true)?;
-        let uncertified = Caller::uncertified(
-            stream.local_addr().ok(),
-            stream.peer_addr().ok(),
-            self.nodes.is_secured(),
-        );
+        let uncertified = Caller::uncertified(stream.local_addr().ok(), stream.peer_addr().ok());
         let mut first = [0];
         if stream.peek(&mut first).await? == 0 {
             return Err(io::ErrorKind::UnexpectedEof.into());
@@ -136,13 +130,12 @@ impl ConnectionAcceptor {
                 certificate: None,
             });
         }
-        let place = Caller::uncertified(stream.local_addr().ok(), stream.peer_addr().ok(), true);
         let handshake = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
         let (config, uncertified) = match &self.console_tls {
             Some(console) if handshake.client_hello().server_name() != Some(NODE) => (
                 console,
-                if place == Caller::Local {
-                    place
+                if uncertified == Caller::Local {
+                    uncertified
                 } else {
                     Caller::Web
                 },

@@ -15,7 +15,7 @@ mod tests;
 
 pub(crate) use authority::{ClusterAuthority, NodeTls};
 pub(crate) use caller::Caller;
-pub(crate) use connect::{ForeignNodeError, NodeConnect, all_support_tls};
+pub(crate) use connect::{ForeignNodeError, NodeConnect};
 pub(crate) use console_tls::console_tls;
 pub(crate) use credentials::client_credentials;
 pub use credentials::issue_credentials;

@@ -28,14 +28,13 @@ struct GatedPort {
     _running: DropGuard,
 }
 
-async fn port(authority: &ClusterAuthority, secured: bool) -> GatedPort {
+async fn port(authority: &ClusterAuthority) -> GatedPort {
     let tls = authority.node().unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let incoming = ConnectionAcceptor {
         tls: tls.server,
         console_tls: None,
-        nodes: NodeConnect::new(tls.client, secured),
     };
     let gate = AccessGate::new(true);
     let (_, health) = tonic_health::server::health_reporter();
@@ -50,8 +49,8 @@ async fn port(authority: &ClusterAuthority, secured: bool) -> GatedPort {
     }
 }
 
-fn node(authority: &ClusterAuthority, secured: bool) -> NodeConnect {
-    NodeConnect::new(authority.node().unwrap().client, secured)
+fn node(authority: &ClusterAuthority) -> NodeConnect {
+    NodeConnect::new(authority.node().unwrap().client)
 }
 
 fn channel(connect: &dyn PeerConnector, port: &GatedPort) -> Channel {
@@ -81,11 +80,11 @@ async fn lists(channel: Channel) -> Status {
 #[tokio::test]
 async fn nodes_prove_who_they_are() {
     let ours = ClusterAuthority::new("c1", &KEY).unwrap();
-    let port = port(&ours, true).await;
+    let port = port(&ours).await;
     // Another node of the cluster has made the same authority from the same key.
     let other = ClusterAuthority::new("c1", &KEY).unwrap();
     assert_eq!(
-        votes(channel(&node(&other, true), &port)).await.code(),
+        votes(channel(&node(&other), &port)).await.code(),
         Code::Unimplemented
     );
     let plain = error_of(&votes(channel(&TcpConnect, &port)).await);
@@ -100,10 +99,10 @@ async fn nodes_prove_who_they_are() {
 #[tokio::test]
 async fn clusters_do_not_mix() {
     let ours = ClusterAuthority::new("c1", &KEY).unwrap();
-    let port = port(&ours, true).await;
+    let port = port(&ours).await;
     for (cluster, key) in [("c2", KEY), ("c1", [8; 32])] {
         let theirs = ClusterAuthority::new(cluster, &key).unwrap();
-        let refused = votes(channel(&node(&theirs, true), &port)).await;
+        let refused = votes(channel(&node(&theirs), &port)).await;
         let mut cause: Option<&(dyn std::error::Error + 'static)> = Some(&refused);
         while let Some(error) = cause.filter(|e| !e.is::<ForeignNodeError>()) {
             cause = error.source();
@@ -113,30 +112,9 @@ async fn clusters_do_not_mix() {
 }
 
 #[tokio::test]
-async fn nothing_has_to_be_proven_while_older_nodes_are_members() {
-    let ours = ClusterAuthority::new("c1", &KEY).unwrap();
-    let port = port(&ours, false).await;
-    let connect = node(&ours, false);
-    let early = channel(&connect, &port);
-    assert_eq!(votes(early.clone()).await.code(), Code::Unimplemented);
-    assert_eq!(
-        votes(channel(&TcpConnect, &port)).await.code(),
-        Code::Unimplemented
-    );
-    // Who has learned already that all can do it is understood, too.
-    connect.secure();
-    assert_eq!(votes(channel(&connect, &port)).await.code(), Code::Unimplemented);
-    assert_eq!(
-        votes(early).await.code(),
-        Code::Unimplemented,
-        "an open connection stays"
-    );
-}
-
-#[tokio::test]
 async fn clients_are_known_for_a_while() {
     let ours = ClusterAuthority::new("c1", &KEY).unwrap();
-    let port = port(&ours, true).await;
+    let port = port(&ours).await;
     let connect = async |from: Duration, until: Duration| {
         let issued = ours.client("alice", from, until).unwrap();
         let tls = ClientTlsConfig::new()
@@ -165,7 +143,7 @@ async fn clients_are_known_for_a_while() {
 #[tokio::test]
 async fn credentials_of_earlier_releases_stay_valid() {
     let ours = ClusterAuthority::new("c1", &KEY).unwrap();
-    let port = port(&ours, true).await;
+    let port = port(&ours).await;
     let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ED25519).unwrap();
     let params = rcgen::CertificateParams::new([super::authority::CLIENT.to_owned()]).unwrap();
     let certificate = params.signed_by(&key, &ours.issuer).unwrap();

@@ -16,17 +16,13 @@ use oms_testbed::{
 };
 use tokio::time::Instant;
 
-use crate::wording::{NEWER_VERSION, UNPROVEN_NODE};
+use crate::wording::UNPROVEN_NODE;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// The feature level of this version.
-const LEVEL: u32 = 11;
+const LEVEL: u32 = 12;
 /// The last feature level that changed how schemas are converted.
 const CONVERSION_LEVEL: u32 = 9;
-/// The feature level that templates need, and all that is told of objects.
-const TEMPLATES: u32 = 4;
-/// The feature level from which on nodes talk under TLS.
-const TLS: u32 = 6;
 /// No row may be waited for longer while nodes are restarted in good order.
 const LONGEST: Duration = Duration::from_secs(10);
 
@@ -148,26 +144,13 @@ async fn conversion_level(d: &Deployment, through: u8) -> u32 {
     created.spec.unwrap().schema.unwrap().conversion_level
 }
 
-/// While an old node is there, nothing that it would not understand is let in, whoever is asked, and everything else is.
+/// While an old node is there, all that it understands is let in, whoever is asked.
 async fn mixed(d: &Deployment, bank: &Bank, new: u8, old: u8, level: u32, when: &str) {
-    assert_eq!(
-        conversion_level(d, new).await,
-        level.min(CONVERSION_LEVEL),
-        "{when}"
-    );
+    assert_eq!(conversion_level(d, new).await, CONVERSION_LEVEL, "{when}");
     for through in [new, old] {
         let name = format!("{when} {new} {through}").replace(' ', "_");
         let said = template(d, through, &name, ProjectSpec::default()).await;
-        if level >= TEMPLATES {
-            said.unwrap_or_else(|(code, details)| panic!("{when}: {code} {details}"));
-            continue;
-        }
-        let (code, details) = said.unwrap_err();
-        if through == new {
-            assert_eq!(code, "OMS-CLUSTER-0020", "{when}: {details}");
-            let id = d.cluster.id_of(old, new).await.unwrap();
-            assert!(details.contains(&format!("node {id} ")), "{when}: {details}");
-        }
+        said.unwrap_or_else(|(code, details)| panic!("{when}: {code} {details}"));
     }
     assert_eq!(
         d.cluster.cluster(new).await.unwrap().feature_level,
@@ -182,12 +165,12 @@ async fn mixed(d: &Deployment, bank: &Bank, new: u8, old: u8, level: u32, when: 
         let seen = d.cluster.nodes(asked).await.unwrap();
         assert_eq!(seen.len(), 3, "{when}");
     }
-    migrates_a_schema(d, new, old, level, when).await;
+    migrates_a_schema(d, new, old, when).await;
     goes_on(d, bank, when).await;
 }
 
 /// A project goes through its schema migration on the upgraded node, whose records the old ones must understand.
-async fn migrates_a_schema(d: &Deployment, new: u8, old: u8, level: u32, when: &str) {
+async fn migrates_a_schema(d: &Deployment, new: u8, old: u8, when: &str) {
     let project = ProjectClient {
         name: format!("{}_{new}", when.replace(' ', "_")),
     };
@@ -256,7 +239,7 @@ async fn migrates_a_schema(d: &Deployment, new: u8, old: u8, level: u32, when: &
         assert!(told.iter().any(|o| o.kind() == kind), "{when}: {told:?}");
     }
     let timed = told.iter().any(|o| o.started_at_ms != 0);
-    assert_eq!(timed, level >= TEMPLATES, "{when}: {told:?}");
+    assert!(timed, "{when}: {told:?}");
     for id in &others {
         member.client(&["node", "uncordon", id]).unwrap();
     }
@@ -325,12 +308,7 @@ async fn an_older_version_is_upgraded_node_by_node_long() {
     d.cluster.node_mut(member).stop().unwrap();
     d.cluster.node_mut(member).set_binary(&old);
     let log = d.cluster.refused(member, None).await.unwrap();
-    let why = if level >= TLS {
-        "OMS-CLUSTER-0020"
-    } else {
-        NEWER_VERSION
-    };
-    assert!(log.contains(why), "{log}");
+    assert!(log.contains("OMS-CLUSTER-0020"), "{log}");
     d.cluster.node_mut(member).set_binary(&new);
     d.cluster.start(member, None).await.unwrap();
     d.cluster.settled().await.unwrap();

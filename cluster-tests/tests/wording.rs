@@ -369,9 +369,6 @@ phrases! {
     "node/src/agent/guard.rs" {
         LEASE_EXPIRED = "the lease has run out",
     }
-    "node/src/daemon/identity.rs" {
-        NEWER_VERSION = "newer version",
-    }
     "node/src/ocp/client.rs" {
         NOT_OCP = "the answer is not one of OCP",
         TRACE_ID = "trace id",

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use oms_core::Failure;
-use oms_proto::Feature;
 use tokio::time::timeout;
 
 use crate::{Context, MetadataStore};
@@ -16,8 +15,7 @@ pub(super) async fn drop_unused(metadata: &dyn MetadataStore, context: &Context)
     let state = metadata.state()?;
     let record = state.project(context.id.project().as_str());
     // A forced release may leave a writer behind, which only the end record fences.
-    let Some(record) = record.filter(|r| state.supports(Feature::HiddenTablesDropped) && !r.release_forced)
-    else {
+    let Some(record) = record.filter(|r| !r.release_forced) else {
         return Ok(());
     };
     let was_written_at_source = record

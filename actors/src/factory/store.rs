@@ -6,10 +6,7 @@ use oms_connector::SourceOptions;
 use oms_core::{ComponentKind, Failure, LoopFilter, LoopPrevention, Position, ProjectId};
 use oms_meta::{direction_ended, emergency_switchover, keeps_slot, verification_order};
 use oms_plan::{captured_tables, facts, log_family, old_row_needs, options::incremental, position};
-use oms_proto::{
-    Feature,
-    v1::{ComponentState, ConflictOptions},
-};
+use oms_proto::v1::{ComponentState, ConflictOptions};
 
 use super::{AssignedComponent, full_import::sync_epoch, shared_log};
 use crate::{
@@ -52,7 +49,6 @@ impl AssignedComponent<'_> {
             alters_tables_for: alters_tables.then(|| old_row_needs(spec, &project.selection, destination)),
             tables: captured_tables(project),
             wants_transactions: true,
-            names_lost_rows: self.factory.metadata.state()?.supports(Feature::LostRows),
             needs_transactions: spec.conflicts.as_ref().is_some_and(ConflictOptions::has_counters),
             loop_filter: reads_journal.then(|| LoopFilter::of(id)),
             ..self.source_options(id.as_str())

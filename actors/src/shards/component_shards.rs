@@ -3,9 +3,9 @@
 use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use oms_core::{ComponentId, ComponentKind, Epoch, Failure, ShardAccess, ShardEvent, ShardSession, Shards};
+use oms_core::{ComponentId, Epoch, Failure, ShardAccess, ShardEvent, ShardSession, Shards};
 use oms_meta::{MetaCommand, MetaState, shards_of};
-use oms_proto::{Feature, meta::RequestShards, v1::NodeState};
+use oms_proto::{meta::RequestShards, v1::NodeState};
 
 use super::ShardRegistry;
 use crate::{ComponentLog, Metadata};
@@ -44,11 +44,7 @@ impl Shards for ComponentShards {
         loop {
             let is_due = match self.metadata.state() {
                 Ok(state) if self.assigned(&state).is_some() => return,
-                Ok(state) => {
-                    is_cluster(&state)
-                        && (self.id.kind() != ComponentKind::IncrSync
-                            || state.supports(Feature::TablePipeline))
-                }
+                Ok(state) => is_cluster(&state),
                 Err(_) => false,
             };
             if is_due {

@@ -10,7 +10,7 @@ use oms_core::{
     Shards, Sink, SinkOptions, Source, SqlDialect, TableMap, TableName, TablePair, codes,
 };
 use oms_plan::{NewTables, ProjectPlan, RemovalMessages, RouteRefusal, server_id};
-use oms_proto::{Feature, meta::ProjectRecord};
+use oms_proto::meta::ProjectRecord;
 use oms_verify::ReadRateLimit;
 
 use super::state::selection::TableSelection;
@@ -166,11 +166,6 @@ impl TableSyncSettings {
             }
         }
         Ok(planned)
-    }
-
-    /// Whether all nodes have feature level 9, so that no node of level 8 can take a copy set over.
-    pub(super) fn has_level_9(&self) -> Result<bool, Failure> {
-        Ok(self.metadata.state()?.supports(Feature::TablePipeline))
     }
 
     /// Whether the destination is a queue.

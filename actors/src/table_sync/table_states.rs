@@ -171,13 +171,7 @@ impl TableStates {
         let record = self.record();
         let (context, _) = self.owner()?;
 
-        let has_level_9 = self.settings.has_level_9()?;
-        let report = state_report(
-            &record,
-            self.settings.project.to_string(),
-            context.epoch.0,
-            has_level_9,
-        );
+        let report = state_report(&record, self.settings.project.to_string(), context.epoch.0);
         if reported.as_ref() == Some(&report) {
             return Ok(());
         }

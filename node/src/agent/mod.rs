@@ -296,8 +296,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn components_wait_for_a_node_below_level_8() {
-        for (feature_level, runs) in [(6, false), (7, false), (8, true), (9, true)] {
+    fn components_wait_for_a_node_before_the_previous_release() {
+        for (feature_level, runs) in [(6, false), (10, false), (11, true), (12, true)] {
             let node = |id, feature_level| NodeRecord {
                 id,
                 feature_level,
@@ -305,7 +305,7 @@ mod tests {
             };
             let state = State {
                 version: oms_meta::VERSION,
-                nodes: vec![node(1, 9), node(2, feature_level)],
+                nodes: vec![node(1, 12), node(2, feature_level)],
                 ..Default::default()
             };
             let state = MetaState::restore(&state.encode_to_vec()).unwrap();

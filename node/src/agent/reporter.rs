@@ -5,7 +5,6 @@ use oms_actors::{ReportedFact, Reporter, RunState, SyncBlocker};
 use oms_core::{ComponentId, ComponentKind, Epoch, ErrorCode, Failure, TableName, TableNameMapping, codes};
 use oms_meta::MetaCommand;
 use oms_proto::{
-    Feature,
     meta::{
         self, ComponentFacts, QualifiedName, ReportBlocker, ReportComponent, SelectedObject,
         SetFollowedTables, SetVerifiedTables, SnapshotPosition,
@@ -121,10 +120,8 @@ impl MetaReporter {
     fn forgettable(&self, dropped: &[TableName]) -> Result<Vec<TableName>, Failure> {
         let state = self.metadata.state()?;
         match state.project(self.id.project().as_str()) {
-            Some(project) if state.supports(Feature::ForgottenTables) => {
-                oms_plan::forgettable_tables(project, dropped)
-            }
-            _ => Ok(Vec::new()),
+            Some(project) => oms_plan::forgettable_tables(project, dropped),
+            None => Ok(Vec::new()),
         }
     }
 
@@ -177,9 +174,7 @@ impl MetaReporter {
                     .cloned()
                     .unwrap_or_default();
                 (blocker.changed, blocker.dropped) = (names(&tables.changed), names(&tables.dropped));
-                if state.supports(Feature::TablePipeline) {
-                    (blocker.statement, blocker.cause) = (number, cause);
-                }
+                (blocker.statement, blocker.cause) = (number, cause);
                 blocker
             }
         };

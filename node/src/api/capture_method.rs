@@ -2,20 +2,12 @@
 
 use oms_connector::Credentials;
 use oms_core::Failure;
-use oms_meta::MetaState;
-use oms_proto::{
-    Feature,
-    v1::{CaptureMethod, Connection, DataSource},
-};
+use oms_proto::v1::{CaptureMethod, Connection, DataSource};
 
 use crate::CONNECTORS;
 
 /// Gives a connection that names no way to capture the best one, and refuses one that the server lacks.
-pub(super) async fn choose(
-    connection: &mut Connection,
-    credentials: &Credentials,
-    state: &MetaState,
-) -> Result<(), Failure> {
+pub(super) async fn choose(connection: &mut Connection, credentials: &Credentials) -> Result<(), Failure> {
     let is_named = connection.capture() != CaptureMethod::Unspecified;
     let record = DataSource {
         connection: Some(connection.clone()),
@@ -25,12 +17,8 @@ pub(super) async fn choose(
         .open(record, credentials.clone())?
         .best_capture()
         .await?;
-    match best {
-        _ if is_named => {}
-        CaptureMethod::Redo if !state.supports(Feature::RedoCapture) => {
-            connection.set_capture(CaptureMethod::Polling)
-        }
-        best => connection.set_capture(best),
+    if !is_named {
+        connection.set_capture(best);
     }
     Ok(())
 }

@@ -91,7 +91,7 @@ impl DataSourceApi {
         }
         connection.enforce_ca();
         let facts = self.try_connection(&connection, credentials.clone()).await?;
-        capture_method::choose(&mut connection, &credentials, &state).await?;
+        capture_method::choose(&mut connection, &credentials).await?;
         let id = new_id()?;
         let (owner, department) = Principal::current()?.ownership();
         let public = DataSource {
@@ -162,7 +162,7 @@ impl DataSourceApi {
         }
         data_source.facts = Some(self.try_connection(&connection, credentials.clone()).await?);
         if request.capture.is_some() {
-            capture_method::choose(&mut connection, &credentials, &*self.0.metadata.state()?).await?;
+            capture_method::choose(&mut connection, &credentials).await?;
         }
         let reconnects = data_source.connection.as_ref() != Some(&connection);
         data_source.connection = Some(connection);

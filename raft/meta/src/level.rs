@@ -26,7 +26,7 @@ use crate::{
 pub const FEATURE_LEVEL: u32 = 12;
 
 /// The lowest level of a cluster in which this binary runs components or changes specs. Their code has no paths for lower ones.
-pub const MIN_RUNNING_LEVEL: u32 = 8;
+pub const MIN_RUNNING_LEVEL: u32 = 11;
 
 const BASE: u32 = Feature::Base.level();
 

@@ -53,9 +53,7 @@ pub struct SourceOptions {
     pub needs_transactions: bool,
     /// Rows become messages, so no table at a destination limits their values.
     pub for_messages: bool,
-    /// Captures name a table that they cannot compare after DDL by [`oms_core::LOST_ROWS`]. Otherwise they truncate it.
-    pub names_lost_rows: bool,
-    /// Decoders give [`oms_core::EventCoordinates`] where the log has them, and captures store what that takes. Feature level 8.
+    /// Decoders give [`oms_core::EventCoordinates`] where the log has them, and captures store what that takes.
     pub coordinates: bool,
     /// [`oms_core::LogSlot::prepare`] may alter tables so that they log these old values, until [`oms_core::LogSlot::release`].
     pub alters_tables_for: Option<OldRowNeeds>,
@@ -103,7 +101,6 @@ impl Default for SourceOptions {
             wants_transactions: false,
             needs_transactions: false,
             for_messages: false,
-            names_lost_rows: false,
             coordinates: false,
             alters_tables_for: None,
             partial_rows: false,

@@ -187,8 +187,7 @@ impl MysqlFamilyMember for TenantMember {
         let mut source = OceanBaseSource::new(endpoint, options.tables)
             .with_selection_changes(options.selection_changes)
             .with_redo_log(self.redo_log.clone())
-            .for_messages(options.for_messages)
-            .naming_lost_rows(options.names_lost_rows);
+            .for_messages(options.for_messages);
         if self.uses_redo_transactions && options.wants_transactions {
             source = source
                 .with_transactions(options.spill_dir.unwrap_or_else(std::env::temp_dir))

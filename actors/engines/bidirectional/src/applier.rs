@@ -282,15 +282,13 @@ impl VersionedApplier {
         };
 
         self.site.vector.add(lost);
-        if self.versioning.has_epochs {
-            self.site.epoch = lost.epoch + 1;
-            self.site.serial += 1;
-            self.site.vector.add(Dot {
-                origin: lost.origin,
-                epoch: self.site.epoch,
-                ..Dot::default()
-            });
-        }
+        self.site.epoch = lost.epoch + 1;
+        self.site.serial += 1;
+        self.site.vector.add(Dot {
+            origin: lost.origin,
+            epoch: self.site.epoch,
+            ..Dot::default()
+        });
         Ok(())
     }
 

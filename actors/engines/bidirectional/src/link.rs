@@ -81,8 +81,6 @@ pub struct Versioning {
     pub capture: String,
     /// The last such move.
     pub start: CaptureStart,
-    /// Whether all nodes know [`SiteState::epoch`], so that it may rise.
-    pub has_epochs: bool,
 }
 
 /// A link during one run of the apply engine.

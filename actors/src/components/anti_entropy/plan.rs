@@ -3,7 +3,7 @@
 use oms_core::{ComponentId, ComponentKind, TableName};
 use oms_meta::MetaState;
 use oms_plan::spec_of;
-use oms_proto::{Feature, v1::VerifyOptions};
+use oms_proto::v1::VerifyOptions;
 
 /// The interval between verifications of a group, unless its spec says otherwise.
 const INTERVAL_SECONDS: u32 = 86_400;
@@ -43,9 +43,7 @@ pub(super) fn label(name: &TableName) -> String {
 impl AntiEntropyPlan {
     /// `None` unless the project's component is to run now.
     pub(super) fn from_metadata(state: &MetaState, project: &str) -> Option<Self> {
-        let topology = state
-            .hosted_topology(project)
-            .filter(|_| state.supports(Feature::VersionVectors))?;
+        let topology = state.hosted_topology(project)?;
         let site_of = |id: &str| topology.sites.iter().position(|site| site == id);
         let mut links = Vec::new();
         for id in &topology.links {

@@ -5,7 +5,6 @@ use std::{collections::HashSet, time::Duration};
 use oms_connector::SchemaFindings;
 use oms_core::{Failure, TableName, listed};
 use oms_plan::mappings;
-use oms_proto::Feature;
 use oms_verify::{Verifier, VerifyOutcome};
 use tokio::time::Instant;
 
@@ -75,7 +74,7 @@ impl TrackingSession<'_> {
             .public
             .as_ref()
             .and_then(|project| project.switchovers.last());
-        if !state.supports(Feature::Reverification) || switchover.is_none_or(|s| s.is_in_write_stop()) {
+        if switchover.is_none_or(|s| s.is_in_write_stop()) {
             return Ok(None);
         }
         Ok(Some(mappings(record).into_iter().map(|m| m.source).collect()))

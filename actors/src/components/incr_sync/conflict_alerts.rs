@@ -79,7 +79,6 @@ impl ConflictAlerts {
         context: &Context,
         sink: &dyn Sink,
         record: &ProjectRecord,
-        can_last: bool,
     ) -> Result<(), Failure> {
         let Some(records) = sink.records(&context.id) else {
             return Ok(());
@@ -105,14 +104,8 @@ impl ConflictAlerts {
             return Ok(());
         };
 
-        if can_last || !report.tables.is_empty() {
-            let first_conflict = if can_last { report.first_conflict } else { 0 };
-            let fact = ReportedFact::OrphansKept(RecentTables {
-                first_conflict,
-                ..report.clone()
-            });
-            context.reporter.facts(fact).await?;
-        }
+        let fact = ReportedFact::OrphansKept(report.clone());
+        context.reporter.facts(fact).await?;
         orphans.note_reported(report);
         Ok(())
     }

@@ -8,7 +8,6 @@ use oms_bidirectional::{
 use oms_core::{
     Claim, ComponentId, Failure, Position, RecordReader, TablePair, TableSchema, codes, site_component,
 };
-use oms_proto::Feature;
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -121,16 +120,12 @@ impl IncrSync {
             return Ok(());
         };
         let state = topology.metadata.state()?;
-        if !state.supports(Feature::ConflictAlerts) {
-            return Ok(());
-        }
 
         let alerts = &mut resolution.alerts;
         alerts.report_discarded(context).await?;
 
-        let can_last = state.supports(Feature::LastingOrphans);
         alerts
-            .report_orphans(context, &*self.sink, topology.record(&state)?, can_last)
+            .report_orphans(context, &*self.sink, topology.record(&state)?)
             .await
     }
 
@@ -177,7 +172,6 @@ impl IncrSync {
             topology: topology.clone(),
             capture,
             start,
-            has_epochs: topology.metadata.state()?.supports(Feature::SiteEpochs),
         })
     }
 

@@ -7,7 +7,6 @@ use oms_core::{ComponentKind, Failure, TableName};
 use oms_meta::MetaCommand;
 use oms_plan::{ItemKind, facts, items, position, spec_of, steps_include};
 use oms_proto::{
-    Feature,
     meta::{KeepObjects, KeptObjects, ProjectRecord},
     v1::{ObjectKind, ObjectName, SchemaObject, StepKind, SwitchoverItem},
 };
@@ -103,10 +102,7 @@ impl ObjectKeeper {
         let ends = SwitchoverDatabases::of(&*self.metadata, &state, record)?;
         let objects = self.read_objects(&ends, record).await?;
 
-        let mut parts = oms_plan::kept::parts(objects)?;
-        if !state.supports(Feature::KeptObjectsInParts) {
-            parts.truncate(1);
-        }
+        let parts = oms_plan::kept::parts(objects)?;
         for (number, part) in parts.into_iter().enumerate() {
             let command = KeepObjects {
                 project: context.id.project().as_str().to_owned(),

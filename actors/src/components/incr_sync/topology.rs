@@ -13,7 +13,6 @@ use oms_plan::{
     position, server_id, spec_of,
 };
 use oms_proto::{
-    Feature,
     meta::{Desired, GroupRecord, ProjectRecord},
     v1::{ComponentState, SiteState::Joining},
 };
@@ -78,9 +77,6 @@ impl ProjectTopology {
 
     /// A project that selects the destination's tables by their names there; `None` if this link keeps no versions.
     fn peer<'s>(&self, state: &'s MetaState) -> Option<&'s ProjectRecord> {
-        if !state.supports(Feature::VersionVectors) {
-            return None;
-        }
         let own = self.record(state).ok()?;
         if state.group_of(own).is_some() {
             return Some(own);

@@ -6,7 +6,7 @@ use std::time::Duration;
 use oms_connector::PreparedTransactions;
 use oms_core::{Failure, codes, listed};
 use oms_meta::SwitchoverOrder;
-use oms_proto::{Feature, v1::TrafficState};
+use oms_proto::v1::TrafficState;
 use tokio::time::Instant;
 
 use super::Switchover;
@@ -37,8 +37,7 @@ impl Switchover {
         let Some(switchover) = ends.scope.switchover() else {
             return Ok(());
         };
-        let can_accept_sessions = self.metadata.state()?.supports(Feature::GuardedCutover);
-        if switchover.traffic() != TrafficState::Held || switchover.set_read_only || !can_accept_sessions {
+        if switchover.traffic() != TrafficState::Held || switchover.set_read_only {
             return Ok(());
         }
 

@@ -25,7 +25,6 @@ use oms_core::{ComponentId, Failure, Position, codes, counted};
 use oms_meta::{MetaCommand, SwitchoverOrder, SwitchoverWork, switchover_order};
 use oms_plan::position;
 use oms_proto::{
-    Feature,
     meta::{ReportSwitchover, report_switchover::Outcome as ReportOutcome},
     v1::{
         ErrorInfo, PrecheckStatus, ProjectState, SourceWrites, SwitchStepKind, SwitchoverAccount,
@@ -388,12 +387,8 @@ impl Switchover {
         &self,
         context: &Context,
         order: &SwitchoverOrder,
-        mut report: SubStepReport,
+        report: SubStepReport,
     ) -> Result<bool, Failure> {
-        if !self.metadata.state()?.supports(Feature::GuardedCutover) {
-            report.items.retain(|item| !item.blocks_traffic);
-        }
-
         let body = MetaCommand::ReportSwitchover(ReportSwitchover {
             project: context.id.project().to_string(),
             epoch: context.epoch.0,

@@ -55,7 +55,7 @@ impl CopySets {
         has_key: bool,
     ) -> Result<CopyMode, Failure> {
         let settings = &self.settings;
-        if has_key && settings.import.existing == ExistingPolicy::Ignore && settings.has_level_9()? {
+        if has_key && settings.import.existing == ExistingPolicy::Ignore {
             let claim = settings
                 .claim(self.states.owner()?.0.epoch, Arc::default(), 1)
                 .await?;

@@ -79,8 +79,8 @@ impl CopySets {
         if !parents.is_empty() {
             let parent_names = parents.iter().map(|(name, _)| name.clone()).collect();
             match candidates.prefill(plan, parent_names) {
-                Some(prefill) if self.settings.has_level_9()? => plan = prefill,
-                _ => return self.states.detach_all(parents).await.map(drop),
+                Some(prefill) => plan = prefill,
+                None => return self.states.detach_all(parents).await.map(drop),
             }
         }
 

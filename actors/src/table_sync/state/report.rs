@@ -18,22 +18,11 @@ use super::{
 /// Characters of a reason or an error in the metadata.
 const REPORTED_CHARACTERS: usize = 600;
 
-/// The report of a record. Level 8 does not know [`TableStatus::needs_no_copy`].
-pub(crate) fn state_report(
-    record: &TableStateRecord,
-    project: String,
-    epoch: u64,
-    has_level_9: bool,
-) -> ReportTableStates {
+/// The report of a record.
+pub(crate) fn state_report(record: &TableStateRecord, project: String, epoch: u64) -> ReportTableStates {
     let mut tables = statuses(record);
     let unlisted = tables.len().saturating_sub(LISTED_TABLE_STATES);
     tables.truncate(LISTED_TABLE_STATES);
-
-    if !has_level_9 {
-        for status in &mut tables {
-            status.needs_no_copy = false;
-        }
-    }
 
     ReportTableStates {
         project,
@@ -175,8 +164,8 @@ mod tests {
         }
     }
 
-    fn report(record: &TableStateRecord, has_level_9: bool) -> ReportTableStates {
-        state_report(record, String::new(), 1, has_level_9)
+    fn report(record: &TableStateRecord) -> ReportTableStates {
+        state_report(record, String::new(), 1)
     }
 
     #[test]
@@ -190,7 +179,7 @@ mod tests {
             .tables
             .insert(name("parent"), waiting().parked(cause(None)));
 
-        let tables = report(&record, true).tables;
+        let tables = report(&record).tables;
 
         let names: Vec<String> = tables
             .into_iter()
@@ -206,11 +195,7 @@ mod tests {
         record.incomplete.insert(name("b"), (cause(None), 0));
         record.tables.insert(name("a"), waiting());
 
-        let states: Vec<TableState> = report(&record, true)
-            .tables
-            .iter()
-            .map(TableStatus::state)
-            .collect();
+        let states: Vec<TableState> = report(&record).tables.iter().map(TableStatus::state).collect();
 
         assert_eq!(states, [TableState::Incomplete, TableState::Waiting]);
     }
@@ -234,18 +219,17 @@ mod tests {
             record.tables.insert(name(&number.to_string()), waiting());
         }
 
-        let report = report(&record, true);
+        let report = report(&record);
 
         assert_eq!(report.tables.len(), LISTED_TABLE_STATES);
         assert_eq!(report.unlisted, 2);
     }
 
     #[test]
-    fn level_8_is_not_told_that_a_table_needs_no_copy() {
+    fn a_table_that_only_waits_needs_no_copy() {
         let mut record = TableStateRecord::default();
         record.tables.insert(name("a"), waiting());
 
-        assert!(report(&record, true).tables[0].needs_no_copy);
-        assert!(!report(&record, false).tables[0].needs_no_copy);
+        assert!(report(&record).tables[0].needs_no_copy);
     }
 }

@@ -6,7 +6,6 @@ use oms_core::{Failure, TableName, TableNameMapping};
 use oms_meta::{MetaCommand, stale_topic_command};
 use oms_plan::{DestinationKind, RemovalMessages, spec_of, table_name};
 use oms_proto::{
-    Feature,
     meta::{ProjectRecord, ReportStaleTopics},
     v1::{ObjectName, StaleTopic},
 };
@@ -103,9 +102,6 @@ impl<'a> StaleTopics<'a> {
     /// Lists a table whose topic has rows under former keys, whatever it was listed for.
     pub(crate) async fn report_former_keys(&self, name: &TableName, reason: &str) -> Result<(), Failure> {
         let stale = StaleTables::from([(name.clone(), reason.to_owned())]);
-        if !self.settings.metadata.state()?.supports(Feature::NewTopics) {
-            return self.report_stale(stale).await;
-        }
 
         let known = self.settings.with_project(listed)?;
         if known.get(name).is_some_and(|entry| entry.needs_new_topic) {

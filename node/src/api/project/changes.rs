@@ -6,11 +6,10 @@ use oms_core::{Failure, codes};
 use oms_meta::{MetaCommand, has_step};
 use oms_plan::{Operation, check_spec};
 use oms_proto::{
-    Feature,
     meta::{AddObjects, DecideObjectChange, ProjectRecord, QualifiedName, RemoveObjects},
     v1::{
-        AddObjectsRequest, DatabaseSelection, DecideObjectChangeRequest, OnExistingRows, Project,
-        ProjectSpec, RemoveObjectsRequest, StepKind,
+        AddObjectsRequest, DatabaseSelection, DecideObjectChangeRequest, Project, ProjectSpec,
+        RemoveObjectsRequest, StepKind,
     },
 };
 use oms_types::ProjectId;
@@ -20,7 +19,6 @@ use super::{
     create::{ResolvedSelection, capabilities, check_transforms, name_large_objects},
     find, obstacle, public, refuse_unsupported,
 };
-use crate::metadata::require_level;
 
 /// Characters of a project's name.
 const MAX_NAME_CHARACTERS: usize = 128;
@@ -77,12 +75,6 @@ impl ProjectApi {
             && !has_step(&spec, StepKind::FullTransfer)
             && !extends_history
             && copied_by_parent;
-        let keeps_rows = spec
-            .full
-            .is_some_and(|full| full.on_existing_rows() == OnExistingRows::Ignore);
-        if copied_by_parent && (keeps_rows || obstacle(&state, record, Operation::CopyTable).is_some()) {
-            require_level(&state, Feature::TablePipeline.level())?;
-        }
         // The tables stream as soon as they are copied, and replicated DDL must find their indexes.
         if let Some(schema) = names.schema.as_mut().filter(|_| copied_by_parent) {
             schema.postpone_indexes = false;

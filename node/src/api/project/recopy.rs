@@ -11,7 +11,6 @@ use oms_plan::{
     tables_with_own_rows, tied_tables, with_descendants,
 };
 use oms_proto::{
-    Feature,
     meta::{ProjectRecord, QualifiedName, Recopy, RequestTableCopy, StartRecopy, TableRequest},
     v1::{ObjectName, RecopyMode, RecopyTablesRequest, RecopyTablesResponse, StepKind},
 };
@@ -194,7 +193,7 @@ impl ProjectApi {
         let merges = merge_ties(record);
         let named = tied_tables(named.clone(), &merges);
         let all_ties = [ties.as_slice(), &merges].concat();
-        let tied = match online && mode != RecopyMode::Repair && state.supports(Feature::TablePipeline) {
+        let tied = match online && mode != RecopyMode::Repair {
             true => with_descendants(named.clone(), &all_ties),
             false => tied_tables(named.clone(), &all_ties),
         };

@@ -3,10 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use oms_meta::{MetaState, operation};
-use oms_proto::{
-    Feature,
-    meta::{AlertRecord, ProjectRecord, UpdateAlerts, change_operations::Change},
-};
+use oms_proto::meta::{AlertRecord, ProjectRecord, UpdateAlerts, change_operations::Change};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -25,11 +22,7 @@ pub(crate) async fn evaluate(backend: Backend, cancel: CancellationToken) {
     let evaluating = async {
         loop {
             tokio::time::sleep(EVALUATION_INTERVAL).await;
-            let state = backend
-                .metadata
-                .state()
-                .ok()
-                .filter(|state| state.supports(Feature::Operations));
+            let state = backend.metadata.state().ok();
             let Some(state) = state.filter(|_| backend.liveness.time_as_leader(Instant::now()).is_some())
             else {
                 since.clear();
@@ -81,8 +74,7 @@ fn message_update(state: &MetaState, conditions: &AlertConditions) -> Option<Cha
         .into_iter()
         .filter_map(|(key, message)| state.alert_update(key, message))
         .collect();
-    let is_wanted = !messages.is_empty() && state.supports(Feature::AlertUpdates);
-    is_wanted.then_some(Change::UpdateAlerts(UpdateAlerts { messages }))
+    (!messages.is_empty()).then_some(Change::UpdateAlerts(UpdateAlerts { messages }))
 }
 
 /// `since` has the time at which each condition was first seen.

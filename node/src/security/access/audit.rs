@@ -3,7 +3,7 @@
 use std::{fmt::Write as _, sync::OnceLock, time::Duration};
 
 use oms_meta::{RESULT_UNKNOWN, operation};
-use oms_proto::{Feature, meta::change_operations::Change, v1::AuditEntry};
+use oms_proto::{meta::change_operations::Change, v1::AuditEntry};
 use prost_reflect::{DescriptorPool, DynamicMessage, FieldDescriptor, Kind, Value};
 
 use super::Principal;
@@ -75,12 +75,7 @@ impl<'m> CallAudit<'m> {
 
     /// Without a leader nothing is changed either.
     async fn store(&self) {
-        if self.metadata.leader().is_none()
-            || !self
-                .metadata
-                .state()
-                .is_ok_and(|state| state.supports(Feature::Operations))
-        {
+        if self.metadata.leader().is_none() {
             return;
         }
         let storing = self

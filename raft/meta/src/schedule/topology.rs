@@ -93,8 +93,7 @@ impl SchedulerPass<'_> {
     pub(super) fn after_rewind(&self, record: &ProjectRecord) -> Option<MetaCommand> {
         let project = record.public.as_ref()?;
         let code = project.error.as_ref()?.code.as_str();
-        let is_promoted = code == codes::src::SERVER_CHANGED.as_str()
-            && self.state.supports(oms_proto::Feature::VersionVectors);
+        let is_promoted = code == codes::src::SERVER_CHANGED.as_str();
         let is_rewound = !project.group.is_empty()
             && project.state() == ProjectState::Failed
             && (code == codes::src::LOG_DIVERGED.as_str() || is_promoted);

@@ -83,7 +83,9 @@ impl Replica {
             // DDL of other databases; the server has some of its own.
             other if !other.contains("soak.") => {}
             other => {
-                let path = other.strip_prefix("TRUNCATE TABLE ");
+                // All rows follow the statement that names a table's rows as lost.
+                let lost = other.strip_prefix(oms_core::LOST_ROWS).and_then(|rest| rest.split_whitespace().nth(2));
+                let path = lost.or(other.strip_prefix("TRUNCATE TABLE "));
                 let table = path.and_then(|path| Table::ALL.into_iter().find(|t| t.path() == path));
                 self.empty(table.unwrap_or_else(|| panic!("nobody sent {statement}")), |_| true);
             }

@@ -214,7 +214,6 @@ impl ModelLink {
             topology: topology.clone(),
             capture: self.capture.0.clone(),
             start: self.capture.1,
-            has_epochs: true,
         };
         let sources = schemas(self.checkpoint.is_altered());
         let destinations = schemas(destination.lock().is_altered());

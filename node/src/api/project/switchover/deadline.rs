@@ -4,7 +4,6 @@ use oms_actors::{SwitchoverDatabases, untracked_plan};
 use oms_core::{Failure, codes};
 use oms_meta::MetaState;
 use oms_proto::{
-    Feature,
     meta::{ProjectRecord, StartSwitchover, WantedWayBack},
     v1::{
         DecideSwitchoverRequest, SwitchStepKind, SwitchStepState, Switchover, SwitchoverDecision,
@@ -73,12 +72,7 @@ impl ProjectApi {
             given => given,
         };
         let wanted = options_of(switchover, max_write_stop_ms);
-        let objects_ms = Box::pin(self.refuse_long_write_stop(&state, record, &wanted)).await?;
-
-        Ok(match state.supports(Feature::GuardedCutover) {
-            true => objects_ms,
-            false => 0,
-        })
+        Box::pin(self.refuse_long_write_stop(&state, record, &wanted)).await
     }
 
     /// Only reads the databases. Returns the estimate of `objects`, or 0 without a deadline.

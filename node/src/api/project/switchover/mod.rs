@@ -9,7 +9,6 @@ use oms_core::{Failure, codes};
 use oms_meta::{MetaCommand, MetaState, planned_switchover, switchover_missing};
 use oms_plan::{Operation, can_be_prepared, deferred, spec_of};
 use oms_proto::{
-    Feature,
     meta::{DecideSwitchover, ProjectRecord, StartSwitchover, WantedWayBack},
     v1::{DecideSwitchoverRequest, Project, StartSwitchoverRequest, SwitchoverDecision, SwitchoverPlan},
 };
@@ -23,7 +22,7 @@ fn can_continue_verification(state: &MetaState, record: &ProjectRecord) -> bool 
         .into_iter()
         .any(|id| super::create::capabilities(state, id).needs_slot);
 
-    state.supports(Feature::GuardedCutover) && !has_slot
+    !has_slot
 }
 
 impl ProjectApi {
@@ -146,7 +145,7 @@ impl ProjectApi {
                 }
             }
             let (mut destination_changes, mut items, mut programs) = (Vec::new(), Vec::new(), 0);
-            if can_begin && wanted.compares_schemas {
+            if can_begin {
                 let ends = SwitchoverDatabases::of(&*self.0.wiring, &state, record)?;
                 match Box::pin(ends.planned_changes()).await {
                     Ok(planned) => (destination_changes, items, programs) = planned,

@@ -92,7 +92,6 @@ pub struct OceanBaseSource {
     as_of: Option<ScnPosition>,
     loop_project: Option<ProjectId>,
     for_messages: bool,
-    names_lost_rows: bool,
     redo_log: RedoLogAccess,
     audit_pause: Duration,
     /// Set if captures emit the source's transactions.
@@ -110,7 +109,6 @@ impl OceanBaseSource {
             as_of: None,
             loop_project: None,
             for_messages: false,
-            names_lost_rows: false,
             redo_log: RedoLogAccess::Off,
             audit_pause: audit::FIRST_PAUSE,
             transaction_spill_dir: None,
@@ -150,15 +148,6 @@ impl OceanBaseSource {
     #[must_use]
     pub fn for_messages(self, for_messages: bool) -> Self {
         Self { for_messages, ..self }
-    }
-
-    /// Sets whether a table that cannot be compared after DDL is named by [`oms_core::LOST_ROWS`], instead of being truncated.
-    #[must_use]
-    pub fn naming_lost_rows(self, names_lost_rows: bool) -> Self {
-        Self {
-            names_lost_rows,
-            ..self
-        }
     }
 
     /// Reads only the keys that the redo log names, where it can. Without this, every cycle scans.

@@ -209,11 +209,7 @@ impl SnapshotPoller<'_> {
             .filter(|(_, rows)| **rows == RetainedRows::Lost)
         {
             tracing::warn!(table = %name, "its earlier rows cannot be compared any more: all of its rows are copied again");
-            statements.push(if self.names_lost_rows {
-                format!("{LOST_ROWS} ALTER TABLE {name} FORCE")
-            } else {
-                format!("TRUNCATE TABLE {name}")
-            });
+            statements.push(format!("{LOST_ROWS} ALTER TABLE {name} FORCE"));
         }
         statements
     }

@@ -68,7 +68,7 @@ impl SnapshotPoller<'_> {
             ));
         }
 
-        // A cycle that has emitted statements, or a TRUNCATE of its own, has yet to emit its rows.
+        // A cycle that has emitted statements, also ones of its own, has yet to emit its rows.
         let defined = self.position.defined;
         if defined.is_some_and(|last| {
             last.scn != self.position.scn + 1 || operations.iter().all(|operation| operation.at != last)

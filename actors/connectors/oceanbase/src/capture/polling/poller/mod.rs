@@ -64,7 +64,6 @@ pub(super) struct SnapshotPoller<'s> {
     loop_project: Option<&'s ProjectId>,
     /// The changes become messages. No unique key refuses those, and consumers act on deletes.
     for_messages: bool,
-    names_lost_rows: bool,
     shared_cycles: Option<SharedCycles>,
     records: &'s RecordSender,
     connections: PollConnections,
@@ -144,7 +143,6 @@ impl<'s> SnapshotPoller<'s> {
             added_tables,
             loop_project,
             for_messages: source.for_messages,
-            names_lost_rows: source.names_lost_rows,
             shared_cycles,
             records,
             connections,

@@ -80,7 +80,7 @@ impl PasswordArgs {
         }
     }
 
-    /// The password that a user gets. OMSNODE_PASSWORD often holds a database's, so only scripts fall back on it, with a warning.
+    /// The password that a user gets. OMSNODE_PASSWORD often holds a database's, so it is never taken for this one.
     pub(crate) async fn new_for_user(&self, context: &Context) -> Result<String, CliError> {
         if let Some(password) = self.explicit(context).await? {
             return Ok(password);
@@ -97,15 +97,9 @@ impl PasswordArgs {
             }
             return Ok(password);
         }
-        let Some(password) = variable("OMSNODE_PASSWORD")? else {
-            return Err(CliError::Usage(
-                "no password: use --password-stdin, --password-env VAR or OMSNODE_NEW_PASSWORD".to_owned(),
-            ));
-        };
-        context.out.warning(
-            "the user's password is taken from OMSNODE_PASSWORD, which data sources use too; set OMSNODE_NEW_PASSWORD instead",
-        )?;
-        Ok(password)
+        Err(CliError::Usage(
+            "no password: use --password-stdin, --password-env VAR or OMSNODE_NEW_PASSWORD".to_owned(),
+        ))
     }
 }
 

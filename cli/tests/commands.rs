@@ -321,6 +321,12 @@ fn a_password_never_needs_the_command_line() {
     let none = CommandOutput::from(with(&[]).output().unwrap());
     assert_eq!(none.code, 2, "{none:?}");
     assert!(none.err.contains("--password-stdin"), "{none:?}");
+    let mut new_user = daemon.command(&["user", "create", "ann", "--role", "root"]);
+    let refused = CommandOutput::from(new_user.env("OMSNODE_PASSWORD", "a database's").output().unwrap());
+    assert!(
+        refused.code == 2 && refused.err.contains("OMSNODE_NEW_PASSWORD"),
+        "{refused:?}"
+    );
     assert_eq!(daemon.run(&["datasource", "update", "x"]).code, 2);
     assert_eq!(daemon.run(&["datasource", "update", "x", "--host", "y"]).code, 0);
     assert_eq!(daemon.script().calls.last().unwrap(), "update x password=false");

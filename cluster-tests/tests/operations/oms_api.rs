@@ -73,11 +73,9 @@ async fn a_script_moves_a_database_under_the_same_roles() {
     let scenario = shop().await;
     Shell::at(&scenario.node).ok("user create ann --role root");
     let shell = Shell::logged_in(&scenario.node, "ann");
-    let warned = shell.run("user create viewer --role root_viewer");
-    assert!(warned.status.success() && String::from_utf8_lossy(&warned.stderr).contains("OMSNODE_PASSWORD"));
+    shell.ok("user create viewer --role root_viewer");
     let own = Shell::logged_in(&scenario.node, "ann").with("OMSNODE_NEW_PASSWORD", "another one");
-    let silent = own.run("user create bob --role user");
-    assert!(silent.status.success() && !String::from_utf8_lossy(&silent.stderr).contains("OMSNODE_PASSWORD"));
+    own.ok("user create bob --role user");
     Shell::at(&scenario.node)
         .with("OMSNODE_PASSWORD", "another one")
         .ok("login bob");

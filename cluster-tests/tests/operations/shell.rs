@@ -22,7 +22,9 @@ impl Shell {
             home: tempfile::tempdir().unwrap(),
             environment: Vec::new(),
         };
-        shell.with("OMSNODE_PASSWORD", PASSWORD)
+        shell
+            .with("OMSNODE_PASSWORD", PASSWORD)
+            .with("OMSNODE_NEW_PASSWORD", PASSWORD)
     }
 
     pub(crate) fn logged_in(node: &OmsNode, user: &str) -> Self {

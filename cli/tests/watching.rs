@@ -215,23 +215,6 @@ fn what_was_true_before_a_change_does_not_end_the_watch() {
 }
 
 #[test]
-fn an_older_node_gives_no_verdict_on_single_tables() {
-    let daemon = daemon(vec![vec![verified(true)]]);
-
-    let ran = daemon.run(&["project", "verify", "shop", "--table", "shop.t", "--wait"]);
-
-    assert_ne!(ran.code, 0, "{ran:?}");
-    assert!(ran.err.contains("upgrade"), "{ran:?}");
-    assert!(
-        !daemon
-            .script()
-            .calls
-            .iter()
-            .any(|call| call.starts_with("verify"))
-    );
-}
-
-#[test]
 fn a_verification_answers_by_exit_code() {
     for (consistent, code) in [(true, 0), (false, 3)] {
         let mut result = verified(consistent);

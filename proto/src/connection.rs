@@ -1,8 +1,8 @@
 //! Connection defaults of each kind of data source, for clients that lack its connector.
 
 use crate::{
-    CONNECTION_SETTINGS, ConnectionSetting,
-    v1::{Connection, DataSourceKind, TlsMode},
+    ConnectionSetting,
+    v1::{DataSourceKind, TlsMode},
 };
 
 /// How connections to a kind of data source are usually written.
@@ -26,16 +26,6 @@ pub struct ConnectionConventions {
     pub changefeed: bool,
     /// Whether a connection may name a path in ZooKeeper.
     pub zookeeper: bool,
-}
-
-impl Connection {
-    /// The name of the first setting that Kafka takes only from feature level 7 on.
-    pub fn level_7_kafka_setting(&self) -> Option<&'static str> {
-        let found = CONNECTION_SETTINGS
-            .iter()
-            .find(|s| s.belongs_to(DataSourceKind::Kafka) && s.level_of(&s.get(self)) == 7);
-        found.map(|setting| setting.name)
-    }
 }
 
 impl DataSourceKind {

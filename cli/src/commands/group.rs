@@ -347,11 +347,8 @@ pub(crate) async fn matching(
     health: Option<HealthState>,
     name: &str,
 ) -> Result<Vec<String>, CliError> {
-    let listed = match context.groups().await?.list_groups(ListGroupsRequest {}).await {
-        // A node before feature level 8 has no groups.
-        Err(status) if status.code() == tonic::Code::Unimplemented => return Ok(Vec::new()),
-        answer => answer.map_err(context.failed())?.into_inner(),
-    };
+    let listed = context.groups().await?.list_groups(ListGroupsRequest {}).await;
+    let listed = listed.map_err(context.failed())?.into_inner();
     let lines = listed
         .groups
         .iter()

@@ -1,5 +1,7 @@
 //! A fake daemon that serves scripted responses over a real socket.
 
+mod groups;
+
 use std::{
     collections::VecDeque,
     pin::Pin,
@@ -82,6 +84,7 @@ impl RunningDaemon {
                     .add_service(component_service_server::ComponentServiceServer::new(
                         served.clone(),
                     ))
+                    .add_service(group_service_server::GroupServiceServer::new(served.clone()))
                     .add_service(node_service_server::NodeServiceServer::new(served.clone()))
                     .add_service(token_service_server::TokenServiceServer::new(served))
                     .serve_with_incoming(TcpListenerStream::new(listener));
@@ -688,7 +691,6 @@ impl project_service_server::ProjectService for FakeDaemon {
         &self,
         _: Request<oms_proto::v1::VerifyTablesRequest>,
     ) -> Result<Response<Project>, Status> {
-        // As a node of an older release.
         Err(Status::unimplemented(""))
     }
     async fn skip_verification(&self, r: Request<ProjectRequest>) -> Result<Response<Project>, Status> {

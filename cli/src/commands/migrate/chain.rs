@@ -63,16 +63,13 @@ impl ProjectChain {
             .rfind(|project| project.switchovers.last().is_some_and(needs))
     }
 
-    /// The node's answer about the writable database. A node of an earlier release has none.
+    /// The node's answer about the writable database. `None` without a project.
     pub(super) async fn writable(&self, context: &Context) -> Result<Option<Writable>, CliError> {
         let Some(first) = self.projects.first() else {
             return Ok(None);
         };
 
-        match migration_of(context, &first.id).await {
-            Ok(migration) => Ok(Some(Writable::of(&migration))),
-            Err(CliError::Usage(older)) => context.out.warning(&older).map(|()| None),
-            Err(error) => Err(error),
-        }
+        let migration = migration_of(context, &first.id).await?;
+        Ok(Some(Writable::of(&migration)))
     }
 }

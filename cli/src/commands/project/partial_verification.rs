@@ -23,15 +23,8 @@ pub(super) async fn verify(
         project: name,
         tables: source_tables(tables)?,
     };
-    let project = match context.projects().await?.verify_tables(request).await {
-        Err(status) if status.code() == tonic::Code::Unimplemented => {
-            return Err(api_error(
-                codes::api::INVALID_ARGUMENT,
-                "this node cannot verify single tables; upgrade it, or leave --table out",
-            ));
-        }
-        begun => begun.map_err(context.failed())?.into_inner(),
-    };
+    let begun = context.projects().await?.verify_tables(request).await;
+    let project = begun.map_err(context.failed())?.into_inner();
     let partial = project
         .partial_verification
         .as_ref()

@@ -89,11 +89,7 @@ pub(super) fn constants() -> BTreeSet<String> {
 
 #[test]
 fn every_constant_of_an_error_code_is_there() {
-    let mut now = constants();
-    now.insert(format!(
-        "NO_WAY_BACK = \"{}\"",
-        oms_types::codes::switchover::NO_WAY_BACK
-    ));
+    let now = constants();
     assert_kept("constants.txt", &now);
 }
 

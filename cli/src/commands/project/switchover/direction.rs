@@ -3,7 +3,6 @@
 use oms_proto::v1::{Migration, MigrationDatabase, ProjectRequest, WritableDatabase};
 use oms_types::swap_end_names;
 use serde::Serialize;
-use tonic::Code;
 
 use crate::{client::Context, error::CliError, output::Output};
 
@@ -13,14 +12,8 @@ pub(crate) async fn migration_of(context: &Context, project: &str) -> Result<Mig
         project: project.to_owned(),
     };
 
-    match context.projects().await?.get_migration(request).await {
-        Ok(found) => Ok(found.into_inner()),
-        Err(status) if status.code() == Code::Unimplemented => Err(CliError::Usage(
-            "the node is older than this command; upgrade it, or for `omsnode migrate` stop it with --stop"
-                .to_owned(),
-        )),
-        Err(status) => Err(context.failed()(status)),
-    }
+    let found = context.projects().await?.get_migration(request).await;
+    Ok(found.map_err(context.failed())?.into_inner())
 }
 
 /// A database, and its role in the first direction.

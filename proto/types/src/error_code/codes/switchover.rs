@@ -1,8 +1,5 @@
 //! Error codes of switchovers.
 
-/// The name of [`NO_REVERSE`] in release 5e7202d.
-pub const NO_WAY_BACK: crate::ErrorCode = NO_REVERSE;
-
 area! {
     BEHIND = "OMS-SWITCH-0001", StopAndAsk, "the destination's lag is too high",
         "What was in the source's log when the precheck began was not at the destination within the allowed lag.",

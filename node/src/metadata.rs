@@ -231,13 +231,14 @@ pub(crate) fn failure_of(error: &RaftError) -> Failure {
     Failure::new(code, error.to_string())
 }
 
-/// Older nodes would misread combinations of a spec's keys that [`level_of`] cannot tell.
+/// A node from before the previous release could misread anything but a change of the membership, which must be able to remove it.
 fn level_to_propose(body: &MetaCommand) -> u32 {
     match body {
-        MetaCommand::CreateProject(_) | MetaCommand::AddObjects(_) | MetaCommand::SetProject(_) => {
-            level_of(body).max(MIN_RUNNING_LEVEL)
-        }
-        _ => level_of(body),
+        MetaCommand::RegisterNode(_)
+        | MetaCommand::AdmitNode(_)
+        | MetaCommand::ChangeNode(_)
+        | MetaCommand::RemoveNode(_) => level_of(body),
+        _ => level_of(body).max(MIN_RUNNING_LEVEL),
     }
 }
 
@@ -277,6 +278,19 @@ mod tests {
             ..Default::default()
         });
         machine.apply(0, &command_of(String::new(), 0, command));
+    }
+
+    #[test]
+    fn only_the_membership_changes_beside_a_node_before_the_previous_release() {
+        assert_eq!(
+            level_to_propose(&MetaCommand::RegisterNode(Default::default())),
+            1
+        );
+        assert_eq!(level_to_propose(&MetaCommand::RemoveNode(Default::default())), 1);
+        assert_eq!(
+            level_to_propose(&MetaCommand::StartSwitchover(Default::default())),
+            11
+        );
     }
 
     #[test]

@@ -17,9 +17,8 @@ pub const CONNECTORS: ConnectorRegistry = ConnectorRegistry(&[
 #[cfg(test)]
 mod tests {
     use oms_connector::Credentials;
-    use oms_meta::{FEATURE_LEVEL, capabilities_of};
+    use oms_meta::capabilities_of;
     use oms_proto::{
-        Feature,
         meta::DataSourceRecord,
         v1::{Connection, DataSource, DataSourceKind},
     };
@@ -54,9 +53,8 @@ mod tests {
                 "{name}"
             );
             assert_eq!(opened.write_freeze().is_ok(), capabilities.write_freeze, "{name}");
-            assert_eq!(descriptor.feature_level, kind.feature_level(), "{name}");
-            assert!(descriptor.feature_level <= FEATURE_LEVEL, "{name}");
-            if descriptor.feature_level < Feature::StoredCapabilities.level() {
+            // Records of release 0.1.0 have no capabilities.
+            if ["mysql", "mariadb", "oceanbase", "kafka", "rocketmq"].contains(name) {
                 let old = DataSourceRecord {
                     public: Some(record),
                     ..Default::default()

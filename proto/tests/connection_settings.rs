@@ -118,21 +118,3 @@ fn an_update_changes_what_it_names() {
     };
     assert_eq!(connection, expected);
 }
-
-#[test]
-fn levels_are_those_of_the_contract() {
-    for (name, level) in [
-        ("host", 1),
-        ("password", 1),
-        ("sasl", 1),
-        ("capture", 7),
-        ("redo_log", 11),
-        ("tls_key_pem", 7),
-    ] {
-        assert_eq!(
-            ConnectionSetting::named(name).unwrap().feature_level(),
-            level,
-            "{name}"
-        );
-    }
-}

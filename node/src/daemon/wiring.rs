@@ -93,9 +93,9 @@ pub(crate) fn stored_capabilities(descriptor: &ConnectorDescriptor) -> DataSourc
     let capabilities = &descriptor.capabilities;
     DataSourceCapabilities {
         product: capabilities.product.to_owned(),
-        feature_level: descriptor.feature_level,
         messages: capabilities.messages.is_some(),
         net_changes: capabilities.net_changes,
         write_freeze: capabilities.write_freeze,
+        ..Default::default()
     }
 }

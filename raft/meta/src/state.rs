@@ -23,7 +23,7 @@ use crate::{
     VERSION,
     cluster::node::is_removed,
     group::group_id,
-    level::{FEATURE_LEVEL, level_of},
+    level::{BASE, FEATURE_LEVEL, level_of},
     operations::AdministrativeState,
 };
 
@@ -353,7 +353,7 @@ impl MetaState {
     pub fn feature_level(&self) -> u32 {
         self.nodes()
             .filter(|node| !is_removed(node))
-            .map(|node| node.feature_level.max(Feature::Base.level()))
+            .map(|node| node.feature_level.max(BASE))
             .min()
             .unwrap_or(FEATURE_LEVEL)
     }

@@ -1085,9 +1085,8 @@ fn choosing() -> command::Body {
 }
 
 #[test]
-fn a_project_that_chooses_rows_needs_level_4_and_reads_as_it_was_written() {
+fn a_project_that_chooses_rows_reads_as_it_was_written() {
     let body = choosing();
-    assert_eq!(level_of(&body), 4);
     let command = Command {
         version: 1,
         user: String::new(),
@@ -1111,22 +1110,8 @@ fn kafka() -> DataSourceRecord {
 }
 
 #[test]
-fn replicas_of_a_source_need_level_7() {
-    let level = |set: fn(&mut v1::Connection)| {
-        let mut record = data_source();
-        set(record.public.as_mut().unwrap().connection.as_mut().unwrap());
-        let record = Some(record);
-        level_of(&command::Body::CreateDataSource(CreateDataSource { record }))
-    };
-    assert_eq!(level(|_| {}), 1);
-    assert_eq!(level(|c| c.failover_hosts = "replica".into()), 7);
-    assert_eq!(level(|c| c.standby_host = "replica".into()), 7);
-}
-
-#[test]
-fn newer_logins_at_kafka_need_level_7_and_read_as_they_were_written() {
+fn newer_logins_at_kafka_read_as_they_were_written() {
     let creation = |record| command::Body::CreateDataSource(CreateDataSource { record: Some(record) });
-    assert_eq!(level_of(&creation(kafka())), 4);
     let settings: [fn(&mut v1::Connection); 7] = [
         |c| c.sasl = v1::SaslMechanism::Oauthbearer as i32,
         |c| c.tls_cert_pem = "certificate".into(),
@@ -1142,9 +1127,6 @@ fn newer_logins_at_kafka_need_level_7_and_read_as_they_were_written() {
         settings.iter().for_each(|set| set(connection));
         record
     };
-    for setting in settings {
-        assert_eq!(level_of(&creation(with(&[setting]))), 7);
-    }
     let record = DataSourceRecord {
         sealed_tls_key: vec![4],
         sealed_registry_password: vec![5],
@@ -1264,23 +1246,7 @@ fn to_kafka_as_debezium(change: impl FnOnce(&mut v1::KafkaOptions)) -> command::
 }
 
 #[test]
-fn every_later_choice_about_messages_needs_level_6() {
-    let choices: [fn(&mut v1::KafkaOptions); 7] = [
-        |k| k.dialect = v1::MessageDialect::Upstream as i32,
-        |k| k.tombstones = v1::Tombstones::Send as i32,
-        |k| k.encoding = v1::MessageEncoding::Avro as i32,
-        |k| k.heartbeat_seconds = 5,
-        |k| k.shareplex_sequence = true,
-        |k| k.shareplex_zone = "Z".into(),
-        |k| k.oversized = v1::OversizedMessages::ClaimCheck as i32,
-    ];
-    for choice in choices {
-        assert_eq!(level_of(&to_kafka_as_debezium(choice)), 6);
-    }
-}
-
-#[test]
-fn a_project_that_merges_tables_needs_level_4_and_reads_as_it_was_written() {
+fn a_project_that_merges_tables_reads_as_it_was_written() {
     let mut record = project();
     if let Some(spec) = record.public.as_mut().and_then(|p| p.spec.as_mut()) {
         spec.databases.clear();
@@ -1291,7 +1257,6 @@ fn a_project_that_merges_tables_needs_level_4_and_reads_as_it_was_written() {
         spec.merge_tables = true;
     }
     let body = command::Body::CreateProject(CreateProject { record: Some(record) });
-    assert_eq!(level_of(&body), 4);
     let command = Command {
         version: 1,
         user: String::new(),
@@ -1509,7 +1474,6 @@ fn later_shapes_read_as_they_were_written() {
         ),
     ];
     for (name, level, body) in samples {
-        assert_eq!(level_of(&body), level, "{name}");
         let command = Command {
             version: 1,
             user: String::new(),
@@ -1524,7 +1488,7 @@ fn later_shapes_read_as_they_were_written() {
 }
 
 #[test]
-fn a_reverse_project_needs_level_5_and_reads_as_it_was_written() {
+fn a_reverse_project_reads_as_it_was_written() {
     let mut record = project();
     record.log_start = "{\"at\":1}".into();
     if let Some(public) = record.public.as_mut() {
@@ -1534,7 +1498,6 @@ fn a_reverse_project_needs_level_5_and_reads_as_it_was_written() {
         }
     }
     let body = command::Body::CreateProject(CreateProject { record: Some(record) });
-    assert_eq!(level_of(&body), 5);
     let command = Command {
         version: 1,
         user: String::new(),
@@ -1548,36 +1511,19 @@ fn a_reverse_project_needs_level_5_and_reads_as_it_was_written() {
 }
 
 #[test]
-fn comparing_where_changes_are_lost_and_verifying_again_need_level_6() {
-    let plain = project().public.unwrap().spec.unwrap();
-    let set = |spec: &v1::ProjectSpec| {
-        command::Body::SetProject(SetProject {
-            id: "p_1".into(),
-            expected_version: 9,
-            spec: Some(spec.clone()),
-            restart: Vec::new(),
-        })
-    };
-    assert_eq!(level_of(&set(&plain)), 4);
-    let mut bounded = plain.clone();
-    bounded.full.get_or_insert_default().max_replica_lag_seconds = 5;
-    assert_eq!(level_of(&set(&bounded)), 6);
-    bounded.full.get_or_insert_default().lock_keyless_tables = true;
-    assert_eq!(level_of(&set(&bounded)), 7);
-    let choices: [fn(&mut v1::ProjectSpec); 4] = [
-        |s| s.incremental.get_or_insert_default().lost_changes = v1::LostChanges::Reconcile as i32,
-        |s| s.verify.get_or_insert_default().again_after_seconds = 60,
-        |s| s.verify.get_or_insert_default().max_rows_per_second = 1_000,
-        |s| s.verify.get_or_insert_default().max_bytes_per_second = 1_000_000,
-    ];
-    let mut spec = plain.clone();
-    for choice in choices {
-        let mut one = plain.clone();
-        choice(&mut one);
-        assert_eq!(level_of(&set(&one)), 6);
-        choice(&mut spec);
-    }
-    let body = set(&spec);
+fn comparing_where_changes_are_lost_and_verifying_again_read_as_they_were_written() {
+    let mut spec = project().public.unwrap().spec.unwrap();
+    spec.incremental.get_or_insert_default().lost_changes = v1::LostChanges::Reconcile as i32;
+    let verify = spec.verify.get_or_insert_default();
+    verify.again_after_seconds = 60;
+    verify.max_rows_per_second = 1_000;
+    verify.max_bytes_per_second = 1_000_000;
+    let body = command::Body::SetProject(SetProject {
+        id: "p_1".into(),
+        expected_version: 9,
+        spec: Some(spec),
+        restart: Vec::new(),
+    });
     let command = Command {
         version: 1,
         user: String::new(),
@@ -1589,7 +1535,7 @@ fn comparing_where_changes_are_lost_and_verifying_again_need_level_6() {
 }
 
 #[test]
-fn the_state_of_a_destination_needs_level_8_and_reads_as_it_was_written() {
+fn the_state_of_a_destination_reads_as_it_was_written() {
     let report = ReportComponent {
         destination: Some(DestinationState {
             import_marker: 1,
@@ -1623,7 +1569,6 @@ fn the_state_of_a_destination_needs_level_8_and_reads_as_it_was_written() {
             command::Body::ChangeProject(accept),
         ),
     ] {
-        assert_eq!(level_of(&body), 8, "{name}");
         let command = Command {
             version: 1,
             body: Some(body),
@@ -1635,7 +1580,7 @@ fn the_state_of_a_destination_needs_level_8_and_reads_as_it_was_written() {
 }
 
 #[test]
-fn a_start_time_and_a_shared_log_need_level_6_and_read_as_they_were_written() {
+fn a_start_time_and_a_shared_log_read_as_they_were_written() {
     let mut record = project();
     record.log_project = "p_3".into();
     if let Some(spec) = record.public.as_mut().and_then(|p| p.spec.as_mut()) {
@@ -1667,7 +1612,6 @@ fn a_start_time_and_a_shared_log_need_level_6_and_read_as_they_were_written() {
         ),
     ];
     for (name, body) in samples {
-        assert_eq!(level_of(&body), 6, "{name}");
         let command = Command {
             version: 1,
             user: String::new(),
@@ -1682,7 +1626,7 @@ fn a_start_time_and_a_shared_log_need_level_6_and_read_as_they_were_written() {
 }
 
 #[test]
-fn users_alerts_and_audit_need_level_7_and_read_as_they_were_written() {
+fn users_alerts_and_audit_read_as_they_were_written() {
     let user = UserRecord {
         public: Some(v1::User {
             name: "ann".into(),
@@ -1694,7 +1638,6 @@ fn users_alerts_and_audit_need_level_7_and_read_as_they_were_written() {
         failed_logins: 2,
     };
     let body = oms_meta::operation(change_operations::Change::CreateUser(user.clone()));
-    assert_eq!(level_of(&body), 7);
     let command = Command {
         version: 1,
         now_ms: 1_234_567,

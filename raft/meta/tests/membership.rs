@@ -215,8 +215,6 @@ fn a_state_from_before_membership_works() {
     let mut c = Cluster::in_zone("r", "z");
     c.state = MetaState::restore(&old.encode_to_vec()).unwrap();
     assert_eq!((c.state.feature_level(), c.state.last_node_id()), (1, 1));
-    // Nothing that an old binary would not understand.
-    assert_eq!(refusal(c.propose(token("t", c.now + 10, 1))), "OMS-CLUSTER-0020");
     c.data_source("s", "");
     c.data_source("d", "");
     c.project("p", "s", "d");

@@ -260,10 +260,6 @@ fn reports(c: &mut Cluster, tables: &[(&str, TableState)]) {
 
 #[test]
 fn an_addition_follows_the_states_of_its_tables() {
-    let mut old = with_options(7, IncrementalOptions::default());
-    let refused = add_for_copy(&mut old, sub("n", &["b"])).unwrap_err();
-    assert!(refused.contains("OMS-CLUSTER-0020"), "{refused}");
-
     let mut c = running();
     add_for_copy(&mut c, sub("n", &["b", "c"])).unwrap();
     c.settle();

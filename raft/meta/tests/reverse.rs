@@ -201,18 +201,6 @@ fn it_waits_for_its_project_and_keeps_its_objects_as_they_are() {
     assert!(error.contains("brings changes of project"), "{error}");
 }
 
-#[test]
-fn every_node_must_know_of_it() {
-    let mut state = state(4);
-    propose(&mut state, change(FORWARD, ProjectChange::Start)).unwrap();
-    let error = propose(&mut state, create(reverse("r1"))).unwrap_err();
-    assert!(error.contains("feature level 5"), "{error}");
-    let mut started_elsewhere = record("p_4", ("e_b", "e_a"), vec![object("u", "t")]);
-    started_elsewhere.log_start = "{}".into();
-    let error = propose(&mut state, create(started_elsewhere)).unwrap_err();
-    assert!(error.contains("feature level 5"), "{error}");
-}
-
 /// A plain project that moves one table.
 fn plain(id: &str, source: &str, from: &str, destination: &str, to: &str) -> ProjectRecord {
     record(id, (source, destination), vec![object(from, to)])

@@ -111,15 +111,3 @@ fn shards_end_with_the_owner_that_asked() {
     let rest: Vec<u64> = others.into_iter().filter(|node| *node != moved.node).collect();
     assert_eq!(shards(&mut c), rest);
 }
-
-#[test]
-fn a_cluster_with_an_older_node_has_no_shards() {
-    let mut c = Cluster::at_level("a", "z1", 7);
-    start_import(&mut c, "");
-    let epoch = c.component(IMPORT).epoch;
-    assert!(
-        request(&mut c, epoch)
-            .unwrap_err()
-            .starts_with("OMS-CLUSTER-0020")
-    );
-}

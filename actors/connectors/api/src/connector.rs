@@ -16,8 +16,6 @@ use crate::{
 pub struct ConnectorDescriptor {
     /// The connector's kind in the API.
     pub kind: DataSourceKind,
-    /// The feature level from which nodes have the connector.
-    pub feature_level: u32,
     /// The features that this kind supports.
     pub capabilities: Capabilities,
 }

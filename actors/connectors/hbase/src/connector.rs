@@ -4,10 +4,7 @@ use std::sync::Arc;
 
 use oms_connector::{Connector, ConnectorDescriptor, Credentials, Database, server_list};
 use oms_core::{Capabilities, Failure, codes};
-use oms_proto::{
-    Feature,
-    v1::{Connection, DataSourceKind},
-};
+use oms_proto::v1::{Connection, DataSourceKind};
 
 use crate::{connection::cluster::Endpoint, database::HbaseDatabase};
 
@@ -15,7 +12,6 @@ pub(crate) const PRODUCT: &str = "HBase";
 
 const DESCRIPTOR: ConnectorDescriptor = ConnectorDescriptor {
     kind: DataSourceKind::Hbase,
-    feature_level: Feature::Hbase.level(),
     capabilities: Capabilities {
         product: PRODUCT,
         cells: true,

@@ -15,10 +15,7 @@ use oms_core::{
 use oms_mysql_family::connection::{Endpoint, Flavor};
 use oms_mysql_family_control::{MysqlFamilyMember, grants, is_system_database, open};
 use oms_plan::MessageOrigin;
-use oms_proto::{
-    Feature,
-    v1::{CaptureMethod, Connection, DataSourceKind},
-};
+use oms_proto::v1::{CaptureMethod, Connection, DataSourceKind};
 
 use crate::{
     OceanBaseSource, RedoLogAccess,
@@ -29,7 +26,6 @@ use crate::{
 
 const POLLING_DESCRIPTOR: ConnectorDescriptor = ConnectorDescriptor {
     kind: DataSourceKind::Oceanbase,
-    feature_level: Feature::Base.level(),
     capabilities: Capabilities {
         product: "OceanBase",
         net_changes: true,
@@ -46,7 +42,6 @@ const POLLING_DESCRIPTOR: ConnectorDescriptor = ConnectorDescriptor {
 
 const REDO_DESCRIPTOR: ConnectorDescriptor = ConnectorDescriptor {
     kind: DataSourceKind::Oceanbase,
-    feature_level: Feature::RedoCapture.level(),
     capabilities: Capabilities {
         prefers_transactions: true,
         ..POLLING_DESCRIPTOR.capabilities
@@ -55,7 +50,6 @@ const REDO_DESCRIPTOR: ConnectorDescriptor = ConnectorDescriptor {
 
 const BINLOG_DESCRIPTOR: ConnectorDescriptor = ConnectorDescriptor {
     kind: DataSourceKind::Oceanbase,
-    feature_level: Feature::CaptureMethod.level(),
     capabilities: Capabilities {
         product: "OceanBase",
         seek_by_position: true,

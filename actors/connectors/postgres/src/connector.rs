@@ -4,10 +4,7 @@ use std::sync::Arc;
 
 use oms_connector::{Connector, ConnectorDescriptor, Credentials, Database, GrantRequest};
 use oms_core::{Capabilities, Failure, LoopPrevention, META_DATABASE, codes};
-use oms_proto::{
-    Feature,
-    v1::{self, Connection, DataSourceKind},
-};
+use oms_proto::v1::{self, Connection, DataSourceKind};
 use oms_session::pool::SessionPool;
 use oms_session::tls::ClientCertificate;
 
@@ -20,7 +17,6 @@ use crate::{
 
 const DESCRIPTOR: ConnectorDescriptor = ConnectorDescriptor {
     kind: DataSourceKind::Postgres,
-    feature_level: Feature::Postgres.level(),
     capabilities: Capabilities {
         product: "PostgreSQL",
         column_changes: true,

@@ -6,10 +6,7 @@ use async_trait::async_trait;
 use oms_connector::{Connector, ConnectorDescriptor, Credentials, Database, Queue, server_list};
 use oms_core::{Capabilities, Failure, MessageSection, MessageSink, PrecheckItem, Secret, TableNameMapping};
 use oms_plan::{as_kafka_options, creates_topics, resolved_rocketmq};
-use oms_proto::{
-    Feature,
-    v1::{Connection, DataSourceKind, ProjectSpec, RocketmqOptions, ServerFacts},
-};
+use oms_proto::v1::{Connection, DataSourceKind, ProjectSpec, RocketmqOptions, ServerFacts};
 
 use crate::{Account, RocketmqSettings, RocketmqSink, precheck};
 
@@ -18,7 +15,6 @@ const TAG_SUFFIX: &str = "_tag";
 
 const DESCRIPTOR: ConnectorDescriptor = ConnectorDescriptor {
     kind: DataSourceKind::Rocketmq,
-    feature_level: Feature::Rocketmq.level(),
     capabilities: Capabilities {
         product: "RocketMQ",
         messages: Some(MessageSection::Rocketmq),

@@ -14,17 +14,13 @@ use oms_mysql_family::{
 };
 use oms_mysql_family_control::{MysqlFamilyMember, is_system_database};
 use oms_plan::MessageOrigin;
-use oms_proto::{
-    Feature,
-    v1::{self, Connection, DataSourceKind},
-};
+use oms_proto::v1::{self, Connection, DataSourceKind};
 use oms_sql::quote_identifier;
 
 use crate::{capture::changefeed::Changefeed, database::TidbDatabase, sink::TidbDialect, source::TidbSource};
 
 const DESCRIPTOR: ConnectorDescriptor = ConnectorDescriptor {
     kind: DataSourceKind::Tidb,
-    feature_level: Feature::Tidb.level(),
     capabilities: Capabilities {
         product: "TiDB",
         as_of_reads: true,

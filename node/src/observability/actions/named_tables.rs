@@ -33,7 +33,7 @@ pub(super) fn selected(record: &ProjectRecord, names: &[QualifiedName]) -> Vec<T
         .collect()
 }
 
-/// The selected tables that an error names: by its fields, or else in its message, as in errors of earlier releases.
+/// The selected tables that an error names: by its fields, or else in its message, which may list several.
 pub(super) fn of_error(record: &ProjectRecord, error: &ErrorInfo) -> Vec<TableName> {
     let fields = error.fields.iter().filter(|fields| !fields.table.is_empty());
     let in_fields: Vec<QualifiedName> = fields

@@ -7,13 +7,15 @@
 use std::sync::Arc;
 
 use oms_proto::{
-    Feature,
     meta::{AdmitNode, ChangeNode, NodeRecord},
     v1::NodeState,
 };
 use oms_types::codes;
 
-use crate::state::{CommandError, CommandResult, MetaState, refuse};
+use crate::{
+    level::BASE,
+    state::{CommandError, CommandResult, MetaState, refuse},
+};
 
 /// The most records of removed nodes that are kept.
 const MAX_TOMBSTONES: usize = 256;
@@ -190,7 +192,7 @@ impl MetaState {
 
     /// Refuses a node below the cluster's feature level, which would not understand the log.
     fn check_feature_level(&self, node: &NodeRecord) -> CommandResult {
-        let has = node.feature_level.max(Feature::Base.level());
+        let has = node.feature_level.max(BASE);
         let needs = self.feature_level();
         if has < needs {
             return refuse(

@@ -2,12 +2,11 @@
 //! different versions must agree.
 
 use oms_proto::{
-    Feature,
     meta::{DataSourceCapabilities, DataSourceRecord},
     v1::DataSourceKind,
 };
 
-/// The capabilities of a record. One that has none was written before [`Feature::StoredCapabilities`], so is of a kind of that time.
+/// The capabilities of a record. One that has none was written before feature level 7, so is of a kind of that time.
 pub fn capabilities_of(record: &DataSourceRecord) -> DataSourceCapabilities {
     if let Some(recorded) = &record.capabilities {
         return recorded.clone();
@@ -16,19 +15,19 @@ pub fn capabilities_of(record: &DataSourceRecord) -> DataSourceCapabilities {
         .public
         .as_ref()
         .and_then(|public| public.connection.as_ref());
-    let (product, feature, messages, net_changes) = match connection.map(|connection| connection.kind()) {
-        Some(DataSourceKind::Oceanbase) => ("OceanBase", Feature::Base, false, true),
-        Some(DataSourceKind::Kafka) => ("Kafka", Feature::Kafka, true, false),
-        Some(DataSourceKind::Rocketmq) => ("RocketMQ", Feature::Rocketmq, true, false),
-        Some(DataSourceKind::Mariadb) => ("MariaDB", Feature::Base, false, false),
-        _ => ("MySQL", Feature::Base, false, false),
+    let (product, messages, net_changes) = match connection.map(|connection| connection.kind()) {
+        Some(DataSourceKind::Oceanbase) => ("OceanBase", false, true),
+        Some(DataSourceKind::Kafka) => ("Kafka", true, false),
+        Some(DataSourceKind::Rocketmq) => ("RocketMQ", true, false),
+        Some(DataSourceKind::Mariadb) => ("MariaDB", false, false),
+        _ => ("MySQL", false, false),
     };
     DataSourceCapabilities {
         product: product.to_owned(),
-        feature_level: feature.level(),
         messages,
         net_changes,
         write_freeze: !messages && !net_changes,
+        ..Default::default()
     }
 }
 

@@ -383,7 +383,7 @@ fn run_cancellation(
     record: &ProjectRecord,
     project: &Project,
 ) -> Option<MetaCommand> {
-    if !is_cancelling(project) || pass.state.feature_level() < crate::MIN_RUNNING_LEVEL {
+    if !is_cancelling(project) || pass.state.replays(crate::replay::OldRule::CancelOnlyWhileRunning) {
         return None;
     }
 

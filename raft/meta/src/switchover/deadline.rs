@@ -21,15 +21,6 @@ use crate::{
 
 const MAX_ACCEPTED_USERS: usize = 100;
 
-/// Whether a decision sets a deadline or records traffic, which a node below feature level 10 would not do.
-pub(crate) fn times_write_stop(request: &DecideSwitchoverRequest) -> bool {
-    request.max_write_stop_ms != 0
-        || matches!(
-            request.decision(),
-            SwitchoverDecision::HoldTraffic | SwitchoverDecision::ReleaseTraffic
-        )
-}
-
 /// Refuses a decision after which a deadline would run, or traffic be held, while the switchover waits for something else.
 pub(super) fn admit(switchover: &Switchover, request: &DecideSwitchoverRequest) -> CommandResult {
     let has_deadline = switchover.max_write_stop_ms != 0 || request.max_write_stop_ms != 0;

@@ -51,7 +51,7 @@ pub use report::MAX_PROGRAM_ITEMS;
 pub use source_watch::running_watch;
 
 pub(crate) use advance::{failed_component, next_switch};
-pub(crate) use deadline::{cancellation_at_deadline, times_write_stop};
+pub(crate) use deadline::cancellation_at_deadline;
 pub(crate) use decide::abandon;
 pub(crate) use expiry::repeat_expired_steps;
 pub(crate) use source_watch::clears_alert;

@@ -154,22 +154,6 @@ fn it_does_not_begin_while_an_item_is_open() {
 }
 
 #[test]
-fn a_cluster_of_level_9_refuses_a_deadline() {
-    let mut c = Cluster::at_level("r", "z", 9);
-    let wanted = StartSwitchover {
-        max_write_stop_ms: LIMIT_MS,
-        ..Default::default()
-    };
-
-    for refusal in [
-        c.propose(Body::StartSwitchover(wanted)),
-        decide(&mut c, D::HoldTraffic, K::WritesStopped, ""),
-    ] {
-        assert!(refusal.unwrap_err().starts_with("OMS-CLUSTER-0020"));
-    }
-}
-
-#[test]
 fn the_time_that_objects_needs_is_kept_back() {
     let mut c = asking(false, &[]);
     let hold = DecideSwitchover {

@@ -11,9 +11,8 @@ use oms_core::{
     Capabilities, Failure, MessageSection, MessageSink, PrecheckItem, SchemaRegistry, TableNameMapping, codes,
 };
 use oms_plan::creates_topics;
-use oms_proto::{
-    Feature,
-    v1::{Connection, DataSourceKind, KafkaOptions, ProjectSpec, SaslMechanism, ServerFacts, TlsMode},
+use oms_proto::v1::{
+    Connection, DataSourceKind, KafkaOptions, ProjectSpec, SaslMechanism, ServerFacts, TlsMode,
 };
 
 use super::{
@@ -25,7 +24,6 @@ use crate::{ClientCertificate, KafkaSettings, Mechanism, OAuth, OldBrokers, Regi
 
 const DESCRIPTOR: ConnectorDescriptor = ConnectorDescriptor {
     kind: DataSourceKind::Kafka,
-    feature_level: Feature::Kafka.level(),
     capabilities: Capabilities {
         product: "Kafka",
         messages: Some(MessageSection::Kafka),

@@ -13,10 +13,7 @@ use oms_mysql_family::{
     sink::MysqlSink,
 };
 use oms_plan::MessageOrigin;
-use oms_proto::{
-    Feature,
-    v1::{Connection, DataSourceKind},
-};
+use oms_proto::v1::{Connection, DataSourceKind};
 
 use crate::{MysqlFamilyMember, grants, is_system_database, open};
 
@@ -37,7 +34,6 @@ impl MysqlConnector {
     const fn new(kind: DataSourceKind, flavor: Flavor, product: &'static str) -> Self {
         let descriptor = ConnectorDescriptor {
             kind,
-            feature_level: Feature::Base.level(),
             capabilities: Capabilities {
                 product,
                 seek_by_time: true,

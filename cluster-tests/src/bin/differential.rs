@@ -52,6 +52,9 @@ struct Arguments {
     /// From OceanBase, `capture: redo` instead of polling
     #[arg(long, requires = "life")]
     transactions: bool,
+    /// Name no option in any life. Without other choices, every second life names none
+    #[arg(long, requires = "life", conflicts_with_all = ["no_restores", "transactions"])]
+    defaults: bool,
 }
 
 async fn run_lives(
@@ -66,7 +69,12 @@ async fn run_lives(
         plan.operations = a.operations.clone().unwrap_or(plan.operations);
         plan.key_types = a.key_type.clone();
         plan.has_transactions = a.transactions;
-        plan
+
+        let names_options = a.no_restores || a.transactions || a.ddl.is_some();
+        match a.defaults || (!names_options && seed.is_multiple_of(2)) {
+            true => plan.with_defaults(route),
+            false => plan,
+        }
     });
     let print = |report: life::LifeCycleReport| {
         println!("{report}");

@@ -98,6 +98,7 @@ async fn a_reset_during_the_import_and_a_restore_before_manual_ddl_are_named() {
         operations: operations.to_vec(),
         key_types: Vec::new(),
         has_transactions: false,
+        has_defaults: false,
     };
     let plans = vec![
         plan(&[Write, ResetLog, Write]),
@@ -145,6 +146,7 @@ async fn a_migration_to_oceanbase_survives_a_backlog_and_every_restore_long() {
         operations: events.concat(),
         key_types: Vec::new(),
         has_transactions: false,
+        has_defaults: false,
     };
     let route = Route {
         destination: DestinationKind::Database(ServerKind::SeekDb),
@@ -188,6 +190,23 @@ async fn lives_from_postgres_and_to_kafka_end_equal_long() {
         });
         let stops = end_equal(route, during_copies.into_iter().chain([plan]).collect()).await;
         assert!(stops.is_empty(), "{route}: {stops:?}");
+    }
+}
+
+/// Release 0.6.0 fails each of these: by its rounded floats, a changed key, or its filter's rules.
+#[tokio::test(flavor = "multi_thread")]
+async fn lives_without_options_end_right_at_a_database_and_at_kafka() {
+    use Operation::*;
+    for (destination, seed) in [(Route::MARIADB.destination, 2), (DestinationKind::Kafka, 0)] {
+        let route = Route {
+            destination,
+            ..Route::MARIADB
+        };
+        let plan = LifeCyclePlan {
+            operations: vec![Write, CatchUp, Write, Write, Write, Write],
+            ..LifeCyclePlan::of_seed(seed, route)
+        };
+        assert_eq!(end_equal(route, vec![plan]).await, [""; 0]);
     }
 }
 
@@ -242,14 +261,14 @@ async fn lives_from_oceanbase_end_equal_with_members_and_zero_dates_in_keys() {
     assert_eq!(end_equal(route, plans).await, [""; 0]);
 }
 
-/// Consecutive seeds have both DDL modes, and each format of messages.
+/// Consecutive seeds have defaults and options, and so both DDL modes.
 async fn seeded_lives_from_oceanbase(source: ServerKind, destination: DestinationKind, count: u64) {
     let route = from_oceanbase(source, destination);
     let first = oms_testbed::seed("LIFE_SEED", 0).unwrap();
     let seeds = (0..count).map(|number| first.wrapping_add(number));
     let plans = seeds.map(|seed| LifeCyclePlan {
-        has_transactions: seed % 4 > 1,
-        ..LifeCyclePlan::for_route(seed, route, false)
+        has_transactions: seed % 4 != 1,
+        ..LifeCyclePlan::of_seed(seed, route)
     });
     end_equal(route, plans.collect()).await;
 }

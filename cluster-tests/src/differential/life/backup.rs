@@ -3,11 +3,11 @@
 use std::{collections::BTreeSet, path::Path};
 
 use anyhow::{Context, ensure};
-use oms_testbed::{RawValue, Server, ServerKind};
+use oms_testbed::{Client, RawValue, Server, ServerKind};
 use tempfile::TempDir;
 use tokio::process::Command;
 
-use super::{APPLICATION, HIDDEN, NAME, project::LifeCycleRun, stops::StopCause};
+use super::{APPLICATION, HIDDEN, NAME, defaults::FLOAT_COLUMN, project::LifeCycleRun, stops::StopCause};
 
 /// A crash-consistent copy of a server's data directory, binary log included.
 pub(super) struct DiskSnapshot(TempDir);
@@ -76,6 +76,21 @@ fn literal(value: &RawValue) -> String {
     }
 }
 
+/// All columns of a table for a SELECT, which would otherwise show only six digits of a FLOAT.
+async fn exact_columns(session: &mut Client, table: &str) -> anyhow::Result<String> {
+    let columns = session
+        .query_strings(&format!("SHOW COLUMNS FROM {table}"))
+        .await?;
+    let names = columns.iter().filter_map(|column| column.first());
+    let selected: Vec<String> = names
+        .map(|name| match name.as_str() {
+            FLOAT_COLUMN => format!("{name} + 0e0"),
+            _ => format!("`{name}`"),
+        })
+        .collect();
+    Ok(selected.join(", "))
+}
+
 /// The statements that restore the test's database and the hidden one.
 async fn dump(server: &Server) -> anyhow::Result<Vec<String>> {
     let mut session = server.client().await?;
@@ -102,7 +117,11 @@ async fn dump(server: &Server) -> anyhow::Result<Vec<String>> {
                     .get(1)
                     .map(|s| s.replacen("TABLE", "TABLE IF NOT EXISTS", 1)),
             );
-            let rows = session.query_rows(&format!("SELECT * FROM {table}")).await?;
+
+            let columns = exact_columns(&mut session, &table).await?;
+            let rows = session
+                .query_rows(&format!("SELECT {columns} FROM {table}"))
+                .await?;
             let rows: Vec<String> = rows
                 .iter()
                 .map(|row| row.iter().map(literal).collect::<Vec<_>>().join(","))

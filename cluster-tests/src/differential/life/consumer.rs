@@ -1,4 +1,4 @@
-//! A plain consumer: it upserts and deletes rows by key, applies DDL messages, and knows nothing that no message says.
+//! A plain consumer: it keeps the last message of each key, applies DDL messages, and knows nothing that no message says.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -97,7 +97,12 @@ impl Consumer {
             Effect::Change { before, after } => {
                 let has_key = |row: &NamedRow| row.contains_key("id");
                 ensure!(before.iter().chain(after).all(has_key), "the row has no key");
-                if let Some(before) = before {
+
+                // An update says nothing of its old key, unless no message of the table has a row's key.
+                if let Some(before) = before
+                    .as_ref()
+                    .filter(|_| after.is_none() || message.is_keyed_by_name)
+                {
                     rows.remove(&key(before));
                 }
                 if let Some(columns) = after.clone() {

@@ -4,7 +4,7 @@ use anyhow::{Context, bail};
 use oms_testbed::{OmsNode, Server, ServerOptions};
 
 use super::{
-    DestinationKind,
+    DestinationKind, LifeCyclePlan,
     backup::clear,
     judge::logs_column_names,
     server_options::small,
@@ -35,7 +35,7 @@ impl Destination {
     }
 
     /// Gives the next life a destination without rows or messages.
-    pub(super) async fn reset(&mut self, seed: u64) -> anyhow::Result<()> {
+    pub(super) async fn reset(&mut self, plan: &LifeCyclePlan) -> anyhow::Result<()> {
         match self {
             Self::Database(server) => {
                 let user = server.oms_user();
@@ -47,7 +47,7 @@ impl Destination {
                 server.client().await?.run_all(&account).await?;
                 clear(server).await?;
             }
-            Self::Kafka(topics) => topics.reset(seed).await?,
+            Self::Kafka(topics) => topics.reset(plan).await?,
         }
         Ok(())
     }

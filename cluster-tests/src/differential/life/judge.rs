@@ -10,6 +10,7 @@ use super::{
     NAME,
     consumer::{Consumer, key},
     ddl_effect::DdlEffect,
+    defaults::FLOAT_COLUMN,
     destination::Destination,
     key_values::{Encoding, normalized},
     message::{Effect, Message},
@@ -38,6 +39,11 @@ pub(super) fn is_shadow(table: &str) -> bool {
 
 /// The rows of the test's database as the session sees them.
 pub(super) async fn content(session: &mut Client) -> anyhow::Result<RowsByTable> {
+    content_where(session, "TRUE").await
+}
+
+/// Those of them that meet a condition.
+pub(super) async fn content_where(session: &mut Client, condition: &str) -> anyhow::Result<RowsByTable> {
     session.query_drop("SET time_zone = '+00:00'").await?;
     let mut content = RowsByTable::new();
     for table in session
@@ -48,9 +54,15 @@ pub(super) async fn content(session: &mut Client) -> anyhow::Result<RowsByTable>
         if is_shadow(&table) {
             continue;
         }
-        let read = session
-            .query_named(&format!("SELECT * FROM {NAME}.{table}"))
-            .await?;
+
+        let rows_of = format!("FROM {NAME}.{table} t WHERE {condition}");
+        let mut read = session.query_named(&format!("SELECT * {rows_of}")).await?;
+        // A query shows only six digits of a FLOAT.
+        if read.first().is_some_and(|row| row.contains_key(FLOAT_COLUMN)) {
+            let exact = format!("SELECT t.*, {FLOAT_COLUMN} + 0e0 AS {FLOAT_COLUMN} {rows_of}");
+            read = session.query_named(&exact).await?;
+        }
+
         let mut rows = Vec::new();
         for row in read {
             rows.push(normalized(row, Encoding::Query)?);
@@ -71,6 +83,8 @@ pub(super) fn logs_column_names(kind: ServerKind) -> bool {
 pub(super) struct ContentOracle {
     committed: BTreeSet<(String, NamedRow)>,
     allows_other_columns: bool,
+    /// The row filter of all tables. No other row counts as committed.
+    pub(super) filter: Option<&'static str>,
     pub(super) warrants: Warrants,
 }
 
@@ -127,7 +141,7 @@ impl ContentOracle {
 
     /// Must be called after each statement of the application that is not rolled back.
     pub(super) async fn record(&mut self, session: &mut Session) -> anyhow::Result<()> {
-        let content = session.content().await?;
+        let content = session.content_where(self.filter).await?;
         self.warrants.note_content(&content);
         self.committed.extend(rows(content));
         Ok(())

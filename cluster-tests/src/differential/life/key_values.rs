@@ -5,6 +5,7 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use jiff::Timestamp;
 use oms_testbed::NamedRow;
 
+use super::defaults::exact_number;
 use crate::differential::key::key_column_type;
 
 const ZERO_DATE: &str = "0000-00-00";
@@ -21,11 +22,13 @@ pub(super) enum Encoding {
     DebeziumMessage,
 }
 
-/// The row with its key columns in the common spelling.
+/// The row with its key columns and floating-point numbers in the common spelling.
 pub(super) fn normalized(mut row: NamedRow, encoding: Encoding) -> anyhow::Result<NamedRow> {
     for (name, value) in &mut row {
         if let Some(ty) = key_column_type(name) {
             *value = normalized_value(ty, value, encoding).with_context(|| format!("{name} is {value:?}"))?;
+        } else if let Some(number) = exact_number(name, value)? {
+            *value = number;
         }
     }
     Ok(row)

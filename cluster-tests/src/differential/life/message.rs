@@ -5,10 +5,12 @@ use std::collections::{HashMap, hash_map::Entry};
 use anyhow::{Context, bail};
 use apache_avro::{Schema, reader::datum::GenericDatumReader};
 use oms_testbed::{NamedRow, SchemaRegistry};
+use regex::Regex;
 use serde_json::Value;
 
 use super::{
     NAME,
+    defaults::DOUBLE_COLUMN,
     key_values::{Encoding, normalized},
     topic::TopicFormat,
 };
@@ -60,12 +62,13 @@ impl<'r> MessageDecoder<'r> {
     pub(super) async fn decode(&mut self, message: &RawMessage) -> anyhow::Result<Message> {
         let value = message.value.as_slice();
         let (table, effect) = match self.format {
-            TopicFormat::Default => of_default(&serde_json::from_slice(value)?)?,
+            TopicFormat::Default => of_default(&serde_json::from_str(&quote_doubles(value)?)?)?,
             TopicFormat::Debezium3 => of_debezium(&serde_json::from_slice::<Value>(value)?["payload"])?,
             TopicFormat::Debezium3Avro => of_debezium(&self.avro_as_json(value).await?)?,
         };
         Ok(Message {
-            is_keyed_by_name: message.key == format!("{NAME}.{table}").as_bytes(),
+            is_keyed_by_name: message.key.starts_with(NAME.as_bytes())
+                && message.key.ends_with(format!(".{table}").as_bytes()),
             table,
             partition: message.partition,
             effect,
@@ -89,6 +92,14 @@ impl<'r> MessageDecoder<'r> {
         let reader = GenericDatumReader::builder(schema).build()?;
         Ok(reader.read_value(&mut datum)?.try_into()?)
     }
+}
+
+/// The message with the DOUBLE column's numbers as strings, because the JSON parser may change their last digit.
+fn quote_doubles(message: &[u8]) -> anyhow::Result<String> {
+    let number = Regex::new(&format!(r#"("{DOUBLE_COLUMN}":\s*)([0-9][0-9.eE+-]*)"#))?;
+    Ok(number
+        .replace_all(str::from_utf8(message)?, r#"$1"$2""#)
+        .into_owned())
 }
 
 fn of_default(message: &Value) -> anyhow::Result<(String, Effect)> {

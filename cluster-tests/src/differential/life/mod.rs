@@ -10,6 +10,7 @@ mod backup;
 mod catalogs;
 mod consumer;
 mod ddl_effect;
+mod defaults;
 mod destination;
 mod judge;
 mod kept_rows;

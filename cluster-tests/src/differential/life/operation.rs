@@ -211,15 +211,27 @@ pub struct LifeCyclePlan {
     pub key_types: Vec<String>,
     /// An OceanBase source has `capture: redo`.
     pub has_transactions: bool,
+    /// Neither the project nor its data sources name an option.
+    pub has_defaults: bool,
 }
 
 impl LifeCyclePlan {
-    /// The plan of a seed within the MySQL family: even ones run under `stop`, odd ones under `follow`.
+    /// [`Self::of_seed`] within the MySQL family.
     pub fn random(seed: u64) -> Self {
-        Self::for_route(seed, Route::MARIADB, false)
+        Self::of_seed(seed, Route::MARIADB)
     }
 
-    /// The plan of a seed, made of the episodes that the route can perform. Even ones run under `stop`, if that is possible.
+    /// The plan of a seed: even ones name no option, and odd ones replicate DDL.
+    pub fn of_seed(seed: u64, route: Route) -> Self {
+        let plan = Self::for_route(seed, route, false);
+        if seed.is_multiple_of(2) {
+            plan.with_defaults(route)
+        } else {
+            plan
+        }
+    }
+
+    /// The plan of a seed with options, made of the episodes that the route can perform. Even ones run under `stop`, if that is possible.
     pub fn for_route(seed: u64, route: Route, no_restores: bool) -> Self {
         let is_possible = |operation: Operation| operation.is_possible(route, no_restores);
         let has_restores = is_possible(Operation::RestoreMetadata);
@@ -291,6 +303,7 @@ impl LifeCyclePlan {
             operations,
             key_types: Vec::new(),
             has_transactions: false,
+            has_defaults: false,
         }
     }
 
@@ -303,7 +316,7 @@ impl LifeCyclePlan {
     /// Fails if a life on the route cannot follow the plan.
     pub(super) fn check(&self, route: Route) -> anyhow::Result<()> {
         ensure!(
-            self.ddl == DdlMode::Follow || allows_manual_ddl(route, self.no_restores),
+            self.ddl == DdlMode::Follow || self.has_defaults || allows_manual_ddl(route, self.no_restores),
             "only --ddl follow is possible: {route} {self}"
         );
         ensure!(
@@ -324,7 +337,7 @@ impl LifeCyclePlan {
     }
 }
 
-fn allows_manual_ddl(route: Route, no_restores: bool) -> bool {
+pub(super) fn allows_manual_ddl(route: Route, no_restores: bool) -> bool {
     route.is_mysql_family() && !no_restores
 }
 
@@ -341,7 +354,9 @@ impl fmt::Display for LifeCyclePlan {
             ddl.get_name(),
             operations.join(",")
         )?;
-        if self.has_transactions {
+        if self.has_defaults {
+            f.write_str(" --defaults")?;
+        } else if self.has_transactions {
             f.write_str(" --transactions")?;
         }
         self.key_types

@@ -18,9 +18,10 @@ impl Workload {
     pub(super) fn create_postgres_table(&mut self, key: &str) -> String {
         let name = format!("t{}", self.number());
         let create = format!(
-            "CREATE TABLE {name} (id INT NOT NULL{key}, price INT, cost INT, state status, note VARCHAR(20))"
+            "CREATE TABLE {name} (id INT NOT NULL{key}, price INT, cost INT, state status, note VARCHAR(20){})",
+            self.further_columns()
         );
-        match key.contains("PRIMARY") && !self.route.is_to_kafka() {
+        match key.contains("PRIMARY") && !self.route.is_to_kafka() && !self.has_filter {
             true => create,
             false => format!("{create}; ALTER TABLE {name} REPLICA IDENTITY FULL"),
         }

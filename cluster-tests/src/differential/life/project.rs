@@ -20,7 +20,7 @@ use super::{
     APPLICATION, DdlMode, LifeCyclePlan, NAME, Operation, Route,
     backup::{DestinationBackup, DiskSnapshot},
     destination::Destination,
-    judge::{ContentOracle, check_destination, check_topics},
+    judge::{ContentOracle, RowsByTable, check_destination, check_topics},
     session::{NOT_STRICT, Session},
     source::Source,
     stops::{NoWayOut, StopCause, parked_table},
@@ -122,6 +122,7 @@ impl<'s> LifeCycleRun<'s> {
     ) -> anyhow::Result<Self> {
         let directory = tempfile::tempdir()?;
         let mut judge = ContentOracle::default();
+        judge.filter = plan.filter();
         // PostgreSQL logs no DDL, so a row from before an ADD or DROP COLUMN may arrive with the later columns.
         if route.is_from_postgres() {
             judge.allow_other_columns();
@@ -208,17 +209,22 @@ impl<'s> LifeCycleRun<'s> {
             self.source.register(&self.node).await?;
             self.destination.register(&self.node).await?;
         }
-        if plan.has_transactions {
-            self.command("datasource update src --capture redo").await?;
-        } else if self.route.is_from_oceanbase() {
-            self.node.use_polling("src").await?;
+        if self.route.is_from_oceanbase() && !plan.has_defaults {
+            match plan.has_transactions {
+                true => self.command("datasource update src --capture redo").await?,
+                false => self.node.use_polling("src").await?,
+            }
         }
         let mut databases = vec![NAME];
         if plan.has_any(&[Operation::LockDuringCopy, Operation::SwitchOverAndLeave]) {
             self.create_application().await?;
             databases.push(APPLICATION);
         }
-        self.node.launch(self.spec(&databases)).await?;
+        let spec = match plan.has_defaults {
+            true => self.select_rows(client().spec(&databases)).await?,
+            false => self.spec_with_options(&databases),
+        };
+        self.node.launch(spec).await?;
         let begun = [StepState::Running, StepState::Finished];
         client()
             .wait_step(&self.node, StepKind::FullTransfer, &begun)
@@ -226,7 +232,7 @@ impl<'s> LifeCycleRun<'s> {
         Ok(())
     }
 
-    fn spec(&self, databases: &[&str]) -> ProjectSpec {
+    fn spec_with_options(&self, databases: &[&str]) -> ProjectSpec {
         let ddl = match self.ddl {
             DdlMode::Stop => DdlSynchronization::Stop,
             DdlMode::Follow => DdlSynchronization::Follow,
@@ -367,10 +373,19 @@ impl<'s> LifeCycleRun<'s> {
         Ok(false)
     }
 
+    /// The source's rows that the project selects, by the source's own WHERE.
+    pub(super) async fn selected_rows(&self) -> anyhow::Result<RowsByTable> {
+        self.source
+            .session()
+            .await?
+            .content_where(self.judge.filter)
+            .await
+    }
+
     /// Checks both rules after omsnode has claimed that the sides are equal.
     pub(super) async fn check_equal(&mut self, claim: &str) -> anyhow::Result<()> {
         self.judge.check_rows(self.destination).await?;
-        let expected = self.source.session().await?.content().await?;
+        let expected = self.selected_rows().await?;
         check_destination(claim, &expected, self.destination).await
     }
 
@@ -382,7 +397,7 @@ impl<'s> LifeCycleRun<'s> {
             return self.check_equal("caught up").await;
         };
 
-        let expected = self.source.session().await?.content().await?;
+        let expected = self.selected_rows().await?;
         check_topics("caught up", &expected, &stale, topics).await
     }
 

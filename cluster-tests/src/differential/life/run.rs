@@ -110,7 +110,7 @@ async fn one(
     plan: LifeCyclePlan,
 ) -> anyhow::Result<LifeCycleReport> {
     Box::pin(source.reset()).await?;
-    Box::pin(destination.reset(plan.seed)).await?;
+    Box::pin(destination.reset(&plan)).await?;
     let mut life = Box::pin(LifeCycleRun::new(route, source, destination, &plan)).await?;
     let failure = Box::pin(life.run(&plan))
         .await

@@ -7,7 +7,8 @@ use oms_testbed::{Client, NamedRow, Postgres, PostgresClient, Server};
 
 use super::{
     NAME,
-    judge::{RowsByTable, content},
+    judge::{RowsByTable, content_where},
+    key_values::{Encoding, normalized},
 };
 use crate::differential::catalog::{self, Column, Table};
 
@@ -91,9 +92,15 @@ impl Session {
 
     /// The rows as the session sees them.
     pub(super) async fn content(&mut self) -> anyhow::Result<RowsByTable> {
+        self.content_where(None).await
+    }
+
+    /// Those of them that a filter selects.
+    pub(super) async fn content_where(&mut self, filter: Option<&str>) -> anyhow::Result<RowsByTable> {
+        let condition = filter.unwrap_or("TRUE");
         match self {
-            Self::Mysql(client) => content(client).await,
-            Self::Postgres(client) => postgres_content(client).await,
+            Self::Mysql(client) => content_where(client, condition).await,
+            Self::Postgres(client) => postgres_content(client, condition).await,
         }
     }
 }
@@ -121,14 +128,17 @@ async fn postgres_tables(client: &PostgresClient) -> anyhow::Result<Vec<Table>> 
     Ok(tables)
 }
 
-async fn postgres_content(client: &PostgresClient) -> anyhow::Result<RowsByTable> {
+async fn postgres_content(client: &PostgresClient, condition: &str) -> anyhow::Result<RowsByTable> {
     let mut content = RowsByTable::new();
     for Table { name, columns } in postgres_tables(client).await? {
-        let values = client.query_strings(&format!("SELECT * FROM {name}")).await?;
+        let values = client
+            .query_strings(&format!("SELECT * FROM {name} WHERE {condition}"))
+            .await?;
         let mut rows: Vec<NamedRow> = values
             .into_iter()
             .map(|row| columns.iter().map(|c| c.name.clone()).zip(row).collect())
-            .collect();
+            .map(|row| normalized(row, Encoding::Query))
+            .collect::<anyhow::Result<_>>()?;
         rows.sort();
         content.insert(name, rows);
     }

@@ -49,7 +49,7 @@ impl LifeCycleRun<'_> {
     }
 
     pub(super) async fn check_deletes(&mut self) -> anyhow::Result<()> {
-        let present = self.source.session().await?.content().await?;
+        let present = self.selected_rows().await?;
         super::judge::check_deletes(&present, self.destination).await
     }
 }

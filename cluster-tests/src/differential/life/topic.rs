@@ -22,7 +22,7 @@ use rdkafka::{
 use tokio::task::spawn_blocking;
 
 use super::{
-    NAME,
+    LifeCyclePlan, NAME,
     message::{Message, MessageDecoder, RawMessage},
 };
 
@@ -51,7 +51,7 @@ impl KafkaServers {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum TopicFormat {
-    /// With DDL messages, and all tables in one topic.
+    /// With DDL messages. All tables are in one topic, unless the life names no option.
     Default,
     /// With a topic for each table.
     Debezium3,
@@ -59,8 +59,9 @@ pub(super) enum TopicFormat {
 }
 
 impl TopicFormat {
-    fn of_seed(seed: u64) -> Self {
-        match seed % 3 {
+    fn of(plan: &LifeCyclePlan) -> Self {
+        match plan.seed % 3 {
+            _ if plan.has_defaults => Self::Default,
             0 => Self::Default,
             1 => Self::Debezium3,
             _ => Self::Debezium3Avro,
@@ -68,12 +69,12 @@ impl TopicFormat {
     }
 }
 
-/// The topics that a life's project creates. Their names have one prefix.
+/// The topics that a life's project creates. Their names have one prefix, after that of the default names.
 #[derive(Clone)]
 pub(super) struct Topics {
     bootstrap: String,
     registry: Arc<SchemaRegistry>,
-    prefix: String,
+    pub(super) prefix: String,
     pub(super) format: TopicFormat,
 }
 
@@ -92,7 +93,7 @@ impl Topics {
     }
 
     /// Deletes the last life's topics, and chooses the next one's names and format.
-    pub(super) async fn reset(&mut self, seed: u64) -> anyhow::Result<()> {
+    pub(super) async fn reset(&mut self, plan: &LifeCyclePlan) -> anyhow::Result<()> {
         let topics = self.clone();
         let partitions =
             spawn_blocking(move || topics.partitions(&topics.consumer("read_committed")?)).await??;
@@ -105,7 +106,7 @@ impl Topics {
                 .await?;
         }
         self.prefix = new_prefix();
-        self.format = TopicFormat::of_seed(seed);
+        self.format = TopicFormat::of(plan);
         Ok(())
     }
 
@@ -222,11 +223,12 @@ impl Topics {
         let metadata = consumer.fetch_metadata(None, TIMEOUT)?;
         let mut partitions = Vec::new();
 
-        for topic in metadata
-            .topics()
-            .iter()
-            .filter(|topic| topic.name().starts_with(&self.prefix))
-        {
+        for topic in metadata.topics().iter().filter(|topic| {
+            topic
+                .name()
+                .trim_start_matches("Topic_")
+                .starts_with(&self.prefix)
+        }) {
             let numbers = topic.partitions().iter().map(|partition| partition.id());
             partitions.extend(numbers.map(|number| (topic.name().to_owned(), number)));
         }

@@ -10,7 +10,7 @@ use rand::{
     seq::{IndexedRandom, SliceRandom},
 };
 
-use super::{LifeCyclePlan, Route, session::Dialect};
+use super::{LifeCyclePlan, Route, defaults, session::Dialect};
 use crate::differential::{
     catalog::{Column, Table},
     key::{key_column_type, key_value, oceanbase_key, primary_key},
@@ -41,7 +41,11 @@ pub(super) fn is_key(column: &str) -> bool {
 
 /// The columns that DDL may drop or rename.
 pub(super) fn free_columns(table: &Table) -> Vec<&Column> {
-    let is_free = |c: &&Column| !is_key(&c.name) && !["price", "cost", "body"].contains(&c.name.as_str());
+    let is_free = |c: &&Column| {
+        !is_key(&c.name)
+            && !defaults::is_own_column(&c.name)
+            && !["price", "cost", "body"].contains(&c.name.as_str())
+    };
     table.columns.iter().filter(is_free).collect()
 }
 
@@ -57,6 +61,9 @@ pub(super) struct Workload {
     key_types: Vec<String>,
     /// Rows up to this `id` may have had a change of another key column.
     rekeyed_up_to: u32,
+    /// [`LifeCyclePlan::has_defaults`].
+    has_defaults: bool,
+    pub(super) has_filter: bool,
 }
 
 impl Workload {
@@ -67,6 +74,8 @@ impl Workload {
             counter: 0,
             key_types: plan.key_types.clone(),
             rekeyed_up_to: 0,
+            has_defaults: plan.has_defaults,
+            has_filter: plan.filter().is_some(),
         }
     }
 
@@ -78,6 +87,14 @@ impl Workload {
     /// One of the tables, of which there is always one.
     pub(super) fn table<'t>(&mut self, tables: &'t [Table]) -> &'t Table {
         &tables[self.random.random_range(0..tables.len())]
+    }
+
+    /// The columns that every table of this life has after the usual ones, each after a comma.
+    pub(super) fn further_columns(&self) -> String {
+        match self.has_defaults {
+            true => format!(", {}", defaults::COLUMNS),
+            false => String::new(),
+        }
     }
 
     pub(super) fn create_table(&mut self) -> String {
@@ -92,8 +109,9 @@ impl Workload {
             return self.create_polled_table(key);
         }
         format!(
-            "CREATE TABLE t{} (id INT NOT NULL{key}, {COLUMNS})",
-            self.number()
+            "CREATE TABLE t{} (id INT NOT NULL{key}, {COLUMNS}{})",
+            self.number(),
+            self.further_columns()
         )
     }
 
@@ -115,12 +133,19 @@ impl Workload {
             1 if !self.route.is_to_kafka() => ") PARTITION BY HASH (id) PARTITIONS 2",
             _ => ")",
         };
-        format!("CREATE TABLE t{} ({key}, {COLUMNS}{large}{end}", self.number())
+        format!(
+            "CREATE TABLE t{} ({key}, {COLUMNS}{}{large}{end}",
+            self.number(),
+            self.further_columns()
+        )
     }
 
     fn value(&mut self, column: &Column) -> String {
         if key_column_type(&column.name).is_some() {
             return key_value(&mut self.random, &column.ty).to_owned();
+        }
+        if let Some(literal) = defaults::literal(&mut self.random, &column.name) {
+            return literal;
         }
 
         let members: Vec<&str> = column.ty.split('\'').skip(1).step_by(2).collect();
@@ -173,6 +198,15 @@ impl Workload {
             (1, _) => format!("UPDATE {name} SET cost = {} WHERE id >= {from}", self.number()),
             (2..5, Some(column)) if self.route.is_to_kafka() && key_column_type(&column.name).is_some() => {
                 self.change_key_once(table, column)
+            }
+            // A row that came back into the filter would use its key again.
+            (2..5, Some(column)) if self.route.is_to_kafka() && column.name == defaults::FILTER_COLUMN => {
+                let after = std::mem::replace(&mut self.rekeyed_up_to, self.counter);
+                format!(
+                    "UPDATE {name} SET {} = {} WHERE id > {after}",
+                    column.name,
+                    self.value(column)
+                )
             }
             (2..5, Some(column)) => {
                 format!("UPDATE {name} SET {} = {} {row}", column.name, self.value(column))

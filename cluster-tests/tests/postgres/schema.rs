@@ -185,3 +185,41 @@ async fn for_oceanbase() {
 async fn release_18_long() {
     translates(18, ServerKind::Mysql97).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn constraints_that_rows_may_violate_are_left_out_and_reported_long() {
+    let schema = "
+        CREATE TABLE shops (id int PRIMARY KEY);
+        CREATE TABLE sales (id int PRIMARY KEY, shop int, seller int, n int, note text);
+        INSERT INTO sales VALUES (1, 7, 7, -1, NULL);
+        ALTER TABLE sales ADD CONSTRAINT a FOREIGN KEY (shop) REFERENCES shops ON DELETE CASCADE NOT ENFORCED,
+            ADD CONSTRAINT b FOREIGN KEY (seller) REFERENCES shops NOT VALID, ADD CONSTRAINT c CHECK (n > 0) NOT ENFORCED,
+            ADD CONSTRAINT d CHECK (n > 1) NOT VALID, ADD CONSTRAINT e NOT NULL note NOT VALID";
+    let bed = PostgresFixture::start(18, ServerKind::MariaDb, schema).await;
+    bed.migrate("").await;
+    bed.run("ALTER TABLE sales ADD CONSTRAINT f NOT NULL n NOT VALID")
+        .await;
+    bed.verify().await;
+
+    let objects = bed.project.objects(&bed.node).await.unwrap();
+    assert!(
+        objects.iter().all(|object| object.part.is_empty()),
+        "{objects:#?}"
+    );
+    let conversions = objects.iter().flat_map(|object| &object.conversions);
+    let mut left_out: Vec<&str> = conversions
+        .filter(|conversion| conversion.severity() == ConversionSeverity::NotMoved)
+        .map(|conversion| conversion.part.as_str())
+        .collect();
+    left_out.sort_unstable();
+    assert_eq!(
+        left_out,
+        [
+            "constraint `c`",
+            "constraint `d`",
+            "constraint `e`",
+            "foreign key `a`",
+            "foreign key `b`"
+        ]
+    );
+}

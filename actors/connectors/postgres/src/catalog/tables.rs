@@ -260,12 +260,17 @@ const MISSING_VALUE: &str = "CASE WHEN a.atthasmissing THEN array_to_string(a.at
     SELECT array_to_string(m.attmissingval, '') FROM below b JOIN pg_attribute m ON m.attrelid = b.oid AND m.attname = a.attname AND m.atthasmissing \
     ORDER BY m.attrelid LIMIT 1) END";
 
+/// Whether the column `a` holds no NULL. `attnotnull` is also set by a constraint that is NOT VALID.
+const VALIDATED_NOT_NULL: &str = "a.attnotnull AND NOT EXISTS (SELECT 1 FROM pg_constraint k \
+    WHERE k.conrelid = a.attrelid AND k.contype = 'n' AND k.conkey[1] = a.attnum AND NOT k.convalidated)";
+
 async fn attributes(session: &Session, tables: &[u32]) -> Result<BTreeMap<u32, Vec<Attribute>>, Failure> {
     let query = format!(
-"SELECT a.attrelid, a.attnum, a.attname, a.atttypid, a.atttypmod, format_type(a.atttypid, a.atttypmod), a.attnotnull, \
+"SELECT a.attrelid, a.attnum, a.attname, a.atttypid, a.atttypmod, format_type(a.atttypid, a.atttypmod), {not_null}, \
  pg_get_expr(d.adbin, d.adrelid), {identity}, {generated}, {missing}, {folds}, col_description(a.attrelid, a.attnum) \
  FROM pg_attribute a LEFT JOIN pg_attrdef d ON d.adrelid = a.attrelid AND d.adnum = a.attnum \
  WHERE a.attrelid = ANY ($1::oid[]) AND a.attnum > 0 AND NOT a.attisdropped ORDER BY 1, 2",
+not_null = session.since(180_000, VALIDATED_NOT_NULL, "a.attnotnull"),
 identity = session.since(100_000, "a.attidentity <> ''", "false"),
 generated = session.since(120_000, "a.attgenerated::text", "''::text"),
 missing = session.since(110_000, MISSING_VALUE, "NULL::text"),

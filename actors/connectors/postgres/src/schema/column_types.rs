@@ -76,7 +76,7 @@ pub(super) fn is_hashed(selected: &SelectedTables<'_>, table: &Table, index: &In
         declared => declared,
     });
     let is_referenced = selected.constraints.iter().any(|key| {
-        key.kind == b'f'
+        key.is_enforced_foreign_key()
             && key.parent == table.relation.oid
             && numbers().eq(key.parent_columns.iter().copied())
     });
@@ -140,7 +140,7 @@ impl ColumnTypes {
                 });
             let foreign = selected
                 .constraints_of(*oid)
-                .filter(|c| c.kind == b'f')
+                .filter(|c| c.is_enforced_foreign_key())
                 .map(|c| (c.columns.clone(), false));
             for (key, by_hash) in unique.chain(foreign) {
                 if by_hash {
@@ -184,7 +184,7 @@ impl ColumnTypes {
         let keys = selected
             .constraints
             .iter()
-            .filter(|constraint| constraint.kind == b'f');
+            .filter(|constraint| constraint.is_enforced_foreign_key());
         let pairs: Vec<_> = keys
             .flat_map(|key| {
                 key.columns

@@ -35,7 +35,11 @@ pub(super) fn checks(
         .filter(|(constraint, _)| constraint.kind != b'f')
     {
         let label = format!("constraint {}", quote_identifier(&constraint.name));
-        // With NOT VALID after it, which rows may violate, it is no expression.
+        if !constraint.is_validated {
+            note_unvalidated(constraint, Loss::Check, &label, notes);
+            continue;
+        }
+
         let condition = constraint.definition.strip_prefix("CHECK ");
         match condition.and_then(|text| expression::condition(text, readable, column.map(String::as_str))) {
             // A domain's check may be on several columns, so the destination names it.
@@ -56,6 +60,16 @@ pub(super) fn checks(
     checks
 }
 
+/// Reports a constraint that is left out because rows may violate it. Applications lose nothing with one that is not enforced.
+fn note_unvalidated(constraint: &Constraint, loss: Loss, label: &str, notes: &mut ConversionNotes) {
+    if constraint.is_enforced {
+        let what = "constraint that is NOT VALID, so rows may violate it; nothing enforces it";
+        notes.loses(loss, label, what, &constraint.definition, "");
+    } else {
+        notes.lost(label, "constraint that is NOT ENFORCED", &constraint.definition);
+    }
+}
+
 pub(super) fn foreign_keys(
     selected: &SelectedTables<'_>,
     types: &ColumnTypes,
@@ -68,6 +82,11 @@ pub(super) fn foreign_keys(
         .filter(|constraint| constraint.kind == b'f')
     {
         let label = format!("foreign key {}", quote_identifier(&key.name));
+        if !key.is_validated {
+            note_unvalidated(key, Loss::ForeignKey, &label, notes);
+            continue;
+        }
+
         match foreign_key(selected, types, table, key) {
             Err(why) => notes.loses(Loss::ForeignKey, &label, why, &key.definition, ""),
             Ok(translated) => {

@@ -48,7 +48,8 @@ pub(super) fn translate(
     // MySQL refuses checks and generated columns that read an AUTO_INCREMENT column, or one that a foreign key changes.
     let acts = |number: i16| {
         selected.constraints_of(relation.oid).any(|key| {
-            key.columns.contains(&number)
+            key.is_enforced_foreign_key()
+                && key.columns.contains(&number)
                 && [key.on_update, key.on_delete]
                     .iter()
                     .any(|action| b"cnd".contains(action))

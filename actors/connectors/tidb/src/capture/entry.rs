@@ -3,7 +3,7 @@
 //!
 //! An entry is a kind byte followed by fields: the database, the table, and either a statement or one or two row
 //! images. A field is a four-byte length and that many bytes. An image is a field that holds a name and a value for
-//! each column.
+//! each column. A row that has strings [as they were sent](RowEvent::as_sent) ends with two more images, which hold those.
 
 use bytes::BufMut as _;
 use oms_core::{Failure, TableName, codes};
@@ -38,7 +38,7 @@ impl EntryKind {
     }
 }
 
-/// The entries of a change. Equal changes give equal bytes, whatever their protocol.
+/// The entries of a change. A message that is sent again gives equal bytes.
 pub(crate) fn of_row(row: &RowEvent) -> Vec<Vec<u8>> {
     let kinds: &[EntryKind] = match (&row.before, &row.after) {
         (Some(_), Some(_)) if row.may_move => &[EntryKind::MoveOut, EntryKind::MoveIn],
@@ -46,7 +46,11 @@ pub(crate) fn of_row(row: &RowEvent) -> Vec<Vec<u8>> {
         (Some(_), None) => &[EntryKind::Delete],
         (None, _) => &[EntryKind::Insert],
     };
-    let images: Vec<Vec<u8>> = row.before.iter().chain(&row.after).map(image).collect();
+    let mut images: Vec<Vec<u8>> = row.before.iter().chain(&row.after).map(image).collect();
+    if row.as_sent.iter().any(|strings| !strings.is_empty()) {
+        images.extend(row.as_sent.iter().map(image));
+    }
+
     let entry = |kind: &EntryKind| {
         let mut entry = head(*kind, &row.table);
         images.iter().for_each(|image| put(&mut entry, image));

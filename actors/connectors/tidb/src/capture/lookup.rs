@@ -38,16 +38,23 @@ impl RowLookup {
         if row.after.is_none() {
             return Ok(());
         }
-        for (image, at) in [(&mut row.before, tso.saturating_sub(1)), (&mut row.after, tso)] {
+        let images = [(&mut row.before, tso.saturating_sub(1)), (&mut row.after, tso)];
+        for ((image, at), as_sent) in images.into_iter().zip(std::mem::take(&mut row.as_sent)) {
             if let Some(image) = image {
-                let read = self.read(&row.table, image, at).await;
+                let read = self.read(&row.table, image, &as_sent, at).await;
                 *image = read.map_err(|failed| tso::explain_failure(failed, at).context(&row.table))?;
             }
         }
         Ok(())
     }
 
-    async fn read(&mut self, name: &TableName, known: &RowImage, tso: u64) -> Result<RowImage, Failure> {
+    async fn read(
+        &mut self,
+        name: &TableName,
+        known: &RowImage,
+        as_sent: &RowImage,
+        tso: u64,
+    ) -> Result<RowImage, Failure> {
         let missing =
             |message: &str| Failure::new(codes::tidb::ROW_NOT_FOUND, format!("TSO {tso}: {message}"));
         let reader = match &mut self.reader {
@@ -69,7 +76,10 @@ impl RowLookup {
             .filter_map(|part| table.columns.get(part.column?))
         {
             let text = known.get(&column.name).and_then(Option::as_deref);
-            value::push(&mut builder, column, text)?;
+            match as_sent.get(&column.name) {
+                Some(Some(sent)) => value::push_sent(&mut builder, column, sent)?,
+                _ => value::push(&mut builder, column, text)?,
+            }
         }
         let wanted = builder.finish().map_err(|_| missing("the key cannot be held"))?;
         table.keys = vec![key];

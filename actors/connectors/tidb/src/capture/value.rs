@@ -4,7 +4,7 @@ use std::str::FromStr;
 
 use oms_core::{CivilDate, CivilDateTime, Column, ColumnType, Duration, Failure, RowBuilder, Value, codes};
 
-use super::message::LABEL;
+use super::message::{LABEL, unescape};
 
 /// Appends the value that a snapshot would give for this text.
 ///
@@ -18,10 +18,25 @@ pub(crate) fn push(row: &mut RowBuilder, column: &Column, text: Option<&[u8]>) -
             Some(())
         }
     };
-    pushed.ok_or_else(|| {
-        let message = format!("a value of column `{}` is not of the column's type", column.name);
-        Failure::new(codes::schema::DEFINITION_DIFFERS, message)
-    })
+    pushed.ok_or_else(|| wrong_type(column))
+}
+
+/// [`push`] for a string as the open protocol sends it: with escapes if the column is binary.
+pub(crate) fn push_sent(row: &mut RowBuilder, column: &Column, sent: &[u8]) -> Result<(), Failure> {
+    if !matches!(
+        column.ty,
+        ColumnType::Binary { .. } | ColumnType::VarBinary { .. }
+    ) {
+        return push(row, column, Some(sent));
+    }
+
+    let bytes = std::str::from_utf8(sent).ok().and_then(unescape);
+    push(row, column, Some(&bytes.ok_or_else(|| wrong_type(column))?))
+}
+
+fn wrong_type(column: &Column) -> Failure {
+    let message = format!("a value of column `{}` is not of the column's type", column.name);
+    Failure::new(codes::schema::DEFINITION_DIFFERS, message)
 }
 
 fn push_bytes(row: &mut RowBuilder, ty: &ColumnType, bytes: &[u8]) -> Option<()> {

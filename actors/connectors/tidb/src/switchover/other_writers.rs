@@ -181,6 +181,7 @@ mod tests {
                 "component".to_owned(),
                 Some(component.as_bytes().to_vec()),
             )])),
+            as_sent: Default::default(),
             may_move: false,
             is_incomplete: false,
         };

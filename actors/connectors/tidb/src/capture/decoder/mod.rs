@@ -200,12 +200,22 @@ impl CapturedTable {
         let key = self.key.as_ref().ok_or_else(|| {
             differs("the table has no key, so a replayed change cannot be told from another one")
         })?;
-        let mut next = || self.row(FieldReader(images.bytes()?), kind == EntryKind::Delete, builder);
+        let first = FieldReader(images.bytes()?);
+        let second = match kind {
+            EntryKind::Insert | EntryKind::Delete => first,
+            _ => FieldReader(images.bytes()?),
+        };
+        let (sent_before, sent_after) = match images.is_empty() {
+            true => (images, images),
+            false => (FieldReader(images.bytes()?), FieldReader(images.bytes()?)),
+        };
+
+        let mut read = |image, as_sent| self.row(image, as_sent, kind == EntryKind::Delete, builder);
         let (before, after) = match kind {
-            EntryKind::Insert => (None, Some(next()?)),
-            EntryKind::Delete => (Some(next()?), None),
+            EntryKind::Insert => (None, Some(read(first, sent_after)?)),
+            EntryKind::Delete => (Some(read(first, sent_before)?), None),
             EntryKind::Update | EntryKind::MoveOut | EntryKind::MoveIn => {
-                let (before, after) = (next()?, next()?);
+                let (before, after) = (read(first, sent_before)?, read(second, sent_after)?);
                 match (kind, key.iter().any(|i| before.cell(*i) != after.cell(*i))) {
                     (EntryKind::MoveOut, true) => (Some(before), None),
                     (EntryKind::MoveOut, false) => return Ok(None),
@@ -227,23 +237,28 @@ impl CapturedTable {
     /// Virtual columns are absent, and so is what a delete leaves out besides the key.
     fn row(
         &self,
-        mut image: FieldReader<'_>,
+        image: FieldReader<'_>,
+        as_sent: FieldReader<'_>,
         is_delete: bool,
         builder: &mut RowBuilder,
     ) -> Result<Row, Failure> {
         let columns = &self.schema.columns;
         let mut values = vec![None; columns.len()];
-        while !image.is_empty() {
-            let (name, value) = (image.text()?, image.value()?);
-            let index = self
-                .columns
-                .get(name)
-                .copied()
-                .or_else(|| self.schema.column_index(name));
-            let slot = index.and_then(|index| values.get_mut(index));
-            *slot.ok_or_else(|| differs(format!("a change has column `{name}`, which the table lacks")))? =
-                Some(value);
+        for (mut fields, is_as_sent) in [(image, false), (as_sent, true)] {
+            while !fields.is_empty() {
+                let (name, value) = (fields.text()?, fields.value()?);
+                let index = self
+                    .columns
+                    .get(name)
+                    .copied()
+                    .or_else(|| self.schema.column_index(name));
+                let slot = index.and_then(|index| values.get_mut(index));
+                *slot.ok_or_else(|| {
+                    differs(format!("a change has column `{name}`, which the table lacks"))
+                })? = Some((value, is_as_sent));
+            }
         }
+
         builder.begin(u16::try_from(columns.len()).map_err(|_| differs("too many columns"))?);
         for (index, (column, value)) in columns.iter().zip(values).enumerate() {
             let is_key = || self.key.iter().flatten().any(|i| *i == index);
@@ -251,7 +266,8 @@ impl CapturedTable {
                 _ if column.generated == Some(GeneratedKind::Virtual) && !is_key() => {
                     builder.push(Value::Absent)
                 }
-                Some(text) => value::push(builder, column, text)?,
+                Some((Some(sent), true)) => value::push_sent(builder, column, sent)?,
+                Some((text, _)) => value::push(builder, column, text)?,
                 None if is_delete && !is_key() => builder.push(Value::Absent),
                 None => {
                     return Err(differs(format!(

@@ -66,6 +66,32 @@ fn both_protocols_give_every_type_exactly_and_split_a_change_of_the_key() {
 }
 
 #[test]
+fn the_definition_says_which_strings_have_escapes_whatever_the_flags_say() {
+    let stale = |message: &str| {
+        let stale = message
+            .replace(r#""l":{"t":254,"f":64"#, r#""l":{"t":254,"f":65"#)
+            .replace(r#""n":{"t":254,"f":65"#, r#""n":{"t":254,"f":0"#);
+        assert_ne!(stale, message);
+        stale
+    };
+    let (update, _) = OPEN.split_once(r#","p":{"a""#).unwrap();
+    let insert = format!("{update}}}");
+    let delete = insert.replace(r#"{"u":"#, r#"{"d":"#);
+    let with_old = |old: &str| format!(r#"{update},"p":{{"n":{{"t":254,"f":65,"v":"{old}"}}}}}}"#);
+
+    for message in [OPEN, &insert, &delete] {
+        assert_eq!(changes(&stale(message)), changes(message), "{message}");
+    }
+    for (old, wanted) in [(r"\\xffabc", b"\xffabc"), ("abcd", b"abcd")] {
+        let [(Some(before), Some(after))] = &changes(&stale(&with_old(old)))[..] else {
+            panic!()
+        };
+        assert_eq!(before.get(13), Value::Bytes(wanted));
+        assert_eq!(after.get(13), Value::Bytes(b"\x89\xc2\xad\""));
+    }
+}
+
+#[test]
 fn a_timestamp_in_the_repeated_hour_is_not_guessed() {
     let zone = crate::capture::message::parse_zone("Europe/Berlin").unwrap();
     for (time, wanted) in [

@@ -97,6 +97,7 @@ fn row(message: Message, key_only: bool, zone: &TimeZone) -> Result<RowEvent, Pa
         before,
         after,
         may_move,
+        as_sent: Default::default(),
         is_incomplete,
     })
 }

@@ -1,7 +1,7 @@
 //! Decodes the escapes of Go's string literals, in which TiCDC's open protocol writes binary strings.
 
 /// The bytes that a literal without its quotes stands for. `None`: an escape is not known or not complete.
-pub(super) fn unescape(text: &str) -> Option<Vec<u8>> {
+pub(crate) fn unescape(text: &str) -> Option<Vec<u8>> {
     let mut bytes = Vec::with_capacity(text.len());
     let mut rest = text;
     while let Some((plain, escape)) = rest.split_once('\\') {

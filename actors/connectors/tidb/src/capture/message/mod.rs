@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 use jiff::tz::TimeZone;
 use oms_core::{Failure, TableName, codes};
 
+pub(crate) use go_string::unescape;
 pub(crate) use text_default::LABEL;
 pub(crate) use time_zone::parse_zone;
 
@@ -47,6 +48,9 @@ pub(crate) struct RowEvent {
     /// A delete's before image may hold the key alone. Without old values an update has none.
     pub(crate) before: Option<RowImage>,
     pub(crate) after: Option<RowImage>,
+    /// For each of the two images, the strings of the open protocol that contain a backslash, as they were sent. It begins an
+    /// escape only in a binary column. The message's flag for that may be stale, so the table's definition decides.
+    pub(crate) as_sent: [RowImage; 2],
     /// An update that may have changed the row's key.
     pub(crate) may_move: bool,
     /// The images lack values, which TiDB must be asked for.
@@ -60,6 +64,7 @@ impl RowEvent {
             table,
             before: None,
             after: None,
+            as_sent: Default::default(),
             may_move: false,
             is_incomplete: false,
         }

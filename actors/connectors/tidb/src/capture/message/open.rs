@@ -16,6 +16,9 @@ use super::{
 /// The prefix of every key.
 pub(super) const VERSION: [u8; 8] = 1u64.to_be_bytes();
 
+/// VARCHAR and CHAR, which stand for VARBINARY and BINARY too.
+const STRING_CODES: [u8; 3] = [15, 253, 254];
+
 const BINARY_FLAG: u64 = 1;
 /// The flags of the chosen key, the primary key and unique keys.
 const KEY_FLAGS: u64 = 2 | 8 | 16;
@@ -121,6 +124,11 @@ pub(super) fn row(
     zone: &TimeZone,
 ) -> Result<RowEvent, ParseError> {
     let RowValue { new, old, deleted } = serde_json::from_slice(value).map_err(|_| NOT_JSON)?;
+    let as_sent = [
+        with_backslash(new.iter().filter(|_| old.is_some()).chain(&old).chain(&deleted)),
+        with_backslash(&new),
+    ];
+
     let mut is_incomplete = key_only;
     let mut read = |columns: &Columns<'_>| image(columns, zone, &mut is_incomplete);
     let (before, after, may_move) = match (new, old, deleted) {
@@ -141,9 +149,27 @@ pub(super) fn row(
         table,
         before,
         after,
+        as_sent,
         may_move,
         is_incomplete,
     })
+}
+
+/// The strings that contain a backslash. Later columns replace earlier ones of the same name.
+fn with_backslash<'c, 'm: 'c>(parts: impl IntoIterator<Item = &'c Columns<'m>>) -> RowImage {
+    let mut strings = RowImage::new();
+    for (name, column) in parts.into_iter().flatten() {
+        let raw = column.value.get();
+        let text = (STRING_CODES.contains(&column.code) && raw.contains('\\'))
+            .then(|| serde_json::from_str::<String>(raw).ok())
+            .flatten();
+
+        match text.filter(|text| text.contains('\\')) {
+            Some(text) => strings.insert(name.clone(), Some(text.into_bytes())),
+            None => strings.remove(name),
+        };
+    }
+    strings
 }
 
 fn image(columns: &Columns<'_>, zone: &TimeZone, is_incomplete: &mut bool) -> Result<RowImage, ParseError> {
@@ -184,8 +210,10 @@ fn image(columns: &Columns<'_>, zone: &TimeZone, is_incomplete: &mut bool) -> Re
                     continue;
                 }
             },
-            15 | 253 | 254 if flags & BINARY_FLAG != 0 => {
-                Some(go_string::unescape(&text()?).ok_or(WRONG_TYPE)?)
+            // A first reading, which `RowEvent::as_sent` overrides.
+            code if STRING_CODES.contains(&code) && flags & BINARY_FLAG != 0 => {
+                let text = text()?;
+                Some(go_string::unescape(&text).unwrap_or_else(|| text.into_bytes()))
             }
             // Dates, times, characters, VECTOR, JSON and DECIMAL.
             10..=12 | 14 | 15 | 253 | 254 | 225 | 245 | 246 => Some(text()?.into_bytes()),

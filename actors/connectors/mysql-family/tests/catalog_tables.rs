@@ -40,7 +40,7 @@ async fn what_every_server_has() {
             kind,
             &[
                 "CREATE TABLE t (b INT NOT NULL, a VARCHAR(20) CHARACTER SET utf8mb4 NOT NULL, c INT NULL, \
-                 e ENUM('it''s','c,d','') NOT NULL, UNIQUE KEY z (c), UNIQUE KEY y (a(3)), UNIQUE KEY m (b, a), \
+                 e ENUM('it''s','c,d','a'',''b','x'',','') NOT NULL, UNIQUE KEY z (c), UNIQUE KEY y (a(3)), UNIQUE KEY m (b, a), \
                  UNIQUE KEY k (b)) COMMENT = 'it''s'",
                 "CREATE TABLE p (id INT PRIMARY KEY) PARTITION BY RANGE (id) (PARTITION p0 VALUES LESS THAN (10), \
                  PARTITION p1 VALUES LESS THAN MAXVALUE)",
@@ -62,7 +62,9 @@ async fn what_every_server_has() {
         let ColumnType::Enum { members, .. } = &t.columns[3].ty else {
             panic!("{:?}", t.columns[3])
         };
-        assert_eq!(members, &["it's", "c,d", ""], "{kind}");
+        assert_eq!(members, &["it's", "c,d", "a','b", "x',", ""], "{kind}");
+        let definition = catalog.create_table(&t.name).await.unwrap();
+        assert!(definition.contains("'a'',''b','x'',','')"), "{definition}");
         assert!(t.columns[2].nullable && !t.columns[0].nullable);
         assert_eq!(t.keys.len(), 4);
         let y = t.keys.iter().find(|k| k.name == "y").unwrap();

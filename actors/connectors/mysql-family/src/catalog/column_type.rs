@@ -130,8 +130,8 @@ fn in_parentheses(full: &str) -> Option<PrecisionAndScale> {
 /// The members of `enum('a','b')` or `set(...)`.
 ///
 /// MySQL and MariaDB double quotes and escape backslash, NUL, newline and carriage return with a
-/// backslash. OceanBase escapes nothing, so there the members are what stands between `','`; a member
-/// that itself contains those three characters cannot be told apart there.
+/// backslash. OceanBase escapes nothing, so there the members are what stands between `','`, which
+/// [`Catalog::enum_members`](super::Catalog::enum_members) corrects.
 pub(super) fn members(column_type: &str, flavor: Flavor) -> Option<Vec<String>> {
     let open = column_type.find('(')?;
     let close = column_type.rfind(')')?;

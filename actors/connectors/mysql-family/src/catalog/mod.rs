@@ -9,6 +9,7 @@ mod key_layout;
 mod members;
 mod objects;
 mod programs;
+mod stored_members;
 mod tables;
 
 pub use definitions::ViewDefinition;
@@ -17,6 +18,7 @@ pub use objects::{Database, ForeignKey, SYSTEM_DATABASES, Trigger};
 pub use oms_core::{CatalogObject, ObjectType};
 pub(crate) use oms_sql::quote_identifier as quoted;
 pub use programs::{ProgramDefinition, StoredProgram, TRIGGER_GUARD};
+pub use stored_members::stored_members;
 
 use std::collections::HashMap;
 
@@ -45,6 +47,8 @@ pub struct Catalog<'c> {
     side: Side,
     /// The results that were read ahead, by their queries. Each is used once.
     prefetched: HashMap<String, Result<Vec<Row>, Error>>,
+    /// OceanBase's ENUM columns with quotes, for each database that was asked about. `None`: they may not be read.
+    stored_enums: HashMap<String, Option<Vec<stored_members::StoredEnum>>>,
 }
 
 impl<'c> Catalog<'c> {
@@ -55,6 +59,7 @@ impl<'c> Catalog<'c> {
             flavor,
             side,
             prefetched: HashMap::new(),
+            stored_enums: HashMap::new(),
         }
     }
 

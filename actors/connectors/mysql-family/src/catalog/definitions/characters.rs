@@ -125,7 +125,7 @@ impl Catalog<'_> {
         table: &mut TableSchema,
     ) -> Result<Vec<String>, Failure> {
         let mut unreadable = Vec::new();
-        if matches!(self.flavor, Flavor::OceanBase | Flavor::TiDb) {
+        if self.flavor == Flavor::TiDb {
             return Ok(unreadable);
         }
         for column in &mut table.columns {
@@ -135,6 +135,16 @@ impl Catalog<'_> {
             else {
                 continue;
             };
+            if self.flavor == Flavor::OceanBase {
+                if !set {
+                    match self.enum_members(&table.name, &column.name, members).await? {
+                        Ok(real) => *members = real,
+                        Err(why) => unreadable.push(why),
+                    }
+                }
+                continue;
+            }
+
             for (at, member) in members.iter_mut().enumerate() {
                 if !member.contains('?') || !WIDE_CHARSETS.contains(&charset.as_str()) {
                     continue;

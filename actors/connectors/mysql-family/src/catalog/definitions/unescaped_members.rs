@@ -1,6 +1,6 @@
 //! Escapes the ENUM and SET members in OceanBase's `SHOW CREATE TABLE`, which prints them and their defaults as they are.
 
-use oms_core::{Failure, TableName};
+use oms_core::{Failure, TableName, codes};
 
 use super::literals::of_text;
 use crate::{
@@ -31,9 +31,18 @@ impl Catalog<'_> {
         let cell = |row: &mysql_async::Row, at| row.get_opt::<String, _>(at).and_then(Result::ok);
         let mut definition = printed;
         for column in &columns {
-            if let Some((name, ty)) = cell(column, 0).zip(cell(column, 1)) {
-                escape_column(&mut definition, &name, &ty, cell(column, 4).as_deref());
+            let Some((name, ty)) = cell(column, 0).zip(cell(column, 1)) else {
+                continue;
+            };
+            let Some(mut members) = column_type::members(&ty, Flavor::OceanBase) else {
+                continue;
+            };
+
+            if ty.starts_with("enum(") {
+                let real = self.enum_members(table, &name, &members).await?;
+                members = real.map_err(|why| Failure::new(codes::src::TYPE_NOT_SUPPORTED, why))?;
             }
+            escape_column(&mut definition, &name, &ty, &members, cell(column, 4).as_deref());
         }
         Ok(definition)
     }
@@ -44,12 +53,12 @@ fn escape_column(
     definition: &mut String,
     name: &str,
     printed_type: &str,
+    members: &[String],
     default: Option<&str>,
 ) -> Option<()> {
     let (keyword, _) = printed_type
         .split_once('(')
         .filter(|(keyword, _)| TYPES.contains(keyword))?;
-    let members = column_type::members(printed_type, Flavor::OceanBase)?;
     let head = format!("\n  {} ", quoted(name));
     let type_start = definition.find(&format!("{head}{printed_type}"))? + head.len();
     let type_end = type_start + printed_type.len();
@@ -82,8 +91,14 @@ mod tests {
         let mut definition = format!(
             "CREATE TABLE `t` (\n  `a` {ty} NOT NULL DEFAULT 'it's' COMMENT 'c\\'d',\n  `b` int DEFAULT '1'\n)"
         );
-        escape_column(&mut definition, "a", ty, Some("it's"));
-        escape_column(&mut definition, "b", "int", Some("1"));
+        escape_column(
+            &mut definition,
+            "a",
+            ty,
+            &["it's", r"b\c"].map(str::to_owned),
+            Some("it's"),
+        );
+        escape_column(&mut definition, "b", "int", &[], Some("1"));
 
         let escaped = r"`a` enum('it''s','b\\c') NOT NULL DEFAULT 'it''s' COMMENT 'c\'d'";
         assert_eq!(

@@ -5,7 +5,10 @@
 use std::collections::HashMap;
 
 use oms_core::{Column, ColumnType, Failure, GeneratedKind, Key, KeyPart, TableName, TableSchema};
-use oms_mysql_family::connection::{Conn, Side, failure};
+use oms_mysql_family::{
+    catalog::stored_members,
+    connection::{Conn, Side, failure},
+};
 
 use super::scn;
 
@@ -229,31 +232,12 @@ impl StoredColumn {
         })
     }
 
-    /// The labels are stored in the column's character set: their number, and each with its length and a closing zero.
+    /// The labels are stored in the column's character set.
     fn members(&self) -> Option<Vec<String>> {
-        let mut rest = self.labels.as_slice();
-        let mut members = Vec::new();
-        for _ in 0..take_number(&mut rest)? {
-            let length = take_number(&mut rest)?;
-            let (label, after) = rest.split_at_checked(length)?;
-            rest = after.get(1..)?;
-
+        let text = |label: &[u8]| {
             let is_utf8 = self.charset == "utf8mb4" || label.is_ascii() && self.charset != "utf16";
-            members.push(String::from_utf8(label.to_vec()).ok().filter(|_| is_utf8)?);
-        }
-        Some(members)
+            String::from_utf8(label.to_vec()).ok().filter(|_| is_utf8)
+        };
+        stored_members(&self.labels)?.into_iter().map(text).collect()
     }
-}
-
-/// Takes a number of seven bits a byte, the lowest first.
-fn take_number(bytes: &mut &[u8]) -> Option<usize> {
-    let last = bytes.iter().take(4).position(|byte| byte & 0x80 == 0)?;
-    let (digits, rest) = bytes.split_at_checked(last + 1)?;
-    *bytes = rest;
-    Some(
-        digits
-            .iter()
-            .rev()
-            .fold(0, |number, digit| number << 7 | usize::from(digit & 0x7f)),
-    )
 }

@@ -73,9 +73,8 @@ async fn rows_are_found_at_oceanbase() {
     to.run_all(&damage).await.unwrap();
     let result = project.verify(node).await.unwrap();
     assert_eq!((result.mismatched, result.failed_tables), (2, 0), "{result:?}");
-    for difference in project.differences(node, true).await.unwrap() {
-        to.query_drop(&difference.correction).await.unwrap();
-    }
+    let script = project.correction_sql(node).unwrap();
+    to.run_all(&Vec::from_iter(script.lines())).await.unwrap();
     scenario.assert_equal("d", &names).await.unwrap();
     assert_eq!(scenario.assert_equal("d", &["by_float"]).await.unwrap(), 5);
 }

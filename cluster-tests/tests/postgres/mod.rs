@@ -4,6 +4,7 @@ mod assess;
 pub(crate) mod bank;
 mod changes;
 mod corpus;
+mod correction_sql;
 mod emergency;
 mod existing_slot;
 mod follow;

@@ -104,7 +104,8 @@ async fn json_keeps_digits_and_types(bed: &mut ExactnessFixture) {
     assert!(!bed.is_consistent(&project).await);
     let differences = project.differences(&bed.scenario.node, false).await.unwrap();
     assert_eq!(differences.len(), 1);
-    let statements: Vec<&str> = differences[0].correction.lines().collect();
+    let script = project.correction_sql(&bed.scenario.node).unwrap();
+    let statements: Vec<&str> = script.lines().collect();
     bed.destination.run_all(&statements).await.unwrap();
     assert!(bed.is_consistent(&project).await);
     bed.assert_same_answer(&query("keyed")).await;

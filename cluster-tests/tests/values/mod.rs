@@ -2,6 +2,7 @@
 
 mod corpus;
 mod corpus_log_settings;
+mod correction_sql;
 mod exact_values;
 mod exactness;
 mod verified_again;

@@ -8,13 +8,25 @@ use crate::{
     types::{TypeKind, to_text},
 };
 
+/// Setting the replication role needs a privilege, so it is set only where a trigger, foreign key or rule could act.
+const BEGIN: &str = "SET client_encoding = 'UTF8';\n\
+    BEGIN;\n\
+    SET LOCAL TimeZone = 'UTC';\n\
+    SELECT set_config('session_replication_role', 'replica', true) WHERE current_setting('session_replication_role') <> 'replica' \
+    AND EXISTS (SELECT 1 FROM pg_trigger WHERE tgenabled = 'O' UNION ALL SELECT 1 FROM pg_rewrite \
+    WHERE ev_enabled = 'O' AND rulename <> '_RETURN' AND ev_class <> 'pg_settings'::regclass);";
+
 /// PostgreSQL's SQL.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PostgresSql;
 
 impl SqlDialect for PostgresSql {
-    fn preamble(&self) -> &'static str {
-        "SET client_encoding = 'UTF8'; SET TimeZone = 'UTC'"
+    fn begin(&self) -> &'static str {
+        BEGIN
+    }
+
+    fn commit(&self) -> &'static str {
+        "COMMIT;"
     }
 
     fn identifier(&self, name: &str) -> String {
@@ -94,10 +106,15 @@ impl SqlDialect for PostgresSql {
         })
     }
 
+    fn insert(&self, table: &TableName, columns: &str, values: &str) -> String {
+        let table = sql::table(table);
+        format!("INSERT INTO {table} ({columns}) OVERRIDING SYSTEM VALUE VALUES ({values});")
+    }
+
     fn delete_some(&self, table: &TableName, condition: &str, rows: u64) -> String {
         let table = sql::table(table);
         format!(
-            "DELETE FROM {table} WHERE (tableoid, ctid) IN (SELECT tableoid, ctid FROM {table} WHERE {condition} LIMIT {rows})"
+            "DELETE FROM {table} WHERE (tableoid, ctid) IN (SELECT tableoid, ctid FROM {table} WHERE {condition} LIMIT {rows});"
         )
     }
 

@@ -36,7 +36,7 @@ pub use compare::is_same_document;
 pub use compare::{Charsets, Utf8Charsets};
 pub use copied_rows::DatabaseCopyReader;
 pub use error::VerifyError;
-pub use inspect::{ColumnValues, InspectedDifference, Inspector, KeyValue};
+pub use inspect::{ColumnValues, Correction, CorrectionScript, InspectedDifference, Inspector, KeyValue};
 
 pub use options::{ReadRateLimit, RunScope, VerifyOptions, VerifyPreset};
 pub use progress::{TableProgress, TableStage, VerifyProgress};

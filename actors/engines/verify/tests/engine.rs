@@ -13,7 +13,7 @@ use oms_core::{
     testing::{MemoryRecords, TableShape},
 };
 use oms_verify::{
-    DifferenceKind, RunScope, Side, TableVerdict, Verifier, VerifyOutcome,
+    Correction, DifferenceKind, RunScope, Side, TableVerdict, Verifier, VerifyOutcome,
     testing::{MemoryDatabases, MemoryTable},
 };
 use planted::*;
@@ -688,9 +688,13 @@ fn differences_are_shown_with_values_and_corrections() {
     assert_eq!(
         corrections,
         [
-            "INSERT INTO `d`.`t0` (`k`, `v`, `w`) VALUES ('é9001', 13, 'w13');".to_owned(),
-            "DELETE FROM `d`.`t0` WHERE `k` = 'é9002';".to_owned(),
-            format!("UPDATE `d`.`t0` SET `v` = 11, `w` = 'w11' WHERE `k` = 'é{n}';"),
+            Correction::Insert(
+                "INSERT INTO `d`.`t0` (`k`, `v`, `w`) VALUES ('é9001', 13, 'w13');".to_owned()
+            ),
+            Correction::Delete("DELETE FROM `d`.`t0` WHERE `k` = 'é9002';".to_owned()),
+            Correction::Update(format!(
+                "UPDATE `d`.`t0` SET `v` = 11, `w` = 'w11' WHERE `k` = 'é{n}';"
+            )),
         ]
     );
     assert_eq!(keyed[2].columns.len(), 2);
@@ -700,13 +704,15 @@ fn differences_are_shown_with_values_and_corrections() {
     let rows = inspect(1);
     let insert = "INSERT INTO `d`.`t1` (`k`, `v`, `w`) VALUES (9003, 1, 'w1');";
     assert_eq!(
-        rows[0].correction.as_deref(),
-        Some([insert, insert].join("\n").as_str())
+        rows[0].correction,
+        Some(Correction::Insert([insert, insert].join("\n")))
     );
     assert_eq!((rows[0].source_count, rows[0].destination_count), (3, 1));
     assert_eq!(
-        rows[1].correction.as_deref(),
-        Some("DELETE FROM `d`.`t1` WHERE `k` = 9004 AND `v` = 1 AND HEX(`w`) = '7731' LIMIT 3;")
+        rows[1].correction,
+        Some(Correction::Delete(
+            "DELETE FROM `d`.`t1` WHERE `k` = 9004 AND `v` = 1 AND HEX(`w`) = '7731' LIMIT 3;".to_owned()
+        ))
     );
     // What was repaired meanwhile needs nothing.
     world.change(Side::Destination, &pairs[0].destination.name, |table| {

@@ -6,11 +6,14 @@ use crate::{ColumnType, RowCondition, TableName, Value};
 
 /// Formats identifiers, literals and the few clauses that differ between database products. Pure.
 ///
-/// Literals are exact: executed after [`SqlDialect::preamble`], they store exactly the given value. An error says why a
+/// Literals are exact: executed after [`SqlDialect::begin`], they store exactly the given value. An error says why a
 /// value has no literal, and never contains the value.
 pub trait SqlDialect: Send + Sync {
-    /// The SQL that must be executed once on a connection before any statement with these literals.
-    fn preamble(&self) -> &'static str;
+    /// The statements that begin a transaction of corrections. As for replicated rows, foreign keys neither act nor are checked.
+    fn begin(&self) -> &'static str;
+
+    /// The statements that commit it.
+    fn commit(&self) -> &'static str;
 
     /// The quoted name of a column.
     fn identifier(&self, name: &str) -> String;
@@ -47,6 +50,9 @@ pub trait SqlDialect: Send + Sync {
         value: Value<'_>,
         charsets: &dyn Charsets,
     ) -> Result<String, &'static str>;
+
+    /// A statement that inserts a row with exactly these literals. Both lists are separated by commas.
+    fn insert(&self, table: &TableName, columns: &str, values: &str) -> String;
 
     /// A statement that deletes `rows` of the rows that match a condition.
     fn delete_some(&self, table: &TableName, condition: &str, rows: u64) -> String;

@@ -38,7 +38,7 @@ pub(crate) struct DiffArgs {
     /// Read both rows now and show the columns that differ
     #[arg(long)]
     values: bool,
-    /// Print only the statements that make the destination equal to the source
+    /// Print only the SQL that makes the destination equal to the source: one transaction with the effect of a repair
     #[arg(long)]
     sql: bool,
     /// At most this many differences

@@ -219,12 +219,16 @@ impl ProjectClient {
             .tables)
     }
 
+    /// The script that corrects the differences of the last verification.
+    pub fn correction_sql(&self, node: &OmsNode) -> anyhow::Result<String> {
+        node.client(&["project", "diff", &self.name, "--sql"])
+    }
+
     /// The differences that the last verification found.
     pub async fn differences(&self, node: &OmsNode, with_values: bool) -> anyhow::Result<Vec<Difference>> {
         let request = ListDifferencesRequest {
             project: self.name.clone(),
             with_values,
-            with_correction: true,
             limit: 1_000,
             ..Default::default()
         };

@@ -1,25 +1,33 @@
 //! Streams the row differences that a verification found, and their correction statements.
 
-use std::{collections::HashMap, sync::Arc};
+use std::{
+    collections::{BTreeSet, HashMap},
+    sync::Arc,
+};
 
 use futures::StreamExt as _;
 use oms_actors::{load_pairs_each, partial_results_group};
-use oms_core::{ComponentId, ComponentKind, Failure, TableName, TableNameMapping, TablePair, codes};
-use oms_plan::{mappings, server_charsets, transformed};
+use oms_core::{
+    ComponentId, ComponentKind, Failure, SqlDialect, TableName, TableNameMapping, TablePair, codes,
+};
+use oms_plan::{mappings, server_charsets, tables_with_own_rows, transformed};
 use oms_proto::{
     meta::ProjectRecord,
-    v1::{ColumnDifference, ColumnValue, Difference, DifferenceKind, ListDifferencesRequest},
+    v1::{
+        ColumnDifference, ColumnValue, Difference, DifferenceKind, ListDifferencesRequest, ObjectName,
+        RecopyMode, RecopyTablesRequest,
+    },
 };
 use oms_types::ProjectId;
 use oms_verify::{
-    Difference as Recorded, DifferenceKind as Kind, InspectedDifference, Inspector, KeyValue, RunResults,
-    SourceAndSink, VerifyResults,
+    Correction, CorrectionScript, Difference as Recorded, DifferenceKind as Kind, InspectedDifference,
+    Inspector, KeyValue, RunResults, SourceAndSink, VerifyResults,
 };
+use prost::Message as _;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::Status;
 
-use super::{ProjectApi, Streaming, find, public};
+use super::{ProjectApi, Streaming, copy_check::copy_host, find, public};
 use crate::api::status;
 
 /// Differences that are read, inspected and sent together.
@@ -63,15 +71,22 @@ impl RecordedRuns {
     }
 }
 
-/// Sends the differences of the chosen tables, a few at a time.
-struct DifferenceSender {
+/// A difference with its correction, or with the reason why it has none.
+type ListedDifference = (Difference, Result<Correction, String>);
+
+/// Reads the differences of the chosen tables, a few at a time.
+struct DifferenceListing {
     runs: RecordedRuns,
     inspector: Inspector,
-    /// Comes before the first correction statement.
-    preamble: &'static str,
     tables: Vec<(TableNameMapping, Result<TablePair, Failure>)>,
+    /// The tables from which a repair deletes nothing.
+    with_own_rows: BTreeSet<TableName>,
     request: ListDifferencesRequest,
-    out: mpsc::Sender<Result<Difference, Status>>,
+}
+
+/// Says why a request for correction statements gets the refusal of a repair.
+fn as_repair(refusal: Failure) -> Failure {
+    refusal.context("correction SQL has the effect of a repair")
 }
 
 impl ProjectApi {
@@ -83,6 +98,10 @@ impl ProjectApi {
         let record = find(&state, &request.project)?;
         let project = public(record)?;
         let spec = oms_plan::spec_of(record);
+        if request.with_correction && !spec.publishes() {
+            copy_host(&state, record, RecopyMode::Repair).map_err(as_repair)?;
+        }
+
         let source = self.0.data_source(&state, &record.source_id)?.for_project(&spec);
         let (source, _) = transformed(source.reader()?, record);
         let destination = self
@@ -144,34 +163,89 @@ impl ProjectApi {
             server_charsets(),
             dialect.clone(),
         );
-        let (out, receiver) = mpsc::channel(DIFFERENCES_PER_READ);
-        let listing = DifferenceSender {
+        let listing = DifferenceListing {
             runs,
             inspector,
-            preamble: dialect.preamble(),
             tables,
+            with_own_rows: tables_with_own_rows(record),
             request,
-            out,
         };
-        tokio::spawn(async move {
-            let out = listing.out.clone();
-            if let Err(failure) = listing.send().await {
-                // The reader may be gone; then nobody wants to know.
-                let _ = out.send(Err(status(failure))).await;
+
+        match listing.request.with_correction {
+            true => Box::pin(self.correction_script(listing, &*dialect)).await,
+            false => Ok(listing.into_stream()),
+        }
+    }
+
+    /// The differences in the order of their statements. Nothing is sent unless the whole script can be.
+    async fn correction_script(
+        &self,
+        listing: DifferenceListing,
+        dialect: &dyn SqlDialect,
+    ) -> Result<Streaming<Difference>, Failure> {
+        let project = listing.request.project.clone();
+        let mut script = CorrectionScript::default();
+        let mut corrected = BTreeSet::new();
+        let mut listed = listing.spawn();
+        while let Some(next) = listed.recv().await {
+            let (difference, correction) = next?;
+            if correction.is_ok() {
+                corrected.insert((difference.database.clone(), difference.table.clone()));
             }
+
+            let size = size_of::<Difference>() + difference.encoded_len();
+            script.add(difference, size, correction)?;
+        }
+
+        if !corrected.is_empty() {
+            let tables = corrected
+                .into_iter()
+                .map(|(database, table)| ObjectName { database, table });
+            let repair = RecopyTablesRequest {
+                project,
+                mode: RecopyMode::Repair as i32,
+                tables: tables.collect(),
+                dry_run: true,
+                ..Default::default()
+            };
+            self.recopy(repair).await.map_err(as_repair)?;
+        }
+
+        let differences = script.finish(dialect).into_iter();
+        let differences = differences.map(|(difference, correction)| Difference {
+            correction,
+            ..difference
         });
-        Ok(ReceiverStream::new(receiver).boxed())
+        Ok(futures::stream::iter(differences).map(Ok).boxed())
     }
 }
 
-impl DifferenceSender {
-    async fn send(self) -> Result<(), Failure> {
+impl DifferenceListing {
+    fn into_stream(self) -> Streaming<Difference> {
+        let listed = ReceiverStream::new(self.spawn());
+        listed
+            .map(|next| next.map(|(difference, _)| difference).map_err(status))
+            .boxed()
+    }
+
+    /// Reads in a task, until the receiver is dropped. An error is the last item.
+    fn spawn(self) -> mpsc::Receiver<Result<ListedDifference, Failure>> {
+        let (out, receiver) = mpsc::channel(DIFFERENCES_PER_READ);
+        tokio::spawn(async move {
+            if let Err(failure) = self.send(&out).await {
+                // The reader may be gone; then nobody wants to know.
+                let _ = out.send(Err(failure)).await;
+            }
+        });
+        receiver
+    }
+
+    async fn send(self, out: &mpsc::Sender<Result<ListedDifference, Failure>>) -> Result<(), Failure> {
         let mut left = if self.request.limit == 0 {
             u64::MAX
         } else {
             self.request.limit
         };
-        let mut preamble = self.request.with_correction;
         for (mapping, pair) in &self.tables {
             let Ok(pair) = pair else { continue };
             let Some(run) = self.runs.of_table(&mapping.source) else {
@@ -190,12 +264,8 @@ impl DifferenceSender {
                     break;
                 }
                 left -= recorded.len() as u64;
-                for mut difference in self.show(mapping, pair, &recorded).await? {
-                    if preamble && !difference.correction.is_empty() {
-                        difference.correction = format!("{}\n{}", self.preamble, difference.correction);
-                        preamble = false;
-                    }
-                    if self.out.send(Ok(difference)).await.is_err() {
+                for difference in self.show(mapping, pair, &recorded).await? {
+                    if out.send(Ok(difference)).await.is_err() {
                         return Ok(());
                     }
                 }
@@ -209,7 +279,7 @@ impl DifferenceSender {
         mapping: &TableNameMapping,
         pair: &TablePair,
         recorded: &[Recorded],
-    ) -> Result<Vec<Difference>, Failure> {
+    ) -> Result<Vec<ListedDifference>, Failure> {
         let base = |kind: Kind, key: &[KeyValue]| Difference {
             database: mapping.source.database.clone(),
             table: mapping.source.table.clone(),
@@ -230,7 +300,8 @@ impl DifferenceSender {
                 destination_count: d.destination_count,
                 ..base(d.kind, &key)
             };
-            return Ok(recorded.iter().zip(keys).map(plain).collect());
+            let differences = recorded.iter().zip(keys).map(plain);
+            return Ok(differences.map(|d| (d, Err(String::new()))).collect());
         }
         let inspected = self
             .inspector
@@ -238,11 +309,11 @@ impl DifferenceSender {
             .await?;
         Ok(inspected
             .into_iter()
-            .map(|i| self.full(base(i.recorded.kind, &i.key), i))
+            .map(|i| self.full(&mapping.source, base(i.recorded.kind, &i.key), i))
             .collect())
     }
 
-    fn full(&self, base: Difference, i: InspectedDifference) -> Difference {
+    fn full(&self, table: &TableName, base: Difference, i: InspectedDifference) -> ListedDifference {
         let absent = || "(no such row)".to_owned();
         let columns = if self.request.with_values {
             i.columns
@@ -256,20 +327,22 @@ impl DifferenceSender {
         } else {
             Vec::new()
         };
-        let gone = i.now.is_none().then(|| "-- both sides are equal now".to_owned());
-        let why_not = i.no_correction.map(|why| format!("-- no statement: {why}"));
-        let correction = if self.request.with_correction {
-            i.correction.or(gone).or(why_not).unwrap_or_default()
-        } else {
-            String::new()
+
+        let correction = match (i.correction, i.no_correction) {
+            (Some(Correction::Delete(_)), _) if self.with_own_rows.contains(table) => {
+                Err("no statement: the destination keeps rows of its own in this table".to_owned())
+            }
+            (Some(correction), _) => Ok(correction),
+            (None, Some(why)) => Err(format!("no statement: {why}")),
+            (None, None) => Err("both sides are equal now".to_owned()),
         };
-        Difference {
+        let difference = Difference {
             columns,
-            correction,
             source_count: i.source_count,
             destination_count: i.destination_count,
             ..base
-        }
+        };
+        (difference, correction)
     }
 }
 

@@ -84,7 +84,12 @@ pub(super) async fn differences(
         table,
         with_values: !as_statements,
         with_correction: as_statements,
-        limit: number.saturating_mul(size),
+        // Statements are ordered, so every page must be cut from the whole script.
+        limit: if as_statements {
+            0
+        } else {
+            number.saturating_mul(size)
+        },
     };
     let mut stream = api.projects().list_differences(request).await?.into_inner();
     let (mut page, mut count) = (Vec::new(), 0);

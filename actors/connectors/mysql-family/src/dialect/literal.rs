@@ -7,7 +7,7 @@ use oms_core::{CivilDateTime, ColumnType, Value, enum_label, json, set_labels};
 /// with both the same).
 ///
 /// Text is quoted where every server reads it alike, else it is hexadecimal with an introducer.
-/// Times are in UTC; see `PREAMBLE`.
+/// Times are in UTC; see `BEGIN`.
 ///
 /// # Errors
 /// What has no exact literal, and why. Never with the value.

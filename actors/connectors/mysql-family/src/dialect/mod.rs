@@ -9,18 +9,27 @@ use oms_sql::quote_identifier;
 use crate::snapshot::sql_condition;
 use literal::{hexadecimal, literal, quoted};
 
-/// The statements to execute once on a connection before correction statements: they are UTF-8, their
-/// times are in UTC, zero is a value, and nothing may be cut off silently.
-const PREAMBLE: &str = "SET NAMES utf8mb4;\nSET SESSION time_zone = '+00:00', \
-    SESSION sql_mode = 'STRICT_ALL_TABLES,ALLOW_INVALID_DATES,NO_AUTO_VALUE_ON_ZERO';";
+/// Correction statements are UTF-8, their times are in UTC, zero is a value, and nothing may be cut off silently.
+/// The variable keeps triggers with [`TRIGGER_GUARD`](crate::catalog::TRIGGER_GUARD) from firing.
+const BEGIN: &str = "SET NAMES utf8mb4;\n\
+    SET SESSION time_zone = '+00:00', SESSION sql_mode = 'STRICT_ALL_TABLES,ALLOW_INVALID_DATES,NO_AUTO_VALUE_ON_ZERO';\n\
+    SET foreign_key_checks = 0, @omsnode_writes = 1;\n\
+    START TRANSACTION;";
+
+/// The user may go on with the session.
+const COMMIT: &str = "COMMIT;\nSET foreign_key_checks = 1, @omsnode_writes = NULL;";
 
 /// The SQL of MySQL, MariaDB and OceanBase.
 #[derive(Clone, Copy, Debug)]
 pub struct MysqlSql;
 
 impl SqlDialect for MysqlSql {
-    fn preamble(&self) -> &'static str {
-        PREAMBLE
+    fn begin(&self) -> &'static str {
+        BEGIN
+    }
+
+    fn commit(&self) -> &'static str {
+        COMMIT
     }
 
     fn identifier(&self, name: &str) -> String {
@@ -86,6 +95,10 @@ impl SqlDialect for MysqlSql {
             Value::Json(_) => format!("{column} = CAST({} AS JSON)", literal(ty, ty, value, charsets)?),
             _ => format!("{column} = {}", literal(ty, ty, value, charsets)?),
         })
+    }
+
+    fn insert(&self, table: &TableName, columns: &str, values: &str) -> String {
+        format!("INSERT INTO {table} ({columns}) VALUES ({values});")
     }
 
     fn delete_some(&self, table: &TableName, condition: &str, rows: u64) -> String {

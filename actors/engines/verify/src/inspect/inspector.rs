@@ -4,7 +4,7 @@ use std::{collections::HashMap, sync::Arc};
 
 use oms_core::{Failure, Row, SnapshotReader, SqlDialect, TablePair, Value, json};
 
-use super::statement::CorrectionWriter;
+use super::statement::{Correction, CorrectionWriter};
 use crate::{
     Charsets, Difference, DifferenceKey, DifferenceKind, ReaderFactory, Side, VerifyError,
     compare::{ColumnRule, KeyRule, RowDigest, TableRule},
@@ -43,9 +43,8 @@ pub struct InspectedDifference {
     pub now: Option<DifferenceKind>,
     /// The columns that differ, or all columns when one side has no such row.
     pub columns: Vec<ColumnValues>,
-    /// Statement for the destination, if one was asked for and is needed. Execute [`SqlDialect::preamble`]
-    /// before it.
-    pub correction: Option<String>,
+    /// Statements for the destination, if they were asked for and are needed.
+    pub correction: Option<Correction>,
     /// Why there is no statement although one is needed.
     pub no_correction: Option<String>,
     /// The current number of copies of the row at the source.
@@ -226,10 +225,18 @@ impl Inspector {
             (Some(s), Some(d)) => (
                 Some(DifferenceKind::Mismatched),
                 rule.differing(s, d),
-                Some(write.update(s, d)),
+                Some(write.overwrite(s, d)),
             ),
-            (Some(s), None) => (Some(DifferenceKind::SourceOnly), all, Some(write.insert(s, 1))),
-            (None, Some(d)) => (Some(DifferenceKind::DestinationOnly), all, Some(write.delete(d))),
+            (Some(s), None) => (
+                Some(DifferenceKind::SourceOnly),
+                all,
+                Some(write.insert(s, 1).map(Correction::Insert)),
+            ),
+            (None, Some(d)) => (
+                Some(DifferenceKind::DestinationOnly),
+                all,
+                Some(write.delete(d).map(Correction::Delete)),
+            ),
         };
         let (correction, no_correction) = wanted(statement, with_correction);
         Ok(InspectedDifference {
@@ -264,11 +271,11 @@ impl Inspector {
         let (now, statement) = match (s, d) {
             (Some((_, row)), _) if s_count > d_count => (
                 Some(DifferenceKind::SourceOnly),
-                Some(write.insert(row, s_count - d_count)),
+                Some(write.insert(row, s_count - d_count).map(Correction::Insert)),
             ),
             (_, Some((_, row))) if d_count > s_count => (
                 Some(DifferenceKind::DestinationOnly),
-                Some(write.delete_some(row, d_count - s_count)),
+                Some(write.delete_some(row, d_count - s_count).map(Correction::Delete)),
             ),
             _ => (None, None),
         };
@@ -288,9 +295,9 @@ impl Inspector {
 }
 
 fn wanted(
-    statement: Option<Result<String, String>>,
+    statement: Option<Result<Correction, String>>,
     with_correction: bool,
-) -> (Option<String>, Option<String>) {
+) -> (Option<Correction>, Option<String>) {
     match statement.filter(|_| with_correction) {
         Some(Ok(statement)) => (Some(statement), None),
         Some(Err(why)) => (None, Some(why)),

@@ -51,7 +51,12 @@ pub(crate) fn convert_view_as(
         report.dropped("view", "algorithm", &algorithm);
     }
     if let Some(definer) = &definition.definer {
-        report.changed("view", "definer", definer, "the account that migrates");
+        report.changed(
+            "view",
+            "definer",
+            definer,
+            "the account that migrates, unless it can be kept",
+        );
     }
     if lacks_attributes && std::mem::take(&mut view.invoker) {
         report.loses(

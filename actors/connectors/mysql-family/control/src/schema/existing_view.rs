@@ -33,7 +33,7 @@ pub(super) async fn is_wanted(conn: &mut Conn, view: &SchemaObject) -> Result<bo
 }
 
 /// A view without its name and its definer.
-async fn read_view(conn: &mut Conn, name: &TableName) -> Result<Option<ViewDefinition>, Error> {
+pub(super) async fn read_view(conn: &mut Conn, name: &TableName) -> Result<Option<ViewDefinition>, Error> {
     let row: Option<Row> = conn.query_first(format!("SHOW CREATE VIEW {name}")).await?;
     let text = row.and_then(|row| row.get_opt::<String, _>(1)?.ok());
     let view = text.and_then(|text| ViewDefinition::parse(&text).ok());

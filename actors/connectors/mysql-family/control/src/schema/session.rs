@@ -3,16 +3,21 @@
 use async_trait::async_trait;
 use mysql_async::{Error, ServerError};
 use oms_connector::{CreateError, SchemaSession};
-use oms_core::{Failure, codes};
+use oms_core::{Failure, TableName, codes};
 use oms_mysql_family::{
     connection::{Conn, Endpoint, Side, failure},
     precheck::account_name,
 };
 use oms_plan::label;
-use oms_proto::v1::SchemaObject;
+use oms_proto::v1::{ObjectKind, SchemaObject};
 
 use super::existing_view;
-use crate::{server::ServerSession, switchover::definers::Definers, traits::destination_traits};
+use crate::{
+    schema_drift::view_statement::{printed_definer, with_definer},
+    server::ServerSession,
+    switchover::definers::Definers,
+    traits::destination_traits,
+};
 
 /// The errors for an existing object: `ER_DB_CREATE_EXISTS`, `ER_TABLE_EXISTS_ERROR`, `ER_DUP_KEYNAME`, `ER_FK_DUP_NAME`,
 /// `ER_DUP_KEY` (a foreign key at MySQL 5) and `ER_CHECK_CONSTRAINT_DUP_NAME`.
@@ -29,31 +34,58 @@ const NOTHING_TO_DROP: u16 = 1091;
 
 /// A connection with the settings that converted definitions expect.
 pub(crate) struct MysqlSchemaSession {
-    conn: Conn,
-    /// The definer of the triggers that omsnode writes.
-    definer: Option<&'static str>,
+    server: ServerSession,
+    definers: Definers,
+    /// Whether views run as their definer.
+    has_view_definers: bool,
 }
 
 impl MysqlSchemaSession {
     pub(crate) async fn open(destination: &Endpoint) -> Result<Self, Failure> {
         let mut server = ServerSession::open(destination, Side::Destination).await?;
-        let definer = Definers::read(&mut server).await?.choose("");
-        let ServerSession { mut conn, info, .. } = server;
-        for statement in destination_traits(&mut conn, &info).await?.session_statements() {
-            set(&mut conn, statement).await?;
+        let definers = Definers::read(&mut server).await?;
+        let traits = destination_traits(&mut server.conn, &server.info).await?;
+        for statement in traits.session_statements() {
+            set(&mut server.conn, statement).await?;
         }
-        Ok(Self { conn, definer })
+        Ok(Self {
+            server,
+            definers,
+            has_view_definers: traits.supports.view_attributes,
+        })
+    }
+
+    /// Gives a new view its definer of the source. Where that is impossible it keeps omsnode's account, which a switchover
+    /// and a handover report.
+    async fn keep_definer(&mut self, object: &SchemaObject) -> Result<(), Failure> {
+        let at_source = printed_definer(&object.source_definition);
+        let chosen = self.definers.choose(&at_source);
+        let Some(definer) = chosen.filter(|definer| *definer != self.definers.own) else {
+            return Ok(());
+        };
+
+        let name = TableName::new(&object.destination_database, &object.destination_table);
+        let created = existing_view::read_view(&mut self.server.conn, &name).await;
+        if let Some(view) = created.map_err(|error| failure(error, Side::Destination))? {
+            with_definer(&mut self.server, &name, &view, definer).await?.ok();
+        }
+        Ok(())
     }
 }
 
 #[async_trait]
 impl SchemaSession for MysqlSchemaSession {
     async fn create(&mut self, object: &SchemaObject) -> Result<(), CreateError> {
-        execute(&mut self.conn, object, self.definer).await
+        execute(&mut self.server.conn, object, self.definers.choose("")).await?;
+
+        if object.kind() == ObjectKind::View && self.has_view_definers && !object.edited {
+            self.keep_definer(object).await.map_err(CreateError::Other)?;
+        }
+        Ok(())
     }
 
     async fn has_view(&mut self, view: &SchemaObject) -> Result<bool, Failure> {
-        existing_view::is_wanted(&mut self.conn, view).await
+        existing_view::is_wanted(&mut self.server.conn, view).await
     }
 }
 
@@ -97,6 +129,7 @@ fn says_exists(error: &ServerError) -> bool {
         || error.code == CANNOT_CREATE && error.message.contains(": 121 ")
 }
 
+/// `definer` is that of the triggers that omsnode writes.
 async fn execute(conn: &mut Conn, object: &SchemaObject, definer: Option<&str>) -> Result<(), CreateError> {
     for statement in &object.statements {
         let statement = match statement.strip_prefix("CREATE TRIGGER ").zip(definer) {

@@ -19,7 +19,11 @@ const PROGRAM_QUERIES: [&str; 3] = [
 /// The errors of a release of OceanBase that lacks one of these views.
 const NO_SUCH_VIEW: [u16; 2] = [1109, 1146];
 
-async fn programs(source: &mut ServerSession, database: &str) -> Result<Vec<[String; 4]>, Failure> {
+/// The kind, name, table and definer, as `user@host`, of a database's programs that run as their definer.
+pub(crate) async fn programs(
+    source: &mut ServerSession,
+    database: &str,
+) -> Result<Vec<[String; 4]>, Failure> {
     let mut all = Vec::new();
     let queries = PROGRAM_QUERIES.map(|query| bound(query, &[database]));
     for rows in query_batch(&mut source.conn, &queries)
@@ -27,7 +31,15 @@ async fn programs(source: &mut ServerSession, database: &str) -> Result<Vec<[Str
         .map_err(|e| failure(e, source.side))?
     {
         let texts = |row: mysql_async::Row| {
-            std::array::from_fn(|at| row.get_opt(at).and_then(Result::ok).unwrap_or_default())
+            let [kind, name, table, definer]: [String; 4] =
+                std::array::from_fn(|at| row.get_opt(at).and_then(Result::ok).unwrap_or_default());
+            // OceanBase quotes both parts.
+            [
+                kind,
+                name,
+                table,
+                definer.replace("'@'", "@").trim_matches('\'').to_owned(),
+            ]
         };
         match rows {
             Err(mysql_async::Error::Server(e)) if NO_SUCH_VIEW.contains(&e.code) => {}
@@ -62,11 +74,8 @@ impl SchemaComparison<'_> {
                 let item = ItemKind::named(&kind).item_in(database, &name).to_string();
                 let moves = (table.is_empty() || tables.contains(&TableName::new(database, table)))
                     && !items::is_done_by_user(self.scope.items(), &item);
-                // OceanBase quotes both parts.
-                let definer = definer.replace("'@'", "@");
-                let definer = definer.trim_matches('\'');
-                if moves && self.definers.choose(definer).is_none() {
-                    self.note_dependent(item, definer);
+                if moves && self.definers.choose(&definer).is_none() {
+                    self.note_dependent(item, &definer);
                 }
             }
         }

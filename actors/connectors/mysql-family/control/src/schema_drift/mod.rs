@@ -2,12 +2,12 @@
 //! The argument is in `node/docs/design/switchover.md`.
 
 mod default_triggers;
-mod dependents;
+pub(crate) mod dependents;
 mod emulations;
 mod findings;
 mod losses;
 mod tables;
-mod view_statement;
+pub(crate) mod view_statement;
 mod views;
 
 use std::collections::BTreeMap;

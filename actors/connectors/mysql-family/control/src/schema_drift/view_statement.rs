@@ -6,13 +6,19 @@ use oms_schema::ViewDefinition;
 
 use crate::server::{ServerSession, StatementResult};
 
+/// The definer in a view's printed definition. It is empty for a source that shows none.
+pub(crate) fn printed_definer(definition: &str) -> String {
+    let view = ViewDefinition::parse(definition).ok();
+    view.and_then(|view| view.definer).unwrap_or_default()
+}
+
 /// CREATE OR REPLACE VIEW. Without a definer, the view gets the account that executes it.
 pub(super) fn create_or_replace(name: &TableName, view: &ViewDefinition, definer: Option<&str>) -> String {
     view.to_sql("CREATE OR REPLACE", name, definer.map(account_name))
 }
 
 /// Replaces a view with one of this definer. `Err`: why the view is as before, or has the session's account as its definer.
-pub(super) async fn with_definer(
+pub(crate) async fn with_definer(
     server: &mut ServerSession,
     name: &TableName,
     view: &ViewDefinition,

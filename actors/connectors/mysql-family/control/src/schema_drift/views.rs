@@ -15,7 +15,7 @@ use oms_schema::{ObjectRecord, ViewDefinition};
 use super::{
     SchemaComparison, baselines,
     findings::{DriftFindings, item_name},
-    view_statement::{create_or_replace, with_definer},
+    view_statement::{create_or_replace, printed_definer, with_definer},
 };
 use crate::{
     schema_check::{OpenSource, baseline::recorded_definition},
@@ -276,8 +276,19 @@ impl SchemaComparison<'_> {
         let (source_definer, invoker) = printed.or(kept).unwrap_or_default();
         let mut definer = self.definers.choose(&source_definer).map(str::to_owned);
         let own = self.definers.own.clone();
+        let migrated = self
+            .recorded
+            .get(&from)
+            .map(|view| printed_definer(&view.source_definition));
+        let given = migrated
+            .as_deref()
+            .and_then(|definer| self.definers.choose(definer));
+        // A definer that the user has set stays.
         if let ExistingView::Present(view, _) = &there
-            && view.definer.as_ref().is_some_and(|d| *d != own)
+            && view
+                .definer
+                .as_deref()
+                .is_some_and(|d| d != own && Some(d) != given)
         {
             definer.clone_from(&view.definer);
         }

@@ -426,6 +426,12 @@ impl project_service_server::ProjectService for FakeDaemon {
             next: if r.from < 2 { 2 } else { 0 },
         }))
     }
+    async fn hand_over(
+        &self,
+        _: Request<ProjectRequest>,
+    ) -> Result<Response<oms_proto::v1::Handover>, Status> {
+        Err(Status::unimplemented("HandOver"))
+    }
     async fn reassign_orphans(
         &self,
         _: Request<oms_proto::v1::ReassignOrphansRequest>,

@@ -122,7 +122,9 @@ async fn the_printed_statements_are_all_that_is_missing() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn migrate_copies_without_logical_decoding() {
-    let mut bed = PostgresFixture::usual("CREATE TABLE t (n int); INSERT INTO t VALUES (1), (1)").await;
+    let mut bed = PostgresFixture::usual(
+        "CREATE TABLE t (n int); INSERT INTO t VALUES (1), (1); CREATE SCHEMA billing; CREATE TABLE billing.invoice (n int);
+        CREATE TABLE ticket (id serial PRIMARY KEY); INSERT INTO ticket DEFAULT VALUES; SELECT setval('ticket_id_seq', 100)").await;
     for statement in [
         "ALTER SYSTEM SET wal_level = replica",
         "ALTER ROLE oms NOREPLICATION",
@@ -148,10 +150,16 @@ async fn migrate_copies_without_logical_decoding() {
         )
     };
     let (succeeded, said) = migrate(&[]);
+    assert!(!succeeded && said.contains("--database billing"), "{said}");
+    bed.run("DROP TABLE billing.invoice").await;
+    let (succeeded, said) = migrate(&[]);
     assert!(!succeeded && said.contains("wal_level = logical"), "{said}");
     let (succeeded, said) = migrate(&["--no-incremental"]);
     assert!(succeeded, "{said}");
     bed.assert_same("*", "t").await;
+
+    let next = "INSERT INTO shop.ticket VALUES () RETURNING id";
+    assert_eq!(bed.at_destination(next).await, [["101"]]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -6,6 +6,7 @@ mod emergency;
 mod example;
 mod fallback;
 pub(crate) mod grants;
+mod handover;
 pub(crate) mod haproxy;
 mod interrupted;
 mod late_writes;

@@ -10,6 +10,7 @@ mod create;
 mod ddl;
 mod failed_change;
 mod group;
+mod handover;
 mod migration;
 mod partial_verification;
 mod preview;
@@ -39,7 +40,7 @@ use oms_proto::{
         AddObjectsRequest, BatchProjectsRequest, BatchProjectsResponse, CaughtUpProgress, CopyProjectRequest,
         CreateProjectRequest, DdlStatement, DecideDdlRequest, DecideObjectChangeRequest, DecideObjectRequest,
         DecideSwitchoverRequest, DeleteProjectResponse, DeleteTemplateRequest, DeleteTemplateResponse,
-        Difference, FailedChange, GetProjectRequest, LabelProjectRequest, ListConflictsRequest,
+        Difference, FailedChange, GetProjectRequest, Handover, LabelProjectRequest, ListConflictsRequest,
         ListConflictsResponse, ListDdlRequest, ListDdlResponse, ListDifferencesRequest, ListLabelsRequest,
         ListLabelsResponse, ListObjectsRequest, ListObjectsResponse, ListPrecheckItemsResponse,
         ListProjectsRequest, ListProjectsResponse, ListTemplatesRequest, ListTemplatesResponse,
@@ -528,6 +529,11 @@ impl ProjectService for ProjectApi {
             Box::pin(ends.writer_sessions()).await
         };
         listing.await.map(Response::new).map_err(status)
+    }
+
+    async fn hand_over(&self, request: Request<ProjectRequest>) -> Result<Response<Handover>, Status> {
+        let handover = Box::pin(self.handover(&request.into_inner().project)).await;
+        handover.map(Response::new).map_err(status)
     }
 
     type WaitCaughtUpStream = Streaming<CaughtUpProgress>;

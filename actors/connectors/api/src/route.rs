@@ -7,7 +7,7 @@ use oms_core::{Failure, PrecheckItem, PrecheckPlan, TableName};
 use oms_plan::SwitchoverScope;
 use oms_proto::{
     meta::{KeptObjects, ProjectRecord, SelectedObject},
-    v1::{ProjectSpec, SchemaObject, SwitchoverAccount, SwitchoverItem},
+    v1::{Handover, ProjectSpec, SchemaObject, SwitchoverAccount, SwitchoverItem},
 };
 
 use crate::{ApplicationCheck, DriftAction, DriftReport, OpenTransaction, SchemaCheck};
@@ -134,6 +134,10 @@ pub trait ServerObjects: Send + Sync {
     /// Enables the destination's events, and prevents the source's triggers and events from acting on rows that are
     /// replicated back.
     async fn activate(&self) -> Result<ObjectsReport, Failure>;
+
+    /// Does the part of [`ServerObjects::create`] that applications need if they move without a switchover: it raises the
+    /// destination's counters and sequences. Changes may still be applied, and the source is only read.
+    async fn hand_over(&self) -> Result<Handover, Failure>;
 
     /// Reads the input of [`ServerObjects::create_kept`] while the source is available. Read-only. The caller adds the time and the constraints.
     async fn keep(&self) -> Result<KeptObjects, Failure>;

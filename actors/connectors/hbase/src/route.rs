@@ -9,7 +9,7 @@ use oms_mysql_family_control::MysqlFamilyDestination;
 use oms_plan::{SwitchoverScope, mappings, spec_of};
 use oms_proto::{
     meta::{KeptObjects, ProjectRecord, SelectedObject},
-    v1::{ProjectSpec, SchemaObject},
+    v1::{Handover, ProjectSpec, SchemaObject},
 };
 
 use crate::{
@@ -142,6 +142,10 @@ impl ServerObjects for OnlyCells {
 
     async fn activate(&self) -> Result<ObjectsReport, Failure> {
         self.list().await
+    }
+
+    async fn hand_over(&self) -> Result<Handover, Failure> {
+        Ok(Handover::default())
     }
 
     async fn keep(&self) -> Result<KeptObjects, Failure> {

@@ -4,7 +4,9 @@ mod attachment;
 mod background;
 mod chain;
 mod control;
+mod handover;
 mod options;
+mod other_schemas;
 mod plan;
 mod project;
 mod reconcile;
@@ -50,7 +52,7 @@ pub(crate) struct MigrateArgs {
     source: Option<String>,
     /// The same of the database that is written; a DATABASE here is the new name of the only one that moves
     destination: Option<String>,
-    /// A database that moves, beside that of the source's URL; of postgres a schema [default: public]; may be repeated
+    /// A database that moves, beside that of the source's URL; of postgres a schema [default: public, if no other has tables]; may be repeated
     #[arg(long)]
     database: Vec<String>,
     /// Copy and verify only, for a source that is not written to or has no binary log

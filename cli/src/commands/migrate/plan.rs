@@ -24,6 +24,8 @@ pub(super) struct MigrationPlan {
     pub(super) spec: ProjectSpec,
     /// The mechanism that makes the source retain its log for the migration, also while no command runs.
     pub(super) keeps_log: Option<&'static str>,
+    /// The schema that moves because the arguments name none.
+    pub(super) assumed_schema: Option<&'static str>,
 }
 
 impl MigrationPlan {
@@ -79,6 +81,7 @@ impl MigrationPlan {
         let mut destination = read("destination", destination)?;
         let mut names = databases.to_vec();
         let usual_schema = source.0.kind().conventions().schema;
+        let assumed_schema = usual_schema.filter(|_| names.is_empty());
         match usual_schema {
             None => names.push(std::mem::take(&mut source.0.database)),
             Some(schema) if names.is_empty() => names.push(schema.to_owned()),
@@ -130,6 +133,7 @@ impl MigrationPlan {
             ends,
             spec,
             keeps_log: keeps_log.filter(|_| incremental),
+            assumed_schema,
         })
     }
 }

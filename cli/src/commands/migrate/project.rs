@@ -11,6 +11,7 @@ use oms_types::{ErrorCode, codes};
 use super::{
     MigrateArgs,
     chain::ProjectChain,
+    handover, other_schemas,
     plan::{MigrationEndpoint, MigrationPlan, PROJECT},
 };
 use crate::{
@@ -58,6 +59,13 @@ pub(super) async fn open(
     for end in plan.ends {
         register_data_source(context, end, stored.is_some()).await?;
     }
+
+    // A switchover that has begun, and a release, must be able to end.
+    let is_ending = arguments.release || stored.as_ref().and_then(switchover_of).is_some();
+    if let Some(schema) = plan.assumed_schema.filter(|_| !is_ending) {
+        other_schemas::refuse(context, schema).await?;
+    }
+
     match stored {
         Some(project) if !arguments.release && is_released(&project) => {
             Err(migration_conflict_error("a released migration"))
@@ -140,8 +148,13 @@ pub(super) async fn release_all(context: &Context) -> Result<Exit, CliError> {
     )
     .await?;
 
+    let projects = ProjectChain::load(context).await?.projects;
+    if let Some(first) = projects.first() {
+        handover::before_release(context, first).await?;
+    }
+
     let mut exit = Exit::Ok;
-    for project in ProjectChain::load(context).await?.projects.iter().rev() {
+    for project in projects.iter().rev() {
         exit = release(context, project).await?;
     }
     Ok(exit)

@@ -93,8 +93,25 @@ fn kind_and_object(name: ItemName) -> (String, String) {
     }
 }
 
+/// A line for each task of a handover, with all objects that share it.
+fn task_lines(tasks: &[SwitchoverItem]) -> Vec<String> {
+    let mut names: BTreeMap<(&str, &str), Vec<&str>> = BTreeMap::new();
+    for task in tasks {
+        names
+            .entry((&task.what, &task.statement))
+            .or_default()
+            .push(&task.name);
+    }
+
+    let line = |((what, statement), names): ((&str, &str), Vec<&str>)| match statement {
+        "" => format!("{}: {what}", names.join(", ")),
+        _ => format!("{}: {what}: {}", names.join(", "), statement.trim_end()),
+    };
+    names.into_iter().map(line).collect()
+}
+
 impl ClosingReport {
-    fn for_project(project: &Project, objects: &[SchemaObject]) -> Self {
+    fn for_project(project: &Project, objects: &[SchemaObject], tasks: &[SwitchoverItem]) -> Self {
         let done = project
             .switchovers
             .last()
@@ -118,10 +135,7 @@ impl ClosingReport {
         report.moved.extend(objects_by_kind(others, ""));
 
         let mut losses: BTreeMap<(bool, &str), Vec<String>> = BTreeMap::new();
-        let mut lacks_definers = false;
         for object in objects.iter().filter(is_created) {
-            lacks_definers |=
-                object.kind() == ObjectKind::View && object.source_definition.contains("DEFINER=");
             for conversion in &object.conversions {
                 let is_kept = match conversion.severity() {
                     ConversionSeverity::Lossy => true,
@@ -157,11 +171,8 @@ impl ClosingReport {
                 .extend(objects_by_kind(deferred.into_iter(), " not created yet"));
             report
                 .remains
-                .push("the source's routines, events, accounts and counters, if it has any".to_owned());
-            if lacks_definers {
-                let message = "the definers of views: they have this migration's account, and on MySQL and MariaDB fail once it is dropped";
-                report.remains.push(message.to_owned());
-            }
+                .push("the source's routines, events and accounts, if it has any".to_owned());
+            report.remains.extend(task_lines(tasks));
             return report;
         };
         report.moved.extend(items_by_kind(switchover, true, ""));
@@ -199,15 +210,19 @@ pub(super) async fn print_warnings(context: &Context, id: &str) -> Result<(), Cl
 }
 
 /// Prints the closing report. In JSON it goes to standard error, because programs read standard output as snapshots.
-pub(super) async fn print_report(context: &Context, id: &str) -> Result<(), CliError> {
+pub(super) async fn print_report(
+    context: &Context,
+    id: &str,
+    tasks: &[SwitchoverItem],
+) -> Result<(), CliError> {
     let project = context.project(id).await?;
     let request = ListObjectsRequest {
         project: id.to_owned(),
         ..ListObjectsRequest::default()
     };
     let listed = context.projects().await?.list_objects(request).await;
-    let report =
-        ClosingReport::for_project(&project, &listed.map_err(context.failed())?.into_inner().objects);
+    let objects = listed.map_err(context.failed())?.into_inner().objects;
+    let report = ClosingReport::for_project(&project, &objects, tasks);
     if context.out.is_json() {
         return context
             .out
@@ -260,7 +275,14 @@ mod tests {
             ..table(1)
         });
         let mut project = Project::default();
-        let before = ClosingReport::for_project(&project, &objects);
+        let task = |name: &str| SwitchoverItem {
+            name: name.to_owned(),
+            what: "keep the account".to_owned(),
+            ..SwitchoverItem::default()
+        };
+        let before =
+            ClosingReport::for_project(&project, &objects, &[task("view/d.v"), task("function/d.f")]);
+        assert_eq!(before.remains[2], "view/d.v, function/d.f: keep the account");
         assert_eq!(
             before.changed,
             ["left out: default: d.t1 (column `a`), d.t2 (column `a`), d.t3 (column `a`) and 2 more"]
@@ -276,7 +298,7 @@ mod tests {
             }],
             ..Switchover::default()
         });
-        let after = ClosingReport::for_project(&project, &objects);
+        let after = ClosingReport::for_project(&project, &objects, &[]);
         assert_eq!(
             (after.moved, after.remains),
             (vec!["1 trigger: d.audit".to_owned()], vec![])

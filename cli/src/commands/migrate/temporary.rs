@@ -2,7 +2,7 @@
 
 use oms_proto::v1::ProjectSpec;
 
-use super::{background::start_daemon, plan::MigrationPlan, project::register_data_source};
+use super::{background::start_daemon, other_schemas, plan::MigrationPlan, project::register_data_source};
 use crate::{client::Context, error::CliError, exit::Exit, local_node, signals::ShutdownSignals};
 
 /// Runs `work` with the spec and the [route](MigrationPlan::route) that `migrate` would use, on a node that has its data sources.
@@ -26,6 +26,9 @@ pub(crate) async fn with_temporary_node(
         let node = local_node::require(directory.path(), context)?;
         for end in plan.ends {
             register_data_source(&node, end, false).await?;
+        }
+        if let Some(schema) = plan.assumed_schema {
+            other_schemas::refuse(&node, schema).await?;
         }
         work(&node, plan.spec, route).await
     };

@@ -7,7 +7,7 @@ use oms_proto::v1::{NextStep, Project, ProjectSpec, SwitchoverState};
 use super::{
     MigrateArgs,
     chain::{ProjectChain, has_switched_over},
-    options,
+    handover, options,
     plan::MigrationPlan,
     project::{self, follow_args},
     reconcile,
@@ -25,8 +25,8 @@ use crate::{
     watch::{WatchCondition, follow, follow_resumed},
 };
 
-const DIFFERENCES_ADVICE: &str = "`omsnode project diff migration --sql` prints corrections; after them, the same command compares only \
-    these rows again. To use `omsnode project repair`, first run `omsnode migrate --cancel-switchover`";
+const DIFFERENCES_ADVICE: &str = "`omsnode project diff migration --values` shows the rows; after you have corrected them, the same command \
+    compares only these again. To use `omsnode project repair`, first run `omsnode migrate --cancel-switchover`";
 
 /// One run of `omsnode migrate` with URLs.
 pub(super) struct Workflow<'a> {
@@ -99,7 +99,16 @@ impl Workflow<'_> {
             }
         }
 
-        print_report(context, &first.id).await?;
+        let mut tasks = Vec::new();
+        if exit == Exit::Ok && !switches {
+            let handover = handover::run(context, &first.id).await?;
+            if !handover.failed.is_empty() {
+                exit = Exit::NeedsUser;
+            }
+            tasks = handover.tasks;
+        }
+
+        print_report(context, &first.id, &tasks).await?;
         Ok(exit)
     }
 
@@ -116,7 +125,7 @@ impl Workflow<'_> {
         }
 
         let Some((project, is_backward)) = chain.replicating() else {
-            print_report(context, &first.id).await?;
+            print_report(context, &first.id, &[]).await?;
             return Ok(Exit::Ok);
         };
         let switches = match is_backward {
@@ -125,7 +134,7 @@ impl Workflow<'_> {
         };
         // The report is that of the first switchover.
         if !switches && chain.projects.len() == 2 {
-            print_report(context, &first.id).await?;
+            print_report(context, &first.id, &[]).await?;
         }
 
         // An option that a reverse project cannot take must not keep anybody from switching back.

@@ -148,6 +148,7 @@ const TABLE: &[(AllowedRoles, CallEffect, &[&str])] = &[
             "TuneProject",
             "StartSwitchover",
             "ListWriterSessions",
+            "HandOver",
             "DecideSwitchover",
             "DecideObject",
             "DecideDdl",

@@ -28,7 +28,7 @@ use crate::{
     schema,
     schema_check::SchemaSource,
     schema_drift,
-    switchover::{conversion_triggers, counters},
+    switchover::{conversion_triggers, counters, handover},
 };
 
 /// A source outside the MySQL family that translates its schema to MySQL DDL.
@@ -140,6 +140,15 @@ impl MysqlFamilyDestination {
         left: &'f mut Vec<SwitchoverItem>,
     ) -> BoxFuture<'f, Result<usize, Failure>> {
         Box::pin(async move { counters::raise_to(&self.0, scope.is_read_back, wanted, left).await })
+    }
+
+    /// An item for each view and stored program of the project's databases that runs as omsnode's account.
+    ///
+    /// # Errors
+    /// Those of the connection.
+    pub async fn definer_tasks(&self, scope: &SwitchoverScope) -> Result<Vec<SwitchoverItem>, Failure> {
+        let mut server = crate::server::ServerSession::open(&self.0, Side::Destination).await?;
+        handover::definer_tasks(scope, &mut server).await
     }
 
     /// Implements [`oms_connector::Route::schema_drift`] for a route from this server on which no definition is translated: an

@@ -7,7 +7,10 @@ use oms_connector::{ObjectsReport, ServerObjects};
 use oms_core::{Failure, TableName, summary_of_counts};
 use oms_mysql_family_control::MysqlFamilyDestination;
 use oms_plan::{ItemKind, ItemName, SwitchoverScope, items, kept};
-use oms_proto::{meta::KeptObjects, v1::SwitchoverItem};
+use oms_proto::{
+    meta::KeptObjects,
+    v1::{Handover, SwitchoverItem},
+};
 
 use super::{nothing_to_activate, report, sequences::sequences, source_databases, untranslated};
 use crate::{catalog, connection::Side, database::PostgresDatabase};
@@ -118,6 +121,18 @@ impl ServerObjects for FromPostgresObjects {
 
     async fn activate(&self) -> Result<ObjectsReport, Failure> {
         Ok(nothing_to_activate())
+    }
+
+    async fn hand_over(&self) -> Result<Handover, Failure> {
+        let (wanted, mut tasks) = self.inventory().await?;
+        let mut failed = Vec::new();
+        self.destination
+            .raise_counters(&self.scope, wanted, &mut failed)
+            .await?;
+
+        tasks.retain(|item| ItemName::parse(&item.name).kind == ItemKind::Sequence);
+        tasks.extend(self.destination.definer_tasks(&self.scope).await?);
+        Ok(Handover { failed, tasks })
     }
 
     async fn keep(&self) -> Result<KeptObjects, Failure> {

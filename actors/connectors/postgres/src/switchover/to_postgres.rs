@@ -7,7 +7,10 @@ use oms_connector::{DataSource, ObjectsReport, ServerObjects};
 use oms_core::{Failure, TableName, summary_of_counts};
 use oms_mysql_family_control::MysqlFamilyDestination;
 use oms_plan::{SwitchoverScope, items, kept};
-use oms_proto::{meta::KeptObjects, v1::SwitchoverItem};
+use oms_proto::{
+    meta::KeptObjects,
+    v1::{Handover, SwitchoverItem},
+};
 
 use super::{
     nothing_to_activate, report,
@@ -150,6 +153,15 @@ impl ServerObjects for ToPostgresObjects {
             return Ok(nothing_to_activate());
         }
         report("omsnode's triggers at the source were dropped", dropped)
+    }
+
+    async fn hand_over(&self) -> Result<Handover, Failure> {
+        let mut left = Vec::new();
+        self.advance_sequences(&self.counters().await?, &mut left).await?;
+
+        // A sequence for which the source has no counter gets no statement.
+        let (tasks, failed) = left.into_iter().partition(|item| item.statement.is_empty());
+        Ok(Handover { failed, tasks })
     }
 
     async fn keep(&self) -> Result<KeptObjects, Failure> {

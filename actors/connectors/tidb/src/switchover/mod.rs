@@ -14,7 +14,10 @@ use oms_mysql_family::{
 };
 use oms_mysql_family_control::MysqlFamilyDestination;
 use oms_plan::{ItemKind, SwitchoverScope, items, kept};
-use oms_proto::{meta::KeptObjects, v1::SwitchoverItem};
+use oms_proto::{
+    meta::KeptObjects,
+    v1::{Handover, SwitchoverItem},
+};
 
 use crate::{schema::translate, source::open};
 
@@ -119,6 +122,18 @@ impl ServerObjects for TidbObjects {
 
     async fn activate(&self) -> Result<ObjectsReport, Failure> {
         self.family.activate().await
+    }
+
+    async fn hand_over(&self) -> Result<Handover, Failure> {
+        let mut handover = self.family.hand_over().await?;
+        self.destination
+            .raise_counters(&self.scope, self.ceilings().await?, &mut handover.failed)
+            .await?;
+
+        handover
+            .tasks
+            .extend(self.with_sequences(ObjectsReport::default()).await?.items);
+        Ok(handover)
     }
 
     async fn keep(&self) -> Result<KeptObjects, Failure> {

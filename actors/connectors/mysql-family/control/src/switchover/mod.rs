@@ -10,6 +10,7 @@ pub(crate) mod conversion_triggers;
 pub(crate) mod counters;
 mod creation;
 pub(crate) mod definers;
+pub(crate) mod handover;
 pub(crate) mod inventory;
 mod kept;
 mod listing;
@@ -30,7 +31,7 @@ use oms_connector::{LockWait, ObjectsPreview, ObjectsReport, ServerObjects};
 use oms_core::Failure;
 use oms_mysql_family::connection::{Endpoint, Side};
 use oms_plan::SwitchoverScope;
-use oms_proto::meta::KeptObjects;
+use oms_proto::{meta::KeptObjects, v1::Handover};
 
 use crate::server::ServerSession;
 
@@ -104,6 +105,10 @@ impl ServerObjects for SwitchoverServers {
 
     async fn activate(&self) -> Result<ObjectsReport, Failure> {
         activation::activate(self).await
+    }
+
+    async fn hand_over(&self) -> Result<Handover, Failure> {
+        handover::hand_over(self).await
     }
 
     async fn keep(&self) -> Result<KeptObjects, Failure> {

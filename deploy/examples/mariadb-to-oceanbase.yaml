@@ -160,6 +160,10 @@ verify:
 # The way back of another project, between MySQL and MariaDB: its source, destination and tables, turned round. Then only name,
 # labels, precheck and incremental are named beside it.
 # reverse_of: shop
+# Beside it: no row is written at both ends. Needed where crossing updates are not detected, as with PostgreSQL.
+# one_writer_per_row: true
+# Beside it, without `conflicts`: of two updates that cross, one whole row wins, not only the columns that both have changed.
+# whole_row_conflicts: true
 
 # Without the step `full`: the position of the backup that the destination was loaded from.
 # start_position: "binlog.000042:1337"

@@ -7,8 +7,9 @@ use std::{
 
 use clap::{Args, Subcommand};
 use oms_proto::v1::{
-    ApplyGroupRequest, ApplyGroupResponse, ErrorInfo, Group, GroupRequest, Health, HealthState,
-    ListGroupsRequest, PrecheckItem, PrecheckStatus, RepairGroupRequest, SiteState,
+    ApplyGroupRequest, ApplyGroupResponse, ConflictGranularity, ConflictOptions, ConflictWinner, ErrorInfo,
+    Group, GroupRequest, Health, HealthState, ListGroupsRequest, PrecheckItem, PrecheckStatus,
+    RepairGroupRequest, SiteState,
 };
 use oms_types::{ErrorCode, codes};
 
@@ -387,6 +388,37 @@ async fn list(context: &Context) -> Result<(), CliError> {
     context.out.list(&listed, names, rows, "there are no groups")
 }
 
+/// Adds the conflict rule, and how to leave one that undoes writes needlessly.
+fn describe_rule(rule: &ConflictOptions, group: &str, properties: &mut Table) {
+    let (winner, granularity) = (rule.winner(), rule.granularity());
+    properties.property(
+        "Conflict rule",
+        format!("{}, by {}", winner.name(), granularity.name()),
+    );
+
+    let alternatives = [
+        (
+            granularity == ConflictGranularity::Row,
+            "`conflicts.granularity: column` keeps writes to different columns of a row",
+        ),
+        (
+            winner == ConflictWinner::Priority,
+            "`conflicts.winner: last_writer` keeps the later write, unless a site is polled",
+        ),
+    ];
+    let alternatives: Vec<&str> = alternatives
+        .into_iter()
+        .filter_map(|(applies, text)| applies.then_some(text))
+        .collect();
+    if !alternatives.is_empty() {
+        let advice = format!(
+            "{}. Let only one site write, run `omsnode group wait {group}`, and apply the file with that option",
+            alternatives.join("; ")
+        );
+        properties.property("To change it", advice);
+    }
+}
+
 fn show(context: &Context, group: &Group) -> Result<(), CliError> {
     if context.out.is_json() {
         return context.out.json(group);
@@ -397,7 +429,9 @@ fn show(context: &Context, group: &Group) -> Result<(), CliError> {
     properties.property("Name", name_of(group));
     properties.property("Id", &group.id);
     health::describe(&overall, &TimeFormatter::now(), &mut properties);
-    properties.property("Conflict rule", rule.map_or("", |rule| rule.winner().name()));
+    if let Some(rule) = rule {
+        describe_rule(rule, name_of(group), &mut properties);
+    }
     context.out.table(&properties)?;
 
     let mut sites = Table::new(&["SITE", "REGION", "STATE"]);

@@ -403,6 +403,14 @@ async fn both_directions_at_once_make_no_loop() {
     bed.run_as_superuser(&omsnode_grants()).await;
     let spec = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&spec, "reverse_of: test").unwrap();
+    let refusal = omsnode(
+        &bed.node,
+        1,
+        &format!("project create -f {}", spec.path().display()),
+    );
+    assert!(refusal.contains("one_writer_per_row"), "{refusal}");
+
+    std::fs::write(&spec, "reverse_of: test\none_writer_per_row: true").unwrap();
     omsnode(
         &bed.node,
         0,

@@ -17,7 +17,7 @@ ddl_site: east
 conflicts:
   # last_writer, priority, newest or stop. Default: last_writer, or priority if a site is a polled OceanBase.
   winner: last_writer
-  # With `column`, writes to different columns of a row both stay. Default: row.
+  # With `column`, writes to different columns of a row both stay; with `row`, one whole row wins. Default: column.
   granularity: column
   tables:
     # Every site's increments of these columns count.

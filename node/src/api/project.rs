@@ -17,6 +17,7 @@ mod preview;
 mod recopy;
 mod repair_scope;
 mod results;
+mod second_direction;
 mod setting;
 mod several;
 mod switchover;

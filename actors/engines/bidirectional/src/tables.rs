@@ -168,6 +168,13 @@ impl SiteTables {
         Ok(Self::new(pairs.collect::<Result<_, _>>()?, rules))
     }
 
+    /// Lets tables without a rule decide crossing updates by column.
+    pub fn decide_by_column(&mut self) {
+        for table in self.tables.iter_mut().filter(|table| table.rule.is_none()) {
+            table.is_by_column = true;
+        }
+    }
+
     pub(crate) fn new(pairs: Vec<TablePair>, rules: Option<&ConflictRules>) -> Self {
         let (mut numbers, mut spellings) = (HashMap::<_, Vec<u32>>::new(), HashMap::<_, usize>::new());
         for (number, pair) in (0..).zip(&pairs) {

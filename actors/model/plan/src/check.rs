@@ -33,6 +33,7 @@ pub fn check_spec(spec: &ProjectSpec, source: &Capabilities) -> Result<(), Failu
     if let Some(rule) = &spec.conflicts {
         conflicts::check_conflicts(spec, rule, &mut problems);
     }
+    check_second_direction(spec, &mut problems);
     if let Some(options) = &spec.kafka {
         check_kafka(spec, options, &mut problems);
     }
@@ -50,6 +51,20 @@ pub fn check_spec(spec: &ProjectSpec, source: &Capabilities) -> Result<(), Failu
         Ok(())
     } else {
         Err(Failure::new(codes::api::INVALID_ARGUMENT, problems.join("; ")))
+    }
+}
+
+/// The options that describe both directions belong to the project that adds the second.
+fn check_second_direction(spec: &ProjectSpec, problems: &mut Vec<String>) {
+    for (key, is_set) in [
+        ("one_writer_per_row", spec.one_writer_per_row),
+        ("whole_row_conflicts", spec.whole_row_conflicts),
+    ] {
+        if is_set && spec.reverse_of.is_empty() {
+            problems.push(format!(
+                "{key}: name it in the reverse project, beside `reverse_of`"
+            ));
+        }
     }
 }
 

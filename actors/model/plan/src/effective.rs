@@ -2,7 +2,7 @@
 
 use oms_core::Capabilities;
 use oms_meta::has_step;
-use oms_proto::v1::{CommitOrder, ProjectSpec, StepKind, Steps};
+use oms_proto::v1::{CommitOrder, ConflictGranularity, ProjectSpec, StepKind, Steps};
 
 use crate::{
     messages::{resolved_kafka, resolved_rocketmq, with_topic_prefix},
@@ -52,6 +52,9 @@ pub fn effective_spec(spec: &ProjectSpec, source: &Capabilities) -> ProjectSpec 
         .filter(|c| crate::options::conflicts::may_tie(c))
     {
         rule.ties = or(rule.ties, crate::options::conflicts::preferred_end(rule) as i32);
+    }
+    if let Some(rule) = &mut effective.conflicts {
+        rule.granularity = or(rule.granularity, ConflictGranularity::Column as i32);
     }
     effective
 }

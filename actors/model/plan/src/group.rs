@@ -6,8 +6,9 @@ use oms_proto::{
     Feature,
     meta::{GroupRecord, ProjectRecord, SelectedObject},
     v1::{
-        Concurrency, ConflictOptions, ConflictWinner, DdlSynchronization, Group, GroupSpec,
-        IncrementalOptions, OnExistingRows, Project, ProjectSpec, SchemaOptions, Steps, TableSelection,
+        Concurrency, ConflictGranularity, ConflictOptions, ConflictWinner, DdlSynchronization, Group,
+        GroupSpec, IncrementalOptions, OnExistingRows, Project, ProjectSpec, SchemaOptions, Steps,
+        TableSelection,
     },
 };
 use oms_types::ProjectId;
@@ -21,16 +22,32 @@ const MAX_NAME_CHARS_IN_LINK: usize = 62;
 /// The number of links grows with its square.
 const MAX_SITES: usize = 16;
 
-/// The rule of a group whose spec has none. Polling does not see commit times.
-pub fn default_group_rule(sites: &[Capabilities]) -> ConflictOptions {
-    let winner = match sites.iter().any(|site| site.net_changes) {
-        true => ConflictWinner::Priority,
-        false => ConflictWinner::LastWriter,
-    };
-    ConflictOptions {
-        winner: winner as i32,
-        ..ConflictOptions::default()
+/// The rule that a spec asks for, with its winner and granularity filled in. `present` is the rule of the group, if it exists.
+///
+/// Sites that decide one conflict by different rules end with different rows. So a spec that is applied again, as when a site
+/// joins, keeps what the group may have got by default.
+pub fn group_rule(
+    asked: Option<ConflictOptions>,
+    present: Option<&ConflictOptions>,
+    sites: &[Capabilities],
+) -> ConflictOptions {
+    let mut rule = asked.unwrap_or_default();
+
+    if rule.winner == 0 {
+        // Polling does not see commit times.
+        let is_polled = sites.iter().any(Capabilities::has_only_net_changes);
+        let has_priority = present.is_some_and(|present| present.winner() == ConflictWinner::Priority);
+        let keeps_priority = has_priority && sites.iter().any(|site| site.net_changes);
+        rule.set_winner(match is_polled || keeps_priority {
+            true => ConflictWinner::Priority,
+            false => ConflictWinner::LastWriter,
+        });
     }
+
+    if rule.granularity == 0 {
+        rule.set_granularity(present.map_or(ConflictGranularity::Column, ConflictOptions::granularity));
+    }
+    rule
 }
 
 fn winners(rule: &ConflictOptions) -> impl Iterator<Item = ConflictWinner> {
@@ -302,8 +319,46 @@ mod tests {
             decisions(back),
             [W::Destination, W::Newest, W::Destination, W::Destination]
         );
-        assert_eq!(default_group_rule(&[WITH_LOG, WITH_LOG]).winner(), W::LastWriter);
-        assert_eq!(default_group_rule(&[WITH_LOG, WITHOUT_LOG]).winner(), W::Priority);
+    }
+
+    #[test]
+    fn a_new_group_lets_the_last_writer_of_a_column_win_and_an_existing_one_keeps_its_rule() {
+        let redo = Capabilities {
+            prefers_transactions: true,
+            ..WITHOUT_LOG
+        };
+        let parse = |yaml: &str| -> Option<ConflictOptions> { yaml_serde::from_str(yaml).unwrap() };
+        let former = "{winner: priority, granularity: row}";
+        let newer = "{winner: last_writer, granularity: column}";
+
+        for (asked, present, site, expected) in [
+            ("null", "null", WITH_LOG, newer),
+            ("null", "null", redo, newer),
+            (
+                "null",
+                "null",
+                WITHOUT_LOG,
+                "{winner: priority, granularity: column}",
+            ),
+            (
+                "{granularity: row}",
+                "null",
+                redo,
+                "{winner: last_writer, granularity: row}",
+            ),
+            ("null", former, redo, former),
+            (
+                "null",
+                former,
+                WITH_LOG,
+                "{winner: last_writer, granularity: row}",
+            ),
+            ("null", "{winner: stop, granularity: column}", redo, newer),
+            (newer, former, redo, newer),
+        ] {
+            let rule = group_rule(parse(asked), parse(present).as_ref(), &[WITH_LOG, site]);
+            assert_eq!(Some(rule), parse(expected), "{asked} after {present}");
+        }
     }
 
     #[test]

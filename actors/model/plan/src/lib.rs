@@ -35,7 +35,7 @@ pub use dropped_tables::forgettable_tables;
 pub use effective::effective_spec;
 pub use ends::{add_message_section, check_ends};
 pub use findings::{FindingEntry, Findings};
-pub use group::{check_group, default_group_rule, link_record, link_spec};
+pub use group::{check_group, group_rule, link_record, link_spec};
 pub use group_ddl::check_link_ends;
 pub use ids::{log_family, server_id};
 pub use messages::{

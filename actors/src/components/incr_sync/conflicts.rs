@@ -103,7 +103,11 @@ impl IncrSync {
             _ => return Ok(None),
         };
 
-        let tables = SiteTables::of_link(pairs, rules)?;
+        let mut tables = SiteTables::of_link(pairs, rules)?;
+        if resolution.log.as_ref().is_some_and(|log| log.site.is_by_column) {
+            tables.decide_by_column();
+        }
+
         let link = Link::new(tables, self.source.logs_cascades().await?, versioning);
         resolution.link = Some(link.clone());
         Ok(Some(link))

@@ -50,6 +50,8 @@ pub(super) struct DestinationSite {
     pub(super) state: Arc<dyn RecordReader>,
     /// The conflict rules, by the site's own names.
     pub(super) rules: Option<ConflictRules>,
+    /// Without rules: crossing updates are decided by column.
+    pub(super) is_by_column: bool,
     pub(super) is_delayed: bool,
     /// Changes when a stored start no longer fits the captured tables.
     pub(super) scope: String,
@@ -138,7 +140,11 @@ impl DestinationSite {
 
     fn decoder(&self, at: &LogCursor) -> Result<(Box<dyn LogDecoder>, SiteTables), Failure> {
         let schemas: Vec<_> = at.definitions.schemas.values().cloned().collect();
-        let tables = SiteTables::of_site(&schemas, self.rules.as_ref())?;
+        let mut tables = SiteTables::of_site(&schemas, self.rules.as_ref())?;
+        if self.is_by_column {
+            tables.decide_by_column();
+        }
+
         let map = Arc::new(TableMap::new(schemas).following_definitions());
         Ok((self.catalog.server.decoder(map, &at.position)?, tables))
     }

@@ -13,6 +13,7 @@ use oms_plan::{
     position, server_id, spec_of,
 };
 use oms_proto::{
+    Feature,
     meta::{Desired, GroupRecord, ProjectRecord},
     v1::{ComponentState, SiteState::Joining},
 };
@@ -35,9 +36,19 @@ pub(crate) struct ProjectTopology {
     pub(crate) reserve_bytes: u64,
 }
 
-/// Names the tables that a project captures.
-fn scope_of(record: &ProjectRecord) -> String {
-    format!("{}/{}", id_of(record), selection_changes(record).len())
+/// Names the tables that a project captures, and the kind of their history. A link starts again when that changes.
+fn scope_of(record: &ProjectRecord, is_by_column: bool) -> String {
+    let kind = if is_by_column { "/columns" } else { "" };
+    format!("{}/{}{kind}", id_of(record), selection_changes(record).len())
+}
+
+/// Whether a project without rules decides crossing updates by column. Its opposite project `peer` must do the same.
+fn is_by_column(state: &MetaState, own: &ProjectRecord, peer: &ProjectRecord) -> bool {
+    let mut specs = [own, peer]
+        .into_iter()
+        .filter_map(|record| record.public.as_ref()?.spec.as_ref());
+    state.supports(Feature::SafeDefaults)
+        && specs.all(|spec| spec.conflicts.is_none() && !spec.whole_row_conflicts)
 }
 
 fn id_of(record: &ProjectRecord) -> &str {
@@ -96,7 +107,14 @@ impl ProjectTopology {
 
     /// The present [`DestinationSite::scope`]; `None` if this link keeps no versions.
     pub(super) fn scope(&self) -> Result<Option<String>, Failure> {
-        Ok(self.peer(&*self.metadata.state()?).map(scope_of))
+        let state = self.metadata.state()?;
+        let Some(peer) = self.peer(&state) else {
+            return Ok(None);
+        };
+        Ok(Some(scope_of(
+            peer,
+            is_by_column(&state, self.record(&state)?, peer),
+        )))
     }
 
     /// The project's destination as a source of changes.
@@ -126,6 +144,7 @@ impl ProjectTopology {
         let rules = spec_of(own)
             .conflicts
             .map(|options| conflict_rules(&reversed_conflicts(&options, &own.selection)));
+        let is_by_column = is_by_column(&state, own, peer);
         Ok(DestinationSite {
             id: site_id(&own.destination_id),
             catalog: SiteCatalog {
@@ -135,8 +154,9 @@ impl ProjectTopology {
             },
             state: site_records,
             rules,
+            is_by_column,
             is_delayed: capabilities.as_of_reads || capabilities.net_changes,
-            scope: scope_of(peer),
+            scope: scope_of(peer, is_by_column),
             log: log.clone(),
         })
     }

@@ -2,9 +2,9 @@
 
 use clap::Args;
 use oms_proto::v1::{
-    ErrorInfo, GetProjectRequest, Health, HealthState, InterventionKind, ListComponentsRequest,
-    ListProjectsRequest, PrecheckItem, PrecheckStatus, Project, ProjectRequest, ProjectState, StepKind,
-    StepProgress, StepState, TableState,
+    ConflictGranularity, ErrorInfo, GetProjectRequest, Health, HealthState, InterventionKind,
+    ListComponentsRequest, ListProjectsRequest, PrecheckItem, PrecheckStatus, Project, ProjectRequest,
+    ProjectSpec, ProjectState, StepKind, StepProgress, StepState, TableState,
 };
 
 use super::{lifecycle::name_of, state_parser, tune::full_import_text};
@@ -280,6 +280,28 @@ async fn reverse_of(context: &Context, project: &Project) -> Result<Option<Proje
     Ok(list.into_inner().projects.into_iter().find(of_it))
 }
 
+/// How crossing updates can lose values, and how to change that. Empty if they are decided by column.
+fn crossing_updates(project: &Project, spec: &ProjectSpec) -> String {
+    if spec.one_writer_per_row {
+        return "ruled out by `one_writer_per_row`: never update a row at both ends".to_owned();
+    }
+
+    // A reverse project gets its rule from the forward project, and a link from its group.
+    let has_own_rule = project.reverse_of.is_empty() && project.group.is_empty();
+    let setting = match &spec.conflicts {
+        Some(rule) if has_own_rule && rule.granularity() == ConflictGranularity::Row => {
+            "conflicts.granularity=column"
+        }
+        None if spec.whole_row_conflicts => "whole_row_conflicts=false",
+        _ => return String::new(),
+    };
+    format!(
+        "a whole row wins. To keep writes to different columns, let only one end write, wait until both have caught up, \
+         and run `omsnode project set {} {setting}`",
+        project.id
+    )
+}
+
 fn properties(project: &Project, human: &TimeFormatter) -> Table {
     let spec = project.spec.clone().unwrap_or_default();
     let mut table = Table::properties();
@@ -295,6 +317,7 @@ fn properties(project: &Project, human: &TimeFormatter) -> Table {
     if !project.reverse_of.is_empty() {
         table.property("Brings back changes of", &project.reverse_of);
     }
+    table.property("Crossing updates", crossing_updates(project, &spec));
     if let Some(change) = project.changes.last() {
         let message = format!(
             "{} of {}: {}",

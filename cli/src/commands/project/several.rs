@@ -348,6 +348,8 @@ fn fill_from_template(spec: ProjectSpec, template: ProjectSpec) -> ProjectSpec {
         values: spec.values,
         share_log: spec.share_log,
         reverse_of: spec.reverse_of,
+        one_writer_per_row: spec.one_writer_per_row,
+        whole_row_conflicts: spec.whole_row_conflicts,
         start_position: spec.start_position,
         alert_level: if spec.alert_level == 0 {
             template.alert_level

@@ -19,7 +19,7 @@ use oms_proto::{
 use oms_transform::CompiledTransform;
 use oms_types::ProjectId;
 
-use super::{ProjectApi, find};
+use super::{ProjectApi, find, second_direction::check_detection};
 use crate::{CONNECTORS, security::access::Principal};
 
 /// From this average number of rows per table, indexes are built after the rows.
@@ -270,6 +270,7 @@ impl ProjectApi {
             None => ReverseStart::Now,
             Some(switchover) => ReverseStart::after(switchover).map_err(|f| f.context("reverse_of"))?,
         };
+        let is_bidirectional = matches!(start, ReverseStart::Now);
         let random = uuid::Uuid::now_v7().simple().to_string();
         let wanted = ReverseProjectRequest {
             name: asked.name,
@@ -295,6 +296,13 @@ impl ProjectApi {
                     }
                     spec.source.clone_from(&record.source_id);
                     spec.destination.clone_from(&record.destination_id);
+                    spec.one_writer_per_row = asked.one_writer_per_row;
+                    spec.whole_row_conflicts = asked.whole_row_conflicts;
+                }
+                if is_bidirectional {
+                    check_detection(state, [forward, &record]).map_err(|failure| {
+                        failure.context(format_args!("reverse_of: {:?}", asked.reverse_of))
+                    })?;
                 }
                 Ok(record)
             }

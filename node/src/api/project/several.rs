@@ -41,6 +41,8 @@ fn template_spec(spec: ProjectSpec) -> ProjectSpec {
         overwrite_production: false,
         share_log: false,
         reverse_of: String::new(),
+        one_writer_per_row: false,
+        whole_row_conflicts: false,
         start_position: String::new(),
         values: None,
         incremental: spec.incremental.map(|i| IncrementalOptions { start_at: 0, ..i }),

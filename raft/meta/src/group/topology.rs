@@ -172,29 +172,28 @@ impl MetaState {
 
     /// Why the topology has no anti-entropy, if it has none.
     pub fn anti_entropy_obstacle(&self, topology: &Topology) -> Option<AntiEntropyObstacle> {
-        let links = || {
-            topology
-                .links
-                .iter()
-                .filter_map(|id| self.projects.get(id)?.public.as_ref())
-        };
-        let applies_partial_rows = |project: &Project| {
-            let options = project.spec.as_ref().and_then(|spec| spec.incremental);
-            options.is_some_and(|options| options.partial_rows() == PartialRows::Apply)
-        };
-        if !topology
-            .sites
-            .iter()
-            .all(|id| self.data_source(id).is_some_and(takes_corrections))
-        {
-            Some(AntiEntropyObstacle::Product)
-        } else if links().any(filters_dml) {
-            Some(AntiEntropyObstacle::DmlFilter)
-        } else if links().any(applies_partial_rows) {
-            Some(AntiEntropyObstacle::PartialRows)
-        } else {
+        let mut links = topology.links.iter().filter_map(|id| self.projects.get(id));
+        let obstacle = links.find_map(|link| self.detection_obstacle(link));
+        obstacle.or_else(|| {
             self.replays(OldRule::NoAntiEntropy)
                 .then_some(AntiEntropyObstacle::FeatureLevel)
+        })
+    }
+
+    /// Why a topology with this link can neither detect crossing updates nor compare its sites. The link need not exist yet.
+    pub fn detection_obstacle(&self, link: &ProjectRecord) -> Option<AntiEntropyObstacle> {
+        let project = link.public.as_ref()?;
+        let options = project.spec.as_ref().and_then(|spec| spec.incremental);
+        let is_site = |id: &String| self.data_source(id).is_some_and(takes_corrections);
+
+        if !is_site(&link.source_id) || !is_site(&link.destination_id) {
+            Some(AntiEntropyObstacle::Product)
+        } else if filters_dml(project) {
+            Some(AntiEntropyObstacle::DmlFilter)
+        } else if options.is_some_and(|options| options.partial_rows() == PartialRows::Apply) {
+            Some(AntiEntropyObstacle::PartialRows)
+        } else {
+            None
         }
     }
 

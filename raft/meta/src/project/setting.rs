@@ -105,6 +105,7 @@ pub const SETTINGS: &[(&str, SettingEffect)] = &[
         SettingEffect::Restarts(ComponentKind::IncrSync),
     ),
     ("conflicts.ties", SettingEffect::Restarts(ComponentKind::IncrSync)),
+    ("conflicts.granularity", RESTARTS_SYNC),
     (
         "conflicts.tables",
         SettingEffect::Restarts(ComponentKind::IncrSync),
@@ -113,6 +114,8 @@ pub const SETTINGS: &[(&str, SettingEffect)] = &[
         "conflicts.unreported_columns",
         SettingEffect::Restarts(ComponentKind::IncrSync),
     ),
+    ("one_writer_per_row", SettingEffect::AtOnce),
+    ("whole_row_conflicts", SettingEffect::AtOnce),
     ("precheck.skip", SettingEffect::AtRest),
     ("overwrite_production", SettingEffect::AtRest),
     ("schema.omit_foreign_keys", SettingEffect::BeforeStart),

@@ -37,6 +37,32 @@ impl MetaState {
         let groups = self.groups.values_mut().map(Arc::make_mut);
         let group_specs = groups.filter_map(|record| record.public.as_mut()?.spec.as_mut());
         group_specs.for_each(name_in_group);
+
+        // Below that level a spec with these options would be refused, and nothing reads them.
+        if self.supports(Feature::SafeDefaults) {
+            self.name_in_second_directions();
+        }
+    }
+
+    /// Lets bidirectional projects treat crossing updates as they have so far.
+    fn name_in_second_directions(&mut self) {
+        let mut found = Vec::new();
+        for (id, record) in &self.projects {
+            if self.group_of(record).is_none()
+                && let Some(topology) = self.topology(record)
+                && topology.host != *id
+            {
+                found.push((id.clone(), self.anti_entropy_obstacle(&topology).is_none()));
+            }
+        }
+
+        for (id, detects_conflicts) in found {
+            let record = self.projects.get_mut(&id).map(Arc::make_mut);
+            if let Some(spec) = record.and_then(|record| record.public.as_mut()?.spec.as_mut()) {
+                spec.one_writer_per_row = !detects_conflicts;
+                spec.whole_row_conflicts = detects_conflicts && spec.conflicts.is_none();
+            }
+        }
     }
 }
 
@@ -63,7 +89,7 @@ fn name_in_conflict_rule(rule: &mut ConflictOptions) {
 mod tests {
     use oms_proto::{
         meta::{NodeRecord, ProjectRecord, RegisterNode, State},
-        v1::Project,
+        v1::{IncrementalOptions, PartialRows, Project},
     };
     use prost::Message;
 
@@ -133,6 +159,39 @@ mod tests {
         upgrade(&mut state, 2);
         assert_eq!(granularity(&state), ConflictGranularity::Row);
         assert!(state.with_former_defaults().is_none());
+    }
+
+    #[test]
+    fn bidirectional_projects_keep_their_treatment_of_crossing_updates() {
+        let partial_rows = ProjectSpec {
+            incremental: Some(IncrementalOptions {
+                partial_rows: PartialRows::Apply as i32,
+                ..Default::default()
+            }),
+            ..Default::default()
+        };
+
+        for (spec, expected) in [
+            (ProjectSpec::default(), (false, true)),
+            (with_conflict_rule(), (false, false)),
+            (partial_rows, (true, false)),
+        ] {
+            let mut state = stored(11, spec);
+            state.data_sources.insert(String::new(), Default::default());
+            let mut reverse = state.project("p").unwrap().clone();
+            let project = reverse.public.as_mut().unwrap();
+            (project.id, project.reverse_of) = ("r".to_owned(), "p".to_owned());
+            state.projects.insert("r".to_owned(), Arc::new(reverse));
+
+            upgrade(&mut state, 1);
+            upgrade(&mut state, 2);
+            let named = |id: &str| {
+                let project = state.projects[id].public.as_ref().unwrap();
+                let spec = project.spec.as_ref().unwrap();
+                (spec.one_writer_per_row, spec.whole_row_conflicts)
+            };
+            assert_eq!([named("p"), named("r")], [(false, false), expected]);
+        }
     }
 
     #[test]

@@ -161,7 +161,7 @@ impl Resolver {
 
         let outcome = match stamp.kind {
             WriteKind::Application if change.is_replayed => Outcome::Reset,
-            WriteKind::Application if table.rule.is_none() => self.judge_without_rule(&met)?,
+            WriteKind::Application if table.rule.is_none() => self.judge_without_rule(&mut met)?,
             WriteKind::Application => self.judge(&mut met, overlaps)?,
             _ => self.judge_correction(&mut met)?,
         };
@@ -346,15 +346,14 @@ impl Resolver {
         Ok(outcome)
     }
 
-    fn judge_without_rule(&mut self, met: &Encounter<'_>) -> Result<Outcome, Failure> {
+    fn judge_without_rule(&mut self, met: &mut Encounter<'_>) -> Result<Outcome, Failure> {
         let Encounter {
             table,
             stamp,
             write,
             row,
-            versions,
             ..
-        } = met;
+        } = *met;
         if row.is_some() != write.before.is_some() {
             let (code, what) = match row {
                 Some(_) => (codes::apply::ROW_EXISTS, "is there already"),
@@ -368,14 +367,21 @@ impl Resolver {
                 format!("{name}: the row with key {key} {what}; {hint}"),
             ));
         }
-        if write.kind() != ChangeKind::Update || table.is_increment(write) || !versions.crosses(stamp) {
+        if write.kind() != ChangeKind::Update || table.is_increment(write) || !met.versions.crosses(stamp) {
             return Ok(Outcome::ChangedColumns);
         }
+
         let outcome = met.by_version();
+        met.merged = met.won_columns();
+        if met.merged.is_some() {
+            self.record_column_conflicts(met)?;
+            return Ok(outcome);
+        }
+
         let loser = if met.defeat.is_in_row {
             Some(stamp.site)
         } else {
-            versions.row.rival(stamp)
+            met.versions.row.rival(stamp)
         };
         self.record_conflict(met, outcome, ConflictCause::Row, loser)?;
         Ok(outcome)

@@ -16,20 +16,25 @@ use oms_proto::{
 pub fn conflict_rules(options: &ConflictOptions) -> ConflictRules {
     let named = options.tables.iter().map(|table| with_inherited(options, table));
     let default = TableResolution {
-        is_by_column: options.granularity() == ConflictGranularity::Column,
+        is_by_column: is_by_column(options.granularity()),
         unreported_columns: options.unreported_columns.clone(),
         ..link_rule(options, options.winner(), &options.column).into()
     };
     named.fold(ConflictRules::new(default), |rules, table| {
         let resolution = TableResolution {
             rule: link_rule(options, table.winner(), &table.column),
-            is_by_column: table.granularity() == ConflictGranularity::Column,
+            is_by_column: is_by_column(table.granularity()),
             counters: table.counters,
             column_sets: table.column_sets.into_iter().map(|set| set.columns).collect(),
             unreported_columns: table.unreported_columns,
         };
         rules.with_table(&table.table, resolution)
     })
+}
+
+/// Whole rows are decided only on request, because they undo writes to other columns.
+fn is_by_column(granularity: ConflictGranularity) -> bool {
+    granularity != ConflictGranularity::Row
 }
 
 fn link_rule(options: &ConflictOptions, winner: ConflictWinner, column: &str) -> ConflictRule {
@@ -232,8 +237,7 @@ fn check_rules(options: &ConflictOptions, problem: &mut impl FnMut(&str)) {
 fn check_column_sets(rule: &TableConflictRule, problem: &mut impl FnMut(&str)) {
     match ConflictGranularity::try_from(rule.granularity) {
         Err(_) => problem("granularity: row or column"),
-        Ok(ConflictGranularity::Column) => {}
-        Ok(_) if rule.column_sets.is_empty() => {}
+        Ok(granularity) if is_by_column(granularity) || rule.column_sets.is_empty() => {}
         Ok(_) => problem("`column_sets` has a meaning with `granularity: column` only"),
     }
 
@@ -366,7 +370,7 @@ mod tests {
     }
 
     #[test]
-    fn tables_inherit_the_granularity_in_both_directions() {
+    fn tables_are_decided_by_column_in_both_directions_unless_rows_are_named() {
         use ConflictGranularity as G;
         let own = |name, granularity: G, columns: &[&str]| TableConflictRule {
             granularity: granularity as i32,
@@ -377,7 +381,6 @@ mod tests {
         };
         let with = |tables| ConflictOptions {
             winner: ConflictWinner::LastWriter as i32,
-            granularity: G::Column as i32,
             tables,
             ..Default::default()
         };
@@ -395,6 +398,14 @@ mod tests {
                 ["rows", "sets", "other"].map(|name| rules.of(&oms_core::TableName::new("d", name)));
             assert!(!rows.is_by_column && sets.is_by_column && other.is_by_column);
             assert_eq!(sets.column_sets, [["a", "b"]]);
+        }
+
+        let by_row = conflict_rules(&ConflictOptions {
+            granularity: G::Row as i32,
+            ..with(vec![own("d.t", G::Unspecified, &[])])
+        });
+        for name in ["t", "other"] {
+            assert!(!by_row.of(&oms_core::TableName::new("d", name)).is_by_column);
         }
 
         for wrong in [

@@ -250,8 +250,8 @@ fn check_reversible(
     if matches!(wanted.start, ReverseStart::At(_)) {
         if destination.needs_slot {
             problems.push(format!(
-                "{} keeps changes only for a project that runs already: create the reverse project (`reverse_of`) before the \
-                 switchover, or switch over with `--no-reverse REASON`",
+                "{} keeps changes only for a project that runs already: create the reverse project (`reverse_of`, with \
+                 `one_writer_per_row`) before the switchover, or switch over with `--no-reverse REASON`",
                 destination.product
             ));
         }

@@ -66,7 +66,7 @@ export function NewGroup(): ReactNode {
     conflicts: {
       winner,
       column: winner === NEWEST ? column.trim() : "",
-      granularity: isByColumn ? ConflictGranularity.COLUMN : ConflictGranularity.UNSPECIFIED,
+      granularity: isByColumn ? ConflictGranularity.COLUMN : ConflictGranularity.ROW,
     },
   });
   return (

@@ -13,6 +13,7 @@ import type { Draft } from "./draft";
 /** The keys and sections that the wizard has fields for, or that replace its earlier steps. */
 const ELSEWHERE = new Set([
   ...["name", "source", "destination", "steps", "rules", "reverse_of", "alert_level", "hbase"],
+  ...["one_writer_per_row", "whole_row_conflicts"],
   ...["kafka.format", "kafka.topic", "kafka.compression", "rocketmq.format", "rocketmq.topic"],
   ...["schema.lossy", "schema.postpone_indexes", "schema.omit_foreign_keys"],
   ...["full.concurrency", "full.on_existing_rows", "full.max_rows_per_second"],

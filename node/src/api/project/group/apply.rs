@@ -6,7 +6,7 @@ use oms_meta::{
     LinkEnds, MetaCommand, MetaState, VERSION, donor_of, group_id, group_name, has_step, sites_in,
 };
 use oms_plan::{
-    check_group, default_group_rule, link_record, link_spec, options::conflicts::check_rule_tables, spec_of,
+    check_group, group_rule, link_record, link_spec, options::conflicts::check_rule_tables, spec_of,
 };
 use oms_proto::{
     meta::{Command, GroupRecord, LinkSpec, ProjectRecord, PutGroup},
@@ -194,10 +194,8 @@ impl GroupApi {
             .find(is_named)
             .map(|site| site.data_source.clone())
             .unwrap_or_default();
-        let rule = spec.conflicts.get_or_insert_default();
-        if rule.winner == 0 {
-            rule.winner = default_group_rule(&kinds).winner;
-        }
+        let present_rule = old.and_then(|old| spec_in(old).conflicts);
+        spec.conflicts = Some(group_rule(spec.conflicts.take(), present_rule.as_ref(), &kinds));
         let id = match old {
             Some(old) => group_id(old).to_owned(),
             None => new_id()?.to_string(),

@@ -17,6 +17,8 @@ pub(super) const LABELS: &[(&str, &str, &str)] = &[
     ("overwrite_production", "Overwrite tables that another project has switched over to", "覆盖其他项目已切换到的表"),
     ("share_log", "Share the change log", "共享变更日志"),
     ("reverse_of", "Forward project", "正向项目"),
+    ("one_writer_per_row", "No row is written at both ends", "任何一行都不会在两端同时写入"),
+    ("whole_row_conflicts", "Crossing updates are decided by whole rows", "交叉更新按整行裁决"),
     ("alert_level", "Alert level", "告警级别"),
     ("start_position", "Start position", "起始位点"),
     ("precheck.skip", "Items that may fail", "允许失败的检查项"),

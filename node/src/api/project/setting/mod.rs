@@ -10,12 +10,17 @@ use oms_meta::{MetaCommand, SETTINGS, SettingEffect};
 use oms_plan::{check_ends, check_link_ends, check_spec, mappings, message_options};
 use oms_proto::{
     meta::SetProject,
-    v1::{ProjectSpec, ProjectState, SetProjectRequest, SetProjectResponse, Setting, SettingChange},
+    v1::{
+        ConflictOptions, ProjectSpec, ProjectState, SetProjectRequest, SetProjectResponse, Setting,
+        SettingChange,
+    },
 };
 use oms_types::ComponentKind;
 use serde_json::{Map, Value};
 
-use super::{MAX_CONFLICT_ATTEMPTS, ProjectApi, create::capabilities, find, public};
+use super::{
+    MAX_CONFLICT_ATTEMPTS, ProjectApi, create::capabilities, find, public, second_direction::check_detection,
+};
 
 /// The parts of a project on which the check of the brokers depends.
 #[derive(PartialEq)]
@@ -83,6 +88,17 @@ impl ProjectApi {
         match project.group.is_empty() {
             true => check_ends(&new, ends)?,
             false => check_link_ends(&new, ends)?,
+        }
+        let affects_detection = |change: &SettingChange| {
+            ["incremental.partial_rows", "one_writer_per_row"].contains(&&*change.key)
+        };
+        if changes.iter().any(affects_detection)
+            && state.topology(record).is_some()
+            && let Some(opposite) = state.opposite_project(&project)
+        {
+            let mut changed = record.clone();
+            changed.public.get_or_insert_default().spec = Some(new.clone());
+            check_detection(&state, [&changed, opposite])?;
         }
         if message_options(&old) != message_options(&new) || old.rocketmq != new.rocketmq {
             let input = QueueCheckInput {
@@ -185,9 +201,13 @@ fn changed(old: &ProjectSpec, state: ProjectState, settings: &[Setting]) -> Resu
             effect: effect_text(*effect, state),
         });
     }
-    // Taking back the last of its options removes the rule.
+    // Taking back the last of its options removes the rule. An upgrade may have named its granularity.
+    let bare_rule = ConflictOptions {
+        granularity: old.conflicts.as_ref().map_or(0, |rules| rules.granularity),
+        ..ConflictOptions::default()
+    };
     spec.conflicts
-        .take_if(|rules| *rules == oms_proto::v1::ConflictOptions::default());
+        .take_if(|rules| *rules == bare_rule || *rules == ConflictOptions::default());
     if problems.is_empty() {
         Ok((spec, changes, restart))
     } else {
@@ -364,6 +384,19 @@ mod tests {
                 assert_eq!(shown(&serde_json::to_value(&back).unwrap(), key), "", "{key}");
             }
         }
+    }
+
+    #[test]
+    fn taking_back_the_winner_removes_a_rule_whose_granularity_an_upgrade_has_named() {
+        let rule = [("conflicts.winner", "source"), ("conflicts.granularity", "row")];
+        let (old, ..) = set(ProjectState::Running, &rule).unwrap();
+        let no_winner = Setting {
+            key: "conflicts.winner".to_owned(),
+            value: String::new(),
+        };
+
+        let (new, ..) = changed(&old, ProjectState::Running, &[no_winner]).unwrap();
+        assert_eq!(new.conflicts, None);
     }
 
     #[test]

@@ -77,6 +77,9 @@ pub struct DdlEntry {
     pub forgotten: Vec<TableName>,
     /// Columns that the destination lacks because the statement was skipped; without columns: the whole table.
     pub left_out: Vec<(TableName, Vec<String>)>,
+    /// In a group: tables of the source's own that are replicated from here on, because another link has adopted or created them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) included: Vec<TableName>,
     /// The decision that was followed, by its time; 0: none.
     pub decided_at_ms: i64,
     /// When the statement was met first.
@@ -137,6 +140,7 @@ impl DdlEntry {
             begun: false,
             forgotten: Vec::new(),
             left_out: Vec::new(),
+            included: Vec::new(),
             decided_at_ms: 0,
             started_at_ms: now_ms,
             ended_at_ms: 0,

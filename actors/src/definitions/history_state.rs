@@ -140,6 +140,9 @@ impl HistoryState {
         for (table, columns) in &entry.left_out {
             self.leave_out(table, columns);
         }
+        for table in &entry.included {
+            self.snapshot.excluded.remove(table);
+        }
         Ok(())
     }
 

@@ -22,6 +22,8 @@ struct TableInputs {
     tracker: SchemaTracker,
     /// Tables that are left out, join later or are not streaming.
     suspended: BTreeSet<TableName>,
+    /// Tables that the last statement has made part of the project.
+    included: Vec<TableName>,
     left_out_columns: BTreeSet<(TableName, String)>,
 }
 
@@ -35,6 +37,12 @@ impl TableInputs {
         Self {
             tracker: state.tracker().clone(),
             suspended: suspended.cloned().collect(),
+            included: state
+                .last
+                .iter()
+                .flat_map(|last| &last.included)
+                .cloned()
+                .collect(),
             left_out_columns: state.snapshot.left_out_columns.iter().cloned().collect(),
         }
     }
@@ -43,6 +51,7 @@ impl TableInputs {
         let mut changed = self.tracker.changed_since(&earlier.tracker);
         changed.extend(self.tracker.reparented_since(&earlier.tracker));
         changed.extend(&self.suspended ^ &earlier.suspended);
+        changed.extend(self.included.iter().cloned());
 
         let columns = &self.left_out_columns ^ &earlier.left_out_columns;
         changed.extend(columns.into_iter().map(|(table, _)| table));

@@ -8,6 +8,7 @@ mod reading;
 mod resolution;
 mod rewind;
 mod steps;
+mod taken_names;
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -3,6 +3,7 @@
 
 mod cost;
 mod in_group;
+mod taken_names;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -61,6 +62,8 @@ pub(super) fn database(name: &str, tables: &[&str]) -> SchemaTracker {
 struct FakeDatabases {
     source: Mutex<SchemaTracker>,
     destination: Mutex<SchemaTracker>,
+    /// The destination's tables that have rows.
+    filled: Mutex<BTreeSet<TableName>>,
     executed: Mutex<Vec<String>>,
     records: MemoryRecords,
     /// Calls until the interruption, and whether it comes after the effect.
@@ -98,6 +101,7 @@ impl FakeDatabases {
         Arc::new(Self {
             source: Mutex::new(database("d", &tables)),
             destination: Mutex::new(database("d", &tables)),
+            filled: Mutex::default(),
             executed: Mutex::default(),
             records: MemoryRecords::default(),
             fault: Mutex::default(),
@@ -244,6 +248,37 @@ impl FakeDatabases {
         }
     }
 
+    /// Runs a user's statement at the destination.
+    fn run_at_destination(&self, sql: &str) {
+        let context = StatementContext::new(Flavor::MariaDb, VERSION).in_database("d");
+        let statement = DdlStatement::parse(sql, &context).unwrap();
+        self.destination.lock().apply(&statement, &context).unwrap();
+    }
+
+    /// Gives the destination the table `own`, with rows.
+    fn add_own_table(&self) {
+        self.run_at_destination("CREATE TABLE own (id INT PRIMARY KEY)");
+        self.filled.lock().insert(TableName::new("d", "own"));
+    }
+
+    fn skip(&self, number: u64) {
+        self.decisions.lock().push(DdlDecision {
+            number,
+            decided_at_ms: 1,
+            statements: Vec::new(),
+        });
+    }
+
+    async fn assert_name_is_taken(self: &Arc<Self>) {
+        let failure = self.follow().await.unwrap_err();
+        assert_eq!(failure.code(), codes::apply::DDL_UNDECIDED);
+        assert!(
+            failure.detail().contains(codes::apply::TABLE_NAME_TAKEN.as_str()),
+            "{failure}"
+        );
+        assert!(self.executed.lock().is_empty());
+    }
+
     fn tables(&self) -> Vec<TableName> {
         self.destination.lock().tables().map(|(name, _)| name).collect()
     }
@@ -386,8 +421,8 @@ impl Sink for FakeSink {
             .map(|(table, name)| table.map(|t| schema(t, name)).transpose())
             .collect()
     }
-    async fn has_rows(&self, _: &TableName) -> Result<bool, Failure> {
-        unreachable!()
+    async fn has_rows(&self, table: &TableName) -> Result<bool, Failure> {
+        Ok(self.0.filled.lock().contains(table))
     }
     async fn execute_ddl(&self, _: Option<&str>, _: &str) -> Result<(), Failure> {
         unreachable!()

@@ -2,14 +2,16 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
+use async_trait::async_trait;
 use oms_connector::SinkSettings;
-use oms_core::{ComponentId, ComponentKind, Failure, ProjectId, TableName, codes};
+use oms_core::{ComponentId, ComponentKind, Failure, ProjectId, RecordReader, TableName, codes};
 use oms_plan::{all_mappings, spec_of};
 use oms_proto::{meta::ProjectRecord, v1::ProjectState};
 
 use super::AssignedComponent;
 use crate::{
     Metadata,
+    components::incr_sync::GeneratedKeyCheck,
     definitions::{GroupLink, GroupSites, LinkHistory},
 };
 
@@ -24,6 +26,10 @@ impl AssignedComponent<'_> {
             source: project.source_id.clone(),
             destination: project.destination_id.clone(),
             logs_comments: self.source.capabilities().logs_ddl_comments,
+            keys: GeneratedKeyCheck {
+                metadata: self.metadata(),
+                project: self.id.project().clone(),
+            },
         };
         let link = GroupLink::new(group.clone(), project.source_id.clone(), Box::new(sites));
         Some(Arc::new(link))
@@ -38,8 +44,30 @@ struct RecordedSites {
     destination: String,
     /// The source logs statements as they were sent.
     logs_comments: bool,
+    keys: GeneratedKeyCheck,
 }
 
+impl RecordedSites {
+    /// The histories of the links that write to this link's source.
+    fn incoming_histories(&self) -> Result<Vec<LinkHistory>, Failure> {
+        let state = self.metadata.state()?;
+        let source = self.metadata.data_source(&state, &self.source)?;
+        let sink = source.as_destination()?.sink(SinkSettings::default());
+
+        let mut histories = Vec::new();
+        for link in state
+            .links(&self.group)
+            .filter(|link| link.destination_id == self.source)
+        {
+            let id = link.public.as_ref().and_then(|p| p.id.parse::<ProjectId>().ok());
+            let records = id.and_then(|id| sink.records(&ComponentId::new(id, ComponentKind::IncrSync)));
+            histories.extend(records.map(|records| (link.source_id.clone(), records)));
+        }
+        Ok(histories)
+    }
+}
+
+#[async_trait]
 impl GroupSites for RecordedSites {
     fn other_ddl_site(&self) -> Result<Option<String>, Failure> {
         let state = self.metadata.state()?;
@@ -86,22 +114,19 @@ impl GroupSites for RecordedSites {
     }
 
     fn histories_at_source(&self) -> Result<Vec<LinkHistory>, Failure> {
-        let mut histories = Vec::new();
         if self.logs_comments {
-            return Ok(histories);
+            return Ok(Vec::new());
         }
-        let state = self.metadata.state()?;
-        let source = self.metadata.data_source(&state, &self.source)?;
-        let sink = source.as_destination()?.sink(SinkSettings::default());
-        for link in state
-            .links(&self.group)
-            .filter(|link| link.destination_id == self.source)
-        {
-            let id = link.public.as_ref().and_then(|p| p.id.parse::<ProjectId>().ok());
-            let records = id.and_then(|id| sink.records(&ComponentId::new(id, ComponentKind::IncrSync)));
-            histories.extend(records.map(|records| (link.source_id.clone(), records)));
-        }
-        Ok(histories)
+        self.incoming_histories()
+    }
+
+    fn opposite_history(&self) -> Result<Option<Arc<dyn RecordReader>>, Failure> {
+        let mut histories = self.incoming_histories()?.into_iter();
+        Ok(histories.find_map(|(site, records)| (site == self.destination).then_some(records)))
+    }
+
+    async fn check_generated_keys(&self, tables: Vec<TableName>) -> Result<(), Failure> {
+        self.keys.check_new(tables).await
     }
 
     fn has_journal(&self) -> Result<bool, Failure> {

@@ -3,7 +3,10 @@
 use oms_connector::{AutoIncrement, DataSource};
 use oms_core::{PrecheckItem, PrecheckKey, PrecheckSide, PrecheckStatus, TableName, listed};
 use oms_plan::table_name;
-use oms_proto::{meta::SelectedObject, v1};
+use oms_proto::{
+    meta::SelectedObject,
+    v1::{self, ProjectSpec},
+};
 
 use super::items::api_item;
 
@@ -19,6 +22,17 @@ fn gcd(a: u32, b: u32) -> u32 {
 fn collide(a: &AutoIncrement, b: &AutoIncrement) -> bool {
     let step = gcd(a.increment, b.increment).max(1);
     a.offset > a.increment || b.offset > b.increment || a.offset % step == b.offset % step
+}
+
+/// Whether any two of these sites can generate the same value, if a table has such a column.
+pub(crate) fn any_collide(sites: &[(String, AutoIncrement)]) -> bool {
+    let mut sites = sites.iter().map(|(_, site)| site);
+    while let Some(site) = sites.next() {
+        if sites.clone().any(|other| collide(site, other)) {
+            return true;
+        }
+    }
+    false
 }
 
 /// Settings as (increment, offset) under which no sites collide. Sites keep theirs where the first one's increment leaves room.
@@ -78,21 +92,17 @@ pub(crate) fn item(sites: &[(String, AutoIncrement)]) -> Option<PrecheckItem> {
     })
 }
 
-/// The item of a two-way project. It only warns, because applications may write at one end only.
+/// The item of the reverse project of a bidirectional project. `specs` are those of both directions; either may skip it.
 pub async fn two_way_auto_increment(
     source: &DataSource,
     destination: &DataSource,
     selection: &[SelectedObject],
+    specs: [&ProjectSpec; 2],
 ) -> Option<v1::PrecheckItem> {
     let mut sites = Vec::new();
     for (end, is_source) in [(destination, false), (source, true)] {
-        let name = |o: &SelectedObject| match is_source {
-            true => o.source.as_ref().map(table_name),
-            false => o.destination.as_ref().map(table_name),
-        };
-        let tables: Vec<TableName> = selection.iter().filter(|o| !o.view).filter_map(name).collect();
         let site = end.as_destination().ok()?.site()?;
-        match site.auto_increment(&tables).await {
+        match site.auto_increment(&tables_at(selection, is_source)).await {
             Ok(settings) => sites.push((end.record.name.clone(), settings)),
             Err(failure) => {
                 let unknown = PrecheckItem::unchecked(KEY, PrecheckSide::Both, &failure, "");
@@ -100,11 +110,20 @@ pub async fn two_way_auto_increment(
             }
         }
     }
-    let mut found = item(&sites)?;
-    if found.status == PrecheckStatus::Failed {
-        found.status = PrecheckStatus::Warning;
-    }
-    Some(api_item(&found, &[]))
+
+    let options = specs.into_iter().flat_map(|spec| &spec.precheck);
+    let skipped: Vec<String> = options.flat_map(|options| options.skip.clone()).collect();
+    Some(api_item(&item(&sites)?, &skipped))
+}
+
+/// The selected tables by their names at the source, or at the destination.
+pub(crate) fn tables_at(selection: &[SelectedObject], is_source: bool) -> Vec<TableName> {
+    let tables = selection.iter().filter(|object| !object.view && !object.gone);
+    let names = tables.filter_map(|object| match is_source {
+        true => object.source.as_ref(),
+        false => object.destination.as_ref(),
+    });
+    names.map(table_name).collect()
 }
 
 #[cfg(test)]
@@ -134,6 +153,7 @@ mod tests {
             for &b in &all {
                 let meet = (0..40).any(|m| (0..40).any(|n| a.1 + m * a.0 == b.1 + n * b.0));
                 assert_eq!(passes(&[a, b]), !meet, "{a:?} {b:?}");
+                assert_eq!(any_collide(&sites(&[a, b])), meet, "{a:?} {b:?}");
                 assert!(passes(&advised(&sites(&[a, b, (1, 1)]))), "{a:?} {b:?}");
             }
         }

@@ -207,6 +207,7 @@ fn expires_verification(kind: ComponentKind, code: ErrorCode) -> bool {
         codes::dst::PRIVILEGE_MISSING,
         codes::dst::TLS_REQUIRED,
         codes::dst::CERTIFICATE_REFUSED,
+        codes::apply::KEYS_MAY_COLLIDE,
         // The decision about the statement expires it.
         codes::apply::DDL_NOT_FOLLOWED,
         codes::apply::DDL_UNDECIDED,

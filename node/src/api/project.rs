@@ -264,6 +264,13 @@ impl ProjectService for ProjectApi {
             let record = find(&state, &r.project).map_err(status)?;
             refuse_unsupported(&state, record, Operation::SkipTransaction).map_err(status)?;
         }
+        if r.accept_destination
+            && Box::pin(self.accept_taken_name(&r.project))
+                .await
+                .map_err(status)?
+        {
+            change.accept_destination = false;
+        }
         if r.safe_mode {
             change.safe_mode_until = self.end_of_log(&r.project).await.map_err(status)?;
         }

@@ -12,7 +12,7 @@ use std::{ops::ControlFlow, sync::Arc, time::Duration};
 use oms_apply::{SyncEnd, Synchronizer};
 use oms_core::{Failure, Position};
 
-use super::{IncrSync, conflicts::ConflictResolution, tables::RunStart};
+use super::{GeneratedKeyCheck, IncrSync, conflicts::ConflictResolution, tables::RunStart};
 use crate::{Context, RunCompletion, definitions::manual_ddl::ManualDdl, table_sync::TableCoordinator};
 
 /// The interval between polls of the end of the source's log while settling.
@@ -62,7 +62,7 @@ impl IncrSync {
             resolution: std::mem::take(&mut self.recovery.resolution.lock()),
         };
 
-        let result = self.apply_until_done(context, &mut session).await;
+        let result = Box::pin(self.apply_while_keys_differ(context, &mut session)).await;
 
         if let Err(failure) = self.report_conflicts(context, &mut session.resolution).await {
             let message = format!("the last conflicts raise no alert: {failure}");
@@ -72,6 +72,31 @@ impl IncrSync {
             *self.recovery.resolution.lock() = session.resolution;
         }
         result
+    }
+
+    /// Applies changes for as long as no two sites can generate the same key.
+    async fn apply_while_keys_differ(
+        &self,
+        context: &Context,
+        session: &mut ApplySession,
+    ) -> Result<RunCompletion, Failure> {
+        let Some(topology) = &self.topology else {
+            return self.apply_until_done(context, session).await;
+        };
+        let keys = GeneratedKeyCheck {
+            metadata: topology.metadata.clone(),
+            project: topology.project.clone(),
+        };
+
+        let Some(checked) = context.cancel.run_until_cancelled(keys.check()).await else {
+            return Ok(RunCompletion::Stopped);
+        };
+        checked?;
+
+        tokio::select! {
+            end = self.apply_until_done(context, session) => end,
+            failure = keys.watch() => Err(failure),
+        }
     }
 
     /// Restarts the apply loop after each failure that the project can get past.

@@ -10,6 +10,7 @@ mod conflicts;
 mod copies;
 mod ddl;
 mod destination_log;
+mod generated_keys;
 pub(crate) mod kept_objects;
 mod kept_orphans;
 mod lost_changes;
@@ -35,8 +36,8 @@ use parking_lot::Mutex;
 use tokio::{sync::Notify, time::Instant};
 
 pub use self::settings::{IncrSyncSettings, SettleTarget, UserInterventions};
-pub(crate) use self::topology::ProjectTopology;
 pub use self::{conflict_alerts::CONFLICT_ALERT_MS, topology::HISTORY_SPILL_DIR};
+pub(crate) use self::{generated_keys::GeneratedKeyCheck, topology::ProjectTopology};
 use self::{kept_objects::ObjectKeeper, truncation::Truncation};
 use crate::{
     Behavior, Context, LiveOption, RunCompletion,

@@ -149,7 +149,11 @@ impl Behavior for Precheck {
         }
         let state = self.metadata.latest().await?;
         if !self.spec.reverse_of.is_empty() && !follows_switchover(&state, context.id.project().as_str()) {
-            let checking = two_way_auto_increment(&self.source, &self.destination, &self.selection);
+            let own = state.project(context.id.project().as_str());
+            let forward = own.and_then(|record| state.project(&record.public.as_ref()?.reverse_of));
+            let forward_spec = forward.map(oms_plan::spec_of).unwrap_or_default();
+            let specs = [&forward_spec, &self.spec];
+            let checking = two_way_auto_increment(&self.source, &self.destination, &self.selection, specs);
             items.extend(Box::pin(checking).await);
         }
         // Again, because two projects may have been created at once, or while a server was down.

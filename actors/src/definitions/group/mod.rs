@@ -11,6 +11,7 @@ use std::{
     time::Duration,
 };
 
+use async_trait::async_trait;
 use oms_core::{ComponentId, Failure, RecordReader, Sink, TableName, TableSchema, codes};
 use parking_lot::Mutex;
 
@@ -27,6 +28,7 @@ pub(super) type DestinationCatalog = BTreeMap<TableName, Option<Arc<TableSchema>
 pub(crate) type LinkHistory = (String, Arc<dyn RecordReader>);
 
 /// The present members of a group, seen from one of its links.
+#[async_trait]
 pub(crate) trait GroupSites: Send + Sync {
     /// The name of the DDL site, unless it is the link's source.
     fn other_ddl_site(&self) -> Result<Option<String>, Failure>;
@@ -42,6 +44,12 @@ pub(crate) trait GroupSites: Send + Sync {
 
     /// Whether any site keeps a journal, which names rows by their keys.
     fn has_journal(&self) -> Result<bool, Failure>;
+
+    /// The history of the link from this link's destination to its source, if there is one.
+    fn opposite_history(&self) -> Result<Option<Arc<dyn RecordReader>>, Failure>;
+
+    /// Fails with `OMS-APPLY-0025` if two sites could generate the same AUTO_INCREMENT value in these tables.
+    async fn check_generated_keys(&self, tables: Vec<TableName>) -> Result<(), Failure>;
 }
 
 /// The state of DDL replication that only a link has. It outlives the restarts of its component.

@@ -9,6 +9,7 @@ use tokio::time::{Instant, sleep};
 
 use super::DdlReplicator;
 use crate::definitions::{
+    SchemaHistoryReader,
     entry::{DdlEntry, EntryState},
     group::{DROP_NOTICE, DestinationCatalog, GroupLink, GroupMark, Lineage, fitting_pairs, read_catalog},
     history_state::{HistoryState, without_phase},
@@ -18,6 +19,9 @@ use crate::definitions::{
 
 /// The pause between two checks of a waiting link.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Entries of another link's history that are read together.
+const PAGE_ENTRIES: usize = 100;
 
 /// The origin of a statement that a link does not replicate.
 pub(super) enum StatementOrigin {
@@ -104,6 +108,60 @@ impl DdlReplicator {
         Ok(None)
     }
 
+    /// Stops before a statement that adds AUTO_INCREMENT if sites can collide, so that no other site can insert such rows yet.
+    pub(super) async fn check_generated_keys(&self, entry: &DdlEntry) -> Result<(), Failure> {
+        let Some(link) = &self.deps.group else {
+            return Ok(());
+        };
+
+        let generates_keys = |state: &HistoryState, name: &TableName| {
+            let table = state.tracker().table(name);
+            table.is_some_and(|table| table.columns.iter().any(|column| column.auto_increment))
+        };
+        let after = self.history_after(entry, EntryState::Done)?;
+        let mut tables = Vec::from_iter(self.verdict_for_entry(entry).concerned);
+        tables
+            .retain(|name| generates_keys(&after, name) && !generates_keys(&self.history.state.lock(), name));
+        if tables.is_empty() {
+            return Ok(());
+        }
+
+        let checked = link.sites.check_generated_keys(tables).await;
+        checked.map_err(|failure| failure.context(format!("before {}", shortened(&entry.statement))))
+    }
+
+    /// Whether a user has run the same statement at the link's destination. The opposite link then stops at it, and afterwards
+    /// brings the rows that were written there.
+    pub(super) async fn was_run_at_destination(&self, entry: &DdlEntry) -> Result<bool, Failure> {
+        let Some(link) = &self.deps.group else {
+            return Ok(false);
+        };
+        let (Some(records), Ok(statement)) = (link.sites.opposite_history()?, entry.parse()) else {
+            return Ok(false);
+        };
+        let is_same = |other: &DdlEntry| {
+            other.error_code == codes::apply::DDL_AT_OTHER_SITE.as_str()
+                && other.parse().is_ok_and(|other| other == statement)
+        };
+
+        // The opposite link may not have reached the statement yet.
+        let deadline = Instant::now() + link.statement_timeout;
+        let history = SchemaHistoryReader::new(records);
+        let mut next = 1;
+        loop {
+            let entries = history.entries(next, PAGE_ENTRIES).await?;
+            if entries.iter().any(is_same) {
+                return Ok(true);
+            }
+
+            match entries.last() {
+                Some(last) => next = last.number + 1,
+                None if Instant::now() >= deadline => return Ok(false),
+                None => sleep(POLL_INTERVAL).await,
+            }
+        }
+    }
+
     /// Applies a statement to the source's definitions only, or stops at it.
     pub(super) async fn track(
         &self,
@@ -114,7 +172,7 @@ impl DdlReplicator {
         let state = match origin {
             StatementOrigin::Link(mark) => {
                 self.accept_from_link(&mut entry, mark).await?;
-                if verdict.concerned.is_empty() {
+                if verdict.concerned.is_empty() && entry.included.is_empty() {
                     EntryState::Passed
                 } else {
                     EntryState::Done
@@ -149,6 +207,16 @@ impl DdlReplicator {
             self.await_destination(&mark, entry).await?;
         }
         "replicated to the source by another link".clone_into(&mut entry.outcome);
+
+        // Links execute statements only about the group's tables, so these names are no longer the site's own.
+        if let Ok(statement) = entry.parse() {
+            let state = self.history.state.lock();
+            let names = statement.objects().into_iter();
+            entry.included = names
+                .filter(|name| state.snapshot.excluded.contains(name))
+                .cloned()
+                .collect();
+        }
         Ok(())
     }
 

@@ -7,7 +7,7 @@ use oms_core::{Failure, TableName, TableSchema, codes};
 use oms_plan::DdlPolicy;
 use oms_schema::DdlStep;
 
-use super::DdlReplicator;
+use super::{DdlReplicator, taken_names::NewNames};
 use crate::definitions::{
     decision::{Decision, Permissions, decide},
     entry::{DdlDecision, DdlEntry, EntryState},
@@ -84,7 +84,7 @@ impl DdlReplicator {
             let missing = self.missing_columns(&entry, &verdict.concerned).await?;
             entry.left_out.extend(missing);
             entry.outcome = left_out_summary(&entry);
-            return self.close(entry, EntryState::Skipped).await;
+            return Box::pin(self.skip(entry, &verdict.concerned)).await;
         }
 
         entry.steps = decision
@@ -96,6 +96,19 @@ impl DdlReplicator {
         entry.begun = false;
         entry.outcome = "as the user wrote it".to_owned();
         self.run(entry).await
+    }
+
+    /// Closes a statement that the user has skipped. If that adopts a table of a group's site, its links are told first.
+    async fn skip(&self, mut entry: DdlEntry, concerned: &BTreeSet<TableName>) -> Result<(), Failure> {
+        if entry.error_code == codes::apply::TABLE_NAME_TAKEN.as_str() {
+            let notices = self.adoption_notices(&entry, concerned)?;
+            if !notices.is_empty() {
+                entry.steps = notices;
+                entry.done = 0;
+                return self.run(entry).await;
+            }
+        }
+        self.close(entry, EntryState::Skipped).await
     }
 
     /// Handles a statement about which the user has made no new decision.
@@ -112,7 +125,7 @@ impl DdlReplicator {
                 ..StatementPlan::new(SchemaEffect::Definition, Vec::new(), vec![reason])
             },
             DdlAction::Execute {
-                steps,
+                mut steps,
                 notes,
                 is_inexact,
                 after,
@@ -121,6 +134,17 @@ impl DdlReplicator {
                 if let Some(reason) = self.journal_obstacle(&entry, &verdict.concerned)? {
                     let code = codes::apply::DDL_WITHOUT_JOURNAL_KEY;
                     return Err(Box::pin(self.wait(entry, code.as_str(), reason)).await);
+                }
+
+                match Box::pin(self.new_names(&entry, &steps, &verdict.concerned)).await? {
+                    NewNames::Free => {}
+                    NewNames::Adoptable => steps.extend(self.adoption_notices(&entry, &verdict.concerned)?),
+                    NewNames::Taken(table) => {
+                        let code = codes::apply::TABLE_NAME_TAKEN;
+                        let reason =
+                            format!("the destination has a table {table} already, with rows of its own");
+                        return Err(Box::pin(self.wait(entry, code.as_str(), reason)).await);
+                    }
                 }
 
                 // A rebuild is preferred to steps that give the existing rows other values than the source has.
@@ -168,6 +192,8 @@ impl DdlReplicator {
 
     /// Marks the entry as running, and executes its remaining steps.
     async fn run(&self, mut entry: DdlEntry) -> Result<(), Failure> {
+        Box::pin(self.check_generated_keys(&entry)).await?;
+
         entry.state = EntryState::Running;
         entry.error_code.clear();
         Box::pin(self.execute(entry)).await

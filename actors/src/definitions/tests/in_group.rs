@@ -2,18 +2,24 @@
 
 use std::time::Duration;
 
-use oms_core::{AppliedSet, TablePair};
+use oms_core::{AppliedSet, RecordReader, TablePair};
 
 use super::*;
 use crate::definitions::{GroupSites, LinkHistory, SchemaHistoryReader};
 
+#[derive(Default)]
 struct FakeSites {
     is_ddl_site: bool,
     has_journal: bool,
     /// The link that writes to this link's source, which logs no comments.
     incoming: Option<Arc<FakeDatabases>>,
+    /// The link from this link's destination to its source.
+    opposite: Option<Arc<FakeDatabases>>,
+    /// Two sites have the same AUTO_INCREMENT settings.
+    collide: bool,
 }
 
+#[async_trait]
 impl GroupSites for FakeSites {
     fn other_ddl_site(&self) -> Result<Option<String>, Failure> {
         Ok((!self.is_ddl_site).then(|| "east".to_owned()))
@@ -35,13 +41,26 @@ impl GroupSites for FakeSites {
     fn has_journal(&self) -> Result<bool, Failure> {
         Ok(self.has_journal)
     }
+
+    fn opposite_history(&self) -> Result<Option<Arc<dyn RecordReader>>, Failure> {
+        Ok(self
+            .opposite
+            .as_ref()
+            .map(|world| world.records.reader(&component())))
+    }
+
+    async fn check_generated_keys(&self, _: Vec<TableName>) -> Result<(), Failure> {
+        match self.collide {
+            true => Err(Failure::new(codes::apply::KEYS_MAY_COLLIDE, "east and west")),
+            false => Ok(()),
+        }
+    }
 }
 
 fn link(log: Vec<(u64, &'static str)>, is_ddl_site: bool) -> Arc<FakeDatabases> {
     let sites = FakeSites {
         is_ddl_site,
-        has_journal: false,
-        incoming: None,
+        ..FakeSites::default()
     };
     link_among(log, sites)
 }
@@ -208,7 +227,7 @@ async fn a_group_with_a_polled_site_stops_at_a_table_without_a_key() {
     let sites = FakeSites {
         is_ddl_site: true,
         has_journal: true,
-        incoming: None,
+        ..FakeSites::default()
     };
     let log = vec![
         (20, "CREATE TABLE n (id INT)"),
@@ -238,6 +257,7 @@ async fn a_group_link_finds_a_lost_mark_in_the_history_of_another() {
         is_ddl_site: false,
         has_journal: true,
         incoming: Some(incoming),
+        ..FakeSites::default()
     };
     let outgoing = GroupLink::new("g".into(), "west".into(), Box::new(sites));
     for (statement, later_ms, position) in [
@@ -250,5 +270,90 @@ async fn a_group_link_finds_a_lost_mark_in_the_history_of_another() {
         logged.source_time_us = (executed.started_at_ms + later_ms) * 1_000;
         let mark = outgoing.lost_mark(&logged).await.unwrap();
         assert_eq!(mark.map(|mark| mark.position), position, "{statement}");
+    }
+}
+
+#[tokio::test]
+async fn a_group_link_stops_before_ddl_that_adds_auto_increment_if_sites_collide() {
+    for (statement, adds_it) in [
+        ("CREATE TABLE n (id INT AUTO_INCREMENT PRIMARY KEY)", true),
+        ("CREATE TABLE n (id SERIAL)", true),
+        ("ALTER TABLE b MODIFY id INT AUTO_INCREMENT", true),
+        ("CREATE TABLE n (id INT PRIMARY KEY)", false),
+        ("CREATE TABLE tmp1 (id INT AUTO_INCREMENT PRIMARY KEY)", false),
+    ] {
+        let sites = FakeSites {
+            is_ddl_site: true,
+            collide: true,
+            ..FakeSites::default()
+        };
+        let world = link_among(vec![(20, statement)], sites);
+
+        let code = world.follow().await.err().map(|failure| failure.code());
+        assert_eq!(
+            code,
+            adds_it.then_some(codes::apply::KEYS_MAY_COLLIDE),
+            "{statement}"
+        );
+        assert!(!adds_it || world.executed.lock().is_empty());
+    }
+}
+
+#[tokio::test]
+async fn a_group_link_adopts_rows_only_after_the_same_create_at_its_destination() {
+    const CREATE: &str = "CREATE TABLE own (id INT PRIMARY KEY)";
+    for at_destination in [CREATE, "CREATE TABLE own (id BIGINT PRIMARY KEY)"] {
+        let opposite = link(vec![(20, at_destination)], false);
+        opposite.follow().await.unwrap_err();
+        let sites = FakeSites {
+            is_ddl_site: true,
+            opposite: Some(opposite),
+            ..FakeSites::default()
+        };
+        let world = link_among(vec![(20, CREATE)], sites);
+        world.add_own_table();
+
+        if at_destination == CREATE {
+            world.follow().await.unwrap();
+        } else {
+            world.assert_name_is_taken().await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_sites_own_table_is_replicated_once_another_link_has_adopted_or_replaced_it() {
+    const CREATE: &str = "CREATE TABLE own (id INT PRIMARY KEY)";
+    const MAKE_ROOM: &str = "RENAME TABLE own TO tmp_saved";
+
+    for way_out in ["empty", "skip", "rename"] {
+        let incoming = link(vec![(20, CREATE)], true);
+        incoming.add_own_table();
+        let tables_at_start = incoming.destination.lock().clone();
+        incoming.assert_name_is_taken().await;
+
+        let mut log = Vec::new();
+        match way_out {
+            "empty" => incoming.filled.lock().clear(),
+            "skip" => incoming.skip(1),
+            _ => {
+                incoming.run_at_destination(MAKE_ROOM);
+                log.push((199, MAKE_ROOM));
+            }
+        }
+        incoming.follow().await.unwrap();
+        let mut executed = incoming.executed.lock().clone();
+        executed.retain(|sql| !sql.starts_with("SET"));
+        log.extend((200..).zip(executed.into_iter().map(|sql| &*sql.leak())));
+
+        let outgoing = link(log, false);
+        *outgoing.source.lock() = tables_at_start;
+        *outgoing.applied.lock() = checkpoint(100);
+        outgoing.run_at_destination(CREATE);
+        outgoing.follow().await.unwrap();
+
+        let pairs = pairs(&outgoing).await.unwrap();
+        let names: Vec<&str> = pairs.iter().map(|pair| &*pair.source.name.table).collect();
+        assert_eq!(names, ["a", "b", "own"], "{way_out}");
     }
 }

@@ -36,7 +36,7 @@ pub(crate) struct ResumeDecisionArgs {
     /// The DDL statement that the error names was applied at the destination by hand, or needs not be
     #[arg(long)]
     ddl_applied: bool,
-    /// Go on with a restored destination as it is: data that it has lost stays missing
+    /// Go on with the destination as it is: lost data stays missing, and its own table takes the place of a new one
     #[arg(long)]
     accept_destination: bool,
 }
@@ -210,7 +210,8 @@ pub(crate) async fn resume_confirmed(
     }
     if decision.accept_destination {
         let what = format!(
-            "Project {name} will write to its destination again; data that the destination has lost stays missing"
+            "Project {name} will go on with its destination as it is: data that it has lost stays missing, and a table of its \
+             own that has the name of a replicated one may be overwritten or dropped"
         );
         confirm(context, &what, &name).await?;
     }

@@ -64,8 +64,10 @@ impl ProjectApi {
         let queue = &destination.record.id;
         items.extend(shared_topics_item(&state, spec, queue, &selection, ""));
         let forward = state.project(&spec.reverse_of).and_then(|r| r.public.as_ref());
-        if forward.is_some_and(|project| switched_over(project).is_none()) {
-            let checking = oms_actors::two_way_auto_increment(&source, &destination, &selection);
+        let running = forward.filter(|project| switched_over(project).is_none());
+        if let Some(forward_spec) = running.and_then(|project| project.spec.as_ref()) {
+            let specs = [forward_spec, spec];
+            let checking = oms_actors::two_way_auto_increment(&source, &destination, &selection, specs);
             items.extend(Box::pin(checking).await);
         }
         let present: BTreeSet<String> = selection

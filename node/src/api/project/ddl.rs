@@ -74,6 +74,29 @@ impl ProjectApi {
         }
     }
 
+    /// Skips the statement that has stopped the project at a table of the destination's own. Returns whether there is one.
+    pub(super) async fn accept_taken_name(&self, project: &str) -> Result<bool, Failure> {
+        let state = self.0.visible().await?;
+        let record = find(&state, project)?;
+        let error = record.public.as_ref().and_then(|project| project.error.as_ref());
+        let is_waiting = error.is_some_and(|error| error.code == codes::apply::DDL_UNDECIDED.as_str());
+
+        let blocker = record.stops.as_ref().and_then(|stops| stops.blocker.as_ref());
+        let blocker = blocker.filter(|blocker| blocker.cause == codes::apply::TABLE_NAME_TAKEN.as_str());
+        let Some(blocker) = blocker.filter(|_| is_waiting) else {
+            return Ok(false);
+        };
+
+        let skip = DecideDdlRequest {
+            project: project.to_owned(),
+            number: blocker.statement,
+            decision: DdlDecision::Skip as i32,
+            statements: Vec::new(),
+        };
+        self.decided_ddl(skip).await?;
+        Ok(true)
+    }
+
     pub(super) async fn decided_ddl(&self, r: DecideDdlRequest) -> Result<DdlStatement, Failure> {
         let invalid = |message: &str| Err(Failure::new(codes::api::INVALID_ARGUMENT, message.to_owned()));
         let statements: Vec<String> = match r.decision() {

@@ -189,7 +189,7 @@ fn waiting_ddl(record: &ProjectRecord, error: &ErrorInfo, statement: Option<&Blo
     let is_convertible = !has_cause(codes::schema::CONSTRUCT_NOT_SUPPORTED);
     let known = selected(record, &tables.iter().map(qualified_name).collect::<Vec<_>>());
     // A table that the statement creates would be refused in the same way, and only selected tables are copied.
-    let mut actions = if lacks_privilege || known.is_empty() {
+    let mut actions = if lacks_privilege || has_cause(codes::apply::TABLE_NAME_TAKEN) || known.is_empty() {
         Vec::new()
     } else if known.len() < tables.len() {
         vec![Action::Rebuild(Vec::from_iter(copyable(

@@ -79,6 +79,11 @@ impl DdlStep {
         Self::new(sql.to_owned(), true, Vec::new())
     }
 
+    /// A step that only sets a table's comment, and so makes the server log a statement about that table.
+    pub fn set_comment(table: &TableName, comment: &str) -> Self {
+        Self::verbatim(&format!("ALTER TABLE {table} COMMENT {}", syntax::text(comment)))
+    }
+
     /// A statement of the user's. Whether it ran can be known only from the answer to it.
     pub fn of_user(sql: &str) -> Self {
         Self::new(sql.to_owned(), Self::is_setting(sql), Vec::new())

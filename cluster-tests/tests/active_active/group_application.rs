@@ -42,7 +42,7 @@ const SCHEMA: [&str; 25] = [
 ];
 
 /// East has priority.
-const BY_COLUMN: &str = "conflicts: {winner: priority, granularity: column, unreported_columns: [version]}";
+const BY_COLUMN: &str = "conflicts: {winner: priority, unreported_columns: [version]}";
 
 async fn write(server: &Server, statements: &[&str]) {
     execute(server, &[&["USE shop"], statements].concat()).await;

@@ -108,7 +108,7 @@ async fn lives_on_a_group(west: ServerKind, first_migrations: &[[&str; 2]]) {
     };
     execute(east, &["CREATE DATABASE shop COLLATE utf8mb4_general_ci"]).await;
     first_migrations.iter().for_each(|target| migrate(east, target));
-    bed.shop.apply("east, west", "conflicts: {granularity: column}");
+    bed.shop.apply("east, west", "");
 
     let mut workers = [Worker::start(east, "east"), Worker::start(west, "west")];
     let mut work = |count: usize| workers.iter_mut().for_each(|worker| worker.await_writes(count));

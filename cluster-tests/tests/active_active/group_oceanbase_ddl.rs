@@ -99,7 +99,7 @@ async fn follow_ddl_under_writes(bed: &GroupBed) {
     let (east, west) = (&bed.servers[0], &bed.servers[1]);
     create_shop(east).await;
     bed.shop.apply("east, west", "");
-    let (a, b) = (SiteWriter::start(east).await, SiteWriter::start(west).await);
+    let (a, b) = (SiteWriter::start(east, 0).await, SiteWriter::start(west, 1).await);
     for statement in [
         "ALTER TABLE shop.stock ADD COLUMN colour VARCHAR(10) NOT NULL DEFAULT 'red', ADD COLUMN spare INT",
         "CREATE INDEX by_colour ON shop.stock (colour)",

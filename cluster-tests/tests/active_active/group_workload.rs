@@ -17,6 +17,8 @@ use crate::ddl::table_states::until;
 
 /// The rule under which every increment counts.
 pub(crate) const COUNTERS: &str = "conflicts: {tables: [{table: shop.stock, counters: [sold]}]}";
+/// A spec that names no option.
+pub(crate) const DEFAULTS: &str = "";
 const ROWS: u64 = 200;
 const TABLES: [&str; 6] = ["stock", "audit", "users", "orders", "order_lines", "probes"];
 
@@ -44,7 +46,7 @@ pub(crate) async fn create_shop(server: &Server) {
         "CREATE DATABASE shop",
         "USE shop",
         "CREATE TABLE stock (id INT PRIMARY KEY, sold BIGINT NOT NULL DEFAULT 0, flag INT NOT NULL DEFAULT 0, \
-         note BIGINT NOT NULL DEFAULT 0)",
+         note BIGINT NOT NULL DEFAULT 0, site0 BIGINT, site1 BIGINT, site2 BIGINT)",
         "CREATE TABLE audit (id CHAR(36) PRIMARY KEY, item INT NOT NULL)",
         "CREATE TABLE users (id INT PRIMARY KEY, login INT NOT NULL, UNIQUE KEY (login))",
         "CREATE TABLE orders (id INT PRIMARY KEY, note BIGINT NOT NULL)",
@@ -88,6 +90,8 @@ pub(crate) struct CommittedWrites {
     notes: BTreeSet<String>,
     /// The values of it that an application saw and then replaced.
     replaced: BTreeSet<String>,
+    /// By site and row of `stock`: the last value of the column that only this site writes.
+    own_values: BTreeMap<(usize, u64), u64>,
 }
 
 impl CommittedWrites {
@@ -100,23 +104,45 @@ impl CommittedWrites {
         }
         self.notes.extend(other.notes);
         self.replaced.extend(other.replaced);
+        self.own_values.extend(other.own_values);
     }
 
-    /// Every increment is in its counter, and has fired the trigger once.
-    pub(crate) async fn assert_counted(&self, server: &Server) {
+    /// Every increment has fired the trigger once, and is in its counter if the group's `options` are [`COUNTERS`].
+    pub(crate) async fn assert_counted(&self, server: &Server, options: &str) {
         let expected: Vec<String> = self
             .increments
             .iter()
             .map(|(id, count)| format!("{id},{count}"))
             .collect();
         assert!(!expected.is_empty());
-        for query in [
-            "SELECT id, sold FROM shop.stock WHERE sold <> 0 ORDER BY 1",
+
+        let mut queries = vec![
             "SELECT item, COUNT(*) FROM shop.audit GROUP BY 1 ORDER BY 1",
             "SELECT item, COUNT(*) FROM shop.sales GROUP BY 1 ORDER BY 1",
-        ] {
+        ];
+        if options == COUNTERS {
+            queries.push("SELECT id, sold FROM shop.stock WHERE sold <> 0 ORDER BY 1");
+        }
+        for query in queries {
             assert_same(&expected, &rows(server, query).await, query);
         }
+    }
+
+    /// No write to another column has undone a value that only one site writes.
+    pub(crate) async fn assert_nothing_undone(&self, server: &Server) {
+        let expected: Vec<String> = self
+            .own_values
+            .iter()
+            .map(|((site, id), value)| format!("{site},{id},{value}"))
+            .collect();
+        assert!(!expected.is_empty());
+
+        let mut found = Vec::new();
+        for site in 0..3 {
+            let query = format!("SELECT {site}, id, site{site} FROM shop.stock WHERE site{site} IS NOT NULL");
+            found.extend(rows(server, &query).await);
+        }
+        assert_same(&expected, &found, "undone writes");
     }
 
     /// Every note is still there, was replaced by an application that saw it, or is in a losing row.
@@ -169,11 +195,17 @@ pub(crate) struct SiteWriter {
 }
 
 impl SiteWriter {
-    pub(crate) async fn start(server: &Server) -> Self {
+    /// `site` is the server's place in the group, from 0 to 2.
+    pub(crate) async fn start(server: &Server, site: usize) -> Self {
         let mut client = server.client().await.unwrap();
         client.query_drop("USE shop").await.unwrap();
         let (is_stopped, transactions) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
-        let task = tokio::spawn(Box::pin(write(client, is_stopped.clone(), transactions.clone())));
+        let task = tokio::spawn(Box::pin(write(
+            client,
+            site,
+            is_stopped.clone(),
+            transactions.clone(),
+        )));
         Self {
             task,
             is_stopped,
@@ -196,6 +228,7 @@ pub(crate) async fn advance(writers: &[&SiteWriter], more: u64) {
 
 async fn write(
     mut client: Client,
+    site: usize,
     is_stopped: Arc<AtomicBool>,
     transactions: Arc<AtomicU64>,
 ) -> CommittedWrites {
@@ -204,7 +237,7 @@ async fn write(
         state = state
             .wrapping_mul(6_364_136_223_846_793_005)
             .wrapping_add(1_442_695_040_888_963_407);
-        if let Err(error) = Box::pin(transact(&mut client, state >> 24, &mut history)).await {
+        if let Err(error) = Box::pin(transact(&mut client, site, state >> 24, &mut history)).await {
             // A duplicate, a lock or a missing parent.
             assert!(
                 matches!(error.server_code(), Some(1062 | 1205 | 1213 | 1452)),
@@ -220,12 +253,13 @@ async fn write(
 
 async fn transact(
     client: &mut Client,
+    site: usize,
     random: u64,
     history: &mut CommittedWrites,
 ) -> Result<(), TestbedError> {
     let (id, login, order) = (1 + random % ROWS, (random >> 10) % ROWS, random % 20);
     let tag = unique();
-    let statement = match (random >> 20) % 16 {
+    let statement = match (random >> 20) % 19 {
         0..=3 => {
             client
                 .query_drop(&format!("UPDATE stock SET sold = sold + 1 WHERE id = {id}"))
@@ -258,6 +292,13 @@ async fn transact(
         11 => format!("DELETE FROM users WHERE id = {id}"),
         12 => format!("INSERT INTO orders VALUES ({order}, {tag})"),
         13 => format!("DELETE FROM orders WHERE id = {order}"),
+        14..=16 => {
+            client
+                .query_drop(&format!("UPDATE stock SET site{site} = {tag} WHERE id = {id}"))
+                .await?;
+            history.own_values.insert((site, id), tag);
+            return Ok(());
+        }
         _ => format!("INSERT INTO order_lines VALUES ({tag}, {order})"),
     };
     client.query_drop(&statement).await

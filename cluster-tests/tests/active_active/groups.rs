@@ -1,12 +1,14 @@
 //! Replication groups: applications write the same rows at all sites, and the sites end equal.
 
 use oms_proto::v1::{ConflictCause, HealthState, RowConflict};
-use oms_testbed::{Server, ServerKind};
+use oms_testbed::{ProjectClient, Server, ServerKind};
+use oms_types::codes;
 
 use super::{
     group_bed::{GroupBed, printed},
     group_workload::{
-        COUNTERS, CommittedWrites, SiteWriter, advance, assert_equal, create_shop, execute, replicates, rows,
+        COUNTERS, CommittedWrites, DEFAULTS, SiteWriter, advance, assert_equal, create_shop, execute,
+        replicates, rows,
     },
 };
 use crate::{ddl::table_states::until, sources::source_replicas::replica_set};
@@ -20,8 +22,8 @@ async fn mariadb(sites: usize) -> GroupBed {
     bed
 }
 
-/// Stops the writers, waits for the group, and checks all its sites.
-async fn finish(bed: &GroupBed, history: &mut CommittedWrites, writers: Vec<SiteWriter>) {
+/// Stops the writers, waits for the group, and checks all its sites. `options` are those of its spec.
+async fn finish(bed: &GroupBed, options: &str, history: &mut CommittedWrites, writers: Vec<SiteWriter>) {
     for writer in writers {
         history.stop(writer).await;
     }
@@ -30,7 +32,8 @@ async fn finish(bed: &GroupBed, history: &mut CommittedWrites, writers: Vec<Site
     assert_equal(&servers).await;
     if !servers[0].kind().is_oceanbase() {
         for server in &servers {
-            history.assert_counted(server).await;
+            history.assert_counted(server, options).await;
+            history.assert_nothing_undone(server).await;
         }
     }
     history
@@ -55,21 +58,21 @@ fn loss_of(bed: &GroupBed, note: &str) -> RowConflict {
 async fn three_sites_converge_after_a_partition_long() {
     let bed = Box::pin(mariadb(3)).await;
     let (east, west, north) = (&bed.servers[0], &bed.servers[1], &bed.servers[2]);
-    bed.shop.write_spec("east, west, north", COUNTERS);
+    bed.shop.write_spec("east, west, north", DEFAULTS);
     assert!(
         bed.shop
             .run("group apply -f shop.yaml --dry-run")
             .contains("audited")
     );
     assert!(bed.shop.group().is_none());
-    bed.shop.apply("east, west, north", COUNTERS);
+    bed.shop.apply("east, west, north", DEFAULTS);
     assert_eq!(bed.shop.group().unwrap().links.len(), 6);
     assert!(bed.shop.run("group list").contains("north"));
 
     let (a, b, c) = (
-        SiteWriter::start(east).await,
-        SiteWriter::start(west).await,
-        SiteWriter::start(north).await,
+        SiteWriter::start(east, 0).await,
+        SiteWriter::start(west, 1).await,
+        SiteWriter::start(north, 2).await,
     );
     advance(&[&a, &b, &c], 50).await;
     bed.network.partition();
@@ -80,7 +83,13 @@ async fn three_sites_converge_after_a_partition_long() {
     replicates(west, east).await;
     bed.network.heal();
     advance(&[&a, &b, &c], 50).await;
-    Box::pin(finish(&bed, &mut CommittedWrites::default(), vec![a, b, c])).await;
+    Box::pin(finish(
+        &bed,
+        DEFAULTS,
+        &mut CommittedWrites::default(),
+        vec![a, b, c],
+    ))
+    .await;
     let orphans = "SELECT id FROM shop.order_lines WHERE order_id NOT IN (SELECT id FROM shop.orders)";
     assert_eq!(rows(east, orphans).await, Vec::<String>::new());
 
@@ -104,9 +113,9 @@ async fn three_sites_converge_after_a_partition_long() {
 async fn three_sites_converge_after_kills_smoke() {
     let mut bed = Box::pin(mariadb(3)).await;
     bed.shop.apply("east, west, north", COUNTERS);
-    let a = SiteWriter::start(&bed.servers[0]).await;
-    let b = SiteWriter::start(&bed.servers[1]).await;
-    let c = SiteWriter::start(&bed.servers[2]).await;
+    let a = SiteWriter::start(&bed.servers[0], 0).await;
+    let b = SiteWriter::start(&bed.servers[1], 1).await;
+    let c = SiteWriter::start(&bed.servers[2], 2).await;
     advance(&[&a, &b, &c], 50).await;
     bed.node.kill().unwrap();
     advance(&[&a, &b, &c], 50).await;
@@ -121,9 +130,9 @@ async fn three_sites_converge_after_kills_smoke() {
     replicates(&bed.servers[0], &bed.servers[2]).await;
     replicates(&bed.servers[2], &bed.servers[0]).await;
     Box::pin(bed.servers[1].restart()).await.unwrap();
-    let b = SiteWriter::start(&bed.servers[1]).await;
+    let b = SiteWriter::start(&bed.servers[1], 1).await;
     advance(&[&a, &b, &c], 50).await;
-    Box::pin(finish(&bed, &mut history, vec![a, b, c])).await;
+    Box::pin(finish(&bed, COUNTERS, &mut history, vec![a, b, c])).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -131,17 +140,17 @@ async fn sites_join_and_leave_under_writes_long() {
     let bed = Box::pin(mariadb(3)).await;
     let (east, west, north) = (&bed.servers[0], &bed.servers[1], &bed.servers[2]);
     bed.shop.apply("east, west", COUNTERS);
-    let (a, b) = (SiteWriter::start(east).await, SiteWriter::start(west).await);
+    let (a, b) = (SiteWriter::start(east, 0).await, SiteWriter::start(west, 1).await);
     advance(&[&a, &b], 20).await;
     bed.shop.apply("east, west, north", COUNTERS);
-    let (c, mut history) = (SiteWriter::start(north).await, CommittedWrites::default());
+    let (c, mut history) = (SiteWriter::start(north, 2).await, CommittedWrites::default());
     advance(&[&a, &b, &c], 50).await;
-    Box::pin(finish(&bed, &mut history, vec![a, b, c])).await;
+    Box::pin(finish(&bed, COUNTERS, &mut history, vec![a, b, c])).await;
 
     let (a, b, c) = (
-        SiteWriter::start(east).await,
-        SiteWriter::start(west).await,
-        SiteWriter::start(north).await,
+        SiteWriter::start(east, 0).await,
+        SiteWriter::start(west, 1).await,
+        SiteWriter::start(north, 2).await,
     );
     advance(&[&a, &b, &c], 30).await;
     history.stop(b).await;
@@ -153,7 +162,7 @@ async fn sites_join_and_leave_under_writes_long() {
     history.stop(c).await;
     bed.shop.wait();
     assert_equal(&[east, north]).await;
-    history.assert_counted(north).await;
+    history.assert_counted(north, COUNTERS).await;
     assert_eq!(rows(west, "SELECT id FROM shop.probes").await, probes);
 
     bed.shop.run("group delete shop --yes");
@@ -164,13 +173,15 @@ async fn sites_join_and_leave_under_writes_long() {
 async fn ddl_and_new_tables_come_from_the_ddl_site() {
     let bed = Box::pin(mariadb(3)).await;
     let (east, west, north) = (&bed.servers[0], &bed.servers[1], &bed.servers[2]);
-    bed.shop.apply("east, west, north", COUNTERS);
+    bed.shop.apply("east, west, north", DEFAULTS);
     let (a, b, c) = (
-        SiteWriter::start(east).await,
-        SiteWriter::start(west).await,
-        SiteWriter::start(north).await,
+        SiteWriter::start(east, 0).await,
+        SiteWriter::start(west, 1).await,
+        SiteWriter::start(north, 2).await,
     );
-    advance(&[&a, &b, &c], 20).await;
+    bed.shop.run("group pause shop");
+    advance(&[&a, &b, &c], 100).await;
+    bed.shop.run("group resume shop");
     let statements = [
         "ALTER TABLE shop.stock ADD COLUMN colour VARCHAR(10) NOT NULL DEFAULT 'red'",
         "CREATE TABLE shop.reviews (id INT PRIMARY KEY)",
@@ -186,7 +197,13 @@ async fn ddl_and_new_tables_come_from_the_ddl_site() {
     }
     execute(north, &["UPDATE shop.stock SET colour = 'blue' WHERE id = 0"]).await;
     advance(&[&a, &b, &c], 20).await;
-    Box::pin(finish(&bed, &mut CommittedWrites::default(), vec![a, b, c])).await;
+    Box::pin(finish(
+        &bed,
+        DEFAULTS,
+        &mut CommittedWrites::default(),
+        vec![a, b, c],
+    ))
+    .await;
     for server in &bed.servers {
         assert_eq!(
             rows(server, "SELECT id FROM shop.reviews ORDER BY 1").await,
@@ -197,6 +214,90 @@ async fn ddl_and_new_tables_come_from_the_ddl_site() {
             ["blue"]
         );
     }
+}
+
+/// Waits until the link has failed, and returns its error's code and message.
+async fn failure_of(bed: &GroupBed, link: &str) -> (String, String) {
+    let link = ProjectClient {
+        name: link.to_owned(),
+    };
+    link.wait_failed(&bed.node).await.unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn new_tables_take_neither_the_rows_nor_the_keys_of_another_site() {
+    const OUT: &str = "shop:east:west";
+    let bed = Box::pin(mariadb(2)).await;
+    let (east, west) = (&bed.servers[0], &bed.servers[1]);
+    let report = "CREATE TABLE shop.report (id INT PRIMARY KEY)";
+    execute(
+        west,
+        &[
+            "CREATE DATABASE shop",
+            report,
+            "INSERT INTO shop.report VALUES (1)",
+        ],
+    )
+    .await;
+    bed.shop.apply("east, west", DEFAULTS);
+
+    execute(
+        east,
+        &[
+            report,
+            "CREATE TABLE shop.carts (id INT AUTO_INCREMENT PRIMARY KEY)",
+        ],
+    )
+    .await;
+    let (_, message) = failure_of(&bed, OUT).await;
+    assert!(
+        message.contains(codes::apply::TABLE_NAME_TAKEN.as_str()),
+        "{message}"
+    );
+    bed.shop
+        .run(&format!("project resume {OUT} --accept-destination --yes"));
+
+    let (code, message) = failure_of(&bed, OUT).await;
+    assert_eq!(code, codes::apply::KEYS_MAY_COLLIDE.as_str(), "{message}");
+    assert!(rows(west, "SHOW TABLES FROM shop LIKE 'carts'").await.is_empty());
+    for (server, offset) in [(east, 1), (west, 2)] {
+        let advice =
+            format!("SET GLOBAL auto_increment_increment = 10, GLOBAL auto_increment_offset = {offset}");
+        assert!(message.contains(&advice), "{message}");
+        execute(server, &[&advice]).await;
+    }
+    bed.shop.run("group resume shop");
+    replicates(east, west).await;
+
+    execute(
+        west,
+        &[
+            "INSERT INTO shop.report VALUES (2)",
+            "INSERT INTO shop.carts VALUES ()",
+        ],
+    )
+    .await;
+    replicates(west, east).await;
+    assert_eq!(rows(east, "SELECT * FROM shop.report, shop.carts").await, ["2,2"]);
+
+    // As after a restart without the settings in the server's configuration.
+    execute(
+        west,
+        &["SET GLOBAL auto_increment_increment = 1, GLOBAL auto_increment_offset = 1"],
+    )
+    .await;
+    bed.shop.run("group pause shop");
+    bed.shop.run("group resume shop");
+    for link in [OUT, "shop:west:east"] {
+        assert_eq!(
+            failure_of(&bed, link).await.0,
+            codes::apply::KEYS_MAY_COLLIDE.as_str()
+        );
+    }
+    bed.shop
+        .apply("east, west", "precheck: {skip: [DB_AUTO_INCREMENT]}");
+    bed.shop.run("group resume shop");
+    replicates(east, west).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -226,10 +327,7 @@ async fn an_unlogged_difference_alerts_and_is_repaired_on_request_long() {
     assert_eq!(rows(west, NOTE).await, ["7"]);
     for wrong in ["--from south", "--from east --table shop.none"] {
         let refused = printed(&bed.shop.attempt(&format!("group repair shop {wrong} --yes")));
-        assert!(
-            refused.contains(oms_types::codes::api::NOT_FOUND.as_str()),
-            "{refused}"
-        );
+        assert!(refused.contains(codes::api::NOT_FOUND.as_str()), "{refused}");
     }
     bed.shop.run("group repair shop --from east --yes");
     assert_eq!(rows(west, stock).await, original);
@@ -374,8 +472,8 @@ async fn two_oceanbase_sites_converge_long() {
     }
     bed.shop.apply("east, west", "");
     let (a, b) = (
-        SiteWriter::start(&bed.servers[0]).await,
-        SiteWriter::start(&bed.servers[1]).await,
+        SiteWriter::start(&bed.servers[0], 0).await,
+        SiteWriter::start(&bed.servers[1], 1).await,
     );
     for _ in 0..2 {
         bed.shop.run("group pause shop");
@@ -387,7 +485,13 @@ async fn two_oceanbase_sites_converge_long() {
     advance(&[&a, &b], 50).await;
     bed.node.restart().await.unwrap();
     replicates(&bed.servers[0], &bed.servers[1]).await;
-    Box::pin(finish(&bed, &mut CommittedWrites::default(), vec![a, b])).await;
+    Box::pin(finish(
+        &bed,
+        DEFAULTS,
+        &mut CommittedWrites::default(),
+        vec![a, b],
+    ))
+    .await;
     assert!(!bed.shop.conflicts().is_empty());
 }
 

@@ -30,8 +30,8 @@ async fn a_region_is_lost_and_returns_long() {
     let shop = GroupClient::new(d.cluster.node(2));
     shop.apply("src, dst", COUNTERS);
     let (east, west) = (
-        SiteWriter::start(&d.source).await,
-        SiteWriter::start(&d.destination).await,
+        SiteWriter::start(&d.source, 0).await,
+        SiteWriter::start(&d.destination, 1).await,
     );
     advance(&[&east, &west], 50).await;
 
@@ -47,7 +47,7 @@ async fn a_region_is_lost_and_returns_long() {
     advance(&[&west], 100).await;
 
     Box::pin(d.source.restart()).await.unwrap();
-    let east = SiteWriter::start(&d.source).await;
+    let east = SiteWriter::start(&d.source, 0).await;
     Box::pin(d.cluster.revive(1)).await.unwrap();
     Box::pin(d.cluster.settled()).await.unwrap();
     replicates(&d.destination, &d.source).await;
@@ -56,6 +56,7 @@ async fn a_region_is_lost_and_returns_long() {
     history.stop(west).await;
     shop.wait();
     assert_equal(&[&d.source, &d.destination]).await;
-    history.assert_counted(&d.source).await;
+    history.assert_counted(&d.source, COUNTERS).await;
+    history.assert_nothing_undone(&d.source).await;
     history.assert_losses_listed(&d.source, &shop.conflicts()).await;
 }

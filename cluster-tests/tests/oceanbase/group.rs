@@ -15,7 +15,7 @@ async fn both_sites_write_and_end_equal() {
     ];
     east.run_all(&fill).await.unwrap();
     let spec = format!(
-        "name: shop\nsites: [{MARIADB}, {OCEANBASE}]\ndatabases: [{}]\nddl_site: {MARIADB}\nconflicts: {{granularity: column}}\n",
+        "name: shop\nsites: [{MARIADB}, {OCEANBASE}]\ndatabases: [{}]\nddl_site: {MARIADB}\n",
         bed.shop()
     );
     bed.shell.write("shop.yaml", &spec);
@@ -82,7 +82,7 @@ async fn with_the_redo_log_counters_add_up_the_last_writer_wins_and_a_rebuild_lo
     let shop = bed.shop();
     let spec = format!(
         "name: shop\nsites: [{OCEANBASE}, {MARIADB}]\ndatabases: [{shop}]\n\
-         conflicts: {{winner: last_writer, granularity: column, tables: [{{table: {shop}.stock, counters: [sold]}}]}}\n"
+         conflicts: {{tables: [{{table: {shop}.stock, counters: [sold]}}]}}\n"
     );
     bed.shell.write("shop.yaml", &spec);
     bed.shell.ok("group apply -f shop.yaml --timeout 5m");
@@ -158,7 +158,9 @@ async fn a_restricted_delete_is_undone_and_orphans_are_reassigned() {
     ];
     east.run_all(&fill).await.unwrap();
     let shop = bed.shop();
-    let spec = format!("name: shop\nsites: [{MARIADB}, {OCEANBASE}]\ndatabases: [{shop}]\n");
+    let spec = format!(
+        "name: shop\nsites: [{MARIADB}, {OCEANBASE}]\ndatabases: [{shop}]\nconflicts: {{winner: priority}}\n"
+    );
     bed.shell.write("shop.yaml", &spec);
     bed.shell.ok("group apply -f shop.yaml --timeout 5m");
     let mut west = bed.in_shop(OCEANBASE).await;

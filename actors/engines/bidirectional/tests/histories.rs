@@ -3,12 +3,13 @@
 use std::collections::BTreeSet;
 
 use oms_bidirectional::SiteState;
-use oms_core::{ConflictCause, ConflictRule, LostRow, TableResolution};
+use oms_core::{Capabilities, ConflictCause, ConflictRule, ConflictRules, LostRow};
+use oms_plan::{group_rule, options::conflicts::conflict_rules};
 use prost::Message as _;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 
 use crate::model::{
-    Algorithm, BatchEnd, Group,
+    Algorithm, BatchEnd, Group, by_column,
     database::{
         COUNTS, FIRST_DEFAULT, INVOICES, ITEMS, LIKES, NOTES, POSTS, REPLIES, Site, USERS, schemas, values,
     },
@@ -25,14 +26,41 @@ fn seeds() -> std::ops::Range<u64> {
     first..first + number("MODEL_SEEDS", 90)
 }
 
-/// Each seed with whole rows, and by column.
-fn cases() -> impl Iterator<Item = (u64, bool)> {
-    seeds().flat_map(|seed| [(seed, false), (seed, true)])
+/// What the spec of a history's group says about conflicts.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Options {
+    /// A winner that depends on the seed, counters, and whole rows.
+    ByRow,
+    /// The same, by column.
+    ByColumn,
+    /// Nothing. The product chooses the rule, and the oracle expects the last write of each column to stay.
+    Defaults,
+    /// Whole rows, with the oracle of the defaults.
+    RowsAsDefault,
+}
+
+/// Each seed with whole rows and by column, and as many histories that name no option.
+fn cases() -> impl Iterator<Item = (u64, Options)> {
+    use Options::{ByColumn, ByRow, Defaults};
+    seeds().flat_map(|seed| {
+        [
+            (seed, ByRow),
+            (seed, ByColumn),
+            (seed, Defaults),
+            (seed + (1 << 32), Defaults),
+        ]
+    })
+}
+
+/// The rules that a new group gets without any option.
+fn default_rules() -> ConflictRules {
+    conflict_rules(&group_rule(None, None, &[Capabilities::NONE; 2]))
 }
 
 struct History {
     group: Group,
     random: StdRng,
+    /// What the oracle expects.
     rule: ConflictRule,
     late: usize,
     /// The last step has let all links catch up.
@@ -40,17 +68,33 @@ struct History {
 }
 
 impl History {
-    async fn new(seed: u64, is_by_column: bool, algorithm: Algorithm) -> Self {
+    async fn new(seed: u64, options: Options, algorithm: Algorithm) -> Self {
+        let sites = 2 + seed as usize / 3 % 3;
         let newest = ConflictRule::Newest {
             column: "v".into(),
             source_wins_ties: true,
         };
-        let rule = [ConflictRule::Source, ConflictRule::LastWriter, newest][seed as usize % 3].clone();
-        let resolution = TableResolution {
-            is_by_column,
-            ..rule.clone().into()
+        let named = [ConflictRule::Source, ConflictRule::LastWriter, newest][seed as usize % 3].clone();
+
+        let (rule, group) = match options {
+            Options::ByRow => (named.clone(), Group::new(sites, named, algorithm).await),
+            Options::ByColumn => (
+                named.clone(),
+                Group::new(sites, by_column(named), algorithm).await,
+            ),
+            Options::Defaults => {
+                let group = Group::with_rules(sites, Some(default_rules()), algorithm).await;
+                (ConflictRule::LastWriter, group)
+            }
+            Options::RowsAsDefault => {
+                let group = Group::new(sites, ConflictRule::LastWriter, algorithm).await;
+                (ConflictRule::LastWriter, group)
+            }
         };
-        let group = Group::new(2 + seed as usize / 3 % 3, resolution, algorithm).await;
+        Self::of(group, rule, seed)
+    }
+
+    fn of(group: Group, rule: ConflictRule, seed: u64) -> Self {
         Self {
             group,
             random: StdRng::seed_from_u64(seed),
@@ -96,8 +140,9 @@ impl History {
     }
 }
 
-async fn violations(seed: u64, is_by_column: bool, algorithm: Algorithm) -> BTreeSet<Violation> {
-    let mut history = History::new(seed, is_by_column, algorithm).await;
+async fn violations(seed: u64, options: Options, algorithm: Algorithm) -> BTreeSet<Violation> {
+    let is_by_column = options != Options::ByRow;
+    let mut history = History::new(seed, options, algorithm).await;
     let mut oracle = Oracle::new(&history.group, history.rule.clone(), is_by_column);
     for now in 0..STEPS {
         if let Some((site, time)) = history.step(now).await {
@@ -121,22 +166,22 @@ async fn violations(seed: u64, is_by_column: bool, algorithm: Algorithm) -> BTre
 
 #[tokio::test]
 async fn the_four_guarantees_hold() {
-    for (seed, is_by_column) in cases() {
+    for (seed, options) in cases() {
         assert_eq!(
-            violations(seed, is_by_column, Algorithm::Versions).await,
+            violations(seed, options, Algorithm::Versions).await,
             BTreeSet::new(),
-            "seed {seed}, {is_by_column}"
+            "seed {seed}, {options:?}"
         );
     }
 }
 
 #[tokio::test]
 async fn delayed_logs_weaken_only_the_decision() {
-    for (seed, is_by_column) in cases() {
-        let found = violations(seed, is_by_column, Algorithm::DelayedVersions).await;
+    for (seed, options) in cases() {
+        let found = violations(seed, options, Algorithm::DelayedVersions).await;
         assert!(
             found.iter().all(|violation| *violation == Violation::Decision),
-            "seed {seed}, {is_by_column}: {found:?}"
+            "seed {seed}, {options:?}: {found:?}"
         );
     }
 }
@@ -145,15 +190,51 @@ async fn delayed_logs_weaken_only_the_decision() {
 async fn deciding_by_before_images_breaks_each_guarantee() {
     let mut found = BTreeSet::new();
     for seed in 0..9 {
-        found.extend(violations(seed, false, Algorithm::Values).await);
+        found.extend(violations(seed, Options::ByRow, Algorithm::Values).await);
     }
     assert_eq!(found.len(), 5, "{found:?}");
 }
 
+#[tokio::test]
+async fn the_oracle_of_the_defaults_sees_that_whole_rows_undo_writes_to_other_columns() {
+    let mut found = BTreeSet::new();
+    for seed in 0..9 {
+        found.extend(violations(seed, Options::RowsAsDefault, Algorithm::Versions).await);
+    }
+    assert!(found.contains(&Violation::LatestWriteLost), "{found:?}");
+}
+
+/// Without a rule only updates may cross, and the first site has priority.
+#[tokio::test]
+async fn a_bidirectional_project_without_rules_keeps_writes_to_other_columns() {
+    for seed in seeds() {
+        let group = Group::with_rules(2, None, Algorithm::Versions).await;
+        let mut history = History::of(group, ConflictRule::Source, seed);
+        let mut oracle = Oracle::new(&history.group, history.rule.clone(), true);
+        for id in 1..KEYS {
+            oracle.write_columns(&history.group.sites[0], 0, id, 3);
+        }
+        history.group.settle().await;
+
+        for now in 0..STEPS {
+            if let Some((site, time)) = history.step(now).await {
+                let [id, columns] = [KEYS, 4].map(|end| history.random.random_range(1..end));
+                oracle.write_columns(&site, time, id, columns);
+            }
+            for site in &history.group.sites {
+                oracle.check(site, true);
+            }
+        }
+        history.group.settle().await;
+        oracle.check_settled(&history.group);
+        assert_eq!(oracle.violations, BTreeSet::new(), "seed {seed}");
+    }
+}
+
 async fn constrained_tables_converge(algorithm: Algorithm) {
     let mut failed = Vec::new();
-    for (seed, is_by_column) in cases() {
-        let mut history = History::new(seed, is_by_column, algorithm).await;
+    for (seed, options) in cases() {
+        let mut history = History::new(seed, options, algorithm).await;
         let mut sum = 0;
         for now in 0..STEPS {
             let Some((site, time)) = history.step(now).await else {
@@ -185,7 +266,9 @@ async fn constrained_tables_converge(algorithm: Algorithm) {
         let rows = history.group.sites[0].lock().rows.clone();
         let is_equal = history.group.sites.iter().all(|site| site.lock().rows == rows);
         let orphans = check_orphans(&history.group);
-        if !is_equal || orphans.is_err() || rows.0.get(&(COUNTS, 0)).map_or(0, |row| row[1]) != sum {
+        let has_counters = options != Options::Defaults;
+        let is_miscounted = has_counters && rows.0.get(&(COUNTS, 0)).map_or(0, |row| row[1]) != sum;
+        if !is_equal || orphans.is_err() || is_miscounted {
             let all: Vec<_> = history
                 .group
                 .sites
@@ -193,7 +276,7 @@ async fn constrained_tables_converge(algorithm: Algorithm) {
                 .map(|site| site.lock().rows.clone())
                 .collect();
             failed.push(format!(
-                "seed {seed}, {is_by_column}: equal {is_equal}, {orphans:?}, sum {sum}: {all:?}"
+                "seed {seed}, {options:?}: equal {is_equal}, {orphans:?}, sum {sum}: {all:?}"
             ));
         }
     }
@@ -258,12 +341,8 @@ fn constrained_writes(random: &mut StdRng, site: &Site, now: i64) -> Vec<(u32, i
 }
 
 /// Describes what breaks the fifth or sixth guarantee in a history of deletes, references and unique values.
-async fn check_constrained_history(
-    seed: u64,
-    is_by_column: bool,
-    algorithm: Algorithm,
-) -> Result<(), String> {
-    let mut history = History::new(seed, is_by_column, algorithm).await;
+async fn check_constrained_history(seed: u64, options: Options, algorithm: Algorithm) -> Result<(), String> {
+    let mut history = History::new(seed, options, algorithm).await;
     for id in 0..3 {
         let rows = [USERS, POSTS, LIKES, INVOICES].map(|table| (table, id, Some([id, 0])));
         history.group.sites[0].write(0, &rows[..4 - id as usize]);
@@ -326,11 +405,9 @@ fn differences_are_suspected(group: &Group) -> bool {
 
 async fn deletes_have_warrants(algorithm: Algorithm) {
     let mut failed = Vec::new();
-    for (seed, is_by_column) in cases() {
-        let fault = check_constrained_history(seed, is_by_column, algorithm)
-            .await
-            .err();
-        failed.extend(fault.map(|fault| format!("seed {seed}, {is_by_column}: {fault}")));
+    for (seed, options) in cases() {
+        let fault = check_constrained_history(seed, options, algorithm).await.err();
+        failed.extend(fault.map(|fault| format!("seed {seed}, {options:?}: {fault}")));
     }
     assert!(failed.is_empty(), "{}", failed.join("\n"));
 }
@@ -353,8 +430,8 @@ async fn deletes_have_warrants_with_logged_cascades() {
 /// Rows 0 to 2 are written at all sites, and the others are inserted once.
 #[tokio::test]
 async fn older_rows_get_the_first_default_of_an_added_column() {
-    for (seed, is_by_column) in cases() {
-        let mut history = History::new(seed, is_by_column, Algorithm::Versions).await;
+    for (seed, options) in cases() {
+        let mut history = History::new(seed, options, Algorithm::Versions).await;
         let altered_at = history.random.random_range(10..STEPS / 2);
         let mut older = Vec::new();
         for now in 0..STEPS {
@@ -378,12 +455,12 @@ async fn older_rows_get_the_first_default_of_an_added_column() {
         let first = history.group.sites[0].clone();
         let rows = first.lock().rows.clone();
         for site in &history.group.sites {
-            assert_eq!(site.lock().rows, rows, "seed {seed}, {is_by_column}");
+            assert_eq!(site.lock().rows, rows, "seed {seed}, {options:?}");
         }
         let mut older = older.into_iter().filter_map(|id| first.get(NOTES, id));
         assert!(
             older.all(|row| row[2] == FIRST_DEFAULT),
-            "seed {seed}, {is_by_column}"
+            "seed {seed}, {options:?}"
         );
     }
 }

@@ -82,9 +82,15 @@ impl EventFeed for LogCursor {
     }
 }
 
+fn site_tables(is_altered: bool, rules: Option<&ConflictRules>) -> SiteTables {
+    let mut tables = SiteTables::of_site(&schemas(is_altered), rules).unwrap();
+    tables.decide_by_column();
+    tables
+}
+
 struct DestinationLog {
     reader: Mutex<Option<(HistoryReader, LogCursor)>>,
-    rules: ConflictRules,
+    rules: Option<ConflictRules>,
     is_delayed: bool,
 }
 
@@ -95,10 +101,7 @@ impl DestinationLog {
         let mut was_altered = cursor.is_altered();
         while let Some(events) = cursor.transaction() {
             if !std::mem::replace(&mut was_altered, cursor.is_altered()) && was_altered {
-                reader.redefine(
-                    SiteTables::of_site(&schemas(true), Some(&self.rules)).unwrap(),
-                    details(true),
-                );
+                reader.redefine(site_tables(true, self.rules.as_ref()), details(true));
             }
             events.into_iter().for_each(|event| reader.push(event).unwrap());
         }
@@ -171,7 +174,7 @@ impl ModelLink {
     fn open_history(&self) -> LinkHistory {
         let topology = &self.topology;
         let (start, epoch) = self.history_start.clone();
-        let rules = Some(&topology.rules);
+        let rules = topology.rules.as_ref();
         let log = Arc::new(DestinationLog {
             reader: Mutex::default(),
             rules: topology.rules.clone(),
@@ -191,7 +194,7 @@ impl ModelLink {
         ));
         let reader = HistoryReader::new(
             history.clone(),
-            SiteTables::of_site(&schemas(start.is_altered()), rules).unwrap(),
+            site_tables(start.is_altered(), rules),
             details(start.is_altered()),
             start.position(),
             epoch,
@@ -207,7 +210,7 @@ impl ModelLink {
         let destination = log.read().site;
 
         let topology = &self.topology;
-        let rules = Some(&topology.rules);
+        let rules = topology.rules.as_ref();
         let versioning = Versioning {
             source: self.checkpoint.site.id as u64,
             history: history.clone(),
@@ -222,8 +225,10 @@ impl ModelLink {
             ..TablePair::by_name(source, destination).unwrap()
         };
         let pairs = sources.into_iter().zip(destinations).map(pair).collect();
+        let mut tables = SiteTables::of_link(pairs, rules).unwrap();
+        tables.decide_by_column();
         let link = Link::new(
-            SiteTables::of_link(pairs, rules).unwrap(),
+            tables,
             self.checkpoint.site.logs_cascades,
             (topology.algorithm != Algorithm::Values).then_some(versioning),
         );

@@ -31,7 +31,8 @@ pub(crate) enum Algorithm {
 
 pub(crate) struct Topology {
     pub(crate) members: Mutex<Vec<u64>>,
-    rules: ConflictRules,
+    /// `None`: a bidirectional project without rules.
+    rules: Option<ConflictRules>,
     algorithm: Algorithm,
 }
 
@@ -89,6 +90,10 @@ impl Group {
         let rules = ConflictRules::new(rule)
             .with_table("d.counts", counted)
             .with_table("d.notes", altered);
+        Self::with_rules(count, Some(rules), algorithm).await
+    }
+
+    pub(crate) async fn with_rules(count: usize, rules: Option<ConflictRules>, algorithm: Algorithm) -> Self {
         let topology = Arc::new(Topology {
             members: Mutex::new((0..count as u64).collect()),
             rules,

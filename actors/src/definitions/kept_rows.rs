@@ -40,7 +40,7 @@ pub(super) fn verdict(
     ))
 }
 
-fn purges_rows(clause: &AlterClause) -> bool {
+pub(super) fn purges_rows(clause: &AlterClause) -> bool {
     matches!(
         clause,
         AlterClause::TruncatePartitions(_) | AlterClause::DropPartitions { .. }

@@ -6,7 +6,10 @@ use oms_connector::{SchemaChange, SchemaEffect, SourceFacts};
 use oms_core::{ColumnType, LoggedDdl, TableName, TableSchema};
 use oms_schema::{AlterClause, DdlStatement, Flavor, StatementContext, TableOption};
 
-use super::history_state::{only_announces, without_phase};
+use super::{
+    history_state::{only_announces, without_phase},
+    kept_rows::purges_rows,
+};
 
 /// How many words tell a statement's kind, as in `CREATE OR REPLACE TABLE`.
 const LEADING_WORDS: usize = 4;
@@ -250,6 +253,14 @@ impl ParsedDdl {
         }
     }
 
+    /// Whether it removes all rows of a table or of partitions, without logging them.
+    pub(crate) fn truncates(&self) -> bool {
+        match &self.statement {
+            Some(DdlStatement::AlterTable(alter)) => alter.clauses.iter().any(purges_rows),
+            statement => matches!(statement, Some(DdlStatement::TruncateTable { .. })),
+        }
+    }
+
     /// Whether a table's rows or a column's values may have another name after it.
     pub(crate) fn may_rename(&self) -> bool {
         match &self.statement {
@@ -486,6 +497,18 @@ mod tests {
         ] {
             let leaves = parsed(statement).renames_out_of(|name| name.database == "d");
             assert_eq!(leaves, expected, "{statement}");
+        }
+    }
+
+    #[test]
+    fn removing_a_partitions_rows_counts_as_truncation() {
+        for (statement, expected) in [
+            ("TRUNCATE t", true),
+            ("ALTER TABLE t TRUNCATE PARTITION p0", true),
+            ("ALTER TABLE t DROP PARTITION p0", true),
+            ("ALTER TABLE t ADD c INT", false),
+        ] {
+            assert_eq!(parsed(statement).truncates(), expected, "{statement}");
         }
     }
 

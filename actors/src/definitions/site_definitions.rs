@@ -153,9 +153,8 @@ impl SiteCatalog {
         }
         definitions.track(&ddl, &changed);
 
-        let moves_rows = ddl.may_remove()
-            || matches!(ddl.statement, Some(DdlStatement::TruncateTable { .. }))
-            || ddl.logged.statement.starts_with(UNSEEN_WRITES);
+        let moves_rows =
+            ddl.may_remove() || ddl.truncates() || ddl.logged.statement.starts_with(UNSEEN_WRITES);
         let drops = ddl.drops_tables() || ddl.drops_database();
 
         let mut suspects = Vec::new();

@@ -379,6 +379,9 @@ fn the_units_of_systemd_are_in_order() {
         assert_eq!(after("--config"), Some("/etc/omsnode/omsnode.toml"), "{argv:?}");
     }
     assert!(unit.lines().any(|l| l == "StateDirectory=omsnode"));
+    // Otherwise a node without users would refuse root, too.
+    let families = unit.lines().find(|l| l.starts_with("RestrictAddressFamilies="));
+    assert!(families.is_none_or(|line| line.contains("AF_NETLINK")));
     // Without the first line systemd would have two commands, and refuse the unit.
     assert!(drop_in.contains("\nExecStart=\nExecStart=/usr/local/bin/omsnode join "));
     // The token comes by the variable that the command reads.

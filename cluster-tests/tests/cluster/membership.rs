@@ -74,7 +74,8 @@ async fn three_nodes_are_one_cluster() {
 #[tokio::test(flavor = "multi_thread")]
 async fn clients_elsewhere_need_credentials() {
     let (mut cluster, folder) = grown(&["a", "b"]).await;
-    let known = [("OMSNODE_CLIENTS".to_owned(), "known".to_owned())];
+    let defaults = [("OMSNODE_CLIENTS", "known"), ("OMSNODE_REQUIRE_LOGIN", "others")];
+    let known = defaults.map(|(variable, value)| (variable.to_owned(), value.to_owned()));
     let credentials = folder.path().join("alice.pem");
     let text = cluster
         .node(1)

@@ -2,8 +2,9 @@
 
 use std::{
     fs::{self, Permissions},
-    os::unix::fs::PermissionsExt as _,
+    os::unix::{fs::PermissionsExt as _, process::CommandExt as _},
     path::{Path, PathBuf},
+    process::Command,
 };
 
 use oms_testbed::OmsNode;
@@ -28,14 +29,64 @@ fn local(node: &OmsNode) -> Shell {
     )
 }
 
+/// Whether the node refuses an HTTP request of the account `nobody` for want of an identity.
+pub(crate) fn refuses_other_account(address: &str, path: &str, options: &[&str]) -> bool {
+    let output = Command::new("curl")
+        .args(["--disable", "--silent", "--include", "--noproxy", "*"])
+        .args(options)
+        .arg(format!("http://{address}{path}"))
+        .uid(65534)
+        .gid(65534)
+        .output()
+        .expect("this test needs root and curl");
+    assert!(output.status.success(), "{output:?}");
+
+    // Not the body: the metrics count earlier refusals by their code.
+    let answer = String::from_utf8_lossy(&output.stdout);
+    let head = answer.split("\r\n\r\n").next().unwrap();
+    head.split(' ').nth(1) == Some("401") || head.contains(NO_IDENTITY)
+}
+
 #[tokio::test(flavor = "multi_thread")]
-async fn from_the_first_user_on_every_call_needs_an_identity() {
+async fn without_users_a_node_answers_other_accounts_only_by_token_or_setting() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = OmsNode::start(&dir.path().join("node")).await.unwrap();
+    let address = node.address();
+    let refusals = |more: &[&str]| {
+        let grpc_web = ["--data", "", "--header", "content-type: application/grpc-web"];
+        let requests: [(&str, &[&str]); 3] = [
+            ("/oms.v1.ProjectService/ListProjects", &grpc_web),
+            ("/api/v2?Action=ListProjects", &["--data", "{}"]),
+            ("/metrics", &[]),
+        ];
+        requests.map(|(path, options)| refuses_other_account(&address, path, &[options, more].concat()))
+    };
+
+    Shell::at(&node).ok("project list");
+    assert_eq!(refusals(&[]), [true; 3]);
+    let token = fs::read_to_string(node.data().join("local.token")).unwrap();
+    assert_eq!(refusals(&["--oauth2-bearer", token.trim()]), [false; 3]);
+    assert_eq!(refusals(&["--oauth2-bearer", "wrong"]), [true; 3]);
+
+    let mut restart_with = async |variable: &str, value: &str| {
+        node.stop().unwrap();
+        node.set_environment(&[(variable.to_owned(), value.to_owned())]);
+        node.restart().await.unwrap();
+    };
+    restart_with("OMSNODE_METRICS_CLIENTS", "anyone").await;
+    assert_eq!(refusals(&[]), [true, true, false]);
+    restart_with("OMSNODE_REQUIRE_LOGIN", "false").await;
+    assert_eq!(refusals(&[]), [false; 3]);
     until("the warning", async || {
         node.log().contains(NO_USERS).then_some(())
     })
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn from_the_first_user_on_every_call_needs_an_identity() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut node = OmsNode::start(&dir.path().join("node")).await.unwrap();
     let nobody = Shell::at(&node);
     nobody.refused("user create ann --role user", NEEDS_ROOT);
     nobody.refused("user create ann --role root --password short", "8 to 256");

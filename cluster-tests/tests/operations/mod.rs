@@ -1,6 +1,6 @@
 //! Tests of metrics, history, traces, alerts, users and OMS's HTTP API.
 
-mod access;
+pub(crate) mod access;
 mod alerts;
 mod history;
 mod metrics;

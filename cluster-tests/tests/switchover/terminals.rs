@@ -39,11 +39,9 @@ async fn a_second_terminal_switches_over_and_a_closed_one_ends_nothing() {
     let address = status["node"].as_str().unwrap();
     assert_eq!(status["writes"]["writable"], "source");
 
-    // Without the directory there is no way in. The console logs in with its token.
-    let refused = migration
-        .run(&format!("project list --server {address}"), 1)
-        .await;
-    assert!(refused.contains("OMS-API-0012"), "{refused}");
+    // Another account's browser logs in with the directory's token.
+    let is_refused = crate::operations::access::refuses_other_account(address, "/metrics", &[]);
+    assert!(is_refused);
     let mut access = AccessServiceClient::connect(format!("http://{address}"))
         .await
         .unwrap();

@@ -4,9 +4,11 @@
 //! effect: unknown keys of the file are refused, unknown variables are reported.
 
 mod load;
+mod login_requirement;
 mod running_node;
 mod settings;
 
 pub use load::{ConfigError, ConfigSources, load};
+pub use login_requirement::LoginRequirement;
 pub use running_node::{ADDRESS_FILE, AddressFile, LOCAL_TOKEN_FILE, running_address};
 pub use settings::{ConsoleConfig, NodeConfig, TelemetryConfig};

@@ -166,10 +166,6 @@ fn set(table: &mut Table, key: &str, text: &str) -> Result<(), String> {
             text.parse()
                 .map_err(|_| format!("{text:?} is not a whole number"))?,
         ),
-        Value::Boolean(_) => Value::Boolean(
-            text.parse()
-                .map_err(|_| format!("{text:?} is not true or false"))?,
-        ),
         _ => return Err(format!("{key:?} is a group of settings")),
     };
     let Some((last, groups)) = parts.split_last() else {
@@ -243,6 +239,21 @@ mod tests {
         )
         .unwrap();
         assert_eq!((c.telemetry.log.as_str(), c.disk_reserve_mb), ("debug", 7));
+    }
+
+    #[test]
+    fn only_an_explicit_false_asks_nobody_for_a_login() {
+        use crate::LoginRequirement::{Everybody, Nobody, Others};
+        let loaded = |file, environment| with_file(file, environment, &[]).map(|c| c.require_login);
+
+        assert_eq!(loaded("", &[]).unwrap(), Others);
+        assert_eq!(loaded("require_login = 'others'", &[]).unwrap(), Others);
+        assert_eq!(loaded("require_login = true", &[]).unwrap(), Everybody);
+        assert_eq!(loaded("require_login = false", &[]).unwrap(), Nobody);
+        assert_eq!(loaded("", &[("OMSNODE_REQUIRE_LOGIN", "false")]).unwrap(), Nobody);
+
+        let error = loaded("", &[("OMSNODE_REQUIRE_LOGIN", "no")]).unwrap_err();
+        assert!(error.to_string().contains("require_login"), "{error}");
     }
 
     #[test]

@@ -4,6 +4,8 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
+use crate::LoginRequirement;
+
 /// Configuration of a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -21,12 +23,13 @@ pub struct NodeConfig {
     /// Change logs stop when the disk has less than this many MiB left.
     pub disk_reserve_mb: u64,
     /// Which clients on other machines are answered: `known`, those with credentials
-    /// (`omsnode admin credentials`), or `anyone`. Clients on this machine are answered always.
+    /// (`omsnode admin credentials`), or `anyone`. Clients on this machine need none.
     pub clients: String,
     /// Who on other machines gets `/metrics`, `/livez` and `/readyz`: `known`, those that `clients` lets in, or `anyone`.
     pub metrics_clients: String,
-    /// Every call needs an identity, also while the cluster has no user.
-    pub require_login: bool,
+    /// Who needs an identity while the cluster has no user: `"others"`, everybody but the node's own account and root;
+    /// `true`, these too; `false`, nobody.
+    pub require_login: LoginRequirement,
     /// How long a node may run components without hearing from the leader, in milliseconds. The same on all
     /// nodes; every other time of the cluster is derived from it. Round trips of more than 200 ms need more.
     pub lease_ms: u64,
@@ -57,7 +60,7 @@ impl Default for NodeConfig {
             disk_reserve_mb: 512,
             clients: "known".to_owned(),
             metrics_clients: "known".to_owned(),
-            require_login: false,
+            require_login: LoginRequirement::Others,
             lease_ms: 2_500,
             telemetry: TelemetryConfig::default(),
             console: ConsoleConfig::default(),
@@ -174,6 +177,11 @@ impl NodeConfig {
             problems.push("data_dir is empty".to_owned());
         }
         problems
+    }
+
+    /// Whether the metrics and the probes are for callers without credentials, too.
+    pub fn has_open_metrics(&self) -> bool {
+        self.metrics_clients == "anyone" || self.clients == "anyone"
     }
 
     /// The address under which others reach this node.

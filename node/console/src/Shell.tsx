@@ -109,7 +109,7 @@ export function Shell({ user, lostAt }: { user: User; lostAt?: number }): ReactN
         )}
         {user.name === "(anonymous)" && (
           <p className="notice warn">
-            {t("The cluster has no users, so every account of this machine may do everything.")}{" "}
+            {t("The cluster has no users, so it does not know who makes a change.")}{" "}
             <Link href="/users">{t("Create the first user")}</Link>
           </p>
         )}

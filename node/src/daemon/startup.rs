@@ -83,8 +83,7 @@ pub(super) async fn run(
         tls: tls.server,
         console_tls: console_tls(&config.console)?,
     };
-    let gate =
-        AccessGate::new(config.clients == "known").with_open_metrics(config.metrics_clients == "anyone");
+    let gate = AccessGate::new(config.clients == "known").with_open_metrics(config.has_open_metrics());
     let connections = incoming.accept(place.listener);
     let server = server::serve(connections, gate, backend.clone(), &raft, cancel.clone());
 
@@ -208,7 +207,7 @@ async fn backend(
             cluster_id: identity.cluster.clone(),
         }))),
         shard_host: Arc::new(shard_host),
-        authentication: Arc::new(Authenticator::new(metadata.clone(), dir, config.require_login)?),
+        authentication: Arc::new(Authenticator::new(metadata.clone(), config)?),
         monitor: Arc::new(NodeMonitor::new(dir)?),
         metadata,
         vault,

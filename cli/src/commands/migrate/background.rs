@@ -48,8 +48,6 @@ pub(super) async fn start_daemon(data_dir: &Path) -> Result<(TelemetryGuard, Dae
     let config = NodeConfig {
         data_dir: data_dir.to_owned(),
         listen: "127.0.0.1:0".to_owned(),
-        // Nobody but the directory's owner has business with this node.
-        require_login: true,
         ..NodeConfig::default()
     };
     let telemetry = start_logging(&config, Some(data_dir.join(LOG_FILE)))?;

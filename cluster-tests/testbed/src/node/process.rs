@@ -190,6 +190,7 @@ impl OmsNode {
         // Tests call from outside of the nodes' namespaces.
         if self.home.namespace.is_some() {
             command.env("OMSNODE_CLIENTS", "anyone");
+            command.env("OMSNODE_REQUIRE_LOGIN", "false");
         }
         command.envs(self.environment.iter().map(|(a, b)| (a.as_str(), b.as_str())));
         Ok(command)

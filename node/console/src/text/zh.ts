@@ -383,8 +383,7 @@ export const zh = {
   "Test connection": "测试连接",
   "The account sees no database. The page of data sources shows the grants that it needs.":
     "该账号看不到任何数据库。所需的授权语句见数据源页面。",
-  "The cluster has no users, so every account of this machine may do everything.":
-    "集群还没有用户，本机的任何账号都拥有全部权限。",
+  "The cluster has no users, so it does not know who makes a change.": "集群还没有用户，因此无法区分操作者。",
   "The components of node {0} move to other nodes, and it takes no new ones.":
     "节点 {0} 的组件将迁往其他节点，且不再接收新组件。",
   "The connection to this node is lost.": "与此节点的连接已断开。",

@@ -2,7 +2,6 @@
 
 use std::{
     net::SocketAddr,
-    path::Path,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -12,6 +11,7 @@ use std::{
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use http::{HeaderMap, header::AUTHORIZATION};
+use oms_config::{LoginRequirement, NodeConfig};
 use oms_core::{Failure, codes};
 use oms_meta::{MetaState, operation};
 use oms_proto::{
@@ -33,7 +33,8 @@ const MAX_QUEUED_PASSWORD_CHECKS: usize = 64;
 pub(crate) struct Authenticator {
     metadata: Metadata,
     local_token: Vec<u8>,
-    is_required: bool,
+    requirement: LoginRequirement,
+    has_open_metrics: bool,
     /// Until this process has once had the latest state, it may not know that there are users.
     has_caught_up: AtomicBool,
     queue: Semaphore,
@@ -46,12 +47,12 @@ fn refused(why: &str) -> Failure {
 }
 
 impl Authenticator {
-    /// `is_required`: also while there is no user.
-    pub(crate) fn new(metadata: Metadata, data_dir: &Path, is_required: bool) -> Result<Self, Failure> {
+    pub(crate) fn new(metadata: Metadata, config: &NodeConfig) -> Result<Self, Failure> {
         Ok(Self {
             metadata,
-            local_token: tokens::local_digest(data_dir)?,
-            is_required,
+            local_token: tokens::local_digest(&config.data_dir)?,
+            requirement: config.require_login,
+            has_open_metrics: config.has_open_metrics(),
             has_caught_up: AtomicBool::new(false),
             queue: Semaphore::new(MAX_QUEUED_PASSWORD_CHECKS),
             turn: Mutex::new(()),
@@ -63,13 +64,22 @@ impl Authenticator {
         digest(token.trim().as_bytes()) == self.local_token
     }
 
-    /// Whether a call needs an identity.
-    pub(crate) fn is_on(&self, state: &MetaState) -> bool {
-        self.is_required || state.users().next().is_some()
+    /// Whether the node's settings give the metrics and the probes to anyone.
+    pub(crate) fn has_open_metrics(&self) -> bool {
+        self.has_open_metrics
     }
 
-    /// Warns, once this node has the latest state, if calls need no identity.
+    /// Whether every call needs an identity.
+    fn is_on(&self, state: &MetaState) -> bool {
+        self.requirement == LoginRequirement::Everybody || state.users().next().is_some()
+    }
+
+    /// Warns, once this node has the latest state, if nobody needs an identity.
     pub(crate) async fn warn_if_open(self: Arc<Self>, cancel: CancellationToken) {
+        if self.requirement != LoginRequirement::Nobody {
+            return;
+        }
+
         let catching_up = async {
             while self.state(true).await.is_err() {
                 tokio::time::sleep(READ_BARRIER_TIMEOUT).await;
@@ -79,7 +89,7 @@ impl Authenticator {
             && self.metadata.state().is_ok_and(|state| !self.is_on(&state))
         {
             tracing::warn!(
-                "the cluster has no users, so every account of this machine may do everything; `omsnode user create NAME --role root` ends that"
+                "the cluster has no users and require_login is false, so every account of this machine may do everything; `omsnode user create NAME --role root` ends that"
             );
         }
     }
@@ -100,6 +110,38 @@ impl Authenticator {
             .ok()
             .and_then(Result::ok)
             .unwrap_or(state))
+    }
+
+    /// Admits a caller while the cluster has no users.
+    fn admit_anonymous(&self, opened: Option<&ConnectionOrigin>) -> Result<Principal, Failure> {
+        if opened.is_some_and(ConnectionOrigin::needs_login) {
+            return Err(refused(
+                "the cluster has no users; create one on a node's machine: `omsnode user create NAME --role root`",
+            ));
+        }
+
+        let is_open = self.requirement == LoginRequirement::Nobody;
+        if !is_open && !opened.is_some_and(ConnectionOrigin::is_operator) {
+            return Err(refused(
+                "the cluster has no users, so this node answers only its own account and root. As one of them, create a user \
+                 with `omsnode user create NAME --role root`, or pass on the file local.token of the data directory",
+            ));
+        }
+
+        let address = opened.and_then(|opened| opened.from);
+        Ok(Principal::named(Principal::ANONYMOUS, Role::Root, address))
+    }
+
+    /// As [`Self::identify`], for `/metrics`, which the node's settings may open to anyone until there are users.
+    pub(crate) async fn identify_scraper(
+        &self,
+        headers: &HeaderMap,
+        opened: Option<&ConnectionOrigin>,
+    ) -> Result<Principal, Failure> {
+        if self.has_open_metrics && !self.is_on(&*self.metadata.state()?) {
+            return Ok(Principal::named(Principal::ANONYMOUS, Role::RootViewer, None));
+        }
+        self.identify(headers, opened, false).await
     }
 
     /// Identifies the caller from the request's headers and connection.
@@ -128,12 +170,7 @@ impl Authenticator {
         }
         let state = self.state(needs_leader).await?;
         if !self.is_on(&state) {
-            if opened.is_some_and(ConnectionOrigin::needs_login) {
-                return Err(refused(
-                    "the cluster has no users; create one on a node's machine: `omsnode user create NAME --role root`",
-                ));
-            }
-            return Ok(Principal::named(Principal::ANONYMOUS, Role::Root, address));
+            return self.admit_anonymous(opened);
         }
         let user = match (shown, opened.and_then(|opened| opened.certificate)) {
             (Some(("bearer", token)), _) => {

@@ -18,7 +18,7 @@ pub(crate) struct Principal {
 }
 
 impl Principal {
-    /// Anybody, where no identity is needed.
+    /// A caller who needs no identity.
     pub(crate) const ANONYMOUS: &str = "(anonymous)";
     /// The principal of a caller that can read the node's data directory.
     pub(crate) const LOCAL: &str = "(local)";
@@ -51,6 +51,11 @@ impl Principal {
         CURRENT
             .try_with(|principal| principal.user.name.clone())
             .unwrap_or_default()
+    }
+
+    /// Whether the caller was admitted without a password, a token or a user's certificate.
+    pub(crate) fn is_anonymous(&self) -> bool {
+        self.user.name == Self::ANONYMOUS
     }
 
     pub(crate) fn is_user(&self) -> bool {

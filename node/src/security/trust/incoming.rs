@@ -21,7 +21,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::either::Either;
 use tonic::transport::server::Connected;
 
-use super::{Caller, authority::NODE};
+use super::{Caller, authority::NODE, socket_owner};
 
 /// First byte of a TLS connection: a record of the handshake. Plain HTTP/2 begins with a `P`.
 const TLS_HANDSHAKE_BYTE: u8 = 22;
@@ -48,6 +48,8 @@ pub(crate) struct ConnectionOrigin {
     pub(crate) certificate: Option<[u8; 32]>,
     pub(crate) is_encrypted: bool,
     local: Option<SocketAddr>,
+    /// The caller is a process of the node's own account, or of root.
+    is_own_account: bool,
 }
 
 impl ConnectionOrigin {
@@ -59,6 +61,11 @@ impl ConnectionOrigin {
     /// Whether the caller needs a login also while the cluster has no users.
     pub(crate) fn needs_login(&self) -> bool {
         self.by == Caller::Web
+    }
+
+    /// Whether the caller could read the data directory, or has credentials that were made from it.
+    pub(crate) fn is_operator(&self) -> bool {
+        self.is_own_account || self.by == Caller::Client
     }
 
     /// Whether the caller is on this machine, whatever it has shown.
@@ -160,12 +167,19 @@ impl Connected for AcceptedConnection {
             Either::Left(stream) => stream,
             Either::Right(stream) => stream.get_ref().0,
         };
+        let from = stream.peer_addr().ok();
+        let local = stream.local_addr().ok();
+        let is_own_account = from
+            .zip(local)
+            .is_some_and(|(client, server)| socket_owner::is_own_or_root(client, server));
+
         ConnectionOrigin {
             by: self.caller,
-            from: stream.peer_addr().ok(),
+            from,
             certificate: self.certificate,
             is_encrypted: matches!(self.stream, Either::Right(_)),
-            local: stream.local_addr().ok(),
+            local,
+            is_own_account,
         }
     }
 }

@@ -10,6 +10,7 @@ pub(crate) mod console_tls;
 mod credentials;
 mod gate;
 mod incoming;
+mod socket_owner;
 #[cfg(test)]
 mod tests;
 

@@ -35,7 +35,7 @@ area! {
         "Clients on other machines than the node's need credentials, unless the node's setting `clients` is `anyone`.",
         "Run the command on the node's machine, or make credentials there (`omsnode admin credentials NAME >FILE`) and name the file with `--credentials` or OMSNODE_CREDENTIALS.";
     UNAUTHENTICATED = "OMS-API-0012", StopAndAsk, "the caller's identity is missing or wrong",
-        "The cluster has users, and the call came without a valid password, API token or client certificate.",
+        "The call came without a valid password, API token or client certificate. A cluster without users needs none only from the node's own account and root.",
         "Run `omsnode login USER`, or name a token with `--api-token-file`. On a node's machine, its own account can name the file `local.token` of the data directory.";
     PERMISSION_DENIED = "OMS-API-0013", StopAndAsk, "not allowed for this role",
         "The caller's role may not do this.",

@@ -182,6 +182,17 @@ async fn pages_of_other_sites_cannot_drive_a_node() {
     // A site whose name was resolved to this machine.
     let rebound = call(&address, "http://other.example", LABEL, &["foreign"]).header("host", "other.example");
     assert_eq!(header(&web(rebound).await, "oms-code"), "OMS-API-0013");
+    let token = std::fs::read_to_string(node.data().join("local.token")).unwrap();
+    let by_name = |path: &str| {
+        let request = http().get(format!("http://{address}{path}"));
+        request.header("host", "other.example")
+    };
+    for path in ["/metrics", "/livez", "/readyz"] {
+        let answer = by_name(path).bearer_auth("wrong").send().await.unwrap();
+        assert_eq!(answer.status(), 403, "{path}");
+    }
+    let scraped = by_name("/metrics").bearer_auth(token.trim()).send().await;
+    assert_eq!(scraped.unwrap().status(), 200);
     let page = || {
         http()
             .get(format!("http://{address}/cluster"))

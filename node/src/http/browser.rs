@@ -70,16 +70,7 @@ fn check_origin(head: &Parts) -> Result<bool, Failure> {
 
 /// The name by which a browser may know this node, and whether the connection has TLS.
 pub(super) fn check_host(head: &Parts) -> Result<(Authority, bool), Failure> {
-    let named = head
-        .headers
-        .get(header::HOST)
-        .and_then(|host| Authority::try_from(host.as_bytes()).ok());
-    let host = head
-        .uri
-        .authority()
-        .cloned()
-        .or(named)
-        .ok_or_else(|| denied("the request names no host"))?;
+    let host = named_host(head).ok_or_else(|| denied("the request names no host"))?;
     let opened = head.extensions.get::<ConnectionOrigin>();
     if opened.is_some_and(|opened| opened.is_encrypted) {
         return Ok((host, true));
@@ -89,15 +80,39 @@ pub(super) fn check_host(head: &Parts) -> Result<(Authority, bool), Failure> {
             "browsers on other machines need TLS: set console.certificate and console.key, and use https",
         ));
     }
-    match is_foreign(&host) {
-        true => Err(denied(
+    refuse_foreign_host(head)?;
+    Ok((host, false))
+}
+
+/// Refuses a request that a page of another site may have sent under that site's own name. TLS would have shown the wrong name.
+pub(super) fn refuse_foreign_host(head: &Parts) -> Result<(), Failure> {
+    let opened = head.extensions.get::<ConnectionOrigin>();
+    if opened.is_some_and(|opened| opened.is_encrypted) {
+        return Ok(());
+    }
+
+    // Browsers accept some names that are no valid authority.
+    let is_own = match named_host(head) {
+        Some(host) => !is_foreign(&host),
+        None => !head.headers.contains_key(header::HOST),
+    };
+    match is_own {
+        true => Ok(()),
+        false => Err(denied(
             "without TLS, name the node by its IP address or as localhost",
         )),
-        false => Ok((host, false)),
     }
 }
 
+fn named_host(head: &Parts) -> Option<Authority> {
+    let in_header = head
+        .headers
+        .get(header::HOST)
+        .and_then(|host| Authority::try_from(host.as_bytes()).ok());
+    head.uri.authority().cloned().or(in_header)
+}
+
 /// Whether the name may be a site's, which can have it resolved to this machine.
-pub(super) fn is_foreign(host: &Authority) -> bool {
+fn is_foreign(host: &Authority) -> bool {
     host.host() != "localhost" && host.host().trim_matches(['[', ']']).parse::<IpAddr>().is_err()
 }

@@ -18,7 +18,7 @@ use axum::{
     response::{IntoResponse as _, Response},
     routing::{get, post},
 };
-use http::{StatusCode, header, request::Parts, uri::Authority};
+use http::{StatusCode, header, request::Parts};
 use oms_core::{ErrorCode, codes};
 use oms_proto::{error_of, status_of};
 use serde_json::{Value, json};
@@ -29,7 +29,7 @@ use self::{
     fields::{ActionReply, RequestFields},
     json::JsonValue,
 };
-use super::{browser::is_foreign, with_auth_challenge};
+use super::{browser::refuse_foreign_host, with_auth_challenge};
 use crate::{
     api::{Backend, status},
     daemon::request_body,
@@ -103,16 +103,8 @@ async fn admit(backend: &Backend, services: Router, head: &Parts) -> Result<Loca
         .identify(&head.headers, opened.as_ref(), true)
         .await
         .map_err(status)?;
-    let host = head
-        .headers
-        .get(header::HOST)
-        .and_then(|host| Authority::try_from(host.as_bytes()).ok());
-    if host.as_ref().is_some_and(is_foreign)
-        && !backend
-            .authentication
-            .is_on(&*backend.metadata.state().map_err(status)?)
-    {
-        return denied("while the cluster has no users, name the node by its IP address or as localhost");
+    if caller.is_anonymous() {
+        refuse_foreign_host(head).map_err(status)?;
     }
     Ok(LocalApiClient::new(services, caller, head))
 }

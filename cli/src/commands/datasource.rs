@@ -343,6 +343,9 @@ fn properties(d: &DataSource) -> Table {
             table.property(label, value);
         }
     }
+    if d.has_used_tls {
+        table.property("Plain text", "refused, because TLS was used; `--tls` decides anew");
+    }
     if c.ignores_ca() {
         let warning = format!(
             "the TLS roots are ignored, and any certificate is accepted; check it with `omsnode datasource update {} --tls verify_ca`",

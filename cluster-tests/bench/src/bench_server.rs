@@ -132,6 +132,7 @@ impl BenchServer {
             tls: TlsMode::Disable,
             tls_ca_pem: String::new(),
             tls_certificate: None,
+            tls_pin: Default::default(),
             identity_check: None,
             pool: Default::default(),
         }

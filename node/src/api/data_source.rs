@@ -3,10 +3,10 @@
 use std::time::Instant;
 
 use oms_connector::Credentials;
-use oms_core::{Failure, Secret, codes};
+use oms_core::{Failure, Secret, TlsPin, codes};
 use oms_meta::{MetaCommand, MetaState};
 use oms_proto::{
-    CONNECTION_SETTINGS, ConnectionSetting, did_you_mean,
+    CONNECTION_SETTINGS, ConnectionSetting, Feature, did_you_mean,
     meta::{CreateDataSource, DataSourceRecord, DeleteDataSource, UpdateDataSource},
     v1::{
         Connection, CopyDataSourceRequest, CreateDataSourceRequest, DataSource, DataSourceKind,
@@ -37,7 +37,10 @@ impl DataSourceApi {
     }
 
     /// Builds the stored record of a data source.
-    fn record(&self, public: DataSource, credentials: &Credentials) -> Result<DataSourceRecord, Failure> {
+    fn record(&self, mut public: DataSource, credentials: &Credentials) -> Result<DataSourceRecord, Failure> {
+        let stores_pins = self.0.metadata.state()?.supports(Feature::SafeDefaults);
+        public.has_used_tls = stores_pins && credentials.tls_pin.is_set();
+
         let descriptor = CONNECTORS.descriptor_of(&public.connection.clone().unwrap_or_default())?;
         let sealed = self.0.vault.seal_credentials(&public.id, credentials)?;
         Ok(DataSourceRecord {
@@ -148,6 +151,11 @@ impl DataSourceApi {
                 has_login,
             ),
             changefeed: None,
+            // A copy, so that an update that fails leaves the data source's pin as it is.
+            tls_pin: match request.tls {
+                Some(_) => TlsPin::default(),
+                None => old.credentials.tls_pin.detached(),
+            },
         };
         // Whoever listens at a new address, or is trusted by a new certificate, is sent the stored password.
         if keeps_secret
@@ -234,7 +242,7 @@ fn credentials(password: String, tls_key: String, registry_password: String) -> 
         password: Secret::new(password),
         tls_key: Secret::new(tls_key),
         registry_password: Secret::new(registry_password),
-        changefeed: None,
+        ..Credentials::default()
     }
 }
 

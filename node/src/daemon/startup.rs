@@ -50,6 +50,7 @@ use crate::{
     },
     security::{
         access::Authenticator,
+        tls_pins::{self, TlsPins},
         secrets::Vault,
         trust::{AccessGate, ConnectionAcceptor, NodeConnect, console_tls},
     },
@@ -192,6 +193,7 @@ async fn backend(
         wiring: Arc::new(NodeMetadataStore {
             metadata: metadata.clone(),
             vault: vault.clone(),
+            tls_pins: TlsPins::default(),
             location: data_dir::location(dir),
         }),
         observer: Arc::new(ComponentObserver {
@@ -284,6 +286,7 @@ fn spawn_housekeeping(tasks: &mut TaskSupervisor, backend: &Backend, dir: &Path,
     tasks.restarting("sampler", sampler, |(backend, dir, influxdb), cancel| {
         MetricsSampler::new(backend, dir, influxdb).run(cancel)
     });
+    tasks.restarting("TLS pins", backend.wiring.clone(), tls_pins::run);
     tasks.once("login warning", |cancel| {
         backend.authentication.clone().warn_if_open(cancel)
     });

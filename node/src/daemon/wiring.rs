@@ -10,12 +10,13 @@ use oms_core::{Failure, codes};
 use oms_meta::{MetaCommand, MetaState};
 use oms_proto::{meta::DataSourceCapabilities, v1::Connection};
 
-use crate::{CONNECTORS, metadata::Metadata, security::secrets::Vault};
+use crate::{CONNECTORS, metadata::Metadata, security::{secrets::Vault, tls_pins::TlsPins}};
 
 /// The metadata, with the key that decrypts the passwords in it.
 pub(crate) struct NodeMetadataStore {
     pub(crate) metadata: Metadata,
     pub(crate) vault: Arc<Vault>,
+    pub(crate) tls_pins: TlsPins,
     pub(crate) location: String,
 }
 
@@ -49,6 +50,7 @@ impl MetadataStore for NodeMetadataStore {
         let record = state.data_source(id).ok_or_else(missing)?;
         let public = record.public.clone().ok_or_else(missing)?;
         let mut credentials = self.vault.unseal_credentials(&public.id, record)?;
+        credentials.tls_pin = self.tls_pins.of(&public);
         if let Some(connection) = &public.connection {
             credentials.changefeed = changefeed_login(state, &self.vault, connection)?;
         }

@@ -2,4 +2,5 @@
 
 pub(crate) mod access;
 pub(crate) mod secrets;
+pub(crate) mod tls_pins;
 pub(crate) mod trust;

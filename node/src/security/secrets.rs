@@ -120,7 +120,7 @@ impl Vault {
             password: self.unseal(id, &record.sealed_password)?,
             tls_key: optional("tls_key", &record.sealed_tls_key)?,
             registry_password: optional("registry_password", &record.sealed_registry_password)?,
-            changefeed: None,
+            ..Credentials::default()
         })
     }
 

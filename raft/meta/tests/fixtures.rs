@@ -44,6 +44,7 @@ fn data_source() -> DataSourceRecord {
     DataSourceRecord {
         capabilities: None,
         public: Some(v1::DataSource {
+            has_used_tls: false,
             owner: String::new(),
             department: String::new(),
             id: "e_1".into(),

@@ -1,6 +1,6 @@
 //! The secrets of a data source.
 
-use oms_core::Secret;
+use oms_core::{Secret, TlsPin};
 use oms_proto::v1::Connection;
 
 /// The secrets of a data source. Those that it does not have are empty.
@@ -14,6 +14,8 @@ pub struct Credentials {
     pub registry_password: Secret,
     /// The login of the data source that `changefeed_kafka` names. It is stored with that one.
     pub changefeed: Option<Box<DataSourceLogin>>,
+    /// Whether these secrets may be sent only under TLS, although the mode is `prefer`.
+    pub tls_pin: TlsPin,
 }
 
 /// The connection settings and credentials of another data source.

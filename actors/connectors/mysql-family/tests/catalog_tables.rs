@@ -25,6 +25,7 @@ async fn start(kind: ServerKind, statements: &[&str]) -> (Server, Conn, ServerIn
         tls: TlsMode::Disable,
         tls_ca_pem: String::new(),
         tls_certificate: None,
+        tls_pin: Default::default(),
         identity_check: None,
         pool: Default::default(),
     };

@@ -20,6 +20,7 @@ fn endpoint(host: &str, port: u16, user: &str, password: &str, tls: TlsMode) -> 
         tls,
         tls_ca_pem: String::new(),
         tls_certificate: None,
+        tls_pin: Default::default(),
         identity_check: None,
         pool: Default::default(),
     }

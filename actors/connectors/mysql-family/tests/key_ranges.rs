@@ -172,6 +172,7 @@ impl Fixture {
             tls: TlsMode::Disable,
             tls_ca_pem: String::new(),
             tls_certificate: None,
+            tls_pin: Default::default(),
             identity_check: None,
             pool: Default::default(),
         };

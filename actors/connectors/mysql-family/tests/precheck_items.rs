@@ -16,6 +16,7 @@ fn endpoint(server: &Server, user: &str) -> Endpoint {
         tls: TlsMode::Disable,
         tls_ca_pem: String::new(),
         tls_certificate: None,
+        tls_pin: Default::default(),
         identity_check: None,
         pool: Default::default(),
     }

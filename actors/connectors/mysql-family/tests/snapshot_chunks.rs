@@ -43,6 +43,7 @@ async fn chunks_add_up(kind: ServerKind) {
         tls: TlsMode::Disable,
         tls_ca_pem: String::new(),
         tls_certificate: None,
+        tls_pin: Default::default(),
         identity_check: None,
         pool: Default::default(),
     };

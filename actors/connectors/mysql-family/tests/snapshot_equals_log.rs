@@ -99,6 +99,7 @@ async fn both_paths_agree(kind: ServerKind, options: ServerOptions) {
         tls: TlsMode::Disable,
         tls_ca_pem: String::new(),
         tls_certificate: None,
+        tls_pin: Default::default(),
         identity_check: None,
         pool: Default::default(),
     };

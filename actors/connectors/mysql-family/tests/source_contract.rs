@@ -45,6 +45,7 @@ impl MysqlSourceFixture {
             tls: TlsMode::Disable,
             tls_ca_pem: String::new(),
             tls_certificate: None,
+            tls_pin: Default::default(),
             identity_check: None,
             pool: Default::default(),
         };

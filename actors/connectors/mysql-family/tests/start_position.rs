@@ -48,6 +48,7 @@ async fn everything_captured_is_behind_the_start(kind: ServerKind) {
         tls: TlsMode::Disable,
         tls_ca_pem: String::new(),
         tls_certificate: None,
+        tls_pin: Default::default(),
         identity_check: None,
         pool: Default::default(),
     };

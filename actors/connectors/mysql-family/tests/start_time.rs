@@ -19,6 +19,7 @@ fn source(server: &Server) -> MysqlSource {
         tls: TlsMode::Disable,
         tls_ca_pem: String::new(),
         tls_certificate: None,
+        tls_pin: Default::default(),
         identity_check: None,
         pool: Default::default(),
     };

@@ -156,6 +156,7 @@ async fn old_certificates_work_and_only_prefer_falls_back_to_plain_text() {
             ..bed.endpoint.clone()
         };
         assert_eq!(answer(&bed, &with(TlsMode::Prefer)).await, Ok(()), "{kind}");
+        assert_eq!(bed.endpoint.tls_pin.is_set(), required.is_ok(), "{kind}");
         let connected = connect(&with(TlsMode::Require), Side::Source).await;
         assert_eq!(
             connected.map(drop).map_err(|failure| failure.code()),
@@ -166,6 +167,20 @@ async fn old_certificates_work_and_only_prefer_falls_back_to_plain_text() {
             connect(&with(TlsMode::Verify), Side::Source).await.is_err(),
             "{kind}"
         );
+
+        // Once the data source has used TLS, both kinds of connection wait for it to come back.
+        let pinned = with(TlsMode::Prefer).unpooled();
+        pinned.tls_pin.set(true);
+        let options = CaptureOptions {
+            server_id: 900_002,
+            ..CaptureOptions::default()
+        };
+        let queries = connect(&pinned, Side::Source).await.map(drop);
+        let log = BinlogCapture::open(&pinned, &options, &bed.position().await).await;
+        for outcome in [queries, log.map(drop)] {
+            let expected = required.map_err(|_| codes::src::UNREACHABLE);
+            assert_eq!(outcome.map_err(|failure| failure.code()), expected, "{kind}");
+        }
     }
 }
 

@@ -77,6 +77,7 @@ impl Connector for PostgresConnector {
             },
             tls_ca_pem: connection.tls_ca_pem.clone(),
             tls_certificate: ClientCertificate::from_pem(&connection.tls_cert_pem, &credentials.tls_key)?,
+            tls_pin: credentials.tls_pin.clone(),
             values: Arc::default(),
             pool: SessionPool::default(),
         };

@@ -1,6 +1,8 @@
 //! Tests password authentication and TLS, on query and replication connections.
 
-use oms_core::{ErrorCode, codes::src};
+use oms_connector::{Connector as _, Credentials};
+use oms_core::{ErrorCode, Secret, codes::src};
+use oms_postgres::PostgresConnector;
 use oms_proto::v1::{Connection, TlsMode};
 use oms_testbed::Postgres;
 
@@ -16,6 +18,16 @@ async fn connects(connection: &Connection, password: &str) -> Result<(), ErrorCo
             .await
     };
     connecting.await.map(drop).map_err(|failure| failure.code())
+}
+
+/// Tests the connection of a data source that has used TLS or not, and says whether it has afterwards.
+async fn probes(connection: &Connection, password: &str, has_used_tls: bool) -> Result<bool, ErrorCode> {
+    let credentials = Credentials::from(Secret::new(password));
+    credentials.tls_pin.set(has_used_tls);
+
+    let database = PostgresConnector.open(connection, &credentials).unwrap();
+    database.probe().await.map_err(|failure| failure.code())?;
+    Ok(credentials.tls_pin.is_set())
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -36,6 +48,9 @@ async fn every_method_and_mode() {
         connects(&with(TlsMode::Require, "127.0.0.1", ""), &password).await,
         Err(src::TLS_REQUIRED)
     );
+    let prefer = with(TlsMode::Prefer, "127.0.0.1", "");
+    assert_eq!(probes(&prefer, &password, false).await, Ok(false));
+    assert_eq!(probes(&prefer, &password, true).await, Err(src::UNREACHABLE));
     assert_eq!(connects(&plain, "wrong").await, Err(src::ACCESS_DENIED));
     assert_eq!(
         connects(
@@ -95,6 +110,7 @@ async fn every_method_and_mode() {
         connects(&with(TlsMode::Require, "127.0.0.1", ""), &password).await,
         Ok(())
     );
+    assert_eq!(probes(&prefer, &password, false).await, Ok(true));
     assert_eq!(connects(&plain, &password).await, Err(src::ACCESS_DENIED));
     for (host, ca) in [("127.0.0.1", other.cert.pem()), ("localhost", own.cert.pem())] {
         assert_eq!(

@@ -32,6 +32,7 @@ mod source;
 mod spill;
 pub mod table_rules;
 mod tables;
+mod tls_pin;
 #[cfg(feature = "testing")]
 pub mod testing;
 mod throttle;
@@ -116,6 +117,7 @@ pub use tables::postgres_column::{PostgresColumn, PostgresType, PostgresTypeClas
 pub use tables::table::{Column, ColumnType, GeneratedKind, Key, KeyPart, TableSchema};
 pub use tables::table_pair::{ColumnPair, FilledColumn, TablePair};
 pub use tables::table_set::TableSet;
+pub use tls_pin::TlsPin;
 pub use unknown_errors::UnknownErrors;
 
 pub use oms_types::{

@@ -239,7 +239,8 @@ pub(super) async fn register_data_source(
                 name,
                 user: Some(end.connection.user),
                 password: Some(end.password),
-                tls: Some(end.connection.tls),
+                // Naming the same mode again would let `prefer` fall back to plain text.
+                tls: Some(end.connection.tls).filter(|tls| *tls != stored.tls),
                 ..UpdateDataSourceRequest::default()
             };
             return client

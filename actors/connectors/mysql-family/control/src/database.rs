@@ -69,6 +69,7 @@ pub fn open(
         },
         tls_ca_pem: connection.tls_ca_pem.clone(),
         tls_certificate: ClientCertificate::from_pem(&connection.tls_cert_pem, &credentials.tls_key)?,
+        tls_pin: credentials.tls_pin.clone(),
         identity_check: None,
         pool: Default::default(),
     }
@@ -76,6 +77,7 @@ pub fn open(
     let at = |Address { host, port }| Endpoint {
         host,
         port,
+        tls_pin: endpoint.tls_pin.read_only(),
         ..endpoint.clone()
     };
     Ok(Arc::new(MysqlFamilyDatabase {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use oms_core::{IdentityCheck, Secret};
+use oms_core::{IdentityCheck, Secret, TlsPin};
 
 use super::{ClientCertificate, TlsMode, TlsSettings, conn::ConnectionPool};
 
@@ -23,6 +23,8 @@ pub struct Endpoint {
     pub tls_ca_pem: String,
     /// The client certificate.
     pub tls_certificate: Option<ClientCertificate>,
+    /// Keeps `prefer` from falling back to plain text.
+    pub tls_pin: TlsPin,
     /// Must admit the server of each connection that executes statements.
     pub identity_check: Option<Arc<dyn IdentityCheck>>,
     /// The idle connections.

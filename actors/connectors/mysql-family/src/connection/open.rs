@@ -53,12 +53,12 @@ pub(super) async fn open_session(endpoint: &Endpoint, side: Side) -> Result<Open
         .map_err(|error| oms_session::tls::unreadable(&error, side))?;
 
     let begun = Instant::now();
-    let mut driver = match open(endpoint, endpoint.tls, side).await {
+    let (tls, pin) = (endpoint.tls, &endpoint.tls_pin);
+    let mut driver = match open(endpoint, tls.pinned_by(pin), side).await {
         Ok(conn) => DriverConnection::new(conn, endpoint),
         Err(error) => {
-            return Err(explain(endpoint, side, error, begun)
-                .await
-                .context(endpoint.place()));
+            let failure = explain(endpoint, side, error, begun).await;
+            return Err(tls.explain_pin(pin, failure, side).context(endpoint.place()));
         }
     };
     let to_failure = |error| failure(error, side).context(endpoint.place());
@@ -109,7 +109,11 @@ async fn open(endpoint: &Endpoint, tls: TlsMode, side: Side) -> Result<Conn, Opt
                 Ok(result) => result.map_err(Some),
             }
         }
-        Ok(result) => result.map_err(Some),
+        Ok(Err(error)) => Err(Some(error)),
+        Ok(Ok(conn)) => {
+            tls.pin(&endpoint.tls_pin);
+            Ok(conn)
+        }
     }
 }
 

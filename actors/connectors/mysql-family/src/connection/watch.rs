@@ -167,6 +167,7 @@ mod tests {
             tls: TlsMode::Disable,
             tls_ca_pem: String::new(),
             tls_certificate: None,
+            tls_pin: Default::default(),
             identity_check: None,
             pool: Default::default(),
         };

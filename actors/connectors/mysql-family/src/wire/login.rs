@@ -171,7 +171,10 @@ async fn log_in(
         .await
         .map_err(broken)?;
     match handshake(tcp, endpoint, limit, wanted).await {
-        Err(failure) if failure.code() == codes::src::TLS_REQUIRED && endpoint.tls == TlsMode::Prefer => {
+        Err(failure) if endpoint.tls.pinned_by(&endpoint.tls_pin) != TlsMode::Prefer => {
+            Err(endpoint.tls.explain_pin(&endpoint.tls_pin, failure, Side::Source))
+        }
+        Err(failure) if failure.code() == codes::src::TLS_REQUIRED => {
             let plain = Endpoint {
                 tls: TlsMode::Disable,
                 ..endpoint.clone()
@@ -208,7 +211,7 @@ async fn handshake(
     let mut flags = LONG_PASSWORD | PROTOCOL_41 | TRANSACTIONS | SECURE_CONNECTION | PLUGIN_AUTH | able.flags;
     flags &= greeting.capabilities;
     let offered = greeting.capabilities & SSL != 0;
-    let encrypted = match endpoint.tls {
+    let encrypted = match endpoint.tls.pinned_by(&endpoint.tls_pin) {
         TlsMode::Disable => false,
         TlsMode::Prefer => offered,
         TlsMode::Require | TlsMode::VerifyCa | TlsMode::Verify if !offered => {
@@ -253,6 +256,9 @@ async fn handshake(
         connection_id: greeting.connection_id,
         method: authenticate(endpoint, &mut packets, head, greeting, method, encrypted).await?,
     };
+    if encrypted {
+        endpoint.tls.pin(&endpoint.tls_pin);
+    }
     Ok((packets, login))
 }
 
@@ -333,6 +339,7 @@ mod tests {
             tls: TlsMode::Disable,
             tls_ca_pem: String::new(),
             tls_certificate: None,
+            tls_pin: Default::default(),
             identity_check: None,
             pool: Default::default(),
         };
@@ -372,6 +379,7 @@ mod tests {
             tls: TlsMode::Prefer,
             tls_ca_pem: String::new(),
             tls_certificate: None,
+            tls_pin: Default::default(),
             identity_check: None,
             pool: Default::default(),
         };
@@ -411,6 +419,7 @@ mod tests {
                 tls,
                 tls_ca_pem: String::new(),
                 tls_certificate: None,
+                tls_pin: Default::default(),
                 identity_check: None,
                 pool: Default::default(),
             }

@@ -34,6 +34,7 @@ pub(crate) fn endpoint(server: &Server) -> Endpoint {
         tls: TlsMode::Disable,
         tls_ca_pem: String::new(),
         tls_certificate: None,
+        tls_pin: Default::default(),
         identity_check: None,
         pool: Default::default(),
     }

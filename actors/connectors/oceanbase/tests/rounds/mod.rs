@@ -39,6 +39,7 @@ fn source(server: &Server, definitions: DdlHandling) -> OceanBaseSource {
         tls: TlsMode::Disable,
         tls_ca_pem: String::new(),
         tls_certificate: None,
+        tls_pin: Default::default(),
         identity_check: None,
         pool: Default::default(),
     };

@@ -34,6 +34,8 @@ pub(crate) struct Endpoint {
     pub(crate) tls_ca_pem: String,
     /// The client certificate.
     pub(crate) tls_certificate: Option<ClientCertificate>,
+    /// Keeps `prefer` from falling back to plain text.
+    pub(crate) tls_pin: oms_core::TlsPin,
     /// The value policy of the project which uses the database.
     pub(crate) values: Arc<ValuePolicy>,
     pub(crate) pool: SessionPool<pooled::ConnectionFactory>,

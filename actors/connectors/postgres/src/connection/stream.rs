@@ -45,13 +45,19 @@ pub(super) async fn in_time<T>(
 
 /// A stream on which the startup message is next.
 pub(super) async fn open(endpoint: &Endpoint, side: Side) -> Result<Box<dyn ByteStream>, Failure> {
+    let (tls, pin) = (endpoint.tls, &endpoint.tls_pin);
+    let opened = open_in_mode(endpoint, tls.pinned_by(pin), side).await;
+    opened.map_err(|failure| tls.explain_pin(pin, failure, side))
+}
+
+async fn open_in_mode(endpoint: &Endpoint, tls: TlsMode, side: Side) -> Result<Box<dyn ByteStream>, Failure> {
     let broken = |error: io::Error| unreachable(side, error.to_string());
     let mut tcp = TcpStream::connect((endpoint.host.as_str(), endpoint.port))
         .await
         .map_err(broken)?;
     tcp.set_nodelay(true).map_err(broken)?;
     set_tcp_keepalive(&tcp).map_err(broken)?;
-    if endpoint.tls == TlsMode::Disable {
+    if tls == TlsMode::Disable {
         return Ok(Box::new(tcp));
     }
     let mut request = BytesMut::new();
@@ -61,7 +67,7 @@ pub(super) async fn open(endpoint: &Endpoint, side: Side) -> Result<Box<dyn Byte
     // One byte only: whatever else was sent before the handshake must not count as encrypted.
     match tcp.read_u8().await.map_err(broken)? {
         b'S' => {}
-        b'N' if endpoint.tls == TlsMode::Prefer => return Ok(Box::new(tcp)),
+        b'N' if tls == TlsMode::Prefer => return Ok(Box::new(tcp)),
         b'N' => {
             return Err(Failure::new(
                 no_tls,
@@ -72,20 +78,20 @@ pub(super) async fn open(endpoint: &Endpoint, side: Side) -> Result<Box<dyn Byte
         _ => return Err(not_postgres(side)),
     }
     let settings = TlsSettings {
-        mode: endpoint.tls,
+        mode: tls,
         ca_pem: &endpoint.tls_ca_pem,
         certificate: endpoint.tls_certificate.as_ref(),
     };
     match settings.encrypt(tcp, &endpoint.host, side).await {
-        Err(failure) if failure.code() == no_tls && endpoint.tls == TlsMode::Prefer => {
+        Err(failure) if failure.code() == no_tls && tls == TlsMode::Prefer => {
             tracing::warn!(server = endpoint.address(), %failure, "connecting unencrypted, as `prefer` allows");
-            let plain = Endpoint {
-                tls: TlsMode::Disable,
-                ..endpoint.clone()
-            };
-            Box::pin(open(&plain, side)).await
+            Box::pin(open_in_mode(endpoint, TlsMode::Disable, side)).await
         }
-        encrypted => Ok(Box::new(encrypted?)),
+        Err(failure) => Err(failure),
+        Ok(encrypted) => {
+            tls.pin(&endpoint.tls_pin);
+            Ok(Box::new(encrypted))
+        }
     }
 }
 

@@ -4,7 +4,7 @@ mod certificates;
 
 use std::collections::BTreeMap;
 
-use oms_core::{ErrorCode, Failure, codes};
+use oms_core::{ErrorCode, Failure, TlsPin, codes};
 use parking_lot::Mutex;
 use tokio::net::TcpStream;
 use tokio_native_tls::{
@@ -31,7 +31,7 @@ pub enum TlsMode {
     /// Never.
     #[default]
     Disable,
-    /// If the server offers it and the handshake succeeds; its certificate is not checked.
+    /// If the server offers it and the handshake succeeds, and always once a [`TlsPin`] is set; the certificate is not checked.
     Prefer,
     /// Always; the certificate is not checked.
     Require,
@@ -39,6 +39,40 @@ pub enum TlsMode {
     VerifyCa,
     /// Always; certificate and host name are checked.
     Verify,
+}
+
+impl TlsMode {
+    /// The mode of the next login of a data source with this pin.
+    #[must_use]
+    pub fn pinned_by(self, pin: &TlsPin) -> Self {
+        match self {
+            Self::Prefer if pin.is_set() => Self::Require,
+            mode => mode,
+        }
+    }
+
+    /// Records an encrypted login in this mode.
+    pub fn pin(self, pin: &TlsPin) {
+        if self == Self::Prefer {
+            pin.set(true);
+        }
+    }
+
+    /// Explains a login that has failed only because of the pin. It is tried again, because the server has had TLS before.
+    pub fn explain_pin(self, pin: &TlsPin, failure: Failure, side: Side) -> Failure {
+        let lacks_tls = failure.code() == side.choose(codes::src::TLS_REQUIRED, codes::dst::TLS_REQUIRED);
+        if !lacks_tls || self.pinned_by(pin) == self {
+            return failure;
+        }
+
+        let detail = format!(
+            "{}. The data source has used TLS, so it does not fall back to plain text. Restore the server's TLS, or allow \
+             plain text with `omsnode datasource update NAME --tls prefer`",
+            failure.detail()
+        );
+        let code = side.choose(codes::src::UNREACHABLE, codes::dst::UNREACHABLE);
+        Failure::new(code, detail)
+    }
 }
 
 /// The TLS settings of a connection.

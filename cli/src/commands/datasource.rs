@@ -344,7 +344,10 @@ fn properties(d: &DataSource) -> Table {
         }
     }
     if d.has_used_tls {
-        table.property("Plain text", "refused, because TLS was used; `--tls` decides anew");
+        table.property(
+            "Plain text",
+            "refused, because TLS was used; `--tls` decides anew",
+        );
     }
     if c.ignores_ca() {
         let warning = format!(

@@ -127,6 +127,13 @@ impl DataSourceApi {
         if request.tls_ca_pem.is_some() {
             connection.enforce_ca();
         }
+        if let Some(stored) = data_source
+            .connection
+            .as_ref()
+            .filter(|_| request.capture.is_none())
+        {
+            capture_method::check_raised_tls(stored, &connection)?;
+        }
         if let Some(remarks) = request.remarks {
             data_source.remarks = remarks;
         }

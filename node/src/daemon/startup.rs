@@ -50,8 +50,8 @@ use crate::{
     },
     security::{
         access::Authenticator,
-        tls_pins::{self, TlsPins},
         secrets::Vault,
+        tls_pins::{self, TlsPins},
         trust::{AccessGate, ConnectionAcceptor, NodeConnect, console_tls},
     },
 };

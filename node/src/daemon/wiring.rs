@@ -10,7 +10,11 @@ use oms_core::{Failure, codes};
 use oms_meta::{MetaCommand, MetaState};
 use oms_proto::{meta::DataSourceCapabilities, v1::Connection};
 
-use crate::{CONNECTORS, metadata::Metadata, security::{secrets::Vault, tls_pins::TlsPins}};
+use crate::{
+    CONNECTORS,
+    metadata::Metadata,
+    security::{secrets::Vault, tls_pins::TlsPins},
+};
 
 /// The metadata, with the key that decrypts the passwords in it.
 pub(crate) struct NodeMetadataStore {

@@ -92,7 +92,7 @@ impl Connector for OceanBaseConnector {
         let member = TenantMember {
             uses_binlog_service: connection.capture() == CaptureMethod::Binlog,
             uses_redo_transactions: connection.capture() == CaptureMethod::Redo,
-            redo_log: connection.redo_log.parse()?,
+            redo_log: RedoLogAccess::of(connection)?,
         };
         if member.uses_redo_transactions && member.redo_log == RedoLogAccess::Off {
             let message =

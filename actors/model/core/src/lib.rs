@@ -32,10 +32,10 @@ mod source;
 mod spill;
 pub mod table_rules;
 mod tables;
-mod tls_pin;
 #[cfg(feature = "testing")]
 pub mod testing;
 mod throttle;
+mod tls_pin;
 mod unknown_errors;
 
 pub use capabilities::{Capabilities, LoopPrevention, MessageSection};

@@ -3,6 +3,7 @@
 use std::str::FromStr;
 
 use oms_core::{Failure, codes};
+use oms_proto::v1::Connection;
 
 /// Where a tenant's redo log is read.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -14,6 +15,16 @@ pub enum RedoLogAccess {
     Off,
     /// At these hosts and RPC ports. Without a host, at that of the data source.
     Addresses(Vec<(Option<String>, u16)>),
+}
+
+impl RedoLogAccess {
+    /// The access that a data source allows.
+    pub(crate) fn of(connection: &Connection) -> Result<Self, Failure> {
+        match connection.avoids_redo_log() {
+            true => Ok(Self::Off),
+            false => connection.redo_log.parse(),
+        }
+    }
 }
 
 impl FromStr for RedoLogAccess {
@@ -50,7 +61,33 @@ fn parse_address(text: &str) -> Option<(Option<String>, u16)> {
 
 #[cfg(test)]
 mod tests {
+    use oms_proto::v1::{CaptureMethod, TlsMode};
+
     use super::*;
+
+    #[test]
+    fn from_require_up_the_log_is_read_only_if_it_is_named() {
+        let access = |tls: TlsMode, capture: CaptureMethod, redo_log: &str| {
+            let connection = Connection {
+                tls: tls.into(),
+                capture: capture.into(),
+                redo_log: redo_log.to_owned(),
+                ..Default::default()
+            };
+            RedoLogAccess::of(&connection).unwrap()
+        };
+
+        assert_eq!(
+            access(TlsMode::Prefer, CaptureMethod::Unspecified, ""),
+            RedoLogAccess::Auto
+        );
+        for tls in [TlsMode::Require, TlsMode::VerifyCa, TlsMode::Verify] {
+            assert_eq!(access(tls, CaptureMethod::Unspecified, ""), RedoLogAccess::Off);
+            assert_eq!(access(tls, CaptureMethod::Polling, ""), RedoLogAccess::Off);
+            assert_eq!(access(tls, CaptureMethod::Polling, "auto"), RedoLogAccess::Auto);
+            assert_eq!(access(tls, CaptureMethod::Redo, ""), RedoLogAccess::Auto);
+        }
+    }
 
     #[test]
     fn the_setting_is_a_word_or_a_list_of_addresses() {

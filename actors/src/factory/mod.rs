@@ -7,6 +7,7 @@ mod full_import;
 mod group_ddl;
 mod history;
 mod incr_sync;
+mod log_scope;
 mod shards;
 mod shared_log;
 mod sink;

@@ -1,6 +1,7 @@
 //! Looks up shared change logs and their readers in the metadata.
 
 use oms_core::{ComponentKind, Position};
+use oms_meta::MetaState;
 use oms_plan::{
     facts,
     options::incremental::{retention, start_at_us},
@@ -22,6 +23,25 @@ pub(super) fn read_by(project: &ProjectRecord) -> Option<ProjectId> {
         return None;
     }
     project.log_project.parse().ok()
+}
+
+/// The projects that read a project's log, or may come to.
+pub(super) fn sharing<'s>(
+    state: &'s MetaState,
+    log: &'s ProjectId,
+) -> impl Iterator<Item = &'s ProjectRecord> {
+    let readers = state.log_readers(log.as_str());
+    readers.filter(|record| shares(record) != Some(false))
+}
+
+/// Whether a project was created after its shared log had started, which then has not kept its tables from the beginning.
+pub(super) fn is_latecomer(state: &MetaState, project: &ProjectRecord) -> bool {
+    let log = state
+        .project(&project.log_project)
+        .and_then(|log| log.public.as_ref());
+    let started_at_ms = log.map_or(0, |log| log.started_at_ms);
+    let created_at_ms = project.public.as_ref().map_or(0, |public| public.created_at_ms);
+    started_at_ms != 0 && created_at_ms > started_at_ms
 }
 
 /// As [`shares`], asked when it is wanted.
@@ -49,21 +69,19 @@ pub(super) fn readers(metadata: Metadata, log: &ProjectId) -> LiveOption<LogRead
             return last.lock().clone();
         };
         let mut readers = LogReaders::default();
-        for record in state.log_readers(log.as_str()) {
+        for record in sharing(&state, &log) {
             let Some(public) = &record.public else { continue };
             let Ok(id) = public.id.parse::<ProjectId>() else {
                 continue;
             };
-            let shares = shares(record);
-            if shares == Some(false) {
-                continue;
-            }
             let applied = facts(record, ComponentKind::IncrSync).unwrap_or_default().applied;
             let start = facts(record, ComponentKind::Store)
                 .unwrap_or_default()
                 .store_start;
             let needed = if applied.is_empty() { start } else { applied };
-            let position = Position::decode(&needed).ok().filter(|_| shares == Some(true));
+            let position = Position::decode(&needed)
+                .ok()
+                .filter(|_| shares(record) == Some(true));
             readers.needs.insert(log_consumer(&log, &id), position);
             readers.retention = readers
                 .retention

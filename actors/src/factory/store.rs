@@ -8,7 +8,7 @@ use oms_meta::{direction_ended, emergency_switchover, keeps_slot, verification_o
 use oms_plan::{captured_tables, facts, log_family, old_row_needs, options::incremental, position};
 use oms_proto::v1::{ComponentState, ConflictOptions};
 
-use super::{AssignedComponent, full_import::sync_epoch, shared_log};
+use super::{AssignedComponent, full_import::sync_epoch, log_scope::ReadersScope, shared_log};
 use crate::{
     Behavior, LiveOption, Metadata,
     components::store::{
@@ -45,7 +45,9 @@ impl AssignedComponent<'_> {
             && !self.factory.metadata.state()?.relays(project);
         let alters_tables = spec.incremental.is_some_and(|i| i.set_replica_identity);
         let destination = self.destination.record.connection.as_ref();
+        let scope = ReadersScope::new(self.metadata(), id.clone(), capabilities.is_system_database);
         let source = self.source.as_source()?.source(SourceOptions {
+            log_scope: Some(Arc::new(scope)),
             alters_tables_for: alters_tables.then(|| old_row_needs(spec, &project.selection, destination)),
             tables: captured_tables(project),
             wants_transactions: true,
@@ -73,13 +75,9 @@ impl AssignedComponent<'_> {
         }
         if let Ok(log) = project.log_project.parse() {
             let decided = shared_log::decided(self.metadata(), id);
-            return Ok(Arc::new(SharedStore::new(
-                source,
-                log_registry,
-                log,
-                settings,
-                decided,
-            )));
+            let is_latecomer = shared_log::is_latecomer(&*self.factory.metadata.state()?, project);
+            let store = SharedStore::new(source, log_registry, log, settings, decided);
+            return Ok(Arc::new(store.joining_late(is_latecomer)));
         }
         let restarts = project.recopy.as_ref().is_some_and(|recopy| recopy.all);
         let is_rewound = project

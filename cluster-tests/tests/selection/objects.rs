@@ -332,6 +332,63 @@ async fn a_table_joins_while_nodes_die_long() {
 }
 
 /// Tests users' decisions about objects that are being added, and removals in every state that allows them.
+/// Whether a file in the directory or below it holds the text.
+fn holds(directory: &std::path::Path, text: &str) -> bool {
+    let mut entries = std::fs::read_dir(directory).unwrap().flatten();
+    entries.any(|entry| match entry.path() {
+        path if path.is_dir() => holds(&path, text),
+        path => std::fs::read(path).is_ok_and(|bytes| String::from_utf8_lossy(&bytes).contains(text)),
+    })
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_change_log_has_a_tables_rows_only_while_it_is_selected() {
+    let scenario = Scenario::start(ServerKind::MariaDb, ServerKind::MariaDb)
+        .await
+        .unwrap();
+    let (project, node) = (&scenario.project, &scenario.node);
+    let mut source = scenario.source.client().await.unwrap();
+    let definitions = [
+        "CREATE DATABASE shop",
+        "CREATE TABLE shop.a (v VARCHAR(20) PRIMARY KEY)",
+        "CREATE TABLE shop.b (v VARCHAR(20) PRIMARY KEY)",
+    ];
+    source.run_all(&definitions).await.unwrap();
+    let mut spec = scenario.spec(&[]);
+    spec.databases = vec![tables("shop", &["a"])];
+    scenario.launch(spec).await.unwrap();
+    project
+        .wait_step(node, StepKind::IncrTransfer, &[StepState::Monitoring])
+        .await
+        .unwrap();
+
+    let mut is_logged = async |table: &str, value: &str| {
+        let insert = format!("INSERT INTO shop.{table} VALUES ('{value}')");
+        source.query_drop(&insert).await.unwrap();
+        project.wait_caught_up(node).await.unwrap();
+        holds(node.data(), value)
+    };
+    assert!(!is_logged("b", "row before").await);
+
+    add(node, &project.name, vec![tables("shop", &["b"])])
+        .await
+        .unwrap();
+    let has_joined = |p: &Project| {
+        p.changes
+            .iter()
+            .any(|c| c.state() == ObjectChangeState::Succeeded)
+    };
+    project.wait(node, "the table joins", has_joined).await.unwrap();
+    assert!(is_logged("b", "row while selected").await);
+
+    let mut destination = scenario.destination.client().await.unwrap();
+    let arrived = destination.query_strings("SELECT v FROM shop.b ORDER BY v").await;
+    assert_eq!(arrived.unwrap(), [["row before"], ["row while selected"]]);
+
+    remove(node, &project.name, &[("shop", "b")]).await.unwrap();
+    assert!(!is_logged("b", "row after").await);
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn objects_come_and_go() {
     let scenario = Scenario::start(ServerKind::MariaDb, ServerKind::MariaDb)

@@ -45,6 +45,8 @@ pub struct SourceOptions {
     pub takes_slot: bool,
     /// The tables whose changes are needed.
     pub tables: CapturedTables,
+    /// Set if the records of captures are stored. A log of the whole server then leaves out other tables' rows, and secrets.
+    pub log_scope: Option<Arc<dyn oms_core::LogScope>>,
     /// How [`Self::tables`] has changed since the project was created, oldest first.
     pub selection_changes: Vec<SelectionChange>,
     /// Captures give single transactions where the data source has them. Otherwise net changes will do.
@@ -97,6 +99,7 @@ impl Default for SourceOptions {
             project: None,
             takes_slot: false,
             tables: CapturedTables::these([]),
+            log_scope: None,
             selection_changes: Vec::new(),
             wants_transactions: false,
             needs_transactions: false,

@@ -11,12 +11,12 @@ use std::{
 use async_trait::async_trait;
 use futures::TryFutureExt;
 use oms_core::{
-    BackfillValues, Capture, Failure, LogDecoder, LogRetention, NamedPositions, Position, RetentionReport,
-    SnapshotReader, Source, SourceExtensions, TableMap, TableName, TableSchema, TimeSearch,
+    BackfillValues, Capture, Failure, LogDecoder, LogRetention, LogScope, NamedPositions, Position,
+    RetentionReport, SnapshotReader, Source, SourceExtensions, TableMap, TableName, TableSchema, TimeSearch,
 };
 
 use crate::{
-    capture::{self, BinlogCapture, BinlogDecoder, CaptureOptions},
+    capture::{self, BinlogCapture, BinlogDecoder, CaptureOptions, FilteredCapture},
     catalog::Catalog,
     connection::{Conn, Endpoint, ServerInfo, Side, connect, failure, unless_lost},
     precheck::check_filters,
@@ -34,6 +34,7 @@ pub struct MysqlSource {
     start: Option<Position>,
     /// The databases whose changes are needed.
     databases: Arc<[String]>,
+    log_scope: Option<Arc<dyn LogScope>>,
 }
 
 #[derive(Debug)]
@@ -62,6 +63,7 @@ impl MysqlSource {
             standby: None,
             start: None,
             databases: Arc::default(),
+            log_scope: None,
         }
     }
 
@@ -96,6 +98,12 @@ impl MysqlSource {
     pub fn capturing(self, databases: &[&str]) -> Self {
         let databases = databases.iter().map(|name| (*name).to_owned()).collect();
         Self { databases, ..self }
+    }
+
+    /// Makes captures leave out what a change log of this scope must not keep.
+    #[must_use]
+    pub fn with_log_scope(self, log_scope: Option<Arc<dyn LogScope>>) -> Self {
+        Self { log_scope, ..self }
     }
 
     /// A copy of the source with another server id as a log reader.
@@ -245,7 +253,7 @@ impl Source for MysqlSource {
 
     async fn open_capture(&self, from: &Position) -> Result<Box<dyn Capture>, Failure> {
         let capture = BinlogCapture::open(&self.inner.endpoint, &self.for_capture(), from).await?;
-        Ok(Box::new(capture))
+        Ok(FilteredCapture::wrap(capture, self.log_scope.clone()))
     }
 
     fn decoder(&self, tables: Arc<TableMap>, from: &Position) -> Result<Box<dyn LogDecoder>, Failure> {

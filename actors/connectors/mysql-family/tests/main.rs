@@ -10,6 +10,7 @@ mod values;
 #[path = "sink_bed/batches.rs"]
 mod batches;
 mod binlog_bed;
+mod binlog_filter;
 mod binlog_fixtures;
 mod binlog_fuzz;
 mod binlog_outcomes;

@@ -175,6 +175,7 @@ impl MysqlFamilyMember for TenantMember {
                 loop_filter: options.loop_filter,
                 coordinates: options.coordinates,
                 tables: options.tables,
+                log_scope: options.log_scope,
             }));
         }
 

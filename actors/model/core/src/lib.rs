@@ -107,7 +107,7 @@ pub use source::loop_filter::{DDL_MARKER, LOST_ROWS, LoopFilter, UNSEEN_WRITES};
 pub use source::reader_extensions::{ChunkDigester, KeyEstimator, RangeReader};
 pub use source::snapshot_reader::{ChunkRange, KeyAccess, KeyOrder, RowBatch, SnapshotReader, TableRead};
 pub use source::{BackfillValues, Capture, CapturedRecord, DecodeProgress, LogDecoder, Source};
-pub use tables::captured_tables::{CapturedTables, TablePredicate};
+pub use tables::captured_tables::{CapturedTables, LogScope, TablePredicate};
 pub use tables::catalog::{CatalogObject, ObjectType};
 pub use tables::declaration::{ColumnDeclaration, ColumnDefault};
 pub use tables::engine::StorageEngineClass;

@@ -23,6 +23,8 @@ pub struct SharedStore {
     log_registry: Arc<LogRegistry>,
     log_project: ProjectId,
     start_at_us: Option<i64>,
+    /// The log had started when the project was created.
+    is_latecomer: bool,
     /// Whether the recorded start lies in the shared log; `None` while there is no start.
     decided: LiveOption<Option<bool>>,
 }
@@ -41,14 +43,22 @@ impl SharedStore {
             log_registry: log_registry.clone(),
             log_project,
             start_at_us: settings.start_at_us,
+            is_latecomer: false,
             decided,
             own: Store::new(source, log_registry, settings),
         }
     }
 
+    /// Marks a project that was created after the log had started. The log lacks the earlier rows of its tables.
+    #[must_use]
+    pub(crate) fn joining_late(self, is_latecomer: bool) -> Self {
+        Self { is_latecomer, ..self }
+    }
+
     /// The project's start in the shared log; `None` if that does not reach back to it.
     async fn find(&self, context: &Context) -> Result<Option<Position>, Failure> {
         let start = match self.start_at_us {
+            Some(_) if self.is_latecomer => return Ok(None),
             Some(time_us) => self.source.position_at(time_us).await?,
             None => self.source.start_position().await?,
         };

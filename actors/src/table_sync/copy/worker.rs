@@ -82,6 +82,7 @@ pub(crate) fn is_outdated(failure: &Failure) -> bool {
         codes::src::COLUMNS_CHANGED,
         codes::src::REDEFINED,
         codes::apply::POSITION_BEHIND_STORE,
+        codes::store::ROWS_OMITTED,
     ]
     .contains(&failure.code())
 }

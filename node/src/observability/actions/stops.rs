@@ -97,7 +97,7 @@ fn remedies(record: &ProjectRecord, project: &Project) -> Vec<Action> {
         let mut actions = for_tables(tables(), &[A::Rebuild, A::Recopy]);
         actions.extend([A::RecopyAll, A::Resend]);
         actions
-    } else if is(&[codes::src::LOG_FORMAT]) {
+    } else if is(&[codes::src::LOG_FORMAT, codes::store::ROWS_OMITTED]) {
         then(or_all(for_tables(tables(), &[A::Recopy])), A::Resume)
     } else if is(&[codes::apply::DDL_TOO_EARLY]) {
         [for_tables(tables(), &[A::Rebuild]), vec![A::RecopyAll, A::Resend]].concat()

@@ -100,6 +100,7 @@ impl MysqlFamilyMember for MysqlConnector {
         };
         let mut source = MysqlSource::new(endpoint, capture)
             .captured_from(options.as_of)
+            .with_log_scope(options.log_scope)
             .capturing(&options.tables.databases());
         if let Some(standby) = standby {
             source = source.reading_standby(standby);

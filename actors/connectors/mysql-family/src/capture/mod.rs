@@ -3,13 +3,15 @@
 //! [`BinlogCapture`] speaks the replication protocol on a dedicated connection and yields records: the events as
 //! logged, with transaction boundaries and positions ([`LogFollower`] finds them, without I/O). It drops rows that were
 //! rolled back to a savepoint, moves the rows of XA transactions to their commit, and records what statements that were
-//! logged as text may have written. [`BinlogDecoder`] turns records into row changes, using table schemas that were
+//! logged as text may have written. [`FilteredCapture`] leaves out what a change log must not keep.
+//! [`BinlogDecoder`] turns records into row changes, using table schemas that were
 //! read from the catalog and are checked against the log. [`current_position`] and [`check_position`] query a server
 //! about its log.
 
 mod decoder;
 mod dump;
 mod event;
+mod filter;
 mod follower;
 mod log_capture;
 mod log_file;
@@ -27,6 +29,7 @@ use crate::wire::{bytes_reader, encryption, login, packet};
 pub use decoder::BinlogDecoder;
 pub use decoder::own_writes::OwnWrites;
 pub use dump::{BinlogDump, CaptureOptions, DumpPacket};
+pub use filter::FilteredCapture;
 pub use follower::LogFollower;
 pub use log_capture::BinlogCapture;
 pub use log_file::{decode_bytes, events_of_file};

@@ -29,13 +29,25 @@ impl UnpackedTransaction {
         if record.payload.get(KIND_OFFSET) != Some(&event_kind::TRANSACTION_PAYLOAD) {
             return None;
         }
-        Self::open(record, limit).ok().flatten()
+        Self::if_any(record, limit, is_special_statement).ok().flatten()
     }
 
-    fn open(record: &CapturedRecord, limit: usize) -> Result<Option<Box<Self>>, EventError> {
+    /// Unpacks the record of a compressed transaction if `matches` holds for one of its events, given with header and body.
+    pub(super) fn if_any(
+        record: &CapturedRecord,
+        limit: usize,
+        matches: impl Fn(&EventHeader, &[u8]) -> Result<bool, EventError>,
+    ) -> Result<Option<Box<Self>>, EventError> {
         let body = record.payload.slice(HEADER_LENGTH..);
-        if is_plain(PayloadReader::open(&body, limit)?)? {
-            return Ok(None);
+        let mut search = PayloadReader::open(&body, limit)?;
+        loop {
+            let Some(event) = search.next()? else {
+                return Ok(None);
+            };
+            let (header, body) = EventHeader::parse(event)?;
+            if matches(&header, body)? {
+                break;
+            }
         }
 
         let mut reader = PayloadReader::open(&body, limit)?;
@@ -74,16 +86,11 @@ impl UnpackedTransaction {
     }
 }
 
-/// Whether a transaction has no statements other than BEGIN, COMMIT and SAVEPOINT.
-fn is_plain(mut reader: PayloadReader) -> Result<bool, EventError> {
-    while let Some(event) = reader.next()? {
-        let (header, body) = EventHeader::parse(event)?;
-        if event_kind::role(header.kind) == EventRole::Statement {
-            let text = QueryEvent::framing_word(&header, body)?.unwrap_or_default();
-            if !(is_word(text, "BEGIN") || is_word(text, "COMMIT") || begins_with(text, "SAVEPOINT")) {
-                return Ok(false);
-            }
-        }
+/// Whether an event is a statement other than BEGIN, COMMIT and SAVEPOINT.
+fn is_special_statement(header: &EventHeader, body: &[u8]) -> Result<bool, EventError> {
+    if event_kind::role(header.kind) != EventRole::Statement {
+        return Ok(false);
     }
-    Ok(true)
+    let text = QueryEvent::framing_word(header, body)?.unwrap_or_default();
+    Ok(!(is_word(text, "BEGIN") || is_word(text, "COMMIT") || begins_with(text, "SAVEPOINT")))
 }

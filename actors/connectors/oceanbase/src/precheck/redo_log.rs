@@ -20,8 +20,7 @@ const SLOW_REFUSAL: Duration = Duration::from_millis(400);
 
 const OPEN_SERVICE: &str = "`ALTER SYSTEM SET enable_rpc_service = true` opens it.";
 const OPEN_PORTS: &str = "Let the nodes reach the servers' RPC ports directly, not through ODP, or name other addresses in `redo_log`.";
-const TURN_ON: &str =
-    "Set `redo_log` to `auto`. The log has no TLS, so from `tls: require` up it is read only then.";
+const TURN_ON: &str = "Set `redo_log` to `auto`. The log is then read without TLS.";
 
 /// Reads the log up to the present. Changes no data and no setting.
 pub(crate) async fn probe(endpoint: &Endpoint, access: &RedoLogAccess) -> RedoLogProbe {

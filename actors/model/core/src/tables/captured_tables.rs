@@ -23,6 +23,18 @@ pub enum CapturedTables {
     },
 }
 
+/// Decides, table by table, whose rows a change log keeps. The answer may change while a capture runs.
+pub trait LogScope: Send + Sync + fmt::Debug {
+    /// Whether a reader of the log may need the rows of this table, named as the server writes it.
+    fn keeps(&self, table: &TableName) -> bool;
+}
+
+impl LogScope for CapturedTables {
+    fn keeps(&self, table: &TableName) -> bool {
+        self.has(table)
+    }
+}
+
 impl CapturedTables {
     /// A fixed list.
     pub fn these(tables: impl IntoIterator<Item = TableName>) -> Self {

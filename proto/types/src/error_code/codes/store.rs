@@ -25,4 +25,7 @@ area! {
     INTERNAL = "OMS-STORE-0008", Bug, "the change log was used wrongly",
         "A record out of order or a position that cannot be kept was handed to the log.",
         "Report it with the message.";
+    ROWS_OMITTED = "OMS-STORE-0009", StopAndAsk, "the change log lacks rows of a table",
+        "The change log keeps only the rows of selected tables, and these were captured before the Store knew that the table is selected.",
+        "Copy the table again: `omsnode project recopy PROJECT --table DATABASE.TABLE`.";
 }

@@ -217,7 +217,7 @@ fn forget_objects(
 }
 
 impl MetaState {
-    /// Whether the project's Store reads only the selected tables. A log holds all.
+    /// Whether the project's Store must restart to read other tables. That of a log follows the selection by itself.
     fn is_polled(&self, id: &str) -> bool {
         let source = self
             .projects

@@ -290,6 +290,7 @@ impl BinlogDecoder {
     ) -> Option<Result<(), EventError>> {
         match kind {
             event_kind::TABLE_MAP => Some(self.decode_table_map(body)),
+            event_kind::OMITTED_TABLE => Some(self.check_omitted_table(body)),
             event_kind::MARIADB_ANNOTATE_ROWS | event_kind::ROWS_QUERY => Some(Ok(())),
             event_kind::WRITE_ROWS_V1..=event_kind::DELETE_ROWS_V1
             | event_kind::WRITE_ROWS..=event_kind::DELETE_ROWS => Some(self.decode_rows(kind, body, out)),

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use oms_core::TableName;
+use oms_core::codes;
 
 use super::{BinlogDecoder, table_plan::TablePlan};
 use crate::capture::event::{error::EventError, table_map::TableMapEvent};
@@ -46,13 +46,7 @@ impl BinlogDecoder {
         }
 
         let event = TableMapEvent::parse(body)?;
-        let (Ok(database), Ok(table)) = (
-            std::str::from_utf8(event.database),
-            std::str::from_utf8(event.table),
-        ) else {
-            return Err(EventError::corrupt("the name of a table is not UTF-8"));
-        };
-        let index = self.tables.find(&TableName::new(database, table));
+        let index = self.tables.find(&event.name()?);
 
         let mut map = map.to_vec();
         let is_own = self.open.as_ref().is_some_and(|open| open.is_own);
@@ -77,6 +71,18 @@ impl BinlogDecoder {
         };
         self.table_maps.insert(event.table_id, mapped);
         Ok(())
+    }
+
+    /// Fails if the rows that the change log has left out here are needed.
+    pub(super) fn check_omitted_table(&self, body: &[u8]) -> Result<(), EventError> {
+        let name = TableMapEvent::parse(body)?.name()?;
+        let is_own = self.open.as_ref().is_some_and(|open| open.is_own);
+        if is_own || self.tables.find(&name).is_none() {
+            return Ok(());
+        }
+
+        let detail = format!("{name} was not selected when this change was captured");
+        Err(EventError::with_code(codes::store::ROWS_OMITTED, detail).about_table(&name))
     }
 
     /// The role of a table that is not replicated. Loop prevention reads two such tables.

@@ -46,6 +46,9 @@ pub(crate) const MARIADB_WRITE_ROWS_COMPRESSED: u8 = 169;
 pub(crate) const MARIADB_UPDATE_ROWS_COMPRESSED: u8 = 170;
 pub(crate) const MARIADB_DELETE_ROWS_COMPRESSED: u8 = 171;
 
+/// Our own: a table map whose rows the change log does not keep. A server's event of this type never becomes a record.
+pub(crate) const OMITTED_TABLE: u8 = 255;
+
 /// The role of an event in the structure of the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum EventRole {

@@ -70,6 +70,23 @@ impl<'a> QueryEvent<'a> {
         })
     }
 
+    /// The body of a QUERY event without session state, which is read as UTF-8 in the default `sql_mode`.
+    pub(crate) fn plain_body(database: &[u8], statement: &str) -> Option<Vec<u8>> {
+        let thread_and_duration = [0; 8];
+        let database_length = u8::try_from(database.len()).ok()?;
+        let error_and_status_length = [0; 4];
+
+        let parts = [
+            &thread_and_duration[..],
+            &[database_length],
+            &error_and_status_length,
+            database,
+            &[0],
+            statement.as_bytes(),
+        ];
+        Some(parts.concat())
+    }
+
     /// The trimmed text of a plain QUERY event; `None` for other events. Statements that frame transactions are always
     /// logged in that form.
     pub(crate) fn framing_word(header: &EventHeader, body: &'a [u8]) -> Result<Option<&'a [u8]>, EventError> {

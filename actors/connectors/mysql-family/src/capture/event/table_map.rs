@@ -1,5 +1,7 @@
 //! Parses table map events, which assign a table the id that the following rows events use.
 
+use oms_core::TableName;
+
 use super::error::EventError;
 use crate::capture::bytes_reader::BytesReader;
 
@@ -57,6 +59,13 @@ impl<'a> TableMapEvent<'a> {
             types,
             metadata,
         })
+    }
+
+    pub(crate) fn name(&self) -> Result<TableName, EventError> {
+        match (str::from_utf8(self.database), str::from_utf8(self.table)) {
+            (Ok(database), Ok(table)) => Ok(TableName::new(database, table)),
+            _ => Err(EventError::corrupt("the name of a table is not UTF-8")),
+        }
     }
 
     /// The storage types of all columns, in order.

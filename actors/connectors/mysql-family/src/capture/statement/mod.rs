@@ -10,6 +10,7 @@ mod built_in;
 mod client_charset;
 pub(super) mod effects;
 pub(super) mod inspector;
+pub(super) mod redaction;
 pub(super) mod statement_text;
 mod stored_objects;
 pub(super) mod tokens;

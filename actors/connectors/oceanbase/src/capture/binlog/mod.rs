@@ -25,11 +25,11 @@ use decoder::ServiceDecoder;
 use dropped_ddl::DdlAudit;
 pub(crate) use marker::missing_privileges;
 use oms_core::{
-    BackfillValues, Capture, CapturedTables, Failure, LogDecoder, LoopFilter, NamedPositions, Position,
-    SnapshotReader, Source, SourceExtensions, TableMap, TableName, TableSchema, TimeSearch, codes,
+    BackfillValues, Capture, CapturedTables, Failure, LogDecoder, LogScope, LoopFilter, NamedPositions,
+    Position, SnapshotReader, Source, SourceExtensions, TableMap, TableName, TableSchema, TimeSearch, codes,
 };
 use oms_mysql_family::{
-    capture::{BinlogDecoder, OwnWrites, check_proof},
+    capture::{BinlogDecoder, FilteredCapture, OwnWrites, check_proof},
     catalog::Catalog,
     connection::{Endpoint, Flavor, Side},
     snapshot::MysqlSnapshotReader,
@@ -54,6 +54,8 @@ pub(crate) struct BinlogSource {
     pub(crate) coordinates: bool,
     /// Decides for its decoders which new tables are selected.
     pub(crate) tables: CapturedTables,
+    /// Set if the records of its captures are stored.
+    pub(crate) log_scope: Option<Arc<dyn LogScope>>,
 }
 
 #[async_trait]
@@ -109,7 +111,8 @@ impl Source for BinlogSource {
         let stream = Box::pin(DumpStream::after(&self.endpoint, from)).await?;
         let audit = Box::pin(DdlAudit::after(&self.endpoint, from)).await?;
         let stream = AuditedStream::new(stream, audit);
-        Ok(Box::new(ServiceCapture::new(stream, self.endpoint.clone())))
+        let capture = ServiceCapture::new(stream, self.endpoint.clone());
+        Ok(FilteredCapture::wrap(capture, self.log_scope.clone()))
     }
 
     fn decoder(&self, tables: Arc<TableMap>, from: &Position) -> Result<Box<dyn LogDecoder>, Failure> {

@@ -324,22 +324,23 @@ fn named_project(arguments: &[OsString]) -> Option<String> {
     expect(unused_variables, reason = "only `assess` with URLs takes the directory")
 )]
 fn execute(command: Command, context: &Context, data_dir: Option<&Path>) -> Result<Exit, CliError> {
+    #[cfg(feature = "daemon")]
+    if matches!(
+        command,
+        Command::Start(_) | Command::Join(_) | Command::Migrate(_)
+    ) {
+        crate::allocator::reexec_with_allocator_settings();
+    }
+    // Not sooner: the new process gets the arguments as they are.
+    crate::process_list::hide_secrets();
+
     match command {
         #[cfg(feature = "daemon")]
-        Command::Start(arguments) => {
-            crate::allocator::reexec_with_allocator_settings();
-            crate::commands::start::run(&arguments, &context.out)
-        }
+        Command::Start(arguments) => crate::commands::start::run(&arguments, &context.out),
         #[cfg(feature = "daemon")]
-        Command::Join(arguments) => {
-            crate::allocator::reexec_with_allocator_settings();
-            crate::commands::join::run(&arguments, &context.out)
-        }
+        Command::Join(arguments) => crate::commands::join::run(&arguments, &context.out),
         #[cfg(feature = "daemon")]
-        Command::Migrate(arguments) => {
-            crate::allocator::reexec_with_allocator_settings();
-            crate::commands::migrate::run(&arguments, context)
-        }
+        Command::Migrate(arguments) => crate::commands::migrate::run(&arguments, context),
         #[cfg(feature = "daemon")]
         Command::Grants(arguments) => crate::commands::grants::run(arguments, &context.out),
         #[cfg(feature = "daemon")]

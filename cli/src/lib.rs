@@ -25,6 +25,7 @@ mod named;
 mod object_list;
 mod output;
 mod password;
+mod process_list;
 mod signals;
 mod spec;
 mod statements;

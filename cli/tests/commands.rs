@@ -609,3 +609,20 @@ fn configuration_is_checked_and_dumped() {
         "{wrong:?}"
     );
 }
+
+#[test]
+fn a_password_leaves_the_list_of_processes() {
+    // The command waits for an answer that never comes.
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let mut child = std::process::Command::new(env!("CARGO_BIN_EXE_omsnode"))
+        .args(["--server", &listener.local_addr().unwrap().to_string()])
+        .args(["datasource", "create", "db", "mysql://oms:secret@127.0.0.1"])
+        .spawn()
+        .unwrap();
+    let _connection = listener.accept().unwrap();
+
+    let listed = std::fs::read_to_string(format!("/proc/{}/cmdline", child.id()));
+    child.kill().unwrap();
+    child.wait().unwrap();
+    assert!(listed.unwrap().ends_with("\0mysql://oms:******@127.0.0.1\0"));
+}

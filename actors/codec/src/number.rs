@@ -1,6 +1,10 @@
 //! Numbers as Java writes them. Exact ones are copied digit by digit, never through a float.
 
-use std::io::Write;
+use std::{
+    fmt::{Arguments, LowerExp},
+    io::Write,
+    str::FromStr,
+};
 
 /// Appends an integer.
 pub(crate) fn signed(value: i64, out: &mut Vec<u8>) {
@@ -79,39 +83,40 @@ fn scientific(digits: &str, exponent: i64, plus: bool, out: &mut Vec<u8>) {
 }
 
 /// Significant digits of FLOAT in OMS's formats.
-pub(crate) const FLOAT_DIGITS: usize = 7;
+const FLOAT_DIGITS: usize = 7;
 /// Significant digits of DOUBLE in OMS's formats.
-pub(crate) const DOUBLE_DIGITS: usize = 16;
+const DOUBLE_DIGITS: usize = 16;
 
-/// Appends a float rounded (half to even) to so many significant digits, without zeros at the end of its
-/// fraction. Whole numbers of no more digits have neither point nor exponent. `false`: it is not finite.
-pub(crate) fn significant(value: f64, digits: usize, notation: DecimalNotation, out: &mut Vec<u8>) -> bool {
-    if !value.is_finite() {
-        return false;
-    }
-    let mut buffer = [0u8; 48];
-    let mut rest = &mut buffer[..];
-    if write!(rest, "{:.*e}", digits.saturating_sub(1), value.abs()).is_err() {
-        return false;
-    }
-    let free = rest.len();
-    let used = buffer.len() - free;
-    let Some((mantissa, exponent)) = parts(&buffer[..used]) else {
+/// Appends a float rounded (half to even) to OMS's digits if that parses back to it, and else with the fewest digits that do.
+/// The fraction has no trailing zeros, and whole numbers have no exponent unless it would stand for further digits.
+/// `false`: it is not finite.
+pub(crate) fn significant(value: FloatValue, notation: DecimalNotation, out: &mut Vec<u8>) -> bool {
+    let (digits, wide) = match value {
+        FloatValue::Single(v) => (FLOAT_DIGITS, f64::from(v)),
+        FloatValue::Double(v) => (DOUBLE_DIGITS, v),
+    };
+    let exact = match value {
+        _ if !wide.is_finite() => None,
+        FloatValue::Single(v) => exact_digits(v.abs(), digits),
+        FloatValue::Double(v) => exact_digits(v.abs(), digits),
+    };
+    let Some((mantissa, exponent)) = exact else {
         return false;
     };
+
     let text = mantissa.text();
     let text = text.trim_end_matches('0');
     if text.is_empty() {
         out.push(b'0');
         return true;
     }
-    if value < 0.0 {
+    if wide < 0.0 {
         out.push(b'-');
     }
     let whole = exponent >= text.len() as i64 - 1;
     let plain = notation == DecimalNotation::Plain
         || if whole {
-            exponent < digits as i64
+            exponent < digits.max(text.len()) as i64
         } else {
             exponent >= -6
         };
@@ -123,21 +128,45 @@ pub(crate) fn significant(value: f64, digits: usize, notation: DecimalNotation, 
     true
 }
 
+/// The mantissa and exponent of a float: in so many digits if they parse back to it, and else in the fewest that do.
+fn exact_digits<F: Copy + FromStr + LowerExp + PartialEq>(
+    value: F,
+    digits: usize,
+) -> Option<(Mantissa, i64)> {
+    let mut buffer = [0; 48];
+    let rounded = formatted(format_args!("{value:.*e}", digits - 1), &mut buffer)?;
+    if rounded.parse::<F>().is_ok_and(|parsed| parsed == value) {
+        return parts(rounded);
+    }
+
+    parts(formatted(format_args!("{value:e}"), &mut buffer)?)
+}
+
+/// Formats without an allocation.
+fn formatted<'b>(text: Arguments<'_>, buffer: &'b mut [u8; 48]) -> Option<&'b str> {
+    let mut rest = &mut buffer[..];
+    rest.write_fmt(text).ok()?;
+
+    let free = rest.len();
+    std::str::from_utf8(&buffer[..buffer.len() - free]).ok()
+}
+
 /// Appends a float as `Double.toString` and `Float.toString` do: the fewest digits that mean it, always a
 /// fraction, an exponent below a thousandth and from ten millions on. `false`: it is not finite.
 pub(crate) fn shortest(value: FloatValue, out: &mut Vec<u8>) -> bool {
-    let mut buffer = [0u8; 48];
-    let mut rest = &mut buffer[..];
-    let (written, finite, negative) = match value {
-        FloatValue::Single(v) => (write!(rest, "{:e}", v.abs()), v.is_finite(), v.is_sign_negative()),
-        FloatValue::Double(v) => (write!(rest, "{:e}", v.abs()), v.is_finite(), v.is_sign_negative()),
+    let buffer = &mut [0; 48];
+    let (written, negative) = match value {
+        FloatValue::Single(v) => (
+            formatted(format_args!("{:e}", v.abs()), buffer),
+            v.is_sign_negative(),
+        ),
+        FloatValue::Double(v) => (
+            formatted(format_args!("{:e}", v.abs()), buffer),
+            v.is_sign_negative(),
+        ),
     };
-    if written.is_err() || !finite {
-        return false;
-    }
-    let free = rest.len();
-    let used = buffer.len() - free;
-    let Some((mantissa, exponent)) = parts(&buffer[..used]) else {
+    // `NaN` and `inf` have no exponent.
+    let Some((mantissa, exponent)) = written.and_then(parts) else {
         return false;
     };
     if negative {
@@ -203,8 +232,7 @@ impl Mantissa {
 }
 
 /// Takes `d.ddde-x` apart.
-fn parts(text: &[u8]) -> Option<(Mantissa, i64)> {
-    let text = std::str::from_utf8(text).ok()?;
+fn parts(text: &str) -> Option<(Mantissa, i64)> {
     let (mantissa, exponent) = text.split_once('e')?;
     let mut digits = [0u8; 24];
     let mut len = 0;
@@ -281,30 +309,44 @@ mod tests {
     }
 
     #[test]
-    fn floats_have_their_significant_digits() {
-        let f = |v: f64, d, n| text(|o| assert!(significant(v, d, n, o)));
-        assert_eq!(f(f64::from(0.1f32), 7, DecimalNotation::Java), "0.1");
-        assert_eq!(f(f64::from(4_194_304.5f32), 7, DecimalNotation::Java), "4194304");
-        assert_eq!(f(f64::from(4_194_305.5f32), 7, DecimalNotation::Java), "4194306");
-        assert_eq!(f(0.1 + 0.2, 16, DecimalNotation::Java), "0.3");
-        assert_eq!(
-            f(
-                "9.999999999999999e-308".parse().unwrap(),
-                16,
-                DecimalNotation::Java
-            ),
-            "9.999999999999999E-308"
-        );
-        assert_eq!(f(-0.0, 16, DecimalNotation::Java), "0");
-        assert_eq!(f(100.0, 16, DecimalNotation::Java), "100");
-        assert_eq!(f(1e15, 16, DecimalNotation::Java), "1000000000000000");
-        assert_eq!(f(1e16, 16, DecimalNotation::Java), "1E+16");
-        assert_eq!(f(-1.5e20, 16, DecimalNotation::Java), "-1.5E+20");
-        assert_eq!(f(-1.5e20, 16, DecimalNotation::Plain), "-150000000000000000000");
-        assert_eq!(f(1.5e-7, 16, DecimalNotation::Java), "1.5E-7");
-        assert_eq!(f(1.5e-7, 16, DecimalNotation::Plain), "0.00000015");
-        assert_eq!(f(1.5e-6, 16, DecimalNotation::Java), "0.0000015");
-        assert!(!significant(f64::NAN, 16, DecimalNotation::Java, &mut Vec::new()));
+    fn floats_have_the_digits_of_oms_where_those_are_exact() {
+        use DecimalNotation::{Java, Plain};
+        use FloatValue::{Double, Single};
+
+        for (value, notation, expected) in [
+            (Single(0.1), Java, "0.1"),
+            (Single(1e7), Java, "1E+7"),
+            (Double(1e23), Java, "9.999999999999999E+22"),
+            (Double(-0.0), Java, "0"),
+            (Double(100.0), Java, "100"),
+            (Double(1e15), Java, "1000000000000000"),
+            (Double(1e16), Java, "1E+16"),
+            (Double(-1.5e20), Java, "-1.5E+20"),
+            (Double(-1.5e20), Plain, "-150000000000000000000"),
+            (Double(1.5e-7), Java, "1.5E-7"),
+            (Double(1.5e-7), Plain, "0.00000015"),
+            (Double(1.5e-6), Java, "0.0000015"),
+        ] {
+            assert_eq!(text(|o| assert!(significant(value, notation, o))), expected);
+        }
+        assert!(!significant(Double(f64::NAN), Java, &mut Vec::new()));
+    }
+
+    #[test]
+    fn floats_have_more_digits_where_they_need_them() {
+        use FloatValue::{Double, Single};
+
+        for (value, expected) in [
+            (Single(16_777_215.0), "16777215"),
+            (Single(-123_456.78), "-123456.78"),
+            (Single(4_194_304.5), "4194304.5"),
+            (Single(f32::MAX), "3.4028235E+38"),
+            (Double(0.1 + 0.2), "0.30000000000000004"),
+            (Double(f64::MAX), "1.7976931348623157E+308"),
+        ] {
+            let written = text(|o| assert!(significant(value, DecimalNotation::Java, o)));
+            assert_eq!(written, expected);
+        }
     }
 
     #[test]
@@ -329,10 +371,15 @@ mod tests {
 
     proptest! {
         #[test]
-        fn sixteen_digits_come_back_near(v in any::<f64>().prop_filter("finite", |v| v.is_finite())) {
-            let out = text(|o| assert!(significant(v, 16, DecimalNotation::Java, o)));
-            let back: f64 = out.parse().unwrap();
-            prop_assert!((back - v).abs() <= v.abs() * 1e-15 || back == v);
+        fn significant_comes_back(
+            single in any::<f32>().prop_filter("finite", |v| v.is_finite()),
+            double in any::<f64>().prop_filter("finite", |v| v.is_finite()),
+        ) {
+            for notation in [DecimalNotation::Java, DecimalNotation::Plain] {
+                let written = |value| text(|o| assert!(significant(value, notation, o)));
+                prop_assert_eq!(written(FloatValue::Single(single)).parse::<f32>(), Ok(single));
+                prop_assert_eq!(written(FloatValue::Double(double)).parse::<f64>(), Ok(double));
+            }
         }
 
         #[test]

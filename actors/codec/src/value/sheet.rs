@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     CodecError, TablePlan, binary, json,
-    number::{self, DOUBLE_DIGITS, DecimalNotation, FLOAT_DIGITS},
+    number::{self, DecimalNotation, FloatValue},
     table_plan::ColumnPlan,
     temporal::{self, FractionStyle},
 };
@@ -78,8 +78,8 @@ pub(crate) fn sheet(
             number::decimal(v, notation, out);
             return Ok(());
         }
-        Value::Float(v) => return finite(number::significant(f64::from(v), FLOAT_DIGITS, notation, out)),
-        Value::Double(v) => return finite(number::significant(v, DOUBLE_DIGITS, notation, out)),
+        Value::Float(v) => return finite(number::significant(FloatValue::Single(v), notation, out)),
+        Value::Double(v) => return finite(number::significant(FloatValue::Double(v), notation, out)),
         Value::Set(bits) if style == ValueStyle::Maxwell => {
             json::array(set_members(plan, column, bits)?, out);
             return Ok(());

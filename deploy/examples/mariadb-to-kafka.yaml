@@ -41,7 +41,7 @@ kafka:
   # hash: by the key's values, order holds for each of them. table: by the table. one: all to `partition_number`.
   partition: hash
   partition_number: 0
-  # An update of columns of the key is sent as a delete and an insert. With false, the default, no message deletes the old key.
+  # An update of columns of the key is sent as a delete and an insert. With false, no message deletes the old key.
   split_key_change: true
   # Do not create topics; all must be there.
   existing_topics_only: false

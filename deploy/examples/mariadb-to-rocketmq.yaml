@@ -38,7 +38,7 @@ rocketmq:
     - { tables: orders.customers, topic: people, key_columns: [country] }
   # Which message queue: hash by the key's values, order holds for each of them. table: by the table.
   partition: hash
-  # An update of columns of the key is sent as a delete and an insert. With false, the default, no message deletes the old key.
+  # An update of columns of the key is sent as a delete and an insert. With false, no message deletes the old key.
   split_key_change: true
   # Do not create topics; all must be there.
   existing_topics_only: false

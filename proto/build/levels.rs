@@ -24,7 +24,7 @@ const CONTRACTS: &[Contract] = &[
     Contract {
         file: "oms/v1/spec.proto",
         types: None,
-        without_level: 320,
+        without_level: 318,
         generate: true,
     },
     Contract {
@@ -163,6 +163,10 @@ fn of_field(field: &FieldDescriptorProto, level: u32) -> Result<String, Box<dyn 
         }
         (Type::Enum, true) => {
             return Err(format!("the level of the list of enums `{name}` cannot be told").into());
+        }
+        // A switch that is on by default. Older nodes know `true`, and would not store `false`.
+        (Type::Bool, _) if field.proto3_optional() => {
+            when(format!("self.r#{name} == Some(false)"), level.to_string())
         }
         _ if field.proto3_optional() => {
             return Err(format!("`{name}` is optional; here zero means the default").into());

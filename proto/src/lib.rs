@@ -59,7 +59,7 @@ pub use connection_settings::CONNECTION_SETTINGS;
 pub use error_info::with_project;
 pub use feature::Feature;
 pub use nearest::{did_you_mean, nearest};
-pub use spec::SHAREPLEX_ZONE;
+pub use spec::{ON_BY_DEFAULT, SHAREPLEX_ZONE};
 pub use status::{error_of, status_of};
 
 /// The encoded descriptors of all contracts, for server reflection.

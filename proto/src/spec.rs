@@ -10,6 +10,9 @@ use crate::v1::{
 /// The zone of `shareplex`'s times unless another is chosen.
 pub const SHAREPLEX_ZONE: &str = "+08:00";
 
+/// The keys of the switches that are on unless a spec sets them to false.
+pub const ON_BY_DEFAULT: [&str; 2] = ["kafka.split_key_change", "rocketmq.split_key_change"];
+
 impl DatabaseSelection {
     /// Whether the selection selects every table that is not excluded, including tables that are created later.
     pub fn is_whole(&self) -> bool {
@@ -81,6 +84,11 @@ impl ProjectSpec {
 }
 
 impl KafkaOptions {
+    /// Whether an update that changes the key of its message is sent as a delete and an insert.
+    pub fn splits_key_changes(&self) -> bool {
+        self.split_key_change.unwrap_or(true)
+    }
+
     /// The zone of `shareplex`'s times in seconds east of UTC; +08:00 unless another is chosen, `None` if that is no zone.
     pub fn shareplex_zone_seconds(&self) -> Option<i32> {
         let zone = self.shareplex_zone.trim();
@@ -94,6 +102,20 @@ impl KafkaOptions {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_changed_key_is_split_unless_the_spec_says_false() {
+        use prost::Message as _;
+
+        // Field 6, as every release writes it.
+        for (stored, splits, level) in [(&[][..], true, 1), (&[0x30, 1], true, 1), (&[0x30, 0], false, 12)] {
+            let options = KafkaOptions::decode(stored).unwrap();
+
+            assert_eq!(options.splits_key_changes(), splits);
+            assert_eq!(options.feature_level(), level);
+            assert_eq!(options.encode_to_vec(), stored);
+        }
+    }
 
     #[test]
     fn zones_are_read_as_people_write_them() {

@@ -62,7 +62,9 @@ impl Router {
         let Change::Update { table, before, after } = *change else {
             return None;
         };
-        let moved = || table.sharding.iter().any(|i| before.cell(*i) != after.cell(*i));
+        // A column that the log leaves out of the new row has not changed.
+        let has_changed = |i: &usize| before.cell(*i) != after.cell(*i) && !after.get(*i).is_absent();
+        let moved = || table.sharding.iter().any(has_changed);
         let wanted = self.split_key_change || table.tool == Some(UpstreamTool::Debezium);
         (wanted && moved()).then_some([Change::Delete { table, before }, Change::Insert { table, after }])
     }

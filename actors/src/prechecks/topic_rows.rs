@@ -154,7 +154,7 @@ fn option_hazards(spec: &ProjectSpec, options: &KafkaOptions) -> Vec<ConsumerRis
         return hazards;
     }
     let section = if spec.kafka.is_some() { "kafka" } else { "rocketmq" };
-    if !options.split_key_change && !follows_debezium(options) {
+    if !options.splits_key_changes() && !follows_debezium(options) {
         hazards.push((
             "no message deletes the old key of a row whose key changes".to_owned(),
             format!("Set `{section}.split_key_change: true`."),
@@ -310,7 +310,10 @@ mod tests {
             kafka: Some(KafkaOptions::default()),
             ..Default::default()
         };
-        let mut options = KafkaOptions::default();
+        let mut options = KafkaOptions {
+            split_key_change: Some(false),
+            ..Default::default()
+        };
         let action = |spec: &ProjectSpec, options: &KafkaOptions| {
             warning_of(PrecheckKey::MqRebuild, option_hazards(spec, options), "").action
         };
@@ -322,9 +325,9 @@ mod tests {
             ddl: DdlSynchronization::Follow as i32,
             ..Default::default()
         });
-        options.split_key_change = true;
+        options.split_key_change = None;
         assert_eq!(action(&spec, &options), "");
-        options.split_key_change = false;
+        options.split_key_change = Some(false);
         options.set_format(MessageFormat::Debezium);
         options.set_dialect(MessageDialect::Debezium3);
         assert_eq!(

@@ -23,7 +23,7 @@ use serde_json::Value;
 use self::{limits::LimitChecker, shape::ExpectedValue};
 use crate::text_file;
 
-pub(crate) use print::{print_spec, with_explicit_selections};
+pub(crate) use print::{print_spec, with_explicit_selections, with_explicit_switches};
 
 /// Larger files are no spec files.
 const MAX_BYTES: usize = 16 << 20;

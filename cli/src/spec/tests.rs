@@ -386,3 +386,19 @@ proptest! {
         prop_assert_eq!(&parse_spec(yaml.as_bytes(), "a.yaml").unwrap(), &spec);
     }
 }
+
+#[test]
+fn a_switch_that_is_on_by_default_keeps_its_value_in_a_printed_spec() {
+    for section in ["kafka", "rocketmq"] {
+        for value in [true, false] {
+            let text = format!("name: p\n{section}:\n  split_key_change: {value}\n");
+            let spec = parse_spec(text.as_bytes(), "spec.yaml").unwrap();
+
+            assert!(
+                print_spec(&spec)
+                    .unwrap()
+                    .contains(&format!("split_key_change: {value}"))
+            );
+        }
+    }
+}

@@ -79,20 +79,8 @@ async fn cascades_truncations_and_new_snapshots_leave_no_topic_stale_unseen_long
         "CREATE TABLE later.keyed (id INT PRIMARY KEY)",
     ])
     .await;
-    let events = launch(
-        &bed,
-        "stale-events",
-        "shop",
-        "format: debezium_flatten, split_key_change: true",
-    )
-    .await;
-    let rows = launch(
-        &bed,
-        "stale-rows",
-        "shop",
-        "format: debezium_smt, split_key_change: true",
-    )
-    .await;
+    let events = launch(&bed, "stale-events", "shop", "format: debezium_flatten").await;
+    let rows = launch(&bed, "stale-rows", "shop", "format: debezium_smt").await;
     let stopping: ProjectSpec = yaml_serde::from_str(
         "{name: stale-stop, source: src, destination: dst, databases: [{name: shop}], incremental: {ddl: stop}, \
          kafka: {topic: 'stale-stop.${table}', partitions: 1, format: debezium, dialect: debezium_3, tombstones: none, \
@@ -100,7 +88,8 @@ async fn cascades_truncations_and_new_snapshots_leave_no_topic_stale_unseen_long
     )
     .unwrap();
     let stopping = bed.launch(stopping).await;
-    let compacted = "oversized: split, topic_config: [{name: cleanup.policy, value: compact}]";
+    let compacted =
+        "split_key_change: false, oversized: split, topic_config: [{name: cleanup.policy, value: compact}]";
     let refused = launch(&bed, "stale-compacted", "logs", compacted).await;
     refused
         .wait(&bed.node, "its failure", |project: &Project| {

@@ -127,7 +127,7 @@ async fn streams_get_past_names_values_sizes_and_ddl() {
     // The project's version rises while the brokers are checked.
     let concurrent = [
         ("kafka.compression", "lz4"),
-        ("kafka.split_key_change", "true"),
+        ("kafka.split_key_change", "false"),
         ("full.workers", "3"),
         ("verify.recheck_rounds", "4"),
     ];

@@ -148,11 +148,11 @@ async fn topics_verify_after_ddl_and_a_kill_and_are_repaired_after_a_cascade_lon
         ),
         (
             "tv-split",
-            "format: default, split_key_change: true, topic: tv-split, oversized: split, split_bytes: 100000",
+            "format: default, topic: tv-split, oversized: split, split_bytes: 100000",
         ),
         (
             "tv-aside",
-            "format: canal, split_key_change: true, topic: tv-aside, oversized: claim_check, oversized_topic: tv-large, split_bytes: 100000",
+            "format: canal, topic: tv-aside, oversized: claim_check, oversized_topic: tv-large, split_bytes: 100000",
         ),
     ] {
         let more =

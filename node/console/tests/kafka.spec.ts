@@ -29,7 +29,6 @@ test("a project to Kafka is made", async ({ page }) => {
   await expect(row(region(page, "Report").locator("details"), "shop.items")).toContainText("changes");
   await expect(region(page, "The project as YAML")).toContainText(/kafka:\s+format: canal\s+topic: changes/);
   await expect(region(page, "The project as YAML")).toContainText("compression: lz4");
-  await expect(region(page, "The project as YAML")).toContainText("split_key_change: true");
   await expect(region(page, "The project as YAML")).not.toContainText("debezium");
   await inspect(page, "new-review-kafka");
   await button(page, "Create and start").click();

@@ -16,7 +16,7 @@ use crate::{
     exit::Exit,
     object_list::write_object_list,
     output::{Table, amount, count},
-    spec::{print_spec, with_explicit_selections},
+    spec::{print_spec, with_explicit_selections, with_explicit_switches},
 };
 
 #[derive(Args, Debug)]
@@ -301,7 +301,9 @@ pub(super) async fn export(context: &Context, name: String, effective: bool) -> 
             .unwrap_or_default()
     };
     if context.out.is_json() {
-        context.out.json(&with_explicit_selections(spec))?;
+        context
+            .out
+            .json(&with_explicit_switches(with_explicit_selections(spec)))?;
     } else {
         let text = print_spec(&spec).map_err(|e| CliError::io("the spec")(std::io::Error::other(e)))?;
         context.out.raw(text.as_bytes())?;

@@ -146,7 +146,6 @@ impl Topics {
                 format: MessageFormat::Default as i32,
                 topic: self.prefix.clone(),
                 partitions: PARTITIONS,
-                split_key_change: true,
                 ..Default::default()
             },
             TopicFormat::Debezium3 => debezium,

@@ -31,17 +31,24 @@ const sectionOf = ({ key }: SettingDescriptor): Text => SECTIONS[key.split(".")[
 const entries = (text: string): string[] => (text ? (JSON.parse(text) as string[]) : []);
 
 function displayed({ valueType }: SettingDescriptor, text: string): string {
-  if (valueType === SettingType.SWITCH) return t(text ? "Turned on" : "Off");
+  if (valueType === SettingType.SWITCH) return t(text === "true" ? "Turned on" : "Off");
   if (!text) return "–";
   if (valueType === SettingType.CHOICE) return choiceLabel(text);
   if (valueType === SettingType.NUMBER) return count(BigInt(text));
   return valueType === SettingType.LIST ? entries(text).join(", ") : text;
 }
 
+/** The text with which a setting's input begins. A checkbox has no place for a default, so it shows the value in force. */
+function initial({ valueType, value, defaultValue }: SettingDescriptor): string {
+  if (valueType === SettingType.SWITCH) return value || defaultValue;
+  return valueType === SettingType.LIST ? entries(value).join("\n") : value;
+}
+
 /** The text of a field as the API takes it. Texts are quoted, so that none is read as a number or a list. */
-function encoded({ valueType }: SettingDescriptor, typed: string): string {
+function encoded({ valueType, defaultValue }: SettingDescriptor, typed: string): string {
   const text = typed.trim();
-  if (!text) return "";
+  // An empty text means the default, which would leave such a switch on.
+  if (!text) return valueType === SettingType.SWITCH && defaultValue === "true" ? "false" : "";
   if (valueType === SettingType.TEXT) return JSON.stringify(text);
   return valueType === SettingType.LIST ? JSON.stringify(text.split(/\s*\n\s*/)) : text;
 }
@@ -57,15 +64,11 @@ interface Props<T> {
 /** The keys of a spec by section, each with its help, its value, its default and a typed form. */
 export function SpecSettings<T>({ settings, exists, change, result }: Props<T>): ReactNode {
   const edit = (setting: SettingDescriptor): ReactNode => {
-    const { key, value, valueType } = setting;
+    const { key, valueType } = setting;
     const hint = HINTS[valueType];
     return (
       <Action label={t("Edit")} run={(typed) => change({ key, value: encoded(setting, typed(key)) })} result={result}>
-        <SingleSettingField
-          setting={setting}
-          initial={valueType === SettingType.LIST ? entries(value).join("\n") : value}
-          hint={hint && t(hint)}
-        />
+        <SingleSettingField setting={setting} initial={initial(setting)} hint={hint && t(hint)} />
       </Action>
     );
   };

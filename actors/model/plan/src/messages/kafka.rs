@@ -83,6 +83,7 @@ pub(crate) fn resolved(options: &KafkaOptions) -> KafkaOptions {
         format: or(options.format, MessageFormat::Default as i32),
         topic: topic_pattern(options),
         partition: or(options.partition, MessagePartition::Hash as i32),
+        split_key_change: Some(options.splits_key_changes()),
         partitions: if options.existing_topics_only {
             options.partitions
         } else {

@@ -83,7 +83,7 @@ pub fn publication(
     Ok(Publication {
         settings: message_settings(options, origin),
         rule: partition_rule(options),
-        split_key_change: options.split_key_change,
+        split_key_change: options.splits_key_changes(),
         tables: project_topics(spec, options, mappings)?,
         oversized: oversized(options),
         replaces_invalid_values: options.replace_invalid_values,

@@ -55,6 +55,7 @@ pub fn resolved_rocketmq(options: &RocketmqOptions) -> RocketmqOptions {
         format: common.format,
         topic: common.topic,
         partition: common.partition,
+        split_key_change: common.split_key_change,
         queues: common.partitions,
         debezium_schema: common.debezium_schema,
         oversized: common.oversized,

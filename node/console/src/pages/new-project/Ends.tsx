@@ -43,11 +43,9 @@ export function Ends({ spec, edit }: Draft): ReactNode {
   const setDestination = (name: string): void =>
     edit((spec) => {
       const { section } = kindOf(named(name));
-      // Without it no message deletes the old key of a row whose key changes.
-      const safe = { splitKeyChange: true };
       spec.destination = name;
-      spec.kafka = section === "kafka" ? (spec.kafka ?? create(KafkaOptionsSchema, safe)) : undefined;
-      spec.rocketmq = section === "rocketmq" ? (spec.rocketmq ?? create(RocketmqOptionsSchema, safe)) : undefined;
+      spec.kafka = section === "kafka" ? (spec.kafka ?? create(KafkaOptionsSchema)) : undefined;
+      spec.rocketmq = section === "rocketmq" ? (spec.rocketmq ?? create(RocketmqOptionsSchema)) : undefined;
       if (spec.steps && (Boolean(section) !== toQueue || spec.rocketmq)) spec.steps.verification = !section;
     });
   return (

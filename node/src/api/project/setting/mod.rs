@@ -9,6 +9,7 @@ use oms_core::{Failure, TableNameMapping, codes};
 use oms_meta::{MetaCommand, SETTINGS, SettingEffect};
 use oms_plan::{check_ends, check_link_ends, check_spec, mappings, message_options};
 use oms_proto::{
+    ON_BY_DEFAULT,
     meta::SetProject,
     v1::{
         ConflictOptions, ProjectSpec, ProjectState, SetProjectRequest, SetProjectResponse, Setting,
@@ -295,7 +296,7 @@ pub(super) fn shown(root: &Value, key: &str) -> String {
     match found {
         Value::Null => String::new(),
         Value::Number(n) if n.as_u64() == Some(0) => String::new(),
-        Value::Bool(false) => String::new(),
+        Value::Bool(false) if !ON_BY_DEFAULT.contains(&key) => String::new(),
         Value::String(text) => text.clone(),
         Value::Array(list) if list.is_empty() => String::new(),
         other => other.to_string(),
@@ -397,6 +398,16 @@ mod tests {
 
         let (new, ..) = changed(&old, ProjectState::Running, &[no_winner]).unwrap();
         assert_eq!(new.conflicts, None);
+    }
+
+    #[test]
+    fn a_switch_that_is_on_by_default_can_be_turned_off() {
+        for key in ON_BY_DEFAULT {
+            let (spec, changes, _) = set(ProjectState::Running, &[(key, "false")]).unwrap();
+
+            assert_eq!(changes[0].after, "false");
+            assert!(!message_options(&spec).unwrap().splits_key_changes());
+        }
     }
 
     #[test]

@@ -50,6 +50,6 @@ area! {
         "No replicated write explains the difference. A site was restored, lost commits in a crash, or was written without logging. Replication goes on, and nothing is repaired on a guess.",
         "`omsnode project verify LINK` finds the rows. Then run `omsnode group repair NAME --from SITE` with the site that is right; NAME is the group or the bidirectional project.";
     TOPIC_HAS_FORMER_KEYS = "OMS-VERIFY-0018", StopAndAsk, "the topic has rows under former keys",
-        "A key column got another type, name or default, or a key was updated without `kafka.split_key_change`. Kafka keeps no order between partitions, so a consumer that reads from the start can end with outdated rows. No message corrects that safely.",
-        "`omsnode project rebuild PROJECT --table DB.TABLE --delete-topic` sends all rows to a new topic of the same name. If keys are updated, set `kafka.split_key_change` first.";
+        "A key column got another type, name or default, or a key was updated while `kafka.split_key_change` was off. Kafka keeps no order between partitions, so a consumer that reads from the start can end with outdated rows. No message corrects that safely.",
+        "`omsnode project rebuild PROJECT --table DB.TABLE --delete-topic` sends all rows to a new topic of the same name. If keys are updated, turn `kafka.split_key_change` on first.";
 }

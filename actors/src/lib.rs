@@ -60,7 +60,10 @@ pub use prechecks::{
     auto_increment::two_way_auto_increment,
     group::{CheckedSite, group_prechecks},
 };
-pub use prechecks::{cycles::refuse_cycles, items::precheck_items, shared_topics::shared_topics_item};
+pub use prechecks::{
+    cycles::refuse_cycles, items::precheck_items, shared_topics::shared_topics_item,
+    used_topics::used_topics_item,
+};
 pub use project_ends::ProjectEnds;
 pub use runtime::{
     BEHIND_MS, Behavior, Clock, ComponentLog, ComponentObservation, Context, DdlTables, ErrorStreakSummary,

@@ -15,6 +15,22 @@ pub(crate) fn base64(bytes: &[u8], out: &mut Vec<u8>) {
     let _ = writer.write_all(bytes).and_then(|()| writer.finish());
 }
 
+/// The extended WKB of a stored geometry, which has the SRID after its type. `None` if the SRID is 0, or the bytes are no geometry.
+pub(crate) fn extended_wkb(geometry: &[u8]) -> Option<Vec<u8>> {
+    const HAS_SRID: u32 = 0x2000_0000;
+
+    let (srid, wkb) = geometry.split_first_chunk::<4>()?;
+    let (&byte_order, rest) = wkb.split_first()?;
+    let (kind, shape) = rest.split_first_chunk::<4>()?;
+    let srid = Some(u32::from_le_bytes(*srid)).filter(|srid| *srid != 0)?;
+
+    let head = match byte_order {
+        0 => [u32::from_be_bytes(*kind) | HAS_SRID, srid].map(u32::to_be_bytes),
+        _ => [u32::from_le_bytes(*kind) | HAS_SRID, srid].map(u32::to_le_bytes),
+    };
+    Some([&[byte_order][..], head.as_flattened(), shape].concat())
+}
+
 /// Appends base 16, upper case.
 pub(crate) fn hex(bytes: &[u8], out: &mut Vec<u8>) {
     out.reserve(bytes.len() * 2);

@@ -13,6 +13,7 @@ mod encoder;
 mod error;
 mod format;
 mod json;
+mod loss;
 mod metadata;
 mod number;
 mod postgres_text;
@@ -34,6 +35,7 @@ pub use debezium3::{
 pub use debezium3::{MetadataEncoder, MetadataMessage, SnapshotMarker, SourceMetadata, TransactionOrder};
 pub use encoder::{EncodeOutcome, Encoder};
 pub use error::CodecError;
+pub use loss::ValueLoss;
 pub use metadata::{ChangeMetadata, Sequence};
 pub use replacement::ReplacementHeaders;
 pub use route::{HEARTBEAT_KEY, PartitionRule, PartitionTarget, Router, murmur2};

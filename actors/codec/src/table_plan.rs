@@ -6,7 +6,7 @@ use oms_charset::Decoder;
 use oms_core::{Column, ColumnType, TableName, TableSchema};
 
 use crate::{
-    CodecError, Dialect, Encoding, Format, MessageSettings, SchemaBlock,
+    CodecError, Dialect, Encoding, Format, MessageSettings, SchemaBlock, ValueLoss,
     connect::{MessageSchemas, avro_name},
     debezium3::{self, ColumnMapping},
     json,
@@ -40,6 +40,10 @@ pub struct TablePlan {
     pub(crate) fits_schema: bool,
     /// The registry's numbers of the schemas of keys and contents.
     pub(crate) registered: (u32, u32),
+    /// Whether a geometry's WKB has its SRID, unless that is 0.
+    pub(crate) extends_wkb: bool,
+    /// The places of the sent columns in which the format can change a value, once for each way.
+    pub(crate) losses: Vec<(usize, ValueLoss)>,
 }
 
 /// The Avro schemas of a table's messages.
@@ -147,6 +151,8 @@ impl TablePlan {
             },
             fits_schema: settings.schema == SchemaBlock::Connect || settings.encoding == Encoding::Avro,
             registered: (0, 0),
+            extends_wkb: matches!(settings.format, Format::Default | Format::DefaultWithSchema),
+            losses: Vec::new(),
         };
         plan.text = plan.texts(settings);
         if settings.is_debezium_3() {
@@ -157,6 +163,7 @@ impl TablePlan {
                 .collect();
         }
         plan.schemas = plan.connect_schemas(settings)?;
+        plan.losses = plan.possible_losses(settings);
         Ok(plan)
     }
 
@@ -199,6 +206,19 @@ impl TablePlan {
     /// Whether its messages have a key of their row. In the dialect `debezium_3` that need not be the table's row key.
     pub fn has_message_key(&self) -> bool {
         !self.sharding.is_empty()
+    }
+
+    /// Whether rows are told apart only by a deferrable key. Two rows can have one value of that until their transaction ends, so
+    /// the delete of one can follow the other's message.
+    pub fn has_deferrable_key(&self) -> bool {
+        let columns = &self.schema.columns;
+        if self.sharding.is_empty() {
+            return columns.iter().any(|column| column.declared.in_deferrable_key);
+        }
+
+        let is_deferrable = |i: &usize| columns.get(*i).is_some_and(|c| c.declared.in_deferrable_key);
+        self.sharding.iter().all(is_deferrable)
+            && self.schema.row_key_columns().as_ref() != Some(&self.sharding)
     }
 
     /// The numbers under which the registry knows them; that of keys is 0 where messages have none.

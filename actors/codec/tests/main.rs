@@ -9,5 +9,6 @@ mod debezium3_postgres;
 mod every_format;
 mod examples;
 mod golden_messages;
+mod losses;
 mod own_keys;
 mod replacement;

@@ -14,6 +14,7 @@ use oms_publish::{CompactionProbe, TopicCopyReader, TopicSink};
 use oms_verify::DatabaseCopyReader;
 
 use super::{AssignedComponent, compaction::BrokerCompaction};
+use crate::prechecks::message_losses::refused_losses;
 
 impl AssignedComponent<'_> {
     /// The destination's tables or topics.
@@ -81,6 +82,7 @@ impl AssignedComponent<'_> {
             .map(|probe| Arc::new(probe) as Arc<dyn CompactionProbe>);
         let sink = TopicSink::new(queue.sink(spec), publication, clock)
             .with_compaction(compaction)
+            .refusing(refused_losses(spec, &self.destination))
             .with_envelope(envelope_options(spec, &options, snapshot));
         Ok(Some(sink.after(predecessors(self.id, self.project))))
     }

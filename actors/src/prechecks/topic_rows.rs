@@ -6,17 +6,21 @@ use std::{
 };
 
 use oms_codec::{DeleteMode, TablePlan};
-use oms_connector::Queue;
+use oms_connector::{DataSource, Queue};
 use oms_core::{
     Failure, PrecheckItem, PrecheckKey, PrecheckPlan, PrecheckSide, PrecheckStatus, Source, TableName,
     TableNameMapping, TableSchema, codes, listed,
 };
 use oms_meta::has_step;
-use oms_plan::{MessageOrigin, RemovalMessages, follows_debezium, message_settings, project_topics};
+use oms_plan::{
+    MessageOrigin, RemovalMessages, follows_debezium, message_settings, project_topics, skips_precheck,
+};
 use oms_proto::v1::{
     KafkaOptions, MessageDialect, MessageFormat, MessagePartition, OversizedMessages, ProjectSpec, StepKind,
 };
 use oms_publish::{CompactionLoss, lacks_message_key};
+
+use super::message_losses;
 
 /// A risk to consumers, and the action that avoids it.
 type ConsumerRisk = (String, String);
@@ -37,12 +41,13 @@ struct KeyedTable {
     key: MessageKey,
 }
 
-/// The items `MQ_REBUILD` and, if a topic is or may be compacted, `MQ_COMPACTION`. None if the tables or their topics' names
-/// are wrong, which other items report.
+/// The items `MQ_REBUILD`, `MQ_VALUES`, `MQ_ROW_KEY` and, if a topic is or may be compacted, `MQ_COMPACTION`. None if the tables or
+/// their topics' names are wrong, which other items report.
 pub(crate) async fn items(
     spec: &ProjectSpec,
     options: &KafkaOptions,
     source: &dyn Source,
+    destination: &DataSource,
     queue: &dyn Queue,
     plan: &PrecheckPlan,
     mappings: &[TableNameMapping],
@@ -54,33 +59,32 @@ pub(crate) async fn items(
     ) else {
         return Vec::new();
     };
-    let (mut tables, mut defaulted) = (Vec::new(), Vec::new());
+    // The origin changes no loss and no key.
+    let settings = message_settings(options, &MessageOrigin::default());
+    let (mut tables, mut plans) = (Vec::new(), Vec::new());
     for (schema, table) in schemas.into_iter().zip(published) {
-        if let Ok(seen) = (plan.seen)(schema) {
-            tables.push(KeyedTable {
-                key: message_key(options, &seen, &table.key_columns),
-                name: table.source,
-                topic: table.topic,
-            });
-            defaulted.extend(defaulted_columns(options, seen));
+        let Ok(seen) = (plan.seen)(schema) else {
+            continue;
+        };
+        tables.push(KeyedTable {
+            key: message_key(options, &seen, &table.key_columns),
+            name: table.source.clone(),
+            topic: table.topic,
+        });
+        // `MQ_FORMAT` reports a table that has no plan.
+        if let Ok(planned) = TablePlan::new(Arc::new(seen), &settings, None, &table.key_columns) {
+            plans.push((table.source, planned));
         }
     }
-    let topics: BTreeSet<String> = tables.iter().map(|table| table.topic.clone()).collect();
-    let mut hazards = option_hazards(spec, options);
-    if !defaulted.is_empty() {
-        hazards.push((
-            format!(
-                "NULL is sent as the column's default, as Debezium does, in {}",
-                listed(&defaulted)
-            ),
-            "Set `kafka.debezium.keep_nulls: true`.".to_owned(),
-        ));
-    }
-    if plan.steps.full {
-        hazards.extend(earlier_messages(spec, queue, &topics).await);
-    }
+
     let passed = "changed keys, TRUNCATE and new tables have messages";
-    let mut items = vec![warning_of(PrecheckKey::MqRebuild, hazards, passed)];
+    let mut items = vec![
+        warning_of(PrecheckKey::MqRebuild, option_hazards(spec, options), passed).skippable(),
+        message_losses::values_item(&plans, &settings),
+        message_losses::keys_item(spec, destination, &plans),
+    ];
+
+    let topics: BTreeSet<String> = tables.iter().map(|table| table.topic.clone()).collect();
     match queue.compaction(&topics).await {
         Ok(existing) => {
             let compacts_new = compacts_new_topics(options);
@@ -101,21 +105,6 @@ pub(crate) async fn items(
         }
     }
     items
-}
-
-/// The full names of a table's columns whose NULL is sent as their default.
-fn defaulted_columns(options: &KafkaOptions, table: TableSchema) -> Vec<String> {
-    let (name, settings) = (
-        table.name.clone(),
-        message_settings(options, &MessageOrigin::default()),
-    );
-    // `MQ_FORMAT` reports a table that has no plan.
-    let Ok(plan) = TablePlan::new(Arc::new(table), &settings, None, &[]) else {
-        return Vec::new();
-    };
-    plan.defaulted_columns()
-        .map(|(_, column)| format!("{name}.{column}"))
-        .collect()
 }
 
 fn warning_of(key: PrecheckKey, hazards: Vec<ConsumerRisk>, passed: &str) -> PrecheckItem {
@@ -177,52 +166,22 @@ fn option_hazards(spec: &ProjectSpec, options: &KafkaOptions) -> Vec<ConsumerRis
     }
     if !RemovalMessages::of(options).truncates {
         let action = match options.dialect() {
-            _ if flat.is_some() => "Run `omsnode project repair` after a TRUNCATE.",
+            _ if flat.is_some() => "Delete rows instead of truncating their table.",
             MessageDialect::Debezium3 => "Set `kafka.debezium.send_truncates: true`.",
             _ if spec.kafka.is_some() => {
                 "Choose a format with DDL messages, or `kafka.dialect: debezium_3` with `kafka.debezium.send_truncates: true`."
             }
             _ => "Choose a `rocketmq.format` with DDL messages.",
         };
-        let message =
-            "the source's TRUNCATE has no message, so the table's topic is stale until it is corrected";
+        let message = match skips_precheck(spec, PrecheckKey::MqRebuild) {
+            true => {
+                "the source's TRUNCATE has no message, so the table's topic is stale until it is corrected"
+            }
+            false => "the source's TRUNCATE has no message, so it stops the project",
+        };
         hazards.push((message.to_owned(), action.to_owned()));
     }
     hazards
-}
-
-/// A snapshot deletes nothing, so rows that earlier messages brought stay.
-async fn earlier_messages(
-    spec: &ProjectSpec,
-    queue: &dyn Queue,
-    topics: &BTreeSet<String>,
-) -> Option<ConsumerRisk> {
-    let (sink, mut used) = (queue.sink(spec), Vec::new());
-    for topic in topics {
-        // Asking for the offsets of a missing topic waits for it.
-        let ends = match sink.partitions(topic).await {
-            Ok(Some(_)) => sink.end_offsets(topic).await,
-            other => other.map(|_| BTreeMap::new()),
-        };
-        match ends {
-            Ok(ends) if ends.values().any(|end| *end > 0) => used.push(format!("`{topic}`")),
-            Ok(_) => {}
-            Err(failure) => {
-                let message = format!(
-                    "it is unknown whether topic `{topic}` has messages: {}",
-                    failure.detail()
-                );
-                return Some((message, "Let the account describe the topics.".to_owned()));
-            }
-        }
-    }
-    let verb = if spec.kafka.is_some() { "repair" } else { "rebuild" };
-    (!used.is_empty()).then(|| {
-        (
-            format!("these topics have messages, and the snapshot deletes no row that the source has lost since: {}", listed(&used)),
-            format!("Choose new topics, or run `omsnode project {verb} PROJECT --table DB.TABLE` after the snapshot."),
-        )
-    })
 }
 
 /// Whether the topics that the project creates are compacted.

@@ -179,6 +179,7 @@ impl DialectFixture {
                 ..Default::default()
             }),
             kafka: Some(kafka),
+            precheck: Some(super::bed::accepting_losses()),
             ..project.spec(&[database])
         };
         let mut projects = self.node.projects().await.unwrap();

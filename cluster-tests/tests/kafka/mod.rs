@@ -10,6 +10,7 @@ mod logins;
 mod oceanbase_transactions;
 mod options;
 mod projects;
+mod refusals;
 mod releases;
 mod schema_changes;
 mod servers;

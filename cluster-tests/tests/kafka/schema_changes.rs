@@ -107,7 +107,7 @@ async fn a_wider_key_sends_no_delete_and_the_offered_action_gives_a_right_topic(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rows_that_exchange_a_deferrable_key_differ_until_they_are_repaired() {
+async fn a_deferrable_key_is_refused_and_rows_that_exchange_it_differ_until_they_are_repaired() {
     let bed = KafkaFixture::shared(&[]).await;
     let source = Postgres::start(Postgres::USUAL, &[]).await.unwrap();
     source.register(&bed.node, "pg").await.unwrap();
@@ -115,7 +115,20 @@ async fn rows_that_exchange_a_deferrable_key_differ_until_they_are_repaired() {
     let table = "CREATE TABLE t (place int PRIMARY KEY DEFERRABLE, v int); ALTER TABLE t REPLICA IDENTITY FULL; \
                  INSERT INTO t SELECT n, n FROM generate_series(1, 5) n";
     client.execute(table).await.unwrap();
-    let project = launch(&bed, "sc-deferred", "source: pg, databases: [{name: public}]").await;
+
+    let ends = "source: pg, databases: [{name: public}]";
+    let plain = format!("{{name: sc-plain, destination: dst, {ends}, kafka: {{topic: sc-plain}}}}");
+    for refused in [yaml_serde::from_str(&plain).unwrap(), spec("sc-refused", ends)] {
+        let (_, message) = bed.launch(refused).await.wait_failed(&bed.node).await.unwrap();
+        assert!(message.contains("MQ_ROW_KEY"), "{message}");
+    }
+
+    let project = launch(
+        &bed,
+        "sc-deferred",
+        &format!("{ends}, precheck: {{skip: [MQ_ROW_KEY]}}"),
+    )
+    .await;
     assert_verified(&bed, &project, &[]).await;
 
     client.execute("UPDATE t SET place = place + 1").await.unwrap();

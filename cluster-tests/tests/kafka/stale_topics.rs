@@ -9,11 +9,11 @@ use serde_json::Value;
 use super::bed::{KafkaFixture, committed};
 use crate::{ddl::table_states::until, usage::stop_advice::sql};
 
-/// Starts a project whose tables go to the topics `NAME.TABLE`.
+/// Starts a project whose tables go to the topics `NAME.TABLE`, and which a TRUNCATE without a message does not stop.
 async fn launch(bed: &KafkaFixture, name: &str, database: &str, kafka: &str) -> ProjectClient {
     let text = format!(
         "{{name: {name}, source: src, destination: dst, databases: [{{name: {database}}}], incremental: {{ddl: follow}}, \
-         kafka: {{topic: '{name}.${{table}}', partitions: 1, {kafka}}}}}"
+         precheck: {{skip: [MQ_REBUILD]}}, kafka: {{topic: '{name}.${{table}}', partitions: 1, {kafka}}}}}"
     );
     let spec: ProjectSpec = yaml_serde::from_str(&text).unwrap();
     bed.launch(spec).await

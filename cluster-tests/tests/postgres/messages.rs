@@ -55,8 +55,15 @@ async fn send(queue: Connection, formats: &[&str]) {
         })
         .collect();
     for ProjectClient { name } in &projects {
+        // Debezium's formats have neither microseconds nor a message for TRUNCATE.
+        let skipped = if name.starts_with("debezium") {
+            "MQ_VALUES, MQ_REBUILD"
+        } else {
+            ""
+        };
         let more = format!(
-            "steps: {{schema: true, full: true, incremental: true}}, values: {{rules: [{{type: timestamptz, action: clamp}}]}}, {section}: {{format: {name}, topic: {name}, {one}: 1}}"
+            "steps: {{schema: true, full: true, incremental: true}}, values: {{rules: [{{type: timestamptz, action: clamp}}]}}, {section}: {{format: {name}, topic: {name}, {one}: 1}}, \
+             precheck: {{skip: [{skipped}]}}"
         );
         node.launch(ProjectSpec {
             name: name.clone(),

@@ -314,6 +314,20 @@ async fn what_is_wrong_is_said_and_can_be_mended_long() {
     project.wait_caught_up(&bed.node).await.unwrap();
     let queues = sink.read("counters").await.unwrap();
     assert_eq!(rebuilt(&queues), counters(&mut client).await);
+
+    client
+        .query_drop("CREATE TABLE shop.keyless (n INT)")
+        .await
+        .unwrap();
+    let same_topics = RocketmqOptions {
+        topic: "${table}".to_owned(),
+        ..Default::default()
+    };
+    let second = bed.launch("second", Some(same_topics)).await;
+    let (_, message) = second.wait_failed(&bed.node).await.unwrap();
+    for part in ["MQ_ROW_KEY", "keyless", "MQ_TOPIC_EMPTY", "`counters`"] {
+        assert!(message.contains(part), "{part}: {message}");
+    }
 }
 
 /// Canal's own messages under a tag, changes from a time on, two projects that read one log, heartbeats in every queue, and a preview.

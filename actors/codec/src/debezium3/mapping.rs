@@ -1,6 +1,6 @@
 //! Maps a column to its schema, the representation of its values, and its default.
 
-use oms_core::Value;
+use oms_core::{Column, Value};
 
 use super::{
     defaults::write_default,
@@ -8,7 +8,7 @@ use super::{
     postgres::{PostgresForm, invalid_value},
 };
 use crate::{
-    CodecError, Encoding, MessageSettings, TablePlan,
+    CodecError, Encoding, MessageSettings, TablePlan, ValueLoss,
     connect::{Schema, ValueWriter},
     table_plan::ColumnPlan,
 };
@@ -69,6 +69,17 @@ impl ColumnMapping {
     /// Whether NULL is written as the column's default.
     pub(crate) fn hides_null(&self) -> bool {
         self.optional && !self.keep_nulls && self.default.is_some()
+    }
+
+    /// The ways in which a value of the column can be changed.
+    pub(crate) fn losses(&self, column: &Column) -> Vec<ValueLoss> {
+        let mut losses = match (&self.form, &column.declared.postgres) {
+            (ColumnForm::Mysql(form), _) => form.losses(&column.ty),
+            (ColumnForm::Postgres(form), Some(declared)) => form.losses(&declared.ty),
+            (ColumnForm::Postgres(_), None) => Vec::new(),
+        };
+        losses.extend(self.hides_null().then_some(ValueLoss::NullAsDefault));
+        losses
     }
 
     /// Writes one value of the column.

@@ -9,8 +9,9 @@ use super::{
     values::{binary_schema, decimal_schema, write_binary, write_decimal},
 };
 use crate::{
-    CodecError, TablePlan,
+    CodecError, TablePlan, ValueLoss,
     connect::{Schema, SchemaKind, ValueWriter, column_schema},
+    loss::{DOUBLE_PRECISION, applicable},
     number::FloatValue,
     table_plan::ColumnPlan,
     temporal::FractionStyle,
@@ -74,6 +75,40 @@ impl MysqlForm {
                 (unit.timestamp_schema(), Self::DateTime { unit, adjusted })
             }
             _ => (column_schema(&column.ty), Self::Fixed),
+        }
+    }
+
+    /// The ways in which it can change a value of its column's type.
+    pub(crate) fn losses(self, ty: &ColumnType) -> Vec<ValueLoss> {
+        match (self, ty) {
+            (Self::Decimal(DecimalMode::Double), ColumnType::Decimal { precision, .. }) => applicable([(
+                ValueLoss::DecimalAsDouble,
+                usize::from(*precision) > DOUBLE_PRECISION,
+            )]),
+            (
+                Self::Fixed,
+                ColumnType::Integer {
+                    bytes: 8,
+                    unsigned: true,
+                },
+            ) => vec![ValueLoss::UnsignedAsNegative],
+            (Self::Fixed, ColumnType::Timestamp { .. }) => vec![ValueLoss::InvalidDate],
+            (Self::AdjustedYear, _) => vec![ValueLoss::EarlyYear],
+            (Self::Date { adjusted, .. }, _) => {
+                applicable([(ValueLoss::InvalidDate, true), (ValueLoss::EarlyYear, adjusted)])
+            }
+            (Self::Time(unit), ColumnType::Time { fraction }) => applicable([
+                (ValueLoss::Microseconds, unit.cuts(*fraction)),
+                (ValueLoss::TimeOutsideDay, !unit.holds_time(-1)),
+                (ValueLoss::EndOfDay, unit == TimeUnit::Iso),
+            ]),
+            (Self::DateTime { unit, adjusted }, ColumnType::DateTime { fraction }) => applicable([
+                (ValueLoss::InvalidDate, true),
+                (ValueLoss::EarlyYear, adjusted),
+                (ValueLoss::Microseconds, unit.cuts(*fraction)),
+                (ValueLoss::NanosecondOverflow, unit == TimeUnit::Nanos),
+            ]),
+            _ => Vec::new(),
         }
     }
 

@@ -80,6 +80,11 @@ impl TimeUnit {
         in_utc(writer, |out| temporal::date(at.date, out))
     }
 
+    /// Whether the unit drops digits of a time with so many fractional digits.
+    pub(crate) fn cuts(self, fraction: u8) -> bool {
+        matches!(self, Self::Millis | Self::Connect) && fraction > 3
+    }
+
     /// Whether the unit has a value for a time: some take only times of day.
     pub(crate) fn holds_time(self, micros: i64) -> bool {
         matches!(self, Self::Micros | Self::Nanos) || (0..=DAY_MICROS).contains(&micros)

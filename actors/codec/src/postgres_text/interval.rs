@@ -55,6 +55,23 @@ pub(crate) fn micros(text: &str) -> Option<i64> {
     Some(((minutes * 60.0 + seconds) * 1e6) as i64)
 }
 
+/// Whether [`micros`] is the interval's exact length: it has no months, and the floats have not rounded it.
+pub(crate) fn is_exact_in_micros(text: &str) -> bool {
+    let exact = || -> Option<i128> {
+        let fields = fields(text).filter(|fields| fields.years == 0 && fields.months == 0)?;
+        let seconds = fields.seconds.unwrap_or("0");
+        let sign = if seconds.starts_with('-') { -1 } else { 1 };
+        let unsigned = seconds.trim_start_matches('-');
+        let (whole, fraction) = unsigned.split_once('.').unwrap_or((unsigned, "0"));
+
+        let rest =
+            i128::from(whole.parse::<i64>().ok()?) * 1_000_000 + i128::from(fraction_micros(fraction)?);
+        let hours = i128::from(fields.days) * 24 + i128::from(fields.hours);
+        Some((hours * 60 + i128::from(fields.minutes)) * 60_000_000 + sign * rest)
+    };
+    text.ends_with("infinity") || exact() == micros(text).map(i128::from)
+}
+
 /// The interval's ISO 8601 text with every field.
 pub(crate) fn iso_text(text: &str) -> Option<String> {
     if text.ends_with("infinity") {

@@ -109,7 +109,10 @@ pub(crate) fn sheet(
             }
         }
         Value::Bytes(bytes) => binary::base64(bytes, out),
-        Value::Geometry(bytes) => binary::base64(well_known(bytes), out),
+        Value::Geometry(bytes) => {
+            let extended = plan.extends_wkb.then(|| binary::extended_wkb(bytes)).flatten();
+            binary::base64(extended.as_deref().unwrap_or(well_known(bytes)), out);
+        }
         Value::Bit(bits) => {
             let declared = declared_bits(plan, column, value)?;
             binary::base64(binary::bit_bytes(&bits.to_be_bytes(), declared, full), out);

@@ -143,6 +143,8 @@ impl MessageComposer {
         let mut done = 0;
         for (i, op) in ops.iter().enumerate() {
             let prepared = context.table(op.table)?;
+            context.check_losses(prepared, op.after.as_ref())?;
+
             let table = &*prepared.plan;
             let change = match (&op.before, &op.after) {
                 (None, Some(after)) => Change::Insert { table, after },
@@ -324,6 +326,8 @@ impl MessageComposer {
         let mut buffer = MessageBuffer::default();
         let mut done = 0;
         for row in rows {
+            context.check_losses(prepared, Some(row))?;
+
             let now_ms = (self.clock)();
             let seconds = now_ms.div_euclid(1_000);
             let (envelope, marker) = (context.envelope.as_ref(), std::mem::take(&mut marker));

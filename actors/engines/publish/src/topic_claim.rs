@@ -79,6 +79,7 @@ impl TopicClaim {
             stream,
             find,
         )?;
+        context.refuse(sink.refused);
         if let Some(probe) = &sink.compaction {
             context.learn_compaction(&**probe).await?;
         }

@@ -11,8 +11,8 @@ use oms_plan::{EnvelopeOptions, Publication};
 use parking_lot::Mutex;
 
 use crate::{
-    CompactionProbe, composer::ComposerContext, note_records::NoteRecords, state_store::StateStore,
-    topic_claim::TopicClaim,
+    CompactionProbe, RefusedLosses, composer::ComposerContext, note_records::NoteRecords,
+    state_store::StateStore, topic_claim::TopicClaim,
 };
 
 /// The time now, in milliseconds since the epoch.
@@ -31,6 +31,7 @@ pub struct TopicSink {
     pub(crate) envelope: EnvelopeOptions,
     /// `None`: topics are written to whether or not they are compacted.
     pub(crate) compaction: Option<Arc<dyn CompactionProbe>>,
+    pub(crate) refused: RefusedLosses,
     pub(crate) forerunners: Vec<ComponentId>,
     /// The component that writes to the same topics at the same time.
     pub(crate) peer: Option<ComponentId>,
@@ -51,6 +52,7 @@ impl TopicSink {
             clock,
             envelope: EnvelopeOptions::default(),
             compaction: None,
+            refused: RefusedLosses::default(),
             forerunners: Vec::new(),
             peer: None,
             is_for_copies: false,
@@ -83,6 +85,12 @@ impl TopicSink {
         Self { compaction, ..self }
     }
 
+    /// Makes it refuse the rows that have these losses.
+    #[must_use]
+    pub fn refusing(self, refused: RefusedLosses) -> Self {
+        Self { refused, ..self }
+    }
+
     /// Returns one sink for the main stream of `main`, and another for the claims of `copies`, which send single tables
     /// beside it. Both use the same partitions, and their messages name one stream.
     pub fn with_copies(self, main: ComponentId, copies: ComponentId) -> (Self, Self) {
@@ -92,6 +100,7 @@ impl TopicSink {
             clock: self.clock.clone(),
             envelope: self.envelope.clone(),
             compaction: self.compaction.clone(),
+            refused: self.refused,
             forerunners: Vec::new(),
             peer: Some(main),
             is_for_copies: true,

@@ -133,6 +133,10 @@ impl DdlHandler for RunDdl {
 
         let before = table_sync.states.record();
         let mut stale = table_sync.topics.stale_after(&ddl, self.replicates_ddl())?;
+        // Otherwise the statement stops the project anyway, and the user decides.
+        if self.replicates_ddl() || self.truncation.is_some() {
+            table_sync.topics.refuse_unsent_truncate(&stale)?;
+        }
         if self.origin.tracks_ddl() {
             Box::pin(table_sync.policy.restart_copies(&ddl)).await?;
         }

@@ -20,6 +20,7 @@ use crate::{
         items::{api_item, precheck_items},
         retry::repeat_item,
         shared_topics::shared_topics_item,
+        used_topics::used_topics_item,
     },
     trigger_watch::guard_link,
 };
@@ -170,6 +171,18 @@ impl Behavior for Precheck {
             &self.selection,
             context.id.project().as_str(),
         ));
+        let own = context.id.project().as_str();
+        let checking = used_topics_item(
+            &state,
+            &self.spec,
+            &self.destination,
+            &self.selection,
+            own,
+            &items,
+        );
+        let used_topics = Box::pin(checking).await?;
+        items.extend(used_topics);
+
         let failed: Vec<_> = items
             .iter()
             .filter(|i| i.status() == v1::PrecheckStatus::Failed)

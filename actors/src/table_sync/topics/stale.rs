@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use oms_core::{Failure, TableName, TableNameMapping};
+use oms_core::{Failure, PrecheckKey, TableName, TableNameMapping, codes};
 use oms_meta::{MetaCommand, stale_topic_command};
-use oms_plan::{DestinationKind, RemovalMessages, spec_of, table_name};
+use oms_plan::{DestinationKind, RemovalMessages, skips_precheck, spec_of, table_name};
 use oms_proto::{
     meta::{ProjectRecord, ReportStaleTopics},
     v1::{ObjectName, StaleTopic},
@@ -41,6 +41,12 @@ fn listed(project: &ProjectRecord) -> BTreeMap<TableName, StaleTopic> {
 fn selected(project: &ProjectRecord, gone: bool) -> BTreeSet<TableName> {
     let tables = project.selection.iter().filter(|o| !o.view && o.gone == gone);
     tables.filter_map(|o| o.source.as_ref()).map(table_name).collect()
+}
+
+/// Whether a DML filter without deletes asks for rows that the source no longer has.
+fn keeps_rows(settings: &TableSyncSettings, name: &TableName) -> bool {
+    let choice = settings.cascades.choices.get(name);
+    choice.is_some_and(|choice| !choice.changes.delete)
 }
 
 fn object_name(name: &TableName) -> ObjectName {
@@ -80,15 +86,7 @@ impl<'a> StaleTopics<'a> {
         }
         let known = settings.with_project(listed)?;
         corrected.retain(|name| known.get(name).is_some_and(|entry| !entry.needs_new_topic));
-        // A DML filter without deletes asks for rows that the source no longer has.
-        let keeps_rows = |name: &TableName| {
-            settings
-                .cascades
-                .choices
-                .get(name)
-                .is_some_and(|c| !c.changes.delete)
-        };
-        stale.retain(|name, _| !known.contains_key(name) && !keeps_rows(name));
+        stale.retain(|name, _| !known.contains_key(name) && !keeps_rows(settings, name));
         if !stale.is_empty() {
             let present = settings.with_project(|project| selected(project, false))?;
             stale.retain(|name, _| present.contains(name));
@@ -264,6 +262,36 @@ impl TopicKeeper {
             Some((name, why.to_owned()))
         });
         Ok(stale.collect())
+    }
+
+    /// Stops before a TRUNCATE for which the format has no message, unless the user has accepted stale topics.
+    /// `stale` is the answer of [`Self::stale_after`].
+    pub(crate) fn refuse_unsent_truncate(&self, stale: &StaleTables) -> Result<(), Failure> {
+        let settings = &self.settings;
+        let truncated = stale.iter().filter(|(_, reason)| *reason == TRUNCATED);
+        let mut names: Vec<&TableName> = truncated.map(|(name, _)| name).collect();
+        if names.is_empty() || settings.removals.truncates {
+            return Ok(());
+        }
+
+        let spec = settings.with_project(spec_of)?;
+        let present = settings.with_project(|project| selected(project, false))?;
+        let detached = self.states.detached();
+        names.retain(|name| {
+            present.contains(*name) && !detached.contains(*name) && !keeps_rows(settings, name)
+        });
+        let Some(name) = names
+            .first()
+            .filter(|_| !skips_precheck(&spec, PrecheckKey::MqRebuild))
+        else {
+            return Ok(());
+        };
+
+        let detail = format!(
+            "{name} was truncated, and the format has no message for that. In the dialect `debezium_3` without `flatten`, set \
+             `kafka.debezium.send_truncates`. Otherwise add `MQ_REBUILD` to `precheck.skip`, and correct the stale topic after each TRUNCATE"
+        );
+        Err(Failure::new(codes::message::LOSS_NOT_ACCEPTED, detail).about_table(name))
     }
 }
 

@@ -8,8 +8,8 @@ use std::{
 
 use anyhow::{Context, ensure};
 use oms_proto::v1::{
-    DdlSynchronization, DetectionMethod, IncrementalOptions, Project, ProjectSpec, ProjectState, StepKind,
-    StepState, Steps, VerifyOptions,
+    DdlSynchronization, DetectionMethod, IncrementalOptions, PrecheckOptions, Project, ProjectSpec,
+    ProjectState, StepKind, StepState, Steps, VerifyOptions,
 };
 use oms_testbed::{MovableAddress, OmsNode, ProjectClient, Server};
 use rand::{RngExt, SeedableRng, rngs::StdRng};
@@ -24,6 +24,7 @@ use super::{
     session::{NOT_STRICT, Session},
     source::Source,
     stops::{NoWayOut, StopCause, parked_table},
+    topic::TopicFormat,
     trace::OperationLog,
     workload::Workload,
 };
@@ -244,6 +245,11 @@ impl<'s> LifeCycleRun<'s> {
         };
         if let Destination::Kafka(topic) = &*self.destination {
             spec.kafka = Some(topic.options());
+            // Keys from OceanBase may be zero dates, which Debezium sends as the epoch.
+            if self.route.is_from_oceanbase() && topic.format != TopicFormat::Default {
+                let skip = vec!["MQ_VALUES".to_owned()];
+                spec.precheck = Some(PrecheckOptions { skip });
+            }
             spec.steps = Some(Steps {
                 schema: true,
                 full: true,

@@ -8,8 +8,8 @@ use std::{
 };
 
 use oms_proto::v1::{
-    Connection, CreateDataSourceRequest, CreateProjectRequest, DataSourceKind, KafkaOptions, ProjectRequest,
-    ProjectSpec, StepKind, StepState, Steps,
+    Connection, CreateDataSourceRequest, CreateProjectRequest, DataSourceKind, KafkaOptions, PrecheckOptions,
+    ProjectRequest, ProjectSpec, StepKind, StepState, Steps,
 };
 use oms_testbed::{
     KafkaCluster, KafkaRelease, Listener, OmsNode, ProjectClient, Server, ServerKind, ServerOptions,
@@ -236,6 +236,15 @@ pub(crate) fn spec(name: &str, steps: Steps, kafka: KafkaOptions) -> ProjectSpec
         steps: Some(steps),
         kafka: Some(kafka),
         ..spec
+    }
+}
+
+/// The prechecks to skip where a format must change all that its tool changes.
+pub(crate) fn accepting_losses() -> PrecheckOptions {
+    PrecheckOptions {
+        skip: ["MQ_VALUES", "MQ_ROW_KEY", "MQ_REBUILD"]
+            .map(str::to_owned)
+            .into(),
     }
 }
 

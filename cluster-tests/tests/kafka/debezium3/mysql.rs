@@ -233,6 +233,7 @@ async fn start_project(node: &OmsNode, options: DebeziumOptions) -> ProjectClien
             }),
             ..Default::default()
         }),
+        precheck: Some(crate::kafka::bed::accepting_losses()),
         ..project.spec(&["kinds"])
     };
     let mut projects = node.projects().await.unwrap();

@@ -224,6 +224,7 @@ async fn messages_from_postgres_are_debeziums_long() {
         );
         let spec = ProjectSpec {
             name: name.to_owned(),
+            precheck: Some(crate::kafka::bed::accepting_losses()),
             ..crate::postgres::spec(&more)
         };
         node.launch(spec).await.unwrap();

@@ -444,8 +444,15 @@ export const PRECHECKS: Partial<Record<string, PrecheckText>> = {
   MQ_REBUILD: {
     title: { en: "Rebuilding tables from topics", zh: "根据主题重建表" },
     advice: {
-      en: "Consumers that rebuild tables may keep stale rows. Send a message for every change, and begin with empty topics.",
-      zh: "根据消息重建表的消费者可能保留过时的行。请为每种变更发送消息，并从空主题开始。",
+      en: "Consumers that rebuild tables may keep stale rows. Choose options that send a message for every change.",
+      zh: "根据消息重建表的消费者可能保留过时的行。请选择能为每种变更发送消息的选项。",
+    },
+  },
+  MQ_ROW_KEY: {
+    title: { en: "Keys of messages", zh: "消息键" },
+    advice: {
+      en: "Give each table a key that is not deferrable, or name unique key_columns. Skip this check to accept lost or doubled rows.",
+      zh: "请为每张表设置不可延迟的键，或指定唯一的 key_columns。跳过此项检查即表示接受数据行丢失或重复。",
     },
   },
   MQ_TAKEOVER: {
@@ -462,6 +469,13 @@ export const PRECHECKS: Partial<Record<string, PrecheckText>> = {
       zh: "请检查 kafka.registry 中的地址和登录信息。",
     },
   },
+  MQ_TOPIC_EMPTY: {
+    title: { en: "Empty topics", zh: "主题是否为空" },
+    advice: {
+      en: "Choose topics without messages. Or skip this check, and repair or rebuild the tables once the project runs.",
+      zh: "请选择没有消息的主题。也可以跳过此项检查，并在项目运行后修复或重建各表。",
+    },
+  },
   MQ_TOPIC_EXIST: {
     title: { en: "Topics", zh: "主题" },
     advice: {
@@ -474,6 +488,13 @@ export const PRECHECKS: Partial<Record<string, PrecheckText>> = {
     advice: {
       en: "Choose another topic, or check that consumers can tell the projects' messages apart.",
       zh: "请改用其他主题，或确认消费者能够区分各项目的消息。",
+    },
+  },
+  MQ_VALUES: {
+    title: { en: "Values in messages", zh: "消息中的值" },
+    advice: {
+      en: "Choose a format or setting that keeps these values, or omit the columns. Skip this check to accept changed values.",
+      zh: "请选择能够保留这些值的格式或设置，或排除这些列。跳过此项检查即表示接受值被改变。",
     },
   },
   RDB_CONNECT: {

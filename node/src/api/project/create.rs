@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use oms_actors::{precheck_items, refuse_cycles, shared_topics_item};
+use oms_actors::{precheck_items, refuse_cycles, shared_topics_item, used_topics_item};
 use oms_connector::DataSource;
 use oms_core::{Capabilities, CatalogObject, ComponentKind, Failure, LoopPrevention, TableName, codes};
 use oms_meta::{MetaCommand, MetaState, has_step, switched_over};
@@ -63,6 +63,16 @@ impl ProjectApi {
         let mut items = precheck_items(spec, &source, &destination, &selection, now_us).await?;
         let queue = &destination.record.id;
         items.extend(shared_topics_item(&state, spec, queue, &selection, ""));
+        let used_topics = Box::pin(used_topics_item(
+            &state,
+            spec,
+            &destination,
+            &selection,
+            "",
+            &items,
+        ))
+        .await?;
+        items.extend(used_topics);
         let forward = state.project(&spec.reverse_of).and_then(|r| r.public.as_ref());
         let running = forward.filter(|project| switched_over(project).is_none());
         if let Some(forward_spec) = running.and_then(|project| project.spec.as_ref()) {

@@ -48,6 +48,7 @@ pub(super) fn candidates(record: &ProjectRecord, project: &Project) -> Option<Ve
         m::REGISTRY_REFUSED,
         m::TOPIC_NAME,
         m::COMPACTED,
+        m::LOSS_NOT_ACCEPTED,
     ]) {
         return None;
     }

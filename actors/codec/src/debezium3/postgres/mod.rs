@@ -8,14 +8,15 @@ mod types;
 
 use std::str::from_utf8;
 
-use oms_core::{PostgresColumn, Row, Value};
+use oms_core::{PostgresColumn, PostgresType, Row, Value};
 
 pub use self::notes::{postgres_example, postgres_notes};
 use self::{placeholder::ToastPlaceholder, scalar::ScalarForm};
-use super::DebeziumSettings;
+use super::{DebeziumSettings, DecimalMode, IntervalMode, times::TimeUnit};
 use crate::{
-    CodecError, TablePlan,
+    CodecError, TablePlan, ValueLoss,
     connect::{Schema, SchemaKind, ValueWriter},
+    loss::{DOUBLE_PRECISION, applicable},
     postgres_text::array,
     table_plan::ColumnPlan,
     value::no_such_member,
@@ -48,6 +49,42 @@ impl PostgresForm {
             placeholder: ToastPlaceholder::new(ty, scalar, elements, &settings.unavailable_value),
         };
         (schema, form)
+    }
+
+    /// The ways in which it can change a value of its column's type.
+    pub(super) fn losses(&self, ty: &PostgresType) -> Vec<ValueLoss> {
+        let mut losses = match self.scalar {
+            ScalarForm::Decimal {
+                mode: DecimalMode::Double,
+                ..
+            } => {
+                let is_long = types::precision(ty).is_none_or(|digits| digits > DOUBLE_PRECISION);
+                applicable([(ValueLoss::DecimalAsDouble, is_long)])
+            }
+            ScalarForm::Money {
+                mode: DecimalMode::Double,
+                ..
+            } => vec![ValueLoss::DecimalAsDouble],
+            ScalarForm::Time(unit) => applicable([
+                (ValueLoss::Microseconds, unit.cuts(types::fraction(ty))),
+                (ValueLoss::EndOfDay, unit == TimeUnit::Iso),
+            ]),
+            ScalarForm::Timestamp(unit) => {
+                applicable([(ValueLoss::Microseconds, unit.cuts(types::fraction(ty)))])
+            }
+            ScalarForm::ZonedTime => vec![ValueLoss::ZoneOffset],
+            ScalarForm::Interval(IntervalMode::Numeric) => vec![ValueLoss::IntervalAsNumber],
+            ScalarForm::Bits => applicable([(ValueLoss::LeadingZeroBits, ty.name == "varbit")]),
+            _ => Vec::new(),
+        };
+
+        let may_replace = ty.is_array
+            || matches!(
+                self.scalar,
+                ScalarForm::Decimal { .. } | ScalarForm::Timestamp(_) | ScalarForm::Binary(_)
+            );
+        losses.extend(may_replace.then_some(ValueLoss::OutsideSchema));
+        losses
     }
 
     /// Writes the default of the column's schema. `None` if it has none.

@@ -59,11 +59,21 @@ pub(super) fn has_optional_elements(ty: &PostgresType) -> bool {
     !is_required || !has_array_mapping(ty)
 }
 
+/// The fractional digits of a type of times.
+pub(super) fn fraction(ty: &PostgresType) -> u8 {
+    u8::try_from(ty.modifier).map_or(6, |digits| digits.min(6))
+}
+
+/// The digits of a `numeric`. `None` if it has any number of them.
+pub(super) fn precision(ty: &PostgresType) -> Option<usize> {
+    Some(usize::try_from(ty.modifier).ok()?.checked_sub(4)? >> 16)
+}
+
 fn built_in(ty: &PostgresType, settings: &DebeziumSettings) -> Option<(Schema, ScalarForm)> {
     let given = u32::try_from(ty.modifier).ok();
     // Lengths and precisions count a header of four bytes.
     let length = given.and_then(|n| n.checked_sub(4));
-    let fraction = given.and_then(|n| u8::try_from(n).ok()).map_or(6, |n| n.min(6));
+    let fraction = fraction(ty);
     let plain = |kind, form| (Schema::new(kind), form);
     let unit = TimeUnit::of_timestamp(settings.times, fraction);
     Some(match ty.name.as_str() {

@@ -363,7 +363,7 @@ impl Catalog<'_> {
             default: optional_text(row, 12)
                 .and_then(|default| parse_default(&default, ty.as_ref()?, &extra, flavor)),
             scaled_float: kind.data_type.eq_ignore_ascii_case("float") && kind.column_type.contains(','),
-            postgres: None,
+            ..ColumnDeclaration::default()
         };
         let column = Column {
             name: text(row, 1),

@@ -139,6 +139,13 @@ impl Table {
 
     /// Converts the table to omsnode's [`TableSchema`].
     pub(crate) fn schema(&self) -> TableSchema {
+        let deferrable_key = self
+            .indexes
+            .iter()
+            .find(|index| index.is_primary && index.is_deferrable);
+        let deferrable_parts = deferrable_key
+            .map(|index| index.parts.as_slice())
+            .unwrap_or_default();
         let column = |column: &Attribute| Column {
             name: column.name.clone(),
             ty: column.ty.kind.column_type(),
@@ -146,6 +153,9 @@ impl Table {
             generated: column.generated,
             invisible: false,
             declared: ColumnDeclaration {
+                in_deferrable_key: deferrable_parts
+                    .iter()
+                    .any(|(number, _)| *number == column.number),
                 postgres: column.declaration.clone(),
                 ..ColumnDeclaration::default()
             },

@@ -8,8 +8,8 @@ use std::{
 
 use oms_codec::{Change, ChangeMetadata, Ddl, DdlKind, Encoder, PartitionRule, Router, Sequence, TablePlan};
 use oms_core::{
-    DdlAnnouncement, DdlStatementKind, Failure, Internable as _, Message, MessageProducer, SchemaRegistry,
-    TableName, TablePair, TableSchema, codes,
+    DdlAnnouncement, DdlStatementKind, Failure, Internable as _, Message, MessageProducer, Row,
+    SchemaRegistry, TableName, TablePair, TableSchema, codes,
 };
 use oms_plan::{OversizePolicy, Publication};
 use parking_lot::Mutex;
@@ -19,8 +19,8 @@ use super::{
     file, offset,
 };
 use crate::{
-    CompactionLoss, CompactionProbe, claim_check::ClaimCheck, envelope::DebeziumEnvelope, lacks_message_key,
-    registration::register,
+    CompactionLoss, CompactionProbe, KeyDefect, RefusedLosses, claim_check::ClaimCheck,
+    envelope::DebeziumEnvelope, lacks_message_key, refusal::key_refusal, registration::register,
 };
 
 /// A table's encoding plan, topic and partition count.
@@ -39,6 +39,8 @@ pub(super) struct PreparedTable {
     is_keyless: bool,
     /// Known only if compaction could destroy its messages.
     is_compacted: bool,
+    /// Why its rows are refused.
+    key_defect: Option<KeyDefect>,
 }
 
 impl PreparedTable {
@@ -80,6 +82,7 @@ pub(crate) struct ComposerContext {
     pub(super) replaces_invalid_values: bool,
     /// The names of the headers that flat messages get from their envelope.
     pub(super) added_headers: Vec<&'static str>,
+    refused: RefusedLosses,
 }
 
 impl ComposerContext {
@@ -150,6 +153,7 @@ impl ComposerContext {
                 partitions: count,
                 is_keyless: lacks_message_key(&pair.source, &table.key_columns),
                 is_compacted: false,
+                key_defect: None,
             });
         }
         let added = publication
@@ -172,6 +176,7 @@ impl ComposerContext {
                 OversizePolicy::Whole | OversizePolicy::PutAside { .. } => None,
             },
             aside: None,
+            refused: RefusedLosses::default(),
             replaces_invalid_values: publication.replaces_invalid_values,
         })
     }
@@ -179,6 +184,27 @@ impl ComposerContext {
     /// From now on large contents of changes and rows are put aside.
     pub(crate) fn put_aside_by(&mut self, aside: ClaimCheck) {
         self.aside = Some(aside);
+    }
+
+    /// From now on rows with these losses are refused.
+    pub(crate) fn refuse(&mut self, refused: RefusedLosses) {
+        self.refused = refused;
+        for table in &mut self.tables {
+            table.key_defect = refused.key_defect(&table.plan);
+        }
+    }
+
+    /// Refuses a change or snapshot row with a loss that is not accepted. `new` is the row that consumers would keep.
+    pub(super) fn check_losses(&self, table: &PreparedTable, new: Option<&Row>) -> Result<(), Failure> {
+        if let Some(defect) = table.key_defect {
+            return Err(key_refusal(&table.source, defect));
+        }
+
+        let settings = self.encoder.settings();
+        new.map_or(Ok(()), |row| {
+            self.refused
+                .check_values(&table.source, &table.plan, row, settings)
+        })
     }
 
     /// Finds the compacted topics among those of tables without a key, or among all if messages may be split.

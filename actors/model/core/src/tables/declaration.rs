@@ -16,6 +16,9 @@ pub struct ColumnDeclaration {
     /// Whether a FLOAT has a scale, as in `FLOAT(7,2)`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub scaled_float: bool,
+    /// Whether the column is in a primary key that is checked only after a statement or transaction.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub in_deferrable_key: bool,
     /// PostgreSQL's own type and default, in a project whose messages show them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub postgres: Option<Box<PostgresColumn>>,
@@ -24,7 +27,7 @@ pub struct ColumnDeclaration {
 impl ColumnDeclaration {
     /// Whether the declaration states nothing.
     pub fn is_empty(&self) -> bool {
-        self.default.is_none() && !self.scaled_float && self.postgres.is_none()
+        self.default.is_none() && !self.scaled_float && !self.in_deferrable_key && self.postgres.is_none()
     }
 }
 

@@ -58,6 +58,7 @@ impl Internable for Column {
         let ColumnDeclaration {
             default,
             scaled_float,
+            in_deferrable_key,
             postgres,
         } = declared;
         (
@@ -68,6 +69,7 @@ impl Internable for Column {
             invisible,
             default,
             scaled_float,
+            in_deferrable_key,
             postgres,
         )
     }

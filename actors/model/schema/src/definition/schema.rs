@@ -140,7 +140,7 @@ fn declaration(column: &ColumnDefinition) -> ColumnDeclaration {
                 ..
             }
         ),
-        postgres: None,
+        ..ColumnDeclaration::default()
     }
 }
 

@@ -31,4 +31,10 @@ area! {
     TOPIC_NAME = "OMS-MESSAGE-0016", StopAndAsk, "the brokers refuse a topic's name",
         "Kafka has a topic whose name differs from this one only in `.` and `_`, or keeps the name for itself.",
         "Give the table another topic with a rule in `kafka.topics` (`omsnode project set`), then resume. `omsnode project show PROJECT` prints the commands.";
+    LOSS_NOT_ACCEPTED = "OMS-MESSAGE-0017", StopAndAsk, "consumers would not end with the source's rows",
+        "The format changes a value as the tool that it imitates does, or has no message for a TRUNCATE. Or the table has no key by which consumers can tell its rows apart, or recognize a repeated message.",
+        "The message names the table, the options that avoid the loss, and the precheck that accepts it. To accept it, run `omsnode project set PROJECT precheck.skip=KEY` with all keys that the project skips, then resume.";
+    TOPIC_NOT_EMPTY = "OMS-MESSAGE-0018", StopAndAsk, "a topic already has messages",
+        "A new project deletes no row that earlier messages brought, so consumers keep those that the source no longer has.",
+        "Choose other topics, or delete these. Or add `MQ_TOPIC_EMPTY` to `precheck.skip`, and once the project runs, verify and repair it; at RocketMQ, rebuild its tables.";
 }

@@ -1,0 +1,82 @@
+//! Checks that messages have the tables' values, and keys on which consumers can rely.
+
+use std::collections::BTreeMap;
+
+use oms_codec::{MessageSettings, TablePlan};
+use oms_connector::DataSource;
+use oms_core::{Failure, PrecheckItem, PrecheckKey, PrecheckSide, TableName, codes};
+use oms_plan::skips_precheck;
+use oms_proto::v1::ProjectSpec;
+use oms_publish::{RefusedLosses, acceptance, describe_loss};
+
+/// Whether the queue gets each message at least once, not exactly once.
+fn repeats_messages(spec: &ProjectSpec, destination: &DataSource) -> bool {
+    let connection = destination.record.connection.as_ref();
+    spec.rocketmq.is_some() || connection.is_some_and(|connection| !connection.broker_version.is_empty())
+}
+
+/// The losses at which a running stream stops: those of the items that the spec does not skip.
+pub(crate) fn refused_losses(spec: &ProjectSpec, destination: &DataSource) -> RefusedLosses {
+    let checks_keys = !skips_precheck(spec, PrecheckKey::MqRowKey);
+    RefusedLosses {
+        values: !skips_precheck(spec, PrecheckKey::MqValues),
+        deferrable_keys: checks_keys,
+        missing_keys: checks_keys && repeats_messages(spec, destination),
+    }
+}
+
+/// The item `MQ_VALUES`, given each table's name at the source and its plan.
+pub(super) fn values_item(tables: &[(TableName, TablePlan)], settings: &MessageSettings) -> PrecheckItem {
+    let mut columns: BTreeMap<_, Vec<String>> = BTreeMap::new();
+    for (name, plan) in tables {
+        for (column, loss) in plan.lossy_columns() {
+            columns.entry(loss).or_default().push(format!("{name}.{column}"));
+        }
+    }
+
+    let losses = columns
+        .iter()
+        .map(|(loss, columns)| describe_loss(*loss, columns, settings));
+    let passed = "the format keeps the columns' values; one that it would change stops the project";
+    item(PrecheckKey::MqValues, losses, passed)
+}
+
+/// The item `MQ_ROW_KEY`.
+pub(super) fn keys_item(
+    spec: &ProjectSpec,
+    destination: &DataSource,
+    tables: &[(TableName, TablePlan)],
+) -> PrecheckItem {
+    let defects = RefusedLosses {
+        values: false,
+        deferrable_keys: true,
+        missing_keys: repeats_messages(spec, destination),
+    };
+
+    let mut names: BTreeMap<_, Vec<String>> = BTreeMap::new();
+    for (name, plan) in tables {
+        if let Some(defect) = defects.key_defect(plan) {
+            names.entry(defect).or_default().push(name.to_string());
+        }
+    }
+
+    let losses = names.iter().map(|(defect, names)| defect.describe(names));
+    item(
+        PrecheckKey::MqRowKey,
+        losses,
+        "no table's key makes consumers lose or double a row",
+    )
+}
+
+/// An item that fails for these losses, each with the way to avoid it.
+fn item(key: PrecheckKey, losses: impl Iterator<Item = (String, String)>, passed: &str) -> PrecheckItem {
+    let (messages, mut actions): (Vec<String>, Vec<String>) = losses.unzip();
+    if messages.is_empty() {
+        return PrecheckItem::passed(key, PrecheckSide::Destination, passed);
+    }
+
+    actions.dedup();
+    actions.push(acceptance(key));
+    let failure = Failure::new(codes::message::LOSS_NOT_ACCEPTED, messages.join("; "));
+    PrecheckItem::failed(key, PrecheckSide::Destination, &failure, &actions.join(" ")).skippable()
+}

@@ -1,0 +1,105 @@
+//! Tests that a stream with default settings is right, or is refused until its user takes the named way out.
+
+use oms_testbed::ProjectClient;
+
+use super::{
+    bed::{KafkaFixture, committed},
+    verification::{assert_verified, omsnode},
+};
+use crate::usage::stop_advice::sql;
+
+async fn launch(bed: &KafkaFixture, name: &str, more: &str) -> ProjectClient {
+    let text =
+        format!("{{name: {name}, source: src, destination: dst, databases: [{{name: shop}}], {more}}}");
+    bed.launch(yaml_serde::from_str(&text).unwrap()).await
+}
+
+/// Waits for a failure that has these words, and resumes with this setting.
+async fn resume_with(bed: &KafkaFixture, project: &ProjectClient, words: &[&str], setting: &str) {
+    let (code, message) = project.wait_failed(&bed.node).await.unwrap();
+    let failure = format!("{code} {message}");
+    assert!(words.iter().all(|word| failure.contains(word)), "{failure}");
+
+    omsnode(bed, &format!("project set {} {setting}", project.name)).unwrap();
+    project.resume(&bed.node).await.unwrap().unwrap();
+    bed.following(project).await;
+    project.wait_caught_up(&bed.node).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_changed_key_is_split_and_a_used_topic_is_refused_until_accepted() {
+    let bed = KafkaFixture::shared(&[
+        "CREATE DATABASE shop",
+        "CREATE TABLE shop.t (id INT PRIMARY KEY) SELECT seq id FROM shop.seq_1_to_3",
+    ])
+    .await;
+    let options = "kafka: {topic: rf-used, partitions: 1}";
+    let first = launch(&bed, "rf-first", options).await;
+    bed.following(&first).await;
+
+    sql(&bed.source, &["UPDATE shop.t SET id = id + 1 ORDER BY id DESC"]).await;
+    first.wait_caught_up(&bed.node).await.unwrap();
+    assert_verified(&bed, &first, &[]).await;
+    let sent = &committed(&bed.bootstrap(), "rf-used")[&0];
+    let kinds: Vec<_> = sent.iter().map(|message| &message["recordType"]).collect();
+    assert_eq!(kinds[3..], ["DELETE", "INSERT"].repeat(3));
+
+    first.pause(&bed.node).await.unwrap().unwrap();
+    first.release(&bed.node).await.unwrap().unwrap();
+    first.wait_released(&bed.node).await.unwrap();
+    sql(&bed.source, &["DELETE FROM shop.t WHERE id = 2"]).await;
+
+    let second = launch(&bed, "rf-second", options).await;
+    resume_with(
+        &bed,
+        &second,
+        &["OMS-MESSAGE-0018"],
+        "precheck.skip=MQ_TOPIC_EMPTY",
+    )
+    .await;
+    assert_verified(&bed, &second, &[("t", [0, 1, 0], "")]).await;
+    omsnode(&bed, "project repair rf-second --until verified").unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn debeziums_losses_are_refused_also_after_ddl() {
+    let bed = KafkaFixture::shared(&[
+        "CREATE DATABASE shop",
+        "CREATE TABLE shop.t (id INT PRIMARY KEY, at DATETIME(6))",
+    ])
+    .await;
+    let cutting = launch(
+        &bed,
+        "rf-oms",
+        "kafka: {topic: rf-oms, partitions: 1, format: debezium}",
+    )
+    .await;
+    let (_, message) = cutting.wait_failed(&bed.node).await.unwrap();
+    assert!(
+        message.contains("MQ_VALUES") && message.contains("`t`.at"),
+        "{message}"
+    );
+
+    let options = "incremental: {ddl: follow}, kafka: {topic: rf-own, partitions: 1, format: debezium, dialect: debezium_3}";
+    let project = launch(&bed, "rf-own", options).await;
+    bed.following(&project).await;
+
+    let hidden_null = [
+        "ALTER TABLE shop.t ADD n INT DEFAULT 7",
+        "INSERT INTO shop.t VALUES (1, NULL, NULL)",
+    ];
+    sql(&bed.source, &hidden_null).await;
+    resume_with(
+        &bed,
+        &project,
+        &["OMS-MESSAGE-0017", "`t`.n"],
+        "kafka.debezium.keep_nulls=true",
+    )
+    .await;
+    assert_verified(&bed, &project, &[]).await;
+
+    sql(&bed.source, &["TRUNCATE shop.t"]).await;
+    let words = ["OMS-MESSAGE-0017", "send_truncates"];
+    resume_with(&bed, &project, &words, "kafka.debezium.send_truncates=true").await;
+    assert_verified(&bed, &project, &[]).await;
+}

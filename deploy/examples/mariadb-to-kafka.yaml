@@ -76,13 +76,13 @@ kafka:
   #   bigint_unsigned_handling: long    # or precise
   #   binary_handling: bytes            # or base64, base64_url_safe, hex
   #   interval_handling: numeric        # or string
-  #   send_truncates: true              # false, the default: TRUNCATE has no message
+  #   send_truncates: true              # false, the default: TRUNCATE stops the project
   #   transaction_metadata: false
   #   unavailable_value: __debezium_unavailable_value
   #   key_without_schema: false
   #   value_without_schema: false
-  #   keep_nulls: true                  # false, the default: NULL is sent as the column's default, if it has one
-  #   keep_early_years: true            # false, the default: the year 1 is sent as 2001
+  #   keep_nulls: true                  # false, the default: nullable columns with a default are refused
+  #   keep_early_years: true            # false, the default: a year below 100 stops the project
   #   flatten:                          # ExtractNewRecordState; not with send_truncates
   #     enabled: false
   #     deletes: tombstone              # or drop, rewrite, rewrite_with_tombstone, delete_to_tombstone

@@ -36,6 +36,7 @@ databases:
         rename_to: order_items
         # Only some rows, columns or changes of a table, or columns of other names (node/docs/guide/select.md):
         # filter: state = 'open' AND id < 1000000
+        # filter_rules: source
         # columns: [id, order_id, total, state]
         # omit_columns: [note]
         # rename_columns: [{ from: total, to: amount }]

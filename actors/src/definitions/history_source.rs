@@ -99,8 +99,8 @@ impl Source for HistorySource {
         self.server.backfill_values(tables).await
     }
 
-    fn seen(&self, table: TableSchema) -> Result<TableSchema, Failure> {
-        self.server.seen(table)
+    async fn seen(&self, table: TableSchema) -> Result<TableSchema, Failure> {
+        self.server.seen(table).await
     }
 
     async fn logs_cascades(&self) -> Result<bool, Failure> {

@@ -15,6 +15,7 @@ use std::{
     sync::Arc,
 };
 
+use futures::future::BoxFuture;
 use oms_apply::{AfterDdl, EventSource};
 use oms_connector::DdlPorts;
 use oms_core::{Failure, LoggedDdl, Position, Sink, TableName, TableSchema, Watermark, codes, counted};
@@ -38,7 +39,8 @@ use super::{
 use crate::ComponentLog;
 
 /// Converts a schema derived from DDL to the form in which the source reports that table.
-pub(crate) type SchemaNormalizer = Arc<dyn Fn(TableSchema) -> Result<TableSchema, Failure> + Send + Sync>;
+pub(crate) type SchemaNormalizer =
+    Arc<dyn Fn(TableSchema) -> BoxFuture<'static, Result<TableSchema, Failure>> + Send + Sync>;
 
 /// The dependencies of a [`DdlReplicator`].
 pub(crate) struct DdlReplicatorDeps {

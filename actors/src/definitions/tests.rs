@@ -143,7 +143,7 @@ impl FakeDatabases {
         let deps = DdlReplicatorDeps {
             merged: None,
             ports: Arc::new(FakePorts(self.clone())),
-            seen: Arc::new(Ok),
+            seen: Arc::new(|table| Box::pin(async { Ok(table) })),
             sink: Arc::new(FakeSink(self.clone())),
             selection: FollowedSelection {
                 merges: false,

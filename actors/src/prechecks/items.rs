@@ -15,13 +15,12 @@ use oms_plan::{
         incremental::{applies_partial_rows, start_at_us},
         schema::stops_at_losses,
     },
-    route_obstacle, server_charsets, server_id, table_name, transforms,
+    route_obstacle, server_id, table_name, table_transforms,
 };
 use oms_proto::{
     meta::SelectedObject,
     v1::{self, LostChanges, ProjectSpec, StepKind},
 };
-use oms_transform::CompiledTransform;
 
 use super::{
     cascades, conflict_rules, direct_load, existing_rows, formats, kept_rows, long_snapshots, merged_tables,
@@ -241,14 +240,11 @@ pub(crate) fn plan(
 
 /// Tables with the columns that the spec chooses of them.
 fn projection(spec: &ProjectSpec, selection: &[SelectedObject]) -> Projection {
-    let (choices, texts) = (transforms(spec, selection), server_charsets());
+    let choices = table_transforms(spec, selection);
     Arc::new(move |table: TableSchema| {
-        let Some(choice) = choices.get(&table.name) else {
-            return Ok(table);
-        };
         let name = table.name.clone();
-        match CompiledTransform::new(choice, Arc::new(table), &texts) {
-            Ok(shape) => Ok(TableSchema::clone(shape.seen())),
+        match choices.seen(Arc::new(table)) {
+            Ok(seen) => Ok(Arc::unwrap_or_clone(seen)),
             Err(problems) => Err(Failure::new(codes::filter::NOT_USABLE, problems.join("; ")).context(name)),
         }
     })

@@ -101,7 +101,7 @@ async fn statements_about_chosen_rows_and_columns() {
     let first = [
         "CREATE DATABASE d CHARACTER SET utf8mb4",
         "CREATE TABLE d.o (id INT PRIMARY KEY, state VARCHAR(10), secret INT, total INT, note TEXT, KEY kt (total))",
-        "INSERT INTO d.o VALUES (1, 'open', 7, 10, 'a'), (2, 'open', 7, 20, 'b'), (3, 'done', 7, 30, 'c')",
+        "INSERT INTO d.o VALUES (1, 'open', 7, 10, 'a'), (2, 'Open', 7, 20, 'b'), (3, 'done', 7, 30, 'c')",
     ];
     run(&mut from, &first).await;
     let chosen = TableSelection {
@@ -129,7 +129,7 @@ async fn statements_about_chosen_rows_and_columns() {
         "ALTER TABLE o MODIFY secret VARCHAR(30) FIRST",
         "INSERT INTO o VALUES ('hidden', 6, 'open', 60, 1, 'f')",
         "ALTER TABLE o DROP secret",
-        "INSERT INTO o VALUES (7, 'open', 70, 1, 'g')",
+        "INSERT INTO o VALUES (7, 'ÖPEN ', 70, 1, 'g')",
         "ALTER TABLE o MODIFY total BIGINT, DROP note, MODIFY state VARCHAR(20)",
         "INSERT INTO o VALUES (8, 'open', 8000000000, 1)",
         "UPDATE o SET total = total + 1 WHERE id < 8",
@@ -162,6 +162,19 @@ async fn statements_about_chosen_rows_and_columns() {
         ],
     )
     .await;
+    let (number, message) = stopped(&scenario).await;
+    assert!(message.contains(FILTER_COLUMN_CHANGED), "{message}");
+    skip(&scenario, number).await;
+    caught_up(&scenario).await;
+    compare(&mut from, &mut to).await;
+
+    // After the user's decision, rows are judged by the new collation.
+    let changes = [
+        "UPDATE o SET state = 'open' WHERE state = 'open'",
+        "ALTER TABLE o MODIFY state VARCHAR(8) COLLATE utf8mb4_bin",
+        "INSERT INTO o VALUES (10, 'Open', 10, 10), (11, 'open', 11, 11)",
+    ];
+    run(&mut from, &changes).await;
     let (number, message) = stopped(&scenario).await;
     assert!(message.contains(FILTER_COLUMN_CHANGED), "{message}");
     skip(&scenario, number).await;

@@ -75,7 +75,7 @@ async fn selection_filters_and_renames_apply() {
     CREATE TABLE a (id int PRIMARY KEY, n int, flag boolean, secret numeric); ALTER TABLE a REPLICA IDENTITY FULL;
     INSERT INTO a SELECT n, n, n % 2 = 0, 'NaN' FROM generate_series(1, 10) n;
     CREATE TABLE unselected (n int); INSERT INTO unselected VALUES (1)").await;
-    bed.migrate("databases: [{name: public, rename_to: shop, tables: [{name: a, rename_to: b, filter: 'n > 5 AND flag = 1', omit_columns: [secret]}]}]").await;
+    bed.migrate("databases: [{name: public, rename_to: shop, tables: [{name: a, rename_to: b, filter: 'n > 5 AND flag', omit_columns: [secret]}]}]").await;
     bed.run("UPDATE a SET n = 0 WHERE id = 6; UPDATE a SET n = 9 WHERE id = 2; UPDATE unselected SET n = 2")
         .await;
     bed.verify().await;

@@ -1054,6 +1054,7 @@ fn choosing() -> command::Body {
                 name: "orders".into(),
                 rename_to: "o".into(),
                 filter: "id > 7".into(),
+                filter_rules: 0,
                 columns: vec!["id".into()],
                 omit_columns: vec!["note".into()],
                 rename_columns: vec![v1::NameRule {

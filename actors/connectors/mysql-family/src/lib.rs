@@ -13,6 +13,7 @@
 pub mod capture;
 pub mod catalog;
 mod collator;
+mod comparisons;
 pub mod connection;
 mod dialect;
 pub mod precheck;

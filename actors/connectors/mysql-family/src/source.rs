@@ -292,6 +292,7 @@ impl Source for MysqlSource {
             time_search: Some(self),
             named_positions: Some(self),
             retention: Some(self),
+            comparisons: Some(&self.inner.endpoint),
             ..SourceExtensions::default()
         }
     }

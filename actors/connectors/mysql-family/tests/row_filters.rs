@@ -1,4 +1,4 @@
-//! A filter takes the same rows from the snapshot, from the log and from a server that is asked for them: random rows,
+//! A filter under OMS's rules takes the same rows from the snapshot, from the log and from a server that is asked for them: random rows,
 //! changes and conditions on real servers.
 
 use std::{collections::BTreeMap, sync::Arc};
@@ -7,7 +7,7 @@ use oms_charset::{Charsets, Decoder};
 use oms_core::{ChunkRange, KeyOrder, Source, TableMap, TableName};
 use oms_mysql_family::{MysqlSource, capture::CaptureOptions, snapshot::sql_condition};
 use oms_testbed::{ServerKind, ServerOptions};
-use oms_transform::{Condition, TableTransform, TableTransforms, TransformedSource};
+use oms_transform::{Condition, FilterRules, TableTransform, TableTransforms, TransformedSource};
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 
 use super::binlog_bed::{BinlogFixture, RowCounts, apply};
@@ -222,6 +222,7 @@ async fn snapshot_log_and_server_agree(kind: ServerKind, seed: u64, conditions: 
         let case_name = format!("condition {number}: {}", random.ours);
         let shape = TableTransform {
             filter: Some(random.ours.clone()),
+            filter_rules: FilterRules::Oms,
             ..TableTransform::default()
         };
         let choice = BTreeMap::from([(name.clone(), shape)]);

@@ -9,11 +9,13 @@ use std::{
 };
 
 use async_trait::async_trait;
+use oms_charset::{Collation, Padding};
 use oms_connector::SourceOptions;
 use oms_core::{
-    BackfillValues, Capture, DecoderStates, Failure, LogDecoder, LogRetention, LogSlot, LsnPosition,
-    NamedPositions, Position, RetentionReport, SnapshotReader, Source, SourceExtensions, TableMap, TableName,
-    TableSchema, codes,
+    BackfillValues, Capture, CollationName, ColumnComparison, Comparisons, DecoderStates, Failure,
+    LogDecoder, LogRetention, LogSlot, LsnPosition, NamedPositions, Position, RetentionReport,
+    SnapshotReader, Source, SourceExtensions, SqlFamily, SqlSettings, TableMap, TableName, TableSchema,
+    codes,
 };
 use parking_lot::Mutex;
 
@@ -28,6 +30,7 @@ use crate::{
     connection::{Endpoint, Session, Side},
     sink::publish_marker,
     snapshot::PostgresSnapshotReader,
+    sql,
 };
 
 /// The PostgreSQL source. Every call opens a connection of its own; captures and readers keep theirs.
@@ -176,6 +179,7 @@ impl Source for PostgresSource {
             named_positions: Some(self),
             retention: Some(self),
             decoder_states: Some(self),
+            comparisons: Some(self),
             ..SourceExtensions::default()
         }
     }
@@ -238,6 +242,53 @@ impl RetentionReport for PostgresSource {
             age: None,
             bytes: megabytes.parse::<u64>().ok().map(|megabytes| megabytes << 20),
         })
+    }
+}
+
+/// Filters compare only texts of deterministic collations, which are equal if their bytes are.
+#[async_trait]
+impl Comparisons for PostgresSource {
+    fn family(&self) -> SqlFamily {
+        SqlFamily::Postgres
+    }
+
+    fn column(&self, table: &TableSchema, index: usize) -> ColumnComparison {
+        let loaded = self.loaded.lock();
+        let loaded = loaded.get(&table.name);
+        loaded
+            .and_then(|loaded| loaded.comparison(table, index, &self.endpoint.values))
+            .unwrap_or_default()
+    }
+
+    async fn settings(&self) -> Result<SqlSettings, Failure> {
+        let query = "SELECT reset_val, current_setting('server_encoding') FROM pg_settings \
+                     WHERE name = 'standard_conforming_strings'";
+        let [conforming_strings, encoding] = self.session().await?.texts(query).await?;
+        Ok(SqlSettings {
+            other_backslashes: conforming_strings != "on",
+            counts_bytes: encoding == "SQL_ASCII",
+            ..SqlSettings::default()
+        })
+    }
+
+    async fn collation(&self, _: &CollationName) -> Result<Option<Arc<Collation>>, Failure> {
+        Ok(Some(Arc::new(Collation::by_code_points(Padding::None))))
+    }
+
+    async fn like_matches(&self, _: &CollationName, character: char) -> Result<Option<Vec<char>>, Failure> {
+        Ok(Some(vec![character]))
+    }
+
+    async fn utc_offset(&self, seconds: i64) -> Result<Option<i64>, Failure> {
+        let session = self.session().await?;
+
+        // The zone that the session began with holds again, for this statement only.
+        let query = format!(
+            "SELECT extract(timezone FROM to_timestamp({seconds}))::int WHERE set_config('TimeZone', {}, true) <> ''",
+            sql::string(&session.time_zone)
+        );
+        let [offset] = session.texts(&query).await?;
+        Ok(offset.parse().ok())
     }
 }
 

@@ -167,6 +167,7 @@ impl Source for TidbSource {
         SourceExtensions {
             named_positions: Some(self),
             retention: Some(self),
+            comparisons: Some(&self.endpoint),
             ..SourceExtensions::default()
         }
     }

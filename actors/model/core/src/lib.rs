@@ -99,6 +99,7 @@ pub use sink::{
     TransactionOrigin, WriteOutcome,
 };
 pub use source::change_detection::{ChangeDetection, NetChangeInterval, ScanCause};
+pub use source::comparisons::{CollationName, ColumnComparison, Comparisons, SqlFamily, SqlSettings};
 pub use source::extensions::{
     DecoderStates, LayoutHistory, LogRetention, LogSlot, NamedPositions, RetentionReport, SourceExtensions,
     TimeSearch,

@@ -9,7 +9,7 @@ mod condition;
 mod merge;
 mod shape;
 
-pub use condition::{ComputedColumn, Condition, ExpressionError, check_syntax};
+pub use condition::{ComputedColumn, Condition, ExpressionError, FilterRules, SourceFacts, check_syntax};
 pub use merge::{MergedSource, MergedTables, common_backfill, merge_problems, merged_schema};
 pub use shape::{
     AddedColumn, ChangeKinds, CompiledTransform, FilterCounters, FilterCounts, TableTransform,

@@ -151,7 +151,10 @@ impl IncrSync {
         let source = self.source.clone();
         let deps = DdlReplicatorDeps {
             ports: replication.ports.clone(),
-            seen: Arc::new(move |table| source.seen(table)),
+            seen: Arc::new(move |table| {
+                let source = source.clone();
+                Box::pin(async move { source.seen(table).await })
+            }),
             sink: self.sink.clone(),
 
             merged: replication.merged.clone(),

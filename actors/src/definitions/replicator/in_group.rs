@@ -355,7 +355,7 @@ impl DdlReplicator {
         let state = self.history.state.lock().clone();
         let mut tables = Vec::with_capacity(schemas.len());
         for schema in &schemas {
-            let seen = (self.deps.seen)(TableSchema::clone(schema))?;
+            let seen = (self.deps.seen)(TableSchema::clone(schema)).await?;
             tables.push(Lineage::new(seen, state.left_out(&schema.name)));
         }
 

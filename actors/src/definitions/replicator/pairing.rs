@@ -29,9 +29,18 @@ impl DdlReplicator {
         let outdated = self.present_tables()?.outdated();
         let found = self.load_destinations(outdated.keys().cloned().collect()).await?;
 
-        let mut tables = self.tables.lock();
+        let mut seen = Vec::with_capacity(outdated.len());
         for (name, sources) in &outdated {
-            let pairs = self.pair_all(sources, name, found.get(name))?;
+            let mut members = Vec::with_capacity(sources.len());
+            for source in sources {
+                members.push((self.deps.seen)(TableSchema::clone(source)).await?);
+            }
+            seen.push((name, members));
+        }
+
+        let mut tables = self.tables.lock();
+        for (name, sources) in seen {
+            let pairs = self.pair_all(&sources, name, found.get(name))?;
             tables.set_pairs(name, pairs);
         }
 
@@ -74,7 +83,7 @@ impl DdlReplicator {
     /// Pairs the source tables of one destination table: together if the project merges tables, and otherwise one by one.
     fn pair_all(
         &self,
-        sources: &[Arc<TableSchema>],
+        sources: &[TableSchema],
         name: &TableName,
         destination: Option<&Arc<TableSchema>>,
     ) -> Result<Vec<TablePair>, Failure> {
@@ -90,14 +99,13 @@ impl DdlReplicator {
     /// Pairs one table, or several that are merged. `destination` is `None` for a queue.
     fn pair(
         &self,
-        sources: &[Arc<TableSchema>],
+        sources: &[TableSchema],
         name: &TableName,
         destination: Option<&Arc<TableSchema>>,
     ) -> Result<Option<TablePair>, Failure> {
-        let mut members = Vec::new();
+        let mut members = sources.to_vec();
         let mut left_out = Vec::new();
         for source in sources {
-            members.push((self.deps.seen)(TableSchema::clone(source))?);
             left_out.extend(self.history.state.lock().left_out(&source.name));
         }
 

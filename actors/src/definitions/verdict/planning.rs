@@ -209,7 +209,7 @@ impl DdlPlanner {
         let mismatch = ddl
             .concerned
             .iter()
-            .find_map(|name| self.transform_mismatch(ddl.after, name));
+            .find_map(|name| self.transform_mismatch(ddl, name));
         match mismatch {
             Some(reason) => refuse(codes::filter::NOT_USABLE.as_str(), reason),
             None => action,
@@ -217,14 +217,18 @@ impl DdlPlanner {
     }
 
     /// Why a table's row filter or column projection no longer fits its definition.
-    fn transform_mismatch(&self, after: &SchemaTracker, name: &TableName) -> Option<String> {
+    fn transform_mismatch(&self, ddl: &TrackedDdl<'_>, name: &TableName) -> Option<String> {
         let choices = &self.selection.choices;
         // A table without a transform always fits.
         choices.of(name)?;
 
-        let schema = self.source_schema(after, name)?;
-        let problems = choices.seen(Arc::new(schema)).err()?;
-        Some(problems.join("; "))
+        let after = Arc::new(self.source_schema(ddl.after, name)?);
+        if let Err(problems) = choices.seen(after.clone()) {
+            return Some(problems.join("; "));
+        }
+
+        let before = self.source_schema(ddl.before.tracker(), name)?;
+        choices.changed_comparison(&before, &after)
     }
 
     /// Refuses to execute a statement after which a table's key no longer finds its rows at the destination.

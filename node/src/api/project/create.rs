@@ -10,7 +10,7 @@ use oms_plan::{
     ResolvedObjects, ReverseProjectRequest, ReverseStart, add_message_section, check_against, check_ends,
     check_link_ends, check_spec, databases, disallowed_reverse_keys, effective_spec,
     options::{schema::choose_conversions, values::keeps_references},
-    published, published_to_rocketmq, resolve, reverse_record, table_name, transforms,
+    published, published_to_rocketmq, resolve, reverse_record, table_name,
 };
 use oms_proto::{
     meta::{CreateProject, ProjectRecord, SelectedObject},
@@ -370,12 +370,7 @@ pub(super) async fn check_transforms(
     } else if let Some(options) = &spec.rocketmq {
         published_to_rocketmq(options, tables)?;
     }
-    let names: Vec<TableName> = transforms(spec, selection).into_keys().collect();
-    let definitions = match names.is_empty() {
-        true => Vec::new(),
-        false => source.reader()?.load_tables(&names).await?,
-    };
-    check_against(spec, selection, definitions)
+    check_against(spec, selection, &*source.reader()?).await
 }
 
 /// Adds the selected tables' columns that refer to large objects to `values.large_objects`, if the project defines its columns.

@@ -238,6 +238,7 @@ fn database(database: RequestFields<'_>, to_queue: bool) -> Result<DatabaseSelec
             "name": table.required("name")?,
             "rename_to": renamed(table).filter(|_| !to_queue),
             "filter": table.text("whereClause"),
+            "filter_rules": (!table.text("whereClause").is_empty()).then_some("oms"),
             "columns": table.texts("filterColumns"),
             "rename_columns": renames.collect::<Vec<_>>(),
         }))
@@ -391,7 +392,7 @@ mod tests {
             "incrTransferConfig": { "recordTypeWhiteList": ["INSERT", "UPDATE"], "storeLogKeptHour": 72, "startTimestamp ": "1700000000" },
         });
         let expected = written(
-            "labels: [a, b], databases: [{name: shop, tables: [{name: item, filter: qty > 0}]}], \
+            "labels: [a, b], databases: [{name: shop, tables: [{name: item, filter: qty > 0, filter_rules: oms}]}], \
              incremental: {dml: {insert: true, update: true}, retention_hours: 72, start_at: 1700000000}, \
              kafka: {format: debezium_smt, partition: one, partition_number: 2, topics: [{tables: '`shop`.`item`', topic: orders.v1, key_columns: [order_id]}]}",
         );

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use oms_proto::{
     Feature,
-    v1::{ConflictGranularity, ConflictOptions, GroupSpec, ProjectSpec},
+    v1::{ConflictGranularity, ConflictOptions, FilterRules, GroupSpec, ProjectSpec, TableSelection},
 };
 
 use crate::MetaState;
@@ -67,6 +67,12 @@ impl MetaState {
 }
 
 fn name_in_project(spec: &mut ProjectSpec) {
+    let tables = spec
+        .databases
+        .iter_mut()
+        .flat_map(|database| &mut database.tables);
+    tables.for_each(name_in_table);
+
     if let Some(rule) = &mut spec.conflicts {
         name_in_conflict_rule(rule);
     }
@@ -75,6 +81,13 @@ fn name_in_project(spec: &mut ProjectSpec) {
 fn name_in_group(spec: &mut GroupSpec) {
     if let Some(rule) = &mut spec.conflicts {
         name_in_conflict_rule(rule);
+    }
+}
+
+/// The destination has the rows that the filter has selected so far. Under other rules it would select others.
+fn name_in_table(table: &mut TableSelection) {
+    if !table.filter.is_empty() && table.filter_rules() == FilterRules::Unspecified {
+        table.set_filter_rules(FilterRules::Oms);
     }
 }
 
@@ -192,6 +205,27 @@ mod tests {
             };
             assert_eq!([named("p"), named("r")], [(false, false), expected]);
         }
+    }
+
+    #[test]
+    fn stored_filters_keep_the_rules_of_oms() {
+        let table = |filter: &str| TableSelection {
+            filter: filter.to_owned(),
+            ..Default::default()
+        };
+        let mut spec = ProjectSpec::default();
+        spec.databases.push(oms_proto::v1::DatabaseSelection {
+            tables: vec![table("state = 'open'"), table("")],
+            ..Default::default()
+        });
+
+        name_in_project(&mut spec);
+        let rules: Vec<_> = spec.databases[0]
+            .tables
+            .iter()
+            .map(TableSelection::filter_rules)
+            .collect();
+        assert_eq!(rules, [FilterRules::Oms, FilterRules::Unspecified]);
     }
 
     #[test]

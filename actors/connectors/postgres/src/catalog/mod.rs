@@ -4,6 +4,7 @@
 //! because Greenplum derives from old releases.
 
 mod behaviour;
+mod comparison;
 mod constraints;
 mod declaration;
 mod indexes;

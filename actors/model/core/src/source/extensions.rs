@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 use async_trait::async_trait;
 
-use crate::{Failure, Position, Source, TableName, codes};
+use crate::{Comparisons, Failure, Position, Source, TableName, codes};
 
 /// The optional interfaces of a source. A field is `None` if the source lacks the feature.
 #[derive(Clone, Copy, Default)]
@@ -21,6 +21,8 @@ pub struct SourceExtensions<'s> {
     pub decoder_states: Option<&'s dyn DecoderStates>,
     /// Set if its positions hold only for one set of tables and definitions.
     pub layout_history: Option<&'s dyn LayoutHistory>,
+    /// Set if row filters can be evaluated as its own WHERE would.
+    pub comparisons: Option<&'s dyn Comparisons>,
 }
 
 /// Lets a polled source continue across DDL, without the tables that the DDL has changed.

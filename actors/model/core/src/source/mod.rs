@@ -1,6 +1,7 @@
 //! The traits for reading from a source database: table schemas and the log.
 
 pub(crate) mod change_detection;
+pub(crate) mod comparisons;
 pub(crate) mod extensions;
 pub(crate) mod loop_filter;
 pub(crate) mod reader_extensions;
@@ -47,7 +48,7 @@ pub trait Source: Send + Sync + std::fmt::Debug {
     ///
     /// # Errors
     /// `OMS-FILTER-0001` when the filter or projection does not fit the schema.
-    fn seen(&self, table: TableSchema) -> Result<TableSchema, Failure> {
+    async fn seen(&self, table: TableSchema) -> Result<TableSchema, Failure> {
         Ok(table)
     }
 

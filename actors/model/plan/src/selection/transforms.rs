@@ -2,15 +2,15 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use oms_core::{Failure, TableName, TableSchema, codes};
+use oms_core::{Failure, Source, TableName, codes};
 use oms_meta::has_step;
 use oms_proto::{
     meta::SelectedObject,
-    v1::{DmlSelection, PartialRows, ProjectSpec, StepKind, TableSelection},
+    v1::{self, DmlSelection, PartialRows, ProjectSpec, StepKind, TableSelection},
 };
 use oms_transform::{
-    AddedColumn, ChangeKinds, CompiledTransform, TableTransform, TableTransforms, added_column_type,
-    check_syntax,
+    AddedColumn, ChangeKinds, CompiledTransform, FilterRules, SourceFacts, TableTransform, TableTransforms,
+    added_column_type, check_syntax,
 };
 
 use crate::server_charsets;
@@ -32,10 +32,18 @@ pub(crate) fn kinds(dml: &DmlSelection) -> ChangeKinds {
     }
 }
 
+fn filter_rules(table: &TableSelection) -> FilterRules {
+    match table.filter_rules() {
+        v1::FilterRules::Unspecified | v1::FilterRules::Source => FilterRules::Source,
+        v1::FilterRules::Oms => FilterRules::Oms,
+    }
+}
+
 /// The transform of a listed table. `changes` is the project-wide filter on kinds of change.
 fn listed_transform(table: &TableSelection, changes: ChangeKinds, follows: bool) -> TableTransform {
     TableTransform {
         filter: (!table.filter.is_empty()).then(|| table.filter.clone()),
+        filter_rules: filter_rules(table),
         columns: table.columns.clone(),
         omitted: table.omit_columns.clone(),
         renamed: table
@@ -140,9 +148,13 @@ pub(crate) fn check_transforms(spec: &ProjectSpec, problems: &mut Vec<String>) {
         for (j, table) in database.tables.iter().enumerate() {
             let place = format!("databases[{i}].tables[{j}]");
             if !table.filter.is_empty()
-                && let Err(mistake) = check_syntax(&table.filter)
+                && let Err(mistake) = check_syntax(&table.filter, filter_rules(table))
             {
-                problems.push(format!("{place}.filter: {mistake}"));
+                let name = TableName::new(&database.name, &table.name);
+                problems.push(format!("{place}.filter: {mistake}, in the filter of {name}"));
+            }
+            if v1::FilterRules::try_from(table.filter_rules).is_err() {
+                problems.push(format!("{place}.filter_rules: source or oms"));
             }
             if !table.columns.is_empty() && !table.omit_columns.is_empty() {
                 problems.push(format!(
@@ -159,7 +171,7 @@ pub(crate) fn check_transforms(spec: &ProjectSpec, problems: &mut Vec<String>) {
                 }
                 if added.value.is_empty() {
                     problems.push(format!("{place}.value: missing; write NULL if it holds nothing"));
-                } else if let Err(mistake) = check_syntax(&added.value) {
+                } else if let Err(mistake) = check_syntax(&added.value, FilterRules::Oms) {
                     problems.push(format!("{place}.value: {mistake}"));
                 }
             }
@@ -193,11 +205,11 @@ pub(crate) fn check_transforms(spec: &ProjectSpec, problems: &mut Vec<String>) {
 /// Checks filters and column mappings against the present definitions of the tables of [`transforms`].
 ///
 /// # Errors
-/// `OMS-API-0001` with all mistakes of all tables.
-pub fn check_against(
+/// `OMS-API-0001` with all mistakes of all tables; those of asking the source.
+pub async fn check_against(
     spec: &ProjectSpec,
     selection: &[SelectedObject],
-    tables: Vec<TableSchema>,
+    source: &dyn Source,
 ) -> Result<BTreeMap<TableName, CompiledTransform>, Failure> {
     let mut problems = Vec::new();
     for database in &spec.databases {
@@ -218,7 +230,14 @@ pub fn check_against(
         }
     }
     let choices = transforms(spec, selection);
+    let names: Vec<TableName> = choices.keys().cloned().collect();
+    let tables = match names.is_empty() {
+        true => Vec::new(),
+        false => source.load_tables(&names).await?,
+    };
+
     let texts = &server_charsets();
+    let facts = SourceFacts::default();
     let mut shapes = BTreeMap::new();
     for table in tables {
         // Nothing has been dropped yet: what is missing is a slip.
@@ -233,7 +252,7 @@ pub fn check_against(
                 "{name}: has no key, so that changes can only be applied if all of them are; `dml` cannot leave any out"
             ));
         }
-        match CompiledTransform::new(choice, Arc::new(table), texts) {
+        match CompiledTransform::new(choice, Arc::new(table), texts, source, &facts).await? {
             Ok(shape) => {
                 shapes.insert(name, shape);
             }

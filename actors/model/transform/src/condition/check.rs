@@ -1,4 +1,4 @@
-//! Type-checks a syntax tree into an evaluable expression: resolves columns, checks types and converts constants.
+//! Type-checks a syntax tree under OMS's rules: resolves columns, checks types and converts constants.
 
 use std::borrow::Cow;
 
@@ -29,11 +29,11 @@ const FUNCTIONS: &[(&str, std::ops::RangeInclusive<usize>)] = &[
     ("REGEXP_REPLACE", 3..=3),
 ];
 
-fn typed_expression(at: usize, ty: ValueType, op: ExpressionKind) -> Expression {
+pub(super) fn typed_expression(at: usize, ty: ValueType, op: ExpressionKind) -> Expression {
     Expression { at, ty, op }
 }
 
-fn constant(at: usize, ty: ValueType, value: ScalarValue<'static>) -> Expression {
+pub(super) fn constant(at: usize, ty: ValueType, value: ScalarValue<'static>) -> Expression {
     typed_expression(at, ty, ExpressionKind::Constant(value))
 }
 
@@ -47,13 +47,22 @@ fn holds_ascii(charset: &str) -> bool {
 }
 
 impl TypeChecker<'_> {
-    fn report_error(&mut self, at: usize, what: impl Into<String>) -> Option<Expression> {
+    pub(super) fn report_error(&mut self, at: usize, what: impl Into<String>) -> Option<Expression> {
         self.mistakes.push(ExpressionError::new(at, what));
         None
     }
 
     /// A condition: something that is true or not.
     pub(super) fn condition(&mut self, node: &Node) -> Option<Expression> {
+        let found = self.nullable_condition(node)?;
+        Some(if found.ty == ValueType::Truth {
+            found
+        } else {
+            two_valued(found)
+        })
+    }
+
+    fn nullable_condition(&mut self, node: &Node) -> Option<Expression> {
         let found = self.expression(node)?;
         match found.ty {
             ValueType::Truth | ValueType::Integer | ValueType::Null => Some(found),
@@ -143,7 +152,7 @@ impl TypeChecker<'_> {
                 ))
             }
             NodeKind::IsTruth(inner, wanted, negated) => {
-                let inner = self.condition(inner)?;
+                let inner = self.nullable_condition(inner)?;
                 let is = typed_expression(
                     at,
                     ValueType::Truth,
@@ -175,13 +184,14 @@ impl TypeChecker<'_> {
             }
             NodeKind::Like(text, pattern, negated) => {
                 let text = self.text(text, "LIKE");
-                let pattern = like::compile(at, pattern).map_err(|m| self.mistakes.push(m)).ok();
+                let pattern = like::compile(at, &like::parts(pattern), |character| vec![character]);
+                let pattern = pattern.map_err(|m| self.mistakes.push(m)).ok();
                 let like = typed_expression(
                     at,
                     ValueType::Truth,
                     ExpressionKind::Like(Box::new(text?), pattern?),
                 );
-                Some(negate(*negated, like))
+                Some(negate(*negated, two_valued(like)))
             }
             NodeKind::Arithmetic(operator, left, right) => {
                 let symbol = symbol(*operator);
@@ -200,7 +210,7 @@ impl TypeChecker<'_> {
     }
 
     /// A column whose values can be looked at.
-    fn column(&mut self, at: usize, name: &str) -> Option<Expression> {
+    pub(super) fn column(&mut self, at: usize, name: &str) -> Option<Expression> {
         let found = self.any_column(at, name)?;
         if found.ty != ValueType::Opaque {
             return Some(found);
@@ -226,7 +236,7 @@ impl TypeChecker<'_> {
     }
 
     /// Any column, if only to test it for NULL.
-    fn any_column(&mut self, at: usize, name: &str) -> Option<Expression> {
+    pub(super) fn any_column(&mut self, at: usize, name: &str) -> Option<Expression> {
         let Some(index) = self.table.column_index(name) else {
             let message = format!("{} has no column `{name}`", self.table.name);
             return self.report_error(at, message);
@@ -301,11 +311,8 @@ impl TypeChecker<'_> {
         {
             let mut constants: Vec<i128> = constants.into_iter().flatten().collect();
             constants.sort_unstable();
-            return Some(typed_expression(
-                at,
-                ValueType::Truth,
-                ExpressionKind::Among(Box::new(inner), constants),
-            ));
+            let among = ExpressionKind::Among(Box::new(inner), constants);
+            return Some(two_valued(typed_expression(at, ValueType::Truth, among)));
         }
         let each: Vec<_> = list
             .into_iter()
@@ -330,15 +337,16 @@ impl TypeChecker<'_> {
             return self.report_error(at, message);
         };
         let (left, right) = (self.converted(left, to_left), self.converted(right, to_right));
-        Some(typed_expression(
-            at,
-            ValueType::Truth,
-            ExpressionKind::Compare(comparison, Box::new(left?), Box::new(right?)),
-        ))
+        let compare = ExpressionKind::Compare(comparison, Box::new(left?), Box::new(right?));
+        Some(two_valued(typed_expression(at, ValueType::Truth, compare)))
     }
 
     /// The expression with a conversion around it, which constants undergo here and now.
-    fn converted(&mut self, inner: Expression, conversion: Option<Conversion>) -> Option<Expression> {
+    pub(super) fn converted(
+        &mut self,
+        inner: Expression,
+        conversion: Option<Conversion>,
+    ) -> Option<Expression> {
         let Some(conversion) = conversion else {
             return Some(inner);
         };
@@ -539,7 +547,16 @@ impl TypeChecker<'_> {
     }
 }
 
-fn negate(negated: bool, inner: Expression) -> Expression {
+/// OMS has two truth values: what SQL calls unknown is false.
+fn two_valued(inner: Expression) -> Expression {
+    typed_expression(
+        inner.at,
+        ValueType::Truth,
+        ExpressionKind::IsTruth(Box::new(inner), true),
+    )
+}
+
+pub(super) fn negate(negated: bool, inner: Expression) -> Expression {
     if negated {
         typed_expression(inner.at, ValueType::Truth, ExpressionKind::Not(Box::new(inner)))
     } else {
@@ -585,7 +602,7 @@ fn result(conversion: Conversion) -> ValueType {
         Conversion::ToDate => ValueType::Date,
         Conversion::ToTime => ValueType::Time,
         Conversion::ToDateTime => ValueType::DateTime,
-        Conversion::ToInstant => ValueType::Instant,
+        Conversion::ToInstant | Conversion::ZeroFirst => ValueType::Instant,
     }
 }
 

@@ -1,8 +1,8 @@
-//! Type-checked expressions and their evaluation on a row.
+//! Type-checked expressions and their evaluation on a row, in SQL's three-valued logic.
 
-use std::borrow::Cow;
+use std::{borrow::Cow, collections::BTreeSet, sync::Arc};
 
-use oms_charset::Charsets;
+use oms_charset::{Charsets, Collation};
 use oms_core::{CivilDateTime, Duration, Row, Value};
 
 use super::{
@@ -46,6 +46,10 @@ pub(super) enum ExpressionKind {
     Compare(Comparison, Box<Expression>, Box<Expression>),
     /// Integers, sorted.
     Among(Box<Expression>, Vec<i128>),
+    /// Two texts, under a collation.
+    CompareTexts(Comparison, Box<Expression>, Box<Expression>, Arc<Collation>),
+    /// Whether a text has one of these sort keys.
+    AmongTexts(Box<Expression>, BTreeSet<Vec<u8>>, Arc<Collation>),
     /// Whether a text matches the pattern.
     Like(Box<Expression>, regex::Regex),
     Negate(Box<Expression>),
@@ -105,6 +109,8 @@ pub(super) enum Conversion {
     ToDateTime,
     /// Seconds since the epoch.
     ToInstant,
+    /// The zero TIMESTAMP as the earliest instant, since it is not the start of 1970.
+    ZeroFirst,
     /// A truth as 1 or 0.
     TruthToInteger,
 }
@@ -129,18 +135,21 @@ fn bits(n: i128) -> u64 {
     n as u64
 }
 
-/// Whether one of the parts is `wanted`: then that, else its opposite.
+/// `wanted` if one of the parts is, else NULL if one is NULL, else the opposite.
 fn decides<'v>(
     parts: &'v [Expression],
     r: &EvaluationContext<'v>,
     wanted: bool,
-) -> Result<bool, EvaluationError> {
+) -> Result<Option<bool>, EvaluationError> {
+    let mut result = Some(!wanted);
     for part in parts {
-        if part.is_true(r)? == wanted {
-            return Ok(wanted);
+        match part.truth(r)? {
+            Some(truth) if truth == wanted => return Ok(Some(wanted)),
+            Some(_) => {}
+            None => result = None,
         }
     }
-    Ok(!wanted)
+    Ok(result)
 }
 
 impl Expression {
@@ -152,9 +161,25 @@ impl Expression {
         }
     }
 
-    /// Whether the expression is true for a row.
-    pub(super) fn is_true<'v>(&'v self, reading: &EvaluationContext<'v>) -> Result<bool, EvaluationError> {
-        Ok(self.value(reading)?.is_true())
+    /// Whether the expression is true for a row; `None` if it is NULL.
+    pub(super) fn truth<'v>(
+        &'v self,
+        reading: &EvaluationContext<'v>,
+    ) -> Result<Option<bool>, EvaluationError> {
+        Ok(self.value(reading)?.truth())
+    }
+
+    /// The sort key of the expression's text for a row; `None` if it is NULL.
+    fn sort_key<'v>(
+        &'v self,
+        collation: &Collation,
+        r: &EvaluationContext<'v>,
+    ) -> Result<Option<Vec<u8>>, EvaluationError> {
+        let ScalarValue::Text(text) = self.value(r)? else {
+            return Ok(None);
+        };
+        let unknown = || self.no_value("a value has a character whose place in its collation is not known");
+        collation.key(&text).map(Some).ok_or_else(unknown)
     }
 
     /// The expression's value for a row.
@@ -162,27 +187,38 @@ impl Expression {
         Ok(match &self.op {
             ExpressionKind::Constant(value) => value.borrowed(),
             ExpressionKind::Column(column) => self.read(column, r)?,
-            ExpressionKind::Not(inner) => ScalarValue::Truth(!inner.is_true(r)?),
+            ExpressionKind::Not(inner) => inner.truth(r)?.map(|truth| !truth).into(),
             // Evaluation short-circuits.
-            ExpressionKind::And(parts) => ScalarValue::Truth(decides(parts, r, false)?),
-            ExpressionKind::Or(parts) => ScalarValue::Truth(decides(parts, r, true)?),
-            ExpressionKind::Xor(left, right) => ScalarValue::Truth(left.is_true(r)? != right.is_true(r)?),
+            ExpressionKind::And(parts) => decides(parts, r, false)?.into(),
+            ExpressionKind::Or(parts) => decides(parts, r, true)?.into(),
+            ExpressionKind::Xor(left, right) => {
+                left.truth(r)?.zip(right.truth(r)?).map(|(a, b)| a != b).into()
+            }
             ExpressionKind::IsNull(inner) => ScalarValue::Truth(inner.value(r)? == ScalarValue::Null),
-            ExpressionKind::IsTruth(inner, wanted) => {
-                let value = inner.value(r)?;
-                ScalarValue::Truth(value != ScalarValue::Null && value.is_true() == *wanted)
-            }
-            ExpressionKind::Compare(comparison, left, right) => {
-                let (left, right) = (left.value(r)?, right.value(r)?);
-                ScalarValue::Truth(left.order(&right).is_some_and(|order| comparison.holds(order)))
-            }
+            ExpressionKind::IsTruth(inner, wanted) => ScalarValue::Truth(inner.truth(r)? == Some(*wanted)),
+            ExpressionKind::Compare(comparison, left, right) => match (left.value(r)?, right.value(r)?) {
+                (ScalarValue::Text(_), ScalarValue::Text(_)) if left.ty != ValueType::Text => {
+                    return Err(self.no_value("both values are beyond the range of their type"));
+                }
+                (left, right) => left.order(&right).map(|order| comparison.holds(order)).into(),
+            },
             ExpressionKind::Among(inner, list) => match inner.value(r)? {
                 ScalarValue::Integer(n) => ScalarValue::Truth(list.binary_search(&n).is_ok()),
-                _ => ScalarValue::Truth(false),
+                _ => ScalarValue::Null,
             },
-            ExpressionKind::Like(inner, pattern) => ScalarValue::Truth(
-                matches!(inner.value(r)?, ScalarValue::Text(text) if pattern.is_match(&text)),
-            ),
+            ExpressionKind::CompareTexts(comparison, left, right, collation) => {
+                let keys = left.sort_key(collation, r)?.zip(right.sort_key(collation, r)?);
+                keys.map(|(left, right)| comparison.holds(collation.order(&left, &right)))
+                    .into()
+            }
+            ExpressionKind::AmongTexts(inner, keys, collation) => inner
+                .sort_key(collation, r)?
+                .map(|key| keys.contains(&key))
+                .into(),
+            ExpressionKind::Like(inner, pattern) => match inner.value(r)? {
+                ScalarValue::Text(text) => ScalarValue::Truth(pattern.is_match(&text)),
+                _ => ScalarValue::Null,
+            },
             ExpressionKind::Negate(inner) => match inner.value(r)? {
                 ScalarValue::Integer(n) => {
                     ScalarValue::Integer(in_range(-n).ok_or_else(|| self.no_value(OUT_OF_RANGE))?)
@@ -405,10 +441,11 @@ pub(super) fn convert(
             let micros = seconds.checked_mul(1_000_000).and_then(|m| i64::try_from(m).ok());
             ScalarValue::Instant(micros.ok_or(OUT_OF_RANGE)?)
         }
+        (C::ZeroFirst, ScalarValue::Instant(0)) => ScalarValue::Instant(i64::MIN),
         (C::ToInstant, ScalarValue::Text(text)) => ScalarValue::Instant(
             temporal::instant(&text).ok_or("a text is not a date and time with an optional zone")?,
         ),
-        (C::TruthToInteger | C::ToSigned | C::ToUnsigned, value)
+        (C::TruthToInteger | C::ZeroFirst | C::ToSigned | C::ToUnsigned, value)
         | (C::ToDate | C::ToDateTime | C::ToTime | C::ToInstant, value) => value,
     })
 }

@@ -1,16 +1,19 @@
 //! The expression language of row filters and computed columns.
 //!
-//! An expression is parsed into a tree ([`syntax`]), type-checked against a table's columns ([`check`]), and evaluated
+//! An expression is parsed into a tree ([`syntax`]), type-checked against a table's columns ([`source_rules`], or
+//! [`check`] for OMS's rules), and evaluated
 //! ([`expression`]) in the same way on rows from the snapshot and from the log. The semantics are in
 //! `node/docs/design/row-and-column-filters.md`.
 
 mod check;
 mod decimal;
 mod expression;
+mod facts;
 mod like;
 mod mistake;
 mod parse;
 mod push_down;
+mod source_rules;
 mod syntax;
 mod temporal;
 mod token;
@@ -20,27 +23,69 @@ use std::sync::Arc;
 
 use check::TypeChecker;
 use expression::{Conversion, EvaluationContext, Expression, ExpressionKind, convert};
+use facts::Inquiry;
 use oms_charset::Charsets;
-use oms_core::{CivilDateTime, ColumnType, Duration, Row, RowBuilder, RowCondition, TableSchema, Value};
+use oms_core::{
+    CivilDateTime, ColumnType, Comparisons, Duration, Failure, Row, RowBuilder, RowCondition, TableSchema,
+    Value,
+};
+use source_rules::SourceChecker;
+use syntax::Syntax;
 use value::{ScalarValue, ValueType};
 
 pub(crate) use expression::EvaluationError;
+pub use facts::SourceFacts;
 pub use mistake::ExpressionError;
 
-/// Reads a condition or expression and says where its syntax is wrong, without knowing any table.
-///
-/// # Errors
-/// The first mistake.
-pub fn check_syntax(text: &str) -> Result<(), ExpressionError> {
-    parse::parse(text).map(|_| ())
+/// What a row filter means. The values of added columns always have OMS's rules.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum FilterRules {
+    /// What it means after WHERE at the source.
+    #[default]
+    Source,
+    /// What it means in OMS, whatever the source.
+    Oms,
 }
 
-/// The names of the columns that a condition or expression reads; none if its syntax is wrong.
-pub(crate) fn columns_read(text: &str) -> Vec<String> {
-    let mut names = Vec::new();
-    if let Ok(node) = parse::parse(text) {
-        node.columns(&mut names);
+impl FilterRules {
+    /// The ways in which a text may be read while the source is not known.
+    fn syntaxes(self) -> &'static [Syntax] {
+        match self {
+            Self::Oms => &[Syntax::Oms],
+            Self::Source => &[
+                Syntax::Mysql { escapes: true },
+                Syntax::Mysql { escapes: false },
+                Syntax::Postgres,
+            ],
+        }
     }
+}
+
+/// Reads a condition or expression and says where its syntax is wrong, without knowing any table or source.
+///
+/// # Errors
+/// The first mistake, if no source could read it.
+pub fn check_syntax(text: &str, rules: FilterRules) -> Result<(), ExpressionError> {
+    let readings = rules
+        .syntaxes()
+        .iter()
+        .map(|syntax| parse::parse(text, *syntax).map(drop));
+    readings
+        .reduce(|first, other| first.or_else(|mistake| other.map_err(|_| mistake)))
+        .unwrap_or(Ok(()))
+}
+
+/// The names of the columns that a condition or expression may read; none if its syntax is wrong.
+pub(crate) fn columns_read(text: &str, rules: FilterRules) -> Vec<String> {
+    let mut names = Vec::new();
+    for syntax in rules.syntaxes() {
+        if let Ok(node) = parse::parse(text, *syntax) {
+            node.columns(&mut names);
+        }
+    }
+
+    names.sort_by_cached_key(|name| name.to_lowercase());
+    names.dedup_by_key(|name| name.to_lowercase());
     names
 }
 
@@ -53,7 +98,7 @@ pub struct Condition {
 }
 
 impl Condition {
-    /// Reads a condition and checks it against the columns of a table.
+    /// Reads a condition under OMS's rules, and checks it against the columns of a table.
     ///
     /// # Errors
     /// All mistakes, in the order of the text (of syntax: the first).
@@ -62,7 +107,7 @@ impl Condition {
         table: &TableSchema,
         texts: Arc<dyn Charsets>,
     ) -> Result<Self, Vec<ExpressionError>> {
-        let node = parse::parse(text).map_err(|m| vec![m])?;
+        let node = parse::parse(text, Syntax::Oms).map_err(|m| vec![m])?;
         let mut checker = TypeChecker {
             table,
             texts: &*texts,
@@ -74,13 +119,49 @@ impl Condition {
         }
     }
 
+    /// Reads a condition as the source reads it after WHERE, and asks the source what is needed to evaluate it alike.
+    ///
+    /// # Errors
+    /// The outer error is a failure to ask. The inner one has all mistakes, and all that cannot be evaluated exactly.
+    pub async fn as_at_source(
+        text: &str,
+        table: &TableSchema,
+        texts: Arc<dyn Charsets>,
+        source: &dyn Comparisons,
+        facts: &SourceFacts,
+    ) -> Result<Result<Self, Vec<ExpressionError>>, Failure> {
+        loop {
+            let mut checker = SourceChecker {
+                types: TypeChecker {
+                    table,
+                    texts: &*texts,
+                    mistakes: Vec::new(),
+                },
+                source,
+                inquiry: Inquiry::new(facts),
+            };
+            let root = checker.filter(text);
+            let mistakes = checker.types.mistakes;
+
+            if checker.inquiry.open.is_empty() {
+                return Ok(match root {
+                    Some(root) if mistakes.is_empty() => Ok(Self { root, texts }),
+                    _ => Err(sorted(mistakes)),
+                });
+            }
+            for question in checker.inquiry.open {
+                facts.ask(source, question).await?;
+            }
+        }
+    }
+
     /// Whether the condition is true for a row of the table.
     pub(crate) fn holds(&self, row: &Row) -> Result<bool, EvaluationError> {
         let reading = EvaluationContext {
             row,
             texts: &*self.texts,
         };
-        self.root.is_true(&reading)
+        Ok(self.root.truth(&reading)? == Some(true))
     }
 
     /// A condition that a server understands, and that is true for every row for which this one is. `None`: nothing of
@@ -113,6 +194,7 @@ fn columns_of(expression: &Expression, columns: &mut Vec<usize>) {
         | ExpressionKind::IsNull(a)
         | ExpressionKind::IsTruth(a, _)
         | ExpressionKind::Among(a, _)
+        | ExpressionKind::AmongTexts(a, ..)
         | ExpressionKind::Like(a, _)
         | ExpressionKind::Negate(a)
         | ExpressionKind::Invert(a)
@@ -123,6 +205,7 @@ fn columns_of(expression: &Expression, columns: &mut Vec<usize>) {
         }
         ExpressionKind::Xor(a, b)
         | ExpressionKind::Compare(_, a, b)
+        | ExpressionKind::CompareTexts(_, a, b, _)
         | ExpressionKind::Arithmetic(_, a, b)
         | ExpressionKind::Concat(a, b) => [a, b].into_iter().for_each(|e| columns_of(e, columns)),
         ExpressionKind::Replace(a, b, c) => [a, b, c].into_iter().for_each(|e| columns_of(e, columns)),
@@ -152,7 +235,7 @@ impl ComputedColumn {
         table: &TableSchema,
         texts: Arc<dyn Charsets>,
     ) -> Result<Self, Vec<ExpressionError>> {
-        let node = parse::parse(text).map_err(|m| vec![m])?;
+        let node = parse::parse(text, Syntax::Oms).map_err(|m| vec![m])?;
         let mut checker = TypeChecker {
             table,
             texts: &*texts,

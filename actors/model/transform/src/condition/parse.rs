@@ -2,7 +2,7 @@
 
 use super::{
     ExpressionError,
-    syntax::{CastTarget, Comparison, Node, NodeKind, Operator},
+    syntax::{CastTarget, Comparison, Node, NodeKind, Operator, Syntax},
     token::{Token, TokenKind, tokenize},
 };
 
@@ -14,15 +14,16 @@ const MAX_CHAIN: usize = 200;
 const MAX_BYTES: usize = 64 << 10;
 
 /// Reads a condition or an expression.
-pub(super) fn parse(text: &str) -> Result<Node, ExpressionError> {
+pub(super) fn parse(text: &str, syntax: Syntax) -> Result<Node, ExpressionError> {
     if text.len() > MAX_BYTES {
         return Err(ExpressionError::new(1, format!("longer than {MAX_BYTES} bytes")));
     }
-    let tokens = tokenize(text)?;
+    let tokens = tokenize(text, syntax)?;
     let mut parser = Parser {
         tokens: &tokens,
         next: 0,
         depth: 0,
+        syntax,
     };
     let node = parser.or()?;
     match parser.peek() {
@@ -38,6 +39,7 @@ struct Parser<'t> {
     tokens: &'t [Token],
     next: usize,
     depth: usize,
+    syntax: Syntax,
 }
 
 fn node(at: usize, kind: NodeKind) -> Node {
@@ -179,6 +181,10 @@ impl Parser<'_> {
         loop {
             let at = self.at();
             self.count_operator(&mut chain)?;
+            if chain > 2 && self.syntax != Syntax::Oms {
+                let why = "servers differ in which of two comparisons in a row comes first: put one between parentheses";
+                return Err(ExpressionError::new(left.at, why));
+            }
             if self.word("is") {
                 left = self.is(at, left)?;
                 continue;

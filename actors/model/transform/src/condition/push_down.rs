@@ -1,10 +1,9 @@
 //! Predicate pushdown: extracts the part of a condition that the source server can evaluate.
 //!
-//! Only NULL tests and comparisons of integers, dates and DATETIMEs with constants are pushed down. For these the
-//! server's semantics are known to match ours, except that on the server a comparison with NULL is neither true nor
-//! false. The rendered SQL is therefore two-valued; see [`RowCondition`].
+//! Only NULL tests and comparisons of integers, dates and DATETIMEs with constants are pushed down. A [`RowCondition`] is
+//! two-valued, so under a negation we ask where an expression is false, not where it is not true.
 
-use oms_core::{CivilDateTime, ConditionValue, RowCondition, RowOperator};
+use oms_core::{CivilDate, CivilDateTime, ConditionValue, RowCondition, RowOperator};
 
 use super::{
     expression::{Conversion, Expression, ExpressionKind},
@@ -14,7 +13,7 @@ use super::{
 
 /// A condition that is true wherever the expression is.
 pub(super) fn implied_condition(expression: &Expression) -> Option<RowCondition> {
-    if let Some(exact) = exact(expression) {
+    if let Some(exact) = exact(expression, true) {
         return Some(exact);
     }
     match &expression.op {
@@ -27,34 +26,49 @@ pub(super) fn implied_condition(expression: &Expression) -> Option<RowCondition>
     }
 }
 
-/// A condition that is true exactly where the expression is.
-fn exact(expression: &Expression) -> Option<RowCondition> {
+/// A condition that is true exactly where the expression has the `wanted` truth value.
+fn exact(expression: &Expression, wanted: bool) -> Option<RowCondition> {
+    let every = junction(wanted);
+    let any = junction(!wanted);
+    let never_null = |condition| match wanted {
+        true => condition,
+        false => RowCondition::Not(Box::new(condition)),
+    };
+    let as_wanted = |comparison: Comparison| if wanted { comparison } else { comparison.negated() };
+
     match &expression.op {
-        ExpressionKind::And(parts) => all(parts, exact).map(RowCondition::And),
-        ExpressionKind::Or(parts) => all(parts, exact).map(RowCondition::Or),
-        ExpressionKind::Not(a) => Some(RowCondition::Not(Box::new(exact(a)?))),
+        ExpressionKind::And(parts) => all(parts, |part| exact(part, wanted)).map(every),
+        ExpressionKind::Or(parts) => all(parts, |part| exact(part, wanted)).map(any),
+        ExpressionKind::Not(a) => exact(a, !wanted),
+        ExpressionKind::IsTruth(a, truth) => exact(a, *truth).map(never_null),
         ExpressionKind::IsNull(a) => match &a.op {
-            ExpressionKind::Column(read) => Some(RowCondition::IsNull(read.name.clone())),
+            ExpressionKind::Column(read) => Some(never_null(RowCondition::IsNull(read.name.clone()))),
             _ => None,
         },
         ExpressionKind::Compare(comparison, a, b) => {
-            compare(*comparison, a, b).or_else(|| compare(mirrored(*comparison), b, a))
+            let comparison = as_wanted(*comparison);
+            compare(comparison, a, b).or_else(|| compare(comparison.mirrored(), b, a))
         }
-        ExpressionKind::Among(a, list) => {
+        ExpressionKind::Among(a, list) if !list.is_empty() => {
             let column = plain(a, ValueType::Integer)?;
-            if list.is_empty() {
-                return None;
-            }
             let each = list.iter().map(|n| {
                 Some(RowCondition::Compare {
                     column: column.clone(),
-                    operator: RowOperator::Equal,
+                    operator: operator(as_wanted(Comparison::Equal)),
                     value: ConditionValue::Integer(in_bounds(*n)?),
                 })
             });
-            each.collect::<Option<Vec<_>>>().map(RowCondition::Or)
+            each.collect::<Option<Vec<_>>>().map(any)
         }
         _ => None,
+    }
+}
+
+fn junction(is_and: bool) -> fn(Vec<RowCondition>) -> RowCondition {
+    if is_and {
+        RowCondition::And
+    } else {
+        RowCondition::Or
     }
 }
 
@@ -65,13 +79,14 @@ fn all(
     parts.iter().map(each).collect()
 }
 
-fn mirrored(comparison: Comparison) -> Comparison {
+fn operator(comparison: Comparison) -> RowOperator {
     match comparison {
-        Comparison::Less => Comparison::Greater,
-        Comparison::LessOrEqual => Comparison::GreaterOrEqual,
-        Comparison::Greater => Comparison::Less,
-        Comparison::GreaterOrEqual => Comparison::LessOrEqual,
-        same => same,
+        Comparison::Equal => RowOperator::Equal,
+        Comparison::NotEqual => RowOperator::NotEqual,
+        Comparison::Less => RowOperator::Less,
+        Comparison::LessOrEqual => RowOperator::LessOrEqual,
+        Comparison::Greater => RowOperator::Greater,
+        Comparison::GreaterOrEqual => RowOperator::GreaterOrEqual,
     }
 }
 
@@ -106,32 +121,27 @@ fn compare(comparison: Comparison, a: &Expression, b: &Expression) -> Option<Row
                 date: at.date,
                 ..CivilDateTime::default()
             };
-            if *at != midnight || !is_whole(at) {
+            if *at != midnight || !is_whole(at.date) {
                 return None;
             }
             (column, ConditionValue::Date(at.date))
         }
-        (ScalarValue::DateTime(at), None) if is_whole(at) => {
+        (ScalarValue::DateTime(at), None) if is_whole(at.date) => {
             (plain(a, ValueType::DateTime)?, ConditionValue::DateTime(*at))
+        }
+        (ScalarValue::Date(date), None) if is_whole(*date) => {
+            (plain(a, ValueType::Date)?, ConditionValue::Date(*date))
         }
         _ => return None,
     };
-    let operator = match comparison {
-        Comparison::Equal => RowOperator::Equal,
-        Comparison::NotEqual => RowOperator::NotEqual,
-        Comparison::Less => RowOperator::Less,
-        Comparison::LessOrEqual => RowOperator::LessOrEqual,
-        Comparison::Greater => RowOperator::Greater,
-        Comparison::GreaterOrEqual => RowOperator::GreaterOrEqual,
-    };
     Some(RowCondition::Compare {
         column,
-        operator,
+        operator: operator(comparison),
         value,
     })
 }
 
 /// Whether a server takes it as a literal whatever its settings are.
-fn is_whole(at: &CivilDateTime) -> bool {
-    at.date.year >= 1_000 && at.date.month > 0 && at.date.day > 0
+fn is_whole(date: CivilDate) -> bool {
+    date.year >= 1_000 && date.month > 0 && date.day > 0
 }

@@ -1,5 +1,16 @@
 //! The syntax tree of a condition, before its columns are resolved.
 
+/// Whose reading of quotes and operators applies.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Syntax {
+    Oms,
+    Mysql {
+        /// Whether a backslash in a text escapes.
+        escapes: bool,
+    },
+    Postgres,
+}
+
 /// An expression and the number of the character at which it, or its operator, begins.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Node {
@@ -82,6 +93,33 @@ pub(super) enum Comparison {
 }
 
 impl Comparison {
+    pub(super) fn is_equality(self) -> bool {
+        matches!(self, Self::Equal | Self::NotEqual)
+    }
+
+    /// The comparison with its sides exchanged.
+    pub(super) fn mirrored(self) -> Self {
+        match self {
+            Self::Less => Self::Greater,
+            Self::LessOrEqual => Self::GreaterOrEqual,
+            Self::Greater => Self::Less,
+            Self::GreaterOrEqual => Self::LessOrEqual,
+            same => same,
+        }
+    }
+
+    /// The comparison that is true where this one is false.
+    pub(super) fn negated(self) -> Self {
+        match self {
+            Self::Equal => Self::NotEqual,
+            Self::NotEqual => Self::Equal,
+            Self::Less => Self::GreaterOrEqual,
+            Self::LessOrEqual => Self::Greater,
+            Self::Greater => Self::LessOrEqual,
+            Self::GreaterOrEqual => Self::Less,
+        }
+    }
+
     pub(super) fn holds(self, order: std::cmp::Ordering) -> bool {
         match self {
             Self::Equal => order.is_eq(),

@@ -2,7 +2,7 @@
 
 use oms_core::{CivilDate, CivilDateTime};
 
-/// Minutes east of Greenwich of a TIMESTAMP literal without a zone: as in OMS.
+/// Minutes east of Greenwich of a TIMESTAMP literal without a zone, under OMS's rules.
 pub(super) const DEFAULT_ZONE_MINUTES: i64 = 8 * 60;
 
 fn number<T: std::str::FromStr>(text: &str, least: usize, most: usize) -> Option<T> {
@@ -100,6 +100,16 @@ fn zone(text: &str) -> Option<i64> {
     let (hours, minutes) = rest.split_once(':')?;
     let (hours, minutes): (i64, i64) = (number(hours, 1, 2)?, number(minutes, 2, 2)?);
     (hours <= 14 && minutes < 60).then_some(sign * (hours * 60 + minutes))
+}
+
+/// The date and time of a text that ends in a zone as PostgreSQL writes or reads it, and the zone in minutes.
+pub(super) fn split_zone(text: &str) -> Option<(&str, i64)> {
+    let clock = text.find(':')?;
+    let start = clock + text[clock..].find(['+', '-', 'Z', 'U'])?;
+    let (local, name) = text.split_at(start);
+
+    let minutes = zone(name).or_else(|| zone(&format!("{name}:00")))?;
+    Some((local, minutes))
 }
 
 /// `2024-02-29 10:20:30 +08:00`, as microseconds since the epoch. Without a zone: +08:00.

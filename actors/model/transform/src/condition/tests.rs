@@ -33,7 +33,7 @@ const SIGNED: ColumnType = ColumnType::Integer {
     unsigned: false,
 };
 
-fn table() -> TableSchema {
+pub(super) fn table() -> TableSchema {
     let decimal = ColumnType::Decimal {
         precision: 20,
         scale: 2,
@@ -96,7 +96,7 @@ const NOON: CivilDateTime = CivilDateTime {
     micros: 250_000,
 };
 
-fn row() -> Row {
+pub(super) fn row() -> Row {
     let values = [
         Value::Int(7),
         Value::Null,

@@ -2,7 +2,7 @@
 
 use oms_sql::{Dialect, EscapeMode, Lexer};
 
-use super::ExpressionError;
+use super::{ExpressionError, syntax::Syntax};
 
 /// The kind of a token. String literals and identifiers are unescaped.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,15 +44,42 @@ const SYMBOLS: &[&str] = &[
     "*", "/", "%", "!", "&", "|", "^", "~",
 ];
 
+/// PostgreSQL lacks these, or gives them another meaning or precedence.
+const MYSQL_SYMBOLS: [&str; 8] = ["!", "&&", "&", "|", "^", "~", "<<", ">>"];
+
+/// Without quotes, the servers take these for functions even if a column has the name.
+const FUNCTION_WORDS: [&str; 14] = [
+    "current_catalog",
+    "current_date",
+    "current_role",
+    "current_schema",
+    "current_time",
+    "current_timestamp",
+    "current_user",
+    "localtime",
+    "localtimestamp",
+    "session_user",
+    "system_user",
+    "utc_date",
+    "utc_time",
+    "utc_timestamp",
+];
+
 /// Splits a condition.
-pub(super) fn tokenize(text: &str) -> Result<Vec<Token>, ExpressionError> {
+pub(super) fn tokenize(text: &str, syntax: Syntax) -> Result<Vec<Token>, ExpressionError> {
     let dialect = Dialect {
-        escapes: EscapeMode::Always,
+        escapes: match syntax {
+            Syntax::Oms => EscapeMode::Always,
+            Syntax::Mysql { escapes: true } => EscapeMode::Server,
+            Syntax::Mysql { escapes: false } | Syntax::Postgres => EscapeMode::None,
+        },
+        ansi_quotes: syntax == Syntax::Postgres,
         ..Dialect::PRINTED
     };
     let mut tokenizer = Tokenizer {
         lexer: Lexer::new(text, dialect),
         at: 1,
+        syntax,
     };
     let mut tokens = Vec::new();
     let mut counted = 0;
@@ -64,11 +91,16 @@ pub(super) fn tokenize(text: &str) -> Result<Vec<Token>, ExpressionError> {
         let mut kind = tokenizer.next()?;
         // In a pattern the backslashes stay: they distinguish `\%` from `%`.
         if let TokenKind::Text(decoded) = &mut kind
+            && syntax == Syntax::Oms
             && tokens.last().is_some_and(Token::is_like)
         {
             let written = text.get(start + 1..tokenizer.lexer.offset() - 1);
             *decoded = written.unwrap_or_default().replace("''", "'");
         }
+        if let Some(why) = tokenizer.obstacle(&kind) {
+            return Err(ExpressionError::new(tokenizer.at, why));
+        }
+
         let done = kind == TokenKind::End;
         tokens.push(Token {
             kind,
@@ -84,9 +116,33 @@ struct Tokenizer<'t> {
     lexer: Lexer<'t>,
     /// The number of the token's first character.
     at: usize,
+    syntax: Syntax,
 }
 
 impl Tokenizer<'_> {
+    /// Why the source would not read the last token as we do.
+    fn obstacle(&self, token: &TokenKind) -> Option<String> {
+        let is_postgres = self.syntax == Syntax::Postgres;
+        let is_function = |word: &str| FUNCTION_WORDS.contains(&word) || (is_postgres && word == "user");
+        let not_in_postgres = |what: &str| Some(format!("{what} is not supported in a filter of PostgreSQL"));
+
+        match token {
+            _ if self.syntax == Syntax::Oms => None,
+            TokenKind::Symbol("-") if self.lexer.rest().starts_with('-') => {
+                Some("comments are not part of conditions".to_owned())
+            }
+            TokenKind::Word(word) if is_function(&word.to_ascii_lowercase()) => Some(format!(
+                "the function {word} is not supported; put a column of this name between `"
+            )),
+            TokenKind::Symbol(symbol) if is_postgres && MYSQL_SYMBOLS.contains(symbol) => {
+                not_in_postgres(symbol)
+            }
+            TokenKind::Word(word) if is_postgres && word == "xor" => not_in_postgres("XOR"),
+            TokenKind::Bytes(_) if is_postgres => not_in_postgres("a hexadecimal literal"),
+            _ => None,
+        }
+    }
+
     fn next(&mut self) -> Result<TokenKind, ExpressionError> {
         let Some(first) = self.lexer.rest().chars().next() else {
             return Ok(TokenKind::End);
@@ -95,7 +151,7 @@ impl Tokenizer<'_> {
         let after = self.lexer.rest().chars().nth(1);
         match (first, after) {
             ('\'', _) => self.quoted('\'').map(TokenKind::Text),
-            ('`', _) => match self.quoted('`')? {
+            ('`' | '"', _) if first == '`' || self.syntax == Syntax::Postgres => match self.quoted(first)? {
                 name if name.is_empty() => Err(ExpressionError::new(at, "the name is empty")),
                 name => Ok(TokenKind::Name(name)),
             },
@@ -116,7 +172,10 @@ impl Tokenizer<'_> {
             ('0'..='9', _) | ('.', Some('0'..='9')) => self.number(at),
             (c, _) if c.is_alphabetic() || c == '_' || c == '$' => {
                 let word = self.lexer.word();
-                Ok(TokenKind::Word(word.to_owned()))
+                Ok(TokenKind::Word(match self.syntax {
+                    Syntax::Postgres => word.to_ascii_lowercase(),
+                    Syntax::Oms | Syntax::Mysql { .. } => word.to_owned(),
+                }))
             }
             _ => match SYMBOLS.iter().find(|s| self.lexer.rest().starts_with(**s)) {
                 Some(&"/*") => Err(ExpressionError::new(at, "comments are not part of conditions")),
@@ -161,7 +220,7 @@ impl Tokenizer<'_> {
     }
 
     fn quoted(&mut self, quote: char) -> Result<String, ExpressionError> {
-        let what = if quote == '`' { "name" } else { "text" };
+        let what = if quote == '\'' { "text" } else { "name" };
         let open = |_| ExpressionError::new(self.at, format!("the {what} has no closing {quote}"));
         self.lexer.quoted().map_err(open)
     }

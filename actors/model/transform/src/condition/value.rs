@@ -4,7 +4,7 @@ use std::{borrow::Cow, cmp::Ordering};
 
 use oms_core::{CivilDate, CivilDateTime};
 
-/// The type of an expression. Every type except boolean is nullable.
+/// The type of an expression. Every type is nullable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ValueType {
     /// Only NULL.
@@ -112,13 +112,19 @@ impl ScalarValue<'_> {
         })
     }
 
-    /// Whether the value is true: NULL is not, numbers are if they are not zero.
-    pub(super) fn is_true(&self) -> bool {
+    /// Whether the value is true, as numbers are if they are not zero. `None` for NULL.
+    pub(super) fn truth(&self) -> Option<bool> {
         match self {
-            ScalarValue::Truth(truth) => *truth,
-            ScalarValue::Integer(n) => *n != 0,
-            _ => false,
+            ScalarValue::Truth(truth) => Some(*truth),
+            ScalarValue::Integer(n) => Some(*n != 0),
+            _ => None,
         }
+    }
+}
+
+impl From<Option<bool>> for ScalarValue<'_> {
+    fn from(truth: Option<bool>) -> Self {
+        truth.map_or(Self::Null, Self::Truth)
     }
 }
 

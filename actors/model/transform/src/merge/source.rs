@@ -307,8 +307,8 @@ impl Source for MergedSource {
         }
     }
 
-    fn seen(&self, table: TableSchema) -> Result<TableSchema, Failure> {
-        self.inner.seen(table)
+    async fn seen(&self, table: TableSchema) -> Result<TableSchema, Failure> {
+        self.inner.seen(table).await
     }
 
     async fn logs_cascades(&self) -> Result<bool, Failure> {

@@ -147,7 +147,7 @@ mod tests {
             ..TableTransform::default()
         };
         let texts: Arc<dyn Charsets> = Arc::new(Utf8Charsets);
-        let shape = CompiledTransform::new(&no_inserts, Arc::new(table), &texts).unwrap();
+        let shape = CompiledTransform::without_filter(&no_inserts, Arc::new(table), &texts).unwrap();
         let mut decoder = TransformedDecoder::new(
             Box::new(NoopDecoder),
             vec![Some(Arc::new(shape)), None],

@@ -3,10 +3,15 @@
 use std::sync::Arc;
 
 use oms_charset::Charsets;
-use oms_core::{Column, Failure, Key, KeyPart, Row, RowBuilder, RowCondition, TableName, TableSchema, codes};
+use oms_core::{
+    Column, Failure, Key, KeyPart, Row, RowBuilder, RowCondition, Source, TableName, TableSchema, codes,
+};
 
 use super::{TableTransform, column_type::added_column_type, spec::ChangeKinds};
-use crate::condition::{ComputedColumn, Condition, EvaluationError};
+use crate::condition::{ComputedColumn, Condition, EvaluationError, FilterRules, SourceFacts};
+
+const NO_SOURCE_RULES: &str =
+    "filter: this source has no WHERE of its own: give the table `filter_rules: oms`";
 
 /// A table's transform, compiled against one version of its schema.
 #[derive(Debug)]
@@ -42,11 +47,42 @@ enum OutputColumn {
 }
 
 impl CompiledTransform {
-    /// Checks what is chosen against a table.
+    /// Checks what is chosen against a table that `source` has returned. `facts` keeps what that source has answered.
     ///
     /// # Errors
-    /// All mistakes, each with its place.
-    pub fn new(
+    /// The outer error is a failure to ask the source. The inner one has all mistakes, each with its place.
+    pub async fn new(
+        shape: &TableTransform,
+        plain: Arc<TableSchema>,
+        texts: &Arc<dyn Charsets>,
+        source: &dyn Source,
+        facts: &SourceFacts,
+    ) -> Result<Result<Self, Vec<String>>, Failure> {
+        let compiled = Self::without_filter(shape, plain.clone(), texts);
+        let Some(text) = &shape.filter else {
+            return Ok(compiled);
+        };
+
+        let filter = |layout| filter(text, shape.filter_rules, layout, texts, source, facts);
+        let (mut compiled, of_log) = match (compiled, filter(plain).await?) {
+            (Ok(compiled), Ok(of_log)) => (compiled, of_log),
+            (compiled, of_log) => {
+                let problems = compiled.err().into_iter().chain(of_log.err());
+                return Ok(Err(problems.flatten().collect()));
+            }
+        };
+        let of_snapshot = filter(compiled.snapshot.layout.clone()).await?;
+
+        Ok(of_snapshot.map(|of_snapshot| {
+            compiled.push_down = of_log.push_down();
+            compiled.log.filter = Some(of_log);
+            compiled.snapshot.filter = Some(of_snapshot);
+            compiled
+        }))
+    }
+
+    /// All that needs no source. The result knows the columns, and takes every row.
+    pub(super) fn without_filter(
         shape: &TableTransform,
         plain: Arc<TableSchema>,
         texts: &Arc<dyn Charsets>,
@@ -116,6 +152,15 @@ impl CompiledTransform {
         // The snapshot reads the replicated columns, those of the filter, and the inputs of computed columns.
         let mut read: Vec<usize> = chosen.clone();
         read.extend(log.inputs());
+        for name in shape.filter_columns() {
+            // PostgreSQL's columns may differ only in case.
+            let columns = plain.columns.iter().enumerate();
+            read.extend(
+                columns
+                    .filter(|(_, column)| same(&column.name, &name))
+                    .map(|(at, _)| at),
+            );
+        }
         read.sort_unstable();
         read.dedup();
         let snapshot = if read.len() == plain.columns.len() {
@@ -131,14 +176,13 @@ impl CompiledTransform {
         let Some(snapshot) = snapshot else {
             return Err(problems);
         };
-        let push_down = log.filter.as_ref().and_then(Condition::push_down);
         Ok(Self {
             plain,
             seen: Arc::new(seen),
             changes: shape.changes,
             log,
             snapshot,
-            push_down,
+            push_down: None,
         })
     }
 
@@ -169,6 +213,26 @@ impl CompiledTransform {
     pub(super) fn snapshot(&self) -> &RowTransform {
         &self.snapshot
     }
+}
+
+/// The filter for rows of one layout, or its mistakes.
+async fn filter(
+    text: &str,
+    rules: FilterRules,
+    layout: Arc<TableSchema>,
+    texts: &Arc<dyn Charsets>,
+    source: &dyn Source,
+    facts: &SourceFacts,
+) -> Result<Result<Condition, Vec<String>>, Failure> {
+    let comparisons = source.extensions().comparisons;
+    let condition = match (rules, comparisons) {
+        (FilterRules::Oms, _) => Condition::new(text, &layout, texts.clone()),
+        (FilterRules::Source, Some(source)) => {
+            Condition::as_at_source(text, &layout, texts.clone(), source, facts).await?
+        }
+        (FilterRules::Source, None) => return Ok(Err(vec![NO_SOURCE_RULES.to_owned()])),
+    };
+    Ok(condition.map_err(|mistakes| mistakes.iter().map(|m| format!("filter: {m}")).collect()))
 }
 
 fn same(a: &str, b: &str) -> bool {
@@ -260,12 +324,6 @@ impl RowTransform {
         problems: &mut Vec<String>,
     ) -> Option<Self> {
         let before = problems.len();
-        let filter = shape.filter.as_ref().and_then(|text| {
-            let condition = Condition::new(text, &layout, texts.clone());
-            condition
-                .map_err(|mistakes| problems.extend(mistakes.iter().map(|m| format!("filter: {m}"))))
-                .ok()
-        });
         let mut cells: Vec<OutputColumn> = places.iter().map(|i| OutputColumn::Copied(*i)).collect();
         for added in &shape.added {
             let Some(column) = seen.columns.iter().find(|c| c.name == added.name) else {
@@ -287,14 +345,14 @@ impl RowTransform {
         let same = places.len() == all && cells.len() == all;
         Some(Self {
             layout,
-            filter,
+            filter: None,
             cells: (!same).then_some(cells),
         })
     }
 
-    /// Columns of the layout that the filter and added columns read.
+    /// Columns of the layout that added columns read.
     fn inputs(&self) -> Vec<usize> {
-        let mut columns = self.filter.as_ref().map(Condition::columns).unwrap_or_default();
+        let mut columns = Vec::new();
         for cell in self.cells.iter().flatten() {
             if let OutputColumn::Computed(_, computed) = cell {
                 columns.extend(computed.columns());

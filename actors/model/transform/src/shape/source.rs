@@ -13,6 +13,7 @@ use super::{
     CompiledTransform, FilterCounters, TableTransforms, decoder::TransformedDecoder,
     reader::TransformedReader,
 };
+use crate::SourceFacts;
 
 /// Most definitions of one table that are remembered: as it is, and as statements of the log changed it.
 const MAX_SCHEMA_VERSIONS: usize = 64;
@@ -31,6 +32,7 @@ pub struct TransformedSource {
 /// The configured transforms, and their compiled forms for each schema that the source has returned.
 pub(super) struct TransformRegistry {
     choice: TableTransforms,
+    facts: SourceFacts,
     /// The latest last.
     known: Mutex<BTreeMap<TableName, Vec<Arc<CompiledTransform>>>>,
     pub(super) left_out: Arc<FilterCounters>,
@@ -43,6 +45,7 @@ impl TransformedSource {
             inner,
             seen: Arc::new(TransformRegistry {
                 choice,
+                facts: SourceFacts::default(),
                 known: Mutex::default(),
                 left_out: Arc::default(),
             }),
@@ -60,13 +63,14 @@ impl TransformRegistry {
         self.known.lock()
     }
 
-    fn make(&self, plain: TableSchema) -> Result<TableSchema, Failure> {
+    async fn make(&self, plain: TableSchema, source: &dyn Source) -> Result<TableSchema, Failure> {
         let Some(choice) = self.choice.of(&plain.name) else {
             return Ok(plain);
         };
         let name = plain.name.clone();
-        let shape =
-            CompiledTransform::new(choice, Arc::new(plain), &self.choice.texts).map_err(|problems| {
+        let shape = CompiledTransform::new(choice, Arc::new(plain), &self.choice.texts, source, &self.facts)
+            .await?
+            .map_err(|problems| {
                 Failure::new(codes::filter::NOT_USABLE, problems.join("; ")).context(&name)
             })?;
         let seen = TableSchema::clone(shape.seen());
@@ -184,9 +188,10 @@ impl Source for TransformedSource {
         let mut seen = Vec::with_capacity(tables.len());
         let mut problems = Vec::new();
         for table in tables {
-            match self.seen.make(table) {
+            match self.seen.make(table, &*self.inner).await {
                 Ok(table) => seen.push(table),
-                Err(failure) => problems.push(failure),
+                Err(failure) if failure.code() == codes::filter::NOT_USABLE => problems.push(failure),
+                Err(failure) => return Err(failure),
             }
         }
         match problems.len() {
@@ -202,8 +207,9 @@ impl Source for TransformedSource {
         self.inner.backfill_values(tables).await
     }
 
-    fn seen(&self, table: TableSchema) -> Result<TableSchema, Failure> {
-        self.seen.make(self.inner.seen(table)?)
+    async fn seen(&self, table: TableSchema) -> Result<TableSchema, Failure> {
+        let table = self.inner.seen(table).await?;
+        self.seen.make(table, &*self.inner).await
     }
 
     async fn logs_cascades(&self) -> Result<bool, Failure> {

@@ -1,12 +1,14 @@
 //! The user's specification of a table's transform.
 
-use crate::condition::columns_read;
+use crate::condition::{FilterRules, columns_read};
 
 /// A table's transform: which rows, columns and changes are replicated, and under which column names.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TableTransform {
     /// Only rows for which this condition is true.
     pub filter: Option<String>,
+    /// What the filter means.
+    pub filter_rules: FilterRules,
     /// Only these columns; empty: all.
     pub columns: Vec<String>,
     /// All columns but these.
@@ -71,11 +73,21 @@ impl TableTransform {
 
     /// Names of columns whose values decide which rows move, or what added columns hold.
     pub fn columns_read(&self) -> Vec<String> {
-        let texts = self.filter.iter().chain(self.added.iter().map(|a| &a.value));
-        let mut names: Vec<String> = texts.flat_map(|text| columns_read(text)).collect();
+        let mut names = self.filter_columns();
+        for added in &self.added {
+            names.extend(columns_read(&added.value, FilterRules::Oms));
+        }
         names.sort_unstable();
         names.dedup();
         names
+    }
+
+    /// Names of the columns that the filter reads.
+    pub fn filter_columns(&self) -> Vec<String> {
+        let filter = self.filter.iter();
+        filter
+            .flat_map(|text| columns_read(text, self.filter_rules))
+            .collect()
     }
 
     /// Whether rows come as they are, and all of them. Which changes are applied is another matter.

@@ -9,7 +9,7 @@ use oms_connector::DataSource;
 use oms_core::{CatalogObject, Failure, SqlDialect, TableName};
 use oms_plan::{check_spec, summary, transforms};
 use oms_proto::v1::{ChosenRows, ObjectKind, PreviewItem, ProjectSpec, UnselectedObject};
-use oms_transform::{CompiledTransform, TableTransform};
+use oms_transform::{CompiledTransform, FilterRules, TableTransform};
 
 use super::{
     ProjectApi, Streaming,
@@ -139,6 +139,11 @@ pub(super) fn chosen(
     }
     if choice.filter.is_some() {
         notes.push("only rows for which the filter is true arrive".to_owned());
+        if choice.filter_rules == FilterRules::Oms {
+            notes.push(
+                "the filter has OMS's rules, and may select other rows than the source would".to_owned(),
+            );
+        }
         notes.push(match shape.push_down() {
             Some(condition) => format!(
                 "the source is asked for rows with {}",

@@ -141,6 +141,7 @@ impl Source for BinlogSource {
         SourceExtensions {
             named_positions: Some(self),
             time_search: Some(self),
+            comparisons: Some(&self.endpoint),
             ..SourceExtensions::default()
         }
     }

@@ -351,6 +351,7 @@ impl Source for OceanBaseSource {
             time_search: Some(self),
             retention: Some(self),
             layout_history: Some(self),
+            comparisons: Some(&self.endpoint),
             ..SourceExtensions::default()
         }
     }

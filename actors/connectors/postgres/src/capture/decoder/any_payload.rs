@@ -52,6 +52,7 @@ pub fn decode_any(frames: &[u8]) -> Result<Vec<LogEvent>, Failure> {
         let name = format!("c{at}");
         relation.extend([&[u8::from(at == 0)], name.as_bytes(), &[0; 9]].concat());
         columns.push(DecodedColumn {
+            comparison: Default::default(),
             is_key: false,
             former_names: Vec::new(),
             name,

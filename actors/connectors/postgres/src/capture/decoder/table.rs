@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use oms_core::{BackfillValues, RowBuilder, TableName, TableSchema, Value};
+use oms_core::{BackfillValues, ColumnComparison, RowBuilder, TableName, TableSchema, Value};
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -29,6 +29,8 @@ pub(super) struct DecodedColumn {
     /// The column's type and modifier.
     pub(super) ty: (u32, i32),
     pub(super) kind: TypeKind,
+    #[serde(default)]
+    pub(super) comparison: ColumnComparison,
     /// Not stored with the definition: the project's rules may change.
     #[serde(skip)]
     pub(super) substitution: Substitution,
@@ -59,6 +61,7 @@ impl DecodedTable {
             name: column.name.clone(),
             ty: (column.type_oid, column.modifier),
             kind: column.ty.kind.clone(),
+            comparison: column.comparison(),
             substitution: Substitution::default(),
             is_generated: column.generated.is_some(),
             is_key: key.is_some_and(|key| key.parts.iter().any(|(number, _)| *number == column.number)),
@@ -88,6 +91,20 @@ impl DecodedTable {
             column.substitution = policy.substitution(schema, at, &column.kind);
         }
         Arc::new(table)
+    }
+
+    /// As [`oms_core::Comparisons::column`]. A filter would see the values that a rule puts in the place of the source's.
+    pub(crate) fn comparison(
+        &self,
+        schema: &TableSchema,
+        at: usize,
+        policy: &ValuePolicy,
+    ) -> Option<ColumnComparison> {
+        let name = &schema.columns.get(at)?.name;
+        let column = self.columns.iter().find(|column| column.name == *name)?;
+
+        let is_replaced = policy.substitution(schema, at, &column.kind).is_active();
+        (!is_replaced).then_some(column.comparison)
     }
 
     /// As [`oms_core::Source::backfill_values`].

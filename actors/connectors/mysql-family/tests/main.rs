@@ -26,6 +26,7 @@ mod conflict_cases;
 mod conflicts;
 mod connection_errors;
 mod connection_pool;
+mod filter_bed;
 #[path = "sink_bed/joins.rs"]
 mod joins;
 mod key_ranges;
@@ -43,6 +44,7 @@ mod snapshot_consistent;
 mod snapshot_equals_log;
 mod snapshot_rows;
 mod source_contract;
+mod source_filters;
 mod start_position;
 mod start_time;
 mod tls_verify;

@@ -5,6 +5,8 @@
 mod batches;
 mod capture;
 mod concurrent_ddl;
+#[path = "../../mysql-family/tests/filter_bed.rs"]
+mod filter_bed;
 mod key_ranges;
 mod login;
 mod net_changes;
@@ -14,6 +16,7 @@ mod poolers;
 mod side_effects;
 mod sink_contract;
 mod source_contract;
+mod source_filters;
 
 use std::{
     sync::Arc,

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fmt};
 
-use oms_proto::v1::{DatabaseSelection, MatchRules, ProjectSpec, TableSelection};
+use oms_proto::v1::{DatabaseSelection, FilterRules, MatchRules, ProjectSpec, TableSelection};
 use oms_sql::quote_identifier;
 
 use crate::{
@@ -30,6 +30,9 @@ const HEADINGS: [&[&str]; 6] = [
     &["columnmapping", "列映射"],
     &["filter", "rowfilter", "rowfiltercondition", "行过滤条件"],
 ];
+
+/// The normalized headings under which OMS writes filters. These have its rules.
+const OMS_FILTER_HEADINGS: [&str; 2] = ["rowfiltercondition", "行过滤条件"];
 
 /// Columns of OMS's lists that are accepted only while they are empty.
 const UNSUPPORTED_HEADINGS: [&str; 2] = ["selectedcolumns", "shardingcolumns"];
@@ -114,6 +117,8 @@ pub fn parse_object_list(bytes: &[u8], file: &str) -> Result<ObjectList, ObjectL
 
     let places = &header.places;
     let width = header.headings.len();
+    let mut headings = header.headings.iter().map(|heading| normalized(heading));
+    let has_oms_rules = headings.any(|heading| OMS_FILTER_HEADINGS.contains(&heading.as_str()));
     let mut mistakes = Vec::new();
     let mut lines = Vec::new();
     let mut seen: BTreeMap<(String, String), u64> = BTreeMap::new();
@@ -178,6 +183,9 @@ pub fn parse_object_list(bytes: &[u8], file: &str) -> Result<ObjectList, ObjectL
             filter: cell(5).to_owned(),
             ..TableSelection::default()
         };
+        if has_oms_rules && !selection.filter.is_empty() {
+            selection.set_filter_rules(FilterRules::Oms);
+        }
         if let Err(what) = read_columns(cell(4), &mut selection) {
             mistakes.push((line, what));
             continue;
@@ -467,12 +475,13 @@ fn columns(headings: &[String]) -> Result<[Option<usize>; 6], String> {
 /// Writes a list with these objects: database and table at the source, then at the destination, and what is chosen of it.
 ///
 /// # Errors
-/// None for texts that fit into memory.
+/// If some filters have OMS's rules and others do not, since the heading states the rules of all.
 pub fn write_object_list<'a>(
     objects: impl IntoIterator<Item = ([&'a str; 4], Option<&'a TableSelection>)>,
 ) -> std::io::Result<Vec<u8>> {
+    let objects = Vec::from_iter(objects);
     let mut writer = csv::Writer::from_writer(Vec::new());
-    writer.write_record(COLUMNS)?;
+    writer.write_record(written_header(objects.iter().filter_map(|(_, chosen)| *chosen))?)?;
     for (names, chosen) in objects {
         let (mapping, filter) = chosen.map_or((String::new(), ""), |t| (write_columns(t), t.filter.as_str()));
         let filter = if is_formula(filter) {
@@ -484,6 +493,25 @@ pub fn write_object_list<'a>(
         writer.write_record(cells)?;
     }
     writer.into_inner().map_err(|e| e.into_error())
+}
+
+fn written_header<'a>(
+    tables: impl Iterator<Item = &'a TableSelection>,
+) -> std::io::Result<[&'static str; 6]> {
+    let filtered = tables.filter(|table| !table.filter.is_empty());
+    let (of_oms, others): (Vec<_>, Vec<_>) =
+        filtered.partition(|table| table.filter_rules() == FilterRules::Oms);
+
+    let mut header = COLUMNS;
+    match (of_oms.is_empty(), others.is_empty()) {
+        (true, _) => {}
+        (false, true) => header[5] = "row_filter_condition",
+        (false, false) => {
+            let why = "it cannot hold filters with and without `filter_rules: oms`; keep the spec instead";
+            return Err(std::io::Error::other(why));
+        }
+    }
+    Ok(header)
 }
 
 #[cfg(test)]
@@ -622,13 +650,41 @@ mod tests {
         let cases: serde_json::Value = serde_json::from_str(cases).unwrap();
         let parse = |text: &serde_json::Value| parse_object_list(text.as_str().unwrap().as_bytes(), "f");
         let plain = parse(&cases["plain"]).unwrap();
+        let mut of_oms = plain.clone();
+        if let ObjectList::Databases(databases) = &mut of_oms {
+            databases[0].tables[0].set_filter_rules(FilterRules::Oms);
+        }
         for case in cases["accepted"].as_array().unwrap() {
-            assert_eq!(parse(&case["text"]).as_ref(), Ok(&plain), "{case}");
+            let expected = if case["oms"] == true { &of_oms } else { &plain };
+            assert_eq!(parse(&case["text"]).as_ref(), Ok(expected), "{case}");
         }
         for case in cases["refused"].as_array().unwrap() {
             let first_mistake = parse(&case["text"]).err().map(|error| error.mistakes[0].0);
             assert_eq!(first_mistake, case["line"].as_u64(), "{case}");
         }
+    }
+
+    #[test]
+    fn a_written_list_keeps_the_rules_of_its_filters() {
+        let table = |rules: FilterRules| TableSelection {
+            filter: "id > 1".into(),
+            filter_rules: rules as i32,
+            ..Default::default()
+        };
+        let of_oms = table(FilterRules::Oms);
+        let of_source = table(FilterRules::Unspecified);
+
+        let bytes = write_object_list([(["d", "a", "d", "a"], Some(&of_oms))]).unwrap();
+        let ObjectList::Databases(read) = parse_object_list(&bytes, "f").unwrap() else {
+            panic!("a filter is chosen")
+        };
+        assert_eq!(read[0].tables[0].filter_rules(), FilterRules::Oms);
+
+        let mixed = [
+            (["d", "a", "d", "a"], Some(&of_oms)),
+            (["d", "b", "d", "b"], Some(&of_source)),
+        ];
+        assert!(write_object_list(mixed).is_err());
     }
 
     #[test]

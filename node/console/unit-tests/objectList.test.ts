@@ -1,5 +1,6 @@
 /** Reads the lists of `object-lists.json`, as the tests of `cli/src/object_list.rs` do too. */
 import "./browserGlobals";
+import { FilterRules } from "@api/spec_pb";
 import { expect, test } from "@playwright/test";
 import { readFileSync } from "node:fs";
 import { decode } from "../src/object-list/csv";
@@ -7,7 +8,7 @@ import { readObjectList } from "../src/object-list/objectList";
 
 interface Cases {
   plain: string;
-  accepted: { name: string; text: string }[];
+  accepted: { name: string; text: string; oms?: boolean }[];
   refused: { name: string; text: string; line: number }[];
 }
 
@@ -23,8 +24,15 @@ test("the plain list has all its objects", () => {
   ]);
 });
 
-for (const { name, text } of cases.accepted)
-  test(`accepted: ${name}`, () => expect(readObjectList(text)).toEqual(readObjectList(cases.plain)));
+const ofOms = cases.plain.replace(",filter", ",Row Filter Condition");
+
+test("OMS's heading gives the filters its rules", () => {
+  const tables = readObjectList(ofOms).databases[0]?.tables;
+  expect(tables?.map((table) => table.filterRules)).toEqual([FilterRules.OMS, FilterRules.UNSPECIFIED]);
+});
+
+for (const { name, text, oms } of cases.accepted)
+  test(`accepted: ${name}`, () => expect(readObjectList(text)).toEqual(readObjectList(oms ? ofOms : cases.plain)));
 
 for (const { name, text, line } of cases.refused)
   test(`refused: ${name}`, () => expect(() => readObjectList(text)).toThrow(new RegExp(`^Line ${line}: `)));

@@ -2,7 +2,7 @@
 
 use clap::Args;
 use oms_proto::v1::{
-    ConflictGranularity, ErrorInfo, GetProjectRequest, Health, HealthState, InterventionKind,
+    ConflictGranularity, ErrorInfo, FilterRules, GetProjectRequest, Health, HealthState, InterventionKind,
     ListComponentsRequest, ListProjectsRequest, PrecheckItem, PrecheckStatus, Project, ProjectRequest,
     ProjectSpec, ProjectState, StepKind, StepProgress, StepState, TableState,
 };
@@ -280,6 +280,20 @@ async fn reverse_of(context: &Context, project: &Project) -> Result<Option<Proje
     Ok(list.into_inner().projects.into_iter().find(of_it))
 }
 
+/// Which filters may select other rows than the source does, and how to change that. Empty if there are none.
+fn filters_of_oms(spec: &ProjectSpec) -> String {
+    let tables = spec.databases.iter().flat_map(|database| &database.tables);
+    let of_oms = tables.filter(|table| !table.filter.is_empty() && table.filter_rules() == FilterRules::Oms);
+    match of_oms.count() {
+        0 => String::new(),
+        tables => format!(
+            "OMS's rules in {}. For the source's rules, remove such a table from the project and from the destination, \
+             and add it again without `filter_rules: oms`",
+            amount(tables as u64, "table")
+        ),
+    }
+}
+
 /// How crossing updates can lose values, and how to change that. Empty if they are decided by column.
 fn crossing_updates(project: &Project, spec: &ProjectSpec) -> String {
     if spec.one_writer_per_row {
@@ -318,6 +332,7 @@ fn properties(project: &Project, human: &TimeFormatter) -> Table {
         table.property("Brings back changes of", &project.reverse_of);
     }
     table.property("Crossing updates", crossing_updates(project, &spec));
+    table.property("Row filters", filters_of_oms(&spec));
     if let Some(change) = project.changes.last() {
         let message = format!(
             "{} of {}: {}",

@@ -22,6 +22,9 @@ const HEADINGS = [
   ["filter", "rowfilter", "rowfiltercondition", "行过滤条件"],
 ];
 
+/** The normalized headings under which OMS writes filters. These have its rules. */
+const OMS_FILTER_HEADINGS = ["rowfiltercondition", "行过滤条件"];
+
 /** Columns of OMS's lists that are accepted only while they are empty. */
 const UNSUPPORTED_HEADINGS = ["selectedcolumns", "shardingcolumns"];
 
@@ -41,6 +44,9 @@ const normalized = (heading: string): string =>
     .toLowerCase()
     .replace(/[\s_-]/g, "")
     .replace(/(?:name|名)$/, "");
+
+export const hasOmsRules = (headings: string[]): boolean =>
+  headings.some((heading) => OMS_FILTER_HEADINGS.includes(normalized(heading)));
 
 const columnOf = (heading: string): number => HEADINGS.findIndex((known) => known.includes(normalized(heading)));
 const hasSeveralValues = (cells: string[]): boolean => cells.filter(Boolean).length > 1;

@@ -2,6 +2,7 @@
 import type { ChangedObject } from "@api/project_pb";
 import {
   DatabaseSelectionSchema,
+  FilterRules,
   MatchRulesSchema,
   TableSelectionSchema,
   type DatabaseSelection,
@@ -14,7 +15,7 @@ import { objectKey, objectName } from "../text/format";
 import { t } from "../text/translate";
 import { quoted, readMapping, readName, writeFilter, writeMapping, writeName } from "./cells";
 import { writeCsv } from "./csv";
-import { COLUMNS, splitAtHeader, type Header } from "./header";
+import { COLUMNS, hasOmsRules, splitAtHeader, type Header } from "./header";
 
 const MOST_ERRORS = 10;
 
@@ -34,6 +35,7 @@ function readEntry({ headings, places }: Header, cells: string[]): Entry {
     throw new Error(t("{0}: the value is missing or not allowed.", database ? "source_table" : "source_database"));
   const renameTo = toTable === table ? "" : toTable;
   const selection = create(TableSelectionSchema, { name: table, renameTo, filter, ...readMapping(mapping) });
+  if (filter && hasOmsRules(headings)) selection.filterRules = FilterRules.OMS;
   return {
     database,
     table,
@@ -85,6 +87,15 @@ export function readObjectList(text: string): Selection {
   return asSelection([...entries.values()]);
 }
 
+/** The heading of the filters states their rules. */
+function writeHeader(tables: TableSelection[]): string[] {
+  const filtered = tables.filter((table) => table.filter);
+  const ofOms = filtered.filter((table) => table.filterRules === FilterRules.OMS);
+  if (ofOms.length === 0) return COLUMNS;
+  if (ofOms.length < filtered.length) throw new Error(t("A list cannot hold filters with and without OMS's rules."));
+  return [...COLUMNS.slice(0, -1), "row_filter_condition"];
+}
+
 /** `databases` supplies the filters and column mappings. */
 export function writeObjectList(objects: ListedObject[], databases: DatabaseSelection[]): string {
   const selections = new Map(
@@ -97,5 +108,5 @@ export function writeObjectList(objects: ListedObject[], databases: DatabaseSele
     const names = [object.database, object.table, object.destinationDatabase, object.destinationTable];
     return [...names.map(writeName), writeMapping(selection), writeFilter(selection.filter)];
   });
-  return writeCsv([COLUMNS, ...records]);
+  return writeCsv([writeHeader([...selections.values()]), ...records]);
 }

@@ -2,7 +2,10 @@
 
 export const zh = {
   "A channel of the same name is replaced.": "同名通道将被替换。",
-  "A condition as after WHERE. Empty: all rows.": "写法同 WHERE 之后的条件。留空则迁移所有行。",
+  "Selects the same rows as after WHERE at the source, or is refused. Empty: all rows.":
+    "选出的行与源端 WHERE 相同，否则会被拒绝。留空则迁移所有行。",
+  "Use OMS's rules instead: case counts, NULL compares as false, TIMESTAMP is at +08:00":
+    "改用 OMS 的规则：区分大小写，与 NULL 比较为假，TIMESTAMP 按 +08:00",
   "After an error of one table": "单表出错时",
   "Applies what was captured and ends the project, without verification or reverse replication.":
     "应用已捕获的变更并结束项目，不做校验，也不建立反向同步。",
@@ -712,6 +715,7 @@ export const zh = {
   "The list names no objects.": "列表中没有对象。",
   "{0} is listed twice.": "{0} 重复出现。",
   "Download the list": "下载对象列表",
+  "A list cannot hold filters with and without OMS's rules.": "列表无法同时包含使用和不使用 OMS 规则的过滤条件。",
   "A list cannot hold added columns and DML filters.": "列表无法包含新增列和 DML 过滤。",
   "Show the matches": "查看匹配结果",
   Include: "包含",

@@ -1,6 +1,6 @@
 /** The tree of the source's databases, tables and views, for selecting, renaming and filtering them. */
 import type { CatalogEntry } from "@api/datasource_pb";
-import type { TableSelection } from "@api/spec_pb";
+import { FilterRules, type TableSelection } from "@api/spec_pb";
 import { useQueries } from "@tanstack/react-query";
 import { useState, type ReactNode } from "react";
 import { Button } from "react-aria-components";
@@ -63,6 +63,7 @@ function TableRow({
                 name,
                 renameTo: value("to").trim(),
                 filter: value("filter").trim(),
+                filterRules: value("oms") && value("filter").trim() ? FilterRules.OMS : FilterRules.UNSPECIFIED,
                 omitColumns: items(value("omit")),
               }),
             )
@@ -81,7 +82,12 @@ function TableRow({
                 name="filter"
                 label={t("Row filter")}
                 defaultValue={chosen?.filter}
-                hint={t("A condition as after WHERE. Empty: all rows.")}
+                hint={t("Selects the same rows as after WHERE at the source, or is refused. Empty: all rows.")}
+              />
+              <Check
+                name="oms"
+                label={t("Use OMS's rules instead: case counts, NULL compares as false, TIMESTAMP is at +08:00")}
+                defaultChecked={chosen?.filterRules === FilterRules.OMS}
               />
               <Field
                 name="omit"

@@ -67,7 +67,7 @@ export function setTable(
   spec: ProjectSpec,
   database: string,
   all: string[],
-  table: Pick<TableSelection, "name" | "renameTo" | "filter" | "omitColumns">,
+  table: Pick<TableSelection, "name" | "renameTo" | "filter" | "filterRules" | "omitColumns">,
 ): void {
   const selected = selectedTables(selectionOf(spec, database), all);
   selected.set(table.name, { ...(selected.get(table.name) ?? create(TableSelectionSchema)), ...table });

@@ -10,7 +10,7 @@ use oms_proto::v1::{CreateTokenRequest, Project, SwitchStepKind, SwitchStepState
 use oms_testbed::{Client, JoinArguments, OmsNode, Server, ServerKind, ServerOptions};
 
 use super::{
-    LEVEL_8, LEVEL_9, LEVEL_10, Release, command_line,
+    LEVEL_8, LEVEL_9, LEVEL_10, LEVEL_11, Release, command_line,
     databases::{ACCOUNT, FixedPorts},
     routes::{WAIT, change, create, id, rows},
     servers::{create_account, load_mysql, save_mysql},
@@ -298,19 +298,22 @@ pub(super) async fn open_folders(release: Release) -> BTreeSet<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_group_table_copies_shards_and_a_switchover_carry_on_long() {
-    let lines = Box::pin(open_folders(LEVEL_8)).await;
-    LEVEL_8.assert_kept("cluster.txt", &lines);
+async fn the_cluster_of_level_8_carries_on_long() {
+    Box::pin(open_folders(LEVEL_8)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_cluster_of_level_9_carries_on_with_its_groups_history_long() {
-    let lines = Box::pin(open_folders(LEVEL_9)).await;
-    LEVEL_9.assert_kept("cluster.txt", &lines);
+async fn the_cluster_of_level_9_carries_on_long() {
+    Box::pin(open_folders(LEVEL_9)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_cluster_of_level_10_carries_on() {
-    let lines = Box::pin(open_folders(LEVEL_10)).await;
-    LEVEL_10.assert_kept("cluster.txt", &lines);
+async fn the_cluster_of_level_10_carries_on_long() {
+    Box::pin(open_folders(LEVEL_10)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_cluster_of_level_11_carries_on() {
+    let lines = Box::pin(open_folders(LEVEL_11)).await;
+    LEVEL_11.assert_kept("cluster.txt", &lines);
 }

@@ -1,4 +1,4 @@
-//! Checks that the HTTP routes, OMS API actions and metrics of each release are still served.
+//! Checks that the HTTP routes, OMS API actions and metrics of the latest release are still served.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};

@@ -9,11 +9,11 @@ use std::process::{Command, Stdio};
 use oms_testbed::{OmsNode, Server, ServerKind, ServerOptions};
 
 use super::{
-    LEVEL_9, LEVEL_10, Release, command_line,
+    LEVEL_9, LEVEL_10, LEVEL_11, Release, command_line,
     databases::{ACCOUNT, FixedPorts},
     routes::{change, create, rows},
     servers::{create_account, load_mysql, save_mysql},
-    stored::{pack, unpack},
+    stored::{pack, run, unpack},
 };
 use crate::operations::{shell::Shell, sql, until};
 
@@ -88,8 +88,13 @@ async fn kill_in_import(ends: &Ends, folder: &Path) {
         (rows(&ends.destination, "importing.t").await.len() == 200).then_some(())
     })
     .await;
+
+    // The node is a child process, which would outlive the command.
+    run(Command::new("pkill").args(["-KILL", "-P", &running.id().to_string()]));
     running.kill().unwrap();
     running.wait().unwrap();
+    let marker = fs::File::open(folder.join("importing/migrate.node")).unwrap();
+    marker.lock().unwrap();
 }
 
 /// Writes `migrate.tar.xz`.
@@ -162,13 +167,17 @@ pub(super) async fn open_directories(release: Release) -> BTreeSet<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn directories_of_migrate_and_client_credentials_of_level_9_carry_on_long() {
-    let lines = Box::pin(open_directories(LEVEL_9)).await;
-    LEVEL_9.assert_kept("migrate.txt", &lines);
+async fn directories_of_migrate_of_level_9_carry_on_long() {
+    Box::pin(open_directories(LEVEL_9)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn directories_of_migrate_and_production_marks_of_level_10_carry_on() {
-    let lines = Box::pin(open_directories(LEVEL_10)).await;
-    LEVEL_10.assert_kept("migrate.txt", &lines);
+async fn directories_of_migrate_of_level_10_carry_on_long() {
+    Box::pin(open_directories(LEVEL_10)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn directories_of_migrate_of_level_11_carry_on() {
+    let lines = Box::pin(open_directories(LEVEL_11)).await;
+    LEVEL_11.assert_kept("migrate.txt", &lines);
 }

@@ -165,11 +165,15 @@ async fn stop_in_every_step() {
     {
         node.launch(spec(name)).await.unwrap();
     }
-    // An open transaction keeps the index from being built.
+    // An open transaction keeps the index from being built. It must also see tables that are created later.
     reaches(&node, "index", K::FullTransfer, Running).await;
     let mut reader = databases.destination.client().await.unwrap();
     reader
-        .run_all(&["BEGIN", "SELECT 1 FROM at_index.items"])
+        .run_all(&[
+            "SET TRANSACTION ISOLATION LEVEL READ COMMITTED",
+            "BEGIN",
+            "SELECT 1 FROM at_index.items",
+        ])
         .await
         .unwrap();
     for name in ["incr", "switch", "differs"] {

@@ -37,8 +37,13 @@ pub(super) const LEVEL_10: Release = Release {
     level: 10,
     first_port: 20_911,
 };
-/// The release whose fixtures the ignored tests write.
-pub(super) const LATEST: Release = LEVEL_10;
+pub(super) const LEVEL_11: Release = Release {
+    commit: "e4c94f80",
+    level: 11,
+    first_port: 20_891,
+};
+/// The release whose interfaces must still be served, and whose fixtures the ignored tests write.
+pub(super) const LATEST: Release = LEVEL_11;
 
 impl Release {
     pub(super) fn fixture(self, name: &str) -> PathBuf {

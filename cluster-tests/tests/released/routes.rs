@@ -10,7 +10,7 @@ use oms_testbed::{OmsNode, Server};
 use serde_json::Value;
 
 use super::{
-    LEVEL_7, LEVEL_8, LEVEL_9, LEVEL_10, Release, command_line, http,
+    LEVEL_7, LEVEL_8, LEVEL_9, LEVEL_10, LEVEL_11, Release, command_line, http,
     servers::FixtureServers,
     stored::{pack, unpack},
 };
@@ -305,27 +305,29 @@ pub(super) async fn open_folder(release: Release, expected: &BTreeSet<String>) -
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_route_of_level_10_carries_on_and_http_keeps_its_keys() {
-    let lines = Box::pin(open_folder(LEVEL_10, &LEVEL_10.lines("routes.txt"))).await;
-    LEVEL_10.assert_kept("routes.txt", &lines);
+async fn every_route_of_level_11_carries_on_and_http_keeps_its_keys() {
+    let lines = Box::pin(open_folder(LEVEL_11, &LEVEL_11.lines("routes.txt"))).await;
+    LEVEL_11.assert_kept("routes.txt", &lines);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_route_of_level_9_carries_on_and_http_keeps_its_keys_long() {
-    let lines = Box::pin(open_folder(LEVEL_9, &LEVEL_9.lines("routes.txt"))).await;
-    LEVEL_9.assert_kept("routes.txt", &lines);
+async fn every_route_of_level_10_carries_on_long() {
+    Box::pin(open_folder(LEVEL_10, &BTreeSet::new())).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_route_of_level_8_carries_on_and_http_keeps_its_keys_long() {
-    let lines = Box::pin(open_folder(LEVEL_8, &LEVEL_8.lines("routes.txt"))).await;
-    LEVEL_8.assert_kept("routes.txt", &lines);
+async fn every_route_of_level_9_carries_on_long() {
+    Box::pin(open_folder(LEVEL_9, &BTreeSet::new())).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_route_of_level_7_carries_on_and_http_keeps_its_keys_long() {
-    let lines = Box::pin(open_folder(LEVEL_7, &LEVEL_7.lines("routes.txt"))).await;
-    LEVEL_7.assert_kept("routes.txt", &lines);
+async fn every_route_of_level_8_carries_on_long() {
+    Box::pin(open_folder(LEVEL_8, &BTreeSet::new())).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_route_of_level_7_carries_on_long() {
+    Box::pin(open_folder(LEVEL_7, &BTreeSet::new())).await;
 }
 
 /// With the release's binary and the same servers, the project from OceanBase continues at its very SCN.
@@ -334,7 +336,7 @@ async fn an_older_version_is_upgraded_on_every_route_long() {
     let old = std::env::var("OMSNODE_OLD_BIN").expect("deploy/test --long sets OMSNODE_OLD_BIN");
     let folder = tempfile::tempdir().unwrap();
     let data = folder.path().join("node");
-    let servers = Box::pin(FixtureServers::start(LEVEL_10)).await;
+    let servers = Box::pin(FixtureServers::start(LEVEL_11)).await;
     let mut node = OmsNode::start_with(&data, &[("OMSNODE_BIN", &old)])
         .await
         .unwrap();

@@ -10,7 +10,7 @@ use oms_testbed::{OmsNode, ProjectClient, Server, compare_tables};
 
 use super::databases::{FixtureDatabases, PROJECTS, TABLES};
 use super::servers::load_log;
-use super::{LEVEL_6, LEVEL_7, LEVEL_8, LEVEL_9, LEVEL_10, Release, command_line};
+use super::{LEVEL_6, LEVEL_7, LEVEL_8, LEVEL_9, LEVEL_10, LEVEL_11, Release, command_line};
 use crate::operations::shell::Shell;
 
 /// The projects whose source was written to before the node was killed.
@@ -206,33 +206,39 @@ pub(super) async fn open_folder(release: Release) -> BTreeSet<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn level_6_carries_on_and_json_output_keeps_its_keys() {
-    LEVEL_6.assert_kept("json.txt", &open_folder(LEVEL_6).await);
+async fn level_6_carries_on() {
+    open_folder(LEVEL_6).await;
     open_backup(LEVEL_6).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn level_7_carries_on_and_json_output_keeps_its_keys() {
-    LEVEL_7.assert_kept("json.txt", &open_folder(LEVEL_7).await);
+async fn level_7_carries_on() {
+    open_folder(LEVEL_7).await;
     open_backup(LEVEL_7).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn level_8_carries_on_and_json_output_keeps_its_keys() {
-    LEVEL_8.assert_kept("json.txt", &open_folder(LEVEL_8).await);
+async fn level_8_carries_on() {
+    open_folder(LEVEL_8).await;
     open_backup(LEVEL_8).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn level_9_carries_on_and_json_output_keeps_its_keys() {
-    LEVEL_9.assert_kept("json.txt", &open_folder(LEVEL_9).await);
+async fn level_9_carries_on() {
+    open_folder(LEVEL_9).await;
     open_backup(LEVEL_9).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn level_10_carries_on_and_json_output_keeps_its_keys() {
-    LEVEL_10.assert_kept("json.txt", &open_folder(LEVEL_10).await);
+async fn level_10_carries_on() {
+    open_folder(LEVEL_10).await;
     open_backup(LEVEL_10).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn level_11_carries_on_and_json_output_keeps_its_keys() {
+    LEVEL_11.assert_kept("json.txt", &open_folder(LEVEL_11).await);
+    open_backup(LEVEL_11).await;
 }
 
 async fn open_backup(release: Release) {

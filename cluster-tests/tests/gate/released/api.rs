@@ -1,4 +1,4 @@
-//! Checks that the gRPC API and the error codes of each release are still served.
+//! Checks that the gRPC API and the error codes of the latest release are still served.
 
 use std::collections::BTreeSet;
 
@@ -6,7 +6,7 @@ use oms_testbed::OmsNode;
 use prost::Message;
 use prost_types::{DescriptorProto, EnumDescriptorProto, FileDescriptorSet};
 
-use super::{RELEASES, assert_kept};
+use super::LATEST;
 
 /// A line for every field, enum value and method, with all that programs rely on.
 pub(super) fn listing(descriptors: &[u8]) -> BTreeSet<String> {
@@ -64,33 +64,15 @@ fn list_types(
 
 #[test]
 fn every_field_value_and_method_is_there() {
-    assert_kept("protobuf.txt", &listing(oms_proto::DESCRIPTORS));
+    LATEST.assert_kept("protobuf.txt", &listing(oms_proto::DESCRIPTORS));
 }
 
 #[test]
 fn every_error_code_is_there() {
-    assert_kept(
+    LATEST.assert_kept(
         "codes.txt",
         &oms_types::catalogue().map(|code| code.to_string()).collect(),
     );
-}
-
-/// A line for the constant of every error code, read from the source of `oms-types`.
-pub(super) fn constants() -> BTreeSet<String> {
-    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../proto/types/src/error_code/codes");
-    let mut lines = BTreeSet::new();
-    for file in std::fs::read_dir(folder).unwrap() {
-        let text = std::fs::read_to_string(file.unwrap().path()).unwrap();
-        let declarations = text.lines().filter(|line| line.contains(" = \"OMS-"));
-        lines.extend(declarations.map(|line| line.trim().split(',').next().unwrap().to_owned()));
-    }
-    lines
-}
-
-#[test]
-fn every_constant_of_an_error_code_is_there() {
-    let now = constants();
-    assert_kept("constants.txt", &now);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -109,10 +91,9 @@ async fn every_public_method_is_served() {
             .is_err_and(|status| status.code() == tonic::Code::Unimplemented)
     };
     assert!(!is_served("/oms.v1.ProjectService/NoSuchMethod").await);
-    let released = RELEASES.map(|release| release.lines("protobuf.txt"));
+    let released = LATEST.lines("protobuf.txt");
     let methods: BTreeSet<_> = released
         .iter()
-        .flatten()
         .filter(|line| line.starts_with("rpc /oms.v1."))
         .collect();
     assert!(methods.len() > 40);

@@ -1,11 +1,11 @@
-//! Checks that the commands and flags of each release still exist.
+//! Checks that the commands and flags of the latest release still exist.
 
 use std::collections::BTreeSet;
 use std::process::Command;
 
 use oms_testbed::OmsNode;
 
-use super::assert_kept;
+use super::LATEST;
 
 /// A line for every command, alias, argument, flag, value of a flag, default and variable, read from `--help`.
 pub(super) fn flags() -> BTreeSet<String> {
@@ -83,5 +83,5 @@ fn properties(text: &str) -> impl Iterator<Item = String> {
 
 #[test]
 fn every_command_and_flag_is_there() {
-    assert_kept("flags.txt", &flags());
+    LATEST.assert_kept("flags.txt", &flags());
 }

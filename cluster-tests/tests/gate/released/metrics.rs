@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::LEVEL_8;
+use super::LATEST;
 use crate::docs::root;
 
 /// A line for the type and for each label of every metric, read from the page that is generated from the source.
@@ -24,5 +24,5 @@ pub(super) fn metrics() -> BTreeSet<String> {
 
 #[test]
 fn every_metric_and_label_is_there() {
-    LEVEL_8.assert_kept("metrics.txt", &metrics());
+    LATEST.assert_kept("metrics.txt", &metrics());
 }

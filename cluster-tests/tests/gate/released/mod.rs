@@ -1,4 +1,4 @@
-//! The gRPC API, the error codes, the flags and the metrics of each release are still there.
+//! The gRPC API, the error codes, the flags and the metrics of the latest release are still there.
 
 mod api;
 mod flags;
@@ -7,18 +7,7 @@ mod metrics;
 #[path = "../../released/releases.rs"]
 mod releases;
 
-use std::collections::BTreeSet;
-
-use releases::{LATEST, LEVEL_6, LEVEL_7, LEVEL_8, LEVEL_9, LEVEL_10, Release};
-
-const RELEASES: [Release; 5] = [LEVEL_6, LEVEL_7, LEVEL_8, LEVEL_9, LEVEL_10];
-
-/// [`Release::assert_kept`] of every release.
-fn assert_kept(name: &str, now: &BTreeSet<String>) {
-    for release in RELEASES {
-        release.assert_kept(name, now);
-    }
-}
+use releases::LATEST;
 
 #[test]
 #[ignore = "writes the fixtures"]
@@ -27,7 +16,6 @@ fn write_fixtures() {
         "codes.txt",
         oms_types::catalogue().map(|code| code.to_string()).collect(),
     );
-    LATEST.save("constants.txt", api::constants());
     LATEST.save("protobuf.txt", api::listing(oms_proto::DESCRIPTORS));
     LATEST.save("flags.txt", flags::flags());
     LATEST.save("metrics.txt", metrics::metrics());

@@ -48,15 +48,20 @@ fn list_types(
             let oneof = f
                 .oneof_index
                 .map(|i| format!(" in {}", message.oneof_decl[i as usize].name()));
-            lines.insert(format!(
-                "field {scope}.{} = {} {:?} {:?}{}{}",
+            let field = format!(
+                "field {scope}.{} = {} {:?} {:?}{}",
                 f.name(),
                 f.number(),
                 f.label(),
                 f.r#type(),
-                f.type_name(),
-                oneof.unwrap_or_default()
-            ));
+                f.type_name()
+            );
+
+            // An optional field reads all that the plain one wrote, but not the reverse.
+            if f.proto3_optional() {
+                lines.insert(field.clone());
+            }
+            lines.insert(field + &oneof.unwrap_or_default());
         }
         list_types(&scope, &message.nested_type, &message.enum_type, lines);
     }

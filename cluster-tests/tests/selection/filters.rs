@@ -222,12 +222,12 @@ async fn updates_across_the_border_insert_and_delete() {
     let changes = [
         // In, out, within, outside, by its key out and in, a value of a unique key that changes hands across the border.
         "UPDATE shop.orders SET state = 'größe' WHERE id = 2",
-        "UPDATE shop.orders SET state = 'Größe' WHERE id = 3",
+        "UPDATE shop.orders SET state = 'groß' WHERE id = 3",
         "UPDATE shop.orders SET n = 10 WHERE id = 1",
         "UPDATE shop.orders SET n = 40 WHERE id = 4",
         "UPDATE shop.orders SET n = 1 WHERE id = 4",
         "UPDATE shop.orders SET id = 200 WHERE id = 1",
-        "INSERT INTO shop.orders VALUES (5, 'größe', 5), (6, 'x', 6)",
+        "INSERT INTO shop.orders VALUES (5, 'GRÖßE', 5), (6, 'x', 6)",
         "DELETE FROM shop.orders WHERE id IN (6)",
         "UPDATE shop.orders SET id = 7 WHERE id = 200",
         // One transaction that brings a row in and takes it out again.

@@ -1,6 +1,6 @@
 //! Polling with every shape of key, by the redo log and by scans, through a killed node.
 
-use oms_proto::v1::{DdlSynchronization, DetectionMethod, ScanCause};
+use oms_proto::v1::{DdlSynchronization, DetectionMethod, PreviewProjectRequest, ScanCause, TableSelection};
 
 use super::bed::{MARIADB, OCEANBASE, SuiteBed};
 use crate::{ddl::table_states::until, wording::KEYS_NOT_FOUND};
@@ -87,6 +87,28 @@ async fn await_redo_log(bed: &SuiteBed) {
     until("a settled method", is_settled).await;
 }
 
+/// A preview fails unless the tenant tells its collation, its `sql_mode` and its time zone.
+async fn preview_row_filter(bed: &SuiteBed) {
+    let create = "CREATE TABLE visits (id INT PRIMARY KEY, name VARCHAR(9), at TIMESTAMP NULL)";
+    bed.in_shop(OCEANBASE).await.query_drop(create).await.unwrap();
+
+    let mut spec = bed.spec(OCEANBASE, MARIADB, &[&bed.shop()]);
+    spec.databases[0].tables = vec![TableSelection {
+        name: "visits".to_owned(),
+        filter: "NOT name LIKE 'a%' AND at < '2026-01-02 00:00:00'".to_owned(),
+        ..Default::default()
+    }];
+
+    let mut projects = bed.node.projects().await.unwrap();
+    let request = PreviewProjectRequest { spec: Some(spec) };
+    let mut items = projects.preview_project(request).await.unwrap().into_inner();
+    let mut has_filter = false;
+    while let Some(item) = items.message().await.unwrap() {
+        has_filter |= item.choice.is_some_and(|choice| !choice.filter.is_empty());
+    }
+    assert!(has_filter);
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn rows_of_every_key_are_polled() {
     let mut bed = Box::pin(SuiteBed::start("source", &["shop"])).await;
@@ -108,6 +130,7 @@ async fn rows_of_every_key_are_polled() {
         "INSERT INTO seats VALUES (1, 1), (2, 2)",
     ];
     source.run_all(&seats).await.unwrap();
+    Box::pin(preview_row_filter(&bed)).await;
     bed.migrate(OCEANBASE, MARIADB, DdlSynchronization::Stop).await;
 
     // This change proves the redo log, so that the next ones are read by their keys.

@@ -30,10 +30,6 @@ impl MetaState {
         let project_specs = projects.filter_map(|record| record.public.as_mut()?.spec.as_mut());
         project_specs.for_each(name_in_project);
 
-        let templates = Arc::make_mut(&mut self.templates).values_mut();
-        let template_specs = templates.filter_map(|template| template.spec.as_mut());
-        template_specs.for_each(name_in_project);
-
         let groups = self.groups.values_mut().map(Arc::make_mut);
         let group_specs = groups.filter_map(|record| record.public.as_mut()?.spec.as_mut());
         group_specs.for_each(name_in_group);

@@ -24,7 +24,7 @@ pub(crate) enum OcpCommand {
     Associate {
         /// Its name here: up to 32 characters without white space
         name: String,
-        /// HOST:PORT, http://HOST:PORT or https://HOST:PORT
+        /// https://HOST:PORT, or http://HOST:PORT to send the password in plain text
         url: String,
         /// A user of OCP who may view clusters and tenants
         #[arg(long)]

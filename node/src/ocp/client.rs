@@ -19,13 +19,11 @@ const MAX_RESPONSE_BYTES: usize = 16 << 20;
 
 /// The address of an OCP as it is stored: scheme, host, port and path, without a slash at the end.
 ///
+/// The scheme has no default, because `http://` sends the password in plain text.
+///
 /// # Errors
 /// `OMS-API-0001`, without the text, which may hold a password.
 pub(crate) fn base_url(text: &str) -> Result<String, Failure> {
-    let url = match text.contains("://") {
-        true => Url::parse(text),
-        false => Url::parse(&format!("http://{text}")),
-    };
     let is_plain = |url: &Url| {
         matches!(url.scheme(), "http" | "https")
             && url.username().is_empty()
@@ -33,8 +31,10 @@ pub(crate) fn base_url(text: &str) -> Result<String, Failure> {
             && url.query().is_none()
             && url.fragment().is_none()
     };
-    let message = "the address of OCP is HOST:PORT, http://HOST:PORT or https://HOST:PORT, without user, password or query";
-    let url = url.ok().filter(is_plain);
+    let message = "the address of OCP is https://HOST:PORT, or http://HOST:PORT to send the password in plain text; \
+                   it has no user, password or query";
+
+    let url = Url::parse(text).ok().filter(is_plain);
     let url = url.ok_or_else(|| Failure::new(codes::api::INVALID_ARGUMENT, message))?;
     Ok(url.as_str().trim_end_matches('/').to_owned())
 }
@@ -162,13 +162,26 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_are_completed_and_hold_no_secret() {
-        assert_eq!(base_url("ocp.local:8080").unwrap(), "http://ocp.local:8080");
+    fn addresses_name_their_scheme_and_hold_no_secret() {
+        for bare in ["ocp.local:8080", "10.0.0.1:8080", "ocp.local"] {
+            assert!(base_url(bare).unwrap_err().text().contains("https://"), "{bare}");
+        }
+
+        assert_eq!(
+            base_url("http://ocp.local:8080").unwrap(),
+            "http://ocp.local:8080"
+        );
         assert_eq!(
             base_url("https://ocp.local/east/").unwrap(),
             "https://ocp.local/east"
         );
-        for wrong in ["", "ftp://h", "admin:hunter2@h:8080", "http://h/?token=hunter2"] {
+        for wrong in [
+            "",
+            "ftp://h",
+            "admin:hunter2@h:8080",
+            "http://admin:hunter2@h:8080",
+            "http://h/?token=hunter2",
+        ] {
             assert!(
                 !base_url(wrong).unwrap_err().text().contains("hunter2"),
                 "{wrong}"

@@ -51,30 +51,29 @@ async fn tenants_become_data_sources_long() {
     let eve = Shell::logged_in(&node, "eve");
 
     let address = &ocp.address;
+    let plain = format!("http://{address}");
     let associate = |url: &str| format!("ocp associate east {url} --user viewer --password-env OCP");
     ann.refused(
-        &format!("ocp associate east {address} --user viewer"),
+        &format!("ocp associate east {plain} --user viewer"),
         "OMS-OCP-0002",
     );
+    ann.refused(&associate(address), "OMS-API-0001");
     ann.refused(&associate(&format!("https://{address}")), "OMS-OCP-0001");
     ann.refused(
-        &associate(&format!("{address}/busy")),
+        &associate(&format!("{plain}/busy")),
         &format!("\"Excessive requests\", {TRACE_ID} \"3cfec9a5\""),
     );
-    ann.refused(&associate(&format!("{address}/moved")), "status 307");
-    ann.refused(&associate(&format!("{address}/other")), NOT_OCP);
-    bob.refused(&format!("ocp associate east {address} --user viewer"), DENIED);
-    assert_eq!(ann.json(&associate(address))["version"], "4.2.1");
-    ann.refused(&associate(address), "--replace");
-    ann.ok(&format!("{} --replace", associate(address)));
+    ann.refused(&associate(&format!("{plain}/moved")), "status 307");
+    ann.refused(&associate(&format!("{plain}/other")), NOT_OCP);
+    bob.refused(&format!("ocp associate east {plain} --user viewer"), DENIED);
+    assert_eq!(ann.json(&associate(&plain))["version"], "4.2.1");
+    ann.refused(&associate(&plain), "--replace");
+    ann.ok(&format!("{} --replace", associate(&plain)));
     node.kill().unwrap();
     assert!(any_file_holds(node.data(), address) && !any_file_holds(node.data(), OCP_PASSWORD));
     node.restart().await.unwrap();
 
-    assert_eq!(
-        eve.list("ocp list", "ocps")[0]["url"],
-        format!("http://{address}")
-    );
+    assert_eq!(eve.list("ocp list", "ocps")[0]["url"], plain);
     eve.refused("ocp clusters east", DENIED);
     bob.refused("ocp clusters eats", "`east`");
     let clusters = bob.list("ocp clusters east", "clusters");
@@ -149,7 +148,7 @@ async fn data_sources_are_added_in_the_browser_long() {
     let folder = tempfile::tempdir().unwrap();
     let (tenant, proxy, ocp, node) = start(&folder.path().join("node")).await;
     let environment = [
-        ("OCP", ocp.address.clone()),
+        ("OCP", format!("http://{}", ocp.address)),
         ("OCP_PASSWORD", OCP_PASSWORD.to_owned()),
         ("PORT", proxy.port.to_string()),
         ("PASSWORD", tenant.password().to_owned()),

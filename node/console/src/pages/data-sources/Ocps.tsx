@@ -29,7 +29,7 @@ function Associate({ stored }: { stored?: Ocp }): ReactNode {
         name="url"
         label={t("Address")}
         defaultValue={stored?.url}
-        hint="http://HOST:8080, https://HOST"
+        hint="https://HOST, http://HOST:8080"
         isRequired
       />
       <div className="columns">

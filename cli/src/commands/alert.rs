@@ -53,7 +53,7 @@ pub(crate) enum ChannelCommand {
         /// What takes the messages
         #[arg(long, value_parser = one_of(AlertChannelKind::NAMES, AlertChannelKind::from_name))]
         kind: AlertChannelKind,
-        /// The URL; of mail smtp://HOST:PORT, with ?tls=required for STARTTLS, or smtps://HOST:PORT
+        /// The URL; of mail smtp://HOST:PORT, with ?tls=required for STARTTLS, or smtps://HOST:PORT. A login requires STARTTLS, except with ?tls=disable
         #[arg(long, required_unless_present = "url_env")]
         url: Option<String>,
         /// Take the URL from this environment variable, as it may hold a token or USER:PASSWORD@

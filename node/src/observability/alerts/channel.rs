@@ -21,6 +21,8 @@ use crate::{http::post, security::secrets::Vault};
 
 /// How long a mail may take.
 const MAIL_TIMEOUT: Duration = Duration::from_secs(20);
+/// The port of an `smtp://` URL that names none.
+const SMTP_PORT: u16 = 25;
 
 /// An alert channel with its secrets. Errors never show the secrets, nor the URL beyond its port.
 pub(crate) struct NotificationChannel {
@@ -44,6 +46,23 @@ fn line(alert: &Alert) -> String {
         alert.message
     )
     .replace(char::is_control, " ")
+}
+
+/// A mail server's URL as the mail library takes it. A login requires STARTTLS unless the URL has an option.
+fn transport_url(named: &Url) -> Option<Url> {
+    let mut url = named.clone();
+    if named.scheme() != "smtp" {
+        return Some(url);
+    }
+
+    if named.query() == Some("tls=disable") {
+        url.set_query(None);
+    } else if named.password().is_some() && named.query_pairs().next().is_none() {
+        // With this option, the library has another default port.
+        url.set_port(named.port().or(Some(SMTP_PORT))).ok()?;
+        url.set_query(Some("tls=required"));
+    }
+    Some(url)
 }
 
 impl NotificationChannel {
@@ -201,10 +220,10 @@ impl NotificationChannel {
     }
 
     fn transport(&self) -> Result<AsyncSmtpTransport<Tokio1Executor>, String> {
-        let builder = AsyncSmtpTransport::<Tokio1Executor>::from_url(self.url.as_str());
-        builder
+        transport_url(&self.url)
+            .and_then(|url| AsyncSmtpTransport::<Tokio1Executor>::from_url(url.as_str()).ok())
             .map(|builder| builder.build())
-            .map_err(|_| "the URL's only option is `tls=required`".to_owned())
+            .ok_or_else(|| "the URL's only option is `tls=required` or `tls=disable`".to_owned())
     }
 
     fn mail(&self, subject: &str, text: String) -> Result<Message, String> {
@@ -246,5 +265,25 @@ impl NotificationChannel {
         sent.map_err(|_| format!("no answer within {} s", MAIL_TIMEOUT.as_secs()))?
             .map(drop)
             .map_err(|e| e.to_string())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_login_requires_starttls_unless_the_url_says_otherwise() {
+        for (named, used) in [
+            ("smtp://u:p@mail:587", "smtp://u:p@mail:587?tls=required"),
+            ("smtp://u:p@mail", "smtp://u:p@mail:25?tls=required"),
+            ("smtp://u:p@mail:25?", "smtp://u:p@mail:25?tls=required"),
+            ("smtp://u:p@mail:25?tls=disable", "smtp://u:p@mail:25"),
+            ("smtp://mail:25", "smtp://mail:25"),
+            ("smtps://u:p@mail", "smtps://u:p@mail"),
+        ] {
+            let url = transport_url(&Url::parse(named).unwrap()).unwrap();
+            assert_eq!(url.as_str(), used);
+        }
     }
 }

@@ -2,7 +2,9 @@
 
 use std::fmt::Debug;
 
-use oms_proto::v1::{Connection, CreateDataSourceRequest, ProjectSpec, Steps, UpdateDataSourceRequest};
+use oms_proto::v1::{
+    Connection, CreateDataSourceRequest, ProjectSpec, Steps, TlsMode, UpdateDataSourceRequest,
+};
 use oms_testbed::{OmsNode, ProjectClient, Scenario, Server, ServerKind, ServerOptions, data_source_kind};
 
 /// Registers a server under another address than its usual one.
@@ -15,6 +17,7 @@ pub(crate) async fn register_alias(node: &OmsNode, name: &str, server: &Server) 
             host: "localhost".to_owned(),
             port: server.port().into(),
             user: server.oms_user().to_owned(),
+            tls: TlsMode::Disable as i32,
             ..Default::default()
         }),
         password: server.password().to_owned(),

@@ -3,7 +3,7 @@
 
 use std::process::{Command, Output, Stdio};
 
-use oms_proto::v1::{Connection, CreateDataSourceRequest, Group, RowConflict};
+use oms_proto::v1::{Connection, CreateDataSourceRequest, Group, RowConflict, TlsMode};
 use oms_testbed::{OmsNode, Server, ServerKind, ServerOptions, SlowLink, data_source_kind};
 use tempfile::TempDir;
 
@@ -137,6 +137,7 @@ impl GroupBed {
                     host: server.host().to_owned(),
                     port: u32::from(port),
                     user: server.oms_user().to_owned(),
+                    tls: TlsMode::Disable as i32,
                     ..Default::default()
                 }),
                 password: server.password().to_owned(),

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::ensure;
-use oms_proto::v1::{Connection, CreateDataSourceRequest, DataSourceKind, StepKind, StepState};
+use oms_proto::v1::{Connection, CreateDataSourceRequest, DataSourceKind, StepKind, StepState, TlsMode};
 use oms_testbed::{
     LinkEnd, NodeCluster, NodeLocation, Postgres, ProjectClient, Server, ServerKind, ServerOptions,
 };
@@ -40,6 +40,7 @@ async fn nothing_is_lost_with_the_node_of_the_store_long() {
         kind: DataSourceKind::Mariadb as i32,
         port: destination.port().into(),
         user: destination.oms_user().to_owned(),
+        tls: TlsMode::Disable as i32,
         ..Connection::default()
     };
     let first = cluster.other_than(&[]).unwrap();

@@ -10,7 +10,7 @@ use oms_kafka::{KafkaSettings, KafkaSink};
 use oms_proto::v1::{
     Connection, CreateDataSourceRequest, CreateProjectRequest, DataSourceKind, DdlSynchronization,
     DebeziumSchema, IncrementalOptions, KafkaOptions, MessageDialect, MessageEncoding, MessageFormat,
-    OversizedMessages, ProjectRequest, ProjectSpec, StepKind, StepState, Steps, Tombstones,
+    OversizedMessages, ProjectRequest, ProjectSpec, StepKind, StepState, Steps, TlsMode, Tombstones,
 };
 use oms_testbed::{
     Corpus, Debezium, KafkaCluster, Listener, OmsNode, ProjectClient, SchemaRegistry, Server, ServerKind,
@@ -129,6 +129,7 @@ impl DialectFixture {
             host: bed.source.host().to_owned(),
             port: u32::from(bed.source.port()),
             user: bed.source.oms_user().to_owned(),
+            tls: TlsMode::Disable as i32,
             ..Default::default()
         };
         let brokers = Connection {

@@ -10,7 +10,7 @@ use oms_kafka::{BareKafka, KafkaSettings};
 use oms_proto::v1::{
     Connection, CreateDataSourceRequest, CreateProjectRequest, DataSourceKind, DdlSynchronization,
     IncrementalOptions, KafkaOptions, MessageDialect, MessageFormat, OversizedMessages, ProjectRequest,
-    ProjectSpec, SaslMechanism, StepKind, StepState, Steps,
+    ProjectSpec, SaslMechanism, StepKind, StepState, Steps, TlsMode,
 };
 use oms_testbed::{
     Deployment, DeploymentOptions, KafkaCluster, Listener, OmsNode, ProjectClient, Server, ServerKind,
@@ -56,6 +56,7 @@ impl KafkaSyncFixture {
             host: bed.source.host().to_owned(),
             port: u32::from(bed.source.port()),
             user: bed.source.oms_user().to_owned(),
+            tls: TlsMode::Disable as i32,
             ..Default::default()
         };
         bed.register("src", connection, bed.source.password())

@@ -10,7 +10,7 @@ use oms_proto::v1::{
     AddObjectsRequest, Connection, CreateDataSourceRequest, CreateProjectRequest, DataSourceKind,
     DatabaseSelection, DdlSynchronization, IncrementalOptions, MessageDialect, MessageFormat, ObjectName,
     Project, ProjectRequest, ProjectSpec, ProjectState, RemoveObjectsRequest, RocketmqOptions, StepKind,
-    StepState, Steps, TableSelection, TableState,
+    StepState, Steps, TableSelection, TableState, TlsMode,
 };
 use oms_rocketmq::{Account, RocketmqSettings, RocketmqSink, StoredMessage};
 use oms_testbed::{
@@ -41,6 +41,7 @@ impl RocketmqFixture {
             host: bed.source.host().to_owned(),
             port: u32::from(bed.source.port()),
             user: bed.source.oms_user().to_owned(),
+            tls: TlsMode::Disable as i32,
             ..Default::default()
         };
         bed.register("src", connection, bed.source.password())

@@ -9,7 +9,7 @@ use std::{
 use oms_proto::v1::{
     Connection, CreateDataSourceRequest, CreateProjectRequest, DataSourceKind, DatabaseSelection,
     DdlSynchronization, DetectionMethod, FullOptions, ListComponentsRequest, Project, ProjectSpec,
-    ProjectState, SetProjectRequest, Setting, StepKind, StepState, TableSelection,
+    ProjectState, SetProjectRequest, Setting, StepKind, StepState, TableSelection, TlsMode,
 };
 use oms_testbed::{LOAD_TABLES, Load, LoadOptions, Scenario, ServerKind};
 use tokio::{
@@ -475,6 +475,7 @@ async fn idle_tables_cost_no_statements_of_their_own(scenario: &Scenario) {
             host: "127.0.0.1".to_owned(),
             port: listener.local_addr().unwrap().port().into(),
             user: source.oms_user().to_owned(),
+            tls: TlsMode::Disable as i32,
             ..Default::default()
         }),
         password: source.password().to_owned(),

@@ -1,7 +1,7 @@
 //! Tests that a project from TiDB resumes from its topic when nodes die.
 
 use anyhow::ensure;
-use oms_proto::v1::{Connection, CreateDataSourceRequest, DataSourceKind, StepKind, StepState};
+use oms_proto::v1::{Connection, CreateDataSourceRequest, DataSourceKind, StepKind, StepState, TlsMode};
 use oms_testbed::{
     KafkaCluster, LinkEnd, NodeCluster, NodeLocation, ProjectClient, Server, ServerKind, ServerOptions,
 };
@@ -47,6 +47,7 @@ async fn another_node_goes_on_long() {
             host: address.ip().to_string(),
             port: address.port().into(),
             user: destination.oms_user().to_owned(),
+            tls: TlsMode::Disable as i32,
             ..Connection::default()
         }),
         password: destination.password().to_owned(),

@@ -21,7 +21,9 @@ use std::{
 use changefeed::{Changefeed, Topic};
 use cluster::{Cluster, ZONE};
 use encoder::Format;
-use oms_proto::v1::{Connection, CreateDataSourceRequest, DataSourceKind, ProjectSpec, StepKind, StepState};
+use oms_proto::v1::{
+    Connection, CreateDataSourceRequest, DataSourceKind, ProjectSpec, StepKind, StepState, TlsMode,
+};
 use oms_testbed::{
     Client, KafkaCluster, Listener, OmsNode, ProjectClient, Server, ServerKind, ServerOptions, compare_tables,
 };
@@ -88,6 +90,7 @@ async fn register(node: &OmsNode, kafka: &KafkaCluster, tidb: &Cluster, host: Ip
         changefeed_kafka: "brokers".to_owned(),
         changefeed_topic: "changes".to_owned(),
         changefeed_time_zone: ZONE.to_owned(),
+        tls: TlsMode::Disable as i32,
         ..Connection::default()
     };
     for (name, connection, password) in [("brokers", brokers, ""), ("src", source, password)] {

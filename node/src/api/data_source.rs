@@ -13,7 +13,7 @@ use oms_proto::{
         DeleteDataSourceRequest, DeleteDataSourceResponse, GetDataSourceRequest, GetGrantsRequest,
         GetGrantsResponse, KindSettings, ListCatalogRequest, ListCatalogResponse,
         ListConnectionSettingsRequest, ListConnectionSettingsResponse, ListDataSourcesRequest,
-        ListDataSourcesResponse, ServerFacts, TestDataSourceRequest, TestDataSourceResponse,
+        ListDataSourcesResponse, ServerFacts, TestDataSourceRequest, TestDataSourceResponse, TlsMode,
         UpdateDataSourceRequest, data_source_service_server::DataSourceService,
     },
 };
@@ -234,6 +234,15 @@ pub(crate) fn find(state: &MetaState, name: &str) -> Result<DataSource, Failure>
         })
 }
 
+/// Gives a new connection that names no TLS mode the default one. In a stored connection, no mode means `disable`.
+fn with_default_tls(mut connection: Connection) -> Connection {
+    if connection.tls() == TlsMode::Unspecified {
+        let mode = connection.kind().conventions().tls;
+        connection.set_tls(mode);
+    }
+    connection
+}
+
 fn kind_settings(kind: DataSourceKind) -> KindSettings {
     let settings = CONNECTION_SETTINGS
         .iter()
@@ -273,7 +282,7 @@ impl DataSourceService for DataSourceApi {
         request: Request<CreateDataSourceRequest>,
     ) -> Result<Response<DataSource>, Status> {
         let r = request.into_inner();
-        let connection = r.connection.unwrap_or_default();
+        let connection = with_default_tls(r.connection.unwrap_or_default());
         let credentials = credentials(r.password, r.tls_key_pem, r.registry_password);
         let created = self
             .create(r.name, connection, credentials, r.remarks, r.region)
@@ -288,7 +297,7 @@ impl DataSourceService for DataSourceApi {
         let r = request.into_inner();
         let began = Instant::now();
         let work = async {
-            let (connection, credentials) = match r.connection {
+            let (connection, credentials) = match r.connection.map(with_default_tls) {
                 Some(mut connection) => {
                     connection.enforce_ca();
                     (

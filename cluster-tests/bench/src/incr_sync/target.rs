@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, ensure};
 use oms_proto::v1::{
     ComponentState, Connection, CreateDataSourceRequest, ListComponentsRequest, ProjectSpec, ProjectState,
-    Steps,
+    Steps, TlsMode,
 };
 use tempfile::TempDir;
 use tokio::time::sleep;
@@ -79,6 +79,7 @@ impl ApplyTarget {
                 host: server.host().to_owned(),
                 port: u32::from(link.as_ref().map_or(server.port(), |link| link.port)),
                 user: server.oms_user().to_owned(),
+                tls: TlsMode::Disable as i32,
                 ..Default::default()
             }),
             password: server.password().to_owned(),

@@ -12,7 +12,7 @@ use oms_kafka::{BareKafka, KafkaSettings, KafkaSink, ReadyMessage};
 use oms_proto::v1::{
     ComponentState, Connection, CreateDataSourceRequest, CreateProjectRequest, DataSourceKind, KafkaOptions,
     ListComponentsRequest, MessageCompression, MessageDialect, MessageFormat, ProjectRequest, ProjectSpec,
-    ProjectState, StepKind, StepState, Steps, Tombstones,
+    ProjectState, StepKind, StepState, Steps, TlsMode, Tombstones,
 };
 use tempfile::TempDir;
 
@@ -200,6 +200,7 @@ impl KafkaFixture {
             host: self.source.host().to_owned(),
             port: u32::from(self.source.port()),
             user: self.source.oms_user().to_owned(),
+            tls: TlsMode::Disable as i32,
             ..Default::default()
         };
         self.register("src", connection, self.source.password()).await?;

@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
-use oms_proto::v1::{Connection, CreateDataSourceRequest, CreateProjectRequest, ProjectRequest, ProjectSpec};
+use oms_proto::v1::{
+    Connection, CreateDataSourceRequest, CreateProjectRequest, ProjectRequest, ProjectSpec, TlsMode,
+};
 use tempfile::TempDir;
 use tokio::time::{Instant, sleep};
 
@@ -136,6 +138,7 @@ impl Deployment {
                 host: address.ip().to_string(),
                 port: u32::from(address.port()),
                 user: server.oms_user().to_owned(),
+                tls: TlsMode::Disable as i32,
                 ..Default::default()
             }),
             password: server.password().to_owned(),

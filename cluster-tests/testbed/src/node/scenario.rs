@@ -3,7 +3,7 @@
 use anyhow::ensure;
 use oms_proto::v1::{
     CaptureMethod, Connection, CreateDataSourceRequest, CreateProjectRequest, DataSourceKind, ProjectRequest,
-    ProjectSpec, UpdateDataSourceRequest,
+    ProjectSpec, TlsMode, UpdateDataSourceRequest,
 };
 use tempfile::TempDir;
 
@@ -54,6 +54,7 @@ impl OmsNode {
                 host: server.host().to_owned(),
                 port: u32::from(port),
                 user: server.login(server.oms_user()),
+                tls: TlsMode::Disable as i32,
                 ..Default::default()
             }),
             password: password.to_owned(),

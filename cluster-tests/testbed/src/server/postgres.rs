@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use oms_proto::v1::{Connection, CreateDataSourceRequest, DataSourceKind};
+use oms_proto::v1::{Connection, CreateDataSourceRequest, DataSourceKind, TlsMode};
 use rustix::process::Signal;
 use tempfile::TempDir;
 use tokio_postgres::{NoTls, SimpleQueryMessage};
@@ -244,6 +244,7 @@ impl Postgres {
             port: self.port().into(),
             user: "oms".to_owned(),
             database: Self::DATABASE.to_owned(),
+            tls: TlsMode::Disable as i32,
             ..Connection::default()
         }
     }

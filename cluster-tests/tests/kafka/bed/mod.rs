@@ -9,7 +9,7 @@ use std::{
 
 use oms_proto::v1::{
     Connection, CreateDataSourceRequest, CreateProjectRequest, DataSourceKind, KafkaOptions, PrecheckOptions,
-    ProjectRequest, ProjectSpec, StepKind, StepState, Steps,
+    ProjectRequest, ProjectSpec, StepKind, StepState, Steps, TlsMode,
 };
 use oms_testbed::{
     KafkaCluster, KafkaRelease, Listener, OmsNode, ProjectClient, Server, ServerKind, ServerOptions,
@@ -89,6 +89,7 @@ impl KafkaFixture {
             host: server.host().to_owned(),
             port: u32::from(server.port()),
             user: server.oms_user().to_owned(),
+            tls: TlsMode::Disable as i32,
             ..Default::default()
         };
         self.register(name, connection, server.password()).await;

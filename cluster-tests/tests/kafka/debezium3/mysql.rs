@@ -4,7 +4,7 @@ use oms_proto::v1::{
     BigintUnsignedHandling, BinaryHandling, Connection, CreateDataSourceRequest, CreateProjectRequest,
     DataSourceKind, DdlSynchronization, DebeziumOptions, DecimalHandling, DeleteHandling, FlattenOptions,
     IncrementalOptions, KafkaOptions, MessageDialect, MessageFormat, ProjectRequest, ProjectSpec, StepKind,
-    StepState, Steps, TimePrecision,
+    StepState, Steps, TimePrecision, TlsMode,
 };
 use oms_testbed::{
     Debezium, KafkaCluster, Listener, OmsNode, ProjectClient, Server, ServerKind, ServerOptions,
@@ -182,6 +182,7 @@ async fn register(node: &OmsNode, source: &Server, bootstrap: &str) {
         host: source.host().to_owned(),
         port: u32::from(source.port()),
         user: source.oms_user().to_owned(),
+        tls: TlsMode::Disable as i32,
         ..Default::default()
     };
     let brokers = Connection {

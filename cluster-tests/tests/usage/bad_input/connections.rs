@@ -21,6 +21,7 @@ fn connection(server: &Server) -> Connection {
         host: server.host().to_owned(),
         port: u32::from(server.port()),
         user: server.oms_user().to_owned(),
+        tls: TlsMode::Disable as i32,
         ..Default::default()
     }
 }
@@ -229,6 +230,12 @@ async fn tls_is_required_on_both_sides() {
         let error = create(&node, name, broken, server.password()).await.unwrap_err();
         assert!(error_of(&error).code.starts_with("OMS-"), "{error:?}");
         create(&node, name, with(TlsMode::Require), server.password())
+            .await
+            .unwrap();
+
+        // A connection that names no mode uses the server's TLS.
+        let unnamed = with(TlsMode::Unspecified);
+        create(&node, &format!("{name}-default"), unnamed, server.password())
             .await
             .unwrap();
     }

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::builder::{PossibleValuesParser, TypedValueParser as _};
 use oms_proto::{
     CONNECTION_SETTINGS,
-    v1::{Connection, DataSourceKind, TlsMode},
+    v1::{Connection, DataSourceKind, SaslMechanism, TlsMode},
 };
 
 use crate::{
@@ -81,6 +81,15 @@ impl ConnectionArgs {
                 values.entry(name).or_insert(text);
             }
         }
+
+        // These mechanisms send the password or the token itself.
+        let sasl = values.get("sasl").and_then(|name| SaslMechanism::from_name(name));
+        if matches!(sasl, Some(SaslMechanism::Plain | SaslMechanism::Oauthbearer)) {
+            values
+                .entry("tls")
+                .or_insert_with(|| TlsMode::Verify.name().to_owned());
+        }
+
         let mut connection = Connection::default();
         for setting in CONNECTION_SETTINGS {
             let text = values.remove(setting.name);

@@ -174,6 +174,20 @@ mod tests {
     }
 
     #[test]
+    fn a_login_that_sends_its_secret_gets_tls_unless_a_mode_is_named() {
+        for (login, expected) in [
+            ("--sasl plain", TlsMode::Verify),
+            ("--sasl oauthbearer", TlsMode::Verify),
+            ("--sasl plain --tls disable", TlsMode::Disable),
+            ("--sasl scram_sha_512", TlsMode::Disable),
+        ] {
+            let flags = parse::<false>(&format!("--kind kafka --host b --user u {login}")).unwrap();
+            let (connection, _) = flags.connection(None).unwrap();
+            assert_eq!(connection.tls(), expected, "{login}");
+        }
+    }
+
+    #[test]
     fn wrong_flags_are_refused() {
         for line in [
             "--host db",

@@ -188,7 +188,9 @@ pub static CONNECTION_SETTINGS: &[ConnectionSetting] = &[
         label: ["TLS", "TLS"],
         help: ["Encryption of connections", "连接的加密方式"],
         flag: Some(("tls", "TLS")),
-        default_note: Some("prefer, for hbase disable, for kafka and rocketmq disable"),
+        default_note: Some(
+            "prefer, for hbase disable, for kafka and rocketmq disable, with --sasl plain or oauthbearer verify",
+        ),
         ..bind!(changeable tls, TLS)
     },
     ConnectionSetting {

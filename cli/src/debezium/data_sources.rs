@@ -109,6 +109,8 @@ pub(super) fn kafka_command(
             line.option("tls-cert", "CERTIFICATE_PEM_FILE");
             line.option("tls-key", "KEY_PEM_FILE");
         }
+    } else if protocol == "SASL_PLAINTEXT" {
+        line.option("tls", "disable");
     }
     if protocol.starts_with("SASL") {
         let mechanism = setting("sasl.mechanism").map(|name| name.to_lowercase().replace('-', "_"));

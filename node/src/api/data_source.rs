@@ -13,8 +13,8 @@ use oms_proto::{
         DeleteDataSourceRequest, DeleteDataSourceResponse, GetDataSourceRequest, GetGrantsRequest,
         GetGrantsResponse, KindSettings, ListCatalogRequest, ListCatalogResponse,
         ListConnectionSettingsRequest, ListConnectionSettingsResponse, ListDataSourcesRequest,
-        ListDataSourcesResponse, ServerFacts, TestDataSourceRequest, TestDataSourceResponse, TlsMode,
-        UpdateDataSourceRequest, data_source_service_server::DataSourceService,
+        ListDataSourcesResponse, SaslMechanism, ServerFacts, TestDataSourceRequest, TestDataSourceResponse,
+        TlsMode, UpdateDataSourceRequest, data_source_service_server::DataSourceService,
     },
 };
 use oms_types::DataSourceId;
@@ -237,7 +237,11 @@ pub(crate) fn find(state: &MetaState, name: &str) -> Result<DataSource, Failure>
 /// Gives a new connection that names no TLS mode the default one. In a stored connection, no mode means `disable`.
 fn with_default_tls(mut connection: Connection) -> Connection {
     if connection.tls() == TlsMode::Unspecified {
-        let mode = connection.kind().conventions().tls;
+        let mode = match connection.sasl() {
+            // These send the password or the token itself.
+            SaslMechanism::Plain | SaslMechanism::Oauthbearer => TlsMode::Verify,
+            _ => connection.kind().conventions().tls,
+        };
         connection.set_tls(mode);
     }
     connection
@@ -419,5 +423,32 @@ impl DataSourceService for DataSourceApi {
         let body = MetaCommand::DeleteDataSource(DeleteDataSource { id: found.id });
         self.0.metadata.propose(body).await.map_err(status)?;
         Ok(Response::new(DeleteDataSourceResponse {}))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_login_that_sends_its_secret_gets_tls_unless_a_mode_is_named() {
+        let mode = |sasl: SaslMechanism, tls: TlsMode| {
+            let connection = Connection {
+                kind: DataSourceKind::from_name("kafka").unwrap() as i32,
+                sasl: sasl as i32,
+                tls: tls as i32,
+                ..Connection::default()
+            };
+            with_default_tls(connection).tls()
+        };
+
+        for sasl in [SaslMechanism::Plain, SaslMechanism::Oauthbearer] {
+            assert_eq!(mode(sasl, TlsMode::Unspecified), TlsMode::Verify);
+            assert_eq!(mode(sasl, TlsMode::Disable), TlsMode::Disable);
+        }
+        assert_eq!(
+            mode(SaslMechanism::ScramSha512, TlsMode::Unspecified),
+            TlsMode::Disable
+        );
     }
 }

@@ -59,8 +59,12 @@ export function ConnectionFields({ stored, only }: Props): ReactNode {
   const [typed, setTyped] = useState<Record<string, string>>({});
   const kind = typed.kind ?? only?.kind ?? (stored ? kindName(stored.kind) : "mysql");
   const settings = declared.data?.kinds.find((one) => one.kind === kind)?.settings ?? [];
-  const valueOf = ({ key, defaultValue }: SettingDescriptor): string =>
-    key === "kind" ? kind : (typed[key] ?? (stored ? textOf(stored, key) : defaultValue));
+  // These mechanisms send the password or the token itself.
+  const sendsSecret = typed.sasl === "plain" || typed.sasl === "oauthbearer";
+  const defaultOf = ({ key, defaultValue }: SettingDescriptor): string =>
+    key === "tls" && sendsSecret ? "verify" : defaultValue;
+  const valueOf = (setting: SettingDescriptor): string =>
+    setting.key === "kind" ? kind : (typed[setting.key] ?? (stored ? textOf(stored, setting.key) : defaultOf(setting)));
   const applies = ({ dependsOn, dependsOnValues }: SettingDescriptor): boolean => {
     if (!dependsOn) return true;
     const other = settings.find(({ key }) => key === dependsOn);
